@@ -2,7 +2,7 @@
 
 import type { ClientEvent } from "../../mod.ts";
 import { systemClock } from "../../src/async/time/clock.ts";
-import { oncePer } from "../../src/async/time/once_per.ts";
+import { throttleMessages } from "../../src/async/time/once_per.ts";
 import { printable } from "../formats/encoding.ts";
 
 /** Prints a warning to standard error. */
@@ -12,7 +12,7 @@ export function warn(message: string): void {
 
 /** Returns a function that prints each distinct warning at most once a minute. */
 export function createWarningLog(): (message: string) => void {
-  return oncePer({ clock: systemClock, intervalMs: 60_000 }, warn);
+  return throttleMessages({ clock: systemClock, intervalMs: 60_000 }, warn);
 }
 
 /**

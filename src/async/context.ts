@@ -45,11 +45,11 @@ export interface ContextVariable<V> {
 /** Creates a variable; undefined if the runtime lacks `AsyncLocalStorage`. */
 export function contextVariable<V>(): ContextVariable<V> | undefined {
   if (values === undefined) return undefined;
-  const own: ContextVariable<V> = {
-    getStore: () => values.getStore()?.get(own) as V | undefined,
-    run: (value, work) => values.run(new Map(values.getStore()).set(own, value), work),
+  const variable: ContextVariable<V> = {
+    getStore: () => values.getStore()?.get(variable) as V | undefined,
+    run: (value, work) => values.run(new Map(values.getStore()).set(variable, value), work),
   };
-  return own;
+  return variable;
 }
 
 interface AsyncHooks {

@@ -9,7 +9,7 @@ import { InFlightCalls } from "../async/operation/in_flight_calls.ts";
 import { BurstLimiter } from "../async/time/time_slice.ts";
 import type { ApiKeyCodec } from "../codec/keyspace.ts";
 import { TikvError } from "../errors.ts";
-import { enabledKeyspace } from "../pd/api/keyspaces.ts";
+import { loadEnabledKeyspace } from "../pd/api/keyspaces.ts";
 import type { PdMeta } from "../pd/metadata/meta.ts";
 import { parsePdAddresses } from "../pd/connection/address.ts";
 import { openPdCore, type PdCore, PdService } from "../pd/service.ts";
@@ -113,7 +113,7 @@ async function lookUpKeyspace(
   return await runnerOf(core, { isInternal: true })(
     "pd.keyspaces.getEnabled",
     options,
-    (call) => enabledKeyspace(core.link, name, call),
+    (call) => loadEnabledKeyspace(core.link, name, call),
   );
 }
 

@@ -16,7 +16,7 @@ import { gcStepsOf, type PdGcState } from "../pd/api/gc.ts";
 import { PdMeta } from "../pd/metadata/meta.ts";
 import { createPd, type Pd } from "../pd/client.ts";
 import type { PdService } from "../pd/service.ts";
-import { budgetsOf } from "../pd/resource_control/resource_budgets.ts";
+import { createGroupsController } from "../pd/resource_control/resource_budgets.ts";
 import { budgetedSender } from "../plan/resource_group.ts";
 import { createHttp2Transport, type TransportMaker } from "../rpc/http2/transport.ts";
 import type { Transport } from "../rpc/transport.ts";
@@ -75,7 +75,7 @@ export async function assemble(options: AssembleOptions, deadline: Deadline): Pr
 function throttleOf(pd: PdService, settings: CoreOptions["settings"]): Throttle | undefined {
   const { resourceControl: version2, observe, labels } = settings;
   if (version2 === false) return undefined;
-  const budgets = budgetsOf(pd);
+  const budgets = createGroupsController(pd);
   return {
     wrap: (sender) => budgetedSender(sender, budgets, { observe, zone: labels.get("zone"), version2 }),
     close: (reason) => budgets.close(reason),

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { systemClock } from "../async/time/clock.ts";
-import { oncePer } from "../async/time/once_per.ts";
+import { throttleMessages } from "../async/time/once_per.ts";
 import type { Client } from "../client/client.ts";
 import { internalsOf } from "../client/internals.ts";
 import { DEFAULT_PREFIX } from "../kv/kv.ts";
@@ -60,7 +60,7 @@ export async function serveKv(client: Client, options: ServeKvOptions): Promise<
   const handler = createKvHandler(client, handling);
   const guard = createKvGuard(handling.accessToken);
   // Unauthenticated clients can trigger this warning, so it is rate-limited.
-  const warn = oncePer({ clock: systemClock, intervalMs: 60_000 }, internalsOf(client).warn);
+  const warn = throttleMessages({ clock: systemClock, intervalMs: 60_000 }, internalsOf(client).warn);
   const listener = await listenWeb(handler, {
     host,
     port,

@@ -35,7 +35,10 @@ import { parsePdAddresses } from "./connection/address.ts";
 import type { PdRun } from "./connection/link.ts";
 import { runnerOf } from "./runner.ts";
 import type { PdRegion, PdStore } from "./metadata/region.ts";
-import { budgetsOf, type ResourceBudgets } from "./resource_control/resource_budgets.ts";
+import {
+  createGroupsController,
+  type ResourceGroupsController,
+} from "./resource_control/resource_budgets.ts";
 import { groupCallsOf, PdResourceGroups } from "./api/resource_groups.ts";
 import { loadClusterInfo, type PdClusterInfo } from "./microservices/service_mode.ts";
 import type { SnapshotBound } from "./api/safe_points.ts";
@@ -193,16 +196,20 @@ export class Pd {
     const settings = resolvePdSettings(options);
     const parsed = parsePdAddresses(endpoints);
     const deadline = Deadline.after(settings.environment.clock, settings.connectTimeoutMs, options.signal);
-    const given = options.transport ?? createHttp2Transport;
-    const { transport, idleness, close } = await openTransport(settings, parsed.isTls === true, given);
-    const parts = {
+    const transportOrFactory = options.transport ?? createHttp2Transport;
+    const { transport, idleness, close } = await openTransport(
+      settings,
+      parsed.isTls === true,
+      transportOrFactory,
+    );
+    const coreOptions = {
       endpoints: parsed,
       settings,
       transport,
       running: new InFlightCalls(idleness),
       onClose: close,
     };
-    const core = await openPdCore(parts, deadline);
+    const core = await openPdCore(coreOptions, deadline);
     const service = new PdService(core, options.keys ?? v1Codec("raw"));
     if (options.keys !== undefined) return new Pd(service);
     return new Pd(service, { checkMode: (call) => assertRawCluster(core.link, service.meta, call) });
@@ -220,7 +227,7 @@ export class Pd {
 
   /** Returns a view with another key encoding. Closing one closes both. */
   with(view: { readonly keys: ApiKeyCodec }): Pd {
-    return new Pd(new PdService(this.#core, VIEW.read("the view", view).keys));
+    return new Pd(new PdService(this.#core, VIEW_OPTIONS.read("the view", view).keys));
   }
 
   /**
@@ -250,8 +257,8 @@ export class Pd {
    * @internal
    */
   hasTransactionalKeys(region: PdRegion): Promise<boolean | undefined> {
-    const via = { link: this.#core.link, meta: this.#meta };
-    return this.#run("pd.hasTransactionalKeys", {}, (call) => hasTransactionalKeys(via, region, call));
+    const deps = { link: this.#core.link, meta: this.#meta };
+    return this.#run("pd.hasTransactionalKeys", {}, (call) => hasTransactionalKeys(deps, region, call));
   }
 
   /**
@@ -318,7 +325,7 @@ export class Pd {
     return this.#run("pd.region", options, (call, { withBuckets }) => {
       const members = options.members === undefined ? undefined : this.#addressesOf(options.members);
       return this.#meta.regionByKey(toOwnBytes(key), { ...call, members, needBuckets: withBuckets });
-    }, REGION);
+    }, REGION_OPTIONS);
   }
 
   /** Looks up the region before the one that contains the key; undefined when there is none. */
@@ -358,8 +365,12 @@ export class Pd {
     range: RangeInput | readonly RangeInput[],
     options: PdRegionsOptions = {},
   ): AsyncIterable<PdRegion> {
-    const { pageSize: limit, withBuckets: needBuckets, ...page } = REGIONS.ofCall(options);
-    return this.#pages(mergeRanges([range].flat().map((one) => toRange(one))), { limit, needBuckets }, page);
+    const { pageSize: limit, withBuckets: needBuckets, ...pageOptions } = REGIONS_OPTIONS.ofCall(options);
+    return this.#pages(
+      mergeRanges([range].flat().map((input) => toRange(input))),
+      { limit, needBuckets },
+      pageOptions,
+    );
   }
 
   /** Looks up a store; undefined when it was removed or never existed. */
@@ -373,7 +384,7 @@ export class Pd {
       "pd.stores",
       options,
       (call, { includeRemoved }) => this.#meta.stores({ ...call, includeRemoved }),
-      STORES,
+      STORES_OPTIONS,
     );
   }
 
@@ -403,11 +414,11 @@ export class Pd {
       if (bytes.length === 0) return { finishedPercentage: 100, regionIds: [] };
       const { checkMode, splitOnStores } = this.#hooks;
       await checkMode?.(call);
-      const via = { meta: this.#meta, splitOnStores };
+      const deps = { meta: this.#meta, splitOnStores };
       return await (scatter
-        ? splitAndScatter(via, bytes, { ...call, group })
-        : splitAtKeys(via, bytes, call));
-    }, SPLIT);
+        ? splitAndScatter(deps, bytes, { ...call, group })
+        : splitAtKeys(deps, bytes, call));
+    }, SPLIT_OPTIONS);
   }
 
   /** @deprecated Use `splitRegions()`. */
@@ -420,7 +431,7 @@ export class Pd {
     return this.#run("pd.scatter", options, (call, { group, retryLimit, skipStoreLimit }) => {
       for (const id of ids) checkId("id", id);
       return this.#meta.scatterRegions(ids, { ...call, isWrite: true, group, retryLimit, skipStoreLimit });
-    }, SCATTER);
+    }, SCATTER_OPTIONS);
   }
 
   /** @deprecated Use `scatterRegions()`. */
@@ -505,13 +516,13 @@ export class Pd {
   http(method: string, path: string, options: PdHttpOptions = {}): Promise<unknown> {
     return this.#run("pd.http", options, (call) => {
       checkOneOf("method", method, HTTP_METHODS);
-      if (typeof path !== "string" || !PATH.test(path)) {
+      if (typeof path !== "string" || !PATH_PATTERN.test(path)) {
         throw new TypeError(
           `Cannot use ${nameOf(path)} as a path: expected an encoded one that begins with "/"`,
         );
       }
       return this.#http.send(method, path, call, options.body);
-    }, HTTP);
+    }, HTTP_OPTIONS);
   }
 
   /** Fails running calls with `closed` and releases streams and timers. Idempotent. */
@@ -547,8 +558,8 @@ export class Pd {
   }
 
   /** @internal */
-  createBudgets(): ResourceBudgets {
-    return budgetsOf(this.#service);
+  createBudgets(): ResourceGroupsController {
+    return createGroupsController(this.#service);
   }
 
   /** @internal */
@@ -558,9 +569,9 @@ export class Pd {
 
   #addressesOf(members: string | readonly string[]): readonly string[] {
     const { addresses, isTls } = parsePdAddresses(members);
-    const { isTls: wanted } = this.#core.link.options;
-    if (isTls === undefined || isTls === wanted) return addresses;
-    const scheme = wanted ? "https" : "http";
+    const { isTls: clientIsTls } = this.#core.link.options;
+    if (isTls === undefined || isTls === clientIsTls) return addresses;
+    const scheme = clientIsTls ? "https" : "http";
     throw new TypeError(`Cannot use PD members at ${members}: this client is configured for ${scheme}`);
   }
 
@@ -572,19 +583,19 @@ export class Pd {
     // Keep the ranges on a stack, so that each page costs time only for the ranges it covers.
     const stack = ranges.toReversed();
     for (let first = stack.at(-1); first !== undefined; first = stack.at(-1)) {
-      const [only, some] = [first, stack.slice(-MAX_RANGES).reverse()];
+      const [firstRange, batch] = [first, stack.slice(-MAX_RANGES).reverse()];
       const regions = await this.#run(
         "pd.regions",
         options,
         (call) =>
-          some.length === 1 && !scan.needBuckets
-            ? this.#meta.scanRegions(only, scan.limit, call)
-            : this.#meta.listRegions(some, scan, call),
+          batch.length === 1 && !scan.needBuckets
+            ? this.#meta.scanRegions(firstRange, scan.limit, call)
+            : this.#meta.listRegions(batch, scan, call),
       );
       const last = copyTree(regions.at(-1));
       yield* regions;
       if (last === undefined) {
-        stack.length -= some.length;
+        stack.length -= batch.length;
         continue;
       }
       // A short page is not the end: PD's region tree may have a gap in the range.
@@ -595,9 +606,11 @@ export class Pd {
           `Cannot list regions: region ${last.id} ends before where the page starts`,
         );
       }
-      const rest = { start: last.end, end: EMPTY };
+      const remainingRange = { start: last.end, end: EMPTY };
       let next: KeyRange | undefined;
-      while (next === undefined && stack.length > 0) next = intersect(stack.pop() as KeyRange, rest);
+      while (next === undefined && stack.length > 0) {
+        next = intersect(stack.pop() as KeyRange, remainingRange);
+      }
       if (next !== undefined) stack.push(next);
     }
   }
@@ -622,28 +635,28 @@ function checkId<T extends bigint>(name: string, value: T): T {
 
 const HTTP_METHODS = { GET: true, POST: true, PUT: true, PATCH: true, DELETE: true };
 /** The characters allowed in an HTTP request target. */
-const PATH = /^\/[!-~]*$/;
+const PATH_PATTERN = /^\/[!-~]*$/;
 /** Ranges per request, which keeps it below the 4 MiB that PD accepts even with the longest keys. */
 const MAX_RANGES = 200;
-const VIEW = schema.object<Parameters<Pd["with"]>[0]>({
+const VIEW_OPTIONS = schema.object<Parameters<Pd["with"]>[0]>({
   keys: schema.methods<ApiKeyCodec>("encodeRegionKey", "decodeRegionRange").required(),
 });
 const withBuckets = schema.boolean.default(false);
 // `parsePdAddresses()` checks the members.
-const REGION = schema.call<PdRegionOptions>({ members: schema.any(), withBuckets });
-const REGIONS = schema.call<PdRegionsOptions>({
+const REGION_OPTIONS = schema.call<PdRegionOptions>({ members: schema.any(), withBuckets });
+const REGIONS_OPTIONS = schema.call<PdRegionsOptions>({
   pageSize: schema.integer(1, 0x7fff_ffff).default(256),
   withBuckets,
 });
-const STORES = schema.call<PdStoresOptions>({ includeRemoved: schema.boolean.default(false) });
-const SPLIT = schema.call<PdSplitOptions>({
+const STORES_OPTIONS = schema.call<PdStoresOptions>({ includeRemoved: schema.boolean.default(false) });
+const SPLIT_OPTIONS = schema.call<PdSplitOptions>({
   scatter: schema.boolean.default(false).orNull(),
   group: schema.text.orNull(),
 });
-const SCATTER = schema.call<PdScatterOptions, { retryLimit: number | undefined }>({
+const SCATTER_OPTIONS = schema.call<PdScatterOptions, { retryLimit: number | undefined }>({
   group: schema.text.orNull(),
   // PD replaces a larger value with its own limit (`maxRetryLimit` in `pkg/schedule/scatter/region_scatterer.go`).
   retryLimit: schema.integer(0),
   skipStoreLimit: schema.boolean.default(false),
 });
-const HTTP = schema.call<PdHttpOptions>({ body: schema.any() });
+const HTTP_OPTIONS = schema.call<PdHttpOptions>({ body: schema.any() });

@@ -31,11 +31,11 @@ export class PdError extends TikvError {
   readonly #action: PdAction;
 
   constructor(code: PdErrorCode, message: string) {
-    const row = ROWS[code];
-    super(row.kind, message);
+    const rule = HEADER_ERROR_RULES[code];
+    super(rule.kind, message);
     this.name = "PdError";
     this.code = code;
-    this.#action = row.action;
+    this.#action = rule.action;
   }
 
   /** How the client reacts to this error. */
@@ -85,13 +85,13 @@ const ACTION_OF_STATUS: Readonly<Record<number, PdAction>> = {
   504: "follow",
 };
 
-interface PdRow {
+interface HeaderErrorRule {
   readonly kind: ErrorKind;
   readonly action: PdAction;
 }
 
 /** PD's error types, `pdpb.ErrorType`. */
-const ROWS: Readonly<Record<PdErrorCode, PdRow>> = {
+const HEADER_ERROR_RULES: Readonly<Record<PdErrorCode, HeaderErrorRule>> = {
   OK: { kind: "server", action: "fail" },
   UNKNOWN: { kind: "server", action: "fail" },
   // Transient while the cluster's first store starts. Followers also return it for some RPCs (`ScatterRegion`
@@ -139,7 +139,7 @@ export type PdMessageKind =
   | "keyspace-not-found"
   | "resource-group-not-found";
 
-interface MessageRow {
+interface MessageRule {
   /** Alternative patterns; a pattern matches if the message contains all of its substrings. */
   readonly words: readonly (readonly string[])[];
   readonly action: PdAction;
@@ -151,7 +151,7 @@ interface MessageRow {
  * Message patterns of errors without a specific code, in matching order. PD's Go client has a similar list
  * for leader changes (`client/errs/errno.go` at a186e0cc).
  */
-const MESSAGES: Readonly<Record<PdMessageKind, MessageRow>> = {
+const MESSAGE_RULES: Readonly<Record<PdMessageKind, MessageRule>> = {
   // Must be matched first, because the message includes the group name, which could match another pattern.
   // The resource manager reports a keyspace without groups as nonexistent. The last pattern is from PD before
   // 2025.
@@ -202,20 +202,23 @@ const MESSAGES: Readonly<Record<PdMessageKind, MessageRow>> = {
 };
 
 /** Whether an error without a specific code matches a message pattern. */
-export function hasPdMessage(error: unknown, about: PdMessageKind): boolean {
+export function hasPdMessage(error: unknown, context: PdMessageKind): boolean {
   const text = ambiguousMessage(error);
-  return text !== "" && MESSAGES[about].words.some((words) => words.every((word) => text.includes(word)));
+  return text !== "" &&
+    MESSAGE_RULES[context].words.some((words) => words.every((substring) => text.includes(substring)));
 }
 
 /** Whether PD returned only a generic error code. */
-export function isUncoded(error: unknown): boolean {
+export function hasGenericCode(error: unknown): boolean {
   return ambiguousMessage(error) !== "" && !(error instanceof RpcError && error.code !== GRPC.UNKNOWN);
 }
 
 /** Returns the first message rule that matches the error, if any. */
-function messageRowOf(error: unknown): MessageRow | undefined {
-  const name = (Object.keys(MESSAGES) as PdMessageKind[]).find((about) => hasPdMessage(error, about));
-  return name === undefined ? undefined : MESSAGES[name];
+function messageRuleOf(error: unknown): MessageRule | undefined {
+  const name = (Object.keys(MESSAGE_RULES) as PdMessageKind[]).find((context) =>
+    hasPdMessage(error, context)
+  );
+  return name === undefined ? undefined : MESSAGE_RULES[name];
 }
 
 /** Returns the message of an error with an ambiguous code, or "" if the code is specific. */
@@ -235,28 +238,28 @@ const AMBIGUOUS_CODES: ReadonlySet<number> = new Set<number>([
 ]);
 
 const CODE_OF_TYPE: ReadonlyMap<number, PdErrorCode> = new Map(
-  (Object.keys(ROWS) as PdErrorCode[]).map((code) => [ErrorType[code], code]),
+  (Object.keys(HEADER_ERROR_RULES) as PdErrorCode[]).map((code) => [ErrorType[code], code]),
 );
 
 /** Converts a header error to a `PdError`; undefined if the response succeeded. */
 export function errorOfHeader(
   error: PdHeaderError | undefined,
-  about: { readonly method: string; readonly address: string },
+  context: { readonly method: string; readonly address: string },
 ): PdError | undefined {
   if (error === undefined || error.type === ErrorType.OK) return undefined;
   // Treat an unrecognized type as UNKNOWN.
   const code = CODE_OF_TYPE.get(error.type) ?? "UNKNOWN";
   const detail = error.message === "" ? code : `${code}: ${error.message}`;
-  return new PdError(code, `RPC error (${about.method} to ${about.address}): PD returned ${detail}`);
+  return new PdError(code, `RPC error (${context.method} to ${context.address}): PD returned ${detail}`);
 }
 
 /** Parses the JSON body of an HTTP response. Throws on an error status or invalid JSON. */
 export function parseHttpResponse(
   { status, body }: HttpReply,
-  about: { readonly method: string; readonly address: string },
+  context: { readonly method: string; readonly address: string },
 ): unknown {
   const text = new TextDecoder().decode(body).trim();
-  const what = `RPC error (${about.method} to ${about.address})`;
+  const messagePrefix = `RPC error (${context.method} to ${context.address})`;
   let response: unknown;
   try {
     response = text === "" ? undefined : parseBigJson(text);
@@ -264,21 +267,24 @@ export function parseHttpResponse(
     if (status < 300) {
       // PD acknowledges some updates in plain text.
       if (!/^[[{]/.test(text)) return text;
-      throw new TikvError("protocol", `${what}: the response is not valid JSON`, { cause });
+      throw new TikvError("protocol", `${messagePrefix}: the response is not valid JSON`, { cause });
     }
     // The HTTP router's response to an unknown route, as opposed to a missing resource.
-    const isUnknown = status === 404 && text === "404 page not found";
-    const detail = isUnknown ? "PD does not support this request" : `PD returned ${status}: ${text}`;
-    throw new PdHttpError(status, `${what}: ${detail}`, isUnknown ? "unsupported" : undefined);
+    const isUnknownRoute = status === 404 && text === "404 page not found";
+    const detail = isUnknownRoute ? "PD does not support this request" : `PD returned ${status}: ${text}`;
+    throw new PdHttpError(status, `${messagePrefix}: ${detail}`, isUnknownRoute ? "unsupported" : undefined);
   }
   if (status < 300) return response;
   const detail = typeof response === "string" ? response : text;
-  throw new PdHttpError(status, `${what}: PD returned ${status}${detail === "" ? "" : `: ${detail}`}`);
+  throw new PdHttpError(
+    status,
+    `${messagePrefix}: PD returned ${status}${detail === "" ? "" : `: ${detail}`}`,
+  );
 }
 
 /** Classifies the error of one attempt. */
 export function actionOf(error: unknown): PdAction {
-  const text = messageRowOf(error);
+  const text = messageRuleOf(error);
   if (text !== undefined) return text.action;
   if (error instanceof PdError) return error.action;
   if (error instanceof PdHttpError) return ACTION_OF_STATUS[error.status] ?? "fail";
@@ -292,12 +298,12 @@ export function actionOf(error: unknown): PdAction {
 
 /** Whether an error suggests that PD, or a proxy in front of it, is overloaded. */
 export function isOverload(error: unknown): boolean {
-  if (error instanceof RpcError) return OVERLOADED.has(error.code);
+  if (error instanceof RpcError) return OVERLOAD_CODES.has(error.code);
   return TikvError.is(error) && error.kind === "timeout";
 }
 
 /** As in PD's Go client (`isOverloaded` in `client/pkg/utils/grpcutil/grpcutil.go` at a186e0cc). */
-const OVERLOADED: ReadonlySet<number> = new Set<number>([
+const OVERLOAD_CODES: ReadonlySet<number> = new Set<number>([
   GRPC.DEADLINE_EXCEEDED,
   GRPC.UNAVAILABLE,
   GRPC.RESOURCE_EXHAUSTED,
@@ -311,7 +317,7 @@ export function isUnreachable(error: unknown): boolean {
 
 /** Whether a write that failed with this error may still have been applied. */
 export function mayHaveApplied(error: unknown): boolean {
-  if (messageRowOf(error)?.mayBeApplied === true) return true;
+  if (messageRuleOf(error)?.mayBeApplied === true) return true;
   if (error instanceof PdHttpError) return error.status === 502 || error.status === 504;
   if (!(error instanceof RpcError)) return false;
   if (error.origin !== "peer") return error.isMaybeExecuted;
@@ -348,9 +354,9 @@ export function isUnimplemented(error: unknown): boolean {
  */
 export function waitBeforeRetry(operation: Operation, cause: unknown): Promise<void> {
   const { random } = operation.environment;
-  const maxMs = nextWaitMs(LONGEST, { attempts: 0, lastMs: 0, random });
+  const maxMs = nextWaitMs(PD_RETRY_BACKOFF, { attempts: 0, lastMs: 0, random });
   return operation.backoffs.wait("pdRPC", cause, { maxMs });
 }
 
 /** Equals the first delay of client-go's `BoPDRPC`. Unlike there, it does not grow to 3 s. */
-const LONGEST = { baseMs: 500, capMs: 500, jitter: "equal", exhausted: "connection" } as const;
+const PD_RETRY_BACKOFF = { baseMs: 500, capMs: 500, jitter: "equal", exhausted: "connection" } as const;

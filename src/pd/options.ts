@@ -96,7 +96,7 @@ export interface PdSettings extends Settings {
 }
 
 export function resolvePdSettings(options: PdOptions): PdSettings {
-  const checked = PD.read("the options", options);
+  const checked = PD_OPTIONS.read("the options", options);
   return { ...checked, ...settingsOf({ ...CLIENT.read("the options", {}), ...checked }) };
 }
 
@@ -104,14 +104,16 @@ export function resolvePdSettings(options: PdOptions): PdSettings {
 export function checkUpdate(
   options: PdDynamicOptions,
 ): Partial<schema.Checked<CurrentOptions<PdDynamicOptions>>> {
-  const checked = Object.entries(DYNAMIC.read("the options to update", options));
+  const checked = Object.entries(DYNAMIC_OPTIONS.read("the options to update", options));
   const aliases: schema.Aliases = RENAMED_OPTIONS;
-  const given = [...DYNAMIC.names].filter((name) => options[name as keyof PdDynamicOptions] !== undefined)
+  const providedNames = [...DYNAMIC_OPTIONS.names].filter((name) =>
+    options[name as keyof PdDynamicOptions] !== undefined
+  )
     .map((name) => aliases[name] ?? name);
-  return Object.fromEntries(checked.filter(([name]) => given.includes(name)));
+  return Object.fromEntries(checked.filter(([name]) => providedNames.includes(name)));
 }
 
-const PD = schema.object<
+const PD_OPTIONS = schema.object<
   CurrentOptions<PdOptions>,
   Pick<CheckedClientOptions, keyof PdOptions & keyof CurrentOptions>
 >({
@@ -146,7 +148,7 @@ const PD = schema.object<
   transport: schema.asGiven((_, transport) => checkTransport(transport)),
 }, RENAMED_OPTIONS);
 
-const DYNAMIC = schema.object<CurrentOptions<PdDynamicOptions>>(
-  PD.pick("tsoBatchWaitMs", "tsoConcurrency", "tsoFollowerProxy", "allowFollowers"),
+const DYNAMIC_OPTIONS = schema.object<CurrentOptions<PdDynamicOptions>>(
+  PD_OPTIONS.pick("tsoBatchWaitMs", "tsoConcurrency", "tsoFollowerProxy", "allowFollowers"),
   RENAMED_OPTIONS,
 );

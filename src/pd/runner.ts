@@ -25,10 +25,10 @@ export function runnerOf(
     name: string,
     options: O,
     work: (call: PdOperationCall, checked: S) => Promise<T>,
-    own?: schema.Schema<O, S>,
+    optionsSchema?: schema.Schema<O, S>,
   ): Promise<T> => {
     // Without a schema, `S` is `CallOptions`.
-    const checked = (own ?? PLAIN).ofCall(options) as S;
+    const checked = (optionsSchema ?? CALL_OPTIONS).ofCall(options) as S;
     const result = await runOperation(client, { name, options, defaults: {} }, (operation) => {
       link.scope.throwIfClosed();
       return work({ deadline: operation.deadline, operation }, checked);
@@ -57,4 +57,4 @@ export async function pdStep<T>(
   }
 }
 
-const PLAIN = schema.call<CallOptions>({});
+const CALL_OPTIONS = schema.call<CallOptions>({});

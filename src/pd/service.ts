@@ -14,7 +14,7 @@ import { headerOf, PdLink } from "./connection/link.ts";
 import { ServiceModeCache } from "./microservices/service_mode.ts";
 import { RESOURCE_MANAGERS, ROUTERS, ServiceNodes } from "./microservices/service_nodes.ts";
 import { TsoSource } from "./tso/source.ts";
-import { type SnapshotBound, SnapshotBounds } from "./api/safe_points.ts";
+import { SafePointLoader, type SnapshotBound } from "./api/safe_points.ts";
 import { Tso } from "./tso/tso.ts";
 import type { Operation } from "../async/operation/operation.ts";
 import type { ApiKeyCodec } from "../codec/keyspace.ts";
@@ -39,7 +39,7 @@ export interface PdCore {
   readonly mode: ServiceModeCache;
   /** Returns the keyspace's TSO client, which its views share. */
   timestampsOf(keyspaceId: number): Tso;
-  readonly bounds: SnapshotBounds;
+  readonly bounds: SafePointLoader;
   readonly running: InFlightCalls | undefined;
   readonly storage: StorageCalls;
   /** The resource manager microservice, if deployed. */
@@ -72,7 +72,7 @@ export async function openPdCore(options: PdCoreOptions, deadline: Deadline): Pr
     prefetch(link, options, deadline);
     link.members.start(await discover(link.members, operation, settings));
     // The prefetched responses may predate this leader's election.
-    if (operation.attempts > 1) link.early.clear();
+    if (operation.attempts > 1) link.prefetched.clear();
   } catch (error) {
     link.close();
     await options.onClose?.();
@@ -82,10 +82,10 @@ export async function openPdCore(options: PdCoreOptions, deadline: Deadline): Pr
   const mode = new ServiceModeCache(link);
   const storage = new StorageCalls(link);
   const resourceManagers = new ServiceNodes(link, { mode, storage, kind: RESOURCE_MANAGERS });
-  const timestamps = new Map<number, Tso>();
+  const tsoClients = new Map<number, Tso>();
   const timestampsOf = (keyspaceId: number): Tso => {
-    const tso = timestamps.get(keyspaceId) ?? new Tso(link, new TsoSource(link, mode, keyspaceId));
-    timestamps.set(keyspaceId, tso);
+    const tso = tsoClients.get(keyspaceId) ?? new Tso(link, new TsoSource(link, mode, keyspaceId));
+    tsoClients.set(keyspaceId, tso);
     return tso;
   };
   let closing: Promise<void> | undefined;
@@ -94,7 +94,7 @@ export async function openPdCore(options: PdCoreOptions, deadline: Deadline): Pr
     link,
     mode,
     timestampsOf,
-    bounds: new SnapshotBounds(link),
+    bounds: new SafePointLoader(link),
     running: options.running,
     storage,
     support: {
@@ -106,7 +106,7 @@ export async function openPdCore(options: PdCoreOptions, deadline: Deadline): Pr
     close: () =>
       closing ??= (async () => {
         // Reject the TSO waiters before closing the link that they wait on.
-        for (const tso of timestamps.values()) tso.close();
+        for (const tso of tsoClients.values()) tso.close();
         link.close();
         await options.onClose?.();
       })(),
@@ -123,8 +123,8 @@ function prefetch(link: PdLink, options: PdCoreOptions, deadline: Deadline): voi
   const { prefetchKeyspace: name, endpoints, settings: { expectClusterId, pdTimeoutMs } } = options;
   if (name === undefined || expectClusterId === undefined) return;
   const target = { seeds: endpoints.addresses, deadline: deadline.within(pdTimeoutMs) };
-  link.early.send(compact.PD_GetClusterInfo, {}, target);
-  link.early.send(compact.Keyspace_LoadKeyspace, { header: headerOf(expectClusterId), name }, target);
+  link.prefetched.send(compact.PD_GetClusterInfo, {}, target);
+  link.prefetched.send(compact.Keyspace_LoadKeyspace, { header: headerOf(expectClusterId), name }, target);
 }
 
 /**

@@ -10,11 +10,11 @@ import {
   costOfResponse,
   type RequestSize,
   type ResponseSize,
+  ruV2Of,
   sumOfCosts,
-  version2Of,
   wireConsumption,
 } from "../pd/resource_control/request_units.ts";
-import type { ResourceBudgets } from "../pd/resource_control/resource_budgets.ts";
+import type { ResourceGroupsController } from "../pd/resource_control/resource_budgets.ts";
 import type { Version2Weights } from "../config/client_options.ts";
 import { noObserver, type Observer } from "../observe/events.ts";
 import type { Region } from "../region/cache/region.ts";
@@ -46,7 +46,7 @@ export interface BudgetedOptions {
 /** Throttles requests whose resource group is out of request units, and charges their cost. */
 export function budgetedSender(
   sender: RequestSender,
-  budgets: ResourceBudgets,
+  budgets: ResourceGroupsController,
   { observe = noObserver, zone, version2 }: BudgetedOptions,
 ): RequestSender {
   return {
@@ -81,7 +81,7 @@ export function budgetedSender(
         }
       };
       if (request.command.cost.endsLocks) budget.charge(cost);
-      else await waitForTokens(budget.take(cost, operation));
+      else await waitForTokens(budget.acquire(cost, operation));
       const units = { read: cost.rRU, write: cost.wRU, version2: 0, waitMs: clock.now() - startedAt };
       request.units = units;
       const { storeId } = region.leader;
@@ -169,7 +169,7 @@ function sizeOfResponse(
     processMs: timeDetailV2 === undefined
       ? Number(timeDetail?.processWallTimeMs ?? 0n)
       : Number(timeDetailV2.processWallTimeNs) / 1_000_000,
-    version2: details === undefined ? 0 : version2Of(details, weights, { isWrite }),
+    version2: details === undefined ? 0 : ruV2Of(details, weights, { isWrite }),
   };
 }
 

@@ -2,7 +2,7 @@
 
 import { EMPTY } from "../bytes/concat.ts";
 import type { Clock } from "../async/time/clock.ts";
-import { encodeAll, type Encoded } from "../async/time/time_slice.ts";
+import { encodeAll, type EncodedItems } from "../async/time/time_slice.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
 import { type Coding, iterable, type KeyIn, type ValueIn } from "../codec/coding.ts";
 import { checkNames } from "../config/checks.ts";
@@ -32,7 +32,7 @@ export class ViewEncoder<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
     return assertKeySize(this.#scope.session.settings, this.#coding.encodeKeyBriefly(key));
   }
 
-  keys(keys: Iterable<KeyIn<K>>): Encoded<Uint8Array> {
+  keys(keys: Iterable<KeyIn<K>>): EncodedItems<Uint8Array> {
     return encodeAll(iterable(keys, "keys"), (key) => this.briefKey(key), this.#clock);
   }
 
@@ -49,7 +49,7 @@ export class ViewEncoder<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
     return entry;
   }
 
-  entries(entries: Iterable<PutEntry<K, V>>, defaultTtl: bigint): Encoded<RawBatchEntry> {
+  entries(entries: Iterable<PutEntry<K, V>>, defaultTtl: bigint): EncodedItems<RawBatchEntry> {
     return encodeAll(iterable(entries, "entries"), (entry) => this.putEntry(entry, defaultTtl), this.#clock);
   }
 

@@ -43,14 +43,14 @@ import { ifRevealed } from "../bytes/redact.ts";
 import { type ErrorContext, TikvError, UndeterminedError } from "../errors.ts";
 import { RpcError } from "../rpc/grpc_status.ts";
 import { onLostProposal, settleByResponse } from "./failure/undetermined.ts";
-import { applyEffect, epochsOf } from "./failure/effects.ts";
-import { type Region, unusableReason } from "./cache/region.ts";
+import { applyEffect, compareEpochs } from "./failure/effects.ts";
+import { type Region, unavailableReason } from "./cache/region.ts";
 import { regionErrorOf } from "./failure/reply_error.ts";
 import {
   classify,
   fieldOf,
   REGION_ERRORS,
-  type RegionErrorFacts,
+  type RegionErrorContext,
   type RegionErrorName,
 } from "./failure/region_error.ts";
 import { ReplicaSelector, type ReplicaTarget } from "./replica/selector.ts";
@@ -119,26 +119,29 @@ export class RegionCall<I, O> {
     return await this.#retryLoop(undefined, undefined);
   }
 
-  async #retryLoop(last: ReplicaTarget | undefined, decision: RetryDecision | undefined): Promise<O | Stale> {
+  async #retryLoop(
+    lastTarget: ReplicaTarget | undefined,
+    decision: RetryDecision | undefined,
+  ): Promise<O | Stale> {
     const { region, operation } = this.#args;
     for (;;) {
       // A concurrent request may have invalidated the region.
       if (decision?.next === "relocate" || (!region.isValid && !this.#mayUseInvalid)) {
         return await this.#returnStale(decision);
       }
-      const target = decision?.next === "same" && last !== undefined
-        ? this.#selector.again(last)
+      const target = decision?.next === "same" && lastTarget !== undefined
+        ? this.#selector.retry(lastTarget)
         : this.#selector.next();
       if (target === undefined) return await this.#returnStale(decision);
       if (!target.replica.peer.store.hasAddress) {
         this.#options.regions.invalidate(region, "store-not-found");
         return await this.#returnStale(decision);
       }
-      await this.#backOffBefore(target, last, decision);
-      const outcome = await this.#try(target);
+      await this.#backOffBefore(target, lastTarget, decision);
+      const outcome = await this.#sendAttempt(target);
       const reply = this.#accept(target, outcome);
       if (reply !== undefined) return reply.value;
-      last = target;
+      lastTarget = target;
       decision = await this.#onFailure(target, outcome);
       operation.deadline.throwIfExpired(`send ${this.#args.request.command.name}`);
     }
@@ -149,7 +152,7 @@ export class RegionCall<I, O> {
   // busy loop until the deadline.
   async #backOffBefore(
     target: ReplicaTarget,
-    last: ReplicaTarget | undefined,
+    lastTarget: ReplicaTarget | undefined,
     decision: RetryDecision | undefined,
   ): Promise<void> {
     const { replica } = target;
@@ -160,13 +163,13 @@ export class RegionCall<I, O> {
       await this.#backOff(pending.backoff, pending.cause);
     } else if (
       decision?.hasWaited === false &&
-      (last?.replica === replica || this.#immediateRetries > MAX_IMMEDIATE_RETRIES)
+      (lastTarget?.replica === replica || this.#immediateRetries > MAX_IMMEDIATE_RETRIES)
     ) {
       await this.#backOff("regionScheduling", decision.cause);
     }
   }
 
-  async #try(target: ReplicaTarget): Promise<AttemptOutcome<O>> {
+  async #sendAttempt(target: ReplicaTarget): Promise<AttemptOutcome<O>> {
     const { region, request, operation } = this.#args;
     this.#attempts++;
     // Throws synchronously if nothing was sent, so that only send errors are caught below.
@@ -185,12 +188,12 @@ export class RegionCall<I, O> {
       return { error };
     } finally {
       if (request.options.route?.mode === "prefer-leader") {
-        this.#options.stores.recordRead(target.replica.peer.store, this.#sinceSent());
+        this.#options.stores.recordRead(target.replica.peer.store, this.#elapsedSinceSendMs());
       }
     }
   }
 
-  #sinceSent(): number {
+  #elapsedSinceSendMs(): number {
     return this.#options.settings.environment.clock.now() - this.#args.request.sentAt;
   }
 
@@ -229,7 +232,7 @@ export class RegionCall<I, O> {
   }
 
   async #onFailure(target: ReplicaTarget, outcome: AttemptOutcome<O>): Promise<RetryDecision> {
-    const durationMs = this.#sinceSent();
+    const durationMs = this.#elapsedSinceSendMs();
     target.replica.attemptedMs += durationMs;
     this.#args.operation.noteFailure({
       method: this.#args.request.command.name,
@@ -252,11 +255,11 @@ export class RegionCall<I, O> {
     const { request, operation } = this.#args;
     const { command } = request;
     const { deadline } = operation;
-    const isLost = command.isWrite && (deadline.isAbortReason(error) || isMaybeExecuted(error));
-    if (isLost) operation.markUndetermined("open");
+    const isResponseLost = command.isWrite && (deadline.isAbortReason(error) || isMaybeExecuted(error));
+    if (isResponseLost) operation.markUndetermined("open");
     // After an abort or an expired deadline, neither retry nor probe the store.
     if (deadline.isAborted) throw deadline.signal?.reason;
-    if (isLost && !command.isIdempotent) {
+    if (isResponseLost && !command.isIdempotent) {
       throw new UndeterminedError(`Outcome of ${command.name} is undetermined: the response was lost`, {
         cause: error,
         context: this.#context(target),
@@ -323,7 +326,7 @@ export class RegionCall<I, O> {
 
   async #onRegionError(target: ReplicaTarget, error: RegionError): Promise<RetryDecision> {
     const { region, operation } = this.#args;
-    const name = classify(error, this.#factsOf(target, error));
+    const name = classify(error, this.#errorContextOf(target, error));
     const row = REGION_ERRORS[name];
     this.#emitRegionError(target, fieldOf(error, name));
     const cause = this.#errorOf(name, target, error);
@@ -341,7 +344,7 @@ export class RegionCall<I, O> {
     const { command } = this.#args.request;
     const { mayBeCommitted } = row;
     if (mayBeCommitted !== undefined && command.isWrite) {
-      const elapsedMs = this.#sinceSent();
+      const elapsedMs = this.#elapsedSinceSendMs();
       const context = this.#context(target);
       onLostProposal({ command, mayBeCommitted, elapsedMs, cause, context }, operation);
     }
@@ -368,7 +371,7 @@ export class RegionCall<I, O> {
     return { reason: name, next, cause, hasWaited, hasRegions };
   }
 
-  #factsOf(target: ReplicaTarget, error: RegionError): RegionErrorFacts {
+  #errorContextOf(target: ReplicaTarget, error: RegionError): RegionErrorContext {
     const { region, request } = this.#args;
     return {
       isWrite: request.command.isWrite,
@@ -377,11 +380,11 @@ export class RegionCall<I, O> {
       hasBusyThreshold: target.busyThresholdMs > 0,
       isLeaderUntried: this.#selector.leader.attempts === 0,
       hint: this.#hintOf(error),
-      epochs: epochsOf(region, error),
+      epochs: compareEpochs(region, error),
     };
   }
 
-  #hintOf(error: RegionError): RegionErrorFacts["hint"] {
+  #hintOf(error: RegionError): RegionErrorContext["hint"] {
     const leader = error.notLeader?.leader;
     if (leader === undefined || leader.id === 0n) return "none";
     const { region } = this.#args;
@@ -394,7 +397,7 @@ export class RegionCall<I, O> {
     const { region } = this.#args;
     const { regions, stores, settings } = this.#options;
     const cause = decision?.cause ??
-      new TikvError("region-unavailable", unusableReason(region), {
+      new TikvError("region-unavailable", unavailableReason(region), {
         context: { regionId: region.id },
       });
     if (decision?.next !== "relocate") {
@@ -456,7 +459,7 @@ export class RegionCall<I, O> {
     const { request, region } = this.#args;
     const { kind } = REGION_ERRORS[name];
     // Both the message and the fields may contain user keys.
-    const cause = namesKeys(error) ? ifRevealed(error, this.#options.settings.revealKeys) : error;
+    const cause = containsKeys(error) ? ifRevealed(error, this.#options.settings.revealKeys) : error;
     const detail = error.message === "" || cause === undefined ? name : `${name}: ${error.message}`;
     const message = `Region error (${request.command.name} in region ${region.id}): ${detail}`;
     const options = { context: this.#context(target), cause };
@@ -472,7 +475,7 @@ export class RegionCall<I, O> {
   }
 }
 
-function namesKeys({ keyNotInRegion, epochNotMatch, bucketVersionNotMatch }: RegionError): boolean {
+function containsKeys({ keyNotInRegion, epochNotMatch, bucketVersionNotMatch }: RegionError): boolean {
   return keyNotInRegion !== undefined || bucketVersionNotMatch !== undefined ||
     (epochNotMatch !== undefined && epochNotMatch.currentRegions.length > 0);
 }

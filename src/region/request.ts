@@ -21,7 +21,7 @@ import {
   HIGH_PRIORITY,
 } from "../rpc/commands/context.ts";
 import type { StoreClient } from "../rpc/store/client.ts";
-import type { PeerContext, ReadKind, Region, RegionPeer } from "./cache/region.ts";
+import type { PeerContext, ReadType, Region, RegionPeer } from "./cache/region.ts";
 import type { RegionCache } from "./cache/regions.ts";
 import type { ReadRoute } from "./replica/selector.ts";
 import type { RegionLoader } from "./cache/loader.ts";
@@ -52,11 +52,11 @@ export interface RequestOptions {
   /** Whether some of the request's keys were already sent, for example before a region split. */
   readonly isRetry?: boolean | undefined;
   /** Receives responses that arrive after their attempt was abandoned. */
-  readonly late?: LateResponses | undefined;
+  readonly late?: LateResponseHandler | undefined;
 }
 
 /** Observes the outcome of abandoned attempts, which TiKV keeps executing after the client stops waiting. */
-export interface LateResponses {
+export interface LateResponseHandler {
   /** How long to wait for a response, measured from sending the attempt. */
   readonly withinMs: number;
   /**
@@ -78,9 +78,9 @@ export interface RegionRequest<I, O> {
   /** Clock time of the last attempt. */
   sentAt: number;
   /** The first attempt's read type, such as `stale_follower`. Set only if there is a `request_source`. */
-  firstRead?: string | undefined;
+  firstReadType?: string | undefined;
   /** Set if resource control is enabled. */
-  units?: SpentUnits | undefined;
+  units?: ConsumedUnits | undefined;
   /** The encoded `penalty` of the resource control context: the group's consumption on other stores. */
   penalty?: Uint8Array | undefined;
   /** If set, receives a record of each attempt. */
@@ -88,7 +88,7 @@ export interface RegionRequest<I, O> {
 }
 
 /** The request units charged to a request's resource group. */
-export interface SpentUnits extends RequestUnits {
+export interface ConsumedUnits extends RequestUnits {
   /** Time spent throttled. */
   readonly waitMs: number;
   /** The total in RU v2. */
@@ -128,7 +128,7 @@ export interface RegionAttempt<I, O> {
   readonly peer: RegionPeer;
   readonly request: RegionRequest<I, O>;
   readonly operation: Operation;
-  readonly kind?: ReadKind | undefined;
+  readonly kind?: ReadType | undefined;
   readonly busyThresholdMs?: number | undefined;
   /** The peer whose store forwards the request to `peer`. */
   readonly proxy?: RegionPeer | undefined;
@@ -149,9 +149,9 @@ export function attempt<I, O>(
   const { deadline } = operation;
   const now = clock.now();
   if (deadline.isAborted || now >= deadline.at) deadline.throwIfExpired(`send ${command.name}`);
-  const first = request.isRetry ? undefined : request.options.firstAttemptTimeoutMs;
-  const timeoutMs = first ?? timeoutOf(options, command);
-  const endsFirst = now + timeoutMs < deadline.at;
+  const firstTimeoutMs = request.isRetry ? undefined : request.options.firstAttemptTimeoutMs;
+  const timeoutMs = firstTimeoutMs ?? timeoutOf(options, command);
+  const attemptTimesOutFirst = now + timeoutMs < deadline.at;
   const body = request.encoded ??= encodeBody(request);
   const { requestTrace } = options.settings;
   const fields = fieldsOf(request, region.leader === peer ? "leader" : "follower", kind);
@@ -160,7 +160,7 @@ export function attempt<I, O>(
     peer,
     fields: requestTrace === undefined ? fields : withTrace(fields, requestTrace(span?.traceId)),
     // Lets TiKV drop the request once the client has stopped waiting.
-    maxExecutionMs: endsFirst ? timeoutMs : Math.max(1, Math.floor(deadline.at - now)),
+    maxExecutionMs: attemptTimesOutFirst ? timeoutMs : Math.max(1, Math.floor(deadline.at - now)),
     isRetry: request.isRetry,
     kind,
     busyThresholdMs,
@@ -170,14 +170,14 @@ export function attempt<I, O>(
   request.sentAt = now;
   operation.attempts++;
   const address = peer.store.address;
-  const ref = proxy === undefined ? peer.store : proxy.store;
+  const targetStore = proxy === undefined ? peer.store : proxy.store;
   const { late } = request.options;
-  const sent = { context, body, plain: request.body };
-  const ends = endsFirst
+  const args = { context, body, plain: request.body };
+  const attemptDeadline = attemptTimesOutFirst
     ? new Deadline(clock, now + timeoutMs, deadline.signal, deadline.startedAt)
     : deadline;
-  const response = options.client.call(ref, command, sent, {
-    deadline: late === undefined ? ends : new Deadline(clock, now + late.withinMs, undefined, now),
+  const response = options.client.call(targetStore, command, args, {
+    deadline: late === undefined ? attemptDeadline : new Deadline(clock, now + late.withinMs, undefined, now),
     signal: deadline.signal,
     operation: operation.name,
     attempt: operation.attempts,
@@ -195,7 +195,11 @@ export function attempt<I, O>(
     onSent: span === undefined ? undefined : () => span.mark("sent"),
   });
   if (late === undefined) return response;
-  return raceDeadline(response, { deadline: ends, what: `call ${command.name} at ${address}`, late });
+  return raceDeadline(response, {
+    deadline: attemptDeadline,
+    what: `call ${command.name} at ${address}`,
+    late,
+  });
 }
 
 function encodeBody<I, O>({ command, body }: RegionRequest<I, O>): EncodedMessage {
@@ -208,24 +212,24 @@ function raceDeadline<O>(
   { deadline, what, late }: {
     readonly deadline: Deadline;
     readonly what: string;
-    readonly late: LateResponses;
+    readonly late: LateResponseHandler;
   },
 ): Promise<O> {
   return new Promise((resolve, reject) => {
     let isDone = false;
-    const end = (reason: unknown): void => {
+    const abandon = (reason: unknown): void => {
       if (isDone) return;
       isDone = true;
       late.take(response);
       reject(reason);
     };
-    const stop = deadline.onExpired(what, end);
+    const stop = deadline.onExpired(what, abandon);
     response.then((reply) => {
       stop();
       resolve(reply);
     }, (error) => {
       stop();
-      end(error);
+      abandon(error);
     });
   });
 }
@@ -235,19 +239,19 @@ function raceDeadline<O>(
 function fieldsOf<I, O>(
   request: RegionRequest<I, O>,
   role: "leader" | "follower",
-  kind: ReadKind,
+  kind: ReadType,
 ): ContextFields | undefined {
   const { penalty, command, options: { context } } = request;
-  const own = command.origin === "tidb"
+  const baseFields = command.origin === "tidb"
     ? { requestOrigin: RequestOrigin.RequestOriginTiDB, ...context }
     : context;
-  const fields = penalty === undefined ? own : { ...own, resourceGroupPenalty: penalty };
+  const fields = penalty === undefined ? baseFields : { ...baseFields, resourceGroupPenalty: penalty };
   const source = fields?.requestSource;
   if (source === undefined || source === "") return fields;
-  const read = kind === "stale" ? `stale_${role}` : role;
-  if (!request.isRetry) request.firstRead = read;
-  const how = request.isRetry ? `retry_${request.firstRead ?? read}_${role}` : read;
-  return { ...fields, requestSource: `${how}_${source}` };
+  const readType = kind === "stale" ? `stale_${role}` : role;
+  if (!request.isRetry) request.firstReadType = readType;
+  const sourcePrefix = request.isRetry ? `retry_${request.firstReadType ?? readType}_${role}` : readType;
+  return { ...fields, requestSource: `${sourcePrefix}_${source}` };
 }
 
 function withTrace(
@@ -263,23 +267,23 @@ interface ContextInput {
   readonly fields: ContextFields | undefined;
   readonly maxExecutionMs: number;
   readonly isRetry: boolean;
-  readonly kind: ReadKind;
+  readonly kind: ReadType;
   readonly busyThresholdMs: number;
 }
 
 // Consecutive requests to a peer usually have the same context, so its encoding is cached.
-function contextOf(options: SenderOptions, parts: ContextInput): Uint8Array {
-  const { region, peer, fields, maxExecutionMs, isRetry, kind, busyThresholdMs } = parts;
+function contextOf(options: SenderOptions, input: ContextInput): Uint8Array {
+  const { region, peer, fields, maxExecutionMs, isRetry, kind, busyThresholdMs } = input;
   const bucketsVersion = region.buckets?.version;
-  const kept = region.hot?.contexts.find(({ store }) => store === peer.store);
-  const isUsual = !isRetry && busyThresholdMs === 0 && fields === undefined;
+  const cached = region.recent?.contexts.find(({ store }) => store === peer.store);
+  const isCacheable = !isRetry && busyThresholdMs === 0 && fields === undefined;
   if (
-    isUsual && kept !== undefined && kept.kind === kind && kept.maxExecutionMs === maxExecutionMs &&
-    kept.bucketsVersion === bucketsVersion
+    isCacheable && cached !== undefined && cached.kind === kind && cached.maxExecutionMs === maxExecutionMs &&
+    cached.bucketsVersion === bucketsVersion
   ) {
-    return kept.usual;
+    return cached.firstAttempt;
   }
-  const fixed = kept?.fixed ?? encodeRegionContext({
+  const fixed = cached?.fixed ?? encodeRegionContext({
     regionId: region.id,
     confVer: region.confVer,
     version: region.version,
@@ -287,7 +291,7 @@ function contextOf(options: SenderOptions, parts: ContextInput): Uint8Array {
     clusterId: options.clusterId,
     ...options.api.context,
   });
-  const added = encodeFields({
+  const variableFields = encodeFields({
     ...fields,
     maxExecutionDurationMs: Number.isFinite(maxExecutionMs) ? Math.ceil(maxExecutionMs) : 0,
     isRetryRequest: isRetry,
@@ -296,20 +300,20 @@ function contextOf(options: SenderOptions, parts: ContextInput): Uint8Array {
     staleRead: kind === "stale",
     busyThresholdMs,
   });
-  const whole = concatBytes(fixed, added);
-  if (kept === undefined || (isUsual && maxExecutionMs === options.settings.attemptTimeoutMs)) {
-    const usual = isUsual ? whole : fixed;
+  const encoded = concatBytes(fixed, variableFields);
+  if (cached === undefined || (isCacheable && maxExecutionMs === options.settings.attemptTimeoutMs)) {
+    const firstAttempt = isCacheable ? encoded : fixed;
     const context: PeerContext = {
       store: peer.store,
       fixed,
-      usual,
+      firstAttempt,
       kind,
-      maxExecutionMs: isUsual ? maxExecutionMs : -1,
+      maxExecutionMs: isCacheable ? maxExecutionMs : -1,
       bucketsVersion,
     };
     options.regions.keepContext(region, context);
   }
-  return whole;
+  return encoded;
 }
 
 function timeoutOf({ settings }: SenderOptions, command: { readonly isLong?: boolean | undefined }): number {
@@ -317,31 +321,31 @@ function timeoutOf({ settings }: SenderOptions, command: { readonly isLong?: boo
 }
 
 /** Calls {@linkcode attempt}, in a span if the operation is traced. */
-export function sendAttempt<I, O>(options: SenderOptions, sent: RegionAttempt<I, O>): Promise<O> {
-  const { tracing } = sent.operation;
-  return tracing === undefined ? attempt(options, sent) : traced(tracing, options, sent);
+export function sendAttempt<I, O>(options: SenderOptions, args: RegionAttempt<I, O>): Promise<O> {
+  const { tracing } = args.operation;
+  return tracing === undefined ? attempt(options, args) : sendTraced(tracing, options, args);
 }
 
-function traced<I, O>(tracing: Tracing, options: SenderOptions, sent: RegionAttempt<I, O>): Promise<O> {
-  const { request, operation } = sent;
-  let unsent: { readonly error: unknown } | undefined;
+function sendTraced<I, O>(tracing: Tracing, options: SenderOptions, args: RegionAttempt<I, O>): Promise<O> {
+  const { request, operation } = args;
+  let syncFailure: { readonly error: unknown } | undefined;
   const response = tracing.run(request.command.name, {
     isClient: true,
-    attributes: { ...attributesOf(sent), "tikv.attempt": operation.attempts + 1 },
+    attributes: { ...attributesOf(args), "tikv.attempt": operation.attempts + 1 },
     work: (span) => {
       if (span.isRecorded) request.records ??= [];
       try {
-        return annotate(attempt(options, { ...sent, span }), { options, sent, span });
+        return annotate(attempt(options, { ...args, span }), { options, args, span });
       } catch (error) {
-        unsent = { error };
+        syncFailure = { error };
         return Promise.reject(error);
       }
     },
   });
-  if (unsent === undefined) return response;
+  if (syncFailure === undefined) return response;
   // Like `attempt()`, throw synchronously if nothing was sent.
   response.catch(() => {});
-  throw (unsent as { readonly error: unknown }).error;
+  throw (syncFailure as { readonly error: unknown }).error;
 }
 
 function attributesOf<I, O>({ region, peer, proxy, request }: RegionAttempt<I, O>): SpanAttributes {
@@ -357,9 +361,9 @@ function attributesOf<I, O>({ region, peer, proxy, request }: RegionAttempt<I, O
 /** Adds the response's execution details and region error to the span. */
 async function annotate<I, O>(
   response: Promise<O>,
-  { options, sent: { request }, span }: {
+  { options, args: { request }, span }: {
     readonly options: SenderOptions;
-    readonly sent: RegionAttempt<I, O>;
+    readonly args: RegionAttempt<I, O>;
     readonly span: ActiveSpan;
   },
 ): Promise<O> {

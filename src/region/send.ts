@@ -32,10 +32,10 @@ export class RegionSender {
     body: I,
     options: RequestOptions = NO_OPTIONS,
   ): RegionRequest<I, O> {
-    const own = typeof options.context?.resourceGroupTag === "function"
-      ? this.#tagged(options, { method: command.name, request: body })
+    const taggedOptions = typeof options.context?.resourceGroupTag === "function"
+      ? this.#applyTagger(options, { method: command.name, request: body })
       : options;
-    return new UnsentRequest(command, this.#options.api.encodeRequest(command, body), own);
+    return new RegionRequestState(command, this.#options.api.encodeRequest(command, body), taggedOptions);
   }
 
   /**
@@ -83,7 +83,7 @@ export class RegionSender {
     if (regionErrorOf(reply, command) !== undefined) return undefined;
     // A response resolves an earlier attempt's undetermined outcome.
     if (operation.isUndetermined) settleByResponse(command, reply, operation);
-    if (command.quirks.returnsBucketsVersion) noteBuckets(region, reply);
+    if (command.quirks.returnsBucketsVersion) checkBucketsVersion(region, reply);
     return this.#options.api.decodeReply(command, reply);
   }
 
@@ -93,15 +93,15 @@ export class RegionSender {
   }
 
   /** Replaces the `resourceGroupTag` callback with its result for this request. */
-  #tagged(options: RequestOptions, request: TaggedRequest): RequestOptions {
+  #applyTagger(options: RequestOptions, request: TaggedRequest): RequestOptions {
     const { context } = options;
     const tagger = context?.resourceGroupTag;
     let tag: Uint8Array | undefined;
     try {
-      const made = typeof tagger === "function" ? copyTree(tagger(request)) : undefined;
-      tag = asBytes(made);
-      if (made !== tag && tag === undefined) {
-        throw new TypeError(`The callback returned ${nameOf(made)}: expected bytes`);
+      const result = typeof tagger === "function" ? copyTree(tagger(request)) : undefined;
+      tag = asBytes(result);
+      if (result !== tag && tag === undefined) {
+        throw new TypeError(`The callback returned ${nameOf(result)}: expected bytes`);
       }
     } catch (cause) {
       // The tag only affects statistics, so send the request untagged.
@@ -113,7 +113,7 @@ export class RegionSender {
 }
 
 /** A class instead of an object literal, because V8 pretenures literals whose objects survive a scavenge. */
-class UnsentRequest<I, O> implements RegionRequest<I, O> {
+class RegionRequestState<I, O> implements RegionRequest<I, O> {
   readonly command: Descriptor<I, O>;
   readonly body: I;
   readonly options: RequestOptions;
@@ -130,7 +130,7 @@ class UnsentRequest<I, O> implements RegionRequest<I, O> {
 }
 
 /** Schedules a reload if TiKV reports a newer bucket version than the cached one. */
-function noteBuckets(region: Region, reply: unknown): void {
+function checkBucketsVersion(region: Region, reply: unknown): void {
   const { latestBucketsVersion: latest = 0n } = reply as { readonly latestBucketsVersion?: bigint };
   if (latest > (region.buckets?.version ?? 0n)) region.reloadLater();
 }

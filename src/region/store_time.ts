@@ -34,9 +34,9 @@ export function storeTimeOf(
     ...write === undefined ? [] : [writeTimeOf(write)],
   ];
   const reportedMs = msOf(ns?.totalRpcWallTimeNs ?? ms?.totalRpcWallTimeNs);
-  const wholeMs = Math.max(reportedMs, durationOf(parts));
-  if (wholeMs === 0) return undefined;
-  return spanOf({ name: "tikv.RPC", ms: wholeMs, parts }, respondedAt - wholeMs);
+  const totalMs = Math.max(reportedMs, durationOf(parts));
+  if (totalMs === 0) return undefined;
+  return spanOf({ name: "tikv.RPC", ms: totalMs, parts }, respondedAt - totalMs);
 }
 
 interface StorePhase {
@@ -82,7 +82,7 @@ function writeTimeOf(write: WriteDetail): StorePhase {
   };
 }
 
-function msOfPhase({ ms, parts = [] }: StorePhase): number {
+function phaseDurationMs({ ms, parts = [] }: StorePhase): number {
   return ms ?? durationOf(parts);
 }
 
@@ -90,26 +90,26 @@ function msOfPhase({ ms, parts = [] }: StorePhase): number {
 function durationOf(parts: readonly StorePhase[]): number {
   let endMs = 0;
   let longestMs = 0;
-  for (const part of parts) {
-    const partEndMs = endMs + msOfPhase(part);
+  for (const child of parts) {
+    const partEndMs = endMs + phaseDurationMs(child);
     longestMs = Math.max(longestMs, partEndMs);
-    if (part.overlaps !== true) endMs = longestMs;
+    if (child.overlaps !== true) endMs = longestMs;
   }
   return longestMs;
 }
 
 /** Omits phases with zero duration. */
-function spanOf(whole: StorePhase, startedAt: number): FinishedSpan {
+function spanOf(phase: StorePhase, startedAt: number): FinishedSpan {
   const parts: FinishedSpan[] = [];
   let at = startedAt;
   let latest = startedAt;
-  for (const part of whole.parts ?? []) {
-    const durationMs = msOfPhase(part);
-    if (durationMs > 0) parts.push(spanOf(part, at));
+  for (const child of phase.parts ?? []) {
+    const durationMs = phaseDurationMs(child);
+    if (durationMs > 0) parts.push(spanOf(child, at));
     latest = Math.max(latest, at + durationMs);
-    if (part.overlaps !== true) at = latest;
+    if (child.overlaps !== true) at = latest;
   }
-  return { name: whole.name, startedAt, durationMs: msOfPhase(whole), parts };
+  return { name: phase.name, startedAt, durationMs: phaseDurationMs(phase), parts };
 }
 
 function msOf(nanos: bigint | undefined): number {

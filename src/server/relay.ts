@@ -4,7 +4,7 @@
 import { createHash, timingSafeEqual } from "node:crypto";
 import net, { type AddressInfo, type Socket } from "node:net";
 import { type Clock, systemClock } from "../async/time/clock.ts";
-import { oncePer } from "../async/time/once_per.ts";
+import { throttleMessages } from "../async/time/once_per.ts";
 import type { DialTarget } from "../config/client_options.ts";
 import { RELAY_CLOSE, RELAY_PROTOCOL, TOKEN_PREFIX } from "../rpc/edge/relay_protocol.ts";
 import { lossOfError } from "../rpc/http2/connection_lost.ts";
@@ -50,7 +50,7 @@ export async function listenRelay(options: RelayOptions): Promise<Relay> {
   const unauthenticated = new Set<Socket>();
   const tunnels = new Set<Tunnel>();
   // Unauthenticated clients can trigger these warnings, so they are rate-limited.
-  const warnRarely = oncePer({ clock, intervalMs: 60_000 }, (message) => warn?.(message));
+  const warnRarely = throttleMessages({ clock, intervalMs: 60_000 }, (message) => warn?.(message));
   const warnRejected = (socket: Socket, reason: string): void =>
     warnRarely(`refused a connection from ${socket.remoteAddress}: ${reason}`);
 

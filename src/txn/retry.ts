@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The retry loop of `client.transaction()`.
 
-import { fittingWaitMs, nextWaitMs } from "../async/operation/backoff.ts";
+import { clampBackoffMs, nextWaitMs } from "../async/operation/backoff.ts";
 import { markThrownByCaller } from "../async/operation/caller_frames.ts";
 import type { Operation } from "../async/operation/operation.ts";
 import { KeySet } from "../bytes/key_map.ts";
@@ -161,7 +161,7 @@ async function waitBeforeRetry<H>(
 ): Promise<void> {
   const { random } = operation.environment;
   const backoffMs = nextWaitMs(RETRY_BACKOFF, { attempts: number - 1, lastMs: 0, random });
-  const waitMs = fittingWaitMs(backoffMs, operation.deadline.remainingMs());
+  const waitMs = clampBackoffMs(backoffMs, operation.deadline.remainingMs());
   if (waitMs === undefined) {
     const { message, context } = operation.deadline.timeoutError("run the transaction again");
     throw new TimeoutError(`${message}; the last error was: ${reason.message}`, {

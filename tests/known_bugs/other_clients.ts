@@ -97,7 +97,7 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
     patches: [{
       file: "src/async/operation/backoff.ts",
       text:
-        "const waitMs = fittingWaitMs(Math.min(delayMs, options.maxMs ?? Infinity), deadline.remainingMs());",
+        "const waitMs = clampBackoffMs(Math.min(delayMs, options.maxMs ?? Infinity), deadline.remainingMs());",
       replacement: "const waitMs: number | undefined = Math.min(delayMs, options.maxMs ?? Infinity);",
     }],
     caughtBy: {
@@ -112,7 +112,7 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
     from: "tikv/client-rust#110",
     patches: [{
       file: "src/async/operation/backoff.ts",
-      text: "const full = Math.min(kind.capMs, base * 2 ** Math.min(state.attempts, 30));",
+      text: "const exponentialMs = Math.min(kind.capMs, base * 2 ** Math.min(state.attempts, 30));",
       replacement: "const full = 0;",
     }],
     caughtBy: {
@@ -173,7 +173,7 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
     from: "surrealdb/surrealdb#2746",
     patches: [{
       file: "src/pd/tso/tso.ts",
-      text: 'if (!isRepeatable && actionOf(error) === "fail" && !isUncoded(error)) {',
+      text: 'if (!isRetryable && actionOf(error) === "fail" && !hasGenericCode(error)) {',
       replacement: "if (!isRepeatable) {",
     }],
     caughtBy: {
@@ -217,7 +217,7 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
     from: "clients that retry every request whose response was lost",
     patches: [{
       file: "src/region/call.ts",
-      text: "if (isLost && !command.isIdempotent) {",
+      text: "if (isResponseLost && !command.isIdempotent) {",
       replacement: "if (false) {",
     }],
     caughtBy: {

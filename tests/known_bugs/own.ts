@@ -141,7 +141,7 @@ export const OWN: readonly KnownBug[] = [
     patches: [{
       file: "src/async/time/clock.ts",
       text:
-        "return Math.max(this.#clock.now() - this.#at, this.#clock.wallNow() - this.#wallAt - WALL_STEP_MS);",
+        "return Math.max(this.#clock.now() - this.#at, this.#clock.wallNow() - this.#wallAt - WALL_CLOCK_TOLERANCE_MS);",
       replacement: "return this.#clock.now() - this.#at;",
     }],
     caughtBy: {
@@ -259,7 +259,7 @@ export const OWN: readonly KnownBug[] = [
     from: "5296ffc",
     patches: [{
       file: "src/pd/tso/tso.ts",
-      text: 'actionOf(error) === "fail" && !isUncoded(error)',
+      text: 'actionOf(error) === "fail" && !hasGenericCode(error)',
       replacement: 'actionOf(error) === "fail"',
     }],
     caughtBy: { file: "tests/protocol/pd/tso_test.ts", failure: "maximum number of retries exceeded" },
@@ -518,7 +518,7 @@ export const OWN: readonly KnownBug[] = [
     from: "f15b5da",
     patches: [{
       file: "src/pd/api/service_safe_points.ts",
-      text: "if (isClean && !name.startsWith(ESCAPED)) return name;",
+      text: "if (isClean && !name.startsWith(ESCAPE_PREFIX)) return name;",
       replacement: "return name;",
     }],
     caughtBy: {

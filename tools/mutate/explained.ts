@@ -118,8 +118,8 @@ export const EXPLAINED: readonly Explained[] = [
   {
     why: "the two end keys are equal in that case",
     file: "src/region/cache/region_index.ts",
-    code: "return { start: before.start, end: compareEnds(before.end, end) <= 0 ? before.end : end };",
-    change: "compareEnds(before.end, end) <= 0 → compareEnds(before.end, end) < 0",
+    code: "return { start: previous.start, end: compareEnds(previous.end, end) <= 0 ? previous.end : end };",
+    change: "compareEnds(previous.end, end) <= 0 → compareEnds(previous.end, end) < 0",
   },
   {
     why: "only affects a memory estimate",
@@ -136,8 +136,8 @@ export const EXPLAINED: readonly Explained[] = [
   {
     why: "adds one step to an arbitrary search bound",
     file: "src/region/cache/cached.ts",
-    code: "for (let steps = 0; steps < MAX_STEPS && gaps.length < limit; steps++) {",
-    change: "steps < MAX_STEPS → steps <= MAX_STEPS",
+    code: "for (let steps = 0; steps < MAX_GAP_SCAN_REGIONS && gaps.length < limit; steps++) {",
+    change: "steps < MAX_GAP_SCAN_REGIONS → steps <= MAX_GAP_SCAN_REGIONS",
   },
   {
     why: "only an allocation hint: copies get a block of another size",
@@ -148,7 +148,7 @@ export const EXPLAINED: readonly Explained[] = [
   {
     why: "a duplicate key is sent to PD twice",
     file: "src/region/cache/regions.ts",
-    code: "const before = points[points.length - 1];",
+    code: "const previous = points[points.length - 1];",
     change: "points.length - 1 → points.length + 1",
   },
   {
@@ -226,9 +226,10 @@ export const EXPLAINED: readonly Explained[] = [
   {
     why: "performance only: a cacheable request context is encoded again",
     file: "src/region/request.ts",
-    code: "if (kept === undefined || (isUsual && maxExecutionMs === options.settings.attemptTimeoutMs)) {",
+    code:
+      "if (cached === undefined || (isCacheable && maxExecutionMs === options.settings.attemptTimeoutMs)) {",
     change:
-      "kept === undefined || (isUsual && maxExe … ettings.attemptTimeoutMs) → kept === undefined && (isUsual && maxExe … ettings.attemptTimeoutMs)",
+      "cached === undefined || (isCacheable && maxExe … ettings.attemptTimeoutMs) → cached === undefined && (isCacheable && maxExe … ettings.attemptTimeoutMs)",
   },
   {
     why: "a placeholder that the first recorded request overwrites",
@@ -271,8 +272,9 @@ export const EXPLAINED: readonly Explained[] = [
   {
     why: "only changes how many regions one sweep round checks",
     file: "src/region/cache/cached.ts",
-    code: "if (this.#sweepFrom === EMPTY) this.#sweepSize = Math.ceil(this.#index.size / MAX_SWEEP_ROUNDS);",
-    change: "this.#sweepFrom === EMPTY → this.#sweepFrom !== EMPTY",
+    code:
+      "if (this.#sweepCursor === EMPTY) this.#sweepSize = Math.ceil(this.#index.size / MAX_SWEEP_ROUNDS);",
+    change: "this.#sweepCursor === EMPTY → this.#sweepCursor !== EMPTY",
   },
   {
     why: "performance only: the same body is encoded again",
@@ -289,7 +291,7 @@ export const EXPLAINED: readonly Explained[] = [
   {
     why: "the minimum execution limit is 2 ms instead of 1 ms",
     file: "src/region/request.ts",
-    code: "maxExecutionMs: endsFirst ? timeoutMs : Math.max(1, Math.floor(deadline.at - now)),",
+    code: "maxExecutionMs: attemptTimesOutFirst ? timeoutMs : Math.max(1, Math.floor(deadline.at - now)),",
     change: "1 → 2",
   },
   {

@@ -129,13 +129,13 @@ export async function collectGarbage(
       pdStep(operation, session.settings.timeoutMs, work);
     // PD does not validate the target, and a future safe point would invalidate new transactions.
     if (typeof upTo === "bigint") await clock.assertPast(upTo, operation, ACTION);
-    const state = await callPd((call) => calls.stateToCollect(scope, call));
+    const state = await callPd((call) => calls.stateForGcRun(scope, call));
     const target = typeof upTo === "bigint"
       ? upTo
       : laterOf(before(await session.oracle.timestamp(operation), upTo.keepMs), state.txnSafePoint);
     assertNotBehind(target, state.txnSafePoint);
     await callPd((call) => barriers.flush(call.operation));
-    const all = await callPd((call) => calls.statesIfAny(call));
+    const all = await callPd((call) => calls.statesOrEmpty(call));
     await clearExpiredBarriers(
       gc,
       { own: state.expiredBarriers ?? [], global: all.expiredBarriers ?? [] },

@@ -7,7 +7,7 @@ import type { IdleDetector } from "../time/idle_detector.ts";
 export class Background {
   readonly #controller = new AbortController();
   readonly #onError: (name: string, error: unknown) => void;
-  readonly #idleness: IdleDetector | undefined;
+  readonly #idleDetector: IdleDetector | undefined;
   #size = 0;
   /** Resolvers of the `close()` calls that wait for the last task. */
   readonly #onDrained: (() => void)[] = [];
@@ -18,7 +18,7 @@ export class Background {
    * @param idleness keeps the client from becoming idle while a task runs
    */
   constructor(onError: (name: string, error: unknown) => void, idleness?: IdleDetector) {
-    this.#idleness = idleness;
+    this.#idleDetector = idleness;
     this.#onError = onError;
   }
 
@@ -36,9 +36,9 @@ export class Background {
   start(name: string, work: (signal: AbortSignal) => Promise<void>): boolean {
     if (this.#isClosed) return false;
     this.#size++;
-    this.#idleness?.hold();
+    this.#idleDetector?.hold();
     void this.#run(name, work).then(() => {
-      this.#idleness?.release();
+      this.#idleDetector?.release();
       if (--this.#size === 0) { for (const resolve of this.#onDrained) resolve(); }
     });
     return true;

@@ -121,7 +121,7 @@ export class Backoffer {
   }
 
   /**
-   * Sleeps for the next delay of `name`, shortened near the deadline ({@linkcode fittingWaitMs}). If the
+   * Sleeps for the next delay of `name`, shortened near the deadline ({@linkcode clampBackoffMs}). If the
    * deadline or budget is exhausted, rejects with the error of the reason that took longest. On abort,
    * rejects with the signal's reason.
    */
@@ -135,22 +135,22 @@ export class Backoffer {
       ? { ...defaults, baseMs: lockBackoffMs ?? defaults.baseMs }
       : defaults;
     const delayMs = nextWaitMs(config, { attempts, lastMs, random });
-    const waitMs = fittingWaitMs(Math.min(delayMs, options.maxMs ?? Infinity), deadline.remainingMs());
+    const waitMs = clampBackoffMs(Math.min(delayMs, options.maxMs ?? Infinity), deadline.remainingMs());
     if (waitMs === undefined || this.#totalWaitMs + waitMs > this.#budgetMs) {
-      throw this.#exhausted(name, cause);
+      throw this.#exhaustedError(name, cause);
     }
     const { regionId, storeId } = options;
     onWait?.({ reason: name, attempt: attempts + 1, waitMs, regionId, storeId });
     const { closing, tracing } = this.#options;
-    const until = closing === undefined ? deadline : deadline.withSignal(closing);
-    const sleep = (): Promise<void> => until.sleep(waitMs, `retry after ${name} backoff`);
+    const sleepDeadline = closing === undefined ? deadline : deadline.withSignal(closing);
+    const sleep = (): Promise<void> => sleepDeadline.sleep(waitMs, `retry after ${name} backoff`);
     await (tracing === undefined
       ? sleep()
       : tracing.run("back-off", { attributes: { "tikv.reason": name }, work: sleep }));
     // An interrupted backoff does not increase the next delay.
     this.#attempts.set(name, attempts + 1);
     this.#totalWaitMs += waitMs;
-    this.#count(name, waitMs, cause);
+    this.#recordBackoff(name, waitMs, cause);
   }
 
   /** The reason with the largest total, which explains a timeout better than the most recent one. */
@@ -185,7 +185,7 @@ export class Backoffer {
     this.#totalWaitMs = Math.max(this.#totalWaitMs, fork.#parentWaitMs + fork.#totalWaitMs);
   }
 
-  #count(name: BackoffName, waitMs: number, cause: unknown): void {
+  #recordBackoff(name: BackoffName, waitMs: number, cause: unknown): void {
     const stats = this.#stats.get(name);
     if (stats === undefined) {
       this.#stats.set(name, { count: 1, waitedMs: waitMs, lastWaitMs: waitMs, lastCause: cause });
@@ -195,10 +195,10 @@ export class Backoffer {
       stats.lastWaitMs = waitMs;
       stats.lastCause = cause;
     }
-    if (this.#parent !== undefined) this.#parent.#count(name, waitMs, cause);
+    if (this.#parent !== undefined) this.#parent.#recordBackoff(name, waitMs, cause);
   }
 
-  #exhausted(name: BackoffName, cause: unknown): TikvError {
+  #exhaustedError(name: BackoffName, cause: unknown): TikvError {
     const causes = this.causes();
     const { reason, lastCause } = this.longest ?? { reason: name, lastCause: cause };
     const options: TikvErrorOptions = {
@@ -221,7 +221,7 @@ export class Backoffer {
  * Caps a backoff at three quarters of the remaining time, which leaves room for further attempts. Returns
  * undefined if there is no time for another attempt.
  */
-export function fittingWaitMs(waitMs: number, remainingMs: number): number | undefined {
+export function clampBackoffMs(waitMs: number, remainingMs: number): number | undefined {
   const maxMs = Math.floor(Math.min(remainingMs * 0.75, remainingMs - LAST_ATTEMPT_MS));
   if (waitMs <= maxMs) return waitMs;
   if (maxMs > 0) return maxMs;
@@ -237,14 +237,14 @@ export function nextWaitMs(
   state: { readonly attempts: number; readonly lastMs: number; readonly random: Random },
 ): number {
   const base = Math.max(2, kind.baseMs);
-  const full = Math.min(kind.capMs, base * 2 ** Math.min(state.attempts, 30));
+  const exponentialMs = Math.min(kind.capMs, base * 2 ** Math.min(state.attempts, 30));
   switch (kind.jitter) {
     case "none":
-      return full;
+      return exponentialMs;
     case "equal":
-      return full / 2 + Math.floor(state.random.next() * (full / 2));
+      return exponentialMs / 2 + Math.floor(state.random.next() * (exponentialMs / 2));
     case "full":
-      return Math.floor(state.random.next() * full);
+      return Math.floor(state.random.next() * exponentialMs);
     case "decorrelated": {
       const spread = Math.max(1, Math.max(state.lastMs, base) * 3 - base);
       return Math.min(kind.capMs, base + Math.floor(state.random.next() * spread));

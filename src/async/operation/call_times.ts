@@ -73,8 +73,16 @@ export class CallTimes {
     const name = `${method} ${address}`;
     let totals = this.#requests.get(name);
     if (totals === undefined) {
-      const none = { count: 0, errors: 0, totalMs: 0, queueMs: 0, connectMs: 0, storeMs: 0, longestMs: -1 };
-      this.#requests.set(name, totals = { method, storeId, address, regionId, ...none });
+      const zeroTotals = {
+        count: 0,
+        errors: 0,
+        totalMs: 0,
+        queueMs: 0,
+        connectMs: 0,
+        storeMs: 0,
+        longestMs: -1,
+      };
+      this.#requests.set(name, totals = { method, storeId, address, regionId, ...zeroTotals });
     }
     totals.count++;
     if (isError) totals.errors++;
@@ -92,11 +100,11 @@ export class CallTimes {
   /** Adds an operation's backoffs. */
   addWaits(causes: readonly BackoffTotal[]): void {
     for (const { reason, count, waitedMs } of causes) {
-      const before = this.#waits.get(reason);
+      const previous = this.#waits.get(reason);
       this.#waits.set(reason, {
         reason,
-        count: (before?.count ?? 0) + count,
-        waitedMs: (before?.waitedMs ?? 0) + waitedMs,
+        count: (previous?.count ?? 0) + count,
+        waitedMs: (previous?.waitedMs ?? 0) + waitedMs,
       });
     }
     this.#parent?.addWaits(causes);

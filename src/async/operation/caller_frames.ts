@@ -6,18 +6,18 @@
 import { TikvError } from "../../errors.ts";
 
 /** Errors that failed an operation and have not yet reached its caller. */
-const pending = new WeakSet<object>();
+const pendingErrors = new WeakSet<object>();
 /** Errors whose stack already includes the caller's frames. */
-const withFrames = new WeakSet<object>();
+const errorsWithCallerFrames = new WeakSet<object>();
 
 /** Marks an error for a new stack trace. Unmarked errors belong to the caller and stay unchanged. */
 export function markForCallerFrames(error: object): void {
-  pending.add(error);
+  pendingErrors.add(error);
 }
 
 /** Marks an error as thrown by the caller's code, so that its stack is kept. */
 export function markThrownByCaller(error: unknown): void {
-  if (typeof error === "object" && error !== null) withFrames.add(error);
+  if (typeof error === "object" && error !== null) errorsWithCallerFrames.add(error);
 }
 
 /**
@@ -26,22 +26,22 @@ export function markThrownByCaller(error: unknown): void {
  */
 export function withCallerFrames<E>(error: E): E {
   if (!TikvError.is(error)) return error;
-  const hasFrames = withFrames.has(error);
+  const hasFrames = errorsWithCallerFrames.has(error);
   // Codec errors are thrown outside of an operation and are never marked, so accept them unmarked.
-  if (!pending.delete(error) && (hasFrames || error.kind !== "codec")) return error;
+  if (!pendingErrors.delete(error) && (hasFrames || error.kind !== "codec")) return error;
   if (hasFrames) appendFrames(error);
   else capture(error);
-  withFrames.add(error);
+  errorsWithCallerFrames.add(error);
   return error;
 }
 
 function appendFrames(error: Error): void {
   const outer = { stack: "" };
   capture(outer);
-  const own = Object.getOwnPropertyDescriptor(error, "stack");
+  const descriptor = Object.getOwnPropertyDescriptor(error, "stack");
   // Format lazily, as runtimes do: formatting costs more than the call itself.
   const read = (): string => {
-    const inner = String(own?.get === undefined ? own?.value : own.get.call(error));
+    const inner = String(descriptor?.get === undefined ? descriptor?.value : descriptor.get.call(error));
     const frames = outer.stack.split("\n").filter((line) => /^\s+at /.test(line) && !inner.includes(line));
     return [inner, ...frames].join("\n");
   };
@@ -55,6 +55,6 @@ function appendFrames(error: Error): void {
 
 /** Captures the current stack, starting at the caller of {@linkcode withCallerFrames}. */
 function capture(target: object): void {
-  const { captureStackTrace } = Error as { captureStackTrace?: (target: object, above: unknown) => void };
+  const { captureStackTrace } = Error as { captureStackTrace?: (target: object, topFrame: unknown) => void };
   captureStackTrace?.(target, withCallerFrames);
 }

@@ -61,7 +61,7 @@ export class Operation {
   #attempts = 0;
   #uncertainty: Uncertainty | undefined;
   #pastUncertainty: Uncertainty | undefined;
-  #backoffs: Backoffer | undefined;
+  #backoffer: Backoffer | undefined;
   // Timings of failed requests, for the error context. Successful calls allocate none.
   #failures: CallTimes | undefined;
 
@@ -87,9 +87,9 @@ export class Operation {
   }
 
   set attempts(attempts: number) {
-    const { attempts: before } = this;
+    const { attempts: previous } = this;
     this.#attempts = attempts;
-    if (this.#parent !== undefined) this.#parent.attempts += attempts - before;
+    if (this.#parent !== undefined) this.#parent.attempts += attempts - previous;
   }
 
   /** Whether a write was sent and its outcome is unknown. */
@@ -127,7 +127,7 @@ export class Operation {
 
   /** The operation's backoffer, created on first use. */
   get backoffs(): Backoffer {
-    return this.#backoffs ??= this.#parent?.backoffs.fork(this.deadline) ?? new Backoffer({
+    return this.#backoffer ??= this.#parent?.backoffs.fork(this.deadline) ?? new Backoffer({
       operation: this.name,
       deadline: this.deadline,
       random: this.environment.random,
@@ -141,17 +141,17 @@ export class Operation {
 
   /** Backoff totals by reason, longest first. */
   get causes(): readonly RetryCause[] {
-    return this.#backoffs?.causes() ?? [];
+    return this.#backoffer?.causes() ?? [];
   }
 
   /** Runs a step of the call, and records its duration and span if the call is observed. */
   async during<T>(step: CallStep, work: () => Promise<T>): Promise<T> {
     const { times, tracing, environment: { clock } } = this;
-    const inSpan = tracing === undefined ? work : () => tracing.run(SPANS[step], { work });
-    if (times === undefined) return await inSpan();
+    const tracedWork = tracing === undefined ? work : () => tracing.run(STEP_SPAN_NAMES[step], { work });
+    if (times === undefined) return await tracedWork();
     const startedAt = clock.now();
     try {
-      return await inSpan();
+      return await tracedWork();
     } finally {
       times.addStep(step, clock.now() - startedAt);
     }
@@ -177,7 +177,7 @@ export class Operation {
 
   /** Charges a child's backoff time to this operation's budget; see {@linkcode Backoffer.merge}. */
   join(child: Operation): void {
-    if (child.#backoffs !== undefined) this.backoffs.merge(child.#backoffs);
+    if (child.#backoffer !== undefined) this.backoffs.merge(child.#backoffer);
   }
 
   /**
@@ -188,22 +188,22 @@ export class Operation {
   fail(error: unknown): unknown {
     if (this.deadline.isAbortReason(error)) {
       return this.isUndetermined
-        ? this.#undetermined("the caller aborted while it was in flight", error, {})
+        ? this.#undeterminedError("the caller aborted while it was in flight", error, {})
         : error;
     }
     if (!TikvError.is(error)) return error;
-    if (this.isUndetermined && !SETTLED.has(error.kind)) {
-      return this.#undetermined(error.message, error, error.context);
+    if (this.isUndetermined && !DEFINITIVE_KINDS.has(error.kind)) {
+      return this.#undeterminedError(error.message, error, error.context);
     }
     // All operations of a closed client share one error instance.
-    const own = error.kind === "closed" ? copyOf(error) : this.#withBackoffCause(error);
-    markForCallerFrames(own);
-    return withContext(own, this.#context());
+    const callerError = error.kind === "closed" ? copyOf(error) : this.#withBackoffCause(error);
+    markForCallerFrames(callerError);
+    return withContext(callerError, this.#context());
   }
 
   /** Adds the error that caused the longest backoff to a timeout, since that is the root cause. */
   #withBackoffCause(error: TikvError): TikvError {
-    const wait = this.#backoffs?.longest;
+    const wait = this.#backoffer?.longest;
     // An error with `waits` comes from the backoffer, and already includes the cause.
     if (!(error instanceof TimeoutError) || error.context.waits !== undefined) return error;
     if (wait === undefined || !(wait.lastCause instanceof Error)) return error;
@@ -213,7 +213,7 @@ export class Operation {
     });
   }
 
-  #undetermined(detail: string, cause: unknown, context: ErrorContext): UndeterminedError {
+  #undeterminedError(detail: string, cause: unknown, context: ErrorContext): UndeterminedError {
     const uncertainty = new UndeterminedError(`Outcome of "${this.name}" is undetermined: ${detail}`, {
       cause,
       context: { ...context, ...this.#context() },
@@ -240,7 +240,7 @@ export class Operation {
 
 // Error kinds that the transaction layer has already reconciled with earlier attempts. After a lost response,
 // any other error leaves the write undetermined.
-const SETTLED: ReadonlySet<ErrorKind> = new Set<ErrorKind>([
+const DEFINITIVE_KINDS: ReadonlySet<ErrorKind> = new Set<ErrorKind>([
   "undetermined",
   "write-conflict",
   "deadlock",
@@ -251,7 +251,7 @@ const SETTLED: ReadonlySet<ErrorKind> = new Set<ErrorKind>([
   "assertion-failed",
 ]);
 
-const SPANS: Readonly<Record<CallStep, string>> = {
+const STEP_SPAN_NAMES: Readonly<Record<CallStep, string>> = {
   turn: "wait for a turn",
   timestamp: "get a timestamp",
   region: "find a region",

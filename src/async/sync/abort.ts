@@ -24,7 +24,7 @@ class AbortListeners {
     this.#queue.add(listener);
   }
 
-  noteDone(): void {
+  onListenerDone(): void {
     this.#queue.noteDone();
     if (this.#queue.size === 0) this.#signal.removeEventListener("abort", this);
   }
@@ -61,7 +61,7 @@ export function listenToAbort(signal: AbortSignal, listener: AbortListener): voi
 
 /** Must be called after a registered listener sets `isDone`. */
 export function onListenerDone(signal: AbortSignal): void {
-  if (!signal.aborted) LISTENERS.get(signal)?.noteDone();
+  if (!signal.aborted) LISTENERS.get(signal)?.onListenerDone();
 }
 
 /** Runs the callback when the signal aborts. Returns a function that unregisters it. */
@@ -93,12 +93,12 @@ const NATIVE_SIGNALS = new WeakMap<AbortSignal, AbortSignal>();
  */
 export function nativeSignal(signal: AbortSignal | undefined): AbortSignal | undefined {
   if (signal === undefined || isNative(signal)) return signal;
-  const known = NATIVE_SIGNALS.get(signal);
-  if (known !== undefined) return known;
+  const cached = NATIVE_SIGNALS.get(signal);
+  if (cached !== undefined) return cached;
   const controller = new AbortController();
-  const follow = (): void => controller.abort(signal.reason);
-  if (signal.aborted) follow();
-  else signal.addEventListener("abort", follow, { once: true });
+  const forwardAbort = (): void => controller.abort(signal.reason);
+  if (signal.aborted) forwardAbort();
+  else signal.addEventListener("abort", forwardAbort, { once: true });
   NATIVE_SIGNALS.set(signal, controller.signal);
   return controller.signal;
 }

@@ -37,7 +37,7 @@ export class CircuitBreaker {
     this.#clock = clock;
     this.#settings = settings;
     this.#onOpen = onOpen;
-    this.#state = this.#closed();
+    this.#state = this.#newClosedState();
   }
 
   /** Admits a call and returns the callback for its outcome, or undefined if the call is rejected. */
@@ -45,7 +45,7 @@ export class CircuitBreaker {
     const now = this.#clock.now();
     if (this.#state.name === "closed" && now >= this.#state.until) {
       if (this.#shouldOpen(this.#state)) this.#open();
-      else this.#state = this.#closed();
+      else this.#state = this.#newClosedState();
     }
     if (this.#state.name === "open") {
       if (now < this.#state.until) return undefined;
@@ -56,10 +56,10 @@ export class CircuitBreaker {
       if (state.inFlight + state.served >= this.#settings.probes) return undefined;
       state.inFlight++;
     }
-    return (outcome) => this.#end(state, outcome);
+    return (outcome) => this.#recordOutcome(state, outcome);
   }
 
-  #end(state: BreakerState, outcome: CircuitOutcome): void {
+  #recordOutcome(state: BreakerState, outcome: CircuitOutcome): void {
     // Ignore calls that were admitted in an earlier state.
     if (state !== this.#state || state.name === "open") return;
     if (state.name === "half-open") state.inFlight--;
@@ -69,15 +69,15 @@ export class CircuitBreaker {
     } else if (outcome === "overloaded") {
       this.#open();
     } else if (++state.served === this.#settings.probes) {
-      this.#state = this.#closed();
+      this.#state = this.#newClosedState();
     }
   }
 
   #shouldOpen({ served, overloaded }: { readonly served: number; readonly overloaded: number }): boolean {
     const { windowMs, minCallsPerSecond, errorPercent } = this.#settings;
-    const all = served + overloaded;
-    return overloaded > 0 && all >= windowMs / 1_000 * minCallsPerSecond &&
-      overloaded * 100 >= errorPercent * all;
+    const total = served + overloaded;
+    return overloaded > 0 && total >= windowMs / 1_000 * minCallsPerSecond &&
+      overloaded * 100 >= errorPercent * total;
   }
 
   #open(): void {
@@ -85,7 +85,7 @@ export class CircuitBreaker {
     this.#onOpen();
   }
 
-  #closed(): BreakerState {
+  #newClosedState(): BreakerState {
     return { name: "closed", until: this.#clock.now() + this.#settings.windowMs, served: 0, overloaded: 0 };
   }
 }

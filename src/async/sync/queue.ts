@@ -57,14 +57,14 @@ export async function* prefetch<T>(
   stop?: () => void,
 ): AsyncGenerator<T, void, undefined> {
   const iterator = source[Symbol.asyncIterator]();
-  let ahead = read(iterator);
+  let nextResult = read(iterator);
   // True only while suspended at `yield`. A source that ended or failed needs no cleanup.
   let isYielding = false;
   try {
     for (;;) {
-      const result = await ahead;
+      const result = await nextResult;
       if (result.done === true) return;
-      ahead = read(iterator);
+      nextResult = read(iterator);
       isYielding = true;
       yield result.value;
       isYielding = false;

@@ -17,30 +17,30 @@ interface PermitWaiter {
 
 /** A counting semaphore with FIFO waiters. */
 export class Semaphore {
-  #free: number;
-  readonly #waiting = new WaitQueue<PermitWaiter>();
+  #available: number;
+  readonly #waiters = new WaitQueue<PermitWaiter>();
 
   constructor(permits: number) {
     if (!(permits > 0)) {
       throw new RangeError(`Cannot make a semaphore of ${permits} permits: expected more than 0`);
     }
-    this.#free = permits;
+    this.#available = permits;
   }
 
   /** Number of available permits. */
   get free(): number {
-    return this.#free;
+    return this.#available;
   }
 
   get waiting(): number {
-    return this.#waiting.size;
+    return this.#waiters.size;
   }
 
   /** Returns a permit if one is available. */
   tryAcquire(): Permit | undefined {
-    if (this.#free < 1) return undefined;
-    this.#free--;
-    return this.#permit();
+    if (this.#available < 1) return undefined;
+    this.#available--;
+    return this.#newPermit();
   }
 
   /** Waits for a permit. Rejects if the deadline expires or is aborted first. */
@@ -50,27 +50,27 @@ export class Semaphore {
       const permit = this.tryAcquire();
       if (permit !== undefined) return resolve(permit);
       const waiter: PermitWaiter = { isDone: false, resolve, stop: () => {} };
-      this.#waiting.add(waiter);
+      this.#waiters.add(waiter);
       waiter.stop = deadline.onExpired(what, (reason) => {
         waiter.isDone = true;
-        this.#waiting.noteDone();
+        this.#waiters.noteDone();
         reject(reason);
       });
     });
   }
 
-  #permit(): Permit {
+  #newPermit(): Permit {
     let isHeld = true;
     const release = (): void => {
       if (!isHeld) return;
       isHeld = false;
-      const [next] = this.#waiting.take(1);
+      const [next] = this.#waiters.take(1);
       if (next === undefined) {
-        this.#free++;
+        this.#available++;
         return;
       }
       next.stop();
-      next.resolve(this.#permit());
+      next.resolve(this.#newPermit());
     };
     return { release, [Symbol.dispose]: release };
   }

@@ -56,7 +56,7 @@ export class SingleFlight<K, V> {
 
   #start(key: K, task: FlightTask<V>): Flight<V> {
     const controller = new AbortController();
-    const result = begin(task, controller.signal);
+    const result = startTask(task, controller.signal);
     const flight: Flight<V> = { result, controller, waiters: 0, isSettled: false, hasThrown: false };
     this.#flights.set(key, flight);
     const done = (): void => {
@@ -72,6 +72,6 @@ export class SingleFlight<K, V> {
   }
 }
 
-async function begin<V>(task: FlightTask<V>, signal: AbortSignal): Promise<V> {
+async function startTask<V>(task: FlightTask<V>, signal: AbortSignal): Promise<V> {
   return await task.run(signal);
 }

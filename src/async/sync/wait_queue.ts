@@ -13,44 +13,44 @@ export interface QueueEntry {
  * generation would retain all later tables and their waiters until the next full GC.
  */
 export class WaitQueue<Waiter extends QueueEntry> {
-  #all: Waiter[] = [];
-  #done = 0;
+  #waiters: Waiter[] = [];
+  #doneCount = 0;
 
   /** Number of pending waiters. */
   get size(): number {
-    return this.#all.length - this.#done;
+    return this.#waiters.length - this.#doneCount;
   }
 
   add(waiter: Waiter): void {
-    this.#all.push(waiter);
+    this.#waiters.push(waiter);
   }
 
   /** Must be called after a queued waiter sets `isDone`. */
   noteDone(): void {
-    if (++this.#done * 2 > this.#all.length) this.#compact();
+    if (++this.#doneCount * 2 > this.#waiters.length) this.#compact();
   }
 
   /** Removes and returns up to `limit` waiters from the front. */
   take(limit: number): Waiter[] {
-    if (this.#done > 0) this.#compact();
-    if (this.#all.length > limit) return this.#all.splice(0, limit);
-    const all = this.#all;
-    this.#all = [];
-    return all;
+    if (this.#doneCount > 0) this.#compact();
+    if (this.#waiters.length > limit) return this.#waiters.splice(0, limit);
+    const taken = this.#waiters;
+    this.#waiters = [];
+    return taken;
   }
 
   /** Returns taken waiters to the front of the queue. */
   putBack(waiters: readonly Waiter[]): void {
-    this.#all = [...waiters, ...this.#all];
+    this.#waiters = [...waiters, ...this.#waiters];
     this.#compact();
   }
 
   *[Symbol.iterator](): IterableIterator<Waiter> {
-    for (const waiter of this.#all) if (!waiter.isDone) yield waiter;
+    for (const waiter of this.#waiters) if (!waiter.isDone) yield waiter;
   }
 
   #compact(): void {
-    this.#all = this.#all.filter(({ isDone }) => !isDone);
-    this.#done = 0;
+    this.#waiters = this.#waiters.filter(({ isDone }) => !isDone);
+    this.#doneCount = 0;
   }
 }

@@ -9,7 +9,7 @@ export interface Timer {
   /** Cancels the timer. Does nothing if it has fired or was canceled. */
   cancel(): void;
   /** Sets whether the timer keeps the process alive. Absent where the runtime or clock cannot change that. */
-  readonly keepAlive?: ((isKept: boolean) => void) | undefined;
+  readonly keepAlive?: ((shouldRef: boolean) => void) | undefined;
 }
 
 /** The time source. Simulations and tests pass their own. */
@@ -58,10 +58,10 @@ type Timers = Pick<typeof globalThis, "setTimeout" | "clearTimeout" | "setImmedi
  * backoff.
  */
 function realTimer<N extends keyof Timers>(name: N): Timers[N] {
-  const found = runtimeModule<Timers>("node:timers")?.[name] ?? globalThis[name];
+  const timerFn = runtimeModule<Timers>("node:timers")?.[name] ?? globalThis[name];
   // @sinonjs/fake-timers (Vitest) patches that module too, and keeps the original on its clock.
-  const faked = found as { readonly clock?: Record<string, unknown> } | undefined;
-  return (faked?.clock?.[`_${name}`] ?? found) as Timers[N];
+  const fakeTimer = timerFn as { readonly clock?: Record<string, unknown> } | undefined;
+  return (fakeTimer?.clock?.[`_${name}`] ?? timerFn) as Timers[N];
 }
 
 const setTimeout = realTimer("setTimeout");
@@ -78,14 +78,14 @@ const MAX_DELAY_MS = 2_147_483_647;
 function systemTimer(ms: number, callback: () => void, options?: { readonly background?: boolean }): Timer {
   if (ms > MAX_DELAY_MS) {
     // Chain timers to cover the delay.
-    let rest: Timer | undefined;
-    const first = systemTimer(MAX_DELAY_MS, () => {
-      rest = systemTimer(ms - MAX_DELAY_MS, callback, options);
+    let nextTimer: Timer | undefined;
+    const firstTimer = systemTimer(MAX_DELAY_MS, () => {
+      nextTimer = systemTimer(ms - MAX_DELAY_MS, callback, options);
     }, options);
     return {
       cancel(): void {
-        first.cancel();
-        rest?.cancel();
+        firstTimer.cancel();
+        nextTimer?.cancel();
       },
     };
   }
@@ -93,7 +93,7 @@ function systemTimer(ms: number, callback: () => void, options?: { readonly back
   const start = (): unknown => setTimeout(callback, Math.max(0, ms));
   const handle: unknown = isBackground ? runDetached(start) : start();
   const keepAlive = isUnrefable(handle)
-    ? (isKept: boolean): void => isKept ? handle.ref() : handle.unref()
+    ? (shouldRef: boolean): void => shouldRef ? handle.ref() : handle.unref()
     : undefined;
   if (isBackground) keepAlive?.(false);
   return {
@@ -188,9 +188,12 @@ export class Instant {
   }
 
   get ageMs(): number {
-    return Math.max(this.#clock.now() - this.#at, this.#clock.wallNow() - this.#wallAt - WALL_STEP_MS);
+    return Math.max(
+      this.#clock.now() - this.#at,
+      this.#clock.wallNow() - this.#wallAt - WALL_CLOCK_TOLERANCE_MS,
+    );
   }
 }
 
 /** Tolerance for the wall clock's millisecond resolution and routine adjustments. */
-const WALL_STEP_MS = 1_000;
+const WALL_CLOCK_TOLERANCE_MS = 1_000;

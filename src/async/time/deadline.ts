@@ -42,8 +42,8 @@ export class Deadline {
 
   /** The same deadline with an additional abort signal. */
   withSignal(signal: AbortSignal): Deadline {
-    const both = this.signal === undefined ? signal : AbortSignal.any([this.signal, signal]);
-    return new Deadline(this.clock, this.at, both, this.startedAt);
+    const combinedSignal = this.signal === undefined ? signal : AbortSignal.any([this.signal, signal]);
+    return new Deadline(this.clock, this.at, combinedSignal, this.startedAt);
   }
 
   remainingMs(): number {

@@ -9,11 +9,11 @@ import { WaitQueue } from "../sync/wait_queue.ts";
  * One timer for the earliest of many deadlines. Most calls finish long before their deadline, so a timer per
  * call would be wasted.
  */
-export class DeadlineWatch {
+export class DeadlineTimer {
   readonly #clock: Clock;
   readonly #expire: (now: number) => number;
   #timer: Timer | undefined;
-  #at = Infinity;
+  #firesAt = Infinity;
   #isPaused = false;
 
   /** `expire` fails the expired calls and returns the earliest remaining deadline. */
@@ -23,12 +23,12 @@ export class DeadlineWatch {
   }
 
   /** Ensures that the timer fires no later than `at`. */
-  watch(at: number): void {
+  arm(at: number): void {
     if (this.#isPaused) this.#timer?.keepAlive?.(true);
     this.#isPaused = false;
-    if (at >= this.#at) return;
+    if (at >= this.#firesAt) return;
     this.#timer?.cancel();
-    this.#at = at;
+    this.#firesAt = at;
     this.#timer = this.#clock.timer(at - this.#clock.now(), this.#fire);
   }
 
@@ -45,17 +45,17 @@ export class DeadlineWatch {
   stop(): void {
     this.#timer?.cancel();
     this.#timer = undefined;
-    this.#at = Infinity;
+    this.#firesAt = Infinity;
   }
 
   readonly #fire = (): void => {
     this.#timer = undefined;
-    this.#at = Infinity;
-    this.watch(this.#expire(this.#clock.now()));
+    this.#firesAt = Infinity;
+    this.arm(this.#expire(this.#clock.now()));
   };
 }
 
-interface Wait {
+interface DeadlineWaiter {
   readonly deadline: Deadline;
   readonly end: (reason: unknown) => void;
   isDone: boolean;
@@ -63,47 +63,47 @@ interface Wait {
 
 /** Enforces the deadlines of many short waits with one timer. */
 export class SharedDeadlines {
-  readonly #what: string;
-  readonly #watch: DeadlineWatch;
-  readonly #waits = new WaitQueue<Wait>();
+  readonly #action: string;
+  readonly #deadlineTimer: DeadlineTimer;
+  readonly #waiters = new WaitQueue<DeadlineWaiter>();
 
   /** `what` names the action in timeout errors. */
   constructor(clock: Clock, what: string) {
-    this.#what = what;
-    this.#watch = new DeadlineWatch(clock, (now) => this.#expire(now));
+    this.#action = what;
+    this.#deadlineTimer = new DeadlineTimer(clock, (now) => this.#expire(now));
   }
 
   /** Like {@linkcode Deadline.onExpired}. The deadline must not have expired yet. */
   onExpired(deadline: Deadline, callback: (reason: unknown) => void): () => void {
     const { signal } = deadline;
     const stop = (): void => {
-      if (wait.isDone) return;
-      wait.isDone = true;
+      if (waiter.isDone) return;
+      waiter.isDone = true;
       stopListening?.();
-      this.#waits.noteDone();
-      if (this.#waits.size === 0) this.#watch.pause();
+      this.#waiters.noteDone();
+      if (this.#waiters.size === 0) this.#deadlineTimer.pause();
     };
     const end = (reason: unknown): void => {
       stop();
       callback(reason);
     };
-    const wait: Wait = { deadline, end, isDone: false };
+    const waiter: DeadlineWaiter = { deadline, end, isDone: false };
     const stopListening = signal && onAborted(signal, () => end(signal.reason));
-    this.#waits.add(wait);
-    this.#watch.watch(deadline.at);
+    this.#waiters.add(waiter);
+    this.#deadlineTimer.arm(deadline.at);
     return stop;
   }
 
   /** Cancels the timer. No waits may be pending. */
   close(): void {
-    this.#watch.stop();
+    this.#deadlineTimer.stop();
   }
 
   /** Fails the expired waits and returns the earliest remaining deadline. */
   #expire(now: number): number {
     let earliest = Infinity;
-    for (const { deadline, end } of this.#waits) {
-      if (deadline.at <= now) end(deadline.timeoutError(this.#what));
+    for (const { deadline, end } of this.#waiters) {
+      if (deadline.at <= now) end(deadline.timeoutError(this.#action));
       else earliest = Math.min(earliest, deadline.at);
     }
     return earliest;

@@ -22,45 +22,47 @@ export class IdleDetector {
    */
   readonly environment: Environment;
   readonly #clock: Clock;
-  readonly #afterMs: number;
+  readonly #idleTimeoutMs: number;
   readonly #maintenance = new Set<MaintenanceTimer>();
-  readonly #releases: (() => void)[] = [];
-  #holds = 0;
-  #usedAt = 0;
-  #check: Timer | undefined;
+  readonly #idleCallbacks: (() => void)[] = [];
+  #activeCount = 0;
+  #lastUsedAt = 0;
+  #checkTimer: Timer | undefined;
   #isIdle = false;
   #isClosed = false;
 
   /** The idle timeout starts with the first `touch()` or `release()`. */
-  constructor({ clock, random }: Environment, afterMs: number) {
+  constructor({ clock, random }: Environment, idleTimeoutMs: number) {
     this.#clock = clock;
-    this.#afterMs = afterMs;
-    const pausing: Clock = {
+    this.#idleTimeoutMs = idleTimeoutMs;
+    const maintenanceClock: Clock = {
       now: () => clock.now(),
       wallNow: () => clock.wallNow(),
       timer: (ms, callback, options) =>
-        options?.background === true ? this.#maintain(ms, callback) : clock.timer(ms, callback, options),
+        options?.background === true
+          ? this.#addMaintenanceTimer(ms, callback)
+          : clock.timer(ms, callback, options),
       ...clock.turn && { turn: clock.turn.bind(clock) },
       ...clock.pauseFor && { pauseFor: clock.pauseFor.bind(clock) },
     };
-    this.environment = { clock: pausing, random };
+    this.environment = { clock: maintenanceClock, random };
   }
 
   /** Marks the client active until the matching {@linkcode IdleDetector.release}. */
   hold(): void {
-    this.#holds++;
+    this.#activeCount++;
     if (this.#isIdle) this.#wake();
   }
 
   release(): void {
-    if (--this.#holds === 0) this.touch();
+    if (--this.#activeCount === 0) this.touch();
   }
 
   /** Marks the client active and restarts the idle timeout. */
   touch(): void {
-    this.#usedAt = this.#clock.now();
+    this.#lastUsedAt = this.#clock.now();
     if (this.#isIdle) this.#wake();
-    if (this.#check === undefined) this.#checkIn(this.#afterMs);
+    if (this.#checkTimer === undefined) this.#scheduleCheck(this.#idleTimeoutMs);
   }
 
   /**
@@ -68,34 +70,34 @@ export class IdleDetector {
    * flight calls `touch()`, which defers the remaining ones to the next idle timeout.
    */
   onIdle(release: () => void): void {
-    this.#releases.unshift(release);
+    this.#idleCallbacks.unshift(release);
   }
 
   /** Stops idle detection. Maintenance timers must be canceled by their owners. */
   close(): void {
     this.#isClosed = true;
     this.#isIdle = false;
-    this.#check?.cancel();
+    this.#checkTimer?.cancel();
   }
 
-  #checkIn(ms: number): void {
+  #scheduleCheck(ms: number): void {
     if (this.#isClosed) return;
-    this.#check = this.#clock.timer(ms, () => {
-      this.#check = undefined;
-      if (this.#holds > 0) return;
-      const leftMs = this.#usedAt + this.#afterMs - this.#clock.now();
-      if (leftMs > 0) this.#checkIn(leftMs);
-      else this.#sleep();
+    this.#checkTimer = this.#clock.timer(ms, () => {
+      this.#checkTimer = undefined;
+      if (this.#activeCount > 0) return;
+      const remainingMs = this.#lastUsedAt + this.#idleTimeoutMs - this.#clock.now();
+      if (remainingMs > 0) this.#scheduleCheck(remainingMs);
+      else this.#becomeIdle();
     }, { background: true });
   }
 
-  #sleep(): void {
+  #becomeIdle(): void {
     this.#isIdle = true;
     for (const entry of this.#maintenance) {
       entry.timer?.cancel();
       entry.timer = undefined;
     }
-    for (const release of this.#releases) if (this.#isIdle) release();
+    for (const release of this.#idleCallbacks) if (this.#isIdle) release();
   }
 
   #wake(): void {
@@ -109,7 +111,7 @@ export class IdleDetector {
     }
   }
 
-  #maintain(ms: number, callback: () => void): Timer {
+  #addMaintenanceTimer(ms: number, callback: () => void): Timer {
     const entry: MaintenanceTimer = { at: this.#clock.now() + ms, callback, timer: undefined };
     this.#maintenance.add(entry);
     if (!this.#isIdle) this.#start(entry, ms);

@@ -3,16 +3,16 @@
 import type { Clock } from "./clock.ts";
 
 /** Returns a function that reports each distinct message at most once per interval. */
-export function oncePer(
+export function throttleMessages(
   { clock, intervalMs }: { readonly clock: Clock; readonly intervalMs: number },
   report: (message: string) => void,
 ): (message: string) => void {
   const reportedAt = new Map<string, number>();
   return (message) => {
     const now = clock.now();
-    for (const [old, at] of reportedAt) {
+    for (const [oldMessage, at] of reportedAt) {
       if (now - at < intervalMs) break;
-      reportedAt.delete(old);
+      reportedAt.delete(oldMessage);
     }
     if (reportedAt.has(message) || reportedAt.size >= MAX_MESSAGES) return;
     reportedAt.set(message, now);

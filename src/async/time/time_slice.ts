@@ -12,7 +12,7 @@ export class TimeSlicer {
    * End time of the current slice. Set lazily at the first clock read, so that short work never reads the
    * clock.
    */
-  #until: number | undefined;
+  #sliceEnd: number | undefined;
   #steps = 0;
 
   constructor(clock: Clock) {
@@ -25,11 +25,11 @@ export class TimeSlicer {
    */
   isExpired(steps = 1): boolean {
     this.#steps += steps;
-    if (this.#steps < STEPS) return false;
+    if (this.#steps < STEPS_PER_CLOCK_READ) return false;
     this.#steps = 0;
     if (this.#clock.turn === undefined) return false;
     const now = this.#clock.now();
-    return now >= (this.#until ??= now + SLICE_MS);
+    return now >= (this.#sliceEnd ??= now + SLICE_MS);
   }
 
   /** Yields to the event loop and starts the next slice. */
@@ -37,12 +37,12 @@ export class TimeSlicer {
     await new Promise<void>((resolve) =>
       this.#clock.turn === undefined ? resolve() : this.#clock.turn(resolve)
     );
-    this.#until = this.#clock.now() + SLICE_MS;
+    this.#sliceEnd = this.#clock.now() + SLICE_MS;
   }
 }
 
 /** An array, or a promise of one if encoding took more than one slice. */
-export type Encoded<E> = E[] | Promise<E[]>;
+export type EncodedItems<E> = E[] | Promise<E[]>;
 
 /**
  * Encodes the caller's items in time slices. The first slice runs synchronously: its errors are thrown, and
@@ -51,7 +51,7 @@ export type Encoded<E> = E[] | Promise<E[]>;
  * Only arrays, maps and sets are sliced. Other iterables, such as generators, may reuse their items, so they
  * are encoded synchronously.
  */
-export function encodeAll<T, E>(items: Iterable<T>, encode: (item: T) => E, clock: Clock): Encoded<E> {
+export function encodeAll<T, E>(items: Iterable<T>, encode: (item: T) => E, clock: Clock): EncodedItems<E> {
   if (!Array.isArray(items) && !(items instanceof Map) && !(items instanceof Set)) {
     return Array.from(items, (item) => encode(item));
   }
@@ -68,19 +68,19 @@ export function encodeAll<T, E>(items: Iterable<T>, encode: (item: T) => E, cloc
   if (encodeSlice()) return encoded;
   // The caller may reuse its buffers as soon as the call returns, so encode all items with bytes
   // synchronously.
-  const last = list.findLastIndex(holdsBytes);
-  while (encoded.length <= last) encoded.push(encode(list[encoded.length] as T));
-  const rest = (async () => {
+  const lastBytesIndex = list.findLastIndex(containsBytes);
+  while (encoded.length <= lastBytesIndex) encoded.push(encode(list[encoded.length] as T));
+  const pendingResult = (async () => {
     do await slicer.next(); while (!encodeSlice());
     return encoded;
   })();
   // The caller may fail before it awaits this promise.
-  rest.catch(() => {});
-  return rest;
+  pendingResult.catch(() => {});
+  return pendingResult;
 }
 
 /** Whether a key, a `[key, value]` pair or a `{ key, value }` entry is or has a byte array. */
-function holdsBytes(item: unknown): boolean {
+function containsBytes(item: unknown): boolean {
   if (typeof item !== "object" || item === null) return false;
   if (Array.isArray(item)) return item.some(ArrayBuffer.isView);
   const { key, value } = item as { readonly key?: unknown; readonly value?: unknown };
@@ -127,4 +127,4 @@ const ADMITTED_PER_TURN = 512;
 /** Short enough to keep the event loop responsive, and much longer than the cost of yielding. */
 const SLICE_MS = 4;
 /** Reading the clock costs as much as a few steps, so it is read only once per this many. */
-const STEPS = 16;
+const STEPS_PER_CLOCK_READ = 16;

@@ -11,7 +11,7 @@ import { prefixEnd } from "../../bytes/key_range.ts";
 import { nameOf, utf8Encode } from "../../bytes/utf8.ts";
 import { checkNames, namesOf } from "../../config/checks.ts";
 import * as schema from "../../config/schema.ts";
-import { type StorageWatcher, WATCH } from "./storage.ts";
+import { type StorageWatcher, WATCH_OPTIONS } from "./storage.ts";
 import type { PdStorageRevision } from "./storage_calls.ts";
 
 /** One entry of the global configuration. */
@@ -78,14 +78,14 @@ export class ClusterState {
   ): Promise<{ items: PdConfigItem[]; revision: bigint }> {
     const request = { names: [...names ?? []], configPath: path };
     const reply = await this.#link.call(compact.PD_LoadGlobalConfig, request, call);
-    const folder = `${path.replace(/\/+$/, "")}/`;
+    const prefix = `${path.replace(/\/+$/, "")}/`;
     const items: PdConfigItem[] = [];
     for (const item of reply.items) {
       const error = errorOfHeader(item.error, { method: "LoadGlobalConfig", address: "PD" });
       if (error?.code === "GLOBAL_CONFIG_NOT_FOUND") continue;
       if (error !== undefined) throw error;
       // When loading a whole path, PD returns full keys as names.
-      const name = item.name.slice(item.name.startsWith(folder) ? folder.length : 0);
+      const name = item.name.slice(item.name.startsWith(prefix) ? prefix.length : 0);
       items.push({
         name,
         value: item.payload.length > 0 ? item.payload.slice() : new TextEncoder().encode(item.value),
@@ -157,7 +157,7 @@ export class PdConfig {
       "pd.config.load",
       options,
       (call) => this.#state.loadConfig(options.names, path, call),
-      LOAD,
+      LOAD_OPTIONS,
     );
   }
 
@@ -196,7 +196,7 @@ export class PdConfig {
    * ```
    */
   watch(path: string, options: PdConfigWatchOptions = {}): AsyncIterable<PdConfigRevision> {
-    const checked = CONFIG_WATCH.ofCall(options);
+    const checked = CONFIG_WATCH_OPTIONS.ofCall(options);
     const prefix = utf8Encode(`${checkPath(path).replace(/\/+$/, "")}/`);
     // `WatchGlobalConfig` is not used: its responses carry the storage's current revision, which may be ahead
     // of the changes delivered so far. Resuming from that revision would skip them.
@@ -206,20 +206,20 @@ export class PdConfig {
       ...checked,
       withPrevious: false,
     });
-    return namedChanges(revisions, prefix.length);
+    return toConfigRevisions(revisions, prefix.length);
   }
 }
 
-async function* namedChanges(
+async function* toConfigRevisions(
   revisions: AsyncIterable<PdStorageRevision>,
   prefixBytes: number,
 ): AsyncGenerator<PdConfigRevision, void> {
   for await (const { revision, changes } of revisions) {
-    const named = changes.map(({ key, value }) => ({
+    const configChanges = changes.map(({ key, value }) => ({
       name: new TextDecoder().decode(key.subarray(prefixBytes)),
       value,
     }));
-    yield { revision, changes: named };
+    yield { revision, changes: configChanges };
   }
 }
 
@@ -230,5 +230,7 @@ function checkPath(path: string): string {
 }
 
 const CHANGE_NAMES = namesOf<PdConfigChange>({ name: true, value: true });
-const LOAD = schema.call<PdConfigLoadOptions>({ names: schema.any() });
-const CONFIG_WATCH = schema.object<PdConfigWatchOptions>(WATCH.pick("signal", "afterRevision"));
+const LOAD_OPTIONS = schema.call<PdConfigLoadOptions>({ names: schema.any() });
+const CONFIG_WATCH_OPTIONS = schema.object<PdConfigWatchOptions>(
+  WATCH_OPTIONS.pick("signal", "afterRevision"),
+);

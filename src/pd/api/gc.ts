@@ -18,10 +18,10 @@ import { isUnimplemented, PdError } from "../errors.ts";
 import type { PdCall, PdLink, PdRun } from "../connection/link.ts";
 import { assertPdSupports, withRequiredVersion } from "../connection/rpc_versions.ts";
 import {
+  advanceGcWorkerSafePoint,
   deleteServiceSafePoint,
   FOREVER_SECONDS,
   GC_WORKER,
-  grantSafePoint,
   listServiceSafePoints,
   type ServiceSafePoint,
   setServiceSafePoint,
@@ -117,7 +117,7 @@ export class GcCalls {
   /**
    * Like {@linkcode GcCalls.state}, but omits barriers before PD 9, where PD reliably deletes expired ones.
    */
-  stateToCollect({ keyspaceId }: GcScope, call: PdCall): Promise<PdGcState> {
+  stateForGcRun({ keyspaceId }: GcScope, call: PdCall): Promise<PdGcState> {
     return this.#state({ keyspaceId, excludeGcBarriers: false }, call);
   }
 
@@ -125,10 +125,10 @@ export class GcCalls {
    * Returns the later of the keyspace-level and shared GC safe points; stores may have collected up to it.
    */
   async effectiveGcSafePoint({ keyspaceId }: GcScope, call: PdCall): Promise<Timestamp> {
-    const own = await this.#state({ keyspaceId }, call);
-    if (own.keyspaceId === undefined) return own.gcSafePoint;
+    const keyspaceState = await this.#state({ keyspaceId }, call);
+    if (keyspaceState.keyspaceId === undefined) return keyspaceState.gcSafePoint;
     const { gcSafePoint } = await this.#state(SHARED_SCOPE, call);
-    return gcSafePoint > own.gcSafePoint ? gcSafePoint : own.gcSafePoint;
+    return gcSafePoint > keyspaceState.gcSafePoint ? gcSafePoint : keyspaceState.gcSafePoint;
   }
 
   /**
@@ -153,7 +153,7 @@ export class GcCalls {
 
   /** Returns the shared state and all keyspace-level states. */
   states(call: PdCall): Promise<PdGcStates> {
-    return this.#loadStates(call).catch(this.#withVersions("GetAllKeyspacesGCStates", call));
+    return this.#loadStates(call).catch(this.#rethrowWithVersion("GetAllKeyspacesGCStates", call));
   }
 
   async #loadStates(call: PdCall): Promise<PdGcStates> {
@@ -168,7 +168,7 @@ export class GcCalls {
   }
 
   /** Like {@linkcode GcCalls.states}, but returns an empty result if PD lacks the RPC. */
-  statesIfAny(call: PdCall): Promise<PdGcStates> {
+  statesOrEmpty(call: PdCall): Promise<PdGcStates> {
     return withFallback(() => this.#loadStates(call), () => Promise.resolve({ states: [], barriers: [] }));
   }
 
@@ -181,44 +181,47 @@ export class GcCalls {
     call: PdCall,
   ): Promise<PdGcBarrier> {
     const { header } = this.#link;
-    const write = { ...call, isWrite: true };
+    const writeCall = { ...call, isWrite: true };
     // Round up, so that the barrier never expires early.
     const seconds = Math.ceil(ttlMs / 1000);
     const ttlSeconds = seconds > Number.MAX_SAFE_INTEGER ? FOREVER_SECONDS : BigInt(seconds);
     const request = { header, barrierId: name, barrierTs: ts, ttlSeconds };
     if (isGlobal) {
       try {
-        const { newBarrierInfo } = await this.#link.call(compact.PD_SetGlobalGCBarrier, request, write).catch(
-          this.#withVersions("SetGlobalGCBarrier", call),
-        );
+        const { newBarrierInfo } = await this.#link.call(compact.PD_SetGlobalGCBarrier, request, writeCall)
+          .catch(
+            this.#rethrowWithVersion("SetGlobalGCBarrier", call),
+          );
         return newBarrierInfo === undefined ? { name, ts, ttlMs } : readBarrier(newBarrierInfo);
       } catch (error) {
         if (!isRejection(error)) throw error;
         // A global barrier must not precede the safe point of any keyspace.
         const { states } = await this.states(call);
-        const passed = states.find(({ txnSafePoint }) => ts < txnSafePoint);
-        throw passed === undefined
+        const advancedState = states.find(({ txnSafePoint }) => ts < txnSafePoint);
+        throw advancedState === undefined
           ? error
-          : tooOld(name, { ts, safePoint: passed.txnSafePoint, cause: error });
+          : barrierTooOldError(name, { ts, safePoint: advancedState.txnSafePoint, cause: error });
       }
     }
     return await withFallback(async () => {
       try {
-        const scoped = { ...request, keyspaceScope: scopeOf(keyspaceId) };
-        const { newBarrierInfo } = await this.#link.call(compact.PD_SetGCBarrier, scoped, write);
+        const scopedRequest = { ...request, keyspaceScope: scopeOf(keyspaceId) };
+        const { newBarrierInfo } = await this.#link.call(compact.PD_SetGCBarrier, scopedRequest, writeCall);
         return newBarrierInfo === undefined ? { name, ts, ttlMs } : readBarrier(newBarrierInfo);
       } catch (error) {
         // PD has no error code for a barrier before the safe point, so check the state.
         if (!isRejection(error)) throw error;
         const { txnSafePoint } = await this.#state({ keyspaceId }, call);
-        throw ts < txnSafePoint ? tooOld(name, { ts, safePoint: txnSafePoint, cause: error }) : error;
+        throw ts < txnSafePoint
+          ? barrierTooOldError(name, { ts, safePoint: txnSafePoint, cause: error })
+          : error;
       }
     }, async () => {
       // PD checks only against other service safe points, and not every GC worker registers one.
       const { txnSafePoint } = await this.#legacyState(call);
-      if (txnSafePoint > ts) throw tooOld(name, { ts, safePoint: txnSafePoint });
+      if (txnSafePoint > ts) throw barrierTooOldError(name, { ts, safePoint: txnSafePoint });
       const minimum = await setServiceSafePoint(this.#link, request, call);
-      if (minimum > ts) throw tooOld(name, { ts, safePoint: minimum });
+      if (minimum > ts) throw barrierTooOldError(name, { ts, safePoint: minimum });
       return { name, ts, ttlMs };
     });
   }
@@ -230,17 +233,21 @@ export class GcCalls {
     call: PdCall,
   ): Promise<PdGcBarrier | undefined> {
     const { header } = this.#link;
-    const write = { ...call, isWrite: true };
+    const writeCall = { ...call, isWrite: true };
     const request = { header, barrierId: name };
     if (isGlobal) {
-      const reply = await this.#link.call(compact.PD_DeleteGlobalGCBarrier, request, write).catch(
-        this.#withVersions("DeleteGlobalGCBarrier", call),
+      const reply = await this.#link.call(compact.PD_DeleteGlobalGCBarrier, request, writeCall).catch(
+        this.#rethrowWithVersion("DeleteGlobalGCBarrier", call),
       );
       return reply.deletedBarrierInfo === undefined ? undefined : readBarrier(reply.deletedBarrierInfo);
     }
     return await withFallback(async () => {
-      const scoped = { ...request, keyspaceScope: scopeOf(keyspaceId) };
-      const { deletedBarrierInfo } = await this.#link.call(compact.PD_DeleteGCBarrier, scoped, write);
+      const scopedRequest = { ...request, keyspaceScope: scopeOf(keyspaceId) };
+      const { deletedBarrierInfo } = await this.#link.call(
+        compact.PD_DeleteGCBarrier,
+        scopedRequest,
+        writeCall,
+      );
       return deletedBarrierInfo === undefined ? undefined : readBarrier(deletedBarrierInfo);
     }, async () => {
       await deleteServiceSafePoint(this.#link, name, call);
@@ -255,15 +262,15 @@ export class GcCalls {
     call: PdCall,
   ): Promise<PdSafePointAdvance> {
     const { header } = this.#link;
-    const stays = (current: Timestamp): boolean => {
+    const isAlreadyPast = (current: Timestamp): boolean => {
       if (!staysIfLater) assertNotBehind(target, current);
       return current > target;
     };
-    const write = { ...call, isWrite: true };
+    const writeCall = { ...call, isWrite: true };
     return await withFallback(async () => {
-      const request = { header, keyspaceScope: await this.#ownerOf(keyspaceId, call), target };
+      const request = { header, keyspaceScope: await this.#ownerScopeOf(keyspaceId, call), target };
       try {
-        const reply = await this.#link.call(compact.PD_AdvanceTxnSafePoint, request, write);
+        const reply = await this.#link.call(compact.PD_AdvanceTxnSafePoint, request, writeCall);
         return {
           before: reply.oldTxnSafePoint as Timestamp,
           now: reply.newTxnSafePoint as Timestamp,
@@ -273,7 +280,9 @@ export class GcCalls {
         if (!isRejection(error)) throw error;
         // Another GC worker may have just advanced it. PD has no error code for that, so check the state.
         const { txnSafePoint } = await this.#state({ keyspaceId }, call);
-        if (stays(txnSafePoint)) return { before: txnSafePoint, now: txnSafePoint, blocker: undefined };
+        if (isAlreadyPast(txnSafePoint)) {
+          return { before: txnSafePoint, now: txnSafePoint, blocker: undefined };
+        }
         throw error;
       }
     }, async () => {
@@ -281,11 +290,11 @@ export class GcCalls {
       for (let before = (await this.#legacyState(call)).txnSafePoint;;) {
         // PD does not validate the published safe point, so register it as `gc_worker` even if it is already
         // past the target.
-        const wanted = stays(before) ? before : target;
-        const [grant] = await Promise.allSettled([grantSafePoint(this.#link, wanted, call)]);
+        const requestedTs = isAlreadyPast(before) ? before : target;
+        const [grant] = await Promise.allSettled([advanceGcWorkerSafePoint(this.#link, requestedTs, call)]);
         if (grant.status === "rejected" && !isLegacyRejection(grant.reason)) throw grant.reason;
         const { txnSafePoint, gcSafePoint } = await this.#legacyState(call);
-        if (txnSafePoint > wanted) {
+        if (txnSafePoint > requestedTs) {
           // Another GC worker advanced it concurrently.
           before = txnSafePoint;
           continue;
@@ -314,25 +323,25 @@ export class GcCalls {
    */
   async advanceGcSafePoint(target: Timestamp, { keyspaceId }: GcScope, call: PdCall): Promise<Timestamp> {
     const { header } = this.#link;
-    const write = { ...call, isWrite: true };
+    const writeCall = { ...call, isWrite: true };
     return await withFallback(async () => {
-      const request = { header, keyspaceScope: await this.#ownerOf(keyspaceId, call), target };
+      const request = { header, keyspaceScope: await this.#ownerScopeOf(keyspaceId, call), target };
       try {
-        const { newGcSafePoint } = await this.#link.call(compact.PD_AdvanceGCSafePoint, request, write);
+        const { newGcSafePoint } = await this.#link.call(compact.PD_AdvanceGCSafePoint, request, writeCall);
         return newGcSafePoint as Timestamp;
       } catch (error) {
         if (!isRejection(error)) throw error;
         const { txnSafePoint, gcSafePoint } = await this.#state({ keyspaceId }, call);
         if (target <= gcSafePoint) return gcSafePoint;
-        assertGranted(target, txnSafePoint);
+        assertWithinTxnSafePoint(target, txnSafePoint);
         throw error;
       }
     }, async () => {
       await this.#assertShared(keyspaceId, call);
       // Before version 9, PD accepts any value, even one past a barrier.
-      assertGranted(target, (await this.#legacyState(call)).txnSafePoint);
+      assertWithinTxnSafePoint(target, (await this.#legacyState(call)).txnSafePoint);
       const request = { header, safePoint: target };
-      const { newSafePoint } = await this.#link.call(compact.PD_UpdateGCSafePoint, request, write);
+      const { newSafePoint } = await this.#link.call(compact.PD_UpdateGCSafePoint, request, writeCall);
       return newSafePoint as Timestamp;
     });
   }
@@ -341,7 +350,7 @@ export class GcCalls {
    * Returns the scope that owns a keyspace's state. PD rejects an advance through a keyspace that uses the
    * shared state (`redirectKeyspace`).
    */
-  async #ownerOf(keyspaceId: number, call: PdCall): Promise<ReturnType<typeof scopeOf>> {
+  async #ownerScopeOf(keyspaceId: number, call: PdCall): Promise<ReturnType<typeof scopeOf>> {
     const { keyspaceId: owner } = await this.#loadState({ keyspaceId }, call);
     if (owner === undefined) await this.#assertShared(keyspaceId, call);
     return scopeOf(owner ?? NULL_KEYSPACE_ID);
@@ -351,7 +360,7 @@ export class GcCalls {
    * Returns an error handler for an RPC without a fallback. On UNIMPLEMENTED it adds the required and actual
    * PD versions.
    */
-  #withVersions(method: string, call: PdCall): (error: unknown) => Promise<never> {
+  #rethrowWithVersion(method: string, call: PdCall): (error: unknown) => Promise<never> {
     return async (error) => {
       if (!isUnimplemented(error)) throw error;
       throw withRequiredVersion(error, method, await withLeaderVersion(this.#link, call));
@@ -380,7 +389,7 @@ export function assertNotBehind(target: Timestamp, current: Timestamp): void {
   throw new RangeError(`Cannot collect garbage up to ${target}: ${detail}, expected a later one`);
 }
 
-function assertGranted(target: Timestamp, txnSafePoint: Timestamp): void {
+function assertWithinTxnSafePoint(target: Timestamp, txnSafePoint: Timestamp): void {
   if (target <= txnSafePoint) return;
   const detail = `the transaction safe point is ${txnSafePoint}`;
   throw new RangeError(
@@ -408,12 +417,12 @@ export function checkBarrierName(name: string): string {
 }
 
 /** Falls back on UNIMPLEMENTED. The result is not cached: these calls are rare, and PD may be upgraded. */
-async function withFallback<T>(call: () => Promise<T>, old: () => Promise<T>): Promise<T> {
+async function withFallback<T>(call: () => Promise<T>, fallback: () => Promise<T>): Promise<T> {
   try {
     return await call();
   } catch (error) {
     if (!isUnimplemented(error)) throw error;
-    return await old();
+    return await fallback();
   }
 }
 
@@ -429,7 +438,7 @@ function isLegacyRejection(error: unknown): boolean {
   return error instanceof RpcError && error.code === GRPC.UNKNOWN;
 }
 
-function tooOld(
+function barrierTooOldError(
   name: string,
   { ts, safePoint, cause }: {
     readonly ts: Timestamp;
@@ -466,11 +475,11 @@ function readState(state: GCState): PdGcState {
 
 /** PD lists expired barriers until the next advance, but they block nothing (`gc_state_manager.go`). */
 function readBarriers(
-  listed: readonly ServiceSafePoint[],
+  infos: readonly ServiceSafePoint[],
 ): Pick<PdGcState, "barriers" | "expiredBarriers"> {
-  const all = listed.map(readBarrier);
-  const barriers = all.filter(({ ttlMs }) => ttlMs > 0);
-  const expiredBarriers = all.filter(({ ttlMs }) => ttlMs <= 0);
+  const allBarriers = infos.map(readBarrier);
+  const barriers = allBarriers.filter(({ ttlMs }) => ttlMs > 0);
+  const expiredBarriers = allBarriers.filter(({ ttlMs }) => ttlMs <= 0);
   return expiredBarriers.length === 0 ? { barriers } : { barriers, expiredBarriers };
 }
 

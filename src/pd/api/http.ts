@@ -106,15 +106,15 @@ export class HttpCalls {
   }
 
   async hotRegions(kind: "read" | "write", call: PdOperationCall): Promise<PdHotRegion[]> {
-    const response = await this.send("GET", `/pd/api/v1/hotspot/regions/${kind}`, call) as HotJson;
+    const response = await this.send("GET", `/pd/api/v1/hotspot/regions/${kind}`, call) as HotRegionsJson;
     return Object.values(response.as_leader ?? {})
       .flatMap(({ statistics }) => statistics ?? [])
-      .map((detail) => ({
-        regionId: BigInt(detail.region_id),
-        storeId: BigInt(detail.store_id),
-        bytesPerSecond: detail.flow_bytes,
-        keysPerSecond: detail.flow_keys,
-        queriesPerSecond: detail.flow_query,
+      .map((peerStats) => ({
+        regionId: BigInt(peerStats.region_id),
+        storeId: BigInt(peerStats.store_id),
+        bytesPerSecond: peerStats.flow_bytes,
+        keysPerSecond: peerStats.flow_keys,
+        queriesPerSecond: peerStats.flow_query,
       }))
       .sort((a, b) => b.bytesPerSecond - a.bytesPerSecond);
   }
@@ -129,7 +129,7 @@ export class HttpCalls {
   async rules(call: PdOperationCall): Promise<PdPlacementRule[]> {
     const rules = await this.send("GET", "/pd/api/v1/config/rules", call) as RuleJson[] | null;
     return (rules ?? []).flatMap((rule) => {
-      const range = this.#readRange(rule, `placement rule "${rule.group_id}/${rule.id}"`);
+      const range = this.#decodeRange(rule, `placement rule "${rule.group_id}/${rule.id}"`);
       return range === undefined ? [] : {
         group: rule.group_id,
         id: rule.id,
@@ -150,7 +150,7 @@ export class HttpCalls {
     for (const constraint of constraints ?? []) {
       checkNames("a label constraint", constraint, CONSTRAINT_NAMES);
     }
-    const [bounds] = await this.#writeRanges([range], call);
+    const [bounds] = await this.#encodeRanges([range], call);
     await this.send("POST", "/pd/api/v1/config/rule", call, {
       group_id: group,
       id,
@@ -170,12 +170,12 @@ export class HttpCalls {
   }
 
   async labels(call: PdOperationCall): Promise<PdLabelRule[]> {
-    const rules = await this.send("GET", LABEL_RULES, call) as LabelJson[] | null;
+    const rules = await this.send("GET", LABEL_RULES_PATH, call) as LabelJson[] | null;
     return (rules ?? []).flatMap(({ id, index, labels, data }) => {
-      const ranges = data.map((range) => this.#readRange(range, `region labels "${id}"`))
+      const ranges = data.map((range) => this.#decodeRange(range, `region labels "${id}"`))
         .filter((range) => range !== undefined);
-      const named = new Map(labels.map(({ key, value }) => [key, value]));
-      return ranges.length === 0 ? [] : { id, index, labels: named, ranges };
+      const labelMap = new Map(labels.map(({ key, value }) => [key, value]));
+      return ranges.length === 0 ? [] : { id, index, labels: labelMap, ranges };
     });
   }
 
@@ -188,7 +188,7 @@ export class HttpCalls {
       index,
       labels: Array.from(pairs, ([key, value]) => ({ key, value })),
       rule_type: "key-range",
-      data: await this.#writeRanges(ranges, call),
+      data: await this.#encodeRanges(ranges, call),
     });
   }
 
@@ -203,21 +203,21 @@ export class HttpCalls {
     }
   }
 
-  async #writeRanges(ranges: readonly RangeInput[], call: PdOperationCall): Promise<RangeJson[]> {
-    const written = ranges.map((range) => {
+  async #encodeRanges(ranges: readonly RangeInput[], call: PdOperationCall): Promise<RangeJson[]> {
+    const encodedRanges = ranges.map((range) => {
       const { start, end } = this.#keys.encodeRegionRange(toRange(range));
       return { start_key: hex(start), end_key: hex(end) };
     });
     // PD splits regions at these bounds, so verify the data mode that determines their encoding. A
     // cluster-wide rule has no bounds.
-    if (written.some(({ start_key, end_key }) => start_key !== "" || end_key !== "")) {
+    if (encodedRanges.some(({ start_key, end_key }) => start_key !== "" || end_key !== "")) {
       await this.#checkMode?.(call);
     }
-    return written;
+    return encodedRanges;
   }
 
   /** Returns undefined for a range outside the codec's keyspace. */
-  #readRange({ start_key: start, end_key: end }: RangeJson, what: string): KeyRange | undefined {
+  #decodeRange({ start_key: start, end_key: end }: RangeJson, what: string): KeyRange | undefined {
     try {
       return this.#keys.decodeRegionRange({ start: parseHex(start), end: parseHex(end) });
     } catch (cause) {
@@ -232,7 +232,7 @@ interface RangeJson {
   readonly end_key: string;
 }
 
-interface HotJson {
+interface HotRegionsJson {
   readonly as_leader?: Readonly<Record<string, { readonly statistics?: readonly HotPeerJson[] | null }>>;
 }
 
@@ -361,4 +361,4 @@ const RULE_NAMES = namesOf<PdPlacementRuleInput>({
 });
 const CONSTRAINT_NAMES = namesOf<PdLabelConstraint>({ key: true, op: true, values: true });
 const LABEL_NAMES = namesOf<PdLabelRuleInput>({ id: true, index: true, labels: true, ranges: true });
-const LABEL_RULES = "/pd/api/v1/config/region-label/rules";
+const LABEL_RULES_PATH = "/pd/api/v1/config/region-label/rules";

@@ -43,7 +43,7 @@ export class KeyspaceCalls {
       const keyspace = { case: "id", value: id } as const;
       const request = { header: this.link.header, keyspace };
       try {
-        return await orUndefined(() => this.link.call(compact.Keyspace_LoadKeyspaceByID, request, call));
+        return await loadIfExists(() => this.link.call(compact.Keyspace_LoadKeyspaceByID, request, call));
       } catch (error) {
         // PD 8.1 lacks this RPC, but can list keyspaces starting at an ID.
         if (!isUnimplemented(error)) throw error;
@@ -68,7 +68,7 @@ export class KeyspaceCalls {
       keyspace: { case: "id", value: id } as const,
       state: STATES.indexOf(state) as KeyspaceState,
     };
-    const updated = await orUndefined(() =>
+    const updated = await loadIfExists(() =>
       this.link.call(compact.Keyspace_UpdateKeyspaceState, request, { ...call, isWrite: true })
     );
     if (updated !== undefined) return updated;
@@ -80,7 +80,7 @@ export class KeyspaceCalls {
  * Loads an enabled keyspace, or fails with `keyspace-not-found`. Not a method, so that `connect()` does not
  * bundle the class.
  */
-export async function enabledKeyspace(link: PdLink, name: string, call: PdCall): Promise<PdKeyspace> {
+export async function loadEnabledKeyspace(link: PdLink, name: string, call: PdCall): Promise<PdKeyspace> {
   const keyspace = await keyspaceByName(link, name, call);
   if (keyspace?.state === "enabled") return keyspace;
   const detail = keyspace === undefined
@@ -90,18 +90,18 @@ export async function enabledKeyspace(link: PdLink, name: string, call: PdCall):
 }
 
 function keyspaceByName(link: PdLink, name: string, call: PdCall): Promise<PdKeyspace | undefined> {
-  return orUndefined(() => link.call(compact.Keyspace_LoadKeyspace, { header: link.header, name }, call));
+  return loadIfExists(() => link.call(compact.Keyspace_LoadKeyspace, { header: link.header, name }, call));
 }
 
-async function orUndefined(
+async function loadIfExists(
   load: () => Promise<{ readonly keyspace?: KeyspaceMeta | undefined }>,
 ): Promise<PdKeyspace | undefined> {
   try {
     const { keyspace } = await load();
     return keyspace === undefined ? undefined : readKeyspace(keyspace);
   } catch (error) {
-    const isUnknown = error instanceof PdError && error.code === "ENTRY_NOT_FOUND";
-    if (isUnknown || hasPdMessage(error, "keyspace-not-found")) return undefined;
+    const isNotFound = error instanceof PdError && error.code === "ENTRY_NOT_FOUND";
+    if (isNotFound || hasPdMessage(error, "keyspace-not-found")) return undefined;
     throw error;
   }
 }
@@ -127,8 +127,10 @@ function readKeyspace(meta: KeyspaceMeta): PdKeyspace {
 }
 
 /** The legacy `safe_point_version` applies only if `gc_management_type` is absent. */
-function hasOwnGc({ gc_management_type: type, safe_point_version: old }: Record<string, string>): boolean {
-  return type === undefined ? old === "v2" : type === "keyspace_level";
+function hasOwnGc(
+  { gc_management_type: type, safe_point_version: legacyVersion }: Record<string, string>,
+): boolean {
+  return type === undefined ? legacyVersion === "v2" : type === "keyspace_level";
 }
 
 /**
@@ -160,22 +162,22 @@ export class PdKeyspaces {
     return this.#run(
       "pd.keyspaces.getEnabled",
       options,
-      (call) => enabledKeyspace(this.#calls.link, name, call),
+      (call) => loadEnabledKeyspace(this.#calls.link, name, call),
     );
   }
 
   /** Lists all keyspaces in order of their ids, a page at a time; `timeoutMs` applies per page. */
   async *list(options: CallOptions = {}): AsyncGenerator<PdKeyspace, void> {
     for (let startId = 0; startId <= MAX_ID;) {
-      const from = startId;
+      const pageStartId = startId;
       const page = await this.#run(
         "pd.keyspaces.list",
         options,
-        (call) => this.#calls.page(from, PAGE, call),
+        (call) => this.#calls.page(pageStartId, PAGE_SIZE, call),
       );
       yield* page;
       const last = page.at(-1);
-      if (last === undefined || page.length < PAGE) return;
+      if (last === undefined || page.length < PAGE_SIZE) return;
       startId = last.id + 1;
     }
   }
@@ -196,7 +198,7 @@ function checkKeyspaceId(id: number): number {
 }
 
 const MAX_ID = 0xff_ffff;
-const PAGE = 100;
+const PAGE_SIZE = 100;
 
 /** In the order of `keyspacepb.KeyspaceState`. */
 const STATES: readonly PdKeyspaceState[] = ["enabled", "disabled", "archived", "tombstone"];

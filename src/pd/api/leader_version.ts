@@ -14,7 +14,10 @@ export async function withLeaderVersion(link: PdLink, { deadline }: PdCall): Pro
   try {
     const request = { method: "GET", target: "/pd/api/v1/version" };
     const { version = "" } = await link.http(request, { deadline, isOnce: true }) as { version?: string };
-    return { ...current, members: current.members.map((one) => one.isLeader ? { ...one, version } : one) };
+    return {
+      ...current,
+      members: current.members.map((member) => member.isLeader ? { ...member, version } : member),
+    };
   } catch (cause) {
     if (deadline.isExpired() || !TikvError.is(cause) || cause.kind === "closed") throw cause;
     link.observe({ type: "warning", message: "Failed to read the version of PD from its HTTP API", cause });

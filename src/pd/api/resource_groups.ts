@@ -258,26 +258,26 @@ function readGroup(group: ResourceGroup, withConsumption: boolean): PdResourceGr
   return {
     name: group.name,
     unitsPerSecond: Number(settings?.fillRate ?? 0n),
-    burst: burst === MODERATED ? "moderated" : burst < 0 ? "unlimited" : burst,
+    burst: burst === MODERATED_BURST_LIMIT ? "moderated" : burst < 0 ? "unlimited" : burst,
     priority: group.priority,
     backgroundJobs: group.backgroundSettings?.jobTypes ?? [],
     ...(withConsumption ? { consumption: readConsumption(group.RUStats) } : {}),
   };
 }
 
-function readConsumption(detail: Consumption | undefined): PdConsumption {
+function readConsumption(stats: Consumption | undefined): PdConsumption {
   return {
-    readUnits: detail?.rRU ?? 0,
-    writeUnits: detail?.wRU ?? 0,
-    readBytes: detail?.readBytes ?? 0,
-    writeBytes: detail?.writeBytes ?? 0,
-    cpuMs: detail?.totalCpuTimeMs ?? 0,
-    reads: detail?.kvReadRpcCount ?? 0,
-    writes: detail?.kvWriteRpcCount ?? 0,
+    readUnits: stats?.rRU ?? 0,
+    writeUnits: stats?.wRU ?? 0,
+    readBytes: stats?.readBytes ?? 0,
+    writeBytes: stats?.writeBytes ?? 0,
+    cpuMs: stats?.totalCpuTimeMs ?? 0,
+    reads: stats?.kvReadRpcCount ?? 0,
+    writes: stats?.kvWriteRpcCount ?? 0,
     otherZoneBytes: Number(
-      (detail?.readCrossAzTrafficBytes ?? 0n) + (detail?.writeCrossAzTrafficBytes ?? 0n),
+      (stats?.readCrossAzTrafficBytes ?? 0n) + (stats?.writeCrossAzTrafficBytes ?? 0n),
     ),
-    version2Units: (detail?.tikvRUV2 ?? 0) + (detail?.tidbRUV2 ?? 0) + (detail?.tiflashRUV2 ?? 0),
+    version2Units: (stats?.tikvRUV2 ?? 0) + (stats?.tidbRUV2 ?? 0) + (stats?.tiflashRUV2 ?? 0),
   };
 }
 
@@ -296,10 +296,10 @@ function applySettings(group: ResourceGroup, settings: Partial<PdResourceGroupSe
   const { unitsPerSecond, burst, priority, backgroundJobs } = settings;
   const { limits } = bucketOf(group);
   // If the burst limit equals the fill rate (one second of tokens), keep them equal when the rate changes.
-  const isOneSecond = limits.burstLimit === limits.fillRate;
+  const burstFollowsRate = limits.burstLimit === limits.fillRate;
   if (unitsPerSecond !== undefined) limits.fillRate = BigInt(unitsPerSecond);
-  if (burst !== undefined) limits.burstLimit = BigInt(BURSTS[burst] ?? burst);
-  else if (isOneSecond) limits.burstLimit = limits.fillRate;
+  if (burst !== undefined) limits.burstLimit = BigInt(BURST_LIMITS[burst] ?? burst);
+  else if (burstFollowsRate) limits.burstLimit = limits.fillRate;
   if (priority !== undefined) group.priority = priority;
   if (backgroundJobs !== undefined) {
     group.backgroundSettings ??= create(compact.resource_manager_BackgroundSettings);
@@ -423,9 +423,9 @@ export class PdResourceGroups {
   report(name: string, used: Partial<PdConsumption>, options: CallOptions = {}): Promise<void> {
     return this.#run("pd.resourceGroups.report", options, (call) => {
       checkGroupName(name);
-      checkNames("the use of a resource group", used, USED);
+      checkNames("the use of a resource group", used, CONSUMPTION_NAMES);
       for (const [field, amount] of Object.entries(used)) {
-        if (amount !== undefined) checkNumber(field, amount, AMOUNT);
+        if (amount !== undefined) checkNumber(field, amount, AMOUNT_RANGE);
       }
       return this.#calls.report(name, { used, scope: this.#scope() }, call);
     });
@@ -463,11 +463,11 @@ function checkGroupName(name: string): string {
 }
 
 function checkSettings(settings: Partial<PdResourceGroupSettings>): void {
-  checkNames("the settings of a resource group", settings, SETTINGS);
+  checkNames("the settings of a resource group", settings, SETTING_NAMES);
   const { unitsPerSecond, burst, priority, backgroundJobs } = settings;
   if (unitsPerSecond !== undefined) checkUnits(unitsPerSecond);
   if (typeof burst === "string") checkOneOf("burst", burst, { moderated: true, unlimited: true });
-  else if (burst !== undefined) checkNumber("burst", burst, UNITS);
+  else if (burst !== undefined) checkNumber("burst", burst, UNITS_RANGE);
   if (priority !== undefined) checkNumber("priority", priority, { min: 0, max: 16, isWhole: true });
   if (backgroundJobs === undefined) return;
   if (!Array.isArray(backgroundJobs) || backgroundJobs.some((job) => typeof job !== "string")) {
@@ -478,7 +478,7 @@ function checkSettings(settings: Partial<PdResourceGroupSettings>): void {
 }
 
 function checkUnits(unitsPerSecond: number): void {
-  checkNumber("unitsPerSecond", unitsPerSecond, UNITS);
+  checkNumber("unitsPerSecond", unitsPerSecond, UNITS_RANGE);
 }
 
 /**
@@ -493,10 +493,14 @@ export async function acquireTokens(
   const request = create(compact.resource_manager_TokenBucketsRequest, init);
   const method = compact.ResourceManager_AcquireTokenBuckets;
   const response = await managers.call(method, request, { deadline });
-  const known = new Set(response?.responses.map(({ resourceGroupName }) => resourceGroupName));
-  const rest = request.requests.filter(({ resourceGroupName }) => !known.has(resourceGroupName));
-  if (rest.length === 0) return response?.responses ?? [];
-  const { responses } = await link.exchange(method, { ...request, requests: rest }, { deadline });
+  const servedGroups = new Set(response?.responses.map(({ resourceGroupName }) => resourceGroupName));
+  const remainingRequests = request.requests.filter(({ resourceGroupName }) =>
+    !servedGroups.has(resourceGroupName)
+  );
+  if (remainingRequests.length === 0) return response?.responses ?? [];
+  const { responses } = await link.exchange(method, { ...request, requests: remainingRequests }, {
+    deadline,
+  });
   return [...response?.responses ?? [], ...responses];
 }
 
@@ -506,15 +510,15 @@ const MAX_NAME_BYTES = 32;
  * PD treats a fill rate of 0 as 10,000 per second, and a burst of 0 as unlimited or none, depending on its
  * version.
  */
-const UNITS = { min: 1, max: Number.MAX_SAFE_INTEGER, isWhole: true };
-const SETTINGS = namesOf<PdResourceGroupSettings>({
+const UNITS_RANGE = { min: 1, max: Number.MAX_SAFE_INTEGER, isWhole: true };
+const SETTING_NAMES = namesOf<PdResourceGroupSettings>({
   unitsPerSecond: true,
   burst: true,
   priority: true,
   backgroundJobs: true,
 });
-const AMOUNT = { min: 0, max: Number.MAX_SAFE_INTEGER };
-const USED = namesOf<PdConsumption>({
+const AMOUNT_RANGE = { min: 0, max: Number.MAX_SAFE_INTEGER };
+const CONSUMPTION_NAMES = namesOf<PdConsumption>({
   readUnits: true,
   writeUnits: true,
   readBytes: true,
@@ -530,7 +534,7 @@ const GROUP_OPTIONS = schema.call<PdResourceGroupOptions>({ consumption: schema.
 /** The period of regular token requests. */
 const PERIOD_MS = 5_000;
 /** `getBurstableMode()` in PD's `pkg/mcs/resourcemanager/server/token_buckets.go`. */
-const MODERATED = -2;
-const BURSTS: Readonly<Record<string, number>> = { unlimited: -1, moderated: MODERATED };
+const MODERATED_BURST_LIMIT = -2;
+const BURST_LIMITS: Readonly<Record<string, number>> = { unlimited: -1, moderated: MODERATED_BURST_LIMIT };
 /** `middlePriority` in PD's `keyspace_manager.go`. */
 const DEFAULT_PRIORITY = 8;

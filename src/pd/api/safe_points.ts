@@ -19,12 +19,12 @@ export interface SnapshotBound {
 }
 
 /** Reads the safe point that limits snapshots. */
-export class SnapshotBounds {
+export class SafePointLoader {
   readonly #link: PdLink;
   /**
    * After UNIMPLEMENTED, `GetGCState` is skipped until this time. PD may be upgraded while the client runs.
    */
-  #probeAt = -Infinity;
+  #nextProbeAt = -Infinity;
 
   constructor(link: PdLink) {
     this.#link = link;
@@ -33,19 +33,19 @@ export class SnapshotBounds {
   /** Returns the oldest timestamp at which the keyspace may be read. */
   async txnSafePoint(keyspaceId: number, call: PdCall): Promise<SnapshotBound> {
     const { header, environment: { clock } } = this.#link;
-    if (clock.now() >= this.#probeAt) {
+    if (clock.now() >= this.#nextProbeAt) {
       try {
         const keyspaceScope = { keyspace: { case: "keyspaceId", value: keyspaceId } } as const;
         const request = { header, keyspaceScope, excludeGcBarriers: true };
         const { gcState } = await this.#link.call(compact.PD_GetGCState, request, call);
-        const own = { ts: (gcState?.txnSafePoint ?? 0n) as Timestamp, isCollecting: false };
-        if (!gcState?.isKeyspaceLevelGc || keyspaceId === NULL_KEYSPACE_ID) return own;
+        const keyspaceBound = { ts: (gcState?.txnSafePoint ?? 0n) as Timestamp, isCollecting: false };
+        if (!gcState?.isKeyspaceLevelGc || keyspaceId === NULL_KEYSPACE_ID) return keyspaceBound;
         // TiKV applies the shared safe point to every keyspace.
         const shared = await this.txnSafePoint(NULL_KEYSPACE_ID, call);
-        return shared.ts > own.ts ? shared : own;
+        return shared.ts > keyspaceBound.ts ? shared : keyspaceBound;
       } catch (error) {
         if (!isUnimplemented(error)) throw error;
-        this.#probeAt = clock.now() + PROBE_MS;
+        this.#nextProbeAt = clock.now() + PROBE_INTERVAL_MS;
       }
     }
     return { ts: (await loadSafePoints(this.#link, call)).txnSafePoint, isCollecting: true };
@@ -99,7 +99,7 @@ async function loadPublished(link: PdLink, call: PdCall): Promise<bigint> {
 function keyRequest(
   { header: { clusterId, callerId } }: PdLink,
 ): { readonly header: { readonly clusterId: bigint; readonly source: string }; readonly key: Uint8Array } {
-  return { header: { clusterId, source: callerId }, key: utf8Encode(KEY) };
+  return { header: { clusterId, source: callerId }, key: utf8Encode(SAVED_SAFE_POINT_KEY) };
 }
 
 /** The value is a decimal timestamp; anything else counts as 0. */
@@ -108,6 +108,6 @@ function parse(value: Uint8Array | undefined): bigint {
   return /^\d{1,19}$/.test(text) ? BigInt(text) : 0n;
 }
 
-const KEY = "/tidb/store/gcworker/saved_safe_point";
+const SAVED_SAFE_POINT_KEY = "/tidb/store/gcworker/saved_safe_point";
 
-const PROBE_MS = 60_000;
+const PROBE_INTERVAL_MS = 60_000;

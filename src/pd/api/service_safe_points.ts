@@ -46,34 +46,34 @@ export async function deleteServiceSafePoint(link: PdLink, name: string, call: P
 export async function listServiceSafePoints(link: PdLink, call: PdCall): Promise<ServiceSafePoint[]> {
   const points = (await list(link, call)).filter(({ service_id }) => service_id !== GC_WORKER);
   let now: bigint | undefined;
-  const listed: ServiceSafePoint[] = [];
+  const safePoints: ServiceSafePoint[] = [];
   for (const { service_id, safe_point, expired_at } of points) {
     let ttlSeconds = BigInt(expired_at);
     if (ttlSeconds < FOREVER_SECONDS) {
       now ??= await nowSeconds(link, call);
       ttlSeconds = ttlSeconds > now ? ttlSeconds - now : 0n;
     }
-    listed.push({ barrierId: unescape(service_id), barrierTs: BigInt(safe_point), ttlSeconds });
+    safePoints.push({ barrierId: unescape(service_id), barrierTs: BigInt(safe_point), ttlSeconds });
   }
-  return listed;
+  return safePoints;
 }
 
 /**
  * Advances `gc_worker` to the target, or to the service safe point that blocks it. GC may proceed up to the
  * returned timestamp.
  */
-export async function grantSafePoint(
+export async function advanceGcWorkerSafePoint(
   link: PdLink,
   target: Timestamp,
   call: PdCall,
 ): Promise<{ readonly ts: Timestamp; readonly blocker: string | undefined }> {
-  const moveWorker = (barrierTs: bigint): ReturnType<typeof update> =>
+  const updateGcWorker = (barrierTs: bigint): ReturnType<typeof update> =>
     update(link, { barrierId: GC_WORKER, barrierTs, ttlSeconds: FOREVER_SECONDS }, call);
   let blocker: string | undefined;
   // If `gc_worker` stayed at a blocked target, it would become the minimum once the blocker is removed, and
   // PD would reject barriers for history that still exists. So move it back until it equals the minimum.
   for (let ts = target;;) {
-    const minimum = await moveWorker(ts);
+    const minimum = await updateGcWorker(ts);
     // A minimum past the target was set by another GC worker, which may have been blocked there.
     if (minimum.ts >= target) return { ts: target, blocker: undefined };
     if (minimum.id !== GC_WORKER) blocker = unescape(minimum.id);
@@ -135,16 +135,18 @@ async function nowSeconds(link: PdLink, call: PdCall): Promise<bigint> {
  */
 function escape(name: string): string {
   const isClean = name.split("/").every((segment) => !["", ".", ".."].includes(segment));
-  if (isClean && !name.startsWith(ESCAPED)) return name;
-  return ESCAPED + name.replaceAll("%", "%25").replaceAll("/", "%2F");
+  if (isClean && !name.startsWith(ESCAPE_PREFIX)) return name;
+  return ESCAPE_PREFIX + name.replaceAll("%", "%25").replaceAll("/", "%2F");
 }
 
 function unescape(id: string): string {
-  return id.startsWith(ESCAPED) ? id.slice(ESCAPED.length).replaceAll("%2F", "/").replaceAll("%25", "%") : id;
+  return id.startsWith(ESCAPE_PREFIX)
+    ? id.slice(ESCAPE_PREFIX.length).replaceAll("%2F", "/").replaceAll("%25", "%")
+    : id;
 }
 
 /** The GC worker's service ID, which is reserved. */
 export const GC_WORKER = "gc_worker";
 /** The TTL and expiry time of a safe point that never expires. */
 export const FOREVER_SECONDS = 0x7fff_ffff_ffff_ffffn;
-const ESCAPED = "tikv-client-escaped:";
+const ESCAPE_PREFIX = "tikv-client-escaped:";

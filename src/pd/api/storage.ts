@@ -119,7 +119,7 @@ export class PdStorage {
     return this.#run("pd.storage.get", options, async (call, { revision = 0n }) => {
       const range = { key: storageKey(key), rangeEnd: new Uint8Array(0) };
       return (await this.#calls.load(range, { limit: 0, revision }, call)).entries[0]?.value;
-    }, GET);
+    }, GET_OPTIONS);
   }
 
   /** Reads a range at one revision. */
@@ -128,7 +128,7 @@ export class PdStorage {
       "pd.storage.list",
       options,
       (call, { limit, revision = 0n }) => this.#calls.load(storageRange(range), { limit, revision }, call),
-      LIST,
+      LIST_OPTIONS,
     );
   }
 
@@ -139,7 +139,7 @@ export class PdStorage {
       options,
       (call, { leaseId = 0n, withPrevious }) =>
         this.#calls.put(storageKey(key), { value: toOwnBytes(value), leaseId, withPrevious }, call),
-      PUT,
+      PUT_OPTIONS,
     );
   }
 
@@ -149,7 +149,7 @@ export class PdStorage {
       "pd.storage.delete",
       options,
       (call, { withPrevious }) => this.#calls.delete(storageKey(key), withPrevious, call),
-      WRITE,
+      WRITE_OPTIONS,
     );
   }
 
@@ -160,7 +160,7 @@ export class PdStorage {
    * an hour; a reader further behind gets a {@linkcode PdCompactedError} and must `list()` again.
    */
   watch(range: RangeInput, options: PdStorageWatchOptions = {}): AsyncIterable<PdStorageRevision> {
-    const checked = WATCH.ofCall(options);
+    const checked = WATCH_OPTIONS.ofCall(options);
     if (isEmptyRange(toRange(range))) {
       throw new RangeError("Cannot watch an empty range: it contains no keys");
     }
@@ -174,13 +174,13 @@ const revision = schema.bigint().map((value, name) => {
 });
 const withPrevious = schema.boolean.default(false).orNull();
 
-const GET = schema.call<PdStorageGetOptions>({ revision });
-const LIST = schema.call<PdStorageListOptions>({ revision, limit: schema.integer(1).default(0) });
-const PUT = schema.call<PdStoragePutOptions>({ leaseId: revision, withPrevious });
-const WRITE = schema.call<PdStorageWriteOptions>({ withPrevious });
+const GET_OPTIONS = schema.call<PdStorageGetOptions>({ revision });
+const LIST_OPTIONS = schema.call<PdStorageListOptions>({ revision, limit: schema.integer(1).default(0) });
+const PUT_OPTIONS = schema.call<PdStoragePutOptions>({ leaseId: revision, withPrevious });
+const WRITE_OPTIONS = schema.call<PdStorageWriteOptions>({ withPrevious });
 
 /** The schema of {@linkcode PdStorageWatchOptions}. */
-export const WATCH: schema.Of<PdStorageWatchOptions> = schema.object<PdStorageWatchOptions>({
+export const WATCH_OPTIONS: schema.Of<PdStorageWatchOptions> = schema.object<PdStorageWatchOptions>({
   signal: schema.signal,
   afterRevision: revision,
   withPrevious,

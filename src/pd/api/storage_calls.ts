@@ -82,7 +82,7 @@ export class StorageCalls {
   }
 
   async revision(call: PdCall): Promise<bigint> {
-    return (await this.load({ key: FIRST, rangeEnd: EMPTY }, { limit: 1, revision: 0n }, call)).revision;
+    return (await this.load({ key: ZERO_BYTE, rangeEnd: EMPTY }, { limit: 1, revision: 0n }, call)).revision;
   }
 
   async put(
@@ -93,13 +93,13 @@ export class StorageCalls {
     const { value, leaseId: lease, withPrevious: prevKv } = write;
     const request = { header: this.#header(), key, value, lease, prevKv };
     const reply = await this.#link.call(compact.MetaStorage_Put, request, { ...call, isWrite: true });
-    return writeOf(reply.header?.revision, prevKv ? [reply.prevKv] : undefined, call);
+    return toWriteResult(reply.header?.revision, prevKv ? [reply.prevKv] : undefined, call);
   }
 
   async delete(key: Uint8Array, withPrevious: boolean, call: PdOperationCall): Promise<PdStorageWrite> {
     const request = { header: this.#header(), key, prevKv: withPrevious };
     const reply = await this.#link.call(compact.MetaStorage_Delete, request, { ...call, isWrite: true });
-    return writeOf(reply.header?.revision, withPrevious ? reply.prevKvs : undefined, call);
+    return toWriteResult(reply.header?.revision, withPrevious ? reply.prevKvs : undefined, call);
   }
 
   #header(): { readonly clusterId: bigint; readonly source: string } {
@@ -108,7 +108,7 @@ export class StorageCalls {
   }
 }
 
-function writeOf(
+function toWriteResult(
   revision: bigint = 0n,
   previous: readonly ({ readonly value: Uint8Array } | undefined)[] | undefined,
   { operation }: PdOperationCall,
@@ -131,7 +131,7 @@ export function storageKey(input: KeyInput): Uint8Array {
 /** Converts a range to etcd's convention. */
 export function storageRange(input: RangeInput): StorageRange {
   const { start, end } = toRange(input);
-  return { key: start.length === 0 ? FIRST : start, rangeEnd: end.length === 0 ? FIRST : end };
+  return { key: start.length === 0 ? ZERO_BYTE : start, rangeEnd: end.length === 0 ? ZERO_BYTE : end };
 }
 
-const FIRST = new Uint8Array(1);
+const ZERO_BYTE = new Uint8Array(1);

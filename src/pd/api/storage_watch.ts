@@ -9,8 +9,8 @@ import { Deadline } from "../../async/time/deadline.ts";
 import type { Operation } from "../../async/operation/operation.ts";
 import { copyTree } from "../../bytes/ownership.ts";
 import { TikvError } from "../../errors.ts";
-import { errorOfConnect, once } from "../connection/channel.ts";
-import { actionOf, isUncoded, PdCompactedError, waitBeforeRetry } from "../errors.ts";
+import { errorOfConnect, singleMessage } from "../connection/channel.ts";
+import { actionOf, hasGenericCode, PdCompactedError, waitBeforeRetry } from "../errors.ts";
 import type { PdLink } from "../connection/link.ts";
 import type { PdStorageChange, PdStorageRevision, StorageCalls, StorageRange } from "./storage_calls.ts";
 
@@ -31,35 +31,35 @@ export async function* watchStorage(
 ): AsyncGenerator<PdStorageRevision, void> {
   const { clock } = link.environment;
   const parent = link.operation(watch.name, new Deadline(clock, Infinity, watch.signal));
-  let held: ReturnType<typeof link.scope.hold> | undefined;
+  let cancelScope: ReturnType<typeof link.scope.track> | undefined;
   link.options.idleness?.hold();
   try {
-    held = link.scope.hold(parent.deadline.signal);
-    const deadline = new Deadline(clock, Infinity, held.signal);
+    cancelScope = link.scope.track(parent.deadline.signal);
+    const deadline = new Deadline(clock, Infinity, cancelScope.signal);
     let after = watch.afterRevision;
     for (;;) {
       // Reset the backoff for each stream.
       const operation = parent.fork({ deadline });
       // Reading the current revision also locates a reachable PD leader for the stream.
-      const current = await calls.revision({ deadline, operation });
-      const stream = new WatchStream(link, calls, { watch, deadline, after: after ?? current });
+      const currentRevision = await calls.revision({ deadline, operation });
+      const stream = new WatchStream(link, calls, { watch, deadline, after: after ?? currentRevision });
       try {
         for (;;) {
           const reply = await next(stream, operation);
           if (reply === undefined) break;
           yield* revisionsOf(reply, watch.withPrevious);
           // Advance only after the caller has consumed the revisions.
-          stream.after = reply.events.at(-1)?.kv?.modRevision ?? stream.after;
+          stream.lastRevision = reply.events.at(-1)?.kv?.modRevision ?? stream.lastRevision;
         }
       } finally {
         stream.close();
       }
-      after = stream.after;
+      after = stream.lastRevision;
     }
   } catch (error) {
     throw withCallerFrames(parent.fail(error));
   } finally {
-    held?.release();
+    cancelScope?.release();
     link.options.idleness?.release();
   }
 }
@@ -81,7 +81,7 @@ async function next(stream: WatchStream, operation: Operation): Promise<WatchRes
 function canResume(error: unknown): boolean {
   // The receive buffer overflowed because the consumer was slow; PD still has the revisions.
   if (TikvError.is(error) && error.kind === "overloaded") return true;
-  return actionOf(error) !== "fail" || isUncoded(error);
+  return actionOf(error) !== "fail" || hasGenericCode(error);
 }
 
 interface WatchStreamOptions {
@@ -93,7 +93,7 @@ interface WatchStreamOptions {
 /** A watch stream to the PD leader at the time of opening. */
 class WatchStream {
   /** The last delivered revision. */
-  after: bigint;
+  lastRevision: bigint;
   /** Whether the PD leader has changed. */
   leaderChanged = false;
   hasResponded = false;
@@ -102,16 +102,16 @@ class WatchStream {
   readonly #address: string;
   readonly #deadline: Deadline;
   readonly #controller = new AbortController();
-  readonly #stops: (() => void)[];
+  readonly #cleanups: (() => void)[];
   readonly #replies: AsyncIterator<WatchResponse>;
 
   constructor(link: PdLink, calls: StorageCalls, { watch, deadline, after }: WatchStreamOptions) {
-    this.after = after;
+    this.lastRevision = after;
     this.#link = link;
     this.#calls = calls;
     this.#address = link.members.current.leader.address;
     this.#deadline = new Deadline(deadline.clock, Infinity, this.#controller.signal);
-    this.#stops = [
+    this.#cleanups = [
       deadline.onExpired(ACTION, (reason) => this.#controller.abort(reason)),
       // Reopen on a leader change: the old leader may be partitioned, and would then send no more events.
       link.members.onLeader(({ address }) => {
@@ -130,9 +130,9 @@ class WatchStream {
     const stopTracking = this.#trackRevision();
     try {
       const { done, value } = await reply;
-      if (done === true) throw this.#lost("PD ended the stream");
+      if (done === true) throw this.#connectionError("PD ended the stream");
       this.hasResponded = true;
-      return this.#checked(value);
+      return this.#checkResponse(value);
     } catch (error) {
       throw errorOfConnect(error, compact.MetaStorage_Watch, this.#address);
     } finally {
@@ -141,7 +141,7 @@ class WatchStream {
   }
 
   close(): void {
-    for (const stop of this.#stops) stop();
+    for (const stop of this.#cleanups) stop();
     this.#controller.abort(new TikvError("connection", "The watch was closed"));
   }
 
@@ -151,7 +151,7 @@ class WatchStream {
       header: { clusterId },
       key: range.key,
       rangeEnd: range.rangeEnd,
-      startRevision: this.after + 1n,
+      startRevision: this.lastRevision + 1n,
       prevKv: withPrevious,
     };
     const { message } = await this.#link.channel.connect(this.#address).stream(
@@ -159,7 +159,7 @@ class WatchStream {
       this.#controller.signal,
       undefined,
       undefined,
-      once(request),
+      singleMessage(request),
     );
     yield* message;
   }
@@ -171,13 +171,15 @@ class WatchStream {
    */
   #trackRevision(): () => void {
     const { clock } = this.#link.environment;
-    let polled: bigint | undefined;
+    let polledRevision: bigint | undefined;
     const schedule = (): ReturnType<typeof clock.timer> =>
-      clock.timer(QUIET_MS, () => {
-        if (polled !== undefined && polled > this.after) this.after = polled;
-        polled = undefined;
-        this.#calls.revision({ deadline: this.#deadline.within(QUIET_MS / 2) }).then((revision) => {
-          polled = revision;
+      clock.timer(REVISION_POLL_MS, () => {
+        if (polledRevision !== undefined && polledRevision > this.lastRevision) {
+          this.lastRevision = polledRevision;
+        }
+        polledRevision = undefined;
+        this.#calls.revision({ deadline: this.#deadline.within(REVISION_POLL_MS / 2) }).then((revision) => {
+          polledRevision = revision;
         }, () => {
           // Keep the old resume revision and retry in the next interval.
         });
@@ -187,20 +189,20 @@ class WatchStream {
     return () => timer.cancel();
   }
 
-  #checked(reply: WatchResponse): WatchResponse {
+  #checkResponse(reply: WatchResponse): WatchResponse {
     const error = reply.header?.error;
     if (error === undefined || error.type === ErrorType.OK) return reply;
     if (error.type === ErrorType.DATA_COMPACTED) {
       const { compactRevision: oldest } = reply;
       const detail =
-        `history before revision ${oldest} was compacted, but the watch needs everything after ${this.after}`;
+        `history before revision ${oldest} was compacted, but the watch needs everything after ${this.lastRevision}`;
       throw new PdCompactedError(`Cannot ${ACTION} at ${this.#address}: ${detail}`, oldest);
     }
     // The member's etcd watch failed; the request itself is valid.
-    throw this.#lost(`PD returned ${error.message}`);
+    throw this.#connectionError(`PD returned ${error.message}`);
   }
 
-  #lost(detail: string): TikvError {
+  #connectionError(detail: string): TikvError {
     return new TikvError("connection", `Cannot ${ACTION} at ${this.#address}: ${detail}`);
   }
 }
@@ -227,4 +229,4 @@ function* revisionsOf({ events }: WatchResponse, withPrevious: boolean): Generat
 
 const ACTION = "watch the storage of PD";
 /** PD keeps revisions for an hour (`defaultAutoCompactionRetention` in `server/config/config.go` at a186e0cc). */
-const QUIET_MS = 600_000;
+const REVISION_POLL_MS = 600_000;

@@ -25,7 +25,7 @@ export function parsePdAddresses(endpoints: string | readonly string[]): PdAddre
   for (const endpoint of list) {
     if (typeof endpoint !== "string") throw addressError(String(endpoint), "it is not a string");
     const { scheme, hosts } = splitScheme(endpoint.trim());
-    const schemeIsTls = TLS_OF_SCHEME[scheme];
+    const schemeIsTls = TLS_BY_SCHEME[scheme];
     if (schemeIsTls !== undefined && isTls !== undefined && schemeIsTls !== isTls) {
       throw addressError(
         endpoint,
@@ -50,10 +50,10 @@ export function memberUrl(
   member: { readonly clientUrls: readonly string[] },
   isTls: boolean,
 ): MemberUrl | undefined {
-  const wanted = isTls ? "https://" : "http://";
-  const url = member.clientUrls.find((url) => url.startsWith(wanted));
+  const scheme = isTls ? "https://" : "http://";
+  const url = member.clientUrls.find((url) => url.startsWith(scheme));
   if (url === undefined) return undefined;
-  return { url, address: parseHost(url.slice(wanted.length).replace(/\/$/, ""), url) };
+  return { url, address: parseHost(url.slice(scheme.length).replace(/\/$/, ""), url) };
 }
 
 /**
@@ -88,7 +88,7 @@ function splitScheme(endpoint: string): { scheme: string; hosts: string } {
   const at = endpoint.indexOf("://");
   if (at < 0) return { scheme: "", hosts: endpoint };
   const scheme = endpoint.slice(0, at).toLowerCase();
-  if (!(scheme in TLS_OF_SCHEME)) {
+  if (!(scheme in TLS_BY_SCHEME)) {
     throw addressError(endpoint, `its scheme is "${scheme}", expected http, https or tikv`);
   }
   return { scheme, hosts: endpoint.slice(at + 3).replace(/\/$/, "") };
@@ -118,11 +118,11 @@ function parseHost(host: string, endpoint: string): string {
 }
 
 function addressError(endpoint: string, reason: string): TypeError {
-  const shown = endpoint.replace(/\/\/[^/]*@/, "//…@");
-  return new TypeError(`Cannot use the PD address "${shown}": ${reason}`);
+  const redactedEndpoint = endpoint.replace(/\/\/[^/]*@/, "//…@");
+  return new TypeError(`Cannot use the PD address "${redactedEndpoint}": ${reason}`);
 }
 
-const TLS_OF_SCHEME: Readonly<Record<string, boolean | undefined>> = {
+const TLS_BY_SCHEME: Readonly<Record<string, boolean | undefined>> = {
   "": undefined,
   "http": false,
   "https": true,

@@ -28,17 +28,17 @@ export class CallScope {
   async run<T>(deadline: Deadline, what: string, work: (deadline: Deadline) => Promise<T>): Promise<T> {
     this.throwIfClosed();
     deadline.throwIfExpired(what);
-    const { signal, release } = this.hold(deadline.signal);
-    const inner = new Deadline(deadline.clock, deadline.at, signal, deadline.startedAt);
+    const { signal, release } = this.track(deadline.signal);
+    const scopedDeadline = new Deadline(deadline.clock, deadline.at, signal, deadline.startedAt);
     try {
-      return await inner.race(work(inner), what);
+      return await scopedDeadline.race(work(scopedDeadline), what);
     } finally {
       release();
     }
   }
 
   /** Returns a signal for long-running work, which is aborted with the caller's signal or on close. */
-  hold(signal: AbortSignal | undefined): { readonly signal: AbortSignal; readonly release: () => void } {
+  track(signal: AbortSignal | undefined): { readonly signal: AbortSignal; readonly release: () => void } {
     this.throwIfClosed();
     const controller = new AbortController();
     if (signal?.aborted) controller.abort(signal.reason);

@@ -53,7 +53,7 @@ interface ConnectCall {
 /** Sends single requests to a given PD member, without retries or routing. */
 export class PdChannel {
   readonly #options: PdLinkOptions;
-  readonly #connects = new Map<string, ConnectTransport>();
+  readonly #connectTransports = new Map<string, ConnectTransport>();
 
   constructor(options: PdLinkOptions) {
     this.#options = options;
@@ -84,7 +84,7 @@ export class PdChannel {
   ): Promise<MessageShape<O>> {
     return this.#grpc(address, method, options, async ({ signal, timeoutMs, metadata }) => {
       const connect = this.connect(address);
-      const replies = await connect.stream(method, signal, timeoutMs, metadata, once(request));
+      const replies = await connect.stream(method, signal, timeoutMs, metadata, singleMessage(request));
       for await (const message of replies.message) return message;
       throw new TikvError("connection", `RPC error (${method.name} to ${address}): PD ended the stream`);
     });
@@ -93,12 +93,12 @@ export class PdChannel {
   /** Sends an HTTP request and parses the JSON response. Rejects like `unary()`. */
   async http(address: string, request: HttpRequest, options: PdUnaryOptions): Promise<unknown> {
     const { transport, maxResponseBytes: maxMessageBytes } = this.#options;
-    const method = nameOfHttp(request);
+    const method = httpMethodLabel(request);
     if (transport.http === undefined) {
       throw new TikvError("unsupported", `Cannot call ${method}: the given transport has no plain HTTP`);
     }
     const send = transport.http.bind(transport);
-    return await this.#observed(address, method, options, async () => {
+    return await this.#instrument(address, method, options, async () => {
       const endpoint = { address, kind: "pd" } as const;
       const reply = await send(endpoint, request, { ...options, maxMessageBytes });
       return parseHttpResponse(reply, { method, address });
@@ -113,7 +113,7 @@ export class PdChannel {
     call: (args: ConnectCall) => Promise<T>,
   ): Promise<T> {
     const { deadline, metadata } = options;
-    return await this.#observed(address, method.name, options, async () => {
+    return await this.#instrument(address, method.name, options, async () => {
       try {
         const remainingMs = deadline.remainingMs();
         const timeoutMs = remainingMs === Infinity ? undefined : remainingMs;
@@ -129,7 +129,7 @@ export class PdChannel {
   }
 
   /** Checks the deadline, runs the call in a span and emits an `rpc` event. */
-  async #observed<T>(
+  async #instrument<T>(
     address: string,
     method: string,
     { deadline }: PdUnaryOptions,
@@ -156,7 +156,7 @@ export class PdChannel {
   /** Returns the cached Connect transport of a member. */
   connect(address: string): ConnectTransport {
     const { controlTransport, transport, environment, maxResponseBytes } = this.#options;
-    let connect = this.#connects.get(address);
+    let connect = this.#connectTransports.get(address);
     if (connect === undefined) {
       connect = controlTransport === undefined
         ? createConnectTransport(transport, () => ({ address, kind: "pd" }), {
@@ -166,14 +166,14 @@ export class PdChannel {
         : withGeneratedMethods(
           typeof controlTransport === "object" ? controlTransport : controlTransport(address),
         );
-      this.#connects.set(address, connect);
+      this.#connectTransports.set(address, connect);
     }
     return connect;
   }
 }
 
 /** A stream of one message; a generator, because transports call `throw()` on their input. */
-export async function* once<T>(message: T): AsyncGenerator<T, void> {
+export async function* singleMessage<T>(message: T): AsyncGenerator<T, void> {
   yield message;
 }
 
@@ -181,7 +181,7 @@ export async function* once<T>(message: T): AsyncGenerator<T, void> {
  * Names an HTTP request for events and errors. Keys (in the query or after `/key/`) and IDs are removed,
  * because the name is a metric label.
  */
-export function nameOfHttp({ method, target }: HttpRequest): string {
+export function httpMethodLabel({ method, target }: HttpRequest): string {
   const path = target.replace(/\?.*/, "").replace(/\/key\/.*/, "/key/{key}").replace(
     /\/\d+(?=\/|$)/g,
     "/{id}",
@@ -193,14 +193,14 @@ export function nameOfHttp({ method, target }: HttpRequest): string {
 export function errorOfConnect(error: unknown, method: { readonly name: string }, address: string): unknown {
   if (TikvError.is(error) || !(error instanceof ConnectError)) return error;
   // Transports report a lost connection with any of these codes.
-  const isLost = error.code === Code.Canceled || error.code === Code.Aborted ||
+  const isConnectionLost = error.code === Code.Canceled || error.code === Code.Aborted ||
     error.code === Code.Unavailable;
   return errorOfStatus(
     {
       code: error.code,
       message: error.rawMessage,
       trailers: {},
-      origin: isLost ? "transport" : "peer",
+      origin: isConnectionLost ? "transport" : "peer",
       isMaybeExecuted: true,
       cause: error,
     },
@@ -216,8 +216,8 @@ function responseErrorOf(message: object): PdHeaderError | undefined {
   if ("$typeName" in message && message.$typeName === "kvrpcpb.ScanResponse") return undefined;
   const headerError = headerErrorOf(message);
   // The TSO microservice numbers its error types differently, so classify by message.
-  const isOfService = "$typeName" in message && String(message.$typeName).startsWith("tsopb.");
-  return isOfService && headerError !== undefined && headerError.type !== ErrorType.OK
+  const isTsoService = "$typeName" in message && String(message.$typeName).startsWith("tsopb.");
+  return isTsoService && headerError !== undefined && headerError.type !== ErrorType.OK
     ? { type: ErrorType.UNKNOWN, message: headerError.message }
     : headerError;
 }
@@ -233,8 +233,8 @@ function headerErrorOf(message: object): PdHeaderError | undefined {
  */
 function withGeneratedMethods(transport: ConnectTransport): ConnectTransport {
   return {
-    unary: (method, ...rest) => transport.unary(generatedMethod(method), ...rest),
-    stream: (method, ...rest) => transport.stream(generatedMethod(method), ...rest),
+    unary: (method, ...args) => transport.unary(generatedMethod(method), ...args),
+    stream: (method, ...args) => transport.stream(generatedMethod(method), ...args),
   };
 }
 

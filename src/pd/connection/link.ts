@@ -18,7 +18,7 @@ import type { CallOptions } from "../../types.ts";
 import type { Observer } from "../../observe/events.ts";
 import type { HttpRequest, Metadata } from "../../rpc/transport.ts";
 import { CallScope } from "./call_scope.ts";
-import { nameOfHttp, PdChannel, type PdLinkOptions, PrefetchedResponses } from "./channel.ts";
+import { httpMethodLabel, PdChannel, type PdLinkOptions, PrefetchedResponses } from "./channel.ts";
 import { Members, type Membership } from "./members.ts";
 import type { MemberUrl } from "./address.ts";
 import {
@@ -71,7 +71,7 @@ interface PdRequest<T> {
   readonly send: (route: PdRoute, deadline: Deadline) => Promise<T>;
 }
 
-interface Attempts {
+interface AttemptState {
   readonly allowFollower?: boolean;
   /** Whether a request is in flight and may be executed. */
   readonly attempt: { isOpen: boolean };
@@ -106,7 +106,7 @@ export class PdLink {
   readonly channel: PdChannel;
   readonly members: Members;
   readonly scope: CallScope = new CallScope();
-  readonly early: PrefetchedResponses;
+  readonly prefetched: PrefetchedResponses;
   readonly environment: Environment;
   readonly observe: Observer;
   /** Replaced by `Pd.updateOptions()`, so read it for each request. */
@@ -114,17 +114,17 @@ export class PdLink {
   /** Guards region lookups. */
   readonly regionBreaker: CircuitBreaker | undefined;
   /** The time until which each failed follower is skipped, by address. */
-  readonly #avoided = new Map<string, number>();
+  readonly #skipUntil = new Map<string, number>();
   #nextFollower = 0;
   /** The timer of the next probe of an unreachable leader. Calls are forwarded while it is set. */
-  #probe: Timer | undefined;
+  #probeTimer: Timer | undefined;
 
   constructor(options: PdLinkOptions) {
     this.options = options;
     this.environment = options.environment;
     this.observe = options.observe;
     this.channel = new PdChannel(options);
-    this.early = new PrefetchedResponses(this.channel, this.scope);
+    this.prefetched = new PrefetchedResponses(this.channel, this.scope);
     this.members = new Members(this.channel, options);
     this.members.onLeader(() => this.#stopProbe());
     const { pdCircuitBreaker: breaker } = options;
@@ -150,7 +150,7 @@ export class PdLink {
       operation: `pd.${method.localName}`,
       send: ({ address, metadata }, deadline) => {
         const send = () => this.channel.unary(address, method, request, { deadline, metadata });
-        return this.early.take(method, address)?.then((reply) => reply ?? send()) ?? send();
+        return this.prefetched.take(method, address)?.then((reply) => reply ?? send()) ?? send();
       },
     }, call);
   }
@@ -164,22 +164,22 @@ export class PdLink {
   ): Promise<MessageShape<O>> {
     const what = `call ${method.name} of PD`;
     return this.scope.run(parent, what, async (deadline) => {
-      let last: unknown;
+      let lastError: unknown;
       for (const address of addresses) {
         if (operation !== undefined) operation.attempts++;
         const attempt = deadline.within(this.options.pdTimeoutMs);
         try {
           return await this.channel.unary(address, method, request, {
             deadline: attempt,
-            metadata: ALLOWS_FOLLOWER,
+            metadata: FOLLOWER_HANDLE_HEADER,
           });
         } catch (error) {
           if (deadline.isAborted) throw error;
           if (deadline.isExpired()) throw deadline.timeoutError(what, error);
-          last = error;
+          lastError = error;
         }
       }
-      throw last;
+      throw lastError;
     });
   }
 
@@ -202,7 +202,7 @@ export class PdLink {
     // Followers proxy HTTP requests to the leader without a forwarding header.
     const send = ({ address }: PdRoute, deadline: Deadline) =>
       this.channel.http(address, request, { deadline, metadata: { "x-caller-id": CALLER_ID } });
-    return this.#call({ name: nameOfHttp(request), operation: "pd.http", send }, call);
+    return this.#call({ name: httpMethodLabel(request), operation: "pd.http", send }, call);
   }
 
   async #call<T>(
@@ -243,14 +243,14 @@ export class PdLink {
 
   /** Whether calls go through a follower because the leader cannot be reached. */
   get isForwarding(): boolean {
-    return this.#probe !== undefined;
+    return this.#probeTimer !== undefined;
   }
 
   /** Returns the route to the leader: direct, or through a follower while the leader is unreachable. */
   leaderRoute(): PdRoute {
     const { leader } = this.members.current;
     if (this.isForwarding) {
-      const follower = this.#follower();
+      const follower = this.#pickFollower();
       if (follower !== undefined) return forwardedRoute(follower, leader);
     }
     return { address: leader.address, leader: leader.address, isFollower: false };
@@ -276,7 +276,7 @@ export class PdLink {
     if (route.isFollower) {
       // The follower is healthy; the client's view of the leader is stale.
       if (hasPdMessage(error, "leader-changed")) return;
-      this.#avoided.set(route.address, this.environment.clock.now() + AVOID_FOLLOWER_MS);
+      this.#skipUntil.set(route.address, this.environment.clock.now() + FOLLOWER_COOLDOWN_MS);
     } else if (this.options.allowForwarding && isUnreachable(error)) {
       this.#probeLeader(route.address);
     }
@@ -289,22 +289,22 @@ export class PdLink {
     this.members.close();
   }
 
-  async #run<T>(request: PdRequest<T>, call: PdCall & Attempts): Promise<T> {
+  async #run<T>(request: PdRequest<T>, call: PdCall & AttemptState): Promise<T> {
     const { deadline, operation: parent } = call;
     const operation = parent?.fork({ deadline }) ?? this.operation(request.operation, deadline);
     try {
-      return await this.#attempts(request, { ...call, operation });
+      return await this.#retryLoop(request, { ...call, operation });
     } finally {
       parent?.join(operation);
     }
   }
 
-  async #attempts<T>(request: PdRequest<T>, call: PdOperationCall & Attempts): Promise<T> {
+  async #retryLoop<T>(request: PdRequest<T>, call: PdOperationCall & AttemptState): Promise<T> {
     const { deadline, operation } = call;
     const what = `call ${request.name} of PD`;
     let mayUseFollower = call.allowFollower === true && call.leaderOnly !== true &&
       this.options.allowFollowers;
-    let quickRetries = 0;
+    let immediateRetries = 0;
     for (;;) {
       const reportToBreaker = call.breaker?.enter();
       if (call.breaker !== undefined && reportToBreaker === undefined) {
@@ -351,16 +351,16 @@ export class PdLink {
         const isNewLeader = this.members.current.leader.address !== route.leader;
         // Retry without backoff once, or three times after a leader change: a new leader may not be ready
         // yet.
-        if (quickRetries++ < (isNewLeader ? 3 : 1)) continue;
+        if (immediateRetries++ < (isNewLeader ? 3 : 1)) continue;
       }
       await waitBeforeRetry(operation, error);
     }
   }
 
   /** Refreshes the membership, and returns whether that succeeded. */
-  async #refreshMembers(deadline: Deadline, suspect: string): Promise<boolean> {
+  async #refreshMembers(deadline: Deadline, failedAddress: string): Promise<boolean> {
     try {
-      await this.members.refresh(deadline, suspect);
+      await this.members.refresh(deadline, failedAddress);
       return true;
     } catch (error) {
       if (deadline.isAborted) throw error;
@@ -375,18 +375,18 @@ export class PdLink {
   }
 
   #followerRoute(): PdRoute | undefined {
-    const address = this.#follower();
+    const address = this.#pickFollower();
     if (address === undefined) return undefined;
     const leader = this.members.current.leader.address;
-    return { address, leader, metadata: ALLOWS_FOLLOWER, isFollower: true };
+    return { address, leader, metadata: FOLLOWER_HANDLE_HEADER, isFollower: true };
   }
 
   /** Probes an unreachable leader once a second until it responds. */
   #probeLeader(address: string): void {
-    if (this.#probe !== undefined || this.scope.isClosed) return;
+    if (this.#probeTimer !== undefined || this.scope.isClosed) return;
     const { clock } = this.environment;
-    this.#probe = clock.timer(PROBE_MS, () => {
-      const deadline = Deadline.after(clock, PROBE_MS);
+    this.#probeTimer = clock.timer(PROBE_INTERVAL_MS, () => {
+      const deadline = Deadline.after(clock, PROBE_INTERVAL_MS);
       this.scope.run(
         deadline,
         "find the PD leader",
@@ -395,7 +395,7 @@ export class PdLink {
         () => this.#stopProbe(),
         () => {
           // Still unreachable.
-          this.#probe = undefined;
+          this.#probeTimer = undefined;
           if (this.members.current.leader.address === address) this.#probeLeader(address);
         },
       );
@@ -403,12 +403,12 @@ export class PdLink {
   }
 
   #stopProbe(): void {
-    this.#probe?.cancel();
-    this.#probe = undefined;
+    this.#probeTimer?.cancel();
+    this.#probeTimer = undefined;
   }
 
   /** Picks a follower round-robin, skipping those that failed recently. */
-  #follower(): string | undefined {
+  #pickFollower(): string | undefined {
     const usable = this.#usableFollowers();
     return usable.length === 0 ? undefined : usable[this.#nextFollower++ % usable.length]?.address;
   }
@@ -416,7 +416,7 @@ export class PdLink {
   #usableFollowers(): readonly MemberUrl[] {
     const now = this.environment.clock.now();
     return this.members.current.followers.filter(({ address }) =>
-      (this.#avoided.get(address) ?? -Infinity) <= now
+      (this.#skipUntil.get(address) ?? -Infinity) <= now
     );
   }
 }
@@ -428,8 +428,8 @@ function forwardedRoute(follower: string, leader: MemberUrl): PdRoute {
 
 const CALLER_ID = "tikv-client-js";
 /** A follower serves only requests that carry this header. */
-const ALLOWS_FOLLOWER = { "pd-allow-follower-handle": "" };
+const FOLLOWER_HANDLE_HEADER = { "pd-allow-follower-handle": "" };
 /** As in PD's Go client, a follower that failed a region lookup is skipped for ten seconds. */
-const AVOID_FOLLOWER_MS = 10_000;
+const FOLLOWER_COOLDOWN_MS = 10_000;
 /** The probe interval for an unreachable leader, as in PD's Go client. */
-const PROBE_MS = 1_000;
+const PROBE_INTERVAL_MS = 1_000;

@@ -77,19 +77,24 @@ export class Members {
     const { endpoints: { addresses: seeds }, pdTimeoutMs, environment: { clock } } = this.#options;
     const results = new Map<string, SeedResult>();
     const cancel = new AbortController();
-    let grace: Timer | undefined;
+    let graceTimer: Timer | undefined;
     // Extend the deadline slightly, so that attempts can report their own timeout errors. It still bounds a
     // custom transport that ignores deadlines.
-    const last = new Deadline(clock, deadline.at + ERROR_GRACE_MS, deadline.signal, deadline.startedAt);
+    const graceDeadline = new Deadline(
+      clock,
+      deadline.at + ERROR_GRACE_MS,
+      deadline.signal,
+      deadline.startedAt,
+    );
     try {
-      await last.race(
+      await graceDeadline.race(
         new Promise<void>((resolve) => {
           const attempt = deadline.within(pdTimeoutMs).withSignal(cancel.signal);
           for (const address of seeds) {
             this.#querySeed(address, attempt).then((result) => {
               results.set(address, result);
               if (results.size === seeds.length) resolve();
-              else if (result.membership !== undefined) grace ??= clock.timer(SEED_GRACE_MS, resolve);
+              else if (result.membership !== undefined) graceTimer ??= clock.timer(SEED_GRACE_MS, resolve);
             });
           }
         }),
@@ -99,7 +104,7 @@ export class Members {
       // On timeout, return the results so far, which explain it. An abort propagates.
       if (deadline.isAborted) throw error;
     } finally {
-      grace?.cancel();
+      graceTimer?.cancel();
       if (results.size < seeds.length) cancel.abort();
     }
     return seeds.map((address) =>
@@ -117,11 +122,11 @@ export class Members {
    * Queries all members in parallel and uses the first response. A response that still reports
    * `failedAddress` as the leader is used only as a last resort.
    */
-  async refresh(deadline: Deadline, suspect?: string): Promise<Membership> {
+  async refresh(deadline: Deadline, failedAddress?: string): Promise<Membership> {
     return await this.#flights.run("members", {
       deadline,
       what: "load the PD members",
-      run: (signal) => this.#queryAll(signal, suspect),
+      run: (signal) => this.#queryAll(signal, failedAddress),
     });
   }
 
@@ -148,19 +153,19 @@ export class Members {
     }
   }
 
-  async #queryAll(signal: AbortSignal, suspect: string | undefined): Promise<Membership> {
+  async #queryAll(signal: AbortSignal, failedAddress: string | undefined): Promise<Membership> {
     const { endpoints: { addresses: seeds }, environment: { clock } } = this.#options;
     const { leader, followers } = this.current;
     const addresses = new Set([leader, ...followers].map(({ address }) => address).concat(seeds));
-    const rest = new AbortController();
-    const deadline = Deadline.after(clock, REFRESH_TIMEOUT_MS, signal).withSignal(rest.signal);
+    const controller = new AbortController();
+    const deadline = Deadline.after(clock, REFRESH_TIMEOUT_MS, signal).withSignal(controller.signal);
     try {
       const responses = Array.from(addresses, (address) => this.#queryMember(address, deadline));
-      const membership = await firstGood(responses, ({ leader }) => leader.address !== suspect);
+      const membership = await firstMatching(responses, ({ leader }) => leader.address !== failedAddress);
       if (!this.#closing.signal.aborted) this.#apply(membership);
       return membership;
     } finally {
-      rest.abort();
+      controller.abort();
     }
   }
 
@@ -207,10 +212,10 @@ export class Members {
   }
 
   #apply(membership: Membership): void {
-    const before = this.#current?.leader.address;
+    const previousLeader = this.#current?.leader.address;
     this.#current = membership;
     const { leader } = membership;
-    if (leader.address === before) return;
+    if (leader.address === previousLeader) return;
     this.#options.observe({ type: "pd-leader", address: leader.address });
     for (const listener of [...this.#listeners]) listener(leader);
   }
@@ -235,21 +240,24 @@ export class Members {
  * Resolves to the first result that satisfies `predicate`, or else to the first result. If all promises
  * reject, rejects with the last error.
  */
-export function firstGood<T>(promises: readonly Promise<T>[], isGood: (result: T) => boolean): Promise<T> {
+export function firstMatching<T>(
+  promises: readonly Promise<T>[],
+  predicate: (result: T) => boolean,
+): Promise<T> {
   return new Promise<T>((resolve, reject) => {
-    let other: { readonly result: T } | undefined;
+    let fallback: { readonly result: T } | undefined;
     let lastError: unknown;
-    let waiting = promises.length;
+    let pendingCount = promises.length;
     for (const promise of promises) {
       promise.then((result) => {
-        if (isGood(result)) resolve(result);
-        else other ??= { result };
+        if (predicate(result)) resolve(result);
+        else fallback ??= { result };
       }, (error) => {
         lastError = error;
       }).then(() => {
-        if (--waiting > 0) return;
-        if (other === undefined) reject(lastError);
-        else resolve(other.result);
+        if (--pendingCount > 0) return;
+        if (fallback === undefined) reject(lastError);
+        else resolve(fallback.result);
       });
     }
   });
@@ -274,7 +282,7 @@ export async function discover(
     if (membership !== undefined) return membership;
     const error = discoveryError(results, operation);
     const isFatal = results.every((result) =>
-      isPermanent(result.error) || (!waitForPd && isAbsent(result.error))
+      isPermanent(result.error) || (!waitForPd && isNotListening(result.error))
     );
     if (isFatal) throw error;
     try {
@@ -287,9 +295,11 @@ export async function discover(
 }
 
 function assertOneCluster(results: readonly SeedResult[], expected: bigint | undefined): void {
-  const known = results.filter(({ clusterId }) => clusterId !== undefined && clusterId !== 0n);
-  const ids = new Set(known.map(({ clusterId }) => clusterId));
-  const list = known.map(({ address, clusterId }) => `${address} belongs to ${clusterId}`).join(", ");
+  const identifiedSeeds = results.filter(({ clusterId }) => clusterId !== undefined && clusterId !== 0n);
+  const ids = new Set(identifiedSeeds.map(({ clusterId }) => clusterId));
+  const list = identifiedSeeds.map(({ address, clusterId }) => `${address} belongs to ${clusterId}`).join(
+    ", ",
+  );
   if (ids.size > 1) {
     throw new TikvError(
       "cluster-mismatch",
@@ -305,10 +315,10 @@ function assertOneCluster(results: readonly SeedResult[], expected: bigint | und
 }
 
 function isPermanent(error: unknown): boolean {
-  return TikvError.is(error) && PERMANENT.has(error.kind);
+  return TikvError.is(error) && PERMANENT_KINDS.has(error.kind);
 }
 
-function isAbsent(error: unknown): boolean {
+function isNotListening(error: unknown): boolean {
   return error instanceof RpcError && error.isAbsent;
 }
 
@@ -322,14 +332,14 @@ function discoveryError(results: readonly SeedResult[], operation: Operation): T
   const cause = results.find(({ error }) => error !== undefined)?.error;
   const kinds = new Set(results.map(({ error }) => TikvError.is(error) ? error.kind : "connection"));
   const [kind = "connection"] = kinds;
-  if (kinds.size === 1 && PERMANENT.has(kind)) return new TikvError(kind, message, { cause });
+  if (kinds.size === 1 && PERMANENT_KINDS.has(kind)) return new TikvError(kind, message, { cause });
   // The timer of the last request may fire a fraction of a millisecond early.
   if (operation.deadline.remainingMs() >= 1) return new TikvError("connection", message, { cause });
   return new TimeoutError(message, { cause, context: { waits: operation.backoffs.causes() } });
 }
 
 /** Error kinds that a retry to the same address cannot fix. */
-const PERMANENT: ReadonlySet<ErrorKind> = new Set<ErrorKind>([
+const PERMANENT_KINDS: ReadonlySet<ErrorKind> = new Set<ErrorKind>([
   "tls",
   "unsupported",
   "protocol",

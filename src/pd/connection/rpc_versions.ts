@@ -34,16 +34,20 @@ export function withRequiredVersion(error: unknown, method: string, membership: 
   const leader = leaderOf(membership);
   // Omit the actual version if it is recent enough: then a proxy rejected the call, or the build predates the
   // RPC.
-  const actual = supports(leader.version, capability) ? undefined : leader;
-  const named = capability === needs.PD_BASELINE ? { ...capability, name: "this RPC" } : capability;
+  const actualVersion = supports(leader.version, capability) ? undefined : leader;
+  const namedCapability = capability === needs.PD_BASELINE ? { ...capability, name: "this RPC" } : capability;
   const { code, origin, isMaybeExecuted, context } = error;
-  return new RpcError("unsupported", `PD does not implement ${method}: ${requirement(named, actual)}`, {
-    code,
-    origin,
-    isMaybeExecuted,
-    context,
-    cause: error,
-  });
+  return new RpcError(
+    "unsupported",
+    `PD does not implement ${method}: ${requirement(namedCapability, actualVersion)}`,
+    {
+      code,
+      origin,
+      isMaybeExecuted,
+      context,
+      cause: error,
+    },
+  );
 }
 
 /** Throws `unsupported` if the PD leader would ignore a field that needs the capability. */

@@ -45,11 +45,11 @@ async function isTransactional(link: PdLink, meta: PdMeta, call: PdOperationCall
     if (region === undefined) return false;
     const { id, end } = region;
     if (end.length > 0 && !isKeyspaceBoundary(end)) return isEncodedBoundary(end);
-    const found = await hasTransactionalKeys({ link, meta }, region, call);
-    if (found === undefined) {
+    const hasTxnKeys = await hasTransactionalKeys({ link, meta }, region, call);
+    if (hasTxnKeys === undefined) {
       const cause = new TikvError("region-unavailable", `Region ${id} has no available leader`);
       await call.operation.backoffs.wait("regionMiss", cause);
-    } else if (found || end.length === 0) return found;
+    } else if (hasTxnKeys || end.length === 0) return hasTxnKeys;
     else key = end;
   }
 }
@@ -72,7 +72,7 @@ export async function hasTransactionalKeys(
   if (leader === undefined || store === undefined) return undefined;
   const context = { regionId, regionEpoch: { version, confVer }, peer: { id: leader.id, storeId: store.id } };
   const startKey = isEncodedBoundary(start) ? decodeBytes(start) : start;
-  const request = { context, startKey, limit: 1, keyOnly: true, version: LATEST };
+  const request = { context, startKey, limit: 1, keyOnly: true, version: MAX_TS };
   const { regionError, pairs, error } = await link.channel.unary(
     store.address,
     compact.Tikv_KvScan,
@@ -86,4 +86,4 @@ export async function hasTransactionalKeys(
     /storage(_api_version)?: V2/.test(error.abort);
 }
 
-const LATEST = 0xffff_ffff_ffff_ffffn;
+const MAX_TS = 0xffff_ffff_ffff_ffffn;

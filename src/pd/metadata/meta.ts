@@ -9,7 +9,7 @@ import { hasPdMessage, isUnimplemented, PdError } from "../errors.ts";
 import type { CallOptions } from "../../types.ts";
 import type { PdCall, PdLink } from "../connection/link.ts";
 import type { ServiceNodes } from "../microservices/service_nodes.ts";
-import { type PdRegion, type PdStore, readRegion, readStore, withReport } from "./region.ts";
+import { type PdRegion, type PdStore, readRegion, readStore, withStoreStats } from "./region.ts";
 
 /** Options of a region or store lookup. */
 export interface PdMetaCall extends PdCall {
@@ -127,7 +127,9 @@ export class PdMeta {
       const reply = await this.#link.exchange(compact.PD_QueryRegion, request, options);
       return this.#regionsOf(Object.values(reply.regionsById));
     } catch (error) {
-      this.#support.queryRegionAt = isUnimplemented(error) ? Infinity : clock.now() + PAUSE_MS;
+      this.#support.queryRegionAt = isUnimplemented(error)
+        ? Infinity
+        : clock.now() + QUERY_REGION_COOLDOWN_MS;
       if (isUnimplemented(error)) return [];
       throw error;
     }
@@ -177,13 +179,13 @@ export class PdMeta {
     scan: PdBatchScan,
     call: PdMetaCall,
   ): Promise<PdRegion[]> {
-    const wanted = ranges.filter((range) => !isEmptyRange(range));
-    if (wanted.length === 0) return [];
+    const nonEmptyRanges = ranges.filter((range) => !isEmptyRange(range));
+    if (nonEmptyRanges.length === 0) return [];
     if (this.#support.hasBatchScan) {
       try {
         const reply = await this.#queryRegions(compact.PD_BatchScanRegions, {
           header: this.#link.header,
-          ranges: wanted.map((range) => {
+          ranges: nonEmptyRanges.map((range) => {
             const { start, end } = this.#keys.encodeRegionRange(range);
             return { startKey: start, endKey: end };
           }),
@@ -197,7 +199,7 @@ export class PdMeta {
         this.#support.hasBatchScan = false;
       }
     }
-    return await this.#scanOneByOne(wanted, scan.limit ?? 0, call);
+    return await this.#scanEachRange(nonEmptyRanges, scan.limit ?? 0, call);
   }
 
   /** Like {@linkcode PdMeta.batchScanRegions}, but loads buckets separately if PD's scans lack them. */
@@ -220,9 +222,9 @@ export class PdMeta {
       const reply = await this.#link.call(compact.PD_GetStore, request, call);
       if (reply.store === undefined) return undefined;
       const store = readStore(reply.store);
-      return store.state === "tombstone" ? undefined : withReport(store, reply.stats);
+      return store.state === "tombstone" ? undefined : withStoreStats(store, reply.stats);
     } catch (error) {
-      if (isStoreGone(error)) return undefined;
+      if (isStoreRemoved(error)) return undefined;
       throw error;
     }
   }
@@ -243,7 +245,7 @@ export class PdMeta {
     // PD uses split keys as given, so `SplitAndScatterRegions` needs encoded keys too, although client-go
     // does not encode them for that RPC.
     const splitKeys = keys.map((key) => this.#keys.encodeRegionKey(key));
-    const long = { ...call, attemptTimeoutMs: call.attemptTimeoutMs ?? SPLIT_TIMEOUT_MS };
+    const splitCall = { ...call, attemptTimeoutMs: call.attemptTimeoutMs ?? SPLIT_TIMEOUT_MS };
     const header = this.#link.header;
     const group = call.group ?? "";
     const reply = call.scatter === true
@@ -252,8 +254,12 @@ export class PdMeta {
         splitKeys,
         group,
         retryLimit: PD_RETRIES,
-      }, long)
-      : await this.#link.call(compact.PD_SplitRegions, { header, splitKeys, retryLimit: PD_RETRIES }, long);
+      }, splitCall)
+      : await this.#link.call(
+        compact.PD_SplitRegions,
+        { header, splitKeys, retryLimit: PD_RETRIES },
+        splitCall,
+      );
     const percentage = "splitFinishedPercentage" in reply
       ? reply.splitFinishedPercentage
       : reply.finishedPercentage;
@@ -289,7 +295,7 @@ export class PdMeta {
         regionId,
         description: new TextDecoder().decode(reply.desc),
         kind: new TextDecoder().decode(reply.kind),
-        status: STATUS[reply.status] ?? "running",
+        status: OPERATOR_STATUSES[reply.status] ?? "running",
       };
     } catch (error) {
       if (error instanceof PdError && error.code === "REGION_NOT_FOUND") return undefined;
@@ -304,7 +310,7 @@ export class PdMeta {
   ): Promise<MessageShape<O>> {
     if (call.members !== undefined) return await this.#link.callMembers(call.members, method, request, call);
     // Only callers that tolerate stale regions set `leaderOnly: false`.
-    const routed = call.leaderOnly === false ? ROUTED.get(method) : undefined;
+    const routed = call.leaderOnly === false ? ROUTER_METHODS.get(method) : undefined;
     if (routed !== undefined) {
       const response = await this.#support.routers.call(routed as DescMethodUnary<I, O>, request, call);
       if (response !== undefined && hasRegion(response)) return response;
@@ -320,17 +326,19 @@ export class PdMeta {
     return readRegion(reply, this.#keys);
   }
 
-  #regionsOf(wire: Parameters<typeof readRegion>[0][]): PdRegion[] {
-    return wire.map((one) => readRegion(one, this.#keys)).filter((region) => region !== undefined);
+  #regionsOf(wireRegions: Parameters<typeof readRegion>[0][]): PdRegion[] {
+    return wireRegions.map((wireRegion) => readRegion(wireRegion, this.#keys)).filter((region) =>
+      region !== undefined
+    );
   }
 
-  async #scanOneByOne(ranges: readonly KeyRange[], limit: number, call: PdMetaCall): Promise<PdRegion[]> {
+  async #scanEachRange(ranges: readonly KeyRange[], limit: number, call: PdMetaCall): Promise<PdRegion[]> {
     const regions: PdRegion[] = [];
     for (const range of ranges) {
       if (limit > 0 && regions.length >= limit) break;
       // Request one extra region, because the first may be a duplicate and a short page would skip regions.
-      const left = limit === 0 ? 0 : limit - regions.length + Math.min(regions.length, 1);
-      for (const region of await this.scanRegions(range, left, call)) {
+      const scanLimit = limit === 0 ? 0 : limit - regions.length + Math.min(regions.length, 1);
+      for (const region of await this.scanRegions(range, scanLimit, call)) {
         // A region that spans two ranges ends one response and starts the next.
         if (regions.at(-1)?.id !== region.id) regions.push(region);
       }
@@ -340,7 +348,10 @@ export class PdMeta {
 }
 
 /** PD methods that the router microservice also serves, with the same messages. */
-const ROUTED: ReadonlyMap<DescMethodUnary, DescMethodUnary> = new Map<DescMethodUnary, DescMethodUnary>([
+const ROUTER_METHODS: ReadonlyMap<DescMethodUnary, DescMethodUnary> = new Map<
+  DescMethodUnary,
+  DescMethodUnary
+>([
   [compact.PD_GetRegion, compact.Router_GetRegion],
   [compact.PD_GetPrevRegion, compact.Router_GetPrevRegion],
   [compact.PD_GetRegionByID, compact.Router_GetRegionByID],
@@ -353,19 +364,19 @@ function hasRegion(response: object): boolean {
 }
 
 /** PD reports an unknown store only by message, and a removed one possibly as `STORE_TOMBSTONE`. */
-function isStoreGone(error: unknown): boolean {
+function isStoreRemoved(error: unknown): boolean {
   return hasPdMessage(error, "store-not-found") ||
     (error instanceof PdError && error.code === "STORE_TOMBSTONE");
 }
 
 /** How long to use single-key lookups after `QueryRegion` fails, since each failure adds latency. */
-const PAUSE_MS = 10_000;
+const QUERY_REGION_COOLDOWN_MS = 10_000;
 const MAX_INT32 = 0x7fff_ffff;
 /** PD responds only after the splits, which take a Raft round per region. */
 const SPLIT_TIMEOUT_MS = 30_000;
 /** The number of times PD retries a failed split or scatter. For splits this is also PD's maximum. */
 const PD_RETRIES = 5n;
-const STATUS: Readonly<Record<number, PdOperator["status"]>> = {
+const OPERATOR_STATUSES: Readonly<Record<number, PdOperator["status"]>> = {
   0: "success",
   1: "timeout",
   2: "cancel",

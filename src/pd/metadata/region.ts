@@ -148,7 +148,7 @@ export function readStore(store: Store): PdStore {
 }
 
 /** Adds the latest heartbeat statistics, if any. */
-export function withReport(store: PdStore, stats: StoreStats | undefined): PdStore {
+export function withStoreStats(store: PdStore, stats: StoreStats | undefined): PdStore {
   const { startTimestamp: start = 0n, endTimestamp: end = 0n } = stats?.interval ?? {};
   if (stats === undefined || end === 0n) return store;
   const counts = Object.values(stats.queryStats ?? {}).filter((count) => typeof count === "bigint");
@@ -183,13 +183,13 @@ function decodeBoundaries(
     return keys.decodeRegionRange({ start: region.startKey, end: region.endKey });
   } catch (cause) {
     if (!TikvError.is(cause)) throw cause;
-    const what = `Cannot read the boundaries of region ${region.id}: ${cause.message}`;
+    const message = `Cannot read the boundaries of region ${region.id}: ${cause.message}`;
     if (keys.apiVersion === "v1" && keys.mode === "txn") {
       // Raw data splits regions at plain keys, and transactional data at memcomparable-encoded keys.
       const advice = "raw and transactional data were mixed in one cluster of API version 1";
-      throw new TikvError("mixed-mode", `${what}; ${advice}`, { cause, context: { regionId: region.id } });
+      throw new TikvError("mixed-mode", `${message}; ${advice}`, { cause, context: { regionId: region.id } });
     }
-    throw new TikvError("codec", what, { cause, context: { regionId: region.id } });
+    throw new TikvError("codec", message, { cause, context: { regionId: region.id } });
   }
 }
 

@@ -20,29 +20,29 @@ export async function splitAtKeys(
   // minute for those splits.
   const sorted = [...keys].sort(compareBytes)
     .filter((key, at, all) => at === 0 || !equalBytes(key, all[at - 1] ?? key));
-  const missing = await withoutBoundaries(meta, sorted, call);
+  const missing = await excludeExistingBoundaries(meta, sorted, call);
   if (missing.length === 0) return { finishedPercentage: 100, regionIds: [] };
   const split = await meta.splitRegions(missing, { ...call, isWrite: true });
   // Count the new regions, because PD rounds its percentage up.
-  const left = missing.length - split.regionIds.length;
-  if (left <= 0) return split;
+  const unsplitCount = missing.length - split.regionIds.length;
+  if (unsplitCount <= 0) return split;
   // PD skips regions that lack a replica (`checkRegionValid` in `region_splitter.go`); stores do not.
   if (splitOnStores !== undefined) {
     return { finishedPercentage: 100, regionIds: await splitOnStores(missing, call.operation) };
   }
-  const unfinished = Math.ceil((100 - split.finishedPercentage) * missing.length / sorted.length);
-  return { ...split, finishedPercentage: 100 - unfinished };
+  const unfinishedPercentage = Math.ceil((100 - split.finishedPercentage) * missing.length / sorted.length);
+  return { ...split, finishedPercentage: 100 - unfinishedPercentage };
 }
 
 /** Splits, then scatters the new regions. PD's single call for both fails when no region had to be split. */
 export async function splitAndScatter(
-  via: Parameters<typeof splitAtKeys>[0],
+  deps: Parameters<typeof splitAtKeys>[0],
   keys: readonly Uint8Array[],
   { group, ...call }: PdOperationCall & { readonly group?: string | undefined },
 ): Promise<PdSplit> {
-  const split = await splitAtKeys(via, keys, call);
+  const split = await splitAtKeys(deps, keys, call);
   if (split.regionIds.length > 0) {
-    await via.meta.scatterRegions(split.regionIds, { ...call, isWrite: true, group });
+    await deps.meta.scatterRegions(split.regionIds, { ...call, isWrite: true, group });
   }
   return split;
 }
@@ -51,7 +51,7 @@ export async function splitAndScatter(
  * Returns the keys that are not region boundaries yet. PD would retry an existing boundary for several
  * seconds and then report it as failed.
  */
-async function withoutBoundaries(
+async function excludeExistingBoundaries(
   meta: PdMeta,
   sorted: readonly Uint8Array[],
   call: PdOperationCall,

@@ -10,7 +10,7 @@ import { ServiceMode } from "../../../gen/pdpb_pb.ts";
 import { isUnimplemented } from "../errors.ts";
 
 /** PD's deployment mode. */
-export interface ServiceState {
+export interface ServiceModeInfo {
   /** Whether the TSO, and possibly other services, run as microservices. */
   readonly isSeparate: boolean;
   /** The addresses of the TSO microservice. */
@@ -23,8 +23,8 @@ export interface ServiceState {
  */
 export class ServiceModeCache {
   readonly #link: PdLink;
-  readonly #flights = new SingleFlight<"mode", ServiceState>();
-  #current: ServiceState | undefined;
+  readonly #flights = new SingleFlight<"mode", ServiceModeInfo>();
+  #current: ServiceModeInfo | undefined;
   #requestedAt = -Infinity;
   #loadedAt = -Infinity;
 
@@ -33,7 +33,7 @@ export class ServiceModeCache {
   }
 
   /** The last known mode; undefined before the first response. */
-  get current(): ServiceState | undefined {
+  get current(): ServiceModeInfo | undefined {
     return this.#current;
   }
 
@@ -51,7 +51,7 @@ export class ServiceModeCache {
     });
   }
 
-  refresh(deadline: Deadline): Promise<ServiceState> {
+  refresh(deadline: Deadline): Promise<ServiceModeInfo> {
     const { environment: { clock }, options } = this.#link;
     this.#requestedAt = clock.now();
     return this.#flights.run("mode", {
@@ -61,7 +61,7 @@ export class ServiceModeCache {
     });
   }
 
-  async #load(deadline: Deadline): Promise<ServiceState> {
+  async #load(deadline: Deadline): Promise<ServiceModeInfo> {
     const { serviceModes: [mode], tsoUrls } = await loadClusterInfo(this.#link, { deadline });
     this.#loadedAt = this.#link.environment.clock.now();
     const tsoAddresses = tsoUrls.flatMap((url) => serverAddress(url, this.#link.options.isTls) ?? []);

@@ -54,7 +54,7 @@ export class ServiceNodes {
   #addresses: readonly string[] = [];
   #refreshedAt = -Infinity;
   /** The time until which each failed server is skipped. Cleared when the server responds. */
-  readonly #avoided = new Map<string, number>();
+  readonly #skipUntil = new Map<string, number>();
   #nextIndex = 0;
 
   constructor(link: PdLink, { mode, storage, kind }: {
@@ -77,26 +77,28 @@ export class ServiceNodes {
     request: MessageInitShape<I>,
     { deadline, operation }: PdCall,
   ): Promise<MessageShape<O> | undefined> {
-    const address = this.#next();
+    const address = this.#pickAddress();
     if (address === undefined) return undefined;
     const { channel, scope, options: { pdTimeoutMs } } = this.#link;
     const what = `call ${method.name} at ${address}`;
     if (operation !== undefined) operation.attempts++;
     // This request probes the failed server; concurrent ones keep skipping it.
-    if (this.#avoided.has(address)) this.#avoid(address);
+    if (this.#skipUntil.has(address)) this.#markFailed(address);
     try {
-      const response = await scope.run(deadline, what, (inner) => {
+      const response = await scope.run(deadline, what, (scopedDeadline) => {
         // Leave half of the remaining time for the fallback to PD.
-        const options = { deadline: inner.within(Math.min(pdTimeoutMs, inner.remainingMs() / 2)) };
+        const options = {
+          deadline: scopedDeadline.within(Math.min(pdTimeoutMs, scopedDeadline.remainingMs() / 2)),
+        };
         return method.methodKind === "unary"
           ? channel.unary(address, method, request, options)
           : channel.exchange(address, method, request, options);
       });
-      this.#avoided.delete(address);
+      this.#skipUntil.delete(address);
       return response;
     } catch (error) {
       if (deadline.isAborted || scope.isClosed) throw error;
-      this.#avoid(address);
+      this.#markFailed(address);
       // The server may have been replaced, so reload the registry.
       this.#refreshedAt = -Infinity;
       if (deadline.isExpired()) throw error;
@@ -104,17 +106,17 @@ export class ServiceNodes {
     }
   }
 
-  #avoid(address: string): void {
-    this.#avoided.set(address, this.#link.environment.clock.now() + AVOID_MS);
+  #markFailed(address: string): void {
+    this.#skipUntil.set(address, this.#link.environment.clock.now() + COOLDOWN_MS);
   }
 
   /** Picks a server round-robin, skipping those that failed recently. */
-  #next(): string | undefined {
+  #pickAddress(): string | undefined {
     const now = this.#link.environment.clock.now();
     this.#mode.keepFresh(REFRESH_MS);
     if (this.#mode.current?.isSeparate !== true) return undefined;
     if (now - this.#refreshedAt >= REFRESH_MS) this.#refresh();
-    const usable = this.#addresses.filter((address) => (this.#avoided.get(address) ?? -Infinity) <= now);
+    const usable = this.#addresses.filter((address) => (this.#skipUntil.get(address) ?? -Infinity) <= now);
     return usable[this.#nextIndex++ % usable.length];
   }
 
@@ -150,4 +152,4 @@ export class ServiceNodes {
 /** As in PD's Go client (`MemberUpdateInterval` in `servicediscovery/service_discovery.go`). */
 const REFRESH_MS = 60_000;
 /** How long a failed server is skipped; the same as for PD followers. */
-const AVOID_MS = 10_000;
+const COOLDOWN_MS = 10_000;

@@ -6,10 +6,10 @@ import type { Clock, Timer } from "../../async/time/clock.ts";
 import type { Operation } from "../../async/operation/operation.ts";
 import { TikvError } from "../../errors.ts";
 import type { PdResourceGroup } from "../api/resource_groups.ts";
-import { type Consumption, noConsumption } from "./request_units.ts";
+import { type Consumption, zeroConsumption } from "./request_units.ts";
 
 /** Tokens granted by PD. */
-export interface UnitGrant {
+export interface TokenGrant {
   readonly units: number;
   /** The period over which the tokens become available; 0 is immediately. */
   readonly trickleMs: number;
@@ -17,7 +17,7 @@ export interface UnitGrant {
 }
 
 /** A token request to PD. */
-export interface BudgetReport {
+export interface TokenRequest {
   /** RUs needed for the next period. */
   readonly units: number;
   /** Consumption since the last acknowledged report. */
@@ -30,7 +30,7 @@ interface BudgetWaiter {
   readonly cancel: (error: unknown) => void;
 }
 
-export interface BudgetOptions {
+export interface GroupControllerOptions {
   readonly clock: Clock;
   /** Called when the bucket runs low. */
   readonly onLow: () => void;
@@ -40,12 +40,12 @@ export interface BudgetOptions {
  * The resource controller of one group, a token bucket. A request is admitted while the balance is positive,
  * and may overdraw it.
  */
-export class GroupBudget {
-  readonly #options: BudgetOptions;
+export class GroupController {
+  readonly #options: GroupControllerOptions;
   #group: PdResourceGroup;
   #isUnlimited: boolean;
-  #units: number;
-  #unitsPerMs = 0;
+  #tokens: number;
+  #fillRatePerMs = 0;
   #filledAt: number;
   /** The balance below which more tokens are requested. */
   #lowThreshold: number;
@@ -53,34 +53,34 @@ export class GroupBudget {
   #trickleUntil = 0;
   readonly #waiters: BudgetWaiter[] = [];
   #timer: Timer | undefined;
-  readonly #used = noConsumption();
-  #reported = noConsumption();
+  readonly #consumption = zeroConsumption();
+  #reported = zeroConsumption();
   #reportedAt = -Infinity;
   /** When consumption was last reported. */
-  #usedAt: number;
+  #lastActiveAt: number;
   /**
    * The moving average of RUs per millisecond. The next two fields are the total RUs and the time at the last
    * sample.
    */
-  #rate = 0;
+  #avgRuPerMs = 0;
   #sampledUnits = 0;
   #sampledAt: number;
   /**
    * The total cost of completed requests and, by store, that total when the store was last sent a request.
    */
-  readonly #completed = noConsumption();
-  readonly #reportedTo = new Map<bigint, Consumption>();
+  readonly #completed = zeroConsumption();
+  readonly #storeCounters = new Map<bigint, Consumption>();
 
-  constructor(group: PdResourceGroup, options: BudgetOptions) {
+  constructor(group: PdResourceGroup, options: GroupControllerOptions) {
     this.#options = options;
     this.#group = group;
     const now = options.clock.now();
     this.#filledAt = now;
-    this.#usedAt = now;
+    this.#lastActiveAt = now;
     this.#sampledAt = now;
     this.#isUnlimited = typeof group.burst === "string";
     // Start with one second of the group's fill rate, until PD's first grant.
-    this.#units = group.unitsPerSecond;
+    this.#tokens = group.unitsPerSecond;
     this.#lowThreshold = group.unitsPerSecond * INITIAL_LOW_RATIO;
   }
 
@@ -96,21 +96,22 @@ export class GroupBudget {
   get isLow(): boolean {
     if (this.#isUnlimited) return false;
     if (this.#options.clock.now() < this.#trickleUntil - TRICKLE_RESERVE_MS) return false;
-    return this.#waiters.length > 0 || this.#fill() < this.#lowThreshold;
+    return this.#waiters.length > 0 || this.#refill() < this.#lowThreshold;
   }
 
   /** Whether the bucket has been unused long enough to be dropped. */
   isIdle(now: number): boolean {
-    return this.#waiters.length === 0 && this.#unreportedUnits() < MIN_UNITS && now - this.#usedAt > IDLE_MS;
+    return this.#waiters.length === 0 && this.#unreportedUnits() < MIN_UNITS &&
+      now - this.#lastActiveAt > IDLE_MS;
   }
 
   /** Acquires tokens for a request. Returns a promise only if the request must wait. */
-  take(cost: Consumption, operation: Operation): Promise<void> | undefined {
+  acquire(cost: Consumption, operation: Operation): Promise<void> | undefined {
     const units = unitsOf(cost);
-    addTo(this.#used, cost);
+    addTo(this.#consumption, cost);
     if (this.#isUnlimited) return undefined;
-    if (this.#waiters.length === 0 && this.#fill() > 0) {
-      this.#spend(units);
+    if (this.#waiters.length === 0 && this.#refill() > 0) {
+      this.#consume(units);
       return undefined;
     }
     return this.#wait(cost, units, operation);
@@ -118,8 +119,8 @@ export class GroupBudget {
 
   /** Consumes tokens without waiting, for completed work or requests that must not be throttled. */
   charge(cost: Consumption): void {
-    addTo(this.#used, cost);
-    if (!this.#isUnlimited) this.#spend(unitsOf(cost));
+    addTo(this.#consumption, cost);
+    if (!this.#isUnlimited) this.#consume(unitsOf(cost));
   }
 
   /**
@@ -128,81 +129,82 @@ export class GroupBudget {
    * client).
    */
   penaltyAt(storeId: bigint): Consumption | undefined {
-    const known = this.#reportedTo.get(storeId);
-    this.#reportedTo.set(storeId, { ...this.#completed });
-    if (known === undefined) return undefined;
+    const storeCounter = this.#storeCounters.get(storeId);
+    this.#storeCounters.set(storeId, { ...this.#completed });
+    if (storeCounter === undefined) return undefined;
     const penalty = { ...this.#completed };
-    addTo(penalty, known, -1);
+    addTo(penalty, storeCounter, -1);
     return unitsOf(penalty) > 0 ? penalty : undefined;
   }
 
   /** Records the total cost of a request that a store has served. */
   onResponse(storeId: bigint, cost: Consumption): void {
     addTo(this.#completed, cost);
-    const known = this.#reportedTo.get(storeId);
-    if (known !== undefined) addTo(known, cost);
+    const storeCounter = this.#storeCounters.get(storeId);
+    if (storeCounter !== undefined) addTo(storeCounter, cost);
   }
 
   /** Refunds the tokens of a request that was not executed. */
   refund(cost: Consumption): void {
-    addTo(this.#used, cost, -1);
-    if (!this.#isUnlimited) this.#units += unitsOf(cost);
+    addTo(this.#consumption, cost, -1);
+    if (!this.#isUnlimited) this.#tokens += unitsOf(cost);
   }
 
   /** Returns the next token request; undefined if none is due. */
-  report(now: number): BudgetReport | undefined {
+  nextRequest(now: number): TokenRequest | undefined {
     this.#sampleRate(now);
-    const open = this.#unreportedUnits();
-    const sinceMs = now - this.#reportedAt;
-    const isDue = sinceMs >= PERIOD_MS * MAX_PERIODS ||
-      (sinceMs >= PERIOD_MS && open >= REPORT_THRESHOLD_UNITS);
+    const unreported = this.#unreportedUnits();
+    const elapsedMs = now - this.#reportedAt;
+    const isDue = elapsedMs >= PERIOD_MS * MAX_PERIODS ||
+      (elapsedMs >= PERIOD_MS && unreported >= REPORT_THRESHOLD_UNITS);
     if (!this.isLow && !isDue) return undefined;
-    const used = noConsumption();
+    const used = zeroConsumption();
     // PD's counters cannot decrease, so a refund after a report is offset against later consumption.
     for (const name of Object.keys(used) as (keyof Consumption)[]) {
-      used[name] = Math.max(0, this.#used[name] - this.#reported[name]);
+      used[name] = Math.max(0, this.#consumption[name] - this.#reported[name]);
     }
-    const waiting = this.#waiters.reduce((sum, { units }) => sum + units, 0);
+    const waitingUnits = this.#waiters.reduce((sum, { units }) => sum + units, 0);
     // Request slightly more than the recent rate, since the grant limits how fast usage can grow.
-    const wanted = Math.max(this.#rate * PERIOD_MS * GROWTH, waiting) - this.#fill();
-    return { units: this.#isUnlimited ? 0 : Math.max(0, wanted), used };
+    const neededTokens = Math.max(this.#avgRuPerMs * PERIOD_MS * REQUEST_HEADROOM, waitingUnits) -
+      this.#refill();
+    return { units: this.#isUnlimited ? 0 : Math.max(0, neededTokens), used };
   }
 
   /** Applies PD's response to a token request. */
-  grant({ units, trickleMs, isUnlimited }: UnitGrant, { used }: BudgetReport): void {
+  grant({ units, trickleMs, isUnlimited }: TokenGrant, { used }: TokenRequest): void {
     const now = this.#options.clock.now();
     this.#reportedAt = now;
-    if (unitsOf(used) >= MIN_UNITS) this.#usedAt = now;
+    if (unitsOf(used) >= MIN_UNITS) this.#lastActiveAt = now;
     const reported = { ...this.#reported };
     addTo(reported, used);
     this.#reported = reported;
-    this.#fill();
+    this.#refill();
     // Add the unused tokens of the previous trickle to the new grant.
-    const rest = Math.max(0, this.#trickleUntil - now) * this.#unitsPerMs;
+    const remainingTrickle = Math.max(0, this.#trickleUntil - now) * this.#fillRatePerMs;
     this.#isUnlimited = isUnlimited;
     if (trickleMs > 0) {
-      this.#unitsPerMs = (units + rest) / trickleMs;
+      this.#fillRatePerMs = (units + remainingTrickle) / trickleMs;
       this.#trickleUntil = now + trickleMs;
       this.#lowThreshold = 1;
     } else {
-      this.#units += units + rest;
-      this.#unitsPerMs = 0;
+      this.#tokens += units + remainingTrickle;
+      this.#fillRatePerMs = 0;
       this.#trickleUntil = 0;
-      this.#lowThreshold = Math.min(this.#units, this.#rate * PERIOD_MS) * LOW_RATIO;
+      this.#lowThreshold = Math.min(this.#tokens, this.#avgRuPerMs * PERIOD_MS) * LOW_RATIO;
     }
     this.#admit();
   }
 
   /** Falls back to the group's configured fill rate while PD is unavailable. */
-  fallBack(): void {
+  enterDegradedMode(): void {
     if (this.#isUnlimited) return;
-    this.#fill();
-    this.#unitsPerMs = Math.max(this.#unitsPerMs, this.#group.unitsPerSecond / 1_000);
+    this.#refill();
+    this.#fillRatePerMs = Math.max(this.#fillRatePerMs, this.#group.unitsPerSecond / 1_000);
     this.#admit();
   }
 
   /** Removes the limit and admits all waiters. */
-  release(): void {
+  disableLimit(): void {
     this.#isUnlimited = true;
     this.#admit();
   }
@@ -216,11 +218,11 @@ export class GroupBudget {
   #wait(cost: Consumption, units: number, operation: Operation): Promise<void> {
     const { deadline } = operation;
     const what = `get request units of resource group "${this.#group.name}"`;
-    const ahead = this.#waiters.reduce((sum, waiter) => sum + waiter.units, 0) - this.#units;
-    const waitMs = ahead / this.#bestUnitsPerMs;
+    const deficit = this.#waiters.reduce((sum, waiter) => sum + waiter.units, 0) - this.#tokens;
+    const waitMs = deficit / this.#maxFillRatePerMs;
     // Fail fast if the deadline would expire even at the group's full rate.
     if (waitMs > deadline.remainingMs()) {
-      addTo(this.#used, cost, -1);
+      addTo(this.#consumption, cost, -1);
       throw new TikvError(
         "overloaded",
         `Cannot ${what}: none are available for ${Math.ceil(waitMs)} ms, ` +
@@ -231,7 +233,7 @@ export class GroupBudget {
       const cancel = (reason: unknown): void => {
         const index = this.#waiters.indexOf(waiter);
         if (index >= 0) this.#waiters.splice(index, 1);
-        addTo(this.#used, cost, -1);
+        addTo(this.#consumption, cost, -1);
         reject(reason);
       };
       const stop = deadline.onExpired(what, cancel);
@@ -253,51 +255,51 @@ export class GroupBudget {
   }
 
   /** The highest possible fill rate. A group with burst capacity may get all its tokens in one grant. */
-  get #bestUnitsPerMs(): number {
+  get #maxFillRatePerMs(): number {
     const { burst, unitsPerSecond } = this.#group;
     if (typeof burst === "string" || burst > unitsPerSecond) return Infinity;
-    return Math.max(this.#unitsPerMs, unitsPerSecond / 1_000);
+    return Math.max(this.#fillRatePerMs, unitsPerSecond / 1_000);
   }
 
   /** Admits waiters in FIFO order while tokens last. */
   #admit(): void {
     this.#timer?.cancel();
     this.#timer = undefined;
-    while (this.#waiters.length > 0 && (this.#isUnlimited || this.#fill() > 0)) {
+    while (this.#waiters.length > 0 && (this.#isUnlimited || this.#refill() > 0)) {
       const waiter = this.#waiters.shift();
       if (waiter === undefined) return;
-      this.#units -= waiter.units;
+      this.#tokens -= waiter.units;
       waiter.admit();
     }
-    if (this.#waiters.length === 0 || this.#unitsPerMs <= 0) return;
-    const ms = Math.max(1, Math.ceil((MIN_UNITS - this.#units) / this.#unitsPerMs));
+    if (this.#waiters.length === 0 || this.#fillRatePerMs <= 0) return;
+    const ms = Math.max(1, Math.ceil((MIN_UNITS - this.#tokens) / this.#fillRatePerMs));
     this.#timer = this.#options.clock.timer(ms, () => this.#admit());
   }
 
-  #spend(units: number): void {
-    this.#units = this.#fill() - units;
+  #consume(units: number): void {
+    this.#tokens = this.#refill() - units;
     if (this.isLow) this.#options.onLow();
   }
 
   /** Adds the tokens accrued since the last call, and returns the balance. */
-  #fill(): number {
+  #refill(): number {
     const now = this.#options.clock.now();
-    this.#units += this.#unitsPerMs * (now - this.#filledAt);
+    this.#tokens += this.#fillRatePerMs * (now - this.#filledAt);
     this.#filledAt = now;
-    return this.#units;
+    return this.#tokens;
   }
 
   #unreportedUnits(): number {
-    return unitsOf(this.#used) - unitsOf(this.#reported);
+    return unitsOf(this.#consumption) - unitsOf(this.#reported);
   }
 
   #sampleRate(now: number): void {
-    const sinceMs = Math.max(MIN_SAMPLE_MS, now - this.#sampledAt);
-    const rate = (unitsOf(this.#used) - this.#sampledUnits) / sinceMs;
+    const elapsedMs = Math.max(MIN_SAMPLE_MS, now - this.#sampledAt);
+    const rate = (unitsOf(this.#consumption) - this.#sampledUnits) / elapsedMs;
     // Do not average the first sample with zero, which would halve it.
-    this.#rate = this.#rate === 0 ? rate : (this.#rate + rate) / 2;
+    this.#avgRuPerMs = this.#avgRuPerMs === 0 ? rate : (this.#avgRuPerMs + rate) / 2;
     if (now - this.#sampledAt < MIN_SAMPLE_MS) return;
-    this.#sampledUnits = unitsOf(this.#used);
+    this.#sampledUnits = unitsOf(this.#consumption);
     this.#sampledAt = now;
   }
 }
@@ -306,15 +308,15 @@ function unitsOf({ rRU, wRU }: Consumption): number {
   return rRU + wRU;
 }
 
-function addTo(sum: Consumption, more: Consumption, sign: 1 | -1 = 1): void {
-  for (const name of Object.keys(sum) as (keyof Consumption)[]) sum[name] += sign * more[name];
+function addTo(sum: Consumption, delta: Consumption, sign: 1 | -1 = 1): void {
+  for (const name of Object.keys(sum) as (keyof Consumption)[]) sum[name] += sign * delta[name];
 }
 
 /** The target period of a grant, as in PD's Go client (`group_controller.go` at a186e0cc). */
 export const PERIOD_MS = 5_000;
 const MAX_PERIODS = 4;
 const REPORT_THRESHOLD_UNITS = 100;
-const GROWTH = 1.1;
+const REQUEST_HEADROOM = 1.1;
 const LOW_RATIO = 0.1;
 const INITIAL_LOW_RATIO = 0.8;
 /** How long before the end of a trickle the next one is requested. */

@@ -60,15 +60,15 @@ export interface Consumption {
   tikvRUV2: number;
 }
 
-export function wireConsumption(used: Consumption): MessageInitShape<typeof ConsumptionSchema> {
+export function wireConsumption(consumption: Consumption): MessageInitShape<typeof ConsumptionSchema> {
   return {
-    ...used,
-    readCrossAzTrafficBytes: BigInt(Math.round(used.readCrossAzTrafficBytes)),
-    writeCrossAzTrafficBytes: BigInt(Math.round(used.writeCrossAzTrafficBytes)),
+    ...consumption,
+    readCrossAzTrafficBytes: BigInt(Math.round(consumption.readCrossAzTrafficBytes)),
+    writeCrossAzTrafficBytes: BigInt(Math.round(consumption.writeCrossAzTrafficBytes)),
   };
 }
 
-export function noConsumption(): Consumption {
+export function zeroConsumption(): Consumption {
   return {
     rRU: 0,
     wRU: 0,
@@ -88,16 +88,17 @@ export function costOfRequest(
   weights: UnitWeights,
   { isWrite, writtenBytes, replicas, hasZone }: RequestSize,
 ): Consumption {
-  const cost = noConsumption();
+  const cost = zeroConsumption();
   if (!isWrite) {
     cost.kvReadRpcCount = 1;
-    cost.rRU = weights.read + weights.readBatch * BATCH_SHARE;
+    cost.rRU = weights.read + weights.readBatch * AVG_BATCH_PROPORTION;
     return cost;
   }
   cost.kvWriteRpcCount = 1;
   cost.writeBytes = writtenBytes;
-  const once = weights.write + weights.writeBatch * BATCH_SHARE + weights.writeByte * writtenBytes;
-  cost.wRU = once * Math.max(1, replicas);
+  const costPerReplica = weights.write + weights.writeBatch * AVG_BATCH_PROPORTION +
+    weights.writeByte * writtenBytes;
+  cost.wRU = costPerReplica * Math.max(1, replicas);
   // PD's model counts each follower's copy as cross-zone traffic.
   if (hasZone) cost.writeCrossAzTrafficBytes = writtenBytes * Math.max(0, replicas - 1);
   return cost;
@@ -109,7 +110,7 @@ export function costOfResponse(
   { isWrite }: Pick<RequestSize, "isWrite">,
   { readBytes, processMs, otherZoneBytes, version2 }: ResponseSize,
 ): Consumption {
-  const cost = noConsumption();
+  const cost = zeroConsumption();
   cost.readBytes = readBytes;
   cost.rRU = weights.readByte * readBytes;
   cost.tikvRUV2 = version2;
@@ -177,26 +178,26 @@ export const DEFAULT_WEIGHTS: UnitWeights = {
  * Returns a request's cost in version 2 RUs, weighted from the store's counters (`config/ruv2.go` of
  * client-go); 0 without counters. PD records them, but throttling uses version 1.
  */
-export function version2Of(
-  { ruV2: counted }: Pick<ExecDetailsV2, "ruV2">,
+export function ruV2Of(
+  { ruV2: counters }: Pick<ExecDetailsV2, "ruV2">,
   weights: Version2Weights,
   { isWrite }: { readonly isWrite: boolean },
 ): number {
-  if (counted === undefined) return 0;
+  if (counters === undefined) return 0;
   let rows = 0;
-  for (const [name, count] of Object.entries(counted.executorInputs ?? {})) {
+  for (const [name, count] of Object.entries(counters.executorInputs ?? {})) {
     if (name.startsWith("tikvCoprocessorExecutorWorkTotal")) rows += Number(count);
   }
-  const units = Number(counted.kvEngineCacheMiss) * weights.cacheMiss +
+  const units = Number(counters.kvEngineCacheMiss) * weights.cacheMiss +
     rows * weights.row +
-    Number(counted.coprocessorExecutorIterations) * weights.round +
-    Number(counted.coprocessorResponseBytes) * weights.answerByte +
-    Number(counted.raftstoreStoreWriteTriggerWbBytes) * weights.writeByte +
-    Number(counted.storageProcessedKeysBatchGet) * weights.batchKey +
-    Number(counted.storageProcessedKeysGet) * weights.key +
-    (Number(counted.writeRpcCount) + (isWrite ? 1 : 0)) * weights.write;
+    Number(counters.coprocessorExecutorIterations) * weights.round +
+    Number(counters.coprocessorResponseBytes) * weights.answerByte +
+    Number(counters.raftstoreStoreWriteTriggerWbBytes) * weights.writeByte +
+    Number(counters.storageProcessedKeysBatchGet) * weights.batchKey +
+    Number(counters.storageProcessedKeysGet) * weights.key +
+    (Number(counters.writeRpcCount) + (isWrite ? 1 : 0)) * weights.write;
   return units * weights.scale;
 }
 
 /** The average proportion of the per-batch cost that is charged to one request. */
-const BATCH_SHARE = 0.7;
+const AVG_BATCH_PROPORTION = 0.7;

@@ -12,11 +12,11 @@ import {
   type ResourceGroupCalls,
 } from "../api/resource_groups.ts";
 import type { ServiceNodes } from "../microservices/service_nodes.ts";
-import { type BudgetReport, GroupBudget, PERIOD_MS } from "./group_budget.ts";
+import { GroupController, PERIOD_MS, type TokenRequest } from "./group_budget.ts";
 import { DEFAULT_WEIGHTS, type UnitWeights, weightsOf, wireConsumption } from "./request_units.ts";
 import type { PdService } from "../service.ts";
 
-export interface BudgetsOptions {
+export interface ResourceGroupsControllerOptions {
   readonly link: PdLink;
   readonly calls: ResourceGroupCalls;
   readonly managers: ServiceNodes;
@@ -24,20 +24,20 @@ export interface BudgetsOptions {
 }
 
 /** Creates the resource groups controller. It must be closed before the `PdCore`. */
-export function budgetsOf({ core, keys: { keyspaceId } }: PdService): ResourceBudgets {
+export function createGroupsController({ core, keys: { keyspaceId } }: PdService): ResourceGroupsController {
   const { link, resourceManagers: managers } = core;
-  return new ResourceBudgets({ link, calls: groupCallsOf(core), managers, keyspaceId });
+  return new ResourceGroupsController({ link, calls: groupCallsOf(core), managers, keyspaceId });
 }
 
 /**
  * Manages the token buckets of the resource groups that a client uses. Requests tokens from PD about every
  * five seconds, and sooner when a bucket runs low. Unused groups cause no traffic.
  */
-export class ResourceBudgets {
-  readonly #options: BudgetsOptions;
+export class ResourceGroupsController {
+  readonly #options: ResourceGroupsControllerOptions;
   readonly #clientId: bigint;
-  readonly #budgets = new Map<string, GroupBudget>();
-  readonly #loading = new Map<string, Promise<GroupBudget | undefined>>();
+  readonly #controllers = new Map<string, GroupController>();
+  readonly #loading = new Map<string, Promise<GroupController | undefined>>();
   #weights: UnitWeights = DEFAULT_WEIGHTS;
   /** The default group's background job types, for groups that define none. */
   #backgroundJobs: readonly string[] = [];
@@ -47,11 +47,11 @@ export class ResourceBudgets {
   /** The last token request failed. */
   #isDegraded = false;
   #requestedAt = -Infinity;
-  #checkedAt = -Infinity;
+  #settingsLoadedAt = -Infinity;
   /** Group lookups are suspended until this time after a failure. */
   #pausedUntil = -Infinity;
 
-  constructor(options: BudgetsOptions) {
+  constructor(options: ResourceGroupsControllerOptions) {
     this.#options = options;
     this.#clientId = BigInt(Math.floor(options.link.environment.random.next() * Number.MAX_SAFE_INTEGER)) +
       1n;
@@ -62,15 +62,15 @@ export class ResourceBudgets {
   }
 
   /** Returns the bucket of a group that is already loaded. */
-  find(name: string): GroupBudget | undefined {
-    return this.#budgets.get(name);
+  find(name: string): GroupController | undefined {
+    return this.#controllers.get(name);
   }
 
   /**
    * Loads a group's bucket; throws if the group does not exist. Returns undefined while PD is unavailable, so
    * that requests proceed unthrottled.
    */
-  async load(name: string, operation: Operation): Promise<GroupBudget | undefined> {
+  async load(name: string, operation: Operation): Promise<GroupController | undefined> {
     const { scope, environment: { clock } } = this.#options.link;
     // Requests during shutdown are not throttled.
     if (this.#isClosed || clock.now() < this.#pausedUntil) return undefined;
@@ -81,15 +81,15 @@ export class ResourceBudgets {
       loading.catch(() => {});
       this.#loading.set(name, loading);
     }
-    const shared = loading;
-    return await scope.run(operation.deadline, `look up resource group "${name}"`, () => shared);
+    const sharedLoad = loading;
+    return await scope.run(operation.deadline, `look up resource group "${name}"`, () => sharedLoad);
   }
 
   /**
    * Whether requests from this source bypass throttling. Stores account for background jobs themselves, and
    * some internal TiDB requests must not wait.
    */
-  isExempt({ group }: GroupBudget, source: string | undefined): boolean {
+  isExempt({ group }: GroupController, source: string | undefined): boolean {
     if (source === undefined) return false;
     if (source.includes(EXEMPT_SOURCE)) return true;
     const jobs = group.backgroundJobs.length > 0 ? group.backgroundJobs : this.#backgroundJobs;
@@ -101,16 +101,16 @@ export class ResourceBudgets {
     this.#isClosed = true;
     this.#timer?.timer.cancel();
     this.#timer = undefined;
-    for (const budget of this.#budgets.values()) budget.close(error);
-    this.#budgets.clear();
+    for (const controller of this.#controllers.values()) controller.close(error);
+    this.#controllers.clear();
   }
 
-  async #load(name: string): Promise<GroupBudget | undefined> {
+  async #load(name: string): Promise<GroupController | undefined> {
     const { environment: { clock }, observe } = this.#options.link;
     let group: PdResourceGroup | undefined;
     try {
-      if (this.#checkedAt === -Infinity) await this.#loadCommon();
-      group = await this.#groupOf(name);
+      if (this.#settingsLoadedAt === -Infinity) await this.#loadSharedSettings();
+      group = await this.#fetchGroup(name);
     } catch (cause) {
       if (this.#options.link.scope.isClosed) throw cause;
       this.#pausedUntil = clock.now() + PERIOD_MS;
@@ -125,13 +125,13 @@ export class ResourceBudgets {
       throw new TikvError("misuse", `Resource group "${name}" does not exist`);
     }
     if (this.#isClosed) return undefined;
-    const budget = new GroupBudget(group, {
+    const controller = new GroupController(group, {
       clock,
       onLow: () => this.#schedule(this.#isTicking ? TICK_MS : 0),
     });
-    this.#budgets.set(name, budget);
+    this.#controllers.set(name, controller);
     this.#schedule(0);
-    return budget;
+    return controller;
   }
 
   #deadline(): Deadline {
@@ -139,7 +139,7 @@ export class ResourceBudgets {
     return Deadline.after(environment.clock, options.pdTimeoutMs);
   }
 
-  async #groupOf(name: string): Promise<PdResourceGroup | undefined> {
+  async #fetchGroup(name: string): Promise<PdResourceGroup | undefined> {
     const { link, calls, keyspaceId } = this.#options;
     const deadline = this.#deadline();
     const operation = link.operation("pd.resourceGroups.get", deadline);
@@ -147,15 +147,15 @@ export class ResourceBudgets {
   }
 
   /** Loads the settings that apply to all groups. */
-  async #loadCommon(): Promise<void> {
-    this.#backgroundJobs = (await this.#groupOf("default"))?.backgroundJobs ?? [];
+  async #loadSharedSettings(): Promise<void> {
+    this.#backgroundJobs = (await this.#fetchGroup("default"))?.backgroundJobs ?? [];
     await this.#loadWeights();
   }
 
   async #loadWeights(): Promise<void> {
     const { link, calls } = this.#options;
     const config = await calls.controllerConfig({ deadline: this.#deadline() });
-    this.#checkedAt = link.environment.clock.now();
+    this.#settingsLoadedAt = link.environment.clock.now();
     if (config === undefined) return;
     try {
       this.#weights = weightsOf(JSON.parse(config));
@@ -171,7 +171,7 @@ export class ResourceBudgets {
   /** Schedules a tick in `ms`, unless an earlier one is scheduled or no group is in use. */
   #schedule(ms: number): void {
     const { environment: { clock }, scope } = this.#options.link;
-    if (this.#isClosed || scope.isClosed || this.#budgets.size === 0) return;
+    if (this.#isClosed || scope.isClosed || this.#controllers.size === 0) return;
     const at = Math.max(clock.now() + ms, this.#requestedAt + MIN_REQUEST_INTERVAL_MS);
     if (this.#timer !== undefined) {
       if (this.#timer.at <= at) return;
@@ -199,11 +199,14 @@ export class ResourceBudgets {
   async #requestTokens(): Promise<void> {
     const { link, keyspaceId } = this.#options;
     const now = link.environment.clock.now();
-    const pending = new Map<string, { readonly budget: GroupBudget; readonly report: BudgetReport }>();
-    for (const [name, budget] of this.#budgets) {
-      const report = budget.report(now);
-      if (budget.isIdle(now)) this.#budgets.delete(name);
-      else if (report !== undefined) pending.set(name, { budget, report });
+    const pending = new Map<
+      string,
+      { readonly controller: GroupController; readonly report: TokenRequest }
+    >();
+    for (const [name, controller] of this.#controllers) {
+      const report = controller.nextRequest(now);
+      if (controller.isIdle(now)) this.#controllers.delete(name);
+      else if (report !== undefined) pending.set(name, { controller, report });
     }
     if (pending.size === 0) return;
     this.#requestedAt = now;
@@ -222,19 +225,19 @@ export class ResourceBudgets {
       }, this.#deadline());
       this.#isDegraded = false;
       for (const { resourceGroupName, grantedRUTokens: [granted] } of responses) {
-        const one = pending.get(resourceGroupName);
+        const entry = pending.get(resourceGroupName);
         pending.delete(resourceGroupName);
-        one?.budget.grant({
+        entry?.controller.grant({
           units: granted?.grantedTokens?.tokens ?? 0,
           trickleMs: Number(granted?.trickleTimeMs ?? 0n),
           isUnlimited: (granted?.grantedTokens?.settings?.burstLimit ?? 0n) < 0n,
-        }, one.report);
+        }, entry.report);
       }
       // PD omits groups that no longer exist, so reload the settings.
-      if (pending.size > 0) this.#checkedAt = 0;
+      if (pending.size > 0) this.#settingsLoadedAt = 0;
     } catch (cause) {
       if (link.scope.isClosed) return;
-      for (const { budget } of pending.values()) budget.fallBack();
+      for (const { controller } of pending.values()) controller.enterDegradedMode();
       if (this.#isDegraded) return;
       this.#isDegraded = true;
       link.observe({
@@ -248,16 +251,16 @@ export class ResourceBudgets {
   /** Reloads the group settings periodically. */
   async #reloadSettings(): Promise<void> {
     const { link } = this.#options;
-    if (link.environment.clock.now() - this.#checkedAt < RELOAD_MS || link.scope.isClosed) return;
+    if (link.environment.clock.now() - this.#settingsLoadedAt < RELOAD_MS || link.scope.isClosed) return;
     try {
-      await this.#loadCommon();
-      for (const [name, budget] of [...this.#budgets]) {
-        const group = await this.#groupOf(name);
-        if (group !== undefined) budget.group = group;
+      await this.#loadSharedSettings();
+      for (const [name, controller] of [...this.#controllers]) {
+        const group = await this.#fetchGroup(name);
+        if (group !== undefined) controller.group = group;
         else {
           // The group was deleted. Admit its waiting requests; later ones fail when they look it up.
-          this.#budgets.delete(name);
-          budget.release();
+          this.#controllers.delete(name);
+          controller.disableLimit();
         }
       }
     } catch {

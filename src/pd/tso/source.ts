@@ -8,7 +8,7 @@ import { hasPdMessage } from "../errors.ts";
 import type { PdLink, PdRoute } from "../connection/link.ts";
 import type { ServiceModeCache } from "../microservices/service_mode.ts";
 import * as compact from "../../../gen/compact.ts";
-import { firstGood } from "../connection/members.ts";
+import { firstMatching } from "../connection/members.ts";
 import { serverAddress } from "../connection/address.ts";
 
 /** The target of a TSO stream. */
@@ -26,14 +26,14 @@ export class TsoSource {
   readonly #mode: ServiceModeCache;
   readonly #keyspaceId: number;
   readonly #finder: TsoGroupFinder;
-  #group: ServedGroup | undefined;
+  #group: TsoGroupWithPrimary | undefined;
   #isDiscovering = false;
   /** The primary whose last request failed. */
-  #suspect: string | undefined;
+  #failedPrimary: string | undefined;
   /**
    * Until this time requests are proxied by PD, because the TSO microservice is unreachable from this client.
    */
-  #throughPdUntil = -Infinity;
+  #proxyUntil = -Infinity;
 
   constructor(link: PdLink, mode: ServiceModeCache, keyspaceId: number) {
     this.#link = link;
@@ -55,8 +55,8 @@ export class TsoSource {
   /** Refreshes the service mode and the group in the background, if they are stale. */
   keepFresh(): void {
     this.#mode.keepFresh(this.#isDefaultGroup ? REFRESH_MS : KEYSPACE_REFRESH_MS);
-    const isThroughPd = this.#link.environment.clock.now() < this.#throughPdUntil;
-    if (this.#mode.current?.isSeparate === true && this.#group === undefined && !isThroughPd) {
+    const isProxied = this.#link.environment.clock.now() < this.#proxyUntil;
+    if (this.#mode.current?.isSeparate === true && this.#group === undefined && !isProxied) {
       this.#discover();
     }
   }
@@ -81,7 +81,7 @@ export class TsoSource {
    * Handles a response from the microservice. Rediscovers the group if the keyspace has moved to another one.
    */
   onResponse(groupId: number): void {
-    this.#suspect = undefined;
+    this.#failedPrimary = undefined;
     if (this.#group !== undefined && groupId !== this.#group.id) this.#discover();
   }
 
@@ -91,31 +91,33 @@ export class TsoSource {
     else if (hasPdMessage(error, "wrong-server")) this.#link.options.transport.closeAddress(route.address);
     // Mark the primary as failed now, so that the refresh counts this as its second failure instead of
     // waiting for another timeout.
-    else if (TikvError.is(error) && error.kind === "timeout") this.#suspect = route.address;
+    else if (TikvError.is(error) && error.kind === "timeout") this.#failedPrimary = route.address;
   }
 
   /** Refreshes the route after a failure, and returns whether it changed. */
-  async refresh(deadline: Deadline, failed: TsoRoute | undefined): Promise<boolean> {
-    if (failed?.service !== undefined) return await this.#findAnother(deadline, failed.address);
-    if (failed !== undefined) await this.#link.members.refresh(deadline, failed.leader);
+  async refresh(deadline: Deadline, failedRoute: TsoRoute | undefined): Promise<boolean> {
+    if (failedRoute?.service !== undefined) {
+      return await this.#rediscoverPrimary(deadline, failedRoute.address);
+    }
+    if (failedRoute !== undefined) await this.#link.members.refresh(deadline, failedRoute.leader);
     // For the default group, PD finds the new primary when it proxies the request.
     if (!this.#isDefaultGroup) {
       const { isSeparate } = await this.#mode.refresh(deadline);
       if (isSeparate) await this.#find(deadline);
     }
-    return failed === undefined || this.#link.members.current.leader.address !== failed.leader;
+    return failedRoute === undefined || this.#link.members.current.leader.address !== failedRoute.leader;
   }
 
   /** The group to send to; undefined means PD. */
-  #usableGroup(): ServedGroup | undefined {
+  #usableGroup(): TsoGroupWithPrimary | undefined {
     return this.#mode.current?.isSeparate === true ? this.#group : undefined;
   }
 
-  async #findAnother(deadline: Deadline, suspect: string): Promise<boolean> {
+  async #rediscoverPrimary(deadline: Deadline, failedAddress: string): Promise<boolean> {
     // PD may have left microservice mode. Its response also lists any new TSO servers.
     const mode = this.#mode.refresh(deadline);
-    const find = this.#find(deadline, suspect).then(({ primary }) =>
-      primary !== suspect || this.#isUnreachable(primary)
+    const find = this.#find(deadline, failedAddress).then(({ primary }) =>
+      primary !== failedAddress || this.#onPrimaryFailure(primary)
     );
     // Avoid an unhandled rejection: the result is unused if PD has left microservice mode.
     find.catch(() => {});
@@ -131,9 +133,9 @@ export class TsoSource {
    * Records a failure of the primary, and returns whether the route changed. A server that fails twice in a
    * row but remains primary may be unreachable only from this client, so PD then proxies the requests.
    */
-  #isUnreachable(primary: string): boolean {
-    if (this.#suspect === primary) return this.#proxyThroughPd();
-    this.#suspect = primary;
+  #onPrimaryFailure(primary: string): boolean {
+    if (this.#failedPrimary === primary) return this.#proxyThroughPd();
+    this.#failedPrimary = primary;
     return false;
   }
 
@@ -143,17 +145,17 @@ export class TsoSource {
    */
   #proxyThroughPd(): boolean {
     if (!this.#isDefaultGroup) return false;
-    this.#throughPdUntil = this.#link.environment.clock.now() + THROUGH_PD_MS;
+    this.#proxyUntil = this.#link.environment.clock.now() + PD_PROXY_DURATION_MS;
     this.#group = undefined;
     return true;
   }
 
-  async #find(deadline: Deadline, suspect?: string): Promise<ServedGroup> {
+  async #find(deadline: Deadline, failedAddress?: string): Promise<TsoGroupWithPrimary> {
     const servers = [...this.#group?.members ?? [], ...this.#mode.current?.tsoAddresses ?? []];
-    const group = await this.#finder.find([...new Set(servers)], { deadline, suspect });
+    const group = await this.#finder.find([...new Set(servers)], { deadline, failedAddress });
     // Other servers report the primary even if this client cannot reach it, so query it directly.
-    const isSuspect = suspect === undefined && group.primary === this.#suspect;
-    if (isSuspect) await this.#finder.find([group.primary], { deadline, suspect });
+    const failedBefore = failedAddress === undefined && group.primary === this.#failedPrimary;
+    if (failedBefore) await this.#finder.find([group.primary], { deadline, failedAddress });
     return this.#group = group;
   }
 
@@ -188,7 +190,7 @@ export interface TsoGroup {
 }
 
 /** A group with a known primary. */
-export type ServedGroup = TsoGroup & { readonly primary: string };
+export type TsoGroupWithPrimary = TsoGroup & { readonly primary: string };
 
 /** Finds a keyspace's group with `FindGroupByKeyspaceID`. */
 export class TsoGroupFinder {
@@ -207,17 +209,18 @@ export class TsoGroupFinder {
    */
   async find(
     addresses: readonly string[],
-    { deadline, suspect }: { readonly deadline: Deadline; readonly suspect: string | undefined },
-  ): Promise<ServedGroup> {
-    const isGood = ({ primary }: TsoGroup): boolean => primary !== undefined && primary !== suspect;
-    const queryAll = (some: readonly string[]): Promise<TsoGroup> =>
-      firstGood(some.map((address) => this.#query(address, deadline)), isGood);
-    if (addresses.length === 0) throw noPrimary(this.#keyspaceId, "PD lists no TSO server");
+    { deadline, failedAddress }: { readonly deadline: Deadline; readonly failedAddress: string | undefined },
+  ): Promise<TsoGroupWithPrimary> {
+    const hasUsablePrimary = ({ primary }: TsoGroup): boolean =>
+      primary !== undefined && primary !== failedAddress;
+    const queryAll = (subset: readonly string[]): Promise<TsoGroup> =>
+      firstMatching(subset.map((address) => this.#query(address, deadline)), hasUsablePrimary);
+    if (addresses.length === 0) throw noPrimaryError(this.#keyspaceId, "PD lists no TSO server");
     let group = await queryAll(addresses);
-    const others = group.members.filter((member) => !addresses.includes(member));
-    if (group.primary === undefined && others.length > 0) group = await queryAll(others);
+    const unqueriedMembers = group.members.filter((member) => !addresses.includes(member));
+    if (group.primary === undefined && unqueriedMembers.length > 0) group = await queryAll(unqueriedMembers);
     const { primary } = group;
-    if (primary === undefined) throw noPrimary(this.#keyspaceId, `group ${group.id} has no primary`);
+    if (primary === undefined) throw noPrimaryError(this.#keyspaceId, `group ${group.id} has no primary`);
     this.#revision = group.revision;
     return { ...group, primary };
   }
@@ -233,16 +236,16 @@ export class TsoGroupFinder {
     }, { deadline });
     const { keyspaceGroup: group, modRevision: revision } = reply;
     if (group === undefined || revision < modRevision) {
-      throw noPrimary(this.#keyspaceId, `${address} is behind`);
+      throw noPrimaryError(this.#keyspaceId, `${address} is behind`);
     }
-    const addressesOf = (some: typeof group.members): string[] =>
-      some.flatMap((member) => serverAddress(member.address, isTls) ?? []);
+    const addressesOf = (subset: typeof group.members): string[] =>
+      subset.flatMap((member) => serverAddress(member.address, isTls) ?? []);
     const [primary] = addressesOf(group.members.filter(({ isPrimary }) => isPrimary));
     return { id: group.id, primary, members: addressesOf(group.members), revision };
   }
 }
 
-function noPrimary(keyspaceId: number, detail: string): TikvError {
+function noPrimaryError(keyspaceId: number, detail: string): TikvError {
   return new TikvError("connection", `No TSO primary found for keyspace ${keyspaceId}: ${detail}`);
 }
 
@@ -250,4 +253,4 @@ function noPrimary(keyspaceId: number, detail: string): TikvError {
 const REFRESH_MS = 60_000;
 /** As in PD's Go client (`serviceModeUpdateInterval` in `servicediscovery/service_discovery.go`). */
 const KEYSPACE_REFRESH_MS = 3_000;
-const THROUGH_PD_MS = 10_000;
+const PD_PROXY_DURATION_MS = 10_000;

@@ -45,7 +45,7 @@ export function openTsoStream(link: PdLink, route: TsoRoute, handlers: TsoHandle
     isClosed = true;
     handlers.onClose(withPdKind(error));
   };
-  const once: TsoHandlers = {
+  const guardedHandlers: TsoHandlers = {
     onClose: close,
     onReply: (reply) => {
       if (isClosed) return;
@@ -55,8 +55,8 @@ export function openTsoStream(link: PdLink, route: TsoRoute, handlers: TsoHandle
       close(error);
     },
   };
-  const open = link.options.controlTransport === undefined ? openFramed : openConnect;
-  const stream = open(link, route, once);
+  const open = link.options.controlTransport === undefined ? openNativeStream : openConnectStream;
+  const stream = open(link, route, guardedHandlers);
   return {
     request: (count) => stream.request(count),
     end: () => {
@@ -70,7 +70,7 @@ export function openTsoStream(link: PdLink, route: TsoRoute, handlers: TsoHandle
   };
 }
 
-function openFramed(link: PdLink, route: TsoRoute, handlers: TsoHandlers): TsoStream {
+function openNativeStream(link: PdLink, route: TsoRoute, handlers: TsoHandlers): TsoStream {
   const { address, metadata, service } = route;
   const path = service === undefined ? PATH : SERVICE_PATH;
   const wire = link.options.transport.stream({ address, kind: "pd" }, path, {
@@ -102,10 +102,10 @@ function openFramed(link: PdLink, route: TsoRoute, handlers: TsoHandlers): TsoSt
   };
 }
 
-function openConnect(link: PdLink, route: TsoRoute, handlers: TsoHandlers): TsoStream {
+function openConnectStream(link: PdLink, route: TsoRoute, handlers: TsoHandlers): TsoStream {
   const { address, service } = route;
   if (service === undefined) {
-    return openConnected(link, route, {
+    return runConnectStream(link, route, {
       ...handlers,
       method: compact.PD_Tso,
       request: (count) => ({ header: link.header, count }),
@@ -120,7 +120,7 @@ function openConnect(link: PdLink, route: TsoRoute, handlers: TsoHandlers): TsoS
     keyspaceGroupId,
     calleeId: address,
   } as const;
-  return openConnected(link, route, {
+  return runConnectStream(link, route, {
     ...handlers,
     method: compact.TSO_Tso,
     request: (count) => ({ header, count }),
@@ -135,7 +135,7 @@ interface TsoProtocol<I extends DescMessage, O extends DescMessage> extends TsoH
   readonly replyOf: (reply: MessageShape<O>) => TsoReply;
 }
 
-function openConnected<I extends DescMessage, O extends DescMessage>(
+function runConnectStream<I extends DescMessage, O extends DescMessage>(
   link: PdLink,
   { address, metadata }: TsoRoute,
   protocol: TsoProtocol<I, O>,
@@ -210,10 +210,10 @@ export interface TsoReply {
 
 export function encodeTsoRequest(header: PdHeader, count: number): Uint8Array {
   const writer = new ProtoWriter(64);
-  writer.tag(1, LENGTH);
+  writer.tag(1, LENGTH_DELIMITED);
   const mark = writer.fork();
   if (header.clusterId !== 0n) writer.tag(1, VARINT).varint64(header.clusterId);
-  if (header.callerId !== "") writer.tag(3, LENGTH).string(header.callerId);
+  if (header.callerId !== "") writer.tag(3, LENGTH_DELIMITED).string(header.callerId);
   writer.join(mark);
   if (count !== 0) writer.tag(2, VARINT).varint(count);
   return writer.finish();
@@ -221,12 +221,12 @@ export function encodeTsoRequest(header: PdHeader, count: number): Uint8Array {
 
 export function encodeServiceTsoRequest(request: ServiceTsoRequest): Uint8Array {
   const writer = new ProtoWriter(96);
-  writer.tag(1, LENGTH);
+  writer.tag(1, LENGTH_DELIMITED);
   const mark = writer.fork();
   writer.tag(1, VARINT).varint64(request.clusterId);
   writer.tag(3, VARINT).varint(request.keyspaceId);
   writer.tag(4, VARINT).varint(request.groupId);
-  writer.tag(5, LENGTH).string(request.address);
+  writer.tag(5, LENGTH_DELIMITED).string(request.address);
   writer.join(mark);
   writer.tag(2, VARINT).varint(request.count);
   return writer.finish();
@@ -254,7 +254,7 @@ export function decodeTsoResponse(bytes: Uint8Array): TsoReply {
       while (reader.pos < reader.end) {
         const inner = reader.tag();
         if (inner === (1 << 3 | VARINT)) reply.clusterId = reader.varint64();
-        else if (inner === (2 << 3 | LENGTH)) reply.error = readHeaderError(reader);
+        else if (inner === (2 << 3 | LENGTH_DELIMITED)) reply.error = readHeaderError(reader);
         else if (inner === (4 << 3 | VARINT)) reply.groupId = reader.varint32() >>> 0;
         else reader.skip(inner);
       }
@@ -285,7 +285,7 @@ function readHeaderError(reader: ProtoReader): PdHeaderError {
   while (reader.pos < reader.end) {
     const tag = reader.tag();
     if (tag === (1 << 3 | VARINT)) type = reader.varint32() | 0;
-    else if (tag === (2 << 3 | LENGTH)) message = reader.string();
+    else if (tag === (2 << 3 | LENGTH_DELIMITED)) message = reader.string();
     else reader.skip(tag);
   }
   reader.leave(outer);
@@ -293,10 +293,10 @@ function readHeaderError(reader: ProtoReader): PdHeaderError {
 }
 
 const VARINT = 0;
-const LENGTH = 2;
-const HEADER = 1 << 3 | LENGTH;
+const LENGTH_DELIMITED = 2;
+const HEADER = 1 << 3 | LENGTH_DELIMITED;
 const COUNT = 2 << 3 | VARINT;
-const TIMESTAMP = 3 << 3 | LENGTH;
+const TIMESTAMP = 3 << 3 | LENGTH_DELIMITED;
 
 const PATH = "/pdpb.PD/Tso";
 const SERVICE_PATH = "/tsopb.TSO/Tso";

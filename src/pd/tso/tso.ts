@@ -22,7 +22,7 @@
 // 1. A caller's timestamp comes from a request that was sent after its call. Timestamps are never cached or
 //    prefetched, so a transaction sees every commit that finished before it began.
 // 2. Timestamps strictly increase (`#last`). A response that goes backwards is discarded and its batch retried. It
-//    fails the batch after `MAX_BACKWARDS` retries, unless the allocator has just changed and is catching up.
+//    fails the batch after `MAX_REGRESSIONS` retries, unless the allocator has just changed and is catching up.
 // 3. Responses have no request ID and are matched by order. After an invalid response or a timeout the stream is
 //    dropped, so a late response can never be assigned to another batch.
 // 4. Retrying is always safe, because an unused timestamp is harmless. Only a waiter's deadline bounds its retries.
@@ -36,7 +36,7 @@ import { type QueueEntry, WaitQueue } from "../../async/sync/wait_queue.ts";
 import { TikvError } from "../../errors.ts";
 import { attributesOfServer } from "../../observe/tracer.ts";
 import { type Timestamp, timestampOf } from "../../types.ts";
-import { actionOf, isUncoded } from "../errors.ts";
+import { actionOf, hasGenericCode } from "../errors.ts";
 import type { PdLink } from "../connection/link.ts";
 import type { TsoRoute, TsoSource } from "./source.ts";
 import { openTsoStream, type TsoReply, type TsoStream } from "./stream.ts";
@@ -72,9 +72,9 @@ export class Tso {
   readonly #link: PdLink;
   readonly #source: TsoSource;
   readonly #stopListening: () => void;
-  readonly #times: TsoLatency;
+  readonly #latency: TsoLatencyRecorder;
   readonly #deadlines: SharedDeadlines;
-  readonly #waiting = new WaitQueue<TsoWaiter>();
+  readonly #waiters = new WaitQueue<TsoWaiter>();
   /** In-flight batches, in response order. */
   #batches: Batch[] = [];
   #stream: OpenStream | undefined;
@@ -83,18 +83,18 @@ export class Tso {
   /** Consecutive failures. */
   #failures = 0;
   /** Consecutive responses whose timestamps went backwards. */
-  #backwards = 0;
-  #last = 0n;
+  #regressions = 0;
+  #lastTs = 0n;
   /**
    * The allocator of the last response: PD or a keyspace group. After a switch, the new one may lag briefly.
    */
-  #lastSource = "";
+  #lastAllocator = "";
   #isClosed = false;
 
   constructor(link: PdLink, source: TsoSource) {
     this.#link = link;
     this.#source = source;
-    this.#times = new TsoLatency(link.observe, link.environment.clock);
+    this.#latency = new TsoLatencyRecorder(link.observe, link.environment.clock);
     this.#deadlines = new SharedDeadlines(link.environment.clock, ACTION);
     this.#stopListening = link.members.onLeader((leader) => this.#onLeaderChange(leader.address));
     link.options.idleness?.onIdle(() => this.#suspend());
@@ -102,7 +102,7 @@ export class Tso {
 
   /** The largest timestamp returned so far; 0 before the first. */
   get last(): bigint {
-    return this.#last;
+    return this.#lastTs;
   }
 
   /** Returns a timestamp larger than all earlier ones. */
@@ -138,10 +138,10 @@ export class Tso {
       };
       waiter.stop = this.#deadlines.onExpired(deadline, (reason) => {
         settle(waiter);
-        if (!waiter.isSent) this.#waiting.noteDone();
+        if (!waiter.isSent) this.#waiters.noteDone();
         reject(deadline.isAborted ? reason : deadline.timeoutError(ACTION, waiter.lastError));
       });
-      this.#waiting.add(waiter);
+      this.#waiters.add(waiter);
       this.#schedule();
     });
   }
@@ -164,7 +164,7 @@ export class Tso {
    * request opens a new stream.
    */
   #suspend(): void {
-    if (this.#batches.length > 0 || this.#waiting.size > 0) return this.#link.options.idleness?.touch();
+    if (this.#batches.length > 0 || this.#waiters.size > 0) return this.#link.options.idleness?.touch();
     this.#endStream();
     this.#dropStream(new TikvError("connection", "The client is idle"));
     this.#deadlines.close();
@@ -187,7 +187,7 @@ export class Tso {
       return;
     }
     if (this.#isRecovering || this.#isClosed) return;
-    if (this.#waiting.size === 0) return;
+    if (this.#waiters.size === 0) return;
     if (tsoBatchWaitMs > 0) {
       this.#flush = this.#link.environment.clock.timer(tsoBatchWaitMs, () => this.#send());
     } else {
@@ -198,10 +198,10 @@ export class Tso {
 
   #send(): void {
     this.#flush = undefined;
-    if (this.#isClosed || this.#isRecovering || this.#waiting.size === 0) return;
+    if (this.#isClosed || this.#isRecovering || this.#waiters.size === 0) return;
     this.#source.keepFresh();
     if (!this.#source.isKnown) return this.#recover(undefined);
-    const waiters = this.#waiting.take(MAX_BATCH);
+    const waiters = this.#waiters.take(MAX_BATCH);
     for (const waiter of waiters) {
       waiter.isSent = true;
       if (waiter.operation !== undefined) waiter.operation.attempts++;
@@ -261,29 +261,29 @@ export class Tso {
     }
     const count = batch.waiters.length;
     const step = 1n << BigInt(reply.suffixBits);
-    const first = reply.logical - BigInt(count - 1) * step;
-    if (reply.count !== count || first < 0n || reply.logical > MAX_LOGICAL || reply.physicalMs <= 0n) {
+    const firstLogical = reply.logical - BigInt(count - 1) * step;
+    if (reply.count !== count || firstLogical < 0n || reply.logical > MAX_LOGICAL || reply.physicalMs <= 0n) {
       // Responses are matched by order, so after an invalid one the stream cannot be trusted.
       const detail =
         `it returned ${reply.count} of ${count} timestamps with logical counter ${reply.logical}`;
       return this.#rejectBatch(batch, protocolError(stream, detail));
     }
-    const earliest = timestampOf(reply.physicalMs, first);
-    if (earliest <= this.#last) {
-      const detail = `it returned ${earliest} after ${this.#last}: time went backwards`;
-      return this.#onBackwards(batch, stream, protocolError(stream, detail));
+    const firstTs = timestampOf(reply.physicalMs, firstLogical);
+    if (firstTs <= this.#lastTs) {
+      const detail = `it returned ${firstTs} after ${this.#lastTs}: time went backwards`;
+      return this.#onRegression(batch, stream, protocolError(stream, detail));
     }
-    this.#lastSource = allocatorOf(stream);
+    this.#lastAllocator = allocatorOf(stream);
     if (stream.route.service !== undefined) this.#source.onResponse(reply.groupId);
     batch.timer.cancel();
     this.#batches.shift();
     this.#failures = 0;
-    this.#backwards = 0;
-    this.#last = timestampOf(reply.physicalMs, reply.logical);
-    this.#times.record({ ...batch, address: stream.route.address, isFirst: !stream.hasResponded });
+    this.#regressions = 0;
+    this.#lastTs = timestampOf(reply.physicalMs, reply.logical);
+    this.#latency.record({ ...batch, address: stream.route.address, isFirst: !stream.hasResponded });
     stream.hasResponded = true;
     batch.waiters.forEach((waiter, index) => {
-      const timestamp = timestampOf(reply.physicalMs, first + BigInt(index) * step);
+      const timestamp = timestampOf(reply.physicalMs, firstLogical + BigInt(index) * step);
       if (settle(waiter)) waiter.resolve(timestamp);
     });
     this.#schedule();
@@ -294,12 +294,12 @@ export class Tso {
    * have lost its leadership, so the batch is retried; client-go panics instead. After a switch of allocator
    * the retries are unlimited, since the new one catches up.
    */
-  #onBackwards(batch: Batch, stream: OpenStream, error: TikvError): void {
+  #onRegression(batch: Batch, stream: OpenStream, error: TikvError): void {
     this.#link.observe({ type: "warning", message: error.message, cause: error });
-    if (allocatorOf(stream) !== this.#lastSource || ++this.#backwards <= MAX_BACKWARDS) {
+    if (allocatorOf(stream) !== this.#lastAllocator || ++this.#regressions <= MAX_REGRESSIONS) {
       return this.#onStreamError(error, undefined, true);
     }
-    this.#backwards = 0;
+    this.#regressions = 0;
     this.#rejectBatch(batch, error);
   }
 
@@ -319,41 +319,41 @@ export class Tso {
   #onStreamError(
     error: unknown,
     route: TsoRoute | undefined = this.#stream?.route,
-    isRepeatable = false,
+    isRetryable = false,
   ): void {
     this.#requeue();
     this.#dropStream(error);
     // PD reports allocation failures, usually caused by a leader change, without a specific code, so retry
     // those.
-    if (!isRepeatable && actionOf(error) === "fail" && !isUncoded(error)) {
+    if (!isRetryable && actionOf(error) === "fail" && !hasGenericCode(error)) {
       return this.#rejectAll(() =>
         TikvError.is(error) ? new TikvError(error.kind, error.message, { cause: error }) : error
       );
     }
-    for (const waiter of this.#waiting) waiter.lastError = error;
-    if (this.#waiting.size > 0 && !this.#isRecovering) this.#recover(route);
+    for (const waiter of this.#waiters) waiter.lastError = error;
+    if (this.#waiters.size > 0 && !this.#isRecovering) this.#recover(route);
   }
 
   /**
    * Refreshes the route and resumes sending. Backs off unless this is the first failure or the route changed.
    */
-  #recover(failed: TsoRoute | undefined): void {
+  #recover(failedRoute: TsoRoute | undefined): void {
     this.#isRecovering = true;
     const { environment, scope, observe } = this.#link;
     const attempt = ++this.#failures;
     const refresh = async (deadline: Deadline): Promise<void> => {
       let skipsBackoff = false;
       try {
-        const hasChanged = await this.#source.refresh(deadline.within(REFRESH_MS), failed);
+        const hasChanged = await this.#source.refresh(deadline.within(ROUTE_REFRESH_TIMEOUT_MS), failedRoute);
         skipsBackoff = hasChanged || attempt === 1;
       } catch (error) {
         deadline.throwIfExpired(ACTION);
-        for (const waiter of this.#waiting) waiter.lastError ??= error;
+        for (const waiter of this.#waiters) waiter.lastError ??= error;
       }
       const state = { attempts: attempt - 1, lastMs: 0, random: environment.random };
-      const waitMs = skipsBackoff && attempt <= MAX_QUICK_RETRIES ? 0 : nextWaitMs(RETRY, state);
+      const waitMs = skipsBackoff && attempt <= MAX_IMMEDIATE_RETRIES ? 0 : nextWaitMs(RETRY_BACKOFF, state);
       // The initial discovery is not a retry.
-      if (failed !== undefined || waitMs > 0) {
+      if (failedRoute !== undefined || waitMs > 0) {
         observe({ type: "retry", operation: "pd.timestamp", reason: "tso", attempt, waitMs });
       }
       if (waitMs > 0) await deadline.sleep(waitMs, ACTION);
@@ -382,7 +382,7 @@ export class Tso {
     for (const { timer } of this.#batches) timer.cancel();
     this.#batches = [];
     for (const waiter of waiters) waiter.isSent = false;
-    this.#waiting.putBack(waiters);
+    this.#waiters.putBack(waiters);
   }
 
   #dropStream(cause: unknown): void {
@@ -392,7 +392,7 @@ export class Tso {
   }
 
   #rejectAll(error: () => unknown): void {
-    for (const waiter of this.#waiting.take(Infinity)) if (settle(waiter)) waiter.reject(error());
+    for (const waiter of this.#waiters.take(Infinity)) if (settle(waiter)) waiter.reject(error());
   }
 }
 
@@ -427,10 +427,10 @@ export interface CompletedBatch {
 }
 
 /** Emits the `timestamps` and `slow-timestamp` events. */
-export class TsoLatency {
+export class TsoLatencyRecorder {
   readonly #observe: Observer;
   readonly #clock: Clock;
-  #slow = 0;
+  #slowCount = 0;
   #longestMs = 0;
   #reportedAt = -Infinity;
 
@@ -449,12 +449,17 @@ export class TsoLatency {
     });
     this.#observe({ type: "timestamps", address, durationMs, waitsMs });
     if (durationMs <= SLOW_MS || isFirst) return;
-    this.#slow++;
+    this.#slowCount++;
     this.#longestMs = Math.max(this.#longestMs, durationMs);
     if (now < this.#reportedAt + SLOW_EVENT_INTERVAL_MS) return;
-    this.#observe({ type: "slow-timestamp", address, durationMs: this.#longestMs, requests: this.#slow });
+    this.#observe({
+      type: "slow-timestamp",
+      address,
+      durationMs: this.#longestMs,
+      requests: this.#slowCount,
+    });
     this.#reportedAt = now;
-    this.#slow = 0;
+    this.#slowCount = 0;
     this.#longestMs = 0;
   }
 }
@@ -469,11 +474,11 @@ const ACTION = "get a timestamp";
 const MAX_BATCH = 10_000;
 /** The logical part of a timestamp has 18 bits. */
 const MAX_LOGICAL = 0x3ffffn;
-const MAX_BACKWARDS = 3;
-const MAX_QUICK_RETRIES = 3;
-const REFRESH_MS = 1_000;
+const MAX_REGRESSIONS = 3;
+const MAX_IMMEDIATE_RETRIES = 3;
+const ROUTE_REFRESH_TIMEOUT_MS = 1_000;
 /**
  * PD's Go client retries every 100 ms. This backoff grows to avoid a retry storm, but stays short, because
  * callers with short deadlines can join at any time.
  */
-const RETRY: BackoffKind = { baseMs: 100, capMs: 500, jitter: "equal", exhausted: "connection" };
+const RETRY_BACKOFF: BackoffKind = { baseMs: 100, capMs: 500, jitter: "equal", exhausted: "connection" };

@@ -23,13 +23,13 @@ export interface CachedRegionsOptions {
 export class CachedRegions {
   readonly #options: CachedRegionsOptions;
   readonly #index = new RegionIndex();
-  readonly #list = new RegionLru();
-  readonly #hot = new HotRegions();
+  readonly #lru = new RegionLru();
+  readonly #recent = new RecentRegions();
   // The time of the last sweep or miss. Reading the clock would double the cost of a hit, and expiring a
   // second late is harmless.
   #nowMs: number;
-  #sweep: Timer | undefined;
-  #sweepFrom: Uint8Array = EMPTY;
+  #sweepTimer: Timer | undefined;
+  #sweepCursor: Uint8Array = EMPTY;
   #sweepSize = 0;
   #isClosed = false;
 
@@ -44,7 +44,7 @@ export class CachedRegions {
 
   /** Estimated memory use. */
   get sizeBytes(): number {
-    return this.#list.sizeBytes;
+    return this.#lru.sizeBytes;
   }
 
   get size(): number {
@@ -54,13 +54,13 @@ export class CachedRegions {
   /** Returns the region that contains the key, if it is usable. */
   peek(key: Uint8Array): Region | undefined {
     const region = this.#index.find(key);
-    return region !== undefined && this.#use(region) ? region : undefined;
+    return region !== undefined && this.#tryUse(region) ? region : undefined;
   }
 
   /** Like `peek()`, for an exclusive end key. */
   peekByEnd(key: Uint8Array): Region | undefined {
     const region = this.#index.findByEnd(key);
-    return region !== undefined && this.#use(region) ? region : undefined;
+    return region !== undefined && this.#tryUse(region) ? region : undefined;
   }
 
   /** Returns the start of the uncached range around a key. */
@@ -80,12 +80,12 @@ export class CachedRegions {
   }
 
   /** Like `peek()`, but also returns expired and invalid regions. */
-  known(key: Uint8Array): Region | undefined {
+  peekAny(key: Uint8Array): Region | undefined {
     return this.#index.find(key);
   }
 
   /** Like `peekAny()`, for an exclusive end key. */
-  knownByEnd(key: Uint8Array): Region | undefined {
+  peekAnyByEnd(key: Uint8Array): Region | undefined {
     return this.#index.findByEnd(key);
   }
 
@@ -93,15 +93,15 @@ export class CachedRegions {
   gaps(range: KeyRange, limit: number): KeyRange[] {
     const gaps: KeyRange[] = [];
     let cursor = range.start;
-    for (let steps = 0; steps < MAX_STEPS && gaps.length < limit; steps++) {
+    for (let steps = 0; steps < MAX_GAP_SCAN_REGIONS && gaps.length < limit; steps++) {
       const region = this.#index.find(cursor);
       const isCached = region !== undefined && region.expiresAt > this.#nowMs;
       let end = isCached ? region.end : this.#index.gapAt(cursor).end;
       const isLast = end.length === 0 || (range.end.length > 0 && compareBytes(end, range.end) >= 0);
       if (isLast) end = range.end;
-      const before = gaps[gaps.length - 1];
-      if (!isCached && before !== undefined && compareBytes(before.end, cursor) === 0) {
-        gaps[gaps.length - 1] = { start: before.start, end };
+      const previousGap = gaps[gaps.length - 1];
+      if (!isCached && previousGap !== undefined && compareBytes(previousGap.end, cursor) === 0) {
+        gaps[gaps.length - 1] = { start: previousGap.start, end };
       } else if (!isCached) {
         gaps.push({ start: cursor, end });
       }
@@ -132,11 +132,11 @@ export class CachedRegions {
       }
     }
     for (const old of removed) {
-      this.#list.remove(old);
+      this.#lru.remove(old);
       if (!keepsReplaced) old.invalidate("other");
     }
     region.expiresAt = this.#expiry();
-    this.#list.add(region);
+    this.#lru.add(region);
     this.#evict();
     this.#startSweep();
     return true;
@@ -147,16 +147,16 @@ export class CachedRegions {
    * it fits without evicting others; otherwise returns false.
    */
   renew(region: Region): boolean {
-    const known = this.#index.byId(region.id);
-    const isSame = known?.isValid === true && known.isSameVersion(region) &&
-      known.leaderId === region.leaderId && known.reload === "none" && !known.mustExpire;
-    if (known !== undefined && isSame) {
+    const cached = this.#index.byId(region.id);
+    const isSame = cached?.isValid === true && cached.isSameVersion(region) &&
+      cached.leaderId === region.leaderId && cached.reload === "none" && !cached.mustExpire;
+    if (cached !== undefined && isSame) {
       this.#nowMs = this.#options.environment.clock.now();
-      known.expiresAt = this.#expiry();
+      cached.expiresAt = this.#expiry();
       return true;
     }
     const { regionCacheBytes } = this.#options.settings;
-    if (known === undefined && this.#list.sizeBytes + region.sizeBytes > regionCacheBytes) return false;
+    if (cached === undefined && this.#lru.sizeBytes + region.sizeBytes > regionCacheBytes) return false;
     this.insert(region);
     return true;
   }
@@ -173,23 +173,23 @@ export class CachedRegions {
   }
 
   updateBuckets(region: Region, buckets: BucketsMeta | undefined): void {
-    const isListed = this.#list.has(region);
+    const isInLru = this.#lru.has(region);
     // Remove and re-add the region, because buckets change its size in the LRU list.
-    if (isListed) this.#list.remove(region);
+    if (isInLru) this.#lru.remove(region);
     region.updateBuckets(buckets);
-    if (isListed) this.#list.add(region);
+    if (isInLru) this.#lru.add(region);
   }
 
   keepContext(region: Region, context: PeerContext): void {
-    this.#hot.keep(region, context);
+    this.#recent.keep(region, context);
   }
 
   clear(): void {
-    this.#hot.clear();
+    this.#recent.clear();
     this.#index.clear();
-    this.#list.clear();
-    this.#sweep?.cancel();
-    this.#sweep = undefined;
+    this.#lru.clear();
+    this.#sweepTimer?.cancel();
+    this.#sweepTimer = undefined;
   }
 
   /** Clears the cache and ignores later inserts. Idempotent. */
@@ -199,13 +199,13 @@ export class CachedRegions {
   }
 
   // Returns whether a region is usable and, if so, updates its TTL and LRU position.
-  #use(region: Region): boolean {
+  #tryUse(region: Region): boolean {
     const nowMs = this.#nowMs;
     if (region.expiresAt <= nowMs || region.reload === "on-access") return false;
     if (!region.mustExpire && region.expiresAt < nowMs + this.#options.settings.regionCacheTtlMs) {
       region.expiresAt = this.#expiry();
     }
-    this.#list.touch(region);
+    this.#lru.touch(region);
     return true;
   }
 
@@ -217,12 +217,12 @@ export class CachedRegions {
 
   #drop(region: Region): void {
     this.#index.remove(region);
-    this.#list.remove(region);
+    this.#lru.remove(region);
   }
 
   #evict(): void {
-    while (this.#list.sizeBytes > this.#options.settings.regionCacheBytes && this.#index.size > 1) {
-      const { oldest } = this.#list;
+    while (this.#lru.sizeBytes > this.#options.settings.regionCacheBytes && this.#index.size > 1) {
+      const { oldest } = this.#lru;
       if (oldest === undefined) return;
       this.#drop(oldest);
       this.#options.observe({ type: "region-invalidated", regionId: oldest.id, reason: "evicted" });
@@ -230,8 +230,8 @@ export class CachedRegions {
   }
 
   #startSweep(): void {
-    this.#sweep ??= this.#options.environment.clock.timer(SWEEP_MS, () => {
-      this.#sweep = undefined;
+    this.#sweepTimer ??= this.#options.environment.clock.timer(SWEEP_MS, () => {
+      this.#sweepTimer = undefined;
       this.#sweepOnce();
       if (this.#index.size > 0) this.#startSweep();
     }, { background: true });
@@ -242,11 +242,11 @@ export class CachedRegions {
   #sweepOnce(): void {
     this.#nowMs = this.#options.environment.clock.now();
     // Compute the round size once per pass, so that the sweep does not slow down as it drops regions.
-    if (this.#sweepFrom === EMPTY) this.#sweepSize = Math.ceil(this.#index.size / MAX_SWEEP_ROUNDS);
+    if (this.#sweepCursor === EMPTY) this.#sweepSize = Math.ceil(this.#index.size / MAX_SWEEP_ROUNDS);
     const count = Math.max(SWEEP_REGIONS, this.#sweepSize);
-    const regions = this.#index.from(this.#sweepFrom, count);
+    const regions = this.#index.from(this.#sweepCursor, count);
     const last = regions[regions.length - 1];
-    this.#sweepFrom = last === undefined || regions.length < count ? EMPTY : keyAfter(last.start);
+    this.#sweepCursor = last === undefined || regions.length < count ? EMPTY : keyAfter(last.start);
     for (const region of regions) {
       if (region.expiresAt <= this.#nowMs) {
         this.#drop(region);
@@ -326,35 +326,35 @@ class RegionLru {
 /**
  * Bounds the number of regions with a `RecentRegionState`, which takes more memory than the region itself.
  */
-export class HotRegions {
+export class RecentRegions {
   // A ring buffer: when it is full, a new region replaces the oldest.
   readonly #regions: Region[] = [];
   #next = 0;
 
   /** Caches a context on its region, replacing any for the same store. */
   keep(region: Region, context: PeerContext): void {
-    const { hot } = region;
-    if (hot !== undefined) {
-      const others = hot.contexts.filter(({ store }) => store !== context.store);
-      region.hot = { ...hot, contexts: [...others, context] };
+    const { recent } = region;
+    if (recent !== undefined) {
+      const otherContexts = recent.contexts.filter(({ store }) => store !== context.store);
+      region.recent = { ...recent, contexts: [...otherContexts, context] };
       return;
     }
     const oldest = this.#regions[this.#next];
-    if (oldest !== undefined) oldest.hot = undefined;
+    if (oldest !== undefined) oldest.recent = undefined;
     this.#regions[this.#next] = region;
-    this.#next = (this.#next + 1) % MAX_HOT_REGIONS;
-    region.hot = { start: region.start, end: region.end, contexts: [context] };
+    this.#next = (this.#next + 1) % MAX_RECENT_REGIONS;
+    region.recent = { start: region.start, end: region.end, contexts: [context] };
   }
 
   clear(): void {
-    for (const region of this.#regions) region.hot = undefined;
+    for (const region of this.#regions) region.recent = undefined;
     this.#regions.length = 0;
     this.#next = 0;
   }
 }
 
 // About 2 MB in total.
-const MAX_HOT_REGIONS = 2_048;
+const MAX_RECENT_REGIONS = 2_048;
 
 // As in client-go's `gcRoundFunc`: 50 regions per second.
 const SWEEP_MS = 1_000;
@@ -364,4 +364,4 @@ const MAX_SWEEP_ROUNDS = 300;
 // client-go adds up to 60 s to its TTL of 600 s.
 const TTL_JITTER = 0.1;
 // Maximum number of regions that `gaps()` visits.
-const MAX_STEPS = 4_096;
+const MAX_GAP_SCAN_REGIONS = 4_096;

@@ -8,7 +8,7 @@ import { TikvError } from "../../errors.ts";
 import type { Observer } from "../../observe/events.ts";
 import { isTiFlash } from "../../pd/metadata/region.ts";
 import { type MetaOptions, type MetaSource, PD_ATTEMPTS, type PeerMeta, type RegionMeta } from "./meta.ts";
-import { leaderIndexIn, type NewPeer, peerOf, Region } from "./region.ts";
+import { leaderIndexIn, type PeerInit, peerOf, Region } from "./region.ts";
 import type { StoreCache } from "./stores.ts";
 
 export interface RegionLoaderOptions {
@@ -43,23 +43,27 @@ export class RegionLoader {
   }
 
   async byKey(key: Uint8Array, options: RegionLoadOptions): Promise<Region> {
-    const meta = await this.#observedLoad("key", options, (o) => this.#options.meta.regionByKey(key, o));
-    if (meta === undefined || !contains(meta, key)) throw notFound("no region that contains the key");
+    const meta = await this.#observedLoad(
+      "key",
+      options,
+      (metaOptions) => this.#options.meta.regionByKey(key, metaOptions),
+    );
+    if (meta === undefined || !contains(meta, key)) throw notFoundError("no region that contains the key");
     return await this.build(meta, this.#metaOptions(options).deadline);
   }
 
   /** Loads the region that contains an exclusive end key. An empty key selects the last region. */
   async byEnd(key: Uint8Array, options: RegionLoadOptions): Promise<Region> {
     const { meta: source } = this.#options;
-    const meta = await this.#observedLoad("end key", options, async (o) => {
-      if (key.length === 0) return await lastRegion(source, o);
-      const found = await source.regionByKey(key, o);
+    const meta = await this.#observedLoad("end key", options, async (metaOptions) => {
+      if (key.length === 0) return await lastRegion(source, metaOptions);
+      const candidate = await source.regionByKey(key, metaOptions);
       // An exclusive end on a region boundary belongs to the previous region.
-      return found !== undefined && equalBytes(found.start, key)
-        ? await source.previousRegion(key, o)
-        : found;
+      return candidate !== undefined && equalBytes(candidate.start, key)
+        ? await source.previousRegion(key, metaOptions)
+        : candidate;
     });
-    if (meta === undefined || !containsByEnd(meta, key)) throw notFound("no region that ends the range");
+    if (meta === undefined || !containsByEnd(meta, key)) throw notFoundError("no region that ends the range");
     return await this.build(meta, this.#metaOptions(options).deadline);
   }
 
@@ -72,9 +76,9 @@ export class RegionLoader {
     const deadline = Deadline.after(environment.clock, settings.pdTimeoutMs);
     const load = { deadline, needBuckets: true, leaderOnly: false };
     try {
-      const metas = await this.#observed("keys", () => meta.regionsByKeys(keys, load));
+      const metas = await this.#recordLoad("keys", () => meta.regionsByKeys(keys, load));
       await this.#resolveStores(metas, deadline);
-      return metas.flatMap((found) => this.#make(found) ?? []);
+      return metas.flatMap((candidate) => this.#tryBuild(candidate) ?? []);
     } catch {
       // Each caller falls back to a single lookup, which reports the error.
       return [];
@@ -91,11 +95,11 @@ export class RegionLoader {
     const metas = await this.#observedLoad(
       "ranges",
       options,
-      (o) => this.#options.meta.batchScanRegions(ranges, scan, o),
+      (metaOptions) => this.#options.meta.batchScanRegions(ranges, scan, metaOptions),
     );
     await this.#resolveStores(metas, this.#metaOptions(options).deadline);
     // Skip unusable regions; a single lookup of one reports the error.
-    const regions = metas.flatMap((meta) => this.#make(meta) ?? []);
+    const regions = metas.flatMap((meta) => this.#tryBuild(meta) ?? []);
     return { regions, isComplete: metas.length >= limit || !hasGap(ranges, metas) };
   }
 
@@ -106,7 +110,7 @@ export class RegionLoader {
       throw new TikvError("protocol", `Cannot use region ${meta.id}: it has no peers`, { context });
     }
     await this.#resolveStores([meta], deadline);
-    const region = this.#make(meta);
+    const region = this.#tryBuild(meta);
     if (region !== undefined) return region;
     throw new TikvError(
       "region-unavailable",
@@ -119,26 +123,26 @@ export class RegionLoader {
 
   async #resolveStores(metas: readonly RegionMeta[], deadline: Deadline): Promise<void> {
     const { stores } = this.#options;
-    const unknown = new Set<bigint>();
+    const unresolvedIds = new Set<bigint>();
     for (const { peers } of metas) {
-      for (const { storeId } of peers) if (stores.peek(storeId) === undefined) unknown.add(storeId);
+      for (const { storeId } of peers) if (stores.peek(storeId) === undefined) unresolvedIds.add(storeId);
     }
-    if (unknown.size > 0) await stores.resolveMany(unknown, deadline);
+    if (unresolvedIds.size > 0) await stores.resolveMany(unresolvedIds, deadline);
   }
 
   // The stores must be resolved. Returns undefined if none has an address.
-  #make(meta: RegionMeta): Region | undefined {
-    const wanted = meta.peers.filter((peer) =>
+  #tryBuild(meta: RegionMeta): Region | undefined {
+    const eligiblePeers = meta.peers.filter((peer) =>
       (peer.id === meta.leader?.id || !peer.isWitness) && !this.#isTiFlash(peer)
     );
-    const alive = wanted.filter((peer) => !meta.downPeers.includes(peer.id));
-    let peers = this.#peersOf(alive);
+    const livePeers = eligiblePeers.filter((peer) => !meta.downPeers.includes(peer.id));
+    let peers = this.#peersOf(livePeers);
     // After a full cluster restart, PD briefly reports every peer as down.
-    if (peers.length === 0) peers = this.#peersOf(wanted);
+    if (peers.length === 0) peers = this.#peersOf(eligiblePeers);
     if (peers.length === 0) return undefined;
     const region = new Region({ meta, peers, leaderIndex: leaderIndexIn(peers, meta.leader) });
     // An omitted peer may recover, so the entry must eventually be reloaded.
-    if (peers.length < wanted.length) region.mustExpire = true;
+    if (peers.length < eligiblePeers.length) region.mustExpire = true;
     return region;
   }
 
@@ -148,8 +152,8 @@ export class RegionLoader {
     return store !== undefined && isTiFlash(store);
   }
 
-  #peersOf(metas: readonly PeerMeta[]): NewPeer[] {
-    const peers: NewPeer[] = [];
+  #peersOf(metas: readonly PeerMeta[]): PeerInit[] {
+    const peers: PeerInit[] = [];
     for (const meta of metas) {
       const store = this.#options.stores.peek(meta.storeId);
       if (store?.hasAddress === true) peers.push(peerOf(meta, store));
@@ -162,10 +166,10 @@ export class RegionLoader {
     options: RegionLoadOptions,
     load: (options: MetaOptions) => Promise<T>,
   ): Promise<T> {
-    return this.#observed(reason, () => load(this.#metaOptions(options)), options.why);
+    return this.#recordLoad(reason, () => load(this.#metaOptions(options)), options.why);
   }
 
-  async #observed<T extends RegionMeta | readonly RegionMeta[] | undefined>(
+  async #recordLoad<T extends RegionMeta | readonly RegionMeta[] | undefined>(
     reason: string,
     load: () => Promise<T>,
     why?: string,
@@ -195,7 +199,7 @@ export class RegionLoader {
 
 // PD cannot look up the last region directly, so start at a very large key and walk forward.
 async function lastRegion(source: MetaSource, options: MetaOptions): Promise<RegionMeta | undefined> {
-  let meta = await source.regionByKey(LATE_KEY, options);
+  let meta = await source.regionByKey(HIGH_KEY, options);
   while (meta !== undefined && meta.end.length > 0) meta = await source.regionByKey(meta.end, options);
   return meta;
 }
@@ -219,8 +223,8 @@ export function hasGap(ranges: readonly KeyRange[], regions: readonly KeyRange[]
   return false;
 }
 
-function notFound(what: string): TikvError {
+function notFoundError(what: string): TikvError {
   return new TikvError("region-unavailable", `Cannot load a region: PD has ${what}`);
 }
 
-const LATE_KEY = new Uint8Array(64).fill(0xff);
+const HIGH_KEY = new Uint8Array(64).fill(0xff);

@@ -28,15 +28,15 @@ export interface BucketsMeta {
 }
 
 /** Returns whether a failed region or store lookup is not retryable. */
-export function isFinalMetaError(error: unknown): boolean {
+export function isPermanentMetaError(error: unknown): boolean {
   // Any other error class is a programming error.
-  return !TikvError.is(error) || FINAL.has(error.kind);
+  return !TikvError.is(error) || PERMANENT_KINDS.has(error.kind);
 }
 
 /** Multiplies the PD timeout of a lookup, to allow failover to another member. */
 export const PD_ATTEMPTS = 3;
 
-const FINAL: ReadonlySet<ErrorKind> = new Set<ErrorKind>([
+const PERMANENT_KINDS: ReadonlySet<ErrorKind> = new Set<ErrorKind>([
   "closed",
   "misuse",
   "unsupported",

@@ -17,7 +17,7 @@ export interface RefreshOptions {
 /** Periodically reloads all regions of each non-empty cache. */
 export function startRefresh(options: RefreshOptions): void {
   const { environment: { clock }, observe, intervalMs, closing, caches } = options;
-  const round = async (): Promise<void> => {
+  const refreshAll = async (): Promise<void> => {
     for (const cache of caches()) {
       // Most clients use only one of the raw and transactional caches.
       if (cache.size === 0) continue;
@@ -33,15 +33,15 @@ export function startRefresh(options: RefreshOptions): void {
       }
     }
   };
-  const wait = (): void => {
+  const scheduleNext = (): void => {
     const timer = clock.timer(intervalMs, () => {
       closing.removeEventListener("abort", stop);
-      round().then(() => {
-        if (!closing.aborted) wait();
+      refreshAll().then(() => {
+        if (!closing.aborted) scheduleNext();
       });
     }, { background: true });
     const stop = (): void => timer.cancel();
     closing.addEventListener("abort", stop, { once: true });
   };
-  wait();
+  scheduleNext();
 }

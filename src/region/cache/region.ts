@@ -22,10 +22,10 @@ export type InvalidReason =
  * - `on-access`: the next lookup reloads it, and falls back to the cached entry on failure.
  * - `delayed`: becomes `on-access` when the cache's sweep next visits it.
  */
-export type Reload = "none" | "on-access" | "delayed";
+export type ReloadState = "none" | "on-access" | "delayed";
 
 /** A peer passed to the {@linkcode Region} constructor. */
-export interface NewPeer {
+export interface PeerInit {
   /** The peer ID, kept separately because `peer` is shared between regions. */
   readonly id: bigint;
   readonly peer: RegionPeer;
@@ -35,7 +35,7 @@ export interface NewPeer {
  * Selects the read flags of `kvrpcpb.Context`: none for the leader, `replica_read` (uses ReadIndex) or
  * `stale_read` (requires a sufficient safe timestamp).
  */
-export type ReadKind = "plain" | "replica" | "stale";
+export type ReadType = "plain" | "replica" | "stale";
 
 /** The encoded `kvrpcpb.Context` for one peer of a region. */
 export interface PeerContext {
@@ -46,14 +46,14 @@ export interface PeerContext {
    * The complete context of a first attempt with the `kind`, `maxExecutionMs` and `bucketsVersion` below. If
    * `maxExecutionMs` is -1, none is cached and this holds only the fixed fields.
    */
-  readonly usual: Uint8Array;
-  readonly kind: ReadKind;
+  readonly firstAttempt: Uint8Array;
+  readonly kind: ReadType;
   readonly maxExecutionMs: number;
   readonly bucketsVersion: bigint | undefined;
 }
 
 /** Unpacked keys and encoded contexts, cached for recently used regions. */
-export interface HotState {
+export interface RecentRegionState {
   readonly start: Uint8Array;
   readonly end: Uint8Array;
   /** One context for each peer that has been sent a request. */
@@ -63,7 +63,7 @@ export interface HotState {
 export interface RegionOptions {
   readonly meta: RegionMeta;
   /** Must not be empty. */
-  readonly peers: readonly NewPeer[];
+  readonly peers: readonly PeerInit[];
   readonly leaderIndex: number;
 }
 
@@ -73,38 +73,38 @@ export interface RegionOptions {
  */
 export class PackedRange implements KeyRange {
   // The start key, directly followed by the end key.
-  #memory: Uint8Array;
-  #startAt = 0;
-  #endAt: number;
-  #limitAt: number;
+  #buffer: Uint8Array;
+  #startOffset = 0;
+  #endOffset: number;
+  #limitOffset: number;
 
   constructor({ start, end }: KeyRange) {
-    this.#memory = concatBytes(start, end);
-    this.#endAt = start.length;
-    this.#limitAt = this.#memory.length;
+    this.#buffer = concatBytes(start, end);
+    this.#endOffset = start.length;
+    this.#limitOffset = this.#buffer.length;
   }
 
   get start(): Uint8Array {
-    return this.#memory.slice(this.#startAt, this.#endAt);
+    return this.#buffer.slice(this.#startOffset, this.#endOffset);
   }
 
   /** Exclusive; empty when unbounded. */
   get end(): Uint8Array {
-    return this.#isUnbounded ? EMPTY : this.#memory.slice(this.#endAt, this.#limitAt);
+    return this.#isUnbounded ? EMPTY : this.#buffer.slice(this.#endOffset, this.#limitOffset);
   }
 
   /** The start key without a copy. Do not keep it: it retains the whole buffer. */
   get startView(): Uint8Array {
-    return this.#memory.subarray(this.#startAt, this.#endAt);
+    return this.#buffer.subarray(this.#startOffset, this.#endOffset);
   }
 
   /** Combined length of the start and end keys. */
   get keyBytes(): number {
-    return this.#limitAt - this.#startAt;
+    return this.#limitOffset - this.#startOffset;
   }
 
   get #isUnbounded(): boolean {
-    return this.#endAt === this.#limitAt;
+    return this.#endOffset === this.#limitOffset;
   }
 
   contains(key: Uint8Array): boolean {
@@ -115,34 +115,34 @@ export class PackedRange implements KeyRange {
   containsByEnd(key: Uint8Array): boolean {
     if (this.#isUnbounded) return key.length === 0 || this.compareStart(key) < 0;
     return key.length > 0 && this.compareStart(key) < 0 &&
-      this.#compare(this.#endAt, this.#limitAt, key) >= 0;
+      this.#compare(this.#endOffset, this.#limitOffset, key) >= 0;
   }
 
   endsAfter(key: Uint8Array): boolean {
-    return this.#isUnbounded || this.#compare(this.#endAt, this.#limitAt, key) > 0;
+    return this.#isUnbounded || this.#compare(this.#endOffset, this.#limitOffset, key) > 0;
   }
 
   /** Equivalent to `compareBytes(start, key)`. */
   compareStart(key: Uint8Array): number {
-    return this.#compare(this.#startAt, this.#endAt, key);
+    return this.#compare(this.#startOffset, this.#endOffset, key);
   }
 
   /** Returns the common prefix length of the start key and `key`, given that it is at least `known`. */
-  commonPrefixLength(key: Uint8Array, known: number): number {
-    const memory = this.#memory;
-    const from = this.#startAt;
-    const bytes = this.#endAt - from;
+  commonPrefixLength(key: Uint8Array, knownLength: number): number {
+    const buffer = this.#buffer;
+    const from = this.#startOffset;
+    const bytes = this.#endOffset - from;
     const length = bytes < key.length ? bytes : key.length;
-    let same = known;
-    while (same < length && memory[from + same] === key[same]) same++;
-    return same;
+    let prefixLength = knownLength;
+    while (prefixLength < length && buffer[from + prefixLength] === key[prefixLength]) prefixLength++;
+    return prefixLength;
   }
 
   /** Like `compareStart()`, given the result of `commonPrefixLength()`. */
-  compareStartFrom(key: Uint8Array, same: number): number {
-    const bytes = this.#endAt - this.#startAt;
-    if (same === bytes || same === key.length) return bytes - key.length;
-    return (this.#memory[this.#startAt + same] as number) - (key[same] as number);
+  compareStartFrom(key: Uint8Array, prefixLength: number): number {
+    const bytes = this.#endOffset - this.#startOffset;
+    if (prefixLength === bytes || prefixLength === key.length) return bytes - key.length;
+    return (this.#buffer[this.#startOffset + prefixLength] as number) - (key[prefixLength] as number);
   }
 
   /**
@@ -150,35 +150,39 @@ export class PackedRange implements KeyRange {
    * not imply a gap.
    */
   sharesEnd(next: PackedRange | undefined): boolean {
-    return next !== undefined && next.#startAt === this.#endAt && next.#endAt === this.#limitAt &&
-      next.#memory === this.#memory;
+    return next !== undefined && next.#startOffset === this.#endOffset &&
+      next.#endOffset === this.#limitOffset &&
+      next.#buffer === this.#buffer;
   }
 
   /** Appends the keys to the first `usedBytes` of `memory` and returns the new used length. */
-  moveTo(memory: Uint8Array, usedBytes: number): number {
-    const old = this.#memory;
-    const from = this.#startAt;
-    const startBytes = this.#endAt - from;
+  moveTo(buffer: Uint8Array, usedBytes: number): number {
+    const oldBuffer = this.#buffer;
+    const from = this.#startOffset;
+    const startBytes = this.#endOffset - from;
     const bytes = this.keyBytes;
     // The previous range's end key usually equals this start key, so store it only once.
-    const last = usedBytes - startBytes;
-    let same = 0;
-    while (last >= 0 && same < startBytes && memory[last + same] === old[from + same]) same++;
-    const at = same === startBytes ? last : usedBytes;
-    for (let i = 0; i < bytes; i++) memory[at + i] = old[from + i] as number;
-    this.#memory = memory;
-    this.#startAt = at;
-    this.#endAt = at + startBytes;
-    this.#limitAt = at + bytes;
-    return this.#limitAt;
+    const sharedOffset = usedBytes - startBytes;
+    let prefixLength = 0;
+    while (
+      sharedOffset >= 0 && prefixLength < startBytes &&
+      buffer[sharedOffset + prefixLength] === oldBuffer[from + prefixLength]
+    ) prefixLength++;
+    const at = prefixLength === startBytes ? sharedOffset : usedBytes;
+    for (let i = 0; i < bytes; i++) buffer[at + i] = oldBuffer[from + i] as number;
+    this.#buffer = buffer;
+    this.#startOffset = at;
+    this.#endOffset = at + startBytes;
+    this.#limitOffset = at + bytes;
+    return this.#limitOffset;
   }
 
   #compare(from: number, to: number, key: Uint8Array): number {
-    const memory = this.#memory;
+    const buffer = this.#buffer;
     const bytes = to - from;
     const length = bytes < key.length ? bytes : key.length;
     for (let i = 0; i < length; i++) {
-      const difference = (memory[from + i] as number) - (key[i] as number);
+      const difference = (buffer[from + i] as number) - (key[i] as number);
       if (difference !== 0) return difference;
     }
     return bytes - key.length;
@@ -188,17 +192,17 @@ export class PackedRange implements KeyRange {
 /** A cached region. A caller may keep using it after it is replaced; TiKV then returns a region error. */
 export class Region extends PackedRange {
   /** The key in `RegionIndex`. */
-  readonly compactId: Compact;
-  readonly #confVer: Compact;
-  readonly #version: Compact;
+  readonly compactId: CompactU64;
+  readonly #confVer: CompactU64;
+  readonly #version: CompactU64;
   // Alternating shared `RegionPeer`s and peer IDs. An object per peer would more than double the region's
   // size.
-  readonly #peers: (RegionPeer | Compact)[];
+  readonly #peers: (RegionPeer | CompactU64)[];
   // Copy-on-write; most regions share the defaults.
-  #rare: RareFields = RARE_DEFAULTS;
+  #rareFields: RareFields = RARE_DEFAULTS;
   leaderIndex: number;
   /** Set only for recently used regions; see `RecentRegions`. */
-  hot: HotState | undefined;
+  recent: RecentRegionState | undefined;
 
   /** Clock time at which the entry expires. Access extends it. */
   expiresAt = 0;
@@ -209,14 +213,14 @@ export class Region extends PackedRange {
   constructor(options: RegionOptions) {
     const { meta, peers, leaderIndex } = options;
     super(meta);
-    this.compactId = compact(meta.id);
-    this.#confVer = compact(meta.confVer);
-    this.#version = compact(meta.version);
+    this.compactId = toCompactU64(meta.id);
+    this.#confVer = toCompactU64(meta.confVer);
+    this.#version = toCompactU64(meta.version);
     // Preallocated, because a grown array has spare capacity.
     this.#peers = new Array(2 * peers.length);
     for (const [index, { id, peer }] of peers.entries()) {
       this.#peers[2 * index] = peer;
-      this.#peers[2 * index + 1] = compact(id);
+      this.#peers[2 * index + 1] = toCompactU64(id);
     }
     this.leaderIndex = leaderIndex;
     if (meta.buckets !== undefined) this.#setRare({ buckets: meta.buckets });
@@ -237,11 +241,11 @@ export class Region extends PackedRange {
   }
 
   override get start(): Uint8Array {
-    return this.hot?.start ?? super.start;
+    return this.recent?.start ?? super.start;
   }
 
   override get end(): Uint8Array {
-    return this.hot?.end ?? super.end;
+    return this.recent?.end ?? super.end;
   }
 
   /** The peers, in the order that PD returned them. */
@@ -267,16 +271,16 @@ export class Region extends PackedRange {
   }
 
   peerIdAt(index: number): bigint {
-    return BigInt(this.#peers[2 * index + 1] as Compact);
+    return BigInt(this.#peers[2 * index + 1] as CompactU64);
   }
 
   get buckets(): BucketsMeta | undefined {
-    return this.#rare.buckets;
+    return this.#rareFields.buckets;
   }
 
   /** Set once the region is invalidated. */
   get invalidReason(): InvalidReason | undefined {
-    return this.#rare.invalidReason;
+    return this.#rareFields.invalidReason;
   }
 
   get isValid(): boolean {
@@ -285,7 +289,7 @@ export class Region extends PackedRange {
 
   /** The peer that last forwarded a request to the unreachable leader, or -1. */
   get proxyIndex(): number {
-    return this.#rare.proxyIndex;
+    return this.#rareFields.proxyIndex;
   }
 
   set proxyIndex(proxyIndex: number) {
@@ -294,24 +298,24 @@ export class Region extends PackedRange {
 
   /** If set, access no longer extends the TTL. */
   get mustExpire(): boolean {
-    return this.#rare.mustExpire;
+    return this.#rareFields.mustExpire;
   }
 
   set mustExpire(mustExpire: boolean) {
     this.#setRare({ mustExpire });
   }
 
-  get reload(): Reload {
-    return this.#rare.reload;
+  get reload(): ReloadState {
+    return this.#rareFields.reload;
   }
 
-  set reload(reload: Reload) {
+  set reload(reload: ReloadState) {
     this.#setRare({ reload });
   }
 
   /** A newer region overlaps the right part of this one. */
   get isShadowed(): boolean {
-    return this.#rare.isShadowed;
+    return this.#rareFields.isShadowed;
   }
 
   set isShadowed(isShadowed: boolean) {
@@ -319,7 +323,7 @@ export class Region extends PackedRange {
   }
 
   #setRare(fields: Partial<RareFields>): void {
-    this.#rare = { ...this.#rare, ...fields };
+    this.#rareFields = { ...this.#rareFields, ...fields };
   }
 
   /** Estimated memory use, including buckets. */
@@ -388,23 +392,23 @@ export class Region extends PackedRange {
   }
 }
 
-export function peerOf(meta: PeerMeta, store: CachedStore): NewPeer {
+export function peerOf(meta: PeerMeta, store: CachedStore): PeerInit {
   return { id: meta.id, peer: store.asPeer(meta) };
 }
 
 /** Returns the leader's index, or 0 if it is not among the peers. */
-export function leaderIndexIn(peers: readonly NewPeer[], leader: PeerMeta | undefined): number {
+export function leaderIndexIn(peers: readonly PeerInit[], leader: PeerMeta | undefined): number {
   const index = leader === undefined ? -1 : peers.findIndex((peer) => peer.id === leader.id);
   return Math.max(0, index);
 }
 
 /** Explains, for an error message, why no replica could be tried. */
-export function unusableReason(region: Region): string {
+export function unavailableReason(region: Region): string {
   const { liveness, id, address } = region.leader.store;
-  const why = region.isValid && liveness !== "reachable"
+  const reason = region.isValid && liveness !== "reachable"
     ? `store ${id} is ${liveness} at ${address}`
     : "its cached metadata is outdated";
-  return `${why} (region ${region.id})`;
+  return `${reason} (region ${region.id})`;
 }
 
 function sizeOf(region: Region): number {
@@ -419,15 +423,15 @@ interface RareFields {
   readonly invalidReason: InvalidReason | undefined;
   readonly proxyIndex: number;
   readonly mustExpire: boolean;
-  readonly reload: Reload;
+  readonly reload: ReloadState;
   readonly isShadowed: boolean;
 }
 
 /** A u64, stored as a number if that is exact. Unlike a bigint, a small number needs no heap allocation. */
-export type Compact = number | bigint;
+export type CompactU64 = number | bigint;
 
 /** Converts a u64 so that equal values compare equal with `===`. `BigInt()` converts it back. */
-export function compact(value: bigint): Compact {
+export function toCompactU64(value: bigint): CompactU64 {
   return value <= Number.MAX_SAFE_INTEGER ? Number(value) : value;
 }
 

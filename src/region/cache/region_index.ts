@@ -2,7 +2,7 @@
 
 import { compareEnds, type KeyRange } from "../../bytes/key_range.ts";
 import { EMPTY } from "../../bytes/concat.ts";
-import { type Compact, compact, type Region } from "./region.ts";
+import { type CompactU64, type Region, toCompactU64 } from "./region.ts";
 
 /**
  * Regions ordered by start key.
@@ -13,10 +13,10 @@ import { type Compact, compact, type Region } from "./region.ts";
 export class RegionIndex {
   /** No page is empty, unless it is the only one. */
   readonly #pages: RegionPage[] = [new RegionPage()];
-  readonly #byId = new Map<Compact, Region>();
+  readonly #byId = new Map<CompactU64, Region>();
   #size = 0;
   // Consecutive lookups often hit the same region.
-  #last: Region | undefined;
+  #lastHit: Region | undefined;
 
   get size(): number {
     return this.#size;
@@ -24,31 +24,31 @@ export class RegionIndex {
 
   /** Returns the latest cached version of a region, valid or not. */
   byId(id: bigint): Region | undefined {
-    return this.#byId.get(compact(id));
+    return this.#byId.get(toCompactU64(id));
   }
 
   /** Returns the region that contains the key, valid or not. */
   find(key: Uint8Array): Region | undefined {
-    const last = this.#last;
+    const last = this.#lastHit;
     if (last !== undefined && last.contains(key)) return last;
     const { regions } = this.#pages[this.#pageOf(key, INCLUSIVE)] as RegionPage;
-    const count = countOf(regions, key, INCLUSIVE);
+    const count = countBefore(regions, key, INCLUSIVE);
     const region = regions[count - 1];
     // The next region starts after the key, so the end comparison is needed only if there may be a gap.
     if (region === undefined || !(region.sharesEnd(regions[count]) || region.endsAfter(key))) {
       return undefined;
     }
-    if (!region.isShadowed) this.#last = region;
+    if (!region.isShadowed) this.#lastHit = region;
     return region;
   }
 
   /** Like `find()`, for an exclusive end key (empty: unbounded). */
   findByEnd(key: Uint8Array): Region | undefined {
-    const last = this.#last;
+    const last = this.#lastHit;
     if (last !== undefined && last.containsByEnd(key)) return last;
-    const region = key.length === 0 ? this.#pages.at(-1)?.regions.at(-1) : this.#before(key, EXCLUSIVE);
+    const region = key.length === 0 ? this.#pages.at(-1)?.regions.at(-1) : this.#findPrevious(key, EXCLUSIVE);
     if (region === undefined || !region.containsByEnd(key)) return undefined;
-    if (!region.isShadowed) this.#last = region;
+    if (!region.isShadowed) this.#lastHit = region;
     return region;
   }
 
@@ -57,13 +57,13 @@ export class RegionIndex {
    * start.
    */
   gapAt(key: Uint8Array): KeyRange {
-    const before = this.#before(key, INCLUSIVE);
-    const end = this.#after(key, INCLUSIVE)?.start ?? EMPTY;
-    if (before === undefined) return { start: EMPTY, end };
-    if (before.contains(key)) {
-      return { start: before.start, end: compareEnds(before.end, end) <= 0 ? before.end : end };
+    const previous = this.#findPrevious(key, INCLUSIVE);
+    const end = this.#findNext(key, INCLUSIVE)?.start ?? EMPTY;
+    if (previous === undefined) return { start: EMPTY, end };
+    if (previous.contains(key)) {
+      return { start: previous.start, end: compareEnds(previous.end, end) <= 0 ? previous.end : end };
     }
-    return { start: before.end, end };
+    return { start: previous.end, end };
   }
 
   /**
@@ -72,51 +72,51 @@ export class RegionIndex {
    * next request gets a region error that corrects it.
    */
   insert(region: Region): Region[] | undefined {
-    const known = this.#byId.get(region.compactId);
-    if (known !== undefined && (known.version > region.version || known.confVer > region.confVer)) {
+    const cached = this.#byId.get(region.compactId);
+    if (cached !== undefined && (cached.version > region.version || cached.confVer > region.confVer)) {
       return undefined;
     }
     const start = region.startView;
-    const left = this.#before(start, EXCLUSIVE);
+    const left = this.#findPrevious(start, EXCLUSIVE);
     const overlapsLeft = left?.endsAfter(start) === true;
     if (overlapsLeft && left.version > region.version) return undefined;
     const replaced: Region[] = [];
-    let next = this.#after(start, EXCLUSIVE);
+    let next = this.#findNext(start, EXCLUSIVE);
     while (next !== undefined && region.endsAfter(next.startView)) {
       if (next.version > region.version) return undefined;
       replaced.push(next);
-      next = this.#after(next.startView, INCLUSIVE);
+      next = this.#findNext(next.startView, INCLUSIVE);
     }
     for (const old of replaced) this.remove(old);
     if (overlapsLeft) left.isShadowed = true;
     this.#add(region);
-    this.#last = undefined;
+    this.#lastHit = undefined;
     return replaced;
   }
 
   remove(region: Region): void {
     if (this.#byId.get(region.compactId) === region) this.#byId.delete(region.compactId);
-    this.#last = undefined;
+    this.#lastHit = undefined;
     const start = region.startView;
-    const at = this.#pageOf(start, INCLUSIVE);
-    const page = this.#pages[at] as RegionPage;
-    const index = countOf(page.regions, start, EXCLUSIVE);
+    const pageIndex = this.#pageOf(start, INCLUSIVE);
+    const page = this.#pages[pageIndex] as RegionPage;
+    const index = countBefore(page.regions, start, EXCLUSIVE);
     if (page.regions[index] !== region) return;
     page.remove(index);
     this.#size--;
-    if (page.regions.length === 0 && this.#pages.length > 1) this.#pages.splice(at, 1);
+    if (page.regions.length === 0 && this.#pages.length > 1) this.#pages.splice(pageIndex, 1);
   }
 
   /** Returns up to `count` regions that start at or after `start`, in key order. */
   from(start: Uint8Array, count: number): Region[] {
-    let at = this.#pageOf(start, EXCLUSIVE);
-    const { regions } = this.#pages[at] as RegionPage;
-    const index = countOf(regions, start, EXCLUSIVE);
-    const found = regions.slice(index, index + count);
-    while (found.length < count && ++at < this.#pages.length) {
-      found.push(...(this.#pages[at] as RegionPage).regions.slice(0, count - found.length));
+    let pageIndex = this.#pageOf(start, EXCLUSIVE);
+    const { regions } = this.#pages[pageIndex] as RegionPage;
+    const index = countBefore(regions, start, EXCLUSIVE);
+    const result = regions.slice(index, index + count);
+    while (result.length < count && ++pageIndex < this.#pages.length) {
+      result.push(...(this.#pages[pageIndex] as RegionPage).regions.slice(0, count - result.length));
     }
-    return found;
+    return result;
   }
 
   clear(): void {
@@ -124,34 +124,34 @@ export class RegionIndex {
     this.#pages.push(new RegionPage());
     this.#size = 0;
     this.#byId.clear();
-    this.#last = undefined;
+    this.#lastHit = undefined;
   }
 
   #add(region: Region): void {
     const start = region.startView;
-    const at = this.#pageOf(start, EXCLUSIVE);
-    const page = this.#pages[at] as RegionPage;
-    const index = countOf(page.regions, start, EXCLUSIVE);
+    const pageIndex = this.#pageOf(start, EXCLUSIVE);
+    const page = this.#pages[pageIndex] as RegionPage;
+    const index = countBefore(page.regions, start, EXCLUSIVE);
     page.insert(index, region);
     this.#size++;
     this.#byId.set(region.compactId, region);
     if (page.regions.length <= MAX_PAGE_REGIONS) return;
     // Split unevenly when appending, so that sequential inserts leave full pages.
-    const isLast = index === MAX_PAGE_REGIONS && at === this.#pages.length - 1;
-    this.#pages.splice(at + 1, 0, page.split(isLast ? MAX_PAGE_REGIONS : MAX_PAGE_REGIONS >> 1));
+    const isLast = index === MAX_PAGE_REGIONS && pageIndex === this.#pages.length - 1;
+    this.#pages.splice(pageIndex + 1, 0, page.split(isLast ? MAX_PAGE_REGIONS : MAX_PAGE_REGIONS >> 1));
   }
 
   /** Returns the last region that starts before the key (or at it, with `INCLUSIVE`). */
-  #before(key: Uint8Array, bound: Bound): Region | undefined {
+  #findPrevious(key: Uint8Array, bound: Bound): Region | undefined {
     const { regions } = this.#pages[this.#pageOf(key, bound)] as RegionPage;
-    return regions[countOf(regions, key, bound) - 1];
+    return regions[countBefore(regions, key, bound) - 1];
   }
 
   /** Returns the successor of the region that `#before()` returns. */
-  #after(key: Uint8Array, bound: Bound): Region | undefined {
-    const at = this.#pageOf(key, bound);
-    const { regions } = this.#pages[at] as RegionPage;
-    return regions[countOf(regions, key, bound)] ?? this.#pages[at + 1]?.regions[0];
+  #findNext(key: Uint8Array, bound: Bound): Region | undefined {
+    const pageIndex = this.#pageOf(key, bound);
+    const { regions } = this.#pages[pageIndex] as RegionPage;
+    return regions[countBefore(regions, key, bound)] ?? this.#pages[pageIndex + 1]?.regions[0];
   }
 
   /** Returns the last page that starts before the key (or at it, with `INCLUSIVE`), or else 0. */
@@ -169,23 +169,26 @@ export class RegionIndex {
 }
 
 /** Counts the regions that start before the key (or at it, with `INCLUSIVE`). */
-function countOf(list: readonly Region[], key: Uint8Array, bound: Bound): number {
+function countBefore(list: readonly Region[], key: Uint8Array, bound: Bound): number {
   let low = 0;
   let high = list.length;
   // A prefix that the key shares with both search bounds is common to all regions between them, and can be
   // skipped.
-  let sameBelow = 0;
-  let sameAbove = 0;
+  let lowPrefixLength = 0;
+  let highPrefixLength = 0;
   while (low < high) {
     const middle = (low + high) >>> 1;
     const region = list[middle] as Region;
-    const same = region.commonPrefixLength(key, sameBelow < sameAbove ? sameBelow : sameAbove);
-    if (region.compareStartFrom(key, same) <= bound) {
+    const prefixLength = region.commonPrefixLength(
+      key,
+      lowPrefixLength < highPrefixLength ? lowPrefixLength : highPrefixLength,
+    );
+    if (region.compareStartFrom(key, prefixLength) <= bound) {
       low = middle + 1;
-      sameBelow = same;
+      lowPrefixLength = prefixLength;
     } else {
       high = middle;
-      sameAbove = same;
+      highPrefixLength = prefixLength;
     }
   }
   return low;
@@ -197,7 +200,7 @@ type Bound = typeof INCLUSIVE | typeof EXCLUSIVE;
 /** A run of adjacent cached regions whose keys share one buffer; see `PackedRange`. */
 class RegionPage {
   readonly #regions: Region[] = [];
-  #memory: Uint8Array = EMPTY;
+  #buffer: Uint8Array = EMPTY;
   #usedBytes = 0;
   // Upper bound of the bytes needed, if no two regions share a boundary key.
   #maxBytes = 0;
@@ -210,8 +213,9 @@ class RegionPage {
   insert(index: number, region: Region): void {
     this.#regions.splice(index, 0, region);
     this.#maxBytes += region.keyBytes;
-    if (this.#usedBytes + region.keyBytes > this.#memory.length) this.#fill(this.#maxBytes * GROWTH_FACTOR);
-    else this.#usedBytes = region.moveTo(this.#memory, this.#usedBytes);
+    if (this.#usedBytes + region.keyBytes > this.#buffer.length) {
+      this.#reallocate(this.#maxBytes * GROWTH_FACTOR);
+    } else this.#usedBytes = region.moveTo(this.#buffer, this.#usedBytes);
   }
 
   remove(index: number): void {
@@ -220,17 +224,17 @@ class RegionPage {
     this.#maxBytes -= region.keyBytes;
     // Otherwise a caller that still holds the region would retain the page's buffer.
     region.moveTo(new Uint8Array(region.keyBytes), 0);
-    if (this.#maxBytes * SHRINK_RATIO < this.#memory.length) this.#pack();
+    if (this.#maxBytes * SHRINK_RATIO < this.#buffer.length) this.#pack();
   }
 
   /** Moves the regions from `index` on to a new page and returns it. */
   split(index: number): RegionPage {
-    const rest = new RegionPage();
-    for (const region of this.#regions.splice(index)) rest.#add(region);
-    this.#maxBytes -= rest.#maxBytes;
-    rest.#pack();
+    const rightPage = new RegionPage();
+    for (const region of this.#regions.splice(index)) rightPage.#add(region);
+    this.#maxBytes -= rightPage.#maxBytes;
+    rightPage.#pack();
     this.#pack();
-    return rest;
+    return rightPage;
   }
 
   #add(region: Region): void {
@@ -239,16 +243,16 @@ class RegionPage {
   }
 
   #pack(): void {
-    this.#fill(this.#maxBytes);
+    this.#reallocate(this.#maxBytes);
     // The first pass measured the size with shared boundaries; shrink to it.
-    this.#fill(this.#usedBytes);
+    this.#reallocate(this.#usedBytes);
   }
 
-  #fill(bytes: number): void {
-    this.#memory = new Uint8Array(Math.ceil(bytes));
+  #reallocate(bytes: number): void {
+    this.#buffer = new Uint8Array(Math.ceil(bytes));
     this.#usedBytes = 0;
     for (const region of this.#regions) {
-      this.#usedBytes = region.moveTo(this.#memory, this.#usedBytes);
+      this.#usedBytes = region.moveTo(this.#buffer, this.#usedBytes);
     }
   }
 }

@@ -9,7 +9,7 @@ import { isEmptyRange, keyAfter, type KeyRange } from "../../bytes/key_range.ts"
 import { TikvError } from "../../errors.ts";
 import type { Observer } from "../../observe/events.ts";
 import { CachedRegions, type CachedRegionsOptions } from "./cached.ts";
-import { type BucketsMeta, isFinalMetaError } from "./meta.ts";
+import { type BucketsMeta, isPermanentMetaError } from "./meta.ts";
 import type { InvalidReason, PeerContext, Region } from "./region.ts";
 import type { RegionLoader, RegionLoadOptions } from "./loader.ts";
 
@@ -35,7 +35,7 @@ export class RegionCache {
   readonly #scans = new SingleFlight<string, boolean>();
   readonly #batch = new MissBatch((keys) => this.#loadKeys(keys));
   /** Regions that recently got EpochNotMatch, by ID. */
-  readonly #rejected = new Map<bigint, Region>();
+  readonly #staleEpochs = new Map<bigint, Region>();
   #prefetching: Promise<void> | undefined;
 
   constructor(options: RegionCacheOptions) {
@@ -66,9 +66,9 @@ export class RegionCache {
   /** Returns the key's region, loading it from PD on a miss. */
   async locate(key: Uint8Array, operation: Operation): Promise<Region> {
     const peek = (): Region | undefined => this.peek(key);
-    return peek() ?? await this.#miss({
+    return peek() ?? await this.#loadOnMiss({
       flightKey: () => `key:${hex(this.#cached.gapStart(key))}`,
-      known: this.#cached.known(key),
+      cached: this.#cached.peekAny(key),
       peek,
       has: (region) => region.contains(key),
       load: (options) => this.#loader.byKey(key, options),
@@ -79,9 +79,9 @@ export class RegionCache {
   /** Like `locate()`, for an exclusive end key (empty: unbounded). */
   async locateByEnd(key: Uint8Array, operation: Operation): Promise<Region> {
     const peek = (): Region | undefined => this.peekByEnd(key);
-    return peek() ?? await this.#miss({
+    return peek() ?? await this.#loadOnMiss({
       flightKey: () => `end:${hex(key)}`,
-      known: this.#cached.knownByEnd(key),
+      cached: this.#cached.peekAnyByEnd(key),
       peek,
       has: (region) => region.containsByEnd(key),
       load: (options) => this.#loader.byEnd(key, options),
@@ -95,9 +95,9 @@ export class RegionCache {
     { limit = Infinity }: { readonly limit?: number } = {},
   ): Promise<Region[]> {
     if (this.#prefetching !== undefined) await this.#awaitPrefetch(this.#prefetching, operation);
-    const found: Region[] = [];
+    const regions: Region[] = [];
     let cursor = range.start;
-    while (!isEmptyRange({ start: cursor, end: range.end }) && found.length < limit) {
+    while (!isEmptyRange({ start: cursor, end: range.end }) && regions.length < limit) {
       let region = this.peek(cursor);
       if (region === undefined) {
         const gaps = this.#cached.gaps({ start: cursor, end: range.end }, SCAN_LIMIT);
@@ -105,11 +105,11 @@ export class RegionCache {
         // The scan may have omitted the region or returned a stale version; fall back to a single lookup.
         region = this.peek(cursor) ?? await this.locate(cursor, operation);
       }
-      found.push(region);
+      regions.push(region);
       if (region.end.length === 0) break;
       cursor = region.end;
     }
-    return found;
+    return regions;
   }
 
   /** Groups keys by region. Each index appears in exactly one group, in input order. */
@@ -118,14 +118,14 @@ export class RegionCache {
     const groups = new Map<Region, KeyGroup>();
     let missing = this.#group(keys, keys.keys(), groups);
     while (missing.length > 1) {
-      const points = spreadPoints(missing.map((index) => keys[index] as Uint8Array));
+      const points = samplePointRanges(missing.map((index) => keys[index] as Uint8Array));
       await this.#loadRanges(points, points.length, operation);
-      const before = missing.length;
+      const previous = missing.length;
       missing = this.#group(keys, missing, groups);
-      if (missing.length === before) break;
+      if (missing.length === previous) break;
     }
     for (const index of missing) {
-      addTo(groups, await this.locate(keys[index] as Uint8Array, operation), index);
+      addToGroup(groups, await this.locate(keys[index] as Uint8Array, operation), index);
     }
     return [...groups.values()];
   }
@@ -180,10 +180,10 @@ export class RegionCache {
    * the stores, so an immediate lookup would return it again.
    */
   noteStaleEpoch(region: Region): boolean {
-    const first = this.#rejected.get(region.id);
+    const first = this.#staleEpochs.get(region.id);
     if (first?.isSameVersion(region) === true) return first !== region;
-    if (this.#rejected.size >= MAX_REJECTED) this.#rejected.clear();
-    this.#rejected.set(region.id, region);
+    if (this.#staleEpochs.size >= MAX_STALE_EPOCHS) this.#staleEpochs.clear();
+    this.#staleEpochs.set(region.id, region);
     return false;
   }
 
@@ -214,14 +214,14 @@ export class RegionCache {
     return operation.during("region", () => operation.deadline.race(prefetching, "load regions"));
   }
 
-  async #miss(lookup: Lookup, operation: Operation): Promise<Region> {
+  async #loadOnMiss(lookup: Lookup, operation: Operation): Promise<Region> {
     if (this.#prefetching !== undefined) {
       await this.#awaitPrefetch(this.#prefetching, operation);
       const hit = lookup.peek();
       if (hit !== undefined) return hit;
     }
     // A region that is only due for a reload remains usable if the reload fails.
-    const fallback = this.#cached.takeFallback(lookup.known);
+    const fallback = this.#cached.takeFallback(lookup.cached);
     let leaderOnly = false;
     for (;;) {
       if (this.#cached.isClosed) {
@@ -245,7 +245,7 @@ export class RegionCache {
       } catch (error) {
         if (operation.deadline.isExpired()) throw error;
         if (fallback !== undefined) return fallback;
-        if (isFinalMetaError(error)) throw error;
+        if (isPermanentMetaError(error)) throw error;
         await operation.backoffs.wait("pdRPC", error);
         leaderOnly = true;
       }
@@ -256,8 +256,8 @@ export class RegionCache {
 
   // PD followers may lag. If the returned region does not contain the key or is older than the cached one,
   // retry once on the PD leader, and use that response even if it cannot be cached.
-  async #load(lookup: Lookup, given: RegionLoadOptions, keepsReplaced: boolean): Promise<Region> {
-    const options: RegionLoadOptions = { ...given, why: loadReason(lookup.known) };
+  async #load(lookup: Lookup, baseOptions: RegionLoadOptions, keepsReplaced: boolean): Promise<Region> {
+    const options: RegionLoadOptions = { ...baseOptions, why: loadReason(lookup.cached) };
     if (!options.leaderOnly) {
       try {
         const region = await lookup.load(options);
@@ -274,12 +274,12 @@ export class RegionCache {
 
   // Best effort: a key that is still missing gets a single lookup, which reports any error.
   async #loadKeys(keys: readonly Uint8Array[]): Promise<void> {
-    let rest = keys;
-    while (rest.length > 0) {
-      const regions = await this.#loader.byKeys(rest.slice(0, MAX_BATCH_KEYS));
+    let remainingKeys = keys;
+    while (remainingKeys.length > 0) {
+      const regions = await this.#loader.byKeys(remainingKeys.slice(0, MAX_BATCH_KEYS));
       if (regions.length === 0) return;
       for (const region of regions) this.#cached.insert(region);
-      rest = rest.slice(MAX_BATCH_KEYS).filter((key) => this.peek(key) === undefined);
+      remainingKeys = remainingKeys.slice(MAX_BATCH_KEYS).filter((key) => this.peek(key) === undefined);
     }
   }
 
@@ -308,7 +308,7 @@ export class RegionCache {
         cause = new TikvError("region-unavailable", "Cannot load regions: PD's response has gaps");
         leaderOnly = true;
       } catch (error) {
-        if (operation.deadline.isExpired() || isFinalMetaError(error)) throw error;
+        if (operation.deadline.isExpired() || isPermanentMetaError(error)) throw error;
         cause = error;
       }
       await operation.backoffs.wait("pdRPC", cause);
@@ -325,7 +325,7 @@ export class RegionCache {
     for (const index of indexes) {
       const region = this.peek(keys[index] as Uint8Array);
       if (region === undefined) missing.push(index);
-      else addTo(groups, region, index);
+      else addToGroup(groups, region, index);
     }
     return missing;
   }
@@ -336,7 +336,7 @@ interface Lookup {
   /** Identifies the uncached range. Lookups with the same value share one load. */
   flightKey(): string;
   /** The cached entry, usable or not. */
-  readonly known: Region | undefined;
+  readonly cached: Region | undefined;
   peek(): Region | undefined;
   has(region: Region): boolean;
   load(options: RegionLoadOptions): Promise<Region>;
@@ -345,27 +345,27 @@ interface Lookup {
 }
 
 /** The `why` of the `region-load` event. */
-function loadReason(known: Region | undefined): string {
-  if (known === undefined) return "missing";
-  if (!known.isValid) return known.invalidReason ?? "other";
-  return known.reload === "none" ? "expired" : "reload";
+function loadReason(cached: Region | undefined): string {
+  if (cached === undefined) return "missing";
+  if (!cached.isValid) return cached.invalidReason ?? "other";
+  return cached.reload === "none" ? "expired" : "reload";
 }
 
-function addTo(groups: Map<Region, KeyGroup>, region: Region, index: number): void {
+function addToGroup(groups: Map<Region, KeyGroup>, region: Region, index: number): void {
   const group = groups.get(region);
   if (group === undefined) groups.set(region, { region, indexes: [index] });
   else group.indexes.push(index);
 }
 
 // Samples sorted single-key ranges evenly from the keys, since adjacent keys often share a region.
-function spreadPoints(keys: readonly Uint8Array[]): KeyRange[] {
+function samplePointRanges(keys: readonly Uint8Array[]): KeyRange[] {
   const sorted = [...keys].sort(compareBytes);
   const points: KeyRange[] = [];
   const step = Math.max(1, sorted.length / SCAN_LIMIT);
   for (let at = 0; at < sorted.length; at += step) {
     const start = sorted[Math.floor(at)] as Uint8Array;
-    const before = points[points.length - 1];
-    if (before === undefined || compareBytes(before.start, start) < 0) {
+    const previous = points[points.length - 1];
+    if (previous === undefined || compareBytes(previous.start, start) < 0) {
       points.push({ start, end: keyAfter(start) });
     }
   }
@@ -408,4 +408,4 @@ const SCAN_LIMIT = 128;
 const MAX_BATCH_KEYS = 10_000;
 // About 200 kB per response. client-go requests 10,000 regions.
 const REFRESH_LIMIT = 1_024;
-const MAX_REJECTED = 1_024;
+const MAX_STALE_EPOCHS = 1_024;

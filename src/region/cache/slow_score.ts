@@ -18,9 +18,11 @@ export class SlowScores {
 
   /** Returns both scores if either has changed since the last call. */
   changes(nowMs: number): { readonly reported: number; readonly measured: number } | undefined {
-    const now = { reported: this.#reported.at(nowMs), measured: this.#measured.at(nowMs) };
-    if (now.reported === this.#emitted.reported && now.measured === this.#emitted.measured) return undefined;
-    return this.#emitted = now;
+    const scores = { reported: this.#reported.at(nowMs), measured: this.#measured.at(nowMs) };
+    if (scores.reported === this.#emitted.reported && scores.measured === this.#emitted.measured) {
+      return undefined;
+    }
+    return this.#emitted = scores;
   }
 
   /** Records a score from TiKV's health feedback. */
@@ -82,8 +84,8 @@ class ReportedScore {
  * interval of client-go's `internal/locate/slow_score.go`.
  */
 class MeasuredScore {
-  readonly #counts: Trend = new Trend();
-  readonly #costs: Trend = new Trend();
+  readonly #counts: SlidingWindow = new SlidingWindow();
+  readonly #latencies: SlidingWindow = new SlidingWindow();
   #score = 1;
   #tickedAt: number;
   #count = 0;
@@ -114,35 +116,35 @@ class MeasuredScore {
     const ticks = Math.floor((nowMs - this.#tickedAt) / TICK_MS);
     if (ticks < 1) return;
     this.#tickedAt += ticks * TICK_MS;
-    if (this.#count === 0) return this.#recover(ticks * IDLE_RECOVERY);
+    if (this.#count === 0) return this.#decay(ticks * IDLE_RECOVERY);
     const countChange = this.#counts.add(this.#count);
-    const latencyChange = this.#costs.add(this.#totalMs / this.#count);
+    const latencyChange = this.#latencies.add(this.#totalMs / this.#count);
     this.#count = 0;
     this.#totalMs = 0;
     if (countChange <= -MIN_CHANGE && latencyChange >= MIN_CHANGE) {
       const factor = Math.min(MAX_GROWTH, Math.abs(latencyChange / countChange));
       this.#score = Math.ceil(Math.min(MAX_SCORE, this.#score * factor + 1));
-    } else this.#recover(Math.ceil(Math.min(MAX_RECOVERY, 1 + Math.abs(countChange))));
-    this.#recover((ticks - 1) * IDLE_RECOVERY);
+    } else this.#decay(Math.ceil(Math.min(MAX_RECOVERY, 1 + Math.abs(countChange))));
+    this.#decay((ticks - 1) * IDLE_RECOVERY);
   }
 
-  #recover(points: number): void {
+  #decay(points: number): void {
     this.#score = Math.max(1, this.#score - points);
   }
 }
 
 /** A moving average over the last `WINDOW` ticks. */
-class Trend {
+class SlidingWindow {
   readonly #values: number[] = [];
   #mean = 0;
 
   /** Adds a value and returns its relative deviation from the previous mean. */
   add(value: number): number {
-    const before = this.#mean;
+    const previousMean = this.#mean;
     this.#values.push(value);
     if (this.#values.length > WINDOW) this.#values.shift();
-    this.#mean = this.#values.reduce((sum, one) => sum + one, 0) / this.#values.length;
-    return before > 0 ? (value - before) / before : 0;
+    this.#mean = this.#values.reduce((sum, sample) => sum + sample, 0) / this.#values.length;
+    return previousMean > 0 ? (value - previousMean) / previousMean : 0;
   }
 }
 

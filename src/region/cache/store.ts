@@ -88,10 +88,10 @@ export class CachedStore {
   /** Returns the shared peer object for a role at the store's current epoch. */
   asPeer({ role, isWitness }: Pick<PeerMeta, "role" | "isWitness">): RegionPeer {
     const { id: storeId, epoch: storeEpoch } = this;
-    const known = this.#peers.find((peer) =>
+    const interned = this.#peers.find((peer) =>
       peer.role === role && peer.isWitness === isWitness && peer.storeEpoch === storeEpoch
     );
-    if (known !== undefined) return known;
+    if (interned !== undefined) return interned;
     const peer: RegionPeer = { storeId, role, isWitness, store: this, storeEpoch };
     this.#peers = [...this.#peers.filter((other) => other.storeEpoch === storeEpoch), peer];
     return peer;
@@ -99,16 +99,16 @@ export class CachedStore {
 
   /** Applies PD's metadata and returns whether the address changed. Keeps the epoch. */
   update(meta: StoreMeta): boolean {
-    const isMoved = this.#address !== "" && this.#address !== meta.address;
+    const hasAddressChanged = this.#address !== "" && this.#address !== meta.address;
     this.#address = meta.address;
     this.#labels = meta.labels;
     this.version = meta.version;
-    return isMoved;
+    return hasAddressChanged;
   }
 
   /** Returns whether the store has all of these labels. */
-  matches(wanted: ReadonlyMap<string, string>): boolean {
-    for (const [key, value] of wanted) if (this.#labels.get(key) !== value) return false;
+  matches(labels: ReadonlyMap<string, string>): boolean {
+    for (const [key, value] of labels) if (this.#labels.get(key) !== value) return false;
     return true;
   }
 

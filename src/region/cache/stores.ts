@@ -8,7 +8,7 @@ import type { Operation } from "../../async/operation/operation.ts";
 import { SingleFlight } from "../../async/sync/single_flight.ts";
 import { noObserver, type Observer } from "../../observe/events.ts";
 import type { Liveness } from "../../rpc/store/probe.ts";
-import { isFinalMetaError, type MetaSource, PD_ATTEMPTS, type StoreMeta } from "./meta.ts";
+import { isPermanentMetaError, type MetaSource, PD_ATTEMPTS, type StoreMeta } from "./meta.ts";
 import { SlowScores } from "./slow_score.ts";
 import { CachedStore } from "./store.ts";
 
@@ -40,7 +40,7 @@ export class StoreCache {
   readonly #resolving = new SingleFlight<bigint, CachedStore>();
   readonly #listing = new SingleFlight<"stores", void>();
   readonly #probing = new SingleFlight<CachedStore, Liveness>();
-  readonly #watched = new Map<CachedStore, () => void>();
+  readonly #healthChecks = new Map<CachedStore, () => void>();
   readonly #background: Background;
   #isRefreshing = false;
 
@@ -70,7 +70,7 @@ export class StoreCache {
       try {
         return this.peek(storeId) ?? await this.resolve(storeId, operation.deadline);
       } catch (error) {
-        if (operation.deadline.isExpired() || isFinalMetaError(error)) throw error;
+        if (operation.deadline.isExpired() || isPermanentMetaError(error)) throw error;
         await operation.backoffs.wait("pdRPC", error, { storeId });
       }
     }
@@ -78,20 +78,20 @@ export class StoreCache {
 
   /** Like {@linkcode StoreCache.get}, without retries. */
   async resolve(storeId: bigint, deadline: Deadline): Promise<CachedStore> {
-    const known = this.peek(storeId);
-    if (known !== undefined) return known;
-    return await this.#read(storeId, deadline);
+    const cached = this.peek(storeId);
+    if (cached !== undefined) return cached;
+    return await this.#loadStore(storeId, deadline);
   }
 
   /** Resolves several stores, with a single GetAllStores if there are many. */
   async resolveMany(storeIds: Iterable<bigint>, deadline: Deadline): Promise<void> {
     const isUnknown = (id: bigint): boolean => this.peek(id) === undefined;
     let ids = [...storeIds].filter(isUnknown);
-    const isMany = ids.length > FEW_STORES;
-    if (isMany || this.#listing.size > 0) {
+    const exceedsThreshold = ids.length > GET_ALL_STORES_THRESHOLD;
+    if (exceedsThreshold || this.#listing.size > 0) {
       await this.#list(deadline).catch((error) => {
         // A small number of stores can still be resolved individually.
-        if (isMany) throw error;
+        if (exceedsThreshold) throw error;
       });
       // GetAllStores omits tombstones.
       ids = ids.filter(isUnknown);
@@ -111,11 +111,11 @@ export class StoreCache {
   /** Reloads a store in the background, after a response suggested that its metadata changed. */
   markNeedsCheck(store: CachedStore): void {
     if (!store.moveTo("needs-check")) return;
-    const read = async (signal: AbortSignal): Promise<void> => {
-      await this.#read(store.id, this.#deadline(signal));
+    const reload = async (signal: AbortSignal): Promise<void> => {
+      await this.#loadStore(store.id, this.#deadline(signal));
     };
     // Run outside the async context of the operation that triggered the reload.
-    runDetached(() => this.#background.start(`look up store ${store.id} again`, read));
+    runDetached(() => this.#background.start(`look up store ${store.id} again`, reload));
   }
 
   /**
@@ -124,7 +124,7 @@ export class StoreCache {
   async hasMoved(store: CachedStore, deadline: Deadline): Promise<boolean> {
     const { address } = store;
     try {
-      await this.#read(store.id, deadline);
+      await this.#loadStore(store.id, deadline);
     } catch (error) {
       if (deadline.isAborted) throw error;
       // PD is unavailable, so no new address is known.
@@ -204,8 +204,8 @@ export class StoreCache {
   /** Stops all background tasks. Idempotent. */
   async close(): Promise<void> {
     this.#background.abort();
-    for (const stop of this.#watched.values()) stop();
-    this.#watched.clear();
+    for (const stop of this.#healthChecks.values()) stop();
+    this.#healthChecks.clear();
     await this.#background.close(Deadline.after(this.#options.environment.clock, 0));
   }
 
@@ -225,11 +225,11 @@ export class StoreCache {
   }
 
   #list(deadline: Deadline): Promise<void> {
-    const run = async (signal: AbortSignal): Promise<void> => void await this.#readAll(signal);
+    const run = async (signal: AbortSignal): Promise<void> => void await this.#loadAllStores(signal);
     return this.#listing.run("stores", { deadline, what: "look up the stores", run });
   }
 
-  async #read(storeId: bigint, deadline: Deadline): Promise<CachedStore> {
+  async #loadStore(storeId: bigint, deadline: Deadline): Promise<CachedStore> {
     return await this.#resolving.run(storeId, {
       deadline,
       what: `look up store ${storeId}`,
@@ -246,13 +246,13 @@ export class StoreCache {
     const store = this.#stores.get(storeId) ?? new CachedStore(storeId);
     this.#stores.set(storeId, store);
     if (!this.#isRefreshing) this.#startRefreshing();
-    const before = store.address;
+    const oldAddress = store.address;
     if (meta === undefined || meta.state === "tombstone") {
       if (store.moveTo("tombstone")) {
         store.epoch++;
-        this.#stopWatching(store);
-        observe({ type: "store", storeId, state: "removed", address: before });
-        if (before !== "") closeAddress(before);
+        this.#stopHealthCheck(store);
+        observe({ type: "store", storeId, state: "removed", address: oldAddress });
+        if (oldAddress !== "") closeAddress(oldAddress);
       }
       return store;
     }
@@ -261,9 +261,9 @@ export class StoreCache {
     // Keep the epoch, so that cached regions simply use the new address. Close the old connections now
     // instead of waiting for StoreNotMatch.
     if (store.update(meta)) {
-      observe({ type: "store", storeId, state: "moved", address: meta.address, previousAddress: before });
-      closeAddress(before);
-      if (this.#watched.has(store)) this.#watch(store, 0);
+      observe({ type: "store", storeId, state: "moved", address: meta.address, previousAddress: oldAddress });
+      closeAddress(oldAddress);
+      if (this.#healthChecks.has(store)) this.#startHealthCheck(store, 0);
     }
     store.moveTo("resolved");
     return store;
@@ -301,37 +301,39 @@ export class StoreCache {
     });
     if (!keepsEpoch) store.epoch++;
     this.markNeedsCheck(store);
-    this.#watch(store, WATCH_MS);
+    this.#startHealthCheck(store, HEALTH_CHECK_INTERVAL_MS);
   }
 
   // Probes the store after `delayMs`, and repeats until it is reachable or removed.
-  #watch(store: CachedStore, ms: number, rounds = 1): void {
-    this.#stopWatching(store);
+  #startHealthCheck(store: CachedStore, delayMs: number, rounds = 1): void {
+    this.#stopHealthCheck(store);
     if (this.#background.signal.aborted) return;
-    const timer = this.#options.environment.clock.timer(ms, () => {
-      this.#watched.set(store, () => {});
+    const timer = this.#options.environment.clock.timer(delayMs, () => {
+      this.#healthChecks.set(store, () => {});
       this.#background.start(`watch store ${store.id}`, async (signal) => {
         const address = store.address;
         const liveness = await this.#probe(store, signal);
         if (store.state === "tombstone") return;
         // The store moved during the probe, so the result is obsolete.
-        if (address !== store.address) return this.#watch(store, 0);
+        if (address !== store.address) return this.#startHealthCheck(store, 0);
         store.liveness = liveness;
         if (liveness === "reachable") {
-          this.#stopWatching(store);
+          this.#stopHealthCheck(store);
           this.#options.observe({ type: "store", storeId: store.id, state: "reachable", address });
           return;
         }
-        this.#watch(store, WATCH_MS, rounds + 1);
-        if (rounds === 1 || rounds % RESOLVE_ROUNDS === 0) await this.#read(store.id, this.#deadline(signal));
+        this.#startHealthCheck(store, HEALTH_CHECK_INTERVAL_MS, rounds + 1);
+        if (rounds === 1 || rounds % RE_RESOLVE_ROUNDS === 0) {
+          await this.#loadStore(store.id, this.#deadline(signal));
+        }
       });
     }, { background: true });
-    this.#watched.set(store, () => timer.cancel());
+    this.#healthChecks.set(store, () => timer.cancel());
   }
 
-  #stopWatching(store: CachedStore): void {
-    this.#watched.get(store)?.();
-    this.#watched.delete(store);
+  #stopHealthCheck(store: CachedStore): void {
+    this.#healthChecks.get(store)?.();
+    this.#healthChecks.delete(store);
   }
 
   #startRefreshing(): void {
@@ -353,7 +355,7 @@ export class StoreCache {
   }
 
   /** Loads all stores except tombstones, and returns their IDs. */
-  async #readAll(signal: AbortSignal): Promise<ReadonlySet<bigint>> {
+  async #loadAllStores(signal: AbortSignal): Promise<ReadonlySet<bigint>> {
     const metas = await this.#options.meta.stores({ deadline: this.#deadline(signal) });
     for (const meta of metas) {
       if (meta.address !== "" || meta.state === "tombstone") this.#apply(meta.id, meta);
@@ -363,10 +365,10 @@ export class StoreCache {
 
   // Uses one GetAllStores, then GetStore for each cached store that it omits.
   async #refresh(signal: AbortSignal): Promise<void> {
-    const listed = await this.#readAll(signal);
+    const listedIds = await this.#loadAllStores(signal);
     for (const store of this.all()) {
-      if (!listed.has(store.id) && store.state !== "tombstone") {
-        await this.#read(store.id, this.#deadline(signal));
+      if (!listedIds.has(store.id) && store.state !== "tombstone") {
+        await this.#loadStore(store.id, this.#deadline(signal));
       }
     }
   }
@@ -378,13 +380,13 @@ export class StoreCache {
 }
 
 // A cancellable sleep that does not keep the process alive.
-function backgroundSleep(clock: Environment["clock"], ms: number, signal: AbortSignal): Promise<void> {
+function backgroundSleep(clock: Environment["clock"], delayMs: number, signal: AbortSignal): Promise<void> {
   return new Promise((resolve, reject) => {
     const onAbort = (): void => {
       timer.cancel();
       reject(signal.reason);
     };
-    const timer = clock.timer(ms, () => {
+    const timer = clock.timer(delayMs, () => {
       signal.removeEventListener("abort", onAbort);
       resolve();
     }, { background: true });
@@ -395,7 +397,7 @@ function backgroundSleep(clock: Environment["clock"], ms: number, signal: AbortS
 
 // client-go's `startHealthCheckLoop` also probes every second, but re-resolves only every 30 s, which leaves
 // a store that restarted at a new address unreachable for that long.
-const WATCH_MS = 1_000;
-const RESOLVE_ROUNDS = 3;
+const HEALTH_CHECK_INTERVAL_MS = 1_000;
+const RE_RESOLVE_ROUNDS = 3;
 // Up to this many stores are resolved individually, as client-go does for all.
-const FEW_STORES = 8;
+const GET_ALL_STORES_THRESHOLD = 8;

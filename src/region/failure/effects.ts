@@ -4,7 +4,7 @@ import type { Error as RegionError } from "../../../gen/errorpb_pb.ts";
 import type { Operation } from "../../async/operation/operation.ts";
 import { ifRevealed } from "../../bytes/redact.ts";
 import type { Region } from "../cache/region.ts";
-import type { Effect, RegionErrorFacts } from "./region_error.ts";
+import type { RegionErrorContext, RegionErrorEffect } from "./region_error.ts";
 import type { Replica, ReplicaSelector } from "../replica/selector.ts";
 import type { SenderOptions } from "../request.ts";
 import { v1Codec } from "../../codec/keyspace.ts";
@@ -22,7 +22,7 @@ export interface FailedAttempt {
 
 /** Updates the caches and the selector after a region error. The caller handles `invalidates`. */
 export async function applyEffect(
-  effect: Effect,
+  effect: RegionErrorEffect,
   options: SenderOptions,
   attempt: FailedAttempt,
 ): Promise<void> {
@@ -49,7 +49,7 @@ export async function applyEffect(
       selector.onLeaderOnly();
       return;
     case "adopt-regions":
-      await adoptRegions(options, { region, error, storeId: replica.peer.storeId, operation });
+      await cacheCurrentRegions(options, { region, error, storeId: replica.peer.storeId, operation });
       return;
     case "adopt-buckets":
       regions.updateBuckets(region, error.bucketVersionNotMatch);
@@ -87,11 +87,12 @@ export async function applyEffect(
  * Compares the regions in an EpochNotMatch with the cached one. `behind` means that the store's epoch is
  * older.
  */
-export function epochsOf(region: Region, error: RegionError): RegionErrorFacts["epochs"] {
+export function compareEpochs(region: Region, error: RegionError): RegionErrorContext["epochs"] {
   const regions = error.epochNotMatch?.currentRegions ?? [];
   if (regions.length === 0) return "none";
-  const same = regions.find(({ id }) => id === region.id)?.regionEpoch;
-  const isBehind = same !== undefined && (same.confVer < region.confVer || same.version < region.version);
+  const storeEpoch = regions.find(({ id }) => id === region.id)?.regionEpoch;
+  const isBehind = storeEpoch !== undefined &&
+    (storeEpoch.confVer < region.confVer || storeEpoch.version < region.version);
   return isBehind ? "behind" : "newer";
 }
 
@@ -105,22 +106,22 @@ interface EpochUpdate {
 }
 
 /** Caches the current regions from an EpochNotMatch. This saves a request to PD, which may lag the store. */
-async function adoptRegions(
+async function cacheCurrentRegions(
   { loader, regions }: Pick<SenderOptions, "loader" | "regions">,
   { region, error, storeId, operation }: EpochUpdate,
 ): Promise<void> {
   const metas = (error.epochNotMatch?.currentRegions ?? []).flatMap((wire) =>
-    readRegion({ region: wire, downPeers: [], pendingPeers: [] }, DECODED) ?? []
+    readRegion({ region: wire, downPeers: [], pendingPeers: [] }, IDENTITY_CODEC) ?? []
   );
   if (!metas.some((meta) => region.isSameVersion(meta))) regions.invalidate(region, "epoch-not-match");
   for (const meta of metas) {
     if (region.isSameVersion(meta)) continue;
     try {
-      const next = await loader.build(meta, operation.deadline);
-      const leader = next.indexOfPeer({ storeId });
-      if (leader >= 0) next.setLeader(leader);
-      next.updateBuckets(region.buckets);
-      regions.insert(next);
+      const newRegion = await loader.build(meta, operation.deadline);
+      const leader = newRegion.indexOfPeer({ storeId });
+      if (leader >= 0) newRegion.setLeader(leader);
+      newRegion.updateBuckets(region.buckets);
+      regions.insert(newRegion);
     } catch (cause) {
       // Its stores could not be resolved; the region is loaded from PD on demand.
       if (operation.deadline.isExpired()) throw cause;
@@ -129,4 +130,4 @@ async function adoptRegions(
 }
 
 // An identity codec: the keyspace codec already decoded the boundaries with the rest of the response.
-const DECODED = v1Codec("raw");
+const IDENTITY_CODEC = v1Codec("raw");

@@ -46,7 +46,7 @@ export type RegionErrorName =
   | "unknown";
 
 /** The request state that classification needs in addition to the error. */
-export interface RegionErrorFacts {
+export interface RegionErrorContext {
   readonly isWrite: boolean;
   /** A transactional read, which may fall back to a follower after a timeout. */
   readonly isTimedRead: boolean;
@@ -63,7 +63,7 @@ export interface RegionErrorFacts {
 }
 
 /** An update to the caches or the selector, other than invalidating the region. */
-export type Effect =
+export type RegionErrorEffect =
   | "none"
   /** Skips the replica for the rest of this request. */
   | "flag-not-leader"
@@ -93,9 +93,9 @@ export type Effect =
   | "flag-deadline"
   | "warn";
 
-export interface RegionErrorRow {
-  readonly is: (error: RegionError, facts: RegionErrorFacts) => boolean;
-  readonly effect: Effect;
+export interface RegionErrorRule {
+  readonly is: (error: RegionError, context: RegionErrorContext) => boolean;
+  readonly effect: RegionErrorEffect;
   /** Invalidates the cached region with this reason. */
   readonly invalidates?: InvalidReason;
   /** The backoff before the next attempt. */
@@ -144,8 +144,8 @@ export function flashbackStartOf(error: unknown): bigint | undefined {
 }
 
 /** Returns the first row of `REGION_ERRORS` that matches. */
-export function classify(error: RegionError, facts: RegionErrorFacts): RegionErrorName {
-  for (const name of NAMES) if (REGION_ERRORS[name].is(error, facts)) return name;
+export function classify(error: RegionError, context: RegionErrorContext): RegionErrorName {
+  for (const name of NAMES) if (REGION_ERRORS[name].is(error, context)) return name;
   return "unknown";
 }
 
@@ -407,7 +407,7 @@ export const REGION_ERRORS = {
     next: "next-replica",
     kind: "region-unavailable",
   },
-} satisfies Record<RegionErrorName, RegionErrorRow> as Readonly<Record<RegionErrorName, RegionErrorRow>>;
+} satisfies Record<RegionErrorName, RegionErrorRule> as Readonly<Record<RegionErrorName, RegionErrorRule>>;
 
 /**
  * Messages of errors that have no `errorpb` field. See client-go's `isDeadlineExceeded` and
@@ -420,8 +420,8 @@ const MESSAGES = {
   noTs: "Fail to get ts",
 };
 
-function includes(text: string, words: string): boolean {
-  return text.includes(words);
+function includes(text: string, substring: string): boolean {
+  return text.includes(substring);
 }
 
 const NAMES = Object.keys(REGION_ERRORS) as RegionErrorName[];

@@ -28,12 +28,12 @@ export function regionErrorOf(
 ): RegionError | undefined {
   const { regionError, error, errors, pairs, kvs } = reply as ErrorFields;
   if (regionError !== undefined) return regionError;
-  const found = error ?? errors?.[0] ?? (pairs ?? kvs)?.[0]?.error;
-  if (found === undefined || found === "") return undefined;
-  const text = typeof found === "string" ? found : found.abort;
+  const firstError = error ?? errors?.[0] ?? (pairs ?? kvs)?.[0]?.error;
+  if (firstError === undefined || firstError === "") return undefined;
+  const text = typeof firstError === "string" ? firstError : firstError.abort;
   if (text === undefined || text === "" || command.quirks.hasOpaqueErrors) return undefined;
-  const known = KNOWN_MESSAGES.find(({ words }) => words.some((part) => text.includes(part)));
-  return known === undefined ? undefined : create(compact.errorpb_Error, known.errorOf(text));
+  const match = KNOWN_MESSAGES.find(({ words }) => words.some((substring) => text.includes(substring)));
+  return match === undefined ? undefined : create(compact.errorpb_Error, match.errorOf(text));
 }
 
 /** Returns the response's `error` field if it is a non-empty string. */

@@ -25,7 +25,7 @@ export interface LostProposal {
 export function onLostProposal(proposal: LostProposal, operation: Operation): void {
   const { command, mayBeCommitted, elapsedMs, cause, context } = proposal;
   operation.markUndetermined("decided");
-  if (command.isIdempotent || (mayBeCommitted === "late" && elapsedMs < ELECTION_MS)) return;
+  if (command.isIdempotent || (mayBeCommitted === "late" && elapsedMs < MIN_ELECTION_TIMEOUT_MS)) return;
   throw new UndeterminedError(
     `Outcome of ${command.name} is undetermined: the region could not confirm the write`,
     {
@@ -52,4 +52,4 @@ export function settleByResponse<O>(command: Descriptor<unknown, O>, reply: O, o
 
 // A tenth of TiKV's default election timeout (`raft-base-tick-interval` × `raft-election-timeout-ticks`), as
 // a margin for clusters with shorter timeouts.
-const ELECTION_MS = 1_000;
+const MIN_ELECTION_TIMEOUT_MS = 1_000;

@@ -4,7 +4,7 @@
 
 import type { Random } from "../../async/time/clock.ts";
 import { BACKOFF_KINDS, type BackoffName } from "../../async/operation/backoff.ts";
-import type { ReadKind, Region } from "../cache/region.ts";
+import type { ReadType, Region } from "../cache/region.ts";
 import { type CachedStore, isStale, type RegionPeer } from "../cache/store.ts";
 
 /**
@@ -50,7 +50,7 @@ export class Replica {
   /** Its estimated wait exceeded the busy threshold. */
   isBusy = false;
   /** Timeouts and ServerIsBusy errors that count toward `isSuspect`. */
-  strikes = 0;
+  failures = 0;
   /** The backoff to take before retrying this replica. */
   pending: PendingBackoff | undefined;
 
@@ -107,7 +107,7 @@ export const SELECTOR_TRANSITIONS = {
 export interface ReplicaTarget {
   readonly state: Exclude<SelectorState, "exhausted">;
   readonly replica: Replica;
-  readonly kind: ReadKind;
+  readonly kind: ReadType;
   /** See {@linkcode ReadRoute}. */
   readonly busyThresholdMs: number;
   /** The replica whose store forwards the request. */
@@ -137,8 +137,8 @@ export class ReplicaSelector {
   #isLeaderOnly = false;
   #readsReplicas: boolean;
   // The current busy threshold; reset to 0 once every replica is busy.
-  #thresholdMs: number;
-  #reads = 0;
+  #busyThresholdMs: number;
+  #readAttempts = 0;
 
   constructor(region: Region, options: SelectorOptions) {
     this.#region = region;
@@ -146,7 +146,7 @@ export class ReplicaSelector {
     this.#replicas = region.peers.map((_, index) => new Replica(region, index));
     const { route } = options;
     this.#readsReplicas = route !== undefined && (route.isStale || route.mode !== "leader");
-    this.#thresholdMs = route?.busyThresholdMs ?? 0;
+    this.#busyThresholdMs = route?.busyThresholdMs ?? 0;
   }
 
   get state(): SelectorState {
@@ -188,27 +188,27 @@ export class ReplicaSelector {
         return proxy === undefined ? this.#exhaust() : this.#transition("proxy", leader, proxy);
       }
     }
-    if (canLead(leader) && !leader.isSuspect) {
+    if (isLeaderCandidate(leader) && !leader.isSuspect) {
       const idle = this.#pickIdle(leader);
       return idle === undefined ? this.#transition("leader", leader) : this.#transition("replica-read", idle);
     }
-    const other = this.#pickOther();
-    if (leader.isSuspect && canLead(leader)) {
-      if (other !== undefined && !this.#hadSuspect) {
+    const follower = this.#pickFollower();
+    if (leader.isSuspect && isLeaderCandidate(leader)) {
+      if (follower !== undefined && !this.#hadSuspect) {
         this.#hadSuspect = true;
-        return this.#transition("suspect", other);
+        return this.#transition("suspect", follower);
       }
       // No peer reported another leader, so retry this one.
       leader.isSuspect = false;
       return this.#transition("leader", leader);
     }
-    if (other === undefined) return this.#exhaust();
+    if (follower === undefined) return this.#exhaust();
     const mayRead = this.#options.isTimedRead && leader.isTimedOut && !this.#isLeaderOnly;
-    return this.#transition(mayRead ? "replica-read" : "probe", other);
+    return this.#transition(mayRead ? "replica-read" : "probe", follower);
   }
 
   /** Retries the same replica if it has attempts left; otherwise calls `next()`. */
-  again(target: ReplicaTarget): ReplicaTarget | undefined {
+  retry(target: ReplicaTarget): ReplicaTarget | undefined {
     if (!hasAttemptsLeft(target.replica) || isStale(target.replica.peer)) return this.next();
     target.replica.attempts++;
     return target;
@@ -225,16 +225,16 @@ export class ReplicaSelector {
     }
     replica.isNotLeader = false;
     replica.isSuspect = false;
-    replica.strikes = 0;
+    replica.failures = 0;
     // A replica redirected the read, so follow its hint instead of the route.
-    if (canLead(replica)) this.#readsReplicas = false;
+    if (isLeaderCandidate(replica)) this.#readsReplicas = false;
   }
 
   /** Restricts the request to the leader, even if the leader timed out earlier. */
   onLeaderOnly(): void {
     this.#isLeaderOnly = true;
     this.#readsReplicas = false;
-    this.#thresholdMs = 0;
+    this.#busyThresholdMs = 0;
     this.leader.isTimedOut = false;
   }
 
@@ -244,14 +244,14 @@ export class ReplicaSelector {
    */
   suspect(replica: Replica): void {
     if (replica !== this.leader || this.#hadSuspect) return;
-    replica.strikes++;
-    if (replica.strikes >= SUSPECT_STRIKES) replica.isSuspect = true;
+    replica.failures++;
+    if (replica.failures >= SUSPECT_THRESHOLD) replica.isSuspect = true;
   }
 
   /** Returns whether the next attempt would go to a follower, so that a backoff can be deferred. */
   hasAlternative(): boolean {
     const { leader } = this;
-    return this.#readsReplicas || !canLead(leader) || leader.isSuspect;
+    return this.#readsReplicas || !isLeaderCandidate(leader) || leader.isSuspect;
   }
 
   maxPending(): PendingBackoff | undefined {
@@ -267,9 +267,9 @@ export class ReplicaSelector {
   // Every mode eventually tries all replicas, in order of score.
   #nextForRead(route: ReadRoute): ReplicaTarget | undefined {
     const { leader } = this;
-    this.#reads++;
+    this.#readAttempts++;
     // Retry a failed stale read on the leader: a lagging follower may keep lagging.
-    if (route.isStale && this.#reads === 2 && leader.attempts === 0 && canLead(leader)) {
+    if (route.isStale && this.#readAttempts === 2 && leader.attempts === 0 && isLeaderCandidate(leader)) {
       return this.#transition("leader", leader);
     }
     // Once the leader has been tried, retry lagging followers with ReadIndex. If it timed out or is busy,
@@ -277,7 +277,7 @@ export class ReplicaSelector {
     const keepsStaleRead = route.isStale && (leader.attempts === 0 || leader.isTimedOut || leader.isBusy);
     const untried = keepsStaleRead ? this.#replicas.filter(({ attempts }) => attempts === 0) : this.#replicas;
     let chosen = this.#choose(route, untried) ?? this.#choose(route);
-    if (chosen === undefined && this.#liftThreshold()) chosen = this.#choose(route);
+    if (chosen === undefined && this.#disableBusyThreshold()) chosen = this.#choose(route);
     if (chosen === undefined) return this.#exhaust();
     // Unlike client-go, send the leader a normal read. A stale read would not advance its max_ts, so a later
     // commit could change the snapshot.
@@ -285,16 +285,16 @@ export class ReplicaSelector {
     return this.#transition(keepsStaleRead ? "stale-read" : "replica-read", chosen);
   }
 
-  #choose(route: ReadRoute, among: readonly Replica[] = this.#replicas): Replica | undefined {
+  #choose(route: ReadRoute, candidates: readonly Replica[] = this.#replicas): Replica | undefined {
     const { random, isSlow } = this.#options;
-    return chooseReplica(among, { leader: this.leader, route, random, isSlow });
+    return chooseReplica(candidates, { leader: this.leader, route, random, isSlow });
   }
 
   // If every replica is busy, retry them without the threshold.
-  #liftThreshold(): boolean {
+  #disableBusyThreshold(): boolean {
     const busy = this.#replicas.filter(({ isBusy }) => isBusy);
-    if (this.#thresholdMs === 0 || busy.length === 0) return false;
-    this.#thresholdMs = 0;
+    if (this.#busyThresholdMs === 0 || busy.length === 0) return false;
+    this.#busyThresholdMs = 0;
     for (const replica of busy) {
       replica.isBusy = false;
       replica.attempts = 0;
@@ -305,14 +305,14 @@ export class ReplicaSelector {
   // If the leader exceeds the busy threshold, returns a replica that does not, if any.
   #pickIdle(leader: Replica): Replica | undefined {
     const { route, now } = this.#options;
-    if (this.#thresholdMs === 0 || route === undefined || this.#isLeaderOnly) return undefined;
-    const at = now();
+    if (this.#busyThresholdMs === 0 || route === undefined || this.#isLeaderOnly) return undefined;
+    const nowMs = now();
     const isBusy = ({ isBusy, peer }: Replica): boolean =>
-      isBusy || peer.store.estimatedWaitMs(at) > this.#thresholdMs;
+      isBusy || peer.store.estimatedWaitMs(nowMs) > this.#busyThresholdMs;
     if (!isBusy(leader)) return undefined;
-    const others = this.#replicas.filter((replica) => replica !== leader && !isBusy(replica));
-    const idle = this.#choose(route, others);
-    if (idle === undefined) this.#thresholdMs = 0;
+    const candidatePeers = this.#replicas.filter((replica) => replica !== leader && !isBusy(replica));
+    const idle = this.#choose(route, candidatePeers);
+    if (idle === undefined) this.#busyThresholdMs = 0;
     return idle;
   }
 
@@ -322,7 +322,7 @@ export class ReplicaSelector {
     this.#state = state;
     replica.attempts++;
     if (proxy !== undefined) proxy.attempts++;
-    return { state, replica, kind: kindOf(state), busyThresholdMs: this.#thresholdMs, proxy };
+    return { state, replica, kind: readTypeOf(state), busyThresholdMs: this.#busyThresholdMs, proxy };
   }
 
   #exhaust(): undefined {
@@ -331,13 +331,13 @@ export class ReplicaSelector {
   }
 
   // Picks a peer to probe for the leader: voters first, at random to spread clients.
-  #pickOther(): Replica | undefined {
-    const others = this.#replicas.filter((replica) =>
+  #pickFollower(): Replica | undefined {
+    const candidatePeers = this.#replicas.filter((replica) =>
       replica.attempts === 0 && !replica.isNotLeader && !isStale(replica.peer) &&
       replica.peer.store.liveness !== "unreachable"
     );
-    const voters = others.filter((replica) => replica.peer.role !== "learner");
-    return pick(voters.length > 0 ? voters : others, this.#options.random);
+    const voters = candidatePeers.filter((replica) => replica.peer.role !== "learner");
+    return pick(voters.length > 0 ? voters : candidatePeers, this.#options.random);
   }
 
   // Prefers the proxy that last worked.
@@ -359,17 +359,17 @@ interface ScoringContext {
 
 /** Returns the candidate with the highest score, breaking ties randomly, or undefined if there is none. */
 function chooseReplica(replicas: readonly Replica[], scoring: ScoringContext): Replica | undefined {
-  let best = -1;
+  let bestScore = -1;
   let ties = 0;
   for (const replica of replicas) {
     const score = scoreOf(replica, scoring);
-    if (score > best) [best, ties] = [score, 1];
-    else if (score === best) ties++;
+    if (score > bestScore) [bestScore, ties] = [score, 1];
+    else if (score === bestScore) ties++;
   }
-  if (best < 0) return undefined;
+  if (bestScore < 0) return undefined;
   // Avoids allocating a list of ties: this runs for every replica read.
-  let left = ties === 1 ? 0 : Math.floor(scoring.random.next() * ties);
-  return replicas.find((replica) => scoreOf(replica, scoring) === best && left-- === 0);
+  let tiesToSkip = ties === 1 ? 0 : Math.floor(scoring.random.next() * ties);
+  return replicas.find((replica) => scoreOf(replica, scoring) === bestScore && tiesToSkip-- === 0);
 }
 
 function pick<T>(list: readonly T[], random: Random): T | undefined {
@@ -417,7 +417,7 @@ function isMatch(store: CachedStore, { labels, storeIds }: ReadRoute): boolean {
   return store.matches(labels) && (storeIds.size === 0 || storeIds.has(store.id));
 }
 
-function kindOf(state: ReplicaTarget["state"]): ReadKind {
+function readTypeOf(state: ReplicaTarget["state"]): ReadType {
   if (state === "stale-read") return "stale";
   return state === "replica-read" ? "replica" : "plain";
 }
@@ -431,7 +431,7 @@ function isOutdated(replica: Replica, leader: Replica): boolean {
 
 // The leader must be known to be reachable, whereas followers may have unknown liveness: only a request to a
 // follower wakes a hibernated group whose leader is down.
-function canLead(leader: Replica): boolean {
+function isLeaderCandidate(leader: Replica): boolean {
   return leader.peer.store.liveness === "reachable" && !isStale(leader.peer) && hasAttemptsLeft(leader) &&
     !leader.isNotLeader && !leader.isTimedOut;
 }
@@ -448,4 +448,4 @@ function baseMs(pending: PendingBackoff): number {
 const MAX_LEADER_ATTEMPTS = 10;
 const MAX_LEADER_MS = 50_000;
 // Timeouts or ServerIsBusy errors without a wait estimate after which a leader is suspect.
-const SUSPECT_STRIKES = 2;
+const SUSPECT_THRESHOLD = 2;

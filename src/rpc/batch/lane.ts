@@ -5,7 +5,7 @@ import { ProtoWriter } from "../../bytes/writer.ts";
 import type { TikvError } from "../../errors.ts";
 import { errorOfStatus, GRPC, type RpcError } from "../grpc_status.ts";
 import type { Metadata, Transport, WireStatus } from "../transport.ts";
-import { DeadlineWatch } from "../../async/time/deadline_watch.ts";
+import { DeadlineTimer } from "../../async/time/deadline_watch.ts";
 import { BatchEntry, type EntryOwner, EntryQueue, type EntryRequest } from "./entry.ts";
 import { BATCH_COMMANDS_PATH, BatchStream, type BatchStreamOwner, type InFlight } from "./stream.ts";
 import { BatchWait, type BatchWaitSettings } from "./wait.ts";
@@ -78,7 +78,7 @@ export class BatchLanes implements EntryOwner, BatchStreamOwner {
   // Replaced streams that still have commands in flight.
   readonly #outdated = new Set<BatchStream>();
   readonly #queue = new EntryQueue();
-  readonly #watch: DeadlineWatch;
+  readonly #watch: DeadlineTimer;
   readonly #wait: BatchWait | undefined;
   readonly #writer = new ProtoWriter(64 * 1024);
   // Unique across streams, so that a response on the wrong stream is detected.
@@ -95,7 +95,7 @@ export class BatchLanes implements EntryOwner, BatchStreamOwner {
     this.#target = target;
     this.#limits = limits;
     this.#owner = owner;
-    this.#watch = new DeadlineWatch(target.clock, (now) => this.#expire(now));
+    this.#watch = new DeadlineTimer(target.clock, (now) => this.#expire(now));
     this.#wait = limits.wait && new BatchWait(limits.wait, target.clock, () => this.#flush());
   }
 
@@ -153,7 +153,7 @@ export class BatchLanes implements EntryOwner, BatchStreamOwner {
       return;
     }
     this.#queue.push(entry);
-    this.#watch.watch(request.deadline.at);
+    this.#watch.arm(request.deadline.at);
     if (!this.#isFlushing) this.#wait?.noteArrival(now);
     this.#flushSoon();
   }
@@ -294,7 +294,7 @@ export class BatchLanes implements EntryOwner, BatchStreamOwner {
   #capacity(): number {
     const capacity = this.#limits.maxInFlight - this.#countInFlight();
     if (capacity > 0) return capacity;
-    this.#watch.watch(this.#expireAbandoned());
+    this.#watch.arm(this.#expireAbandoned());
     return this.#limits.maxInFlight - this.#countInFlight();
   }
 

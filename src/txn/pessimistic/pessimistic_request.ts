@@ -9,7 +9,7 @@ import {
   PessimisticLockKeyResultType,
   PessimisticLockWakeUpMode,
 } from "../../../gen/kvrpcpb_pb.ts";
-import { fittingWaitMs } from "../../async/operation/backoff.ts";
+import { clampBackoffMs } from "../../async/operation/backoff.ts";
 import { noObserver } from "../../observe/events.ts";
 import type { Operation } from "../../async/operation/operation.ts";
 import { equalBytes } from "../../bytes/compare.ts";
@@ -17,7 +17,7 @@ import { shortKey } from "../../bytes/redact.ts";
 import { TikvError, withContext, WriteConflictError } from "../../errors.ts";
 import { batchByBytes, halvesOf, runShards, shardItems } from "../../plan/shard.ts";
 import type { Region } from "../../region/cache/region.ts";
-import type { LateResponses } from "../../region/request.ts";
+import type { LateResponseHandler } from "../../region/request.ts";
 import { STALE } from "../../region/stale.ts";
 import type { PessimisticLockBody, PessimisticLockReply } from "../../rpc/commands/bodies.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
@@ -223,7 +223,7 @@ async function lockUntilDone(
   operation: Operation,
 ): Promise<LockBatch[] | undefined> {
   const { session, context } = call.txn;
-  const late: LateResponses = {
+  const late: LateResponseHandler = {
     // A lock granted to the request expires after this time, and other transactions can then resolve it.
     withinMs: MANAGED_LOCK_TTL_MS,
     take: (response) => call.onAbandon(batch.targets, response as Promise<PessimisticLockReply>),
@@ -370,7 +370,7 @@ function waitMsOf({ txn, waitUntil }: LockCall, { deadline }: Operation): bigint
   const maxWaitMs = Math.min(waitUntil - clock.now(), STORE_WAIT_MS);
   const leftMs = Math.min(deadline.remainingMs(), txn.session.settings.attemptTimeoutMs);
   // Leave time before the deadline to receive the lock's owner and retry once.
-  const restMs = Math.ceil(fittingWaitMs(maxWaitMs, leftMs) ?? leftMs);
+  const restMs = Math.ceil(clampBackoffMs(maxWaitMs, leftMs) ?? leftMs);
   // 0 would select TiKV's default timeout.
   return restMs <= 0 ? -1n : BigInt(restMs);
 }

@@ -8,9 +8,9 @@ import { MetaStorage } from "../../../gen/meta_storagepb_pb.ts";
 import { ConsumptionSchema } from "../../../gen/resource_manager_pb.ts";
 import { type Client, type ClientOptions, connect, TransactionDetails } from "../../../mod.ts";
 import type { Operation } from "../../../src/async/operation/operation.ts";
-import { GroupBudget } from "../../../src/pd/resource_control/group_budget.ts";
+import { GroupController } from "../../../src/pd/resource_control/group_budget.ts";
 import { DEFAULT_WEIGHTS } from "../../../src/pd/resource_control/request_units.ts";
-import type { ResourceBudgets } from "../../../src/pd/resource_control/resource_budgets.ts";
+import type { ResourceGroupsController } from "../../../src/pd/resource_control/resource_budgets.ts";
 import { budgetedSender } from "../../../src/plan/resource_group.ts";
 import type { Region } from "../../../src/region/cache/region.ts";
 import type { RegionRequest } from "../../../src/region/request.ts";
@@ -186,7 +186,7 @@ test("[RC-015] the penalty in a request is the group's consumption on other stor
     priority: 8,
     backgroundJobs: [],
   } as const;
-  const budget = new GroupBudget(group, { clock, onLow: () => {} });
+  const budget = new GroupController(group, { clock, onLow: () => {} });
   const penalties: [bigint, number | undefined][] = [];
   const sender = budgetedSender({
     request: () => assert.fail("unexpected request()"),
@@ -200,7 +200,7 @@ test("[RC-015] the penalty in a request is the group's consumption on other stor
     load: () => Promise.resolve(budget),
     isExempt: () => false,
     weights: DEFAULT_WEIGHTS,
-  } as unknown as ResourceBudgets, {
+  } as unknown as ResourceGroupsController, {
     version2: resolveSettings({ resourceControl: { version2: {} } }).resourceControl as Version2Weights,
   });
   const operation = { environment: { clock } } as unknown as Operation;

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Clock, Timer } from "../../../src/async/time/clock.ts";
-import { DeadlineWatch } from "../../../src/async/time/deadline_watch.ts";
+import { DeadlineTimer } from "../../../src/async/time/deadline_watch.ts";
 import { ManualClock } from "../../../src/testing/mod.ts";
 
 test("a paused watch reuses its timer, which keeps the process alive only while watching", async () => {
@@ -20,28 +20,28 @@ test("a paused watch reuses its timer, which keeps the process alive only while 
   };
   let due = Infinity;
   const expired: number[] = [];
-  const watch = new DeadlineWatch(clock, (now) => {
+  const watch = new DeadlineTimer(clock, (now) => {
     if (due > now) return due;
     expired.push(now);
     return due = Infinity;
   });
   for (const at of [100, 110, 120]) {
-    watch.watch(due = at);
+    watch.arm(due = at);
     assert.deepEqual(timers, [{ isKept: true }]);
     watch.pause();
     assert.deepEqual(timers, [{ isKept: false }]);
   }
-  watch.watch(due = 130);
+  watch.arm(due = 130);
   await manual.advance(1_000);
   assert.deepEqual([expired, timers.at(-1)], [[130], { isKept: true }]);
 
-  watch.watch(due = 2_000);
+  watch.arm(due = 2_000);
   watch.pause();
-  watch.watch(due = 1_500);
+  watch.arm(due = 1_500);
   await manual.advance(1_000);
   assert.deepEqual(expired, [130, 1_500]);
 
-  watch.watch(3_000);
+  watch.arm(3_000);
   watch.pause();
   watch.stop();
   assert.equal(manual.pendingTimers, 0);

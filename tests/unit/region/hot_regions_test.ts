@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { describe, it } from "node:test";
-import { HotRegions } from "../../../src/region/cache/cached.ts";
+import { RecentRegions } from "../../../src/region/cache/cached.ts";
 import { type PeerContext, peerOf, Region } from "../../../src/region/cache/region.ts";
 import { CachedStore } from "../../../src/region/cache/store.ts";
 import { bytes, peerMeta, regionMeta } from "../../helpers/region_fixture.ts";
@@ -14,27 +14,34 @@ function region(): Region {
 
 function contextOf(store: CachedStore): PeerContext {
   const usual = bytes("context");
-  return { store, fixed: usual, usual, kind: "plain", maxExecutionMs: 1, bucketsVersion: undefined };
+  return {
+    store,
+    fixed: usual,
+    firstAttempt: usual,
+    kind: "plain",
+    maxExecutionMs: 1,
+    bucketsVersion: undefined,
+  };
 }
 
 describe("HotRegions", () => {
   it("caches the latest context per store of a region", () => {
-    const [cache, one] = [new HotRegions(), region()];
+    const [cache, one] = [new RecentRegions(), region()];
     const [first, second] = [new CachedStore(1n), new CachedStore(2n)];
     const contexts = [first, second, first].map(contextOf);
     for (const context of contexts) cache.keep(one, context);
-    assert.deepEqual(one.hot?.contexts, contexts.slice(1));
+    assert.deepEqual(one.recent?.contexts, contexts.slice(1));
     assert.deepEqual([one.start, one.end], [bytes("a"), bytes("b")]);
   });
 
   it("evicts the contexts of the oldest region when full", () => {
-    const cache = new HotRegions();
+    const cache = new RecentRegions();
     const regions = Array.from({ length: 2_050 }, region);
     for (const one of regions) cache.keep(one, contextOf(one.leader.store));
-    const isEvicted = regions.map(({ hot }) => hot === undefined);
+    const isEvicted = regions.map(({ recent }) => recent === undefined);
     assert.deepEqual([isEvicted.indexOf(false), isEvicted.lastIndexOf(true)], [2, 1]);
     assert.deepEqual(regions[0]?.start, bytes("a"));
     cache.clear();
-    assert.ok(regions.every(({ hot }) => hot === undefined));
+    assert.ok(regions.every(({ recent }) => recent === undefined));
   });
 });

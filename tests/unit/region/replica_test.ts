@@ -192,10 +192,10 @@ describe("ReplicaSelector", () => {
   it("again() retries the same replica until its store epoch changes", () => {
     const { region, selector } = setup();
     const first = next(selector);
-    assert.equal(selector.again(first), first);
+    assert.equal(selector.retry(first), first);
     assert.equal(first.replica.attempts, 2);
     storeOf(region, 0).epoch++;
-    assert.match(shown(selector.again(first)), /^probe/);
+    assert.match(shown(selector.retry(first)), /^probe/);
   });
 
   it("exhausted is terminal, and every other state is reachable and leads to it", () => {
