@@ -104,21 +104,21 @@ class CborReader {
         return value;
       }
       case TAG.reference: {
-        const value = this.#shared[this.#number(MAJOR.unsigned)] ?? PENDING;
+        const value = this.#shared[this.#expectHead(MAJOR.unsigned)] ?? PENDING;
         if (value === PENDING) throw this.#malformed("reference to a missing object");
         return value;
       }
       case TAG.date:
         return this.#register(this.#date());
       case TAG.dateText:
-        return this.#register(this.#dateOfText());
+        return this.#register(this.#textDate());
       case TAG.bigint:
-        return bigintOf(this.#take(this.#number(MAJOR.bytes)));
+        return bigintOf(this.#take(this.#expectHead(MAJOR.bytes)));
       case TAG.negativeBigint:
-        return -1n - bigintOf(this.#take(this.#number(MAJOR.bytes)));
+        return -1n - bigintOf(this.#take(this.#expectHead(MAJOR.bytes)));
       case TAG.set: {
         const set = this.#register(new Set());
-        for (const item of this.#items(this.#number(MAJOR.array), [])) set.add(item);
+        for (const item of this.#items(this.#expectHead(MAJOR.array), [])) set.add(item);
         return set;
       }
       case TAG.map:
@@ -143,14 +143,14 @@ class CborReader {
 
   /** An array hole takes three bytes: tag 31 and `undefined`. */
   #isHole(): boolean {
-    const at = this.#pos;
-    const [first, second, third] = [this.#buf[at], this.#buf[at + 1], this.#buf[at + 2]];
+    const offset = this.#pos;
+    const [first, second, third] = [this.#buf[offset], this.#buf[offset + 1], this.#buf[offset + 2]];
     const isHole = first === (MAJOR.tag << 5 | 24) && second === TAG.hole;
     if (!isHole) return false;
     if (third !== (MAJOR.simple << 5 | SIMPLE.undefined)) {
       throw this.#malformed("an array hole has a value");
     }
-    this.#pos = at + 3;
+    this.#pos = offset + 3;
     return true;
   }
 
@@ -172,7 +172,7 @@ class CborReader {
 
   #map(): Map<unknown, unknown> {
     const map = this.#register(new Map<unknown, unknown>());
-    const count = this.#number(MAJOR.map);
+    const count = this.#expectHead(MAJOR.map);
     this.#assertRemaining(2 * count);
     for (let i = 0; i < count; i++) {
       const key = this.#value();
@@ -182,7 +182,7 @@ class CborReader {
   }
 
   /** Tag 0, an RFC 3339 string, which some CBOR libraries write by default. */
-  #dateOfText(): Date {
+  #textDate(): Date {
     const date = new Date(this.#string());
     if (Number.isNaN(date.getTime())) throw this.#malformed("invalid date");
     return date;
@@ -198,7 +198,7 @@ class CborReader {
   }
 
   #regExp(): RegExp {
-    const count = this.#number(MAJOR.array);
+    const count = this.#expectHead(MAJOR.array);
     if (count !== 1 && count !== 2) throw this.#malformed("malformed regular expression record");
     const source = this.#string();
     const flags = count === 2 ? this.#string() : "";
@@ -210,10 +210,10 @@ class CborReader {
   }
 
   #object(): unknown {
-    if (this.#number(MAJOR.array) !== 2) throw this.#malformed("malformed object record");
+    if (this.#expectHead(MAJOR.array) !== 2) throw this.#malformed("malformed object record");
     const type = this.#string();
     if (type === "ArrayBuffer") {
-      return this.#register(copyBytes(this.#take(this.#number(MAJOR.bytes))).buffer);
+      return this.#register(copyBytes(this.#take(this.#expectHead(MAJOR.bytes))).buffer);
     }
     if (type === "AggregateError") return this.#error(new AggregateError([]), type);
     const errorClass = Object.hasOwn(ERRORS, type) ? ERRORS[type] : undefined;
@@ -223,7 +223,7 @@ class CborReader {
 
   #error(error: Error, type: string): Error {
     this.#register(error);
-    const fields = this.#fields(this.#number(MAJOR.map), {});
+    const fields = this.#fields(this.#expectHead(MAJOR.map), {});
     const { name = type, message = "" } = fields;
     for (const field of ["name", "message", "stack", "cause", "errors"]) {
       const isStored = Object.hasOwn(fields, field);
@@ -241,7 +241,7 @@ class CborReader {
     const type = (globalThis as unknown as Record<string, Float64ArrayConstructor | undefined>)[name];
     if (type === undefined) throw this.#malformed(`this runtime does not support ${name}`);
     const size = type.BYTES_PER_ELEMENT;
-    const bytes = this.#take(this.#number(MAJOR.bytes));
+    const bytes = this.#take(this.#expectHead(MAJOR.bytes));
     if (bytes.length % size !== 0) throw this.#malformed(`${name} with a partial element`);
     // The copy starts at offset 0, so it is aligned for any element size.
     return this.#register(new type(toLittleEndian(copyBytes(bytes), size).buffer));
@@ -255,7 +255,7 @@ class CborReader {
   }
 
   #string(): string {
-    return this.#text(this.#number(MAJOR.text));
+    return this.#text(this.#expectHead(MAJOR.text));
   }
 
   #text(length: number): string {
@@ -273,7 +273,7 @@ class CborReader {
   }
 
   /** Reads an item head of the expected major type and returns its argument. */
-  #number(expected: number): number {
+  #expectHead(expected: number): number {
     const major = this.#head();
     if (major === expected) return this.#argument;
     throw this.#malformed(`major type ${major}, expected ${expected}`);
@@ -290,17 +290,17 @@ class CborReader {
     }
     // Indefinite-length items are not supported.
     if (info > 27) throw this.#malformed("item of unknown length");
-    const at = this.#pos;
+    const offset = this.#pos;
     const length = 1 << (info - 24);
     this.#assertRemaining(length);
-    this.#pos = at + length;
+    this.#pos = offset + length;
     this.#argument = length === 1
-      ? this.#view.getUint8(at)
+      ? this.#view.getUint8(offset)
       : length === 2
-      ? this.#view.getUint16(at)
+      ? this.#view.getUint16(offset)
       : length === 4
-      ? this.#view.getUint32(at)
-      : this.#view.getUint32(at) * 0x1_0000_0000 + this.#view.getUint32(at + 4);
+      ? this.#view.getUint32(offset)
+      : this.#view.getUint32(offset) * 0x1_0000_0000 + this.#view.getUint32(offset + 4);
     return first >> 5;
   }
 
@@ -324,8 +324,8 @@ class CborReader {
     if (length > this.#buf.length - this.#pos) throw this.#malformed("unexpected end of input");
   }
 
-  #malformed(what: string, cause?: unknown): TikvError {
-    const message = `Cannot decode ${this.#buf.length} bytes as a structured value: ${what}`;
+  #malformed(reason: string, cause?: unknown): TikvError {
+    const message = `Cannot decode ${this.#buf.length} bytes as a structured value: ${reason}`;
     return new TikvError("codec", message, cause === undefined ? {} : { cause });
   }
 }

@@ -73,11 +73,17 @@ export const ERRORS: Readonly<Record<string, ErrorConstructor>> = {
 };
 
 /** Swaps the bytes of each element on a big-endian CPU. */
-export function toLittleEndian(bytes: Uint8Array, size: number, isLittle: boolean = IS_LITTLE): Uint8Array {
-  if (isLittle || size === 1) return bytes;
+export function toLittleEndian(
+  bytes: Uint8Array,
+  size: number,
+  isLittleEndian: boolean = IS_LITTLE_ENDIAN,
+): Uint8Array {
+  if (isLittleEndian || size === 1) return bytes;
   const swapped = bytes.slice();
-  for (let at = 0; at < swapped.length; at += size) swapped.subarray(at, at + size).reverse();
+  for (let offset = 0; offset < swapped.length; offset += size) {
+    swapped.subarray(offset, offset + size).reverse();
+  }
   return swapped;
 }
 
-const IS_LITTLE = new Uint8Array(Uint16Array.of(1).buffer)[0] === 1;
+const IS_LITTLE_ENDIAN = new Uint8Array(Uint16Array.of(1).buffer)[0] === 1;

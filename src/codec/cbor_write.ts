@@ -26,7 +26,7 @@ class CborWriter {
   #depth = 0;
   /** The property path of the current value, indexed by depth, for error messages. */
   readonly #path: (string | number)[] = [];
-  readonly #starts = new Map<object, number>();
+  readonly #objectOffsets = new Map<object, number>();
   readonly #references: Reference[] = [];
 
   write(value: unknown): Uint8Array {
@@ -87,12 +87,12 @@ class CborWriter {
   }
 
   #object(value: object): void {
-    if (this.#starts.has(value)) {
+    if (this.#objectOffsets.has(value)) {
       this.#head(MAJOR.tag, TAG.reference);
       this.#references.push({ at: this.#pos, target: value });
       return;
     }
-    this.#starts.set(value, this.#pos);
+    this.#objectOffsets.set(value, this.#pos);
     if (++this.#depth > MAX_DEPTH) {
       throw new RangeError(`Cannot encode the value: it has more than ${MAX_DEPTH} levels`);
     }
@@ -139,13 +139,13 @@ class CborWriter {
     } else if (name === "Error" || value instanceof Error) {
       this.#error(value as Error);
     } else if (isExactBuiltIn(value, name)) {
-      this.#collection(value, name);
+      this.#builtInInstance(value, name);
     } else {
       throw this.#unsupportedError(value);
     }
   }
 
-  #collection(value: object, name: string): void {
+  #builtInInstance(value: object, name: string): void {
     switch (name) {
       case "Date": {
         const ms = Date.prototype.getTime.call(value);
@@ -243,15 +243,15 @@ class CborWriter {
 
   #reserve(length: number): void {
     if (this.#pos + length <= this.#buf.length) return;
-    const larger = new Uint8Array(Math.max(2 * this.#buf.length, this.#pos + length));
-    larger.set(this.#buf.subarray(0, this.#pos));
-    this.#buf = larger;
-    this.#view = new DataView(larger.buffer);
+    const grownBuffer = new Uint8Array(Math.max(2 * this.#buf.length, this.#pos + length));
+    grownBuffer.set(this.#buf.subarray(0, this.#pos));
+    this.#buf = grownBuffer;
+    this.#view = new DataView(grownBuffer.buffer);
   }
 
   /** Inserts a `shared` tag before each referenced object, and the object's index into each reference. */
   #withSharedTags(): Uint8Array {
-    const startOf = (target: object): number => this.#starts.get(target) ?? 0;
+    const startOf = (target: object): number => this.#objectOffsets.get(target) ?? 0;
     const targets = [...new Set(this.#references.map(({ target }) => target))]
       .sort((a, b) => startOf(a) - startOf(b));
     const indexes = new Map(targets.map((target, i) => [target, i]));

@@ -88,7 +88,7 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   /** Prepended to the keys in errors. */
   #outerPrefix: Uint8Array = EMPTY;
   readonly #mapKeys: KeyCoding<KeyOut<K>, KeyIn<K>> = {
-    encode: (key) => this.prefix.length === 0 ? this.#encodeRelativeKey(key) : this.encodeKeyBriefly(key),
+    encode: (key) => this.prefix.length === 0 ? this.#encodeRelativeKey(key) : this.encodeKeyPooled(key),
     // Copied, because the map still needs the encoded key for lookups.
     decode: (encoded) => this.#decodeRelativeKey(copyBytes(this.stripPrefix(encoded))),
   };
@@ -117,9 +117,9 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   }
 
   /** Like `encodeKey()`, into a pooled buffer for use during one call. */
-  encodeKeyBriefly(key: KeyIn<K>): Uint8Array {
-    const brief = this.#hasByteKeys && typeof key === "string" ? pooledBytes(this.prefix, key) : undefined;
-    return brief ?? pooledCopy(this.prefix, this.#encodeRelativeKey(key));
+  encodeKeyPooled(key: KeyIn<K>): Uint8Array {
+    const pooled = this.#hasByteKeys && typeof key === "string" ? pooledBytes(this.prefix, key) : undefined;
+    return pooled ?? pooledCopy(this.prefix, this.#encodeRelativeKey(key));
   }
 
   decodeKey(encoded: Uint8Array): KeyOut<K> {
@@ -142,15 +142,15 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   }
 
   /** Like `encodeValue()`, into a pooled buffer for use during one call. */
-  encodeValueBriefly(value: ValueIn<V>): Uint8Array {
+  encodeValuePooled(value: ValueIn<V>): Uint8Array {
     const encoded = this.borrowValue(value);
     return this.#hasByteValues && typeof value === "string" ? encoded : pooledCopy(EMPTY, encoded);
   }
 
   /** Encodes without a copy, for a consumer that copies synchronously. */
   borrowValue(value: ValueIn<V>): Uint8Array {
-    const brief = this.#hasByteValues && typeof value === "string" ? pooledBytes(EMPTY, value) : undefined;
-    return brief ?? this.#valueBytes(value);
+    const pooled = this.#hasByteValues && typeof value === "string" ? pooledBytes(EMPTY, value) : undefined;
+    return pooled ?? this.#valueBytes(value);
   }
 
   /** Returns a string value whose UTF-8 encoding can be deferred, or undefined for any other value. */
@@ -224,19 +224,19 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
    * must not be shared, and yields to the event loop periodically.
    */
   async decodeMap<T, U>(
-    found: KeyMap<T | undefined>,
+    storedEntries: KeyMap<T | undefined>,
     decode: (value: T, key: Uint8Array) => U,
     clock: Clock,
   ): Promise<ReadonlyKeyMap<U, KeyOut<K>>> {
-    const pace = new TimeSlicer(clock);
-    const { table, values } = entriesOf<unknown>(found);
+    const slicer = new TimeSlicer(clock);
+    const { table, values } = entriesOf<unknown>(storedEntries);
     for (let index = 0; index < values.length; index++) {
       const value = values[index];
       if (value === undefined) table.remove(index);
       else values[index] = decode(value as T, table.keys[index] ?? EMPTY);
-      if (pace.isExpired()) await pace.next();
+      if (slicer.isExpired()) await slicer.next();
     }
-    return new TypedKeyMap(this.#mapKeys, found as KeyMap<unknown> as KeyMap<U>);
+    return new TypedKeyMap(this.#mapKeys, storedEntries as KeyMap<unknown> as KeyMap<U>);
   }
 
   #decodeValue(encoded: Uint8Array): ValueOut<V> {

@@ -19,23 +19,23 @@ export type CountOf<V> = Extract<ValueOf<V>, bigint | number>;
 export function stepOf(by: unknown, encode: (value: never) => unknown): bigint | number {
   if (typeof by === "bigint" || (typeof by === "number" && Number.isFinite(by))) return by;
   if (by !== undefined) throw new TypeError(`Cannot increment by ${nameOf(by)}: expected a finite number`);
-  const [one, other] = [1n, 1].filter((kind) => canEncode(kind, encode));
-  if (one === undefined) {
+  const [step, secondStep] = [1n, 1].filter((candidate) => canEncode(candidate, encode));
+  if (step === undefined) {
     throw new TypeError(
       "Cannot increment: the values of this view are not numbers, " +
         'expected a view with a codec such as "uint64"',
     );
   }
-  if (other !== undefined) {
+  if (secondStep !== undefined) {
     throw new TypeError(
       "Cannot increment: the codec accepts both 1 and 1n, pass one of them as the second argument",
     );
   }
-  return one;
+  return step;
 }
 
 /** Adds `by` to a counter. A missing counter starts at zero. */
-export function countUp(value: unknown, by: bigint | number): bigint | number {
+export function addToCounter(value: unknown, by: bigint | number): bigint | number {
   if (value === undefined) return by;
   if (typeof value === "bigint" && typeof by === "bigint") return value + by;
   if (typeof value !== "number" || typeof by !== "number") {

@@ -82,10 +82,10 @@ export function v2Codec(mode: KeyMode, keyspaceId: number): ApiKeyCodec {
     );
   }
   const prefixValue = MODE_BYTE[mode] * 2 ** 24 + keyspaceId;
-  const prefix = fourBytes(prefixValue);
+  const prefix = encodePrefix(prefixValue);
   // The last keyspace would end at the next mode byte, and TiKV rejects such a range (`parse_range_mode` in
   // `components/api_version/src/api_v2.rs`), so its largest key is used as the end.
-  const end = keyspaceId === MAX_KEYSPACE_ID ? largestKey(prefix) : fourBytes(prefixValue + 1);
+  const end = keyspaceId === MAX_KEYSPACE_ID ? largestKey(prefix) : encodePrefix(prefixValue + 1);
 
   function encodeKey(key: Uint8Array): Uint8Array {
     return concatBytes(prefix, key);
@@ -130,9 +130,9 @@ export function v2Codec(mode: KeyMode, keyspaceId: number): ApiKeyCodec {
       } else if (isLast && (key.length === 0 || compareBytes(key, end) >= 0)) {
         keys.push(EMPTY);
       } else if (startsWith(key, prefix)) {
-        const inner = key.subarray(PREFIX_BYTES);
+        const userKey = key.subarray(PREFIX_BYTES);
         // Skips the keyspace's start key if an earlier boundary was already clamped to it.
-        if (inner.length > 0 || keys[0]?.length !== 0) keys.push(inner);
+        if (userKey.length > 0 || keys[0]?.length !== 0) keys.push(userKey);
       }
     });
     return keys;
@@ -199,7 +199,7 @@ function largestKey(prefix: Uint8Array): Uint8Array {
   return key;
 }
 
-function fourBytes(value: number): Uint8Array {
+function encodePrefix(value: number): Uint8Array {
   const bytes = new Uint8Array(PREFIX_BYTES);
   new DataView(bytes.buffer).setUint32(0, value);
   return bytes;

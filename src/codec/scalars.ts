@@ -78,17 +78,17 @@ export const boolean: KeyCodec<boolean> = Object.freeze({
 });
 
 /** Writes a double as 8 bytes that sort in numeric order. */
-export function setOrderedFloat64(view: DataView, at: number, value: number): void {
+export function setOrderedFloat64(view: DataView, offset: number, value: number): void {
   // Canonicalizes NaN, whose payload bits vary between engines, so that equal keys have equal bytes.
-  if (Number.isNaN(value)) view.setBigInt64(at, NAN_BITS);
-  else view.setFloat64(at, value);
-  const bits = view.getBigInt64(at);
-  view.setBigInt64(at, bits < 0n ? ~bits : bits ^ SIGN);
+  if (Number.isNaN(value)) view.setBigInt64(offset, NAN_BITS);
+  else view.setFloat64(offset, value);
+  const bits = view.getBigInt64(offset);
+  view.setBigInt64(offset, bits < 0n ? ~bits : bits ^ SIGN);
 }
 
 /** Reverses {@linkcode setOrderedFloat64}. */
-export function getOrderedFloat64(view: DataView, at: number): number {
-  const bits = view.getBigInt64(at);
+export function getOrderedFloat64(view: DataView, offset: number): number {
+  const bits = view.getBigInt64(offset);
   const scratch = new DataView(new ArrayBuffer(8));
   scratch.setBigInt64(0, bits < 0n ? bits ^ SIGN : ~bits);
   return scratch.getFloat64(0);

@@ -9,7 +9,7 @@ import { nameOf, utf8Decode, utf8Encode } from "../bytes/utf8.ts";
 import { checkNames } from "../config/checks.ts";
 import { TikvError } from "../errors.ts";
 import type { Codec } from "./codec.ts";
-import { type StandardSchema, synchronous, validate } from "./standard_schema.ts";
+import { assertSynchronous, type StandardSchema, validate } from "./standard_schema.ts";
 
 /** The versioning options of a schema codec. */
 export interface SchemaOptions<O> {
@@ -61,7 +61,7 @@ export function schemaCodec<I, O>(
     let value = format.decode(stored === 1 ? encoded : encoded.subarray(`v${stored}:`.length));
     yield value;
     for (const upgrade of upgrades.slice(stored - 1)) {
-      yield value = synchronous(upgrade(value as never), "An upgrade");
+      yield value = assertSynchronous(upgrade(value as never), "An upgrade");
     }
   }
 
@@ -95,7 +95,10 @@ export function schemaCodec<I, O>(
       );
     }
     if (downgrade === undefined) return encoded;
-    const previous = withVersion(version - 1, format.encode(synchronous(downgrade(value), "The downgrade")));
+    const previous = withVersion(
+      version - 1,
+      format.encode(assertSynchronous(downgrade(value), "The downgrade")),
+    );
     try {
       assertRoundTrip(previous, payload);
       return previous;

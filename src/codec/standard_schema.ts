@@ -33,9 +33,11 @@ export class ValidationError extends TypeError {
   /** Creates the error. */
   constructor(issues: readonly SchemaIssue[]) {
     const { path = [], message = "rejected" } = issues[0] ?? {};
-    const at = Array.from(path, (item) => String(typeof item === "object" ? item.key : item)).join(".");
-    const more = issues.length > 1 ? ` (and ${issues.length - 1} more)` : "";
-    super(`Invalid value${at && ` at ${JSON.stringify(at)}`}: ${message}${more}`);
+    const fieldPath = Array.from(path, (item) => String(typeof item === "object" ? item.key : item)).join(
+      ".",
+    );
+    const suffix = issues.length > 1 ? ` (and ${issues.length - 1} more)` : "";
+    super(`Invalid value${fieldPath && ` at ${JSON.stringify(fieldPath)}`}: ${message}${suffix}`);
     this.name = "ValidationError";
     Object.defineProperty(this, "issues", { value: issues });
   }
@@ -43,13 +45,13 @@ export class ValidationError extends TypeError {
 
 /** Returns the schema's output for a value, or throws a {@linkcode ValidationError}. */
 export function validate<O>(schema: StandardSchema<unknown, O>, value: unknown): O {
-  const result = synchronous(schema["~standard"].validate(value), "The schema");
+  const result = assertSynchronous(schema["~standard"].validate(value), "The schema");
   if (result.issues) throw new ValidationError(result.issues);
   return result.value;
 }
 
 /** Throws if a user's function returned a promise. */
-export function synchronous<T>(result: T | Promise<T>, source: string): T {
+export function assertSynchronous<T>(result: T | Promise<T>, source: string): T {
   if (!isPromise(result)) return result;
   // Suppresses an unhandled rejection; the error below is reported instead.
   result.then(undefined, () => {});

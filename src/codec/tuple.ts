@@ -74,7 +74,7 @@ function packItem(out: number[], item: unknown, depth: number): void {
       throw new RangeError(`Cannot encode the tuple: it is nested deeper than ${MAX_DEPTH}`);
     }
     out.push(NESTED);
-    for (const inner of item) packItem(out, inner, depth + 1);
+    for (const nestedItem of item) packItem(out, nestedItem, depth + 1);
     out.push(END);
   } else {
     throwUnsupported(item);
@@ -142,7 +142,7 @@ class TupleReader {
   }
 
   #item(depth: number): TupleItem {
-    const at = this.#pos;
+    const offset = this.#pos;
     const code = this.#byte();
     switch (code) {
       case NULL:
@@ -168,7 +168,7 @@ class TupleReader {
     }
     if (code >= ZERO && code <= ZERO + 8) return this.#integer(code - ZERO, 0);
     if (code < ZERO && code >= ZERO - 8) return -this.#integer(ZERO - code, 0xff);
-    throw this.#malformed(`type code 0x${code.toString(16)} at byte ${at}`);
+    throw this.#malformed(`type code 0x${code.toString(16)} at byte ${offset}`);
   }
 
   #nested(depth: number): TupleItem[] {
@@ -198,13 +198,13 @@ class TupleReader {
     if (end < 0) throw this.#malformed(`unterminated byte string at byte ${start}`);
     this.#pos = end + 1;
     if (escapes === 0) return copyBytes(this.#bytes.subarray(start, end));
-    const plain = new Uint8Array(end - start - escapes);
-    for (let from = start, to = 0; to < plain.length; from++, to++) {
+    const unescaped = new Uint8Array(end - start - escapes);
+    for (let from = start, to = 0; to < unescaped.length; from++, to++) {
       const byte = this.#bytes[from] as number;
-      plain[to] = byte;
+      unescaped[to] = byte;
       if (byte === END) from++;
     }
-    return plain;
+    return unescaped;
   }
 
   #bigLength(flip: number): number {
@@ -235,8 +235,8 @@ class TupleReader {
     return this.#bytes.subarray(start, this.#pos);
   }
 
-  #malformed(what: string): TikvError {
-    return new TikvError("codec", `Cannot decode a tuple of ${this.#bytes.length} bytes: ${what}`);
+  #malformed(reason: string): TikvError {
+    return new TikvError("codec", `Cannot decode a tuple of ${this.#bytes.length} bytes: ${reason}`);
   }
 }
 

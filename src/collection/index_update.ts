@@ -35,7 +35,7 @@ export class IndexUpdate {
   readonly #id: Uint8Array;
   readonly #desired: DerivedEntries;
   readonly #reads: ReadCache;
-  readonly #found = new Map<IndexSpec, IndexEntry[]>();
+  readonly #searchHits = new Map<IndexSpec, IndexEntry[]>();
   #searches: { readonly spec: IndexSpec; readonly old: StoredRecord }[] = [];
 
   constructor(txn: Transaction, layout: AnyLayout, { id, next, options }: RecordWrite) {
@@ -55,44 +55,48 @@ export class IndexUpdate {
 
   async load(): Promise<void> {
     for (const { spec, old } of this.#searches.splice(0)) {
-      this.#found.set(spec, await this.#search(spec, old));
+      this.#searchHits.set(spec, await this.#search(spec, old));
     }
     await this.#reads.load();
   }
 
   plan(current: Uint8Array | undefined): IndexChanges | undefined {
-    const [reads, { entries: desired, failures }] = [this.#reads, this.#desired];
+    const [reads, { entries: desiredEntries, failures }] = [this.#reads, this.#desired];
     const old = new StoredRecord(this.#layout, this.#id, current);
     // A record that predates an index must stay writable, so an index function may fail on the new value if it
     // also fails on the stored one.
     for (const { spec, error } of failures) {
       if (spec === undefined || !old.isDecodable || !old.fails(spec)) throw error;
     }
-    const derived = old.derived.entries;
+    const derivedEntries = old.derived.entries;
     // A plain codec returns the stored value unchanged, so non-unique entries are assumed present without a
     // read.
     const isAssumedPresent = this.#layout.isPlain && old.isDecodable &&
-      derived.every((entry) => !(entry.spec.isUnique || reads.isLoaded(entry.key)) || reads.has(entry));
-    const present = isAssumedPresent
-      ? derived
-      : [...old.candidates, ...[...this.#found.values()].flat()].filter((entry) => reads.has(entry));
-    const isPresent = (spec: IndexSpec): boolean => present.some((entry) => entry.spec === spec);
-    const added = desired.filter((entry) => !hasEntry(derived, entry) || !hasEntry(present, entry));
+      derivedEntries.every((entry) =>
+        !(entry.spec.isUnique || reads.isLoaded(entry.key)) || reads.has(entry)
+      );
+    const presentEntries = isAssumedPresent
+      ? derivedEntries
+      : [...old.candidates, ...[...this.#searchHits.values()].flat()].filter((entry) => reads.has(entry));
+    const hasPresentEntry = (spec: IndexSpec): boolean => presentEntries.some((entry) => entry.spec === spec);
+    const added = desiredEntries.filter((entry) =>
+      !hasEntry(derivedEntries, entry) || !hasEntry(presentEntries, entry)
+    );
     const conflicts = added.filter((entry) => entry.spec.isUnique && this.#ownerOf(entry) !== undefined);
     if (!reads.isComplete) return undefined;
     if (!isAssumedPresent) {
       // A missing derived entry suggests that another codec indexed the record, possibly also in indexes for
       // which the current codec yields no value.
-      const isOutdated = derived.some((entry) => !hasEntry(present, entry));
+      const isOutdated = derivedEntries.some((entry) => !hasEntry(presentEntries, entry));
       this.#searches = this.#layout.specs
-        .filter((spec) => !isPresent(spec) && !this.#found.has(spec))
+        .filter((spec) => !hasPresentEntry(spec) && !this.#searchHits.has(spec))
         .filter((spec) => isOutdated || old.hasCandidate(spec) || old.fails(spec) || old.isOpaque(spec))
         .map((spec) => ({ spec, old }));
       if (this.#searches.length > 0) return undefined;
     }
     for (const entry of conflicts) {
       // A duplicate that predates the index has no entry. It stays writable if it keeps the value.
-      if (!isPresent(entry.spec) && hasEntry(derived, entry)) continue;
+      if (!hasPresentEntry(entry.spec) && hasEntry(derivedEntries, entry)) continue;
       const owner = this.#ownerOf(entry);
       throw this.#layout.uniqueViolation(
         entry,
@@ -100,12 +104,16 @@ export class IndexUpdate {
       );
     }
     // Absent entries are deleted too, to force a write conflict with a concurrent reindex() that adds them.
-    const absent = isAssumedPresent ? [] : derived.filter(({ key }) => reads.get(key) === undefined);
+    const absentEntries = isAssumedPresent
+      ? []
+      : derivedEntries.filter(({ key }) => reads.get(key) === undefined);
     // If the index function fails on the new value, its unique value is unknown, so the old entry is kept.
     const isKept = ({ spec }: IndexEntry): boolean =>
       spec.isUnique && failures.some((failure) => failure.spec === spec);
     return {
-      removed: [...present, ...absent].filter((entry) => !hasEntry(desired, entry) && !isKept(entry)),
+      removed: [...presentEntries, ...absentEntries].filter((entry) =>
+        !hasEntry(desiredEntries, entry) && !isKept(entry)
+      ),
       added: added.filter((entry) => !conflicts.includes(entry)),
     };
   }
@@ -138,15 +146,15 @@ export class IndexUpdate {
       : isStrict
       ? STRICT_SEARCH_LIMIT
       : BEST_EFFORT_SEARCH_LIMIT;
-    const found: IndexEntry[] = [];
+    const hits: IndexEntry[] = [];
     let entries = 0;
     for await (const { key, value } of this.#reads.scan(layout.prefixOf(spec), limit + 1)) {
       entries++;
       // Skips entries left by a former unique index of the same name.
       const hit = value.length > 1 && !spec.isUnique ? undefined : layout.parseEntry(key, value);
-      if (hit !== undefined && equalBytes(hit.id, this.#id)) found.push({ spec, key, value });
+      if (hit !== undefined && equalBytes(hit.id, this.#id)) hits.push({ spec, key, value });
     }
-    if (entries <= limit || found.length > 0 || !isStrict) return found;
+    if (entries <= limit || hits.length > 0 || !isStrict) return hits;
     throw new TikvError(
       "misuse",
       `Cannot find the record in index "${spec.name}" of "${layout.name}": its value may predate the codec, and ` +

@@ -21,7 +21,7 @@ export class ReadCache {
   readonly #options: UpdateOptions | undefined;
   #cache = new KeyMap<Uint8Array | null>();
   #generation: bigint | undefined;
-  #missed = new KeySet();
+  #missedKeys = new KeySet();
 
   constructor(txn: Transaction, options?: UpdateOptions) {
     this.#txn = txn;
@@ -31,7 +31,7 @@ export class ReadCache {
 
   /** Whether there was no cache miss since the last `load()`. */
   get isComplete(): boolean {
-    return this.#missed.size === 0;
+    return this.#missedKeys.size === 0;
   }
 
   isLoaded(key: Uint8Array): boolean {
@@ -43,7 +43,7 @@ export class ReadCache {
     const write = this.#view.core.buffer.get(concatBytes(this.#view.prefix, key));
     if (write?.kind === "value") return copyBytes(write.value);
     if (write !== undefined && write.kind !== "lock-only") return undefined;
-    if (!this.isLoaded(key)) this.#missed.add(key);
+    if (!this.isLoaded(key)) this.#missedKeys.add(key);
     return this.#values.get(key) ?? undefined;
   }
 
@@ -54,30 +54,30 @@ export class ReadCache {
   }
 
   /** Reads the missed keys and `others`. A pessimistic transaction locks them. */
-  async load(others: readonly Uint8Array[] = []): Promise<void> {
-    for (const key of others) this.get(key);
+  async load(extraKeys: readonly Uint8Array[] = []): Promise<void> {
+    for (const key of extraKeys) this.get(key);
     if (this.isComplete) return;
-    const [keys, values] = [[...this.#missed], this.#values];
+    const [keys, values] = [[...this.#missedKeys], this.#values];
     const { waitMs: _, ...call } = this.#options ?? {};
-    const found = this.#txn.mode === "pessimistic"
+    const fetched = this.#txn.mode === "pessimistic"
       ? await this.#txn.batchGetForUpdate(keys, this.#options)
       : await this.#txn.batchGet(keys, call);
-    for (const key of keys) values.set(key, found.get(key) ?? null);
-    this.#missed = new KeySet();
+    for (const key of keys) values.set(key, fetched.get(key) ?? null);
+    this.#missedKeys = new KeySet();
   }
 
   /** Scans committed entries at the latest `forUpdateTs`, or else the snapshot. Bypasses the read set. */
   async *scan(prefix: Uint8Array, limit: number): AsyncIterable<Entry> {
-    const { core, core: { reads, locks, txn, defaults }, prefix: within } = this.#view;
+    const { core, core: { reads, locks, txn, defaults }, prefix: viewPrefix } = this.#view;
     const name = "txn.scan";
     const options = { signal: this.#options?.signal, timeoutMs: this.#options?.timeoutMs };
-    const range = toRange({ prefix: concatBytes(within, prefix) });
+    const range = toRange({ prefix: concatBytes(viewPrefix, prefix) });
     const source = locks.size > 0 && locks.forUpdateTs > reads.ts ? reads.atLocks() : reads.snapshot;
     const scan = { ...checkScanOptions(options), name, range, limit, isKeysOnly: false };
     const calls = pageCallsOf(txn.session, { name, options, defaults });
     for await (const page of source.scanPages(scan, calls)) {
       core.assertActive(name);
-      for (const { key, value } of page) yield { key: key.subarray(within.length), value };
+      for (const { key, value } of page) yield { key: key.subarray(viewPrefix.length), value };
     }
   }
 

@@ -86,9 +86,9 @@ class BoundIndex<K extends KeyCodec<unknown>, V extends Codec<unknown>>
   get(value: TupleItem, options?: CallOptions): Promise<Entry<KeyOut<K>, ValueOut<V>> | undefined> {
     return runComposed(this.#root, { name: `${this.#spec.name}.get`, parts: NESTED_CALLS }, async () => {
       const parts = copyTree(this.#parts(value));
-      const found = await this.#index.get(parts, options);
-      if (found === undefined) return undefined;
-      const [entry] = await this.#loadRecords([this.#hitOf({ key: parts, value: found })], options);
+      const stored = await this.#index.get(parts, options);
+      if (stored === undefined) return undefined;
+      const [entry] = await this.#loadRecords([this.#hitOf({ key: parts, value: stored })], options);
       return entry;
     });
   }
@@ -157,10 +157,10 @@ class BoundIndex<K extends KeyCodec<unknown>, V extends Codec<unknown>>
     options: CallOptions | undefined,
   ): Promise<Entry<KeyOut<K>, ValueOut<V>>[]> {
     const { coding } = this.#layout;
-    const found = await this.#root.batchGet(hits.map(({ id }) => this.#layout.keyOf(id)), options);
+    const stored = await this.#root.batchGet(hits.map(({ id }) => this.#layout.keyOf(id)), options);
     const entries: Entry<KeyOut<K>, ValueOut<V>>[] = [];
     for (const { id, indexKey } of hits) {
-      const encoded = found.get(this.#layout.keyOf(id));
+      const encoded = stored.get(this.#layout.keyOf(id));
       if (encoded === undefined) continue;
       const value = coding.decodeValue(encoded, id);
       if (this.#isCurrent({ id, indexKey }, value)) entries.push({ key: coding.decodeKey(id), value });

@@ -63,10 +63,10 @@ export async function migrate<K extends KeyCodec<unknown>, V extends Codec<unkno
 ): Promise<MigrateResult<KeyOut<K>>> {
   const { onProgress, ...job } = MIGRATE_OPTIONS.ofCall(options as MigrateOptions);
   let result = ZERO_TOTALS;
-  const first: SkippedRecord<KeyOut<K>>[] = [];
+  const firstSkipped: SkippedRecord<KeyOut<K>>[] = [];
   for await (const { page, totals, cursor } of repair(layout, client, { ...job, rewrites: true })) {
     const skipped = skippedOf(layout, page);
-    first.push(...skipped.slice(0, MAX_SKIPPED - first.length));
+    firstSkipped.push(...skipped.slice(0, MAX_SKIPPED - firstSkipped.length));
     result = totals;
     await onProgress?.({ ...totals, skipped, cursor });
   }
@@ -75,7 +75,7 @@ export async function migrate<K extends KeyCodec<unknown>, V extends Codec<unkno
       `Some records of "${layout.name}" cannot be migrated; migrate() returns them in "skipped"`,
     );
   }
-  return { ...result, skipped: first };
+  return { ...result, skipped: firstSkipped };
 }
 
 type Totals = Omit<MigrateResult, "skipped">;
@@ -92,7 +92,7 @@ async function* repair(
     internalsOf(client).warn(
       `The dry run of "${layout.name}" has too many new unique values to find all duplicates among them`,
     );
-  const reserved = dryRun ? new Reservations(onFull) : undefined;
+  const reservations = dryRun ? new Reservations(onFull) : undefined;
   // `isReverse` only tags the cursor, so that a real run rejects the cursor of a dry run.
   const range = toRange({ prefix: concatBytes(toBytes(within), layout.prefix) });
   const scope = { range, isReverse: dryRun };
@@ -100,12 +100,12 @@ async function* repair(
   const passes = [[layout.prefix, repairRecords], [layout.indexPrefix, removeStale]] as const;
   let totals = ZERO_TOTALS;
 
-  const run = (step: typeof repairRecords, keys: readonly Uint8Array[]): Promise<PageResult> =>
+  const runBatch = (step: typeof repairRecords, keys: readonly Uint8Array[]): Promise<PageResult> =>
     client.transaction(async (root) => {
       const txn = root.sub(within, BYTES);
-      const before = dryRun ? txn.savepoint() : undefined;
-      const page = await step({ layout: new Layout(layout, txn), txn, rewrites, reserved }, keys);
-      if (before !== undefined) txn.rollbackTo(before);
+      const savepoint = dryRun ? txn.savepoint() : undefined;
+      const page = await step({ layout: new Layout(layout, txn), txn, rewrites, reservations }, keys);
+      if (savepoint !== undefined) txn.rollbackTo(savepoint);
       else if (page.changed.length > 0) await txn.lock(page.changed);
       return page;
     }, {
@@ -122,18 +122,18 @@ async function* repair(
     do {
       // Each page has its own snapshot, because the job may outlast the GC life time.
       const view = (await client.snapshot(call)).sub(within, BYTES);
-      const all = await view.scanKeys({ prefix }, { ...call, limit: PAGE_KEYS, after }).toArray();
-      after = all.length < PAGE_KEYS ? undefined : all.at(-1);
-      const parts = [all];
-      for (let keys = parts.pop(); keys?.[0] !== undefined; keys = parts.pop()) {
+      const pageKeys = await view.scanKeys({ prefix }, { ...call, limit: PAGE_KEYS, after }).toArray();
+      after = pageKeys.length < PAGE_KEYS ? undefined : pageKeys.at(-1);
+      const pendingBatches = [pageKeys];
+      for (let keys = pendingBatches.pop(); keys?.[0] !== undefined; keys = pendingBatches.pop()) {
         let page = new PageResult();
         try {
-          page = await run(step, keys);
+          page = await runBatch(step, keys);
         } catch (error) {
           const isTooLarge = kindOf(error) === "too-large";
           if (keys.length > 1 && (isTooLarge || (TikvError.is(error) && error.retry === "transaction"))) {
             // Under steady writes a retry of the whole page would conflict on another record each time.
-            parts.push(keys.slice(keys.length >> 1), keys.slice(0, keys.length >> 1));
+            pendingBatches.push(keys.slice(keys.length >> 1), keys.slice(0, keys.length >> 1));
             continue;
           }
           if (!isTooLarge || step !== repairRecords) throw error;
@@ -141,7 +141,7 @@ async function* repair(
           const id = keys[0].subarray(prefix.length);
           page.problems.push({ id, index: undefined, reason: String(error) });
         }
-        for (const entry of page.added) reserved?.add(entry);
+        for (const entry of page.added) reservations?.add(entry);
         totals = {
           entries: totals.entries + page.entries,
           rewritten: totals.rewritten + page.rewritten,

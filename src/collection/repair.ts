@@ -17,11 +17,11 @@ export interface RepairContext {
   /** Whether to re-encode each record with the current codec. */
   readonly rewrites: boolean;
   /** Set only in a dry run. */
-  readonly reserved: Reservations | undefined;
+  readonly reservations: Reservations | undefined;
 }
 
 /** A record that could not be indexed or rewritten. */
-export interface Problem {
+export interface RecordFailure {
   readonly id: Uint8Array;
   readonly index: string | undefined;
   readonly reason: string;
@@ -34,7 +34,7 @@ export class PageResult {
   rewritten = 0;
   removed = 0;
   readonly added: IndexEntry[] = [];
-  readonly problems: Problem[] = [];
+  readonly problems: RecordFailure[] = [];
   /** The keys of the records whose index entries changed. */
   readonly changed: Uint8Array[] = [];
 }
@@ -44,14 +44,14 @@ export class PageResult {
  * transaction.
  */
 export async function repairRecords(
-  { layout, txn, rewrites, reserved }: RepairContext,
+  { layout, txn, rewrites, reservations }: RepairContext,
   keys: readonly Uint8Array[],
 ): Promise<PageResult> {
   const reads = new ReadCache(txn);
   const page = new PageResult();
   const isFree = (entry: IndexEntry): boolean => {
     const value = reads.get(entry.key);
-    if (reserved?.isOwner(entry) === false) return false;
+    if (reservations?.isOwner(entry) === false) return false;
     if (value === undefined || !entry.spec.isUnique || reads.has(entry)) return true;
     const id = layout.recordIdOf(entry.spec, [], value);
     const owner = new StoredRecord(layout, id, reads.get(layout.keyOf(id)));
@@ -88,7 +88,7 @@ export async function repairRecords(
     for (const { spec, error } of target.failures) {
       page.problems.push({ id, index: spec?.name, reason: reasonOf(error) });
     }
-    const changes = page.added.length + page.removed;
+    const changeCount = page.added.length + page.removed;
     for (const entry of target.entries) {
       if (!reads.has(entry)) {
         if (!isFree(entry)) {
@@ -99,37 +99,39 @@ export async function repairRecords(
         txn.put(entry.key, entry.value);
         page.added.push(entry);
       }
-      for (const other of old.candidates) {
-        if (other.spec !== entry.spec || equalBytes(other.key, entry.key) || !reads.has(other)) continue;
-        txn.delete(other.key);
+      for (const candidate of old.candidates) {
+        if (candidate.spec !== entry.spec || equalBytes(candidate.key, entry.key) || !reads.has(candidate)) {
+          continue;
+        }
+        txn.delete(candidate.key);
         page.removed++;
       }
     }
-    if (page.added.length + page.removed > changes) page.changed.push(key);
+    if (page.added.length + page.removed > changeCount) page.changed.push(key);
   }
   // A dry run rolls these deletes back, so `removeStale()` would count them a second time.
-  if (reserved !== undefined) page.removed = 0;
+  if (reservations !== undefined) page.removed = 0;
   return page;
 }
 
 /** Deletes index entries whose record is missing or no longer has the value. */
 export async function removeStale(
-  { layout, txn, reserved }: RepairContext,
+  { layout, txn, reservations }: RepairContext,
   keys: readonly Uint8Array[],
 ): Promise<PageResult> {
   const reads = new ReadCache(txn);
   const page = new PageResult();
   await reads.load(keys);
-  const found = keys.flatMap((key) => {
+  const parsedEntries = keys.flatMap((key) => {
     const value = reads.get(key);
     return value === undefined ? [] : [{ key, hit: layout.parseEntry(key, value) }];
   });
-  await reads.load(found.flatMap(({ hit }) => hit === undefined ? [] : [layout.keyOf(hit.id)]));
-  const stale: { key: Uint8Array; owner?: Uint8Array; successor?: IndexEntry | undefined }[] = [];
-  for (const { key, hit } of found) {
+  await reads.load(parsedEntries.flatMap(({ hit }) => hit === undefined ? [] : [layout.keyOf(hit.id)]));
+  const staleEntries: { key: Uint8Array; owner?: Uint8Array; successor?: IndexEntry | undefined }[] = [];
+  for (const { key, hit } of parsedEntries) {
     const encoded = hit && reads.get(layout.keyOf(hit.id));
     if (hit === undefined || encoded === undefined) {
-      stale.push({ key });
+      staleEntries.push({ key });
       continue;
     }
     const { spec, id } = hit;
@@ -140,13 +142,19 @@ export async function removeStale(
       failure.spec === undefined || (failure.spec === spec && spec.isUnique)
     );
     if (isUnknown || hasEntry(entries, { key })) continue;
-    stale.push({ key, owner: layout.keyOf(id), successor: entries.find((entry) => entry.spec === spec) });
+    staleEntries.push({
+      key,
+      owner: layout.keyOf(id),
+      successor: entries.find((entry) => entry.spec === spec),
+    });
   }
-  await reads.load(stale.flatMap(({ successor }) => successor === undefined ? [] : [successor.key]));
-  for (const { key, owner, successor } of stale) {
+  await reads.load(staleEntries.flatMap(({ successor }) => successor === undefined ? [] : [successor.key]));
+  for (const { key, owner, successor } of staleEntries) {
     if (successor !== undefined && !reads.has(successor)) {
       // A dry run has rolled its successors back, so it relies on the reservations instead.
-      if (reserved === undefined || (successor.spec.isUnique && reserved.isOwner(successor) !== true)) {
+      if (
+        reservations === undefined || (successor.spec.isUnique && reservations.isOwner(successor) !== true)
+      ) {
         continue;
       }
     }
@@ -170,10 +178,10 @@ function reencode(
     const next = coding.encodeValue(value);
     // Re-encoding with a plain codec gains nothing, and could round numbers written by another language.
     if (isPlain || equalBytes(next, encoded)) return {};
-    const restored = decode(next);
+    const decodedAgain = decode(next);
     // A randomized encoding, such as encryption, never reproduces its bytes, so the values are compared.
-    const isStable = equalBytes(coding.encodeValue(restored), next) ||
-      equalBytes(writeCbor(restored), writeCbor(value));
+    const isStable = equalBytes(coding.encodeValue(decodedAgain), next) ||
+      equalBytes(writeCbor(decodedAgain), writeCbor(value));
     return isStable ? { next } : { error: "The codec changes the value on each rewrite" };
   } catch (error) {
     return { error: reasonOf(error) };
@@ -182,11 +190,11 @@ function reencode(
 
 /** Drops, and reports as failures, entries that differ between two decodings, as with a random default. */
 function deterministicEntries(first: DerivedEntries, second: DerivedEntries): DerivedEntries {
-  const unstable = first.entries.filter((entry) => !hasEntry(second.entries, entry));
+  const unstableEntries = first.entries.filter((entry) => !hasEntry(second.entries, entry));
   const error = "The indexed value differs on each read; migrate() stores one";
   return {
-    entries: first.entries.filter((entry) => !unstable.includes(entry)),
-    failures: [...first.failures, ...unstable.map(({ spec }) => ({ spec, error }))],
+    entries: first.entries.filter((entry) => !unstableEntries.includes(entry)),
+    failures: [...first.failures, ...unstableEntries.map(({ spec }) => ({ spec, error }))],
   };
 }
 

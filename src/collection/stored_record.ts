@@ -22,7 +22,7 @@ export class StoredRecord {
   /**
    * The entries of the value before validation; undefined if the bytes cannot be parsed without the codec.
    */
-  #earlier: IndexEntry[] | undefined;
+  #unvalidatedEntries: IndexEntry[] | undefined;
 
   constructor(layout: AnyLayout, id: Uint8Array, encoded: Uint8Array | undefined) {
     this.#layout = layout;
@@ -32,14 +32,17 @@ export class StoredRecord {
     if (encoded !== undefined && layout.specs.length > 0 && !(layout.isPlain && this.isDecodable)) {
       try {
         for (const form of layout.versioning?.formsOf(encoded) ?? [json().decode(encoded)]) {
-          (this.#earlier ??= []).push(...layout.deriveFromValue(id, form).entries);
+          (this.#unvalidatedEntries ??= []).push(...layout.deriveFromValue(id, form).entries);
         }
       } catch {
         // The bytes are not JSON, or an upgrade failed: there are no further forms.
       }
     }
     const { entries } = this.derived;
-    this.candidates = [...entries, ...(this.#earlier ?? []).filter((entry) => !hasEntry(entries, entry))];
+    this.candidates = [
+      ...entries,
+      ...(this.#unvalidatedEntries ?? []).filter((entry) => !hasEntry(entries, entry)),
+    ];
   }
 
   hasCandidate(spec: IndexSpec): boolean {
@@ -57,17 +60,17 @@ export class StoredRecord {
    */
   isOpaque(spec: IndexSpec): boolean {
     const { versioning, isPlain, coding } = this.#layout;
-    if (this.#encoded === undefined || (versioning !== undefined && this.#earlier !== undefined)) {
+    if (this.#encoded === undefined || (versioning !== undefined && this.#unvalidatedEntries !== undefined)) {
       return false;
     }
     if (!this.isDecodable) return true;
     const entry = this.derived.entries.find((entry) => entry.spec === spec);
-    if (isPlain || (entry !== undefined && hasEntry(this.#earlier ?? [], entry))) return false;
+    if (isPlain || (entry !== undefined && hasEntry(this.#unvalidatedEntries ?? [], entry))) return false;
     try {
       const value = coding.values.decode(copyBytes(this.#encoded));
-      const again = coding.encodeValue(value);
+      const reencoded = coding.encodeValue(value);
       // A randomized encoding, such as encryption, never reproduces its bytes.
-      return !equalBytes(again, this.#encoded) && equalBytes(again, coding.encodeValue(value));
+      return !equalBytes(reencoded, this.#encoded) && equalBytes(reencoded, coding.encodeValue(value));
     } catch {
       return true;
     }

@@ -92,8 +92,10 @@ export class BoundWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
       if (value === undefined) return decode();
       const next = coding.encodeValue(value);
       let hasChanged = false;
-      const precondition = (now: Uint8Array | undefined): boolean => {
-        hasChanged = now === undefined || current === undefined ? now !== current : !equalBytes(now, current);
+      const precondition = (latest: Uint8Array | undefined): boolean => {
+        hasChanged = latest === undefined || current === undefined
+          ? latest !== current
+          : !equalBytes(latest, current);
         return !hasChanged;
       };
       await this.#write({ id, next, precondition, isRead: true, options });
@@ -119,30 +121,30 @@ export class BoundWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
       const { core, prefix } = viewInternalsOf(txn);
       return core.guard(concatBytes(prefix, key), (stored) => layout.assertNotNewer(stored, id));
     }
-    const indexes = new IndexUpdate(txn, layout, write);
-    if (!isRead) await indexes.prefetch();
+    const indexUpdate = new IndexUpdate(txn, layout, write);
+    if (!isRead) await indexUpdate.prefetch();
     for (;;) {
       let isDone = true;
       // The callback is synchronous, so concurrent calls of this transaction cannot interleave with it.
       await txn.update(key, (current) => {
         if (precondition?.(current) === false) return undefined;
         if (current !== undefined) layout.assertNotNewer(current, id);
-        const changes = indexes.plan(current);
+        const changes = indexUpdate.plan(current);
         isDone = changes !== undefined;
         if (changes === undefined) return undefined;
-        const before = txn.savepoint();
+        const savepoint = txn.savepoint();
         try {
-          indexes.apply(changes);
+          indexUpdate.apply(changes);
           if (next === undefined) txn.delete(key);
           else txn.put(key, next);
         } catch (error) {
-          txn.rollbackTo(before);
+          txn.rollbackTo(savepoint);
           throw error;
         }
         return undefined;
       }, options);
       if (isDone) return;
-      await indexes.load();
+      await indexUpdate.load();
     }
   }
 }

@@ -95,7 +95,7 @@ export class TypedReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
   get(key: KeyIn<K>, options?: CallOptions): Promise<ValueOut<V> | undefined> {
     const name = this.#source.names.get;
     return this.#call(name, async () => {
-      const found = await this.#source.get(this.#coding.encodeKeyBriefly(key), name, options);
+      const found = await this.#source.get(this.#coding.encodeKeyPooled(key), name, options);
       return found === undefined ? undefined : this.#coding.decodeValueOf(bytesOf(found), key);
     });
   }
@@ -104,7 +104,7 @@ export class TypedReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
     const name = this.#source.names.has;
     return this.#call(
       name,
-      async () => await this.#source.get(this.#coding.encodeKeyBriefly(key), name, options) !== undefined,
+      async () => await this.#source.get(this.#coding.encodeKeyPooled(key), name, options) !== undefined,
     );
   }
 
@@ -114,7 +114,7 @@ export class TypedReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
     return this.#call(source.names.batchGet, async () => {
       const found = await source.batchGet(
         iterable(keys, "keys"),
-        (key) => coding.encodeKeyBriefly(key),
+        (key) => coding.encodeKeyPooled(key),
         options,
       );
       return await coding.decodeMap(found, (one, key) => coding.decodeValue(bytesOf(one), key), source.clock);

@@ -33,7 +33,7 @@ export async function getDirectly<K extends KeyCodec<unknown>, V extends Codec<u
 ): Promise<ValueOut<V> | undefined> {
   const { session, session: { routing }, defaults } = scope;
   const sender = routing.sender as RegionSender;
-  const key = coding.encodeKeyBriefly(inputKey);
+  const key = coding.encodeKeyPooled(inputKey);
   checkCallOptions(options);
   assertKeySize(session.settings, key);
   let value: Uint8Array | undefined;

@@ -29,7 +29,7 @@ export class ViewEncoder<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
 
   /** Encodes a key into a short-lived buffer that must not outlive the call. */
   briefKey(key: KeyIn<K>): Uint8Array {
-    return assertKeySize(this.#scope.session.settings, this.#coding.encodeKeyBriefly(key));
+    return assertKeySize(this.#scope.session.settings, this.#coding.encodeKeyPooled(key));
   }
 
   keys(keys: Iterable<KeyIn<K>>): EncodedItems<Uint8Array> {
@@ -41,8 +41,8 @@ export class ViewEncoder<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
     const coding = this.#coding;
     const entry = {
       ...EMPTY_ENTRY,
-      key: coding.encodeKeyBriefly(key),
-      value: coding.encodeValueBriefly(value),
+      key: coding.encodeKeyPooled(key),
+      value: coding.encodeValuePooled(value),
       ttl,
     };
     assertEntrySize(this.#scope, entry.key, entry.value);

@@ -16,7 +16,7 @@ import {
   type ValueOut,
   type ViewCodecs,
 } from "../codec/coding.ts";
-import { type Changed, type CountOf, countUp, stepOf } from "../codec/counter.ts";
+import { addToCounter, type Changed, type CountOf, stepOf } from "../codec/counter.ts";
 import { isVersioned } from "../codec/schema_codec.ts";
 import { checkCallOptions, checkNames, namesOf } from "../config/checks.ts";
 import { kindOf } from "../errors.ts";
@@ -142,7 +142,7 @@ class AtomicView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends 
   async increment(key: KeyIn<K>, by?: CountOf<V>, options?: PutOptions): Promise<CountOf<V>> {
     const ttl = checkPutOptions(options, this.#scope.ttl);
     const step = stepOf(by, (value) => this.#coding.encodeValue(value));
-    const change = (value: ValueOut<V> | undefined): ValueIn<V> => countUp(value, step) as ValueIn<V>;
+    const change = (value: ValueOut<V> | undefined): ValueIn<V> => addToCounter(value, step) as ValueIn<V>;
     return await this.#change("raw.increment", { key, ttl, change }, options) as CountOf<V>;
   }
 

@@ -175,7 +175,7 @@ class SnapshotView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extend
     key: KeyIn<K>,
     options?: CallOptions,
   ): Promise<VersionedValue<ValueOut<V>> | undefined> {
-    const encoded = this.#coding.encodeKeyBriefly(key);
+    const encoded = this.#coding.encodeKeyPooled(key);
     const found = await this.#source.get(encoded, "snapshot.getVersioned", options, WITH_COMMIT_TS);
     return found === undefined ? undefined : versioned(this.#coding.decodeValueOf(found.value, key), found);
   }
@@ -184,7 +184,7 @@ class SnapshotView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extend
     keys: Iterable<KeyIn<K>>,
     options?: CallOptions,
   ): Promise<ReadonlyKeyMap<VersionedValue<ValueOut<V>>, KeyOut<K>>> {
-    const encode = (key: KeyIn<K>): Uint8Array => this.#coding.encodeKeyBriefly(key);
+    const encode = (key: KeyIn<K>): Uint8Array => this.#coding.encodeKeyPooled(key);
     const found = await this.#source.batchGet(iterable(keys, "keys"), encode, options, WITH_COMMIT_TS);
     return await this.#coding.decodeMap(
       found,

@@ -20,7 +20,7 @@ import {
   type ViewRange,
 } from "../../codec/coding.ts";
 import { checkBoolean, checkCallOptions, checkNames, checkNumber, namesOf } from "../../config/checks.ts";
-import { type Changed, type CountOf, countUp, stepOf } from "../../codec/counter.ts";
+import { addToCounter, type Changed, type CountOf, stepOf } from "../../codec/counter.ts";
 import { isVersioned } from "../../codec/schema_codec.ts";
 import { checkScanOptions, remainingRange } from "../../plan/scan_options.ts";
 import { TypedReader } from "../../plan/typed_reader.ts";
@@ -276,7 +276,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
   increment(key: KeyIn<K>, by?: CountOf<V>, options?: UpdateOptions): Promise<CountOf<V>> {
     const change = (value: ValueOut<V> | undefined): ValueIn<V> => {
       const step = stepOf(by, (value) => this.#coding.encodeValue(value));
-      return countUp(value, step) as ValueIn<V>;
+      return addToCounter(value, step) as ValueIn<V>;
     };
     return this.#update("txn.increment", { key, change, options }) as Promise<CountOf<V>>;
   }
@@ -496,7 +496,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
 
   /** Encodes into a short-lived buffer, for keys that the write buffer copies. */
   #briefKeyOf(key: KeyIn<K>): Uint8Array {
-    return assertKeySize(this.#core.txn.session.settings, this.#coding.encodeKeyBriefly(key), "txn");
+    return assertKeySize(this.#core.txn.session.settings, this.#coding.encodeKeyPooled(key), "txn");
   }
 
   #valuesOf(found: KeyMap<Uint8Array>): Promise<ReadonlyKeyMap<ValueOut<V>, KeyOut<K>>> {
