@@ -108,7 +108,7 @@ async function runOnCluster(
   isolation: TransactionIsolation,
   count: number,
 ): Promise<CheckerResults> {
-  const connectOptions = { mode: "txn", apiVersion: cluster.spec.apiVersion === "v2" ? 2 : 1 } as const;
+  const connectOptions = { dataMode: "txn", apiVersion: cluster.spec.apiVersion === "v2" ? 2 : 1 } as const;
   const { split, merge, moveLeader } = clusterControl(cluster.pdAddresses, connectOptions);
   assert.ok(split && merge && moveLeader);
   await using client = await connect(cluster.pdAddresses, { ...connectOptions, timeoutMs: 60_000 });

@@ -30,7 +30,7 @@ if (folder) {
 
 async function runOnCluster(folder: string, { isControl }: { isControl: boolean }): Promise<string[]> {
   const cluster = new LocalCluster(folder);
-  const options = { mode: "txn", apiVersion: cluster.spec.apiVersion === "v2" ? 2 : 1 } as const;
+  const options = { dataMode: "txn", apiVersion: cluster.spec.apiVersion === "v2" ? 2 : 1 } as const;
   const { split, merge, moveLeader } = clusterControl(cluster.pdAddresses, options);
   assert.ok(split && merge && moveLeader);
   const random = new SeededRandom(Number(env.TIKV_SEED ?? 1));

@@ -38,7 +38,7 @@ async function startFixture(stack: AsyncDisposableStack): Promise<Fixture> {
   if (FOLDER !== undefined) {
     const cluster = new LocalCluster(FOLDER);
     const { pdAddresses: addresses, spec: { apiVersion } } = cluster;
-    const options = { apiVersion, mode: "txn" } as const;
+    const options = { apiVersion, dataMode: "txn" } as const;
     const control = { ...clusterControl(addresses, options), ...await processControl(cluster, options) };
     return { addresses, apiVersion, control };
   }
