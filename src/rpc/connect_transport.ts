@@ -58,11 +58,11 @@ export function createConnectTransport(
       method: DescMethodUnary<I, O>,
       signal: AbortSignal | undefined,
       timeoutMs: number | undefined,
-      sent: HeadersInit | undefined,
+      requestHeader: HeadersInit | undefined,
       input: MessageInitShape<I>,
     ): Promise<UnaryResponse<I, O>> {
       const target = endpoint();
-      const wire = wireOptions(signal, timeoutMs, sent);
+      const wire = wireOptions(signal, timeoutMs, requestHeader);
       const reply = await transport.unary(target, pathOf(method), encode(method.input, input), wire);
       let header: Headers | undefined;
       let trailer: Headers | undefined;
@@ -119,7 +119,7 @@ class StreamCall<I extends DescMessage, O extends DescMessage> {
   #end: { readonly error?: unknown } | undefined;
   #stopInput: (() => void) | undefined;
   #onDrain: (() => void) | undefined;
-  #reader: (() => void) | undefined;
+  #wakeReader: (() => void) | undefined;
 
   constructor(
     transport: Transport,
@@ -132,10 +132,10 @@ class StreamCall<I extends DescMessage, O extends DescMessage> {
     this.#target = target;
     this.#deadline = options.deadline;
     this.#maxQueuedBytes = maxQueuedBytes;
-    const opened = Promise.withResolvers<StreamResponse<I, O>>();
-    this.response = opened.promise;
+    const responseResolvers = Promise.withResolvers<StreamResponse<I, O>>();
+    this.response = responseResolvers.promise;
     const open = (headers: Metadata): void =>
-      opened.resolve({
+      responseResolvers.resolve({
         stream: true,
         service: method.parent,
         method,
@@ -154,7 +154,7 @@ class StreamCall<I extends DescMessage, O extends DescMessage> {
         const error = this.#errorOf(status);
         for (const [name, value] of Object.entries(status.trailers)) this.#trailer.append(name, value);
         if (error === undefined) open({});
-        else opened.reject(error);
+        else responseResolvers.reject(error);
         this.#close(error === undefined ? {} : { error });
       },
     }, options);
@@ -187,13 +187,13 @@ class StreamCall<I extends DescMessage, O extends DescMessage> {
     if (this.#end !== undefined) return;
     this.#queuedBytes += bytes.length;
     if (this.#queuedBytes > this.#maxQueuedBytes) {
-      const what =
+      const detail =
         `${this.#queuedBytes} bytes are queued for the reader, ${this.#maxQueuedBytes} are allowed`;
-      return this.#fail(new TikvError("overloaded", `Cannot read ${this.#method.name}: ${what}`));
+      return this.#fail(new TikvError("overloaded", `Cannot read ${this.#method.name}: ${detail}`));
     }
     // Copy, because a queued view would retain its whole receive buffer.
     this.#queue.push(bytes.slice());
-    this.#reader?.();
+    this.#wakeReader?.();
   }
 
   #errorOf(status: WireStatus): unknown {
@@ -212,18 +212,18 @@ class StreamCall<I extends DescMessage, O extends DescMessage> {
     if (this.#end !== undefined) return;
     this.#end = end;
     this.#stopInput?.();
-    this.#reader?.();
+    this.#wakeReader?.();
   }
 
   #iterator(): AsyncIterator<MessageShape<O>, undefined> {
-    const finished = { done: true, value: undefined } as const;
+    const doneResult = { done: true, value: undefined } as const;
     return {
       next: async () => {
         while (this.#queue.length === 0) {
           if (this.#end?.error !== undefined) throw this.#end.error;
-          if (this.#end !== undefined) return finished;
+          if (this.#end !== undefined) return doneResult;
           await new Promise<void>((resolve) => {
-            this.#reader = resolve;
+            this.#wakeReader = resolve;
           });
         }
         const bytes = this.#queue.shift() as Uint8Array;
@@ -242,7 +242,7 @@ class StreamCall<I extends DescMessage, O extends DescMessage> {
         if (isOpen) {
           this.#wire.cancel(new TikvError("connection", `The reader of ${this.#method.name} was closed`));
         }
-        return Promise.resolve(finished);
+        return Promise.resolve(doneResult);
       },
     };
   }
@@ -256,12 +256,12 @@ function encode<I extends DescMessage>(desc: I, input: MessageInitShape<I>): Uin
   return toBinary(desc, create(desc, input));
 }
 
-function decode<O extends DescMessage>(desc: O, bytes: Uint8Array, from: Endpoint): MessageShape<O> {
+function decode<O extends DescMessage>(desc: O, bytes: Uint8Array, endpoint: Endpoint): MessageShape<O> {
   try {
     return fromBinary(desc, bytes);
   } catch (cause) {
-    const what = `${bytes.length} bytes from ${from.address} are not a valid ${desc.typeName}`;
-    throw new TikvError("protocol", `Cannot decode the response: ${what}`, { cause });
+    const detail = `${bytes.length} bytes from ${endpoint.address} are not a valid ${desc.typeName}`;
+    throw new TikvError("protocol", `Cannot decode the response: ${detail}`, { cause });
   }
 }
 

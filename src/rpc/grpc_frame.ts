@@ -54,7 +54,7 @@ export class FrameDecoder {
   #body: Uint8Array | undefined;
   #bodyBytes = 0;
   // The sink and remaining length of an oversized message.
-  #takeLarge: ((chunk: Uint8Array) => void) | undefined;
+  #largeSink: ((chunk: Uint8Array) => void) | undefined;
   #largeBytesLeft = 0;
 
   /**
@@ -84,8 +84,8 @@ export class FrameDecoder {
     let offset = 0;
     const end = chunk.byteLength;
     while (offset < end) {
-      if (this.#takeLarge !== undefined) {
-        offset = this.#passOn(this.#takeLarge, chunk, offset);
+      if (this.#largeSink !== undefined) {
+        offset = this.#forwardToSink(this.#largeSink, chunk, offset);
         continue;
       }
       if (this.#body !== undefined) {
@@ -103,7 +103,7 @@ export class FrameDecoder {
         this.#headerBytes = 0;
       }
       if (length > this.#maxMessageBytes && !this.#isCompressed) {
-        this.#takeLarge = this.#onLarge?.(length);
+        this.#largeSink = this.#onLarge?.(length);
         this.#largeBytesLeft = length;
       } else if (end - offset >= length) {
         this.#deliver(chunk.subarray(offset, offset + length));
@@ -117,7 +117,7 @@ export class FrameDecoder {
 
   /** Throws a {@linkcode TikvError} if the stream ended inside a frame. */
   finish(): void {
-    if (this.#takeLarge !== undefined) {
+    if (this.#largeSink !== undefined) {
       throw new TikvError(
         "protocol",
         `Cannot read the message: the stream ended with ${this.#largeBytesLeft} bytes to come`,
@@ -135,42 +135,42 @@ export class FrameDecoder {
     }
   }
 
-  get #maxWholeBytes(): number {
+  get #maxBufferedBytes(): number {
     return this.#maxMessageBytes + (this.#onLarge === undefined ? 0 : LARGE_COMPRESSED_BYTES);
   }
 
   #deliver(body: Uint8Array): void {
     if (!this.#isCompressed || this.#gzip === undefined) return this.#onMessage(body);
-    const message = this.#gzip.decompress(body, this.#maxWholeBytes);
+    const message = this.#gzip.decompress(body, this.#maxBufferedBytes);
     if (message.length > this.#maxMessageBytes) this.#onLarge?.(message.length)(message);
     else this.#onMessage(message);
   }
 
   #fillHeader(chunk: Uint8Array, offset: number): number {
-    const taken = Math.min(FRAME_HEADER_BYTES - this.#headerBytes, chunk.byteLength - offset);
-    this.#header.set(chunk.subarray(offset, offset + taken), this.#headerBytes);
-    this.#headerBytes += taken;
-    return offset + taken;
+    const count = Math.min(FRAME_HEADER_BYTES - this.#headerBytes, chunk.byteLength - offset);
+    this.#header.set(chunk.subarray(offset, offset + count), this.#headerBytes);
+    this.#headerBytes += count;
+    return offset + count;
   }
 
-  #passOn(take: (chunk: Uint8Array) => void, chunk: Uint8Array, offset: number): number {
-    const taken = Math.min(this.#largeBytesLeft, chunk.byteLength - offset);
-    this.#largeBytesLeft -= taken;
-    if (this.#largeBytesLeft === 0) this.#takeLarge = undefined;
-    take(chunk.subarray(offset, offset + taken));
-    return offset + taken;
+  #forwardToSink(sink: (chunk: Uint8Array) => void, chunk: Uint8Array, offset: number): number {
+    const count = Math.min(this.#largeBytesLeft, chunk.byteLength - offset);
+    this.#largeBytesLeft -= count;
+    if (this.#largeBytesLeft === 0) this.#largeSink = undefined;
+    sink(chunk.subarray(offset, offset + count));
+    return offset + count;
   }
 
   #fillBody(body: Uint8Array, chunk: Uint8Array, offset: number): number {
-    const taken = Math.min(body.byteLength - this.#bodyBytes, chunk.byteLength - offset);
-    body.set(chunk.subarray(offset, offset + taken), this.#bodyBytes);
-    this.#bodyBytes += taken;
+    const count = Math.min(body.byteLength - this.#bodyBytes, chunk.byteLength - offset);
+    body.set(chunk.subarray(offset, offset + count), this.#bodyBytes);
+    this.#bodyBytes += count;
     if (this.#bodyBytes === body.byteLength) {
       this.#body = undefined;
       this.#bodyBytes = 0;
       this.#deliver(body);
     }
-    return offset + taken;
+    return offset + count;
   }
 
   #lengthAt(bytes: Uint8Array, offset: number): number {
@@ -187,7 +187,7 @@ export class FrameDecoder {
     if (flags > COMPRESSED) {
       throw new TikvError("protocol", `Cannot read the message: unknown frame flags ${flags}`);
     }
-    const limit = this.#maxWholeBytes;
+    const limit = this.#maxBufferedBytes;
     if (length > limit && (this.#isCompressed || this.#onLarge === undefined)) {
       throw new TikvError(
         "too-large",

@@ -98,7 +98,7 @@ export function errorOfStatus(status: WireStatus, path: string, address: string)
   return new RpcError(kind, `RPC error (${method} to ${address}): ${reason}${advice}`, {
     code: status.code,
     origin: status.origin,
-    isMaybeExecuted: status.isMaybeExecuted && !isRejectedUnexecuted(status),
+    isMaybeExecuted: status.isMaybeExecuted && !isRejectedBeforeExecution(status),
     isAbsent: status.isAbsent,
     connection: status.connection,
     cause: status.cause,
@@ -107,23 +107,23 @@ export function errorOfStatus(status: WireStatus, path: string, address: string)
 }
 
 /** Returns whether the peer rejected the call without executing it. */
-function isRejectedUnexecuted(status: WireStatus): boolean {
-  return status.origin === "peer" && (NEVER_EXECUTED.has(status.code) || isOfOtherCluster(status));
+function isRejectedBeforeExecution(status: WireStatus): boolean {
+  return status.origin === "peer" && (NOT_EXECUTED_CODES.has(status.code) || isClusterIdMismatch(status));
 }
 
-const NEVER_EXECUTED: ReadonlySet<number> = new Set([GRPC.UNIMPLEMENTED, GRPC.UNAUTHENTICATED]);
+const NOT_EXECUTED_CODES: ReadonlySet<number> = new Set([GRPC.UNIMPLEMENTED, GRPC.UNAUTHENTICATED]);
 
-function isOfOtherCluster({ code, message }: WireStatus): boolean {
-  return code === GRPC.INVALID_ARGUMENT && message.includes(OTHER_CLUSTER);
+function isClusterIdMismatch({ code, message }: WireStatus): boolean {
+  return code === GRPC.INVALID_ARGUMENT && message.includes(CLUSTER_ID_MISMATCH_MESSAGE);
 }
 
 /** TiKV's message for a cluster ID mismatch (`reject_if_cluster_id_mismatch` in `kv.rs`). */
-const OTHER_CLUSTER = "cluster id of the request does not match";
+const CLUSTER_ID_MISMATCH_MESSAGE = "cluster id of the request does not match";
 
 function kindOfStatus(status: WireStatus): ErrorKind {
   if (status.isTlsFailure === true) return "tls";
   if (TikvError.is(status.cause) && status.origin !== "peer") return status.cause.kind;
   if (status.origin === "transport") return "connection";
-  if (status.origin === "peer" && isOfOtherCluster(status)) return "cluster-mismatch";
+  if (status.origin === "peer" && isClusterIdMismatch(status)) return "cluster-mismatch";
   return KIND_OF_CODE[status.code] ?? "server";
 }

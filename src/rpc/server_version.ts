@@ -22,12 +22,14 @@ export interface Capability {
 }
 
 export function supports(version: string | undefined, { since, scope }: Capability): boolean {
-  const own = parse(version ?? "");
-  if (own === undefined) return scope !== "verified";
-  const first = since.map(parse).findLast((release) => release !== undefined && release[0] <= own[0]);
-  if (first === undefined) return false;
-  const at = own.findIndex((part, index) => part !== first[index]);
-  return at === -1 || (own[at] ?? 0) > (first[at] ?? 0);
+  const actualParts = parse(version ?? "");
+  if (actualParts === undefined) return scope !== "verified";
+  const minVersion = since.map(parse).findLast((release) =>
+    release !== undefined && release[0] <= actualParts[0]
+  );
+  if (minVersion === undefined) return false;
+  const diffIndex = actualParts.findIndex((part, index) => part !== minVersion[index]);
+  return diffIndex === -1 || (actualParts[diffIndex] ?? 0) > (minVersion[diffIndex] ?? 0);
 }
 
 /** For messages: `TiKV 8.5.6 or later is required for shared locks, but store 4 runs 8.5.5`. */
@@ -36,11 +38,11 @@ export function requirement(
   actual?: { readonly node: string; readonly version: string | undefined },
 ): string {
   const major = parse(actual?.version ?? "")?.[0] ?? 0;
-  const first = since.findLast((release) => parseInt(release) <= major) ?? since[0];
-  const needed = `${server} ${first} or later is required for ${name}`;
+  const minVersion = since.findLast((release) => parseInt(release) <= major) ?? since[0];
+  const message = `${server} ${minVersion} or later is required for ${name}`;
   return actual === undefined
-    ? needed
-    : `${needed}, but ${actual.node} runs ${actual.version || "an unknown version"}`;
+    ? message
+    : `${message}, but ${actual.node} runs ${actual.version || "an unknown version"}`;
 }
 
 /**

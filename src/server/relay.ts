@@ -7,7 +7,7 @@ import { type Clock, systemClock } from "../async/time/clock.ts";
 import { throttleMessages } from "../async/time/once_per.ts";
 import type { DialTarget } from "../config/client_options.ts";
 import { RELAY_CLOSE, RELAY_PROTOCOL, TOKEN_PREFIX } from "../rpc/edge/relay_protocol.ts";
-import { lossOfError } from "../rpc/http2/connection_lost.ts";
+import { toConnectionLost } from "../rpc/http2/connection_lost.ts";
 import type { TlsSource } from "../rpc/http2/tls.ts";
 import { Tunnel } from "./relay_tunnel.ts";
 import { addressOf, bind } from "./server.ts";
@@ -72,7 +72,7 @@ export async function listenRelay(options: RelayOptions): Promise<Relay> {
     route(address).then(async (target) => {
       if (target === undefined) tunnel.close(RELAY_CLOSE.forbidden, "PD does not list this address");
       else tunnel.open({ target, material: await tls?.(), protocol });
-    }).catch((error) => tunnel.close(RELAY_CLOSE.failed, lossOfError(error).message));
+    }).catch((error) => tunnel.close(RELAY_CLOSE.failed, toConnectionLost(error).message));
   };
 
   const server = net.createServer((socket) => {

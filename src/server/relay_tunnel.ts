@@ -5,7 +5,7 @@ import tls from "node:tls";
 import type { Clock, Timer } from "../async/time/clock.ts";
 import type { DialTarget } from "../config/client_options.ts";
 import { RELAY_CLOSE } from "../rpc/edge/relay_protocol.ts";
-import { codeOf, isNetworkCode, lossOfError } from "../rpc/http2/connection_lost.ts";
+import { codeOf, isNetworkCode, toConnectionLost } from "../rpc/http2/connection_lost.ts";
 import {
   describeTlsFailure,
   describeValidity,
@@ -70,10 +70,13 @@ export class Tunnel {
     server.on("error", (error) => {
       // This close code guarantees to the client that the server has read nothing.
       if (material !== undefined && (isConnected ? isLateRejection(error) : !isNetworkCode(codeOf(error)))) {
-        const { message } = describeTlsFailure(error, target, { material, wallMs: clock.wallNow() });
+        const { message } = describeTlsFailure(error, target, {
+          credentials: material,
+          wallMs: clock.wallNow(),
+        });
         return this.close(RELAY_CLOSE.tls, message);
       }
-      const { isAbsent, message } = lossOfError(error);
+      const { isAbsent, message } = toConnectionLost(error);
       if (isBeforeResponse()) return closeBeforeResponse(message);
       this.close(isAbsent ? RELAY_CLOSE.absent : RELAY_CLOSE.failed, message);
     });
@@ -125,7 +128,7 @@ export class Tunnel {
         }
       }
     } catch (error) {
-      this.close(RELAY_CLOSE.failed, lossOfError(error).message);
+      this.close(RELAY_CLOSE.failed, toConnectionLost(error).message);
     }
   }
 

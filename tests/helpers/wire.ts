@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { systemClock } from "../../src/async/time/clock.ts";
 import { Deadline } from "../../src/async/time/deadline.ts";
-import { loadSessionKeeper } from "../../src/rpc/connect_node/session_keeper.ts";
+import { loadSessionManagerFactory } from "../../src/rpc/connect_node/session_keeper.ts";
 import { createStreamTransport } from "../../src/rpc/edge/transport.ts";
 import { GRPC, RpcError } from "../../src/rpc/grpc_status.ts";
 import {
@@ -17,7 +17,7 @@ import type { Listener, ServerCall, Service } from "../../src/rpc/server.ts";
 import type { Endpoint, WireOptions, WireStatus, WireStream } from "../../src/rpc/transport.ts";
 import { socketDialer, usesConnectNode, usesEdgeTransport } from "./transports.ts";
 
-const keeper = usesConnectNode ? await loadSessionKeeper() : undefined;
+const keeper = usesConnectNode ? await loadSessionManagerFactory() : undefined;
 
 /** Runs a test with a transport and asserts that no connection, stream or socket leaks. */
 export async function withTransport(

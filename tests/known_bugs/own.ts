@@ -213,7 +213,7 @@ export const OWN: readonly KnownBug[] = [
     from: "7ffd39b",
     patches: [{
       file: "src/rpc/batch/stream.ts",
-      text: "const until = Math.min(deadlineAt, now + MAX_EXECUTION_MS) + GRACE_MS;",
+      text: "const expiresAt = Math.min(deadlineAt, now + MAX_EXECUTION_MS) + GRACE_MS;",
       replacement: "const until = Infinity;",
     }],
     caughtBy: {
@@ -227,7 +227,7 @@ export const OWN: readonly KnownBug[] = [
     from: "a943799",
     patches: [{
       file: "src/rpc/batch/large_batch.ts",
-      text: "this.#isKept = tag !== RESPONSES || length <= this.#maxResponseBytes;",
+      text: "this.#keepsField = tag !== RESPONSES || length <= this.#maxResponseBytes;",
       replacement:
         'if (tag === RESPONSES && length > this.#maxResponseBytes) throw unreadable("it is too large");',
     }],

@@ -6,7 +6,7 @@ import { test } from "node:test";
 import * as pb from "../../gen/kvrpcpb_pb.ts";
 import { TIKV_BASELINE } from "../../src/rpc/capabilities.ts";
 import { define, type Definition, type Generated, schemas } from "../../src/rpc/commands/descriptor.ts";
-import { manyKeys, oneError, oneKey, same } from "../../src/rpc/commands/keyspace_fields.ts";
+import { identity, manyKeys, oneError, oneKey } from "../../src/rpc/commands/keyspace_fields.ts";
 
 type Cleanup = Generated<pb.CleanupRequest, pb.CleanupResponse>;
 type Whole = Definition<Parameters<Cleanup["encode"]>[0], pb.CleanupResponse>;
@@ -30,7 +30,7 @@ function mustNotCompile(): Cleanup[] {
     // @ts-expect-error no guard, not even `undefined`
     define("KvCleanup", unguarded),
     // @ts-expect-error no translation of the response's keys
-    define("KvCleanup", { ...whole, keys: { mode: "txn", encode: same } }),
+    define("KvCleanup", { ...whole, keys: { mode: "txn", encode: identity } }),
     // @ts-expect-error the request has no `keys`
     define("KvCleanup", { ...whole, keys: { ...whole.keys, encode: manyKeys } }),
     // @ts-expect-error the request has no `version`

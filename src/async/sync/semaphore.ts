@@ -44,14 +44,14 @@ export class Semaphore {
   }
 
   /** Waits for a permit. Rejects if the deadline expires or is aborted first. */
-  acquire(deadline: Deadline, what: string): Promise<Permit> {
+  acquire(deadline: Deadline, action: string): Promise<Permit> {
     return new Promise((resolve, reject) => {
       if (deadline.isAborted) return reject(deadline.signal?.reason);
       const permit = this.tryAcquire();
       if (permit !== undefined) return resolve(permit);
       const waiter: PermitWaiter = { isDone: false, resolve, stop: () => {} };
       this.#waiters.add(waiter);
-      waiter.stop = deadline.onExpired(what, (reason) => {
+      waiter.stop = deadline.onExpired(action, (reason) => {
         waiter.isDone = true;
         this.#waiters.noteDone();
         reject(reason);

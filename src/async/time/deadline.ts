@@ -76,20 +76,20 @@ export class Deadline {
   }
 
   /** Throws the signal's reason if it is aborted, or a {@linkcode TimeoutError} if the deadline has passed. */
-  throwIfExpired(what: string): void {
+  throwIfExpired(action: string): void {
     if (this.signal?.aborted) throw this.signal.reason;
-    if (this.clock.now() >= this.at) throw this.timeoutError(what);
+    if (this.clock.now() >= this.at) throw this.timeoutError(action);
   }
 
   /** @deprecated Use `throwIfExpired()`. */
-  throwIfOver(what: string): void {
-    this.throwIfExpired(what);
+  throwIfOver(action: string): void {
+    this.throwIfExpired(action);
   }
 
   /** The error for an operation that timed out while doing `what`. */
-  timeoutError(what: string, cause?: unknown): TimeoutError {
+  timeoutError(action: string, cause?: unknown): TimeoutError {
     const elapsedMs = Math.round(this.elapsedMs());
-    return new TimeoutError(`Timed out after ${elapsedMs} ms trying to ${what}`, {
+    return new TimeoutError(`Timed out after ${elapsedMs} ms trying to ${action}`, {
       cause,
       context: { elapsedMs },
     });
@@ -98,10 +98,10 @@ export class Deadline {
   /**
    * Races `promise` against the deadline. This does not cancel the underlying work; the caller must do that.
    */
-  race<T>(promise: Promise<T>, what: string): Promise<T> {
+  race<T>(promise: Promise<T>, action: string): Promise<T> {
     if (this.at === Infinity && this.signal === undefined) return promise;
     return new Promise<T>((resolve, reject) => {
-      const stop = this.onExpired(what, reject);
+      const stop = this.onExpired(action, reject);
       promise.then(
         (value) => {
           stop();
@@ -119,7 +119,7 @@ export class Deadline {
    * Calls back once with the reason on expiry or abort, synchronously if that has already happened. The
    * returned function removes the listener and the timer.
    */
-  onExpired(what: string, callback: (reason: unknown) => void): () => void {
+  onExpired(action: string, callback: (reason: unknown) => void): () => void {
     const { signal } = this;
     if (signal?.aborted) {
       callback(signal.reason);
@@ -127,7 +127,7 @@ export class Deadline {
     }
     const remaining = this.at - this.clock.now();
     if (remaining <= 0) {
-      callback(this.timeoutError(what));
+      callback(this.timeoutError(action));
       return noop;
     }
     const stop = (): void => {
@@ -136,7 +136,7 @@ export class Deadline {
     };
     const timer = remaining === Infinity ? undefined : this.clock.timer(remaining, () => {
       stop();
-      callback(this.timeoutError(what));
+      callback(this.timeoutError(action));
     });
     const stopListening = signal && onAborted(signal, () => {
       timer?.cancel();
@@ -146,12 +146,12 @@ export class Deadline {
   }
 
   /** @deprecated Use `onExpired()`. */
-  onOver(what: string, callback: (reason: unknown) => void): () => void {
-    return this.onExpired(what, callback);
+  onOver(action: string, callback: (reason: unknown) => void): () => void {
+    return this.onExpired(action, callback);
   }
 
   /** Sleeps for `ms`. Rejects if the deadline expires or is aborted first. */
-  sleep(ms: number, what: string): Promise<void> {
+  sleep(ms: number, action: string): Promise<void> {
     return new Promise((resolve, reject) => {
       if (this.clock.now() + ms < this.at) {
         const { signal } = this;
@@ -165,7 +165,7 @@ export class Deadline {
           reject(signal.reason);
         });
       } else {
-        this.onExpired(what, reject);
+        this.onExpired(action, reject);
       }
     });
   }

@@ -68,8 +68,8 @@ export class SharedDeadlines {
   readonly #waiters = new WaitQueue<DeadlineWaiter>();
 
   /** `what` names the action in timeout errors. */
-  constructor(clock: Clock, what: string) {
-    this.#action = what;
+  constructor(clock: Clock, action: string) {
+    this.#action = action;
     this.#deadlineTimer = new DeadlineTimer(clock, (now) => this.#expire(now));
   }
 

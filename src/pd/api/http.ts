@@ -217,12 +217,12 @@ export class HttpCalls {
   }
 
   /** Returns undefined for a range outside the codec's keyspace. */
-  #decodeRange({ start_key: start, end_key: end }: RangeJson, what: string): KeyRange | undefined {
+  #decodeRange({ start_key: start, end_key: end }: RangeJson, ruleName: string): KeyRange | undefined {
     try {
       return this.#keys.decodeRegionRange({ start: parseHex(start), end: parseHex(end) });
     } catch (cause) {
       if (!TikvError.is(cause)) throw cause;
-      throw new TikvError("codec", `Cannot read the range of ${what}: ${cause.message}`, { cause });
+      throw new TikvError("codec", `Cannot read the range of ${ruleName}: ${cause.message}`, { cause });
     }
   }
 }

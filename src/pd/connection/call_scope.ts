@@ -25,13 +25,13 @@ export class CallScope {
    * Runs `work` with a deadline that is also aborted on close. Settles by that deadline even if the work
    * ignores it.
    */
-  async run<T>(deadline: Deadline, what: string, work: (deadline: Deadline) => Promise<T>): Promise<T> {
+  async run<T>(deadline: Deadline, action: string, work: (deadline: Deadline) => Promise<T>): Promise<T> {
     this.throwIfClosed();
-    deadline.throwIfExpired(what);
+    deadline.throwIfExpired(action);
     const { signal, release } = this.track(deadline.signal);
     const scopedDeadline = new Deadline(deadline.clock, deadline.at, signal, deadline.startedAt);
     try {
-      return await scopedDeadline.race(work(scopedDeadline), what);
+      return await scopedDeadline.race(work(scopedDeadline), action);
     } finally {
       release();
     }

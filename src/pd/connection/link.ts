@@ -162,8 +162,8 @@ export class PdLink {
     request: MessageInitShape<I>,
     { deadline: parent, operation }: PdCall,
   ): Promise<MessageShape<O>> {
-    const what = `call ${method.name} of PD`;
-    return this.scope.run(parent, what, async (deadline) => {
+    const description = `call ${method.name} of PD`;
+    return this.scope.run(parent, description, async (deadline) => {
       let lastError: unknown;
       for (const address of addresses) {
         if (operation !== undefined) operation.attempts++;
@@ -175,7 +175,7 @@ export class PdLink {
           });
         } catch (error) {
           if (deadline.isAborted) throw error;
-          if (deadline.isExpired()) throw deadline.timeoutError(what, error);
+          if (deadline.isExpired()) throw deadline.timeoutError(description, error);
           lastError = error;
         }
       }
@@ -301,14 +301,14 @@ export class PdLink {
 
   async #retryLoop<T>(request: PdRequest<T>, call: PdOperationCall & AttemptState): Promise<T> {
     const { deadline, operation } = call;
-    const what = `call ${request.name} of PD`;
+    const description = `call ${request.name} of PD`;
     let mayUseFollower = call.allowFollower === true && call.leaderOnly !== true &&
       this.options.allowFollowers;
     let immediateRetries = 0;
     for (;;) {
       const reportToBreaker = call.breaker?.enter();
       if (call.breaker !== undefined && reportToBreaker === undefined) {
-        const error = new TikvError("server-busy", `Cannot ${what}: the circuit breaker is open`);
+        const error = new TikvError("server-busy", `Cannot ${description}: the circuit breaker is open`);
         if (call.isOnce === true) throw error;
         await waitBeforeRetry(operation, error);
         continue;
@@ -338,7 +338,7 @@ export class PdLink {
       call.attempt.isOpen = false;
       if (call.isWrite === true && mayHaveApplied(error)) operation.markUndetermined("open");
       this.noteFailure(route, error);
-      if (deadline.isExpired()) throw deadline.timeoutError(what, error);
+      if (deadline.isExpired()) throw deadline.timeoutError(description, error);
       if (call.isOnce === true) throw error;
       if (route.isFollower && mayUseFollower) {
         // After any follower error, retry on the leader without backoff.

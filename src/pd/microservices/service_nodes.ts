@@ -80,12 +80,12 @@ export class ServiceNodes {
     const address = this.#pickAddress();
     if (address === undefined) return undefined;
     const { channel, scope, options: { pdTimeoutMs } } = this.#link;
-    const what = `call ${method.name} at ${address}`;
+    const action = `call ${method.name} at ${address}`;
     if (operation !== undefined) operation.attempts++;
     // This request probes the failed server; concurrent ones keep skipping it.
     if (this.#skipUntil.has(address)) this.#markFailed(address);
     try {
-      const response = await scope.run(deadline, what, (scopedDeadline) => {
+      const response = await scope.run(deadline, action, (scopedDeadline) => {
         // Leave half of the remaining time for the fallback to PD.
         const options = {
           deadline: scopedDeadline.within(Math.min(pdTimeoutMs, scopedDeadline.remainingMs() / 2)),

@@ -217,7 +217,7 @@ export class GroupController {
 
   #wait(cost: Consumption, units: number, operation: Operation): Promise<void> {
     const { deadline } = operation;
-    const what = `get request units of resource group "${this.#group.name}"`;
+    const action = `get request units of resource group "${this.#group.name}"`;
     const deficit = this.#waiters.reduce((sum, waiter) => sum + waiter.units, 0) - this.#tokens;
     const waitMs = deficit / this.#maxFillRatePerMs;
     // Fail fast if the deadline would expire even at the group's full rate.
@@ -225,7 +225,7 @@ export class GroupController {
       addTo(this.#consumption, cost, -1);
       throw new TikvError(
         "overloaded",
-        `Cannot ${what}: none are available for ${Math.ceil(waitMs)} ms, ` +
+        `Cannot ${action}: none are available for ${Math.ceil(waitMs)} ms, ` +
           `and the call has ${Math.ceil(deadline.remainingMs())} ms left`,
       );
     }
@@ -236,7 +236,7 @@ export class GroupController {
         addTo(this.#consumption, cost, -1);
         reject(reason);
       };
-      const stop = deadline.onExpired(what, cancel);
+      const stop = deadline.onExpired(action, cancel);
       const waiter: BudgetWaiter = {
         units,
         admit: () => {

@@ -223,8 +223,8 @@ export function hasGap(ranges: readonly KeyRange[], regions: readonly KeyRange[]
   return false;
 }
 
-function notFoundError(what: string): TikvError {
-  return new TikvError("region-unavailable", `Cannot load a region: PD has ${what}`);
+function notFoundError(detail: string): TikvError {
+  return new TikvError("region-unavailable", `Cannot load a region: PD has ${detail}`);
 }
 
 const HIGH_KEY = new Uint8Array(64).fill(0xff);

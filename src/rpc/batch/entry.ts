@@ -63,7 +63,7 @@ export class BatchEntry implements BatchItem, AbortListener {
   constructor(
     id: number,
     request: EntryRequest,
-    about: { readonly size: number; readonly now: number; readonly owner: EntryOwner },
+    init: { readonly size: number; readonly now: number; readonly owner: EntryOwner },
     resolve: (reply: unknown) => void,
     reject: (reason: unknown) => void,
   ) {
@@ -73,12 +73,12 @@ export class BatchEntry implements BatchItem, AbortListener {
     this.context = request.context;
     this.body = request.body;
     this.plain = request.plain;
-    this.size = about.size;
+    this.size = init.size;
     this.deadline = request.deadline;
     this.priority = request.priority;
-    this.startedAt = about.now;
+    this.startedAt = init.now;
     this.purpose = request.purpose;
-    this.#owner = about.owner;
+    this.#owner = init.owner;
     this.#resolve = resolve;
     this.#reject = reject;
     this.#signal = request.deadline.signal;
@@ -97,20 +97,20 @@ export class BatchEntry implements BatchItem, AbortListener {
   resolve(reply: unknown): void {
     if (this.isSettled) return;
     const resolve = this.#resolve;
-    this.#leave(false, reply);
+    this.#settle(false, reply);
     resolve(reply);
   }
 
   reject(reason: unknown): void {
     if (this.isSettled) return;
     const reject = this.#reject;
-    this.#leave(true, reason);
+    this.#settle(true, reason);
     reject(reason);
   }
 
   expire(now: number): void {
-    const waited = `${Math.round(now - this.startedAt)} ms`;
-    const reason = this.isSent ? `no response within ${waited}` : `it could not be sent within ${waited}`;
+    const elapsed = `${Math.round(now - this.startedAt)} ms`;
+    const reason = this.isSent ? `no response within ${elapsed}` : `it could not be sent within ${elapsed}`;
     this.reject(this.error("timeout", reason, GRPC.DEADLINE_EXCEEDED));
   }
 
@@ -175,7 +175,7 @@ export class BatchEntry implements BatchItem, AbortListener {
     });
   }
 
-  #leave(isError: boolean, outcome: unknown): void {
+  #settle(isError: boolean, outcome: unknown): void {
     this.isSettled = true;
     // Clear the resolvers, which retain the promise and thus the response. An entry promoted to the old
     // generation would keep both alive until the next full GC.
@@ -222,12 +222,12 @@ export class EntryTable {
     this.#size--;
     // Backward-shift deletion: move later entries into the hole, unless that would put them before their home
     // slot.
-    for (let at = (hole + 1) & mask;; at = (at + 1) & mask) {
-      const entry = slots[at];
+    for (let index = (hole + 1) & mask;; index = (index + 1) & mask) {
+      const entry = slots[index];
       if (entry === undefined) break;
-      if (((at - idealSlotOf(entry.id, mask)) & mask) < ((at - hole) & mask)) continue;
+      if (((index - idealSlotOf(entry.id, mask)) & mask) < ((index - hole) & mask)) continue;
       slots[hole] = entry;
-      hole = at;
+      hole = index;
     }
     slots[hole] = undefined;
     return true;
@@ -247,21 +247,21 @@ export class EntryTable {
   #slotOf(id: number): number {
     const slots = this.#slots;
     const mask = slots.length - 1;
-    let at = idealSlotOf(id, mask);
-    for (let entry = slots[at]; entry !== undefined && entry.id !== id; entry = slots[at]) {
-      at = (at + 1) & mask;
+    let index = idealSlotOf(id, mask);
+    for (let entry = slots[index]; entry !== undefined && entry.id !== id; entry = slots[index]) {
+      index = (index + 1) & mask;
     }
-    return at;
+    return index;
   }
 
   #grow(): void {
-    const before = this.#slots;
-    this.#slots = emptySlots(before.length * 2);
-    for (let at = 0; at < before.length; at++) {
-      const entry = before[at];
+    const oldSlots = this.#slots;
+    this.#slots = emptySlots(oldSlots.length * 2);
+    for (let index = 0; index < oldSlots.length; index++) {
+      const entry = oldSlots[index];
       if (entry === undefined) continue;
       this.#slots[this.#slotOf(entry.id)] = entry;
-      before[at] = undefined;
+      oldSlots[index] = undefined;
     }
   }
 }
@@ -282,12 +282,12 @@ function emptySlots(count: number): (BatchEntry | undefined)[] {
 export class EntryQueue implements EntryHolder {
   #entries: BatchEntry[] = [];
   #head = 0;
-  #live = 0;
+  #pendingCount = 0;
   #bytes = 0;
 
   /** Number of unsettled entries. */
   get length(): number {
-    return this.#live;
+    return this.#pendingCount;
   }
 
   /** Total size of the unsettled entries. */
@@ -297,14 +297,14 @@ export class EntryQueue implements EntryHolder {
 
   push(entry: BatchEntry): void {
     entry.holder = this;
-    this.#live++;
+    this.#pendingCount++;
     this.#bytes += entry.size;
     const entries = this.#entries;
     if (entry.priority > 0) {
-      let at = entries.length;
-      while (at > this.#head && (entries[at - 1] as BatchEntry).priority < entry.priority) at--;
-      if (at < entries.length) {
-        entries.splice(at, 0, entry);
+      let index = entries.length;
+      while (index > this.#head && (entries[index - 1] as BatchEntry).priority < entry.priority) index--;
+      if (index < entries.length) {
+        entries.splice(index, 0, entry);
         return;
       }
     }
@@ -326,16 +326,16 @@ export class EntryQueue implements EntryHolder {
   shift(): void {
     const entry = this.#entries[this.#head] as BatchEntry;
     this.#head++;
-    this.#live--;
+    this.#pendingCount--;
     this.#bytes -= entry.size;
     if (this.#head === this.#entries.length) this.#reset();
   }
 
   abandon(entry: BatchEntry): void {
-    this.#live--;
+    this.#pendingCount--;
     this.#bytes -= entry.size;
     const waiting = this.#entries.length - this.#head;
-    if (waiting < MIN_COMPACT || waiting < 2 * this.#live) return;
+    if (waiting < MIN_COMPACT || waiting < 2 * this.#pendingCount) return;
     this.#entries = this.#entries.slice(this.#head).filter((other) => !other.isSettled);
     this.#head = 0;
   }
@@ -349,7 +349,7 @@ export class EntryQueue implements EntryHolder {
   takeAll(): BatchEntry[] {
     const waiting = this.waiting();
     for (const entry of waiting) entry.holder = undefined;
-    this.#live = 0;
+    this.#pendingCount = 0;
     this.#bytes = 0;
     this.#reset();
     return waiting;

@@ -42,13 +42,13 @@ export interface LanesOwner {
    */
   onUnimplemented(
     entries: BatchEntry[],
-    about: { readonly hasResponded: boolean; readonly forwardedHost: string | undefined },
+    details: { readonly hasResponded: boolean; readonly forwardedHost: string | undefined },
   ): void;
   /** The store ended the stream before its first response, with a status that gives no reason. */
-  onUnexplained(entries: BatchEntry[], about: UnexplainedEnd): void;
+  onUnexplained(entries: BatchEntry[], details: AmbiguousClose): void;
 }
 
-export interface UnexplainedEnd {
+export interface AmbiguousClose {
   readonly forwardedHost: string | undefined;
   /** The error to use if no more specific cause is found. */
   readonly errorFor: (entry: BatchEntry) => RpcError;
@@ -76,14 +76,14 @@ export class BatchLanes implements EntryOwner, BatchStreamOwner {
   readonly #owner: LanesOwner;
   readonly #streams: (BatchStream | undefined)[] = [];
   // Replaced streams that still have commands in flight.
-  readonly #outdated = new Set<BatchStream>();
+  readonly #drainingStreams = new Set<BatchStream>();
   readonly #queue = new EntryQueue();
-  readonly #watch: DeadlineTimer;
+  readonly #deadlineTimer: DeadlineTimer;
   readonly #wait: BatchWait | undefined;
   readonly #writer = new ProtoWriter(64 * 1024);
   // Unique across streams, so that a response on the wrong stream is detected.
   #lastId = 0;
-  #live = 0;
+  #pendingCount = 0;
   #isFlushing = false;
   /** Total messages sent. */
   batches = 0;
@@ -95,13 +95,13 @@ export class BatchLanes implements EntryOwner, BatchStreamOwner {
     this.#target = target;
     this.#limits = limits;
     this.#owner = owner;
-    this.#watch = new DeadlineTimer(target.clock, (now) => this.#expire(now));
+    this.#deadlineTimer = new DeadlineTimer(target.clock, (now) => this.#expire(now));
     this.#wait = limits.wait && new BatchWait(limits.wait, target.clock, () => this.#flush());
   }
 
   /** Number of unsettled commands. */
   get live(): number {
-    return this.#live;
+    return this.#pendingCount;
   }
 
   get queued(): number {
@@ -119,7 +119,7 @@ export class BatchLanes implements EntryOwner, BatchStreamOwner {
   }
 
   get openStreams(): number {
-    return this.#streams.filter((stream) => stream !== undefined).length + this.#outdated.size;
+    return this.#streams.filter((stream) => stream !== undefined).length + this.#drainingStreams.size;
   }
 
   /** Returns all unsettled entries, queued or in flight. */
@@ -137,7 +137,7 @@ export class BatchLanes implements EntryOwner, BatchStreamOwner {
     const now = this.#target.clock.now();
     const size = messageSize(request.context, request.body) + ENVELOPE_BYTES;
     const entry = new BatchEntry(++this.#lastId, request, { size, now, owner: this }, resolve, reject);
-    this.#live++;
+    this.#pendingCount++;
     if (request.deadline.isAborted) {
       entry.reject(request.deadline.signal?.reason);
       return;
@@ -153,7 +153,7 @@ export class BatchLanes implements EntryOwner, BatchStreamOwner {
       return;
     }
     this.#queue.push(entry);
-    this.#watch.arm(request.deadline.at);
+    this.#deadlineTimer.arm(request.deadline.at);
     if (!this.#isFlushing) this.#wait?.noteArrival(now);
     this.#flushSoon();
   }
@@ -161,9 +161,9 @@ export class BatchLanes implements EntryOwner, BatchStreamOwner {
   /** Half-closes the streams. Requires that no command is unsettled. */
   retire(): void {
     for (const stream of this.#streams) stream?.retire();
-    for (const stream of this.#outdated) stream.cancel(undefined);
+    for (const stream of this.#drainingStreams) stream.cancel(undefined);
     this.#streams.length = 0;
-    this.#watch.stop();
+    this.#deadlineTimer.stop();
   }
 
   /** Rejects all commands with this cause and ends the streams. */
@@ -171,19 +171,19 @@ export class BatchLanes implements EntryOwner, BatchStreamOwner {
     for (const entry of this.#entries()) {
       entry.reject(entry.error("closed", cause.message, GRPC.CANCELLED, cause));
     }
-    for (const stream of [...this.#streams, ...this.#outdated]) {
+    for (const stream of [...this.#streams, ...this.#drainingStreams]) {
       // Prefer a half-close: servers and tracers report a cancelled stream as a failure.
       if (stream?.inFlight === 0 && this.#target.transport.waitsForEnds === true) stream.retire();
       else stream?.cancel(cause);
     }
     this.#streams.length = 0;
-    this.#watch.stop();
+    this.#deadlineTimer.stop();
   }
 
   onSettled(entry: BatchEntry, isError: boolean, outcome: unknown): void {
-    this.#live--;
-    if (this.#live === 0) {
-      this.#watch.pause();
+    this.#pendingCount--;
+    if (this.#pendingCount === 0) {
+      this.#deadlineTimer.pause();
       this.#wait?.cancel();
     } else if (isError && this.#queue.length > 0) this.#flushSoon();
     this.#owner.onSettled(entry, isError, outcome);
@@ -211,34 +211,34 @@ export class BatchLanes implements EntryOwner, BatchStreamOwner {
     const lane = this.#streams.indexOf(stream);
     if (lane < 0) return;
     this.#streams[lane] = undefined;
-    this.#outdated.add(stream);
+    this.#drainingStreams.add(stream);
     if (this.#queue.length > 0) this.#flushSoon();
   }
 
   onBroken(stream: BatchStream, status: WireStatus, { entries, isSingle }: InFlight): void {
-    this.#outdated.delete(stream);
+    this.#drainingStreams.delete(stream);
     const lane = this.#streams.indexOf(stream);
     if (lane >= 0) this.#streams[lane] = undefined;
-    const failed = brokenBy(status, stream);
+    const errorFor = streamErrorFactory(status, stream);
     if (status.code === GRPC.UNIMPLEMENTED && status.origin === "peer") {
       // If only one command was in flight, it caused the error and was not executed. Otherwise some may have
       // been executed, so resend only the idempotent ones.
-      const again: BatchEntry[] = [];
+      const resendable: BatchEntry[] = [];
       for (const entry of entries) {
-        if (isSingle || entry.command.isIdempotent) again.push(entry);
-        else entry.reject(failed(entry, this.address));
+        if (isSingle || entry.command.isIdempotent) resendable.push(entry);
+        else entry.reject(errorFor(entry, this.address));
       }
-      if (!stream.hasResponded) again.push(...this.#queue.takeAll());
+      if (!stream.hasResponded) resendable.push(...this.#queue.takeAll());
       const { hasResponded } = stream;
-      this.#owner.onUnimplemented(again, { hasResponded, forwardedHost: this.#target.forwardedHost });
-    } else if (entries.length > 0 && !stream.hasResponded && isUnexplained(status)) {
+      this.#owner.onUnimplemented(resendable, { hasResponded, forwardedHost: this.#target.forwardedHost });
+    } else if (entries.length > 0 && !stream.hasResponded && isAmbiguousStatus(status)) {
       const { forwardedHost } = this.#target;
       this.#owner.onUnexplained(entries, {
         forwardedHost,
-        errorFor: (entry) => failed(entry, this.address),
+        errorFor: (entry) => errorFor(entry, this.address),
       });
     } else {
-      for (const entry of entries) entry.reject(failed(entry, this.address));
+      for (const entry of entries) entry.reject(errorFor(entry, this.address));
     }
     if (this.#queue.length > 0) this.#flushSoon();
   }
@@ -260,7 +260,7 @@ export class BatchLanes implements EntryOwner, BatchStreamOwner {
   }
 
   #flush(): void {
-    if (this.#wait !== undefined && this.#isHeld(this.#wait)) return;
+    if (this.#wait !== undefined && this.#shouldWait(this.#wait)) return;
     for (let next = this.#queue.peek(); next !== undefined; next = this.#queue.peek()) {
       const stream = this.#pickStream();
       if (stream === undefined) return this.#owner.onBlocked?.(this.#queue.length);
@@ -274,16 +274,16 @@ export class BatchLanes implements EntryOwner, BatchStreamOwner {
     }
   }
 
-  #isHeld(wait: BatchWait): boolean {
+  #shouldWait(wait: BatchWait): boolean {
     const isUrgent = (this.#queue.peek()?.priority ?? 0) >= URGENT;
     const isFull = this.#queue.bytes >= MAX_BATCH_BYTES;
-    return wait.holds(isUrgent || isFull ? Infinity : this.#queue.length, this.#countInFlight());
+    return wait.shouldWait(isUrgent || isFull ? Infinity : this.#queue.length, this.#countInFlight());
   }
 
   #countInFlight(): number {
     let inFlight = 0;
     for (const stream of this.#streams) if (stream !== undefined) inFlight += stream.inFlight;
-    for (const stream of this.#outdated) inFlight += stream.inFlight;
+    for (const stream of this.#drainingStreams) inFlight += stream.inFlight;
     return inFlight;
   }
 
@@ -294,7 +294,7 @@ export class BatchLanes implements EntryOwner, BatchStreamOwner {
   #capacity(): number {
     const capacity = this.#limits.maxInFlight - this.#countInFlight();
     if (capacity > 0) return capacity;
-    this.#watch.arm(this.#expireAbandoned());
+    this.#deadlineTimer.arm(this.#expireAbandoned());
     return this.#limits.maxInFlight - this.#countInFlight();
   }
 
@@ -302,7 +302,7 @@ export class BatchLanes implements EntryOwner, BatchStreamOwner {
     const now = this.#target.clock.now();
     let next = Infinity;
     for (const stream of this.#streams) next = Math.min(next, stream?.expire(now) ?? Infinity);
-    for (const stream of this.#outdated) next = Math.min(next, stream.expire(now));
+    for (const stream of this.#drainingStreams) next = Math.min(next, stream.expire(now));
     return next;
   }
 
@@ -324,14 +324,14 @@ export class BatchLanes implements EntryOwner, BatchStreamOwner {
 
   /** Returns the first stream below `LANE_CAPACITY`, or else the least loaded; undefined if none is ready. */
   #pickStream(): BatchStream | undefined {
-    let best: BatchStream | undefined;
+    let leastLoaded: BatchStream | undefined;
     for (let lane = 0; lane < this.#limits.lanes; lane++) {
       const stream = this.#streams[lane] ?? this.#open(lane);
       if (!stream.isReady) continue;
-      if (stream.inFlight < FULL_LANE) return stream;
-      if (best === undefined || stream.inFlight < best.inFlight) best = stream;
+      if (stream.inFlight < LANE_CAPACITY) return stream;
+      if (leastLoaded === undefined || stream.inFlight < leastLoaded.inFlight) leastLoaded = stream;
     }
-    return best;
+    return leastLoaded;
   }
 
   #open(lane: number): BatchStream {
@@ -359,7 +359,7 @@ export class BatchLanes implements EntryOwner, BatchStreamOwner {
 
   #entries(): BatchEntry[] {
     const entries = this.#queue.waiting();
-    for (const stream of [...this.#streams, ...this.#outdated]) {
+    for (const stream of [...this.#streams, ...this.#drainingStreams]) {
       if (stream !== undefined) { for (const entry of stream.pending()) entries.push(entry); }
     }
     return entries;
@@ -370,14 +370,14 @@ export class BatchLanes implements EntryOwner, BatchStreamOwner {
  * Returns the error for the commands of a closed stream. Any status counts as a lost connection, except an
  * authentication or permission error before the first response.
  */
-function brokenBy(
+function streamErrorFactory(
   status: WireStatus,
   { hasResponded }: BatchStream,
 ): (entry: BatchEntry, address: string) => RpcError {
   // A proxy can revoke access in the middle of a stream, after it has forwarded commands.
   const isAuthError = !hasResponded &&
     (status.code === GRPC.UNAUTHENTICATED || status.code === GRPC.PERMISSION_DENIED);
-  const end: WireStatus = {
+  const normalizedStatus: WireStatus = {
     ...status,
     code: status.code === GRPC.OK ? GRPC.UNAVAILABLE : status.code,
     message: status.code === GRPC.OK ? "the peer ended the stream" : status.message,
@@ -385,14 +385,15 @@ function brokenBy(
     // UNIMPLEMENTED implies "not executed" for one command, but not for the others on the stream.
     isMaybeExecuted: status.isMaybeExecuted || status.code === GRPC.UNIMPLEMENTED,
   };
-  return (entry, address) => errorOfStatus(end, entry.command.path || BATCH_COMMANDS_PATH, address);
+  return (entry, address) =>
+    errorOfStatus(normalizedStatus, entry.command.path || BATCH_COMMANDS_PATH, address);
 }
 
 /**
  * Whether the status may indicate a cluster ID mismatch. TiKV ends a batch stream with these codes, and
  * reports the reason only for a unary call.
  */
-function isUnexplained({ origin, code }: WireStatus): boolean {
+function isAmbiguousStatus({ origin, code }: WireStatus): boolean {
   return origin === "peer" && (code === GRPC.CANCELLED || code === GRPC.INVALID_ARGUMENT);
 }
 
@@ -403,7 +404,7 @@ export const URGENT = 10;
 const GATHER_STEPS = 16;
 
 /** In-flight commands at which the next lane is used: eight full batches. */
-const FULL_LANE = 1024;
+const LANE_CAPACITY = 1024;
 
 /** Bounds head-of-line blocking. A larger command is sent alone. */
 export const MAX_BATCH_BYTES = 1024 * 1024;

@@ -19,80 +19,84 @@ export interface ReducedBatch {
 export class LargeBatch {
   readonly #maxResponseBytes: number;
   readonly #onEnd: (batch: ReducedBatch) => void;
-  readonly #kept = new ProtoWriter(64 * 1024);
+  readonly #output = new ProtoWriter(64 * 1024);
   readonly #skipped = new Map<number, number>();
-  #responses = 0;
+  #responseCount = 0;
   /** Remaining bytes of the message. */
-  #left: number;
+  #remainingBytes: number;
   /** The current field's tag and its length or varint value. */
-  #head: number[] = [];
+  #fieldHeader: number[] = [];
   /** Remaining payload bytes of the current field. */
-  #fieldLeft = 0;
-  #isKept = true;
+  #fieldRemaining = 0;
+  #keepsField = true;
 
   constructor(size: number, maxResponseBytes: number, onEnd: (batch: ReducedBatch) => void) {
-    this.#left = size;
+    this.#remainingBytes = size;
     this.#maxResponseBytes = maxResponseBytes;
     this.#onEnd = onEnd;
   }
 
   /** Consumes a chunk. Throws a `protocol` error if it is malformed. */
-  take(chunk: Uint8Array): void {
+  push(chunk: Uint8Array): void {
     let pos = 0;
     while (pos < chunk.length) {
-      if (this.#fieldLeft === 0) {
-        this.#head.push(chunk[pos++] as number);
-        this.#readHead();
+      if (this.#fieldRemaining === 0) {
+        this.#fieldHeader.push(chunk[pos++] as number);
+        this.#readFieldHeader();
         continue;
       }
-      const end = Math.min(chunk.length, pos + this.#fieldLeft);
-      if (this.#isKept) this.#kept.raw(chunk.subarray(pos, end));
-      this.#fieldLeft -= end - pos;
+      const end = Math.min(chunk.length, pos + this.#fieldRemaining);
+      if (this.#keepsField) this.#output.raw(chunk.subarray(pos, end));
+      this.#fieldRemaining -= end - pos;
       pos = end;
     }
-    this.#left -= chunk.length;
-    if (this.#left > 0) return;
-    if (this.#head.length > 0 || this.#fieldLeft > 0) throw unreadable("it ends inside a field");
-    this.#onEnd({ message: this.#kept.finish(), skipped: this.#skipped });
+    this.#remainingBytes -= chunk.length;
+    if (this.#remainingBytes > 0) return;
+    if (this.#fieldHeader.length > 0 || this.#fieldRemaining > 0) {
+      throw malformedError("it ends inside a field");
+    }
+    this.#onEnd({ message: this.#output.finish(), skipped: this.#skipped });
   }
 
   /** Starts a field once its tag and length are complete. */
-  #readHead(): void {
-    const head = this.#head;
-    const last = head[head.length - 1] as number;
+  #readFieldHeader(): void {
+    const header = this.#fieldHeader;
+    const last = header[header.length - 1] as number;
     if (last >= 0x80) {
-      if (head.length > 2 * MAX_VARINT) throw unreadable("unterminated varint");
+      if (header.length > 2 * MAX_VARINT) throw malformedError("unterminated varint");
       return;
     }
-    const tagBytes = head.findIndex((byte) => byte < 0x80) + 1;
-    const tag = numberOf(head.slice(0, tagBytes));
+    const tagBytes = header.findIndex((byte) => byte < 0x80) + 1;
+    const tag = decodeVarint(header.slice(0, tagBytes));
     const wireType = tag & 7;
-    const hasNumber = head.length > tagBytes;
-    if (wireType === FIXED64 || wireType === FIXED32) this.#begin(wireType === FIXED64 ? 8 : 4);
+    const hasNumber = header.length > tagBytes;
+    if (wireType === FIXED64 || wireType === FIXED32) this.#beginField(wireType === FIXED64 ? 8 : 4);
     else if (wireType !== VARINT && wireType !== BYTES) {
-      throw unreadable(`it has a field of type ${wireType}`);
-    } else if (hasNumber) this.#begin(wireType === BYTES ? numberOf(head.slice(tagBytes)) : 0, tag);
+      throw malformedError(`it has a field of type ${wireType}`);
+    } else if (hasNumber) {
+      this.#beginField(wireType === BYTES ? decodeVarint(header.slice(tagBytes)) : 0, tag);
+    }
   }
 
-  #begin(length: number, tag?: number): void {
-    this.#fieldLeft = length;
-    this.#isKept = tag !== RESPONSES || length <= this.#maxResponseBytes;
-    if (this.#isKept) this.#kept.raw(Uint8Array.from(this.#head));
+  #beginField(length: number, tag?: number): void {
+    this.#fieldRemaining = length;
+    this.#keepsField = tag !== RESPONSES || length <= this.#maxResponseBytes;
+    if (this.#keepsField) this.#output.raw(Uint8Array.from(this.#fieldHeader));
     else {
-      this.#skipped.set(this.#responses, length);
-      this.#kept.varint(RESPONSES).varint(0);
+      this.#skipped.set(this.#responseCount, length);
+      this.#output.varint(RESPONSES).varint(0);
     }
-    if (tag === RESPONSES) this.#responses++;
-    this.#head = [];
+    if (tag === RESPONSES) this.#responseCount++;
+    this.#fieldHeader = [];
   }
 }
 
-function numberOf(bytes: readonly number[]): number {
+function decodeVarint(bytes: readonly number[]): number {
   return bytes.reduceRight((value, byte) => value * 0x80 + (byte & 0x7f), 0);
 }
 
-function unreadable(why: string): TikvError {
-  return new TikvError("protocol", `Cannot read the batch: ${why}`);
+function malformedError(reason: string): TikvError {
+  return new TikvError("protocol", `Cannot read the batch: ${reason}`);
 }
 
 const VARINT = 0;

@@ -62,7 +62,7 @@ export class BatchStream implements EntryHolder {
    * The pooled buffer in which the transport is assembling a message. It is reused once that message has been
    * delivered.
    */
-  #assembled: Uint8Array | undefined;
+  #assemblyBuffer: Uint8Array | undefined;
   #isBlocked = false;
   #isClosed = false;
   // If set, the stream ends after its last command.
@@ -77,7 +77,7 @@ export class BatchStream implements EntryHolder {
     this.#maxResponseBytes = target.maxMessageBytes;
     this.#wire = target.transport.stream(target.endpoint, BATCH_COMMANDS_PATH, {
       onMessage: (message) => this.#receive(message),
-      allocate: (size) => this.#assembled = takeBuffer(size),
+      allocate: (size) => this.#assemblyBuffer = takeBuffer(size),
       onLargeMessage: (size) => this.#receiveLarge(size),
       onDrain: () => {
         this.#isBlocked = false;
@@ -164,7 +164,7 @@ export class BatchStream implements EntryHolder {
     return (chunk) => {
       if (this.#corruption !== undefined) return;
       try {
-        batch.take(chunk);
+        batch.push(chunk);
       } catch (cause) {
         this.#failCorrupt(cause);
       }
@@ -182,9 +182,11 @@ export class BatchStream implements EntryHolder {
       return;
     }
     this.#hasResponded = true;
-    const isOwn = message === this.#assembled;
-    this.#assembled = undefined;
-    const sliced: PendingResponse[] | undefined = isOwn && message.length > SLICE_BYTES ? [] : undefined;
+    const isPooledBuffer = message === this.#assemblyBuffer;
+    this.#assemblyBuffer = undefined;
+    const deferredResponses: PendingResponse[] | undefined = isPooledBuffer && message.length > SLICE_BYTES
+      ? []
+      : undefined;
     for (let index = 0; index < responses.count; index++) {
       const id = responses.ids[index] as number;
       const entry = this.#pending.get(id);
@@ -201,13 +203,15 @@ export class BatchStream implements EntryHolder {
       }
       reader.pos = responses.starts[index] as number;
       reader.end = responses.ends[index] as number;
-      if (sliced === undefined) deliver(entry, reader);
-      else sliced.push(new PendingResponse(entry, reader));
+      if (deferredResponses === undefined) deliver(entry, reader);
+      else deferredResponses.push(new PendingResponse(entry, reader));
     }
-    if (sliced !== undefined) void deliverInSlices(sliced, reader).then(() => returnBuffer(message));
+    if (deferredResponses !== undefined) {
+      void deliverInSlices(deferredResponses, reader).then(() => returnBuffer(message));
+    }
     this.#endIfDone();
     this.#owner.onResponses(responses);
-    if (isOwn && sliced === undefined) returnBuffer(message);
+    if (isPooledBuffer && deferredResponses === undefined) returnBuffer(message);
   }
 
   // A malformed message may have contained any pending response, so the whole stream must fail.
@@ -233,11 +237,11 @@ export class BatchStream implements EntryHolder {
     const inFlight: InFlight = { entries, isSingle: entries.length + this.#abandoned.total <= 1 };
     this.#pending.clear();
     this.#abandoned.clear();
-    this.#owner.onBroken(this, this.#reasonOf(status), inFlight);
+    this.#owner.onBroken(this, this.#effectiveStatus(status), inFlight);
   }
 
   // Cancelling over a malformed message yields `origin: "caller"`; report it as a transport failure.
-  #reasonOf(status: WireStatus): WireStatus {
+  #effectiveStatus(status: WireStatus): WireStatus {
     const cause = this.#corruption;
     return cause === undefined ? status : { ...status, origin: "transport", message: cause.message, cause };
   }
@@ -286,14 +290,14 @@ async function deliverInSlices(responses: readonly PendingResponse[], reader: Pr
 
 /** Decodes a `BatchCommandsResponse.Response` and settles its entry. */
 function deliver(entry: BatchEntry, reader: ProtoReader): void {
-  const expected = (entry.tag << 3 | BYTES) >>> 0;
+  const expectedTag = (entry.tag << 3 | BYTES) >>> 0;
   let reply: unknown;
   let hasReply = false;
   const isEmpty = reader.pos === reader.end;
   try {
     while (reader.pos < reader.end) {
       const tag = reader.tag();
-      if (tag !== expected) {
+      if (tag !== expectedTag) {
         reader.skip(tag);
         continue;
       }
@@ -326,76 +330,76 @@ function deliver(entry: BatchEntry, reader: ProtoReader): void {
  */
 class AbandonedCommands {
   // By ID, the time until which a command counts as in flight.
-  readonly #until = new Map<number, number>();
+  readonly #inFlightUntil = new Map<number, number>();
   // IDs that no longer count as in flight, oldest first.
-  readonly #late = new Set<number>();
-  #nextAt = Infinity;
+  readonly #expiredIds = new Set<number>();
+  #nextExpiryAt = Infinity;
 
   /** Number of commands that count as in flight. */
   get count(): number {
-    return this.#until.size;
+    return this.#inFlightUntil.size;
   }
 
   /** Number of commands without a response. */
   get total(): number {
-    return this.#until.size + this.#late.size;
+    return this.#inFlightUntil.size + this.#expiredIds.size;
   }
 
   add(id: number, deadlineAt: number, now: number): void {
-    const until = Math.min(deadlineAt, now + MAX_EXECUTION_MS) + GRACE_MS;
-    this.#until.set(id, until);
-    this.#nextAt = Math.min(this.#nextAt, until);
+    const expiresAt = Math.min(deadlineAt, now + MAX_EXECUTION_MS) + GRACE_MS;
+    this.#inFlightUntil.set(id, expiresAt);
+    this.#nextExpiryAt = Math.min(this.#nextExpiryAt, expiresAt);
   }
 
   /** Removes a command when its response arrives. Returns false if the ID is unknown. */
   remove(id: number): boolean {
-    return this.#until.delete(id) || this.#late.delete(id);
+    return this.#inFlightUntil.delete(id) || this.#expiredIds.delete(id);
   }
 
   /** Stops counting expired commands as in flight, and returns the next expiry time. */
   expire(now: number): number {
-    if (now < this.#nextAt) return this.#nextAt;
-    this.#nextAt = Infinity;
-    for (const [id, until] of this.#until) {
-      if (until > now) {
-        this.#nextAt = Math.min(this.#nextAt, until);
+    if (now < this.#nextExpiryAt) return this.#nextExpiryAt;
+    this.#nextExpiryAt = Infinity;
+    for (const [id, expiresAt] of this.#inFlightUntil) {
+      if (expiresAt > now) {
+        this.#nextExpiryAt = Math.min(this.#nextExpiryAt, expiresAt);
         continue;
       }
-      this.#until.delete(id);
-      this.#late.add(id);
+      this.#inFlightUntil.delete(id);
+      this.#expiredIds.add(id);
     }
-    for (const id of this.#late) {
-      if (this.#late.size <= MAX_LATE) break;
-      this.#late.delete(id);
+    for (const id of this.#expiredIds) {
+      if (this.#expiredIds.size <= MAX_EXPIRED_IDS) break;
+      this.#expiredIds.delete(id);
     }
-    return this.#nextAt;
+    return this.#nextExpiryAt;
   }
 
   clear(): void {
-    this.#until.clear();
-    this.#late.clear();
+    this.#inFlightUntil.clear();
+    this.#expiredIds.clear();
   }
 }
 
 // Allocating a large response costs more than filling it, so all batch streams of the process share a few buffers.
-const MAX_SPARES = 2;
-const MAX_SPARE_BYTES = 4 * 1024 * 1024;
+const MAX_POOLED_BUFFERS = 2;
+const MAX_POOLED_BYTES = 4 * 1024 * 1024;
 
 /** Sorted by size, descending. */
-const spares: ArrayBufferLike[] = [];
+const bufferPool: ArrayBufferLike[] = [];
 
 /** Returns `size` bytes with arbitrary content. */
 export function takeBuffer(size: number): Uint8Array {
-  const index = spares.findLastIndex(({ byteLength }) => byteLength >= size);
-  const [spare] = index < 0 ? [] : spares.splice(index, 1);
-  return spare === undefined ? new Uint8Array(size) : new Uint8Array(spare, 0, size);
+  const index = bufferPool.findLastIndex(({ byteLength }) => byteLength >= size);
+  const [pooledBuffer] = index < 0 ? [] : bufferPool.splice(index, 1);
+  return pooledBuffer === undefined ? new Uint8Array(size) : new Uint8Array(pooledBuffer, 0, size);
 }
 
 /** Returns a buffer from `takeBuffer()` to the pool. It must not be read afterwards. */
 export function returnBuffer({ buffer }: Uint8Array): void {
-  if (buffer.byteLength > MAX_SPARE_BYTES) return;
-  spares.push(buffer);
-  spares.sort((a, b) => b.byteLength - a.byteLength).splice(MAX_SPARES);
+  if (buffer.byteLength > MAX_POOLED_BYTES) return;
+  bufferPool.push(buffer);
+  bufferPool.sort((a, b) => b.byteLength - a.byteLength).splice(MAX_POOLED_BUFFERS);
 }
 
 /**
@@ -405,7 +409,7 @@ const GRACE_MS = 100;
 /** The assumed maximum execution time of a command, which matters if it has no earlier deadline. */
 const MAX_EXECUTION_MS = 60_000;
 /** Maximum number of expired IDs to track. Responses to older commands are reported as unknown. */
-const MAX_LATE = 16_384;
+const MAX_EXPIRED_IDS = 16_384;
 
 const BYTES = 2;
 

@@ -20,7 +20,7 @@ export class BatchWait {
   readonly #clock: Clock;
   readonly #flush: () => void;
   #timer: Timer | undefined;
-  #isDue = false;
+  #hasExpired = false;
   #arrivedAt = -Infinity;
   /** Set only for policies based on arrival intervals. */
   readonly #policy: Policy | undefined;
@@ -28,7 +28,7 @@ export class BatchWait {
   #interval: number;
   /** Moving average of the fraction of arrivals within `maxBatchWaitMs` of the previous one. */
   #probability = 0;
-  #size: number;
+  #avgBatchSize: number;
 
   constructor(settings: BatchWaitSettings, clock: Clock, flush: () => void) {
     this.#settings = settings;
@@ -38,7 +38,7 @@ export class BatchWait {
     if (typeof batchPolicy === "object") this.#policy = policyOf(batchPolicy);
     else if (batchPolicy === "adaptive") this.#policy = policyOf({ strategy: "interval" });
     this.#interval = this.#policy?.maxInterval ?? 0;
-    this.#size = settings.batchWaitSize;
+    this.#avgBatchSize = settings.batchWaitSize;
   }
 
   /** Records the first command of an event loop callback; later ones join its batch without waiting. */
@@ -52,17 +52,19 @@ export class BatchWait {
   }
 
   /** Returns whether to keep waiting. If so, `flush` is called when the wait expires. */
-  holds(queued: number, inFlight: number): boolean {
+  shouldWait(queued: number, inFlight: number): boolean {
     const { batchWaitSize, maxBatchSize, maxBatchWaitMs } = this.#settings;
     const roundUpAt = this.#policy?.roundSizeUpAt;
-    const wanted = roundUpAt === undefined ? batchWaitSize : Math.floor(this.#size + 1 - roundUpAt);
-    const size = Math.min(wanted, maxBatchSize);
-    if (queued === 0 || queued >= size || this.#isDue || !this.#isWorthwhile(inFlight)) {
+    const targetSize = roundUpAt === undefined
+      ? batchWaitSize
+      : Math.floor(this.#avgBatchSize + 1 - roundUpAt);
+    const size = Math.min(targetSize, maxBatchSize);
+    if (queued === 0 || queued >= size || this.#hasExpired || !this.#benefitsFromWaiting(inFlight)) {
       this.cancel();
       return false;
     }
     this.#timer ??= this.#clock.timer(maxBatchWaitMs, () => {
-      this.#isDue = true;
+      this.#hasExpired = true;
       this.#flush();
     });
     return true;
@@ -70,16 +72,16 @@ export class BatchWait {
 
   /** Records the size of a sent batch. */
   noteBatch(commands: number): void {
-    this.#size += WEIGHT * (commands - this.#size);
+    this.#avgBatchSize += WEIGHT * (commands - this.#avgBatchSize);
   }
 
   cancel(): void {
     this.#timer?.cancel();
     this.#timer = undefined;
-    this.#isDue = false;
+    this.#hasExpired = false;
   }
 
-  #isWorthwhile(inFlight: number): boolean {
+  #benefitsFromWaiting(inFlight: number): boolean {
     const { batchPolicy, overloadThreshold } = this.#settings;
     if (batchPolicy === "always" || this.load > overloadThreshold) return true;
     // With nothing in flight, the arrivals may come from one sequential caller, which a wait would only

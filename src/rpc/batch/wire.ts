@@ -23,11 +23,11 @@ export function messageSize(context: Uint8Array, body: EncodedMessage): number {
 }
 
 /** Encodes a request message for a unary call. */
-export function wholeMessage(context: Uint8Array, body: EncodedMessage): Uint8Array {
+export function encodeUnaryRequest(context: Uint8Array, body: EncodedMessage): Uint8Array {
   if (context.length === 0) return flatten(body);
-  const head = new ProtoWriter(1 + 10 + context.length);
-  head.varint(CONTEXT).bytes(context);
-  return concatBytes(head.finish(), ...chunksOf(body));
+  const prefix = new ProtoWriter(1 + 10 + context.length);
+  prefix.varint(CONTEXT).bytes(context);
+  return concatBytes(prefix.finish(), ...chunksOf(body));
 }
 
 /** Writes `requests` 1, `request_ids` 2 and `client_send_time_ns` 3. Large bodies are not copied. */

@@ -7,10 +7,10 @@ import { ProtoWriter } from "../../bytes/writer.ts";
 import {
   BYTES,
   VARINT,
+  writeBool,
   writeBytes,
-  writeFlag,
   writePacked,
-  writeText,
+  writeString,
   writeUint32,
   writeUint64,
 } from "./wire_fields.ts";
@@ -102,10 +102,10 @@ export function encodeRegionContext(region: RegionContext): Uint8Array {
   writeUint64(writer, 1 << 3 | VARINT, region.peer.id);
   writeUint64(writer, 2 << 3 | VARINT, region.peer.storeId);
   writeUint32(writer, 3 << 3 | VARINT, PEER_ROLES[region.peer.role]);
-  writeFlag(writer, 4 << 3 | VARINT, region.peer.isWitness);
+  writeBool(writer, 4 << 3 | VARINT, region.peer.isWitness);
   writer.join(peer);
   writeUint32(writer, 21 << 3 | VARINT, region.apiVersion);
-  writeText(writer, 31 << 3 | BYTES, region.keyspaceName);
+  writeString(writer, 31 << 3 | BYTES, region.keyspaceName);
   if (region.keyspaceId !== undefined) writer.tag(32, VARINT).varint(region.keyspaceId);
   writeUint64(writer, 35 << 3 | VARINT, region.clusterId);
   return writer.finish();
@@ -117,19 +117,19 @@ export function encodeFields(fields: ContextFields): Uint8Array {
   writer.reset();
   writeUint32(writer, 6 << 3 | VARINT, fields.priority);
   writeUint32(writer, 7 << 3 | VARINT, fields.isolationLevel);
-  writeFlag(writer, 8 << 3 | VARINT, fields.notFillCache);
-  writeFlag(writer, 9 << 3 | VARINT, fields.syncLog);
-  writeFlag(writer, 12 << 3 | VARINT, fields.replicaRead);
+  writeBool(writer, 8 << 3 | VARINT, fields.notFillCache);
+  writeBool(writer, 9 << 3 | VARINT, fields.syncLog);
+  writeBool(writer, 12 << 3 | VARINT, fields.replicaRead);
   writePacked(writer, 13 << 3 | BYTES, fields.resolvedLocks);
   writeUint32(writer, 14 << 3 | VARINT, fields.maxExecutionDurationMs);
   writeUint64(writer, 16 << 3 | VARINT, fields.taskId);
-  writeFlag(writer, 17 << 3 | VARINT, fields.staleRead);
+  writeBool(writer, 17 << 3 | VARINT, fields.staleRead);
   const { resourceGroupTag: tag } = fields;
   if (typeof tag !== "function") writeBytes(writer, 18 << 3 | BYTES, tag);
   writeUint32(writer, 19 << 3 | VARINT, fields.diskFullOpt);
-  writeFlag(writer, 20 << 3 | VARINT, fields.isRetryRequest);
+  writeBool(writer, 20 << 3 | VARINT, fields.isRetryRequest);
   writePacked(writer, 22 << 3 | BYTES, fields.committedLocks);
-  writeText(writer, 24 << 3 | BYTES, fields.requestSource);
+  writeString(writer, 24 << 3 | BYTES, fields.requestSource);
   writeUint64(writer, 25 << 3 | VARINT, fields.txnSource);
   writeUint32(writer, 27 << 3 | VARINT, fields.busyThresholdMs);
   putResourceGroup(writer, fields);
@@ -144,7 +144,7 @@ function putResourceGroup(writer: ProtoWriter, fields: ContextFields): void {
   const { resourceGroup: name, resourceGroupPriority, resourceGroupPenalty } = fields;
   if (name === undefined) return;
   const mark = writer.tag(28, BYTES).fork();
-  writeText(writer, 1 << 3 | BYTES, name);
+  writeString(writer, 1 << 3 | BYTES, name);
   writeBytes(writer, 2 << 3 | BYTES, resourceGroupPenalty);
   writeUint32(writer, 3 << 3 | VARINT, resourceGroupPriority);
   writer.join(mark);

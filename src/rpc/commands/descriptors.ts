@@ -22,7 +22,7 @@ const define: typeof descriptor.define = (name, definition) => descriptor.define
 /* @__NO_SIDE_EFFECTS__ */
 const schemas: typeof descriptor.schemas = (request, reply) => descriptor.schemas(request, reply);
 
-const OLD = "only old TiKV versions support this request; GC no longer uses it";
+const OBSOLETE_REASON = "only old TiKV versions support this request; GC no longer uses it";
 
 export const KvGet: Descriptor<hot.GetBody, hot.GetReply> = define("KvGet", {
   codec: txn.get,
@@ -249,13 +249,13 @@ export const KvResolveLock: Generated<pb.ResolveLockRequest, pb.ResolveLockRespo
 export const KvGC: Generated<pb.GCRequest, pb.GCResponse> = define("KvGC", {
   codec: schemas(compact.kvrpcpb_GCRequest, compact.kvrpcpb_GCResponse),
   call: { batchTag: 11, effect: "write", isLong: true, needs: capability.TIKV_BASELINE },
-  keys: { mode: "txn", encode: field.same, decode: field.oneError },
+  keys: { mode: "txn", encode: field.identity, decode: field.oneError },
   timestamp: undefined,
   guard: undefined,
   cost: { writesData: false, endsLocks: false },
   origin: undefined,
   // A batched KvGC never gets a response (`future_gc` in `src/server/service/kv.rs`).
-  quirks: { unsupportedReason: OLD, isUnary: true },
+  quirks: { unsupportedReason: OBSOLETE_REASON, isUnary: true },
 });
 
 export const KvDeleteRange: Generated<pb.DeleteRangeRequest, pb.DeleteRangeResponse> = define(
@@ -263,7 +263,7 @@ export const KvDeleteRange: Generated<pb.DeleteRangeRequest, pb.DeleteRangeRespo
   {
     codec: schemas(compact.kvrpcpb_DeleteRangeRequest, compact.kvrpcpb_DeleteRangeResponse),
     call: { batchTag: 12, effect: "write", isLong: true, needs: capability.TIKV_BASELINE },
-    keys: { mode: "txn", encode: field.bounds, decode: field.same },
+    keys: { mode: "txn", encode: field.bounds, decode: field.identity },
     timestamp: undefined,
     guard: undefined,
     cost: { writesData: false, endsLocks: false },
@@ -280,7 +280,7 @@ export const KvPrepareFlashbackToVersion: Generated<
     compact.kvrpcpb_PrepareFlashbackToVersionResponse,
   ),
   call: { batchTag: 36, effect: "write", isLong: true, needs: capability.TIKV_BASELINE },
-  keys: { mode: "txn", encode: field.bounds, decode: field.same },
+  keys: { mode: "txn", encode: field.bounds, decode: field.identity },
   timestamp: ({ startTs, version }) => check.largest([startTs, version]),
   guard: undefined,
   cost: { writesData: false, endsLocks: false },
@@ -291,7 +291,7 @@ export const KvFlashbackToVersion: Generated<pb.FlashbackToVersionRequest, pb.Fl
   define("KvFlashbackToVersion", {
     codec: schemas(compact.kvrpcpb_FlashbackToVersionRequest, compact.kvrpcpb_FlashbackToVersionResponse),
     call: { batchTag: 35, effect: "write", isLong: true, needs: capability.TIKV_BASELINE },
-    keys: { mode: "txn", encode: field.bounds, decode: field.same },
+    keys: { mode: "txn", encode: field.bounds, decode: field.identity },
     timestamp: ({ startTs, commitTs, version }) => check.largest([startTs, commitTs, version]),
     guard: undefined,
     cost: { writesData: false, endsLocks: false },
@@ -301,7 +301,7 @@ export const KvFlashbackToVersion: Generated<pb.FlashbackToVersionRequest, pb.Fl
 export const RawGet: Descriptor<hot.RawGetBody, hot.RawGetReply> = define("RawGet", {
   codec: raw.rawGet,
   call: { batchTag: 13, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
-  keys: { mode: "raw", encode: field.oneKey, decode: field.same },
+  keys: { mode: "raw", encode: field.oneKey, decode: field.identity },
   timestamp: undefined,
   guard: undefined,
   cost: { writesData: false, endsLocks: false },
@@ -321,7 +321,7 @@ export const RawBatchGet: Descriptor<hot.RawBatchGetBody, hot.RawBatchGetReply> 
 export const RawPut: Descriptor<hot.RawPutBody, hot.RawReply> = define("RawPut", {
   codec: raw.rawPut,
   call: { batchTag: 15, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
-  keys: { mode: "raw", encode: field.oneKey, decode: field.same },
+  keys: { mode: "raw", encode: field.oneKey, decode: field.identity },
   timestamp: undefined,
   guard: undefined,
   cost: { writesData: true, endsLocks: false },
@@ -338,7 +338,7 @@ export const RawBatchPut: Descriptor<hot.RawBatchPutBody, hot.RawReply> = define
   keys: {
     mode: "raw",
     encode: (body, keys) => ({ ...body, pairs: field.encodeEach(body.pairs, keys) }),
-    decode: field.same,
+    decode: field.identity,
   },
   timestamp: undefined,
   guard: ({ pairs, forCas }) => forCas === true ? check.notEmpty(pairs) : undefined,
@@ -349,7 +349,7 @@ export const RawBatchPut: Descriptor<hot.RawBatchPutBody, hot.RawReply> = define
 export const RawDelete: Descriptor<hot.RawDeleteBody, hot.RawReply> = define("RawDelete", {
   codec: raw.rawDelete,
   call: { batchTag: 17, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
-  keys: { mode: "raw", encode: field.oneKey, decode: field.same },
+  keys: { mode: "raw", encode: field.oneKey, decode: field.identity },
   timestamp: undefined,
   guard: undefined,
   cost: { writesData: true, endsLocks: false },
@@ -359,7 +359,7 @@ export const RawDelete: Descriptor<hot.RawDeleteBody, hot.RawReply> = define("Ra
 export const RawBatchDelete: Descriptor<hot.RawBatchDeleteBody, hot.RawReply> = define("RawBatchDelete", {
   codec: raw.rawBatchDelete,
   call: { batchTag: 18, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
-  keys: { mode: "raw", encode: field.manyKeys, decode: field.same },
+  keys: { mode: "raw", encode: field.manyKeys, decode: field.identity },
   timestamp: undefined,
   guard: ({ keys, forCas }) => forCas === true ? check.notEmpty(keys) : undefined,
   cost: { writesData: true, endsLocks: false },
@@ -394,7 +394,7 @@ export const RawDeleteRange: Generated<pb.RawDeleteRangeRequest, pb.RawDeleteRan
   {
     codec: schemas(compact.kvrpcpb_RawDeleteRangeRequest, compact.kvrpcpb_RawDeleteRangeResponse),
     call: { batchTag: 20, effect: "write", isLong: true, needs: capability.TIKV_BASELINE },
-    keys: { mode: "raw", encode: field.bounds, decode: field.same },
+    keys: { mode: "raw", encode: field.bounds, decode: field.identity },
     timestamp: undefined,
     guard: undefined,
     cost: { writesData: false, endsLocks: false },
@@ -407,7 +407,7 @@ export const RawGetKeyTTL: Generated<pb.RawGetKeyTTLRequest, pb.RawGetKeyTTLResp
   {
     codec: schemas(compact.kvrpcpb_RawGetKeyTTLRequest, compact.kvrpcpb_RawGetKeyTTLResponse),
     call: { batchTag: undefined, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
-    keys: { mode: "raw", encode: field.oneKey, decode: field.same },
+    keys: { mode: "raw", encode: field.oneKey, decode: field.identity },
     timestamp: undefined,
     guard: (_, apiVersion) => check.hasTtl(apiVersion),
     cost: { writesData: false, endsLocks: false },
@@ -420,7 +420,7 @@ export const RawCompareAndSwap: Generated<pb.RawCASRequest, pb.RawCASResponse> =
   codec: schemas(compact.kvrpcpb_RawCASRequest, compact.kvrpcpb_RawCASResponse),
   // Not idempotent: a retry would see the value that the first attempt wrote, and report a mismatch.
   call: { batchTag: undefined, effect: "write-once", isLong: false, needs: capability.TIKV_BASELINE },
-  keys: { mode: "raw", encode: field.oneKey, decode: field.same },
+  keys: { mode: "raw", encode: field.oneKey, decode: field.identity },
   timestamp: undefined,
   guard: undefined,
   cost: { writesData: true, endsLocks: false },
@@ -434,7 +434,7 @@ export const RawCompareAndSwap: Generated<pb.RawCASRequest, pb.RawCASResponse> =
 export const RawChecksum: Generated<pb.RawChecksumRequest, pb.RawChecksumResponse> = define("RawChecksum", {
   codec: schemas(compact.kvrpcpb_RawChecksumRequest, compact.kvrpcpb_RawChecksumResponse),
   call: { batchTag: undefined, effect: "read", isLong: true, needs: capability.TIKV_BASELINE },
-  keys: { mode: "raw", encode: field.manyRanges, decode: field.same },
+  keys: { mode: "raw", encode: field.manyRanges, decode: field.identity },
   timestamp: undefined,
   guard: undefined,
   cost: { writesData: false, endsLocks: false },
@@ -447,7 +447,7 @@ export const RawCoprocessor: Generated<pb.RawCoprocessorRequest, pb.RawCoprocess
     codec: schemas(compact.kvrpcpb_RawCoprocessorRequest, compact.kvrpcpb_RawCoprocessorResponse),
     // A plugin may write and may run for a long time, so assume both.
     call: { batchTag: 34, effect: "write-once", isLong: true, needs: capability.TIKV_BASELINE },
-    keys: { mode: "raw", encode: field.manyRanges, decode: field.same },
+    keys: { mode: "raw", encode: field.manyRanges, decode: field.identity },
     timestamp: undefined,
     guard: undefined,
     cost: { writesData: false, endsLocks: false },
@@ -499,7 +499,7 @@ export const MvccGetByStartTs: Generated<pb.MvccGetByStartTsRequest, pb.MvccGetB
     call: { batchTag: undefined, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
     keys: {
       mode: "txn",
-      encode: field.same,
+      encode: field.identity,
       decode: (reply, keys) => field.withKey(field.mvcc(reply, keys), keys),
     },
     timestamp: undefined,
@@ -513,7 +513,7 @@ export const UnsafeDestroyRange: Generated<pb.UnsafeDestroyRangeRequest, pb.Unsa
   define("UnsafeDestroyRange", {
     codec: schemas(compact.kvrpcpb_UnsafeDestroyRangeRequest, compact.kvrpcpb_UnsafeDestroyRangeResponse),
     call: { batchTag: undefined, effect: "write", isLong: true, needs: capability.TIKV_BASELINE },
-    keys: { mode: "any", encode: field.bounds, decode: field.same },
+    keys: { mode: "any", encode: field.bounds, decode: field.identity },
     timestamp: undefined,
     // `unsafe_destroy_range` in `src/server/service/kv.rs` asserts that both bounds are set.
     guard: ({ startKey = EMPTY, endKey = EMPTY }) =>
@@ -531,7 +531,7 @@ export const GetStoreSafeTS: Generated<pb.StoreSafeTSRequest, pb.StoreSafeTSResp
     keys: {
       mode: "any",
       encode: (body, keys) => field.optional(body, "keyRange", (range) => field.bounds(range, keys)),
-      decode: field.same,
+      decode: field.identity,
     },
     timestamp: undefined,
     guard: undefined,
@@ -546,7 +546,7 @@ export const GetLockWaitInfo: Generated<pb.GetLockWaitInfoRequest, pb.GetLockWai
   {
     codec: schemas(compact.kvrpcpb_GetLockWaitInfoRequest, compact.kvrpcpb_GetLockWaitInfoResponse),
     call: { batchTag: undefined, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
-    keys: { mode: "any", encode: field.same, decode: field.ownWaits },
+    keys: { mode: "any", encode: field.identity, decode: field.keyspaceWaits },
     timestamp: undefined,
     guard: undefined,
     cost: { writesData: false, endsLocks: false },
@@ -559,7 +559,7 @@ export const GetHealthFeedback: Generated<pb.GetHealthFeedbackRequest, pb.GetHea
   {
     codec: schemas(compact.kvrpcpb_GetHealthFeedbackRequest, compact.kvrpcpb_GetHealthFeedbackResponse),
     call: { batchTag: 39, effect: "read", isLong: false, needs: capability.HEALTH_FEEDBACK },
-    keys: { mode: "any", encode: field.same, decode: field.same },
+    keys: { mode: "any", encode: field.identity, decode: field.identity },
     timestamp: undefined,
     guard: undefined,
     cost: { writesData: false, endsLocks: false },
@@ -571,7 +571,7 @@ export const BroadcastTxnStatus: Generated<pb.BroadcastTxnStatusRequest, pb.Broa
   define("BroadcastTxnStatus", {
     codec: schemas(compact.kvrpcpb_BroadcastTxnStatusRequest, compact.kvrpcpb_BroadcastTxnStatusResponse),
     call: { batchTag: 40, effect: "write", isLong: false, needs: capability.STATUS_BROADCAST },
-    keys: { mode: "any", encode: field.same, decode: field.same },
+    keys: { mode: "any", encode: field.identity, decode: field.identity },
     timestamp: undefined,
     // `update_txn_status_cache` in `src/storage/mod.rs`.
     guard: ({ txnStatus = [] }) =>
@@ -590,12 +590,12 @@ export const RegisterLockObserver: Generated<
 > = define("RegisterLockObserver", {
   codec: schemas(compact.kvrpcpb_RegisterLockObserverRequest, compact.kvrpcpb_RegisterLockObserverResponse),
   call: { batchTag: undefined, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
-  keys: { mode: "any", encode: field.same, decode: field.same },
+  keys: { mode: "any", encode: field.identity, decode: field.identity },
   timestamp: undefined,
   guard: undefined,
   cost: { writesData: false, endsLocks: false },
   origin: undefined,
-  quirks: { unsupportedReason: OLD },
+  quirks: { unsupportedReason: OBSOLETE_REASON },
 });
 
 export const CheckLockObserver: Generated<pb.CheckLockObserverRequest, pb.CheckLockObserverResponse> = define(
@@ -603,12 +603,12 @@ export const CheckLockObserver: Generated<pb.CheckLockObserverRequest, pb.CheckL
   {
     codec: schemas(compact.kvrpcpb_CheckLockObserverRequest, compact.kvrpcpb_CheckLockObserverResponse),
     call: { batchTag: undefined, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
-    keys: { mode: "any", encode: field.same, decode: field.ownLocks },
+    keys: { mode: "any", encode: field.identity, decode: field.keyspaceLocks },
     timestamp: undefined,
     guard: undefined,
     cost: { writesData: false, endsLocks: false },
     origin: undefined,
-    quirks: { unsupportedReason: OLD },
+    quirks: { unsupportedReason: OBSOLETE_REASON },
   },
 );
 
@@ -616,12 +616,12 @@ export const RemoveLockObserver: Generated<pb.RemoveLockObserverRequest, pb.Remo
   define("RemoveLockObserver", {
     codec: schemas(compact.kvrpcpb_RemoveLockObserverRequest, compact.kvrpcpb_RemoveLockObserverResponse),
     call: { batchTag: undefined, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
-    keys: { mode: "any", encode: field.same, decode: field.same },
+    keys: { mode: "any", encode: field.identity, decode: field.identity },
     timestamp: undefined,
     guard: undefined,
     cost: { writesData: false, endsLocks: false },
     origin: undefined,
-    quirks: { unsupportedReason: OLD },
+    quirks: { unsupportedReason: OBSOLETE_REASON },
   });
 
 export const PhysicalScanLock: Generated<pb.PhysicalScanLockRequest, pb.PhysicalScanLockResponse> = define(
@@ -632,13 +632,13 @@ export const PhysicalScanLock: Generated<pb.PhysicalScanLockRequest, pb.Physical
     keys: {
       mode: "any",
       encode: (body, keys) => ({ ...body, startKey: keys.encodeKey(body.startKey ?? EMPTY) }),
-      decode: field.ownLocks,
+      decode: field.keyspaceLocks,
     },
     timestamp: undefined,
     guard: undefined,
     cost: { writesData: false, endsLocks: false },
     origin: undefined,
-    quirks: { unsupportedReason: OLD },
+    quirks: { unsupportedReason: OBSOLETE_REASON },
   },
 );
 
@@ -646,7 +646,7 @@ export const Compact: Generated<pb.CompactRequest, pb.CompactResponse> = define(
   codec: schemas(compact.kvrpcpb_CompactRequest, compact.kvrpcpb_CompactResponse),
   call: { batchTag: undefined, effect: "write", isLong: true, needs: capability.TIKV_BASELINE },
   // The start key comes from an earlier response, so it is not encoded again.
-  keys: { mode: "any", encode: field.same, decode: field.same },
+  keys: { mode: "any", encode: field.identity, decode: field.identity },
   timestamp: undefined,
   guard: undefined,
   cost: { writesData: false, endsLocks: false },
@@ -659,7 +659,7 @@ export const Empty: Generated<tikv.BatchCommandsEmptyRequest, tikv.BatchCommands
   {
     codec: schemas(compact.tikvpb_BatchCommandsEmptyRequest, compact.tikvpb_BatchCommandsEmptyResponse),
     call: { batchTag: 255, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
-    keys: { mode: "any", encode: field.same, decode: field.same },
+    keys: { mode: "any", encode: field.identity, decode: field.identity },
     timestamp: undefined,
     guard: undefined,
     cost: { writesData: false, endsLocks: false },

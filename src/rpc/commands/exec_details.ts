@@ -29,7 +29,7 @@ export function storeMsOf(reply: unknown): number | undefined {
   const { execDetailsV2Bytes: bytes, execDetailsV2: details } = reply as MeasuredReply;
   const ns = bytes === undefined
     ? Number(details?.timeDetailV2?.totalRpcWallTimeNs ?? details?.timeDetail?.totalRpcWallTimeNs ?? 0n)
-    : numberAt(bytes, TOTAL_NS) || numberAt(bytes, OLD_TOTAL_NS);
+    : readNestedVarint(bytes, TOTAL_NS) || readNestedVarint(bytes, OLD_TOTAL_NS);
   return ns === 0 ? undefined : ns / NS_PER_MS;
 }
 
@@ -38,24 +38,24 @@ export function readCostOf(
   { execDetailsV2Bytes: bytes }: MeasuredReply,
 ): { readonly readMs: number; readonly readBytes: number } | undefined {
   if (bytes === undefined) return undefined;
-  const readMs = numberAt(bytes, READ_NS) / NS_PER_MS || numberAt(bytes, OLD_READ_MS);
-  return { readMs, readBytes: numberAt(bytes, READ_BYTES) };
+  const readMs = readNestedVarint(bytes, READ_NS) / NS_PER_MS || readNestedVarint(bytes, OLD_READ_MS);
+  return { readMs, readBytes: readNestedVarint(bytes, READ_BYTES) };
 }
 
 /** A field number in `ExecDetailsV2`, and one in that nested message. */
-type Path = readonly [message: number, field: number];
+type FieldPath = readonly [message: number, field: number];
 
-function numberAt(bytes: Uint8Array, path: Path): number {
+function readNestedVarint(bytes: Uint8Array, path: FieldPath): number {
   const reader = new ProtoReader(bytes);
   if (!seek(reader, path[0] << 3 | BYTES)) return 0;
   reader.enter();
   return seek(reader, path[1] << 3 | VARINT) ? reader.varintNumber() : 0;
 }
 
-function seek(reader: ProtoReader, wanted: number): boolean {
+function seek(reader: ProtoReader, targetTag: number): boolean {
   while (reader.pos < reader.end) {
     const tag = reader.tag();
-    if (tag === wanted) return true;
+    if (tag === targetTag) return true;
     reader.skip(tag);
   }
   return false;
@@ -64,10 +64,10 @@ function seek(reader: ProtoReader, wanted: number): boolean {
 const VARINT = 0;
 const BYTES = 2;
 /** `total_rpc_wall_time_ns` and `kv_read_wall_time_*` of `time_detail_v2` and of the older `time_detail`. */
-const TOTAL_NS: Path = [4, 5];
-const OLD_TOTAL_NS: Path = [1, 4];
-const READ_NS: Path = [4, 4];
-const OLD_READ_MS: Path = [1, 3];
+const TOTAL_NS: FieldPath = [4, 5];
+const OLD_TOTAL_NS: FieldPath = [1, 4];
+const READ_NS: FieldPath = [4, 4];
+const OLD_READ_MS: FieldPath = [1, 3];
 /** `scan_detail_v2.processed_versions_size` */
-const READ_BYTES: Path = [2, 8];
+const READ_BYTES: FieldPath = [2, 8];
 const NS_PER_MS = 1_000_000;

@@ -50,11 +50,11 @@ export function prewrite(body: PrewriteBody): string | undefined {
 
 export function pessimisticLock(body: PessimisticLockBody): string | undefined {
   return startTs(body.startVersion) ?? notMax("forUpdateTs", body.forUpdateTs) ?? notEmpty(body.mutations) ??
-    allowedOps(body.mutations, LOCKS);
+    allowedOps(body.mutations, LOCK_OPS);
 }
 
 export function writes(mutations: Mutations = []): string | undefined {
-  return notEmpty(mutations) ?? allowedOps(mutations, WRITES);
+  return notEmpty(mutations) ?? allowedOps(mutations, WRITE_OPS);
 }
 
 /**
@@ -66,8 +66,8 @@ export function startTs(ts: bigint = 0n): string | undefined {
 }
 
 /** A write without keys to latch panics (`TaskContext::new` in `src/storage/txn/scheduler.rs`). */
-export function notEmpty(parts: readonly unknown[] | undefined): string | undefined {
-  return parts === undefined || parts.length === 0 ? "it must have at least one key" : undefined;
+export function notEmpty(items: readonly unknown[] | undefined): string | undefined {
+  return items === undefined || items.length === 0 ? "it must have at least one key" : undefined;
 }
 
 /** TiKV preallocates `limit` results (`Scanner::scan` in `src/storage/txn/store.rs`). */
@@ -115,9 +115,10 @@ function uniqueKeys(mutations: readonly MutationBody[]): string | undefined {
 }
 
 function allowedOps(mutations: Mutations, allowed: ReadonlySet<Op>): string | undefined {
-  const wrong = mutations.find(({ op = Op.Put }) => !allowed.has(op));
-  if (wrong === undefined) return undefined;
-  const [name = String(wrong.op)] = Object.entries(Op).find(([, op]) => op === wrong.op) ?? [];
+  const invalidMutation = mutations.find(({ op = Op.Put }) => !allowed.has(op));
+  if (invalidMutation === undefined) return undefined;
+  const [name = String(invalidMutation.op)] =
+    Object.entries(Op).find(([, op]) => op === invalidMutation.op) ?? [];
   return `it cannot have a mutation of the kind "${name}"`;
 }
 
@@ -134,7 +135,7 @@ const MAX_TS = 0xffff_ffff_ffff_ffffn;
 const STORE_TS_TOLERANCE = 1_000n << 18n;
 
 /** `From<kvrpcpb::Mutation>` in `components/txn_types/src/types.rs`. */
-const WRITES: ReadonlySet<Op> = new Set([
+const WRITE_OPS: ReadonlySet<Op> = new Set([
   Op.Put,
   Op.Del,
   Op.Lock,
@@ -144,4 +145,4 @@ const WRITES: ReadonlySet<Op> = new Set([
 ]);
 
 /** `From<PessimisticLockRequest>` in `src/storage/txn/commands/mod.rs`. */
-const LOCKS: ReadonlySet<Op> = new Set([Op.PessimisticLock, Op.SharedPessimisticLock]);
+const LOCK_OPS: ReadonlySet<Op> = new Set([Op.PessimisticLock, Op.SharedPessimisticLock]);

@@ -20,11 +20,11 @@ type Key = Uint8Array | undefined;
 type Keys = readonly Uint8Array[] | undefined;
 type Bounds = { readonly startKey?: Key; readonly endKey?: Key };
 type Reversible = { readonly reverse?: boolean | undefined };
-type Fallible = { error?: KeyError | undefined };
-type KeyedResult = Fallible & { key: Uint8Array };
+type WithKeyError = { error?: KeyError | undefined };
+type KeyedResult = WithKeyError & { key: Uint8Array };
 
 /** For a message without keys. */
-export function same<T>(message: T): T {
+export function identity<T>(message: T): T {
   return message;
 }
 
@@ -81,7 +81,7 @@ export function manyRanges<B extends { readonly ranges?: readonly Bounds[] | und
   return { ...body, ranges: (body.ranges ?? []).map((range) => encode(range, keys)) };
 }
 
-export function oneError<R extends Fallible>(reply: R, keys: ApiKeyCodec): R {
+export function oneError<R extends WithKeyError>(reply: R, keys: ApiKeyCodec): R {
   return reply.error === undefined ? reply : { ...reply, error: decodeKeyError(reply.error, keys) };
 }
 
@@ -90,7 +90,10 @@ export function manyErrors<R extends { errors: KeyError[] }>(reply: R, keys: Api
   return { ...reply, errors: reply.errors.map((error) => decodeKeyError(error, keys)) };
 }
 
-export function locksAndError<R extends Fallible & { locks: LockInfo[] }>(reply: R, keys: ApiKeyCodec): R {
+export function locksAndError<R extends WithKeyError & { locks: LockInfo[] }>(
+  reply: R,
+  keys: ApiKeyCodec,
+): R {
   return { ...oneError(reply, keys), locks: reply.locks.map((lock) => decodeLock(lock, keys)) };
 }
 
@@ -98,7 +101,10 @@ export function pairs<R extends { pairs: KeyedResult[] }>(reply: R, keys: ApiKey
   return { ...reply, pairs: decodePairs(reply.pairs, keys) };
 }
 
-export function pairsAndError<R extends Fallible & { pairs: KeyedResult[] }>(reply: R, keys: ApiKeyCodec): R {
+export function pairsAndError<R extends WithKeyError & { pairs: KeyedResult[] }>(
+  reply: R,
+  keys: ApiKeyCodec,
+): R {
   return pairs(oneError(reply, keys), keys);
 }
 
@@ -111,15 +117,15 @@ export function mvcc<R extends { info?: MvccInfo | undefined }>(reply: R, keys: 
 }
 
 /** Filters and decodes the locks of this keyspace, since a store reports those of all keyspaces. */
-export function ownLocks<R extends { locks: LockInfo[] }>(reply: R, keys: ApiKeyCodec): R {
-  const own = reply.locks.filter(({ key }) => isOwn(key, keys));
-  return { ...reply, locks: own.map((lock) => decodeLock(lock, keys)) };
+export function keyspaceLocks<R extends { locks: LockInfo[] }>(reply: R, keys: ApiKeyCodec): R {
+  const inKeyspace = reply.locks.filter(({ key }) => isInKeyspace(key, keys));
+  return { ...reply, locks: inKeyspace.map((lock) => decodeLock(lock, keys)) };
 }
 
 /** Like {@linkcode keyspaceLocks}, for lock waits. */
-export function ownWaits<R extends { entries: WaitForEntry[] }>(reply: R, keys: ApiKeyCodec): R {
-  const own = reply.entries.filter(({ key }) => isOwn(key, keys));
-  return { ...reply, entries: own.map((entry) => withKey(entry, keys)) };
+export function keyspaceWaits<R extends { entries: WaitForEntry[] }>(reply: R, keys: ApiKeyCodec): R {
+  const inKeyspace = reply.entries.filter(({ key }) => isInKeyspace(key, keys));
+  return { ...reply, entries: inKeyspace.map((entry) => withKey(entry, keys)) };
 }
 
 export function coprocessorRequest<B extends Init<typeof compact.coprocessor_Request>>(
@@ -130,10 +136,10 @@ export function coprocessorRequest<B extends Init<typeof compact.coprocessor_Req
     ...range,
     ...keys.encodeRange(range),
   });
-  const rangesOf = (of: Pick<B, "ranges" | "versionedRanges">): object => ({
-    ranges: (of.ranges ?? []).map((range) => encode(create(compact.coprocessor_KeyRange, range))),
-    versionedRanges: (of.versionedRanges ?? []).map((one) =>
-      optional(create(compact.coprocessor_VersionedKeyRange, one), "range", encode)
+  const rangesOf = (source: Pick<B, "ranges" | "versionedRanges">): object => ({
+    ranges: (source.ranges ?? []).map((range) => encode(create(compact.coprocessor_KeyRange, range))),
+    versionedRanges: (source.versionedRanges ?? []).map((item) =>
+      optional(create(compact.coprocessor_VersionedKeyRange, item), "range", encode)
     ),
   });
   const tasks = (body.tasks ?? []).map((task) => create(compact.coprocessor_StoreBatchTask, task));
@@ -141,17 +147,17 @@ export function coprocessorRequest<B extends Init<typeof compact.coprocessor_Req
 }
 
 export function coprocessorReply(reply: coprocessor.Response, keys: ApiKeyCodec): coprocessor.Response {
-  const lock = (one: LockInfo): LockInfo => decodeLock(one, keys);
+  const lock = (item: LockInfo): LockInfo => decodeLock(item, keys);
   // The range is empty when all of it is outside the keyspace.
-  const range = (one: coprocessor.KeyRange): coprocessor.KeyRange => ({
-    ...one,
-    ...(keys.decodeRange(one) ?? { start: EMPTY, end: EMPTY }),
+  const range = (item: coprocessor.KeyRange): coprocessor.KeyRange => ({
+    ...item,
+    ...(keys.decodeRange(item) ?? { start: EMPTY, end: EMPTY }),
   });
   return {
     ...optional(optional(reply, "locked", lock), "range", range),
     // client-go does not decode the responses to batched tasks.
-    batchResponses: reply.batchResponses.map((one) =>
-      optional(optional(one, "locked", lock), "regionError", (error) => decodeRegionError(error, keys))
+    batchResponses: reply.batchResponses.map((item) =>
+      optional(optional(item, "locked", lock), "regionError", (error) => decodeRegionError(error, keys))
     ),
   };
 }
@@ -168,10 +174,10 @@ export function splitRequest<B extends Init<typeof pb.SplitRegionRequestSchema>>
 }
 
 export function splitReply(reply: pb.SplitRegionResponse, keys: ApiKeyCodec): pb.SplitRegionResponse {
-  const { left, right, ...rest } = manyErrors(reply, keys);
-  const [newLeft, newRight] = [left, right].map((one) => one && decodeRegion(one, keys));
+  const { left, right, ...otherFields } = manyErrors(reply, keys);
+  const [newLeft, newRight] = [left, right].map((item) => item && decodeRegion(item, keys));
   return {
-    ...rest,
+    ...otherFields,
     ...(newLeft === undefined ? {} : { left: newLeft }),
     ...(newRight === undefined ? {} : { right: newRight }),
     regions: decodeRegions(reply.regions, keys),
@@ -259,7 +265,7 @@ export function decodeRegionError(error: RegionError, keys: ApiKeyCodec): Region
     const range = keys.decodeRegionRange({ start: startKey, end: endKey });
     decoded.keyNotInRegion = {
       ...error.keyNotInRegion,
-      key: isOwn(key, keys) ? keys.decodeKey(key) : key,
+      key: isInKeyspace(key, keys) ? keys.decodeKey(key) : key,
       startKey: range?.start ?? EMPTY,
       endKey: range?.end ?? EMPTY,
     };
@@ -295,7 +301,7 @@ export function withKey<T extends { key: Uint8Array }>(message: T, keys: ApiKeyC
   return { ...message, key: keys.decodeKey(message.key) };
 }
 
-function isOwn(key: Uint8Array, keys: ApiKeyCodec): boolean {
+function isInKeyspace(key: Uint8Array, keys: ApiKeyCodec): boolean {
   try {
     keys.decodeKey(key);
     return true;

@@ -29,19 +29,19 @@ interface PairShapes {
 }
 
 // Scratch buffer, reset on every call, so it is safe to share between clients.
-const BODIES = new ProtoWriter(64 * 1024);
+const SCRATCH = new ProtoWriter(64 * 1024);
 
 /* @__NO_SIDE_EFFECTS__ */
-export function handCodec<I, O>(
+export function manualCodec<I, O>(
   write: (writer: ProtoWriter, body: I) => void,
   read: (reader: ProtoReader) => O,
 ): MessageCodec<I, O> {
   return {
     encode(body: I): Uint8Array {
       // Also discards the partial output of a body that failed to encode.
-      BODIES.reset();
-      write(BODIES, body);
-      return BODIES.finish();
+      SCRATCH.reset();
+      write(SCRATCH, body);
+      return SCRATCH.finish();
     },
     decode: (bytes) => read(new ProtoReader(bytes)),
     decodeFrom: read,
@@ -52,11 +52,11 @@ export function writeBytes(writer: ProtoWriter, tag: number, bytes: Uint8Array |
   if (bytes !== undefined && bytes.length > 0) writer.varint(tag).bytes(bytes);
 }
 
-export function writeText(writer: ProtoWriter, tag: number, text: string | undefined): void {
+export function writeString(writer: ProtoWriter, tag: number, text: string | undefined): void {
   if (text !== undefined && text !== "") writer.varint(tag).string(text);
 }
 
-export function writeFlag(writer: ProtoWriter, tag: number, flag: boolean | undefined): void {
+export function writeBool(writer: ProtoWriter, tag: number, flag: boolean | undefined): void {
   if (flag === true) writer.varint(tag).varint(1);
 }
 
@@ -77,7 +77,11 @@ export function writeEnum(writer: ProtoWriter, tag: number, value: number | unde
 }
 
 /** Writes a repeated `bytes` field, including empty elements. */
-export function writeEach(writer: ProtoWriter, tag: number, list: readonly Uint8Array[] | undefined): void {
+export function writeRepeatedBytes(
+  writer: ProtoWriter,
+  tag: number,
+  list: readonly Uint8Array[] | undefined,
+): void {
   if (list === undefined) return;
   for (const bytes of list) writer.varint(tag).bytes(bytes);
 }

@@ -10,34 +10,34 @@ import type * as hot from "./bodies.ts";
 import type { MessageCodec } from "./descriptor.ts";
 import {
   BYTES,
-  handCodec,
+  manualCodec,
   readKvs,
   readPairs,
   readRegionError,
   VARINT,
+  writeBool,
   writeBytes,
-  writeEach,
-  writeFlag,
   writePacked,
   writePairs,
-  writeText,
+  writeRepeatedBytes,
+  writeString,
   writeUint32,
   writeUint64,
 } from "./wire_fields.ts";
 
-export const rawGet: MessageCodec<hot.RawGetBody, hot.RawGetReply> = handCodec((writer, body) => {
+export const rawGet: MessageCodec<hot.RawGetBody, hot.RawGetReply> = manualCodec((writer, body) => {
   writeBytes(writer, 2 << 3 | BYTES, body.key);
-  writeText(writer, 3 << 3 | BYTES, body.cf);
+  writeString(writer, 3 << 3 | BYTES, body.cf);
 }, readRawGet);
 
-export const rawPut: MessageCodec<hot.RawPutBody, hot.RawReply> = handCodec(writePut, readRawReply);
+export const rawPut: MessageCodec<hot.RawPutBody, hot.RawReply> = manualCodec(writePut, readRawReply);
 
 function writePut(writer: ProtoWriter, body: hot.RawPutBody): void {
   writeBytes(writer, 2 << 3 | BYTES, body.key);
   writeBytes(writer, 3 << 3 | BYTES, body.value);
-  writeText(writer, 4 << 3 | BYTES, body.cf);
+  writeString(writer, 4 << 3 | BYTES, body.cf);
   writeUint64(writer, 5 << 3 | VARINT, body.ttl);
-  writeFlag(writer, 6 << 3 | VARINT, body.forCas);
+  writeBool(writer, 6 << 3 | VARINT, body.forCas);
 }
 
 /** Puts the value last, as a separate chunk. Protobuf allows any field order. */
@@ -47,21 +47,21 @@ export function encodeLargePut(body: hot.RawPutBody): Chunks | undefined {
   return new Chunks([putHead.encode(body), value]);
 }
 
-const putHead: MessageCodec<hot.RawPutBody, hot.RawReply> = handCodec((writer, body) => {
+const putHead: MessageCodec<hot.RawPutBody, hot.RawReply> = manualCodec((writer, body) => {
   writePut(writer, { ...body, value: EMPTY });
   writer.varint(3 << 3 | BYTES).varint(body.value?.length ?? 0);
 }, readRawReply);
 
-export const rawDelete: MessageCodec<hot.RawDeleteBody, hot.RawReply> = handCodec((writer, body) => {
+export const rawDelete: MessageCodec<hot.RawDeleteBody, hot.RawReply> = manualCodec((writer, body) => {
   writeBytes(writer, 2 << 3 | BYTES, body.key);
-  writeText(writer, 3 << 3 | BYTES, body.cf);
-  writeFlag(writer, 4 << 3 | VARINT, body.forCas);
+  writeString(writer, 3 << 3 | BYTES, body.cf);
+  writeBool(writer, 4 << 3 | VARINT, body.forCas);
 }, readRawReply);
 
-export const rawBatchGet: MessageCodec<hot.RawBatchGetBody, hot.RawBatchGetReply> = handCodec(
+export const rawBatchGet: MessageCodec<hot.RawBatchGetBody, hot.RawBatchGetReply> = manualCodec(
   (writer, body) => {
-    writeEach(writer, 2 << 3 | BYTES, body.keys);
-    writeText(writer, 3 << 3 | BYTES, body.cf);
+    writeRepeatedBytes(writer, 2 << 3 | BYTES, body.keys);
+    writeString(writer, 3 << 3 | BYTES, body.cf);
   },
   (reader) => {
     const { regionError, pairs } = readPairs(reader, "pair");
@@ -69,29 +69,29 @@ export const rawBatchGet: MessageCodec<hot.RawBatchGetBody, hot.RawBatchGetReply
   },
 );
 
-export const rawBatchPut: MessageCodec<hot.RawBatchPutBody, hot.RawReply> = handCodec((writer, body) => {
+export const rawBatchPut: MessageCodec<hot.RawBatchPutBody, hot.RawReply> = manualCodec((writer, body) => {
   writePairs(writer, 2 << 3 | BYTES, body.pairs);
-  writeText(writer, 3 << 3 | BYTES, body.cf);
+  writeString(writer, 3 << 3 | BYTES, body.cf);
   writeUint64(writer, 4 << 3 | VARINT, body.ttl);
-  writeFlag(writer, 5 << 3 | VARINT, body.forCas);
+  writeBool(writer, 5 << 3 | VARINT, body.forCas);
   writePacked(writer, 6 << 3 | BYTES, body.ttls);
 }, readRawReply);
 
-export const rawBatchDelete: MessageCodec<hot.RawBatchDeleteBody, hot.RawReply> = handCodec(
+export const rawBatchDelete: MessageCodec<hot.RawBatchDeleteBody, hot.RawReply> = manualCodec(
   (writer, body) => {
-    writeEach(writer, 2 << 3 | BYTES, body.keys);
-    writeText(writer, 3 << 3 | BYTES, body.cf);
-    writeFlag(writer, 4 << 3 | VARINT, body.forCas);
+    writeRepeatedBytes(writer, 2 << 3 | BYTES, body.keys);
+    writeString(writer, 3 << 3 | BYTES, body.cf);
+    writeBool(writer, 4 << 3 | VARINT, body.forCas);
   },
   readRawReply,
 );
 
-export const rawScan: MessageCodec<hot.RawScanBody, hot.RawScanReply> = handCodec((writer, body) => {
+export const rawScan: MessageCodec<hot.RawScanBody, hot.RawScanReply> = manualCodec((writer, body) => {
   writeBytes(writer, 2 << 3 | BYTES, body.startKey);
   writeUint32(writer, 3 << 3 | VARINT, body.limit);
-  writeFlag(writer, 4 << 3 | VARINT, body.keyOnly);
-  writeText(writer, 5 << 3 | BYTES, body.cf);
-  writeFlag(writer, 6 << 3 | VARINT, body.reverse);
+  writeBool(writer, 4 << 3 | VARINT, body.keyOnly);
+  writeString(writer, 5 << 3 | BYTES, body.cf);
+  writeBool(writer, 6 << 3 | VARINT, body.reverse);
   writeBytes(writer, 7 << 3 | BYTES, body.endKey);
 }, (reader) => readKvs(reader, "pair"));
 

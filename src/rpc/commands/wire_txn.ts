@@ -11,61 +11,61 @@ import type * as hot from "./bodies.ts";
 import type { MessageCodec } from "./descriptor.ts";
 import {
   BYTES,
-  handCodec,
+  manualCodec,
   readKeyError,
   readPair,
   readPairs,
   readRegionError,
   VARINT,
+  writeBool,
   writeBytes,
-  writeEach,
   writeEnum,
-  writeFlag,
   writeMutations,
   writePacked,
+  writeRepeatedBytes,
   writeUint32,
   writeUint64,
 } from "./wire_fields.ts";
 import type { PessimisticLockKeyResultReply, PessimisticLockReply } from "./bodies.ts";
 
-export const get: MessageCodec<hot.GetBody, hot.GetReply> = handCodec((writer, body) => {
+export const get: MessageCodec<hot.GetBody, hot.GetReply> = manualCodec((writer, body) => {
   writeBytes(writer, 2 << 3 | BYTES, body.key);
   writeUint64(writer, 3 << 3 | VARINT, body.version);
-  writeFlag(writer, 4 << 3 | VARINT, body.needCommitTs);
+  writeBool(writer, 4 << 3 | VARINT, body.needCommitTs);
 }, readGet);
 
-export const batchGet: MessageCodec<hot.BatchGetBody, hot.BatchGetReply> = handCodec((writer, body) => {
-  writeEach(writer, 2 << 3 | BYTES, body.keys);
+export const batchGet: MessageCodec<hot.BatchGetBody, hot.BatchGetReply> = manualCodec((writer, body) => {
+  writeRepeatedBytes(writer, 2 << 3 | BYTES, body.keys);
   writeUint64(writer, 3 << 3 | VARINT, body.version);
-  writeFlag(writer, 4 << 3 | VARINT, body.needCommitTs);
+  writeBool(writer, 4 << 3 | VARINT, body.needCommitTs);
 }, readBatchGet);
 
-export const scan: MessageCodec<hot.ScanBody, hot.ScanReply> = handCodec((writer, body) => {
+export const scan: MessageCodec<hot.ScanBody, hot.ScanReply> = manualCodec((writer, body) => {
   writeBytes(writer, 2 << 3 | BYTES, body.startKey);
   writeUint32(writer, 3 << 3 | VARINT, body.limit);
   writeUint64(writer, 4 << 3 | VARINT, body.version);
-  writeFlag(writer, 5 << 3 | VARINT, body.keyOnly);
-  writeFlag(writer, 6 << 3 | VARINT, body.reverse);
+  writeBool(writer, 5 << 3 | VARINT, body.keyOnly);
+  writeBool(writer, 6 << 3 | VARINT, body.reverse);
   writeBytes(writer, 7 << 3 | BYTES, body.endKey);
   writeUint32(writer, 8 << 3 | VARINT, body.sampleStep);
 }, (reader) => readPairs(reader, "pair"));
 
-export const prewrite: MessageCodec<hot.PrewriteBody, hot.PrewriteReply> = handCodec(
+export const prewrite: MessageCodec<hot.PrewriteBody, hot.PrewriteReply> = manualCodec(
   writePrewrite,
   readPrewrite,
 );
 
-export const commit: MessageCodec<hot.CommitBody, hot.CommitReply> = handCodec((writer, body) => {
+export const commit: MessageCodec<hot.CommitBody, hot.CommitReply> = manualCodec((writer, body) => {
   writeUint64(writer, 2 << 3 | VARINT, body.startVersion);
-  writeEach(writer, 3 << 3 | BYTES, body.keys);
+  writeRepeatedBytes(writer, 3 << 3 | BYTES, body.keys);
   writeUint64(writer, 4 << 3 | VARINT, body.commitVersion);
   writeEnum(writer, 6 << 3 | VARINT, body.commitRole);
   writeBytes(writer, 7 << 3 | BYTES, body.primaryKey);
-  writeFlag(writer, 8 << 3 | VARINT, body.useAsyncCommit);
-  writeFlag(writer, 100 << 3 | VARINT, body.isTxnFile);
+  writeBool(writer, 8 << 3 | VARINT, body.useAsyncCommit);
+  writeBool(writer, 100 << 3 | VARINT, body.isTxnFile);
 }, readCommit);
 
-export const pessimisticLock: MessageCodec<hot.PessimisticLockBody, hot.PessimisticLockReply> = handCodec(
+export const pessimisticLock: MessageCodec<hot.PessimisticLockBody, hot.PessimisticLockReply> = manualCodec(
   writePessimisticLock,
   readPessimisticLock,
 );
@@ -75,7 +75,7 @@ function writePrewrite(writer: ProtoWriter, body: hot.PrewriteBody): void {
   writeBytes(writer, 3 << 3 | BYTES, body.primaryLock);
   writeUint64(writer, 4 << 3 | VARINT, body.startVersion);
   writeUint64(writer, 5 << 3 | VARINT, body.lockTtl);
-  writeFlag(writer, 6 << 3 | VARINT, body.skipConstraintCheck);
+  writeBool(writer, 6 << 3 | VARINT, body.skipConstraintCheck);
   const { pessimisticActions = [], forUpdateTsConstraints = [] } = body;
   if (pessimisticActions.length > 0) {
     const mark = writer.varint(7 << 3 | BYTES).fork(pessimisticActions.length);
@@ -85,9 +85,9 @@ function writePrewrite(writer: ProtoWriter, body: hot.PrewriteBody): void {
   writeUint64(writer, 8 << 3 | VARINT, body.txnSize);
   writeUint64(writer, 9 << 3 | VARINT, body.forUpdateTs);
   writeUint64(writer, 10 << 3 | VARINT, body.minCommitTs);
-  writeFlag(writer, 11 << 3 | VARINT, body.useAsyncCommit);
-  writeEach(writer, 12 << 3 | BYTES, body.secondaries);
-  writeFlag(writer, 13 << 3 | VARINT, body.tryOnePc);
+  writeBool(writer, 11 << 3 | VARINT, body.useAsyncCommit);
+  writeRepeatedBytes(writer, 12 << 3 | BYTES, body.secondaries);
+  writeBool(writer, 13 << 3 | VARINT, body.tryOnePc);
   writeUint64(writer, 14 << 3 | VARINT, body.maxCommitTs);
   writeEnum(writer, 15 << 3 | VARINT, body.assertionLevel);
   for (const { index, expectedForUpdateTs } of forUpdateTsConstraints) {
@@ -105,15 +105,15 @@ function writePessimisticLock(writer: ProtoWriter, body: hot.PessimisticLockBody
   writeUint64(writer, 4 << 3 | VARINT, body.startVersion);
   writeUint64(writer, 5 << 3 | VARINT, body.lockTtl);
   writeUint64(writer, 6 << 3 | VARINT, body.forUpdateTs);
-  writeFlag(writer, 7 << 3 | VARINT, body.isFirstLock);
+  writeBool(writer, 7 << 3 | VARINT, body.isFirstLock);
   if (body.waitTimeout !== undefined && body.waitTimeout !== 0n) {
     writer.varint(8 << 3 | VARINT).int64(body.waitTimeout);
   }
-  writeFlag(writer, 9 << 3 | VARINT, body.force);
-  writeFlag(writer, 10 << 3 | VARINT, body.returnValues);
+  writeBool(writer, 9 << 3 | VARINT, body.force);
+  writeBool(writer, 10 << 3 | VARINT, body.returnValues);
   writeUint64(writer, 11 << 3 | VARINT, body.minCommitTs);
-  writeFlag(writer, 12 << 3 | VARINT, body.checkExistence);
-  writeFlag(writer, 13 << 3 | VARINT, body.lockOnlyIfExists);
+  writeBool(writer, 12 << 3 | VARINT, body.checkExistence);
+  writeBool(writer, 13 << 3 | VARINT, body.lockOnlyIfExists);
   writeEnum(writer, 14 << 3 | VARINT, body.wakeUpMode);
 }
 

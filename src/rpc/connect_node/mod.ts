@@ -24,7 +24,7 @@
 
 import { createHttp2Transport, type Http2TransportOptions } from "../http2/transport.ts";
 import type { Transport } from "../transport.ts";
-import { loadSessionKeeper } from "./session_keeper.ts";
+import { loadSessionManagerFactory } from "./session_keeper.ts";
 
 export type { Http2TransportOptions } from "../http2/transport.ts";
 export type { Transport } from "../transport.ts";
@@ -47,5 +47,5 @@ export type { Transport } from "../transport.ts";
  * then close it.
  */
 export async function createConnectNodeTransport(options: Http2TransportOptions = {}): Promise<Transport> {
-  return createHttp2Transport(options, await loadSessionKeeper());
+  return createHttp2Transport(options, await loadSessionManagerFactory());
 }

@@ -3,7 +3,7 @@
 import type { Http2SessionManager } from "@connectrpc/connect-node";
 import { TikvError } from "../../errors.ts";
 import type { Http2Link } from "../http2/dial.ts";
-import type { ConnectionKeeper } from "../http2/transport.ts";
+import type { SessionManagerFactory } from "../http2/transport.ts";
 
 type ManagedStream = Awaited<ReturnType<Http2SessionManager["request"]>>;
 
@@ -11,7 +11,7 @@ type ManagedStream = Awaited<ReturnType<Http2SessionManager["request"]>>;
  * Returns a connection factory that uses one `Http2SessionManager` of `@connectrpc/connect-node` per
  * connection.
  */
-export async function loadSessionKeeper(): Promise<ConnectionKeeper> {
+export async function loadSessionManagerFactory(): Promise<SessionManagerFactory> {
   const { Http2SessionManager } = await loadLibrary();
   return ({ pingIntervalMs, pingTimeoutMs }) => (authority, { createConnection, ...http2Options }) => {
     let isUsed = false;
@@ -20,19 +20,19 @@ export async function loadSessionKeeper(): Promise<ConnectionKeeper> {
     const keepAlive = { pingIntervalMs, pingTimeoutMs, idleConnectionTimeoutMs: Infinity };
     const manager = new Http2SessionManager(authority, keepAlive, {
       ...http2Options,
-      createConnection: (...about) => {
+      createConnection: (...args) => {
         // Keep the manager from reconnecting: a `ConnectionId` must identify exactly one connection, so each
         // gets a new manager.
         if (isUsed || createConnection === undefined) throw new Error("The connection is closed");
         isUsed = true;
-        return createConnection(...about);
+        return createConnection(...args);
       },
     });
     return {
       session: sessionOf(manager),
       request: (headers) => manager.request("POST", String(headers[":path"]), headers, {}),
       noteRead: (stream) => manager.notifyResponseByteRead(stream as ManagedStream),
-      destroy: (loss) => manager.abort(loss),
+      destroy: (connectionError) => manager.abort(connectionError),
     };
   };
 }

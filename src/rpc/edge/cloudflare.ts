@@ -2,7 +2,7 @@
 
 import { TikvError } from "../../errors.ts";
 import { ConnectionLost } from "../http2/connection_lost.ts";
-import { assertDialled, type Dialer, type Duplex } from "./dialer.ts";
+import { assertAddressArgument, type Dialer, type Duplex } from "./dialer.ts";
 
 /** The part of a `cloudflare:sockets` socket that the dialer uses. */
 export interface CloudflareSocket extends Duplex {
@@ -27,7 +27,7 @@ export function cloudflareDialer(connect: (address: string) => CloudflareSocket)
     throw new TypeError('Cannot create the dialer: expected the function "connect" of "cloudflare:sockets"');
   }
   return async (address, options) => {
-    assertDialled(address);
+    assertAddressArgument(address);
     const { tls, signal } = options;
     if (tls !== undefined) {
       throw new TikvError(

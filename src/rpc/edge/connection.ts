@@ -5,12 +5,12 @@ import { joinBytes } from "../../bytes/concat.ts";
 import { H2_ERROR, type Http2Peer } from "../http2/connector.ts";
 import type { Metadata } from "../transport.ts";
 import {
+  encodeFrameHeader,
   FLAG,
   FRAME,
   type Frame,
-  frameHead,
+  FRAME_HEADER_BYTES,
   FrameReader,
-  HEAD_BYTES,
   MAX_PAYLOAD_BYTES,
   ProtocolViolation,
   uint31At,
@@ -27,7 +27,7 @@ interface ConnectionListeners {
 }
 
 /** A header block that CONTINUATION frames will complete. */
-interface OpenBlock {
+interface PartialHeaderBlock {
   readonly first: Frame;
   readonly parts: Uint8Array[];
   bytes: number;
@@ -48,7 +48,7 @@ export class Connection implements Http2Peer, StreamHost {
   /** Frames that are not flow-controlled. They precede all queued DATA. */
   #control: Uint8Array[] = [new TextEncoder().encode("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")];
   #queuedReplies = 0;
-  #block: OpenBlock | undefined;
+  #block: PartialHeaderBlock | undefined;
   #hasSettings = false;
   #nextStreamId = 1;
   #sendWindow = INITIAL_WINDOW_BYTES;
@@ -66,7 +66,7 @@ export class Connection implements Http2Peer, StreamHost {
     const payload = settings.flatMap(([id = 0, value = 0]) => [0, id, ...uint32Bytes(value)]);
     this.#send({ type: FRAME.SETTINGS, flags: 0, streamId: 0, payload: Uint8Array.from(payload) });
     // An increment of 0 is a protocol error.
-    if (windowBytes > INITIAL_WINDOW_BYTES) this.#grant(0, windowBytes - INITIAL_WINDOW_BYTES);
+    if (windowBytes > INITIAL_WINDOW_BYTES) this.#sendWindowUpdate(0, windowBytes - INITIAL_WINDOW_BYTES);
     this.#onOutput = onOutput;
   }
 
@@ -136,7 +136,7 @@ export class Connection implements Http2Peer, StreamHost {
       const size = stream.takeFrame(out, this.#sendWindow);
       if (size === undefined) continue;
       this.#sendWindow -= size;
-      budget -= HEAD_BYTES + size;
+      budget -= FRAME_HEADER_BYTES + size;
       if (stream.writableLength > 0) this.#sending.add(stream);
     }
     return out.length === 0 ? undefined : joinBytes(out);
@@ -176,21 +176,21 @@ export class Connection implements Http2Peer, StreamHost {
     const isAck = (flags & FLAG.ACK) !== 0;
     switch (type) {
       case FRAME.DATA:
-        return this.#gotData(frame);
+        return this.#onData(frame);
       case FRAME.HEADERS:
       case FRAME.CONTINUATION:
-        return this.#gotHeaders(frame);
+        return this.#onHeaders(frame);
       case FRAME.RST_STREAM:
         return this.#streams.get(streamId)?.abort(uint32At(payload, 0));
       case FRAME.SETTINGS:
-        return isAck ? undefined : this.#gotSettings(payload);
+        return isAck ? undefined : this.#onSettings(payload);
       case FRAME.PING:
         if (!isAck) return this.#reply({ ...frame, flags: FLAG.ACK, payload: payload.slice() });
         return this.#onPong?.(null);
       case FRAME.GOAWAY:
-        return this.#gotGoaway(uint32At(payload, 4), uint31At(payload, 0));
+        return this.#onGoaway(uint32At(payload, 4), uint31At(payload, 0));
       case FRAME.WINDOW_UPDATE:
-        return this.#gotWindowUpdate(streamId, uint31At(payload, 0));
+        return this.#onWindowUpdate(streamId, uint31At(payload, 0));
     }
   }
 
@@ -198,7 +198,7 @@ export class Connection implements Http2Peer, StreamHost {
    * Calls consume DATA synchronously, so the windows are replenished as it arrives. Padding counts toward
    * flow control.
    */
-  #gotData(frame: Frame): void {
+  #onData(frame: Frame): void {
     const { streamId, flags, payload: { length } } = frame;
     const data = unpadded(frame);
     this.#unacknowledgedBytes = this.#replenish(0, this.#unacknowledgedBytes + length);
@@ -210,28 +210,28 @@ export class Connection implements Http2Peer, StreamHost {
 
   #replenish(streamId: number, bytes: number): number {
     if (bytes < this.#windowBytes / 4) return bytes;
-    this.#grant(streamId, bytes);
+    this.#sendWindowUpdate(streamId, bytes);
     return 0;
   }
 
-  #grant(streamId: number, bytes: number): void {
+  #sendWindowUpdate(streamId: number, bytes: number): void {
     this.#reply({ type: FRAME.WINDOW_UPDATE, flags: 0, streamId, payload: uint32Bytes(bytes) });
   }
 
-  #gotHeaders(frame: Frame): void {
-    let part = frame.payload;
+  #onHeaders(frame: Frame): void {
+    let fragment = frame.payload;
     if (frame.type === FRAME.HEADERS) {
       const skipped = (frame.flags & FLAG.PRIORITY) === 0 ? 0 : 5;
-      part = unpadded(frame);
-      if (part.length < skipped) {
+      fragment = unpadded(frame);
+      if (fragment.length < skipped) {
         throw new ProtocolViolation("HEADERS is truncated", H2_ERROR.FRAME_SIZE_ERROR);
       }
-      part = part.subarray(skipped);
+      fragment = fragment.subarray(skipped);
     }
     const block = this.#block ??= { first: frame, parts: [], bytes: 0 };
     // Frame headers count too, which bounds a run of empty frames.
-    assertHeadersWithin(block.bytes += HEAD_BYTES + part.length);
-    block.parts.push(part.slice());
+    assertHeadersWithin(block.bytes += FRAME_HEADER_BYTES + fragment.length);
+    block.parts.push(fragment.slice());
     if ((frame.flags & FLAG.END_HEADERS) === 0) return;
     this.#block = undefined;
     // A block for a closed stream still updates the dynamic table.
@@ -239,7 +239,7 @@ export class Connection implements Http2Peer, StreamHost {
     this.#streams.get(frame.streamId)?.receiveHeaders(fields, block.first.flags);
   }
 
-  #gotSettings(payload: Uint8Array): void {
+  #onSettings(payload: Uint8Array): void {
     const settings = this.remoteSettings;
     let window = settings.initialWindowSize;
     for (let at = 0; at < payload.length; at += 6) {
@@ -250,30 +250,30 @@ export class Connection implements Http2Peer, StreamHost {
       if (id === MAX_CONCURRENT_STREAMS) settings.maxConcurrentStreams = value;
       if (id === INITIAL_WINDOW_SIZE) window = value;
     }
-    const change = window - settings.initialWindowSize;
+    const delta = window - settings.initialWindowSize;
     settings.initialWindowSize = window;
-    if (change !== 0) { for (const stream of this.#streams.values()) this.#moveWindow(stream, change); }
+    if (delta !== 0) { for (const stream of this.#streams.values()) this.#adjustWindow(stream, delta); }
     this.#hasSettings = true;
     this.#reply({ type: FRAME.SETTINGS, flags: FLAG.ACK, streamId: 0, payload: new Uint8Array(0) });
     this.#listeners.remoteSettings?.();
   }
 
-  #gotWindowUpdate(streamId: number, bytes: number): void {
+  #onWindowUpdate(streamId: number, bytes: number): void {
     if (bytes === 0) throw new ProtocolViolation("a WINDOW_UPDATE has no increment");
     const stream = this.#streams.get(streamId);
-    if (stream !== undefined) return this.#moveWindow(stream, bytes);
+    if (stream !== undefined) return this.#adjustWindow(stream, bytes);
     if (streamId !== 0) return;
     const wasBlocked = this.#sendWindow === 0;
     this.#sendWindow = checkedWindow(this.#sendWindow + bytes);
-    if (wasBlocked) { for (const one of this.#streams.values()) this.wake(one); }
+    if (wasBlocked) { for (const openStream of this.#streams.values()) this.wake(openStream); }
   }
 
-  #moveWindow(stream: Stream, bytes: number): void {
+  #adjustWindow(stream: Stream, bytes: number): void {
     stream.sendWindow = checkedWindow(stream.sendWindow + bytes);
     this.wake(stream);
   }
 
-  #gotGoaway(code: number, lastStreamId: number): void {
+  #onGoaway(code: number, lastStreamId: number): void {
     this.#listeners.goaway?.(code, lastStreamId);
     for (const stream of this.#streams.values()) {
       if (stream.id > lastStreamId) stream.abort(H2_ERROR.REFUSED_STREAM);
@@ -296,7 +296,7 @@ export class Connection implements Http2Peer, StreamHost {
   }
 
   #send(frame: Frame): void {
-    this.#control.push(frameHead(frame, frame.payload.length), frame.payload);
+    this.#control.push(encodeFrameHeader(frame, frame.payload.length), frame.payload);
     this.#onOutput();
   }
 }

@@ -2,7 +2,7 @@
 
 import type { DialTarget } from "../../config/client_options.ts";
 import { TikvError } from "../../errors.ts";
-import { lossOfError } from "../http2/connection_lost.ts";
+import { toConnectionLost } from "../http2/connection_lost.ts";
 import type { PemMaterial } from "../http2/tls.ts";
 
 /** A bidirectional byte stream, such as a TCP socket. */
@@ -46,9 +46,9 @@ export interface DialTls {
 /** Opens a connection to `host:port`, after `addressMap` and `resolveAddress` were applied. */
 export type Dialer = (address: string, options: DialOptions) => Duplex | Promise<Duplex>;
 
-export interface ChannelPlan extends Pick<DialOptions, "protocol" | "signal"> {
+export interface ChannelConfig extends Pick<DialOptions, "protocol" | "signal"> {
   readonly target: DialTarget;
-  readonly material: PemMaterial | undefined;
+  readonly credentials: PemMaterial | undefined;
 }
 
 /** A dialed connection, which closes when its signal aborts. */
@@ -59,9 +59,9 @@ export interface Channel {
 }
 
 /** Dials a connection. Every failure, including those of later reads and writes, is a `ConnectionLost`. */
-export async function openChannel(dial: Dialer, plan: ChannelPlan): Promise<Channel> {
-  const { target: { host, port, serverName }, material, protocol, signal } = plan;
-  const tls = material && { ...material, serverName: material.serverName ?? serverName };
+export async function openChannel(dial: Dialer, config: ChannelConfig): Promise<Channel> {
+  const { target: { host, port, serverName }, credentials, protocol, signal } = config;
+  const tls = credentials && { ...credentials, serverName: credentials.serverName ?? serverName };
   const address = `${host.includes(":") ? `[${host}]` : host}:${port}`;
   try {
     signal.throwIfAborted();
@@ -87,7 +87,7 @@ export async function openChannel(dial: Dialer, plan: ChannelPlan): Promise<Chan
     signal.addEventListener("abort", close, { once: true });
     return {
       // A plain view, because slice() of a Node Buffer does not copy.
-      read: () => reader.read().then(({ value }) => value && plain(value)).catch(rethrow),
+      read: () => reader.read().then(({ value }) => value && toPlainBytes(value)).catch(rethrow),
       write: (chunk) => writer.write(chunk).catch(rethrow),
     };
   } catch (error) {
@@ -96,16 +96,16 @@ export async function openChannel(dial: Dialer, plan: ChannelPlan): Promise<Chan
 }
 
 /** Throws if `connect()` has called a dialer as its `transport`, with options instead of an address. */
-export function assertDialled(address: unknown): void {
+export function assertAddressArgument(address: unknown): void {
   if (typeof address === "string") return;
   throw new TypeError('Cannot use a dialer as "transport": pass streamTransport(dialer)');
 }
 
-function plain(chunk: Uint8Array): Uint8Array {
+function toPlainBytes(chunk: Uint8Array): Uint8Array {
   if (ArrayBuffer.isView(chunk)) return new Uint8Array(chunk.buffer, chunk.byteOffset, chunk.byteLength);
   throw new TikvError("unsupported", 'the chunks of the dialer\'s "readable" must be Uint8Arrays');
 }
 
 function rethrow(error: unknown): never {
-  throw lossOfError(error);
+  throw toConnectionLost(error);
 }

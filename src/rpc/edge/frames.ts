@@ -28,7 +28,7 @@ export const FRAME = {
 export const FLAG = { ACK: 1, END_HEADERS: 4, PADDED: 8, PRIORITY: 32 } as const;
 
 /** Size of a frame header. */
-export const HEAD_BYTES = 9;
+export const FRAME_HEADER_BYTES = 9;
 
 /** The initial SETTINGS_MAX_FRAME_SIZE. Every peer accepts it, and the client neither sends nor allows more. */
 export const MAX_PAYLOAD_BYTES = 16_384;
@@ -38,8 +38,8 @@ export class ProtocolViolation extends Error {
   /** The error code of the GOAWAY. */
   readonly errorCode: number;
 
-  constructor(what: string, errorCode: number = H2_ERROR.PROTOCOL_ERROR) {
-    super(`the peer violated HTTP/2: ${what}`);
+  constructor(detail: string, errorCode: number = H2_ERROR.PROTOCOL_ERROR) {
+    super(`the peer violated HTTP/2: ${detail}`);
     this.name = "ProtocolViolation";
     this.errorCode = errorCode;
   }
@@ -53,19 +53,21 @@ export class FrameReader {
 
   /** Yields the frames that the chunk completes. Throws a {@linkcode ProtocolViolation} for an oversized one. */
   *read(chunk: Uint8Array): Generator<Frame> {
-    let rest = chunk;
-    while (rest.length > 0) {
-      const size = this.#partial === undefined && rest.length >= HEAD_BYTES ? sizeOf(rest) : Infinity;
-      if (size <= rest.length) {
-        yield frameOf(rest.subarray(0, size));
-        rest = rest.subarray(size);
+    let remaining = chunk;
+    while (remaining.length > 0) {
+      const size = this.#partial === undefined && remaining.length >= FRAME_HEADER_BYTES
+        ? sizeOf(remaining)
+        : Infinity;
+      if (size <= remaining.length) {
+        yield frameOf(remaining.subarray(0, size));
+        remaining = remaining.subarray(size);
         continue;
       }
-      const partial = this.#partial ??= new Uint8Array(HEAD_BYTES);
-      const taken = rest.subarray(0, partial.length - this.#filled);
-      partial.set(taken, this.#filled);
-      this.#filled += taken.length;
-      rest = rest.subarray(taken.length);
+      const partial = this.#partial ??= new Uint8Array(FRAME_HEADER_BYTES);
+      const piece = remaining.subarray(0, partial.length - this.#filled);
+      partial.set(piece, this.#filled);
+      this.#filled += piece.length;
+      remaining = remaining.subarray(piece.length);
       if (this.#filled < partial.length) return;
       if (sizeOf(partial) > partial.length) {
         this.#partial = new Uint8Array(sizeOf(partial));
@@ -80,7 +82,10 @@ export class FrameReader {
 }
 
 /** Encodes the header of a frame whose payload has `length` bytes. */
-export function frameHead({ type, flags, streamId }: Omit<Frame, "payload">, length: number): Uint8Array {
+export function encodeFrameHeader(
+  { type, flags, streamId }: Omit<Frame, "payload">,
+  length: number,
+): Uint8Array {
   return Uint8Array.of(length >>> 16, length >>> 8, length, type, flags, ...uint32Bytes(streamId));
 }
 
@@ -106,13 +111,13 @@ export function uint32Bytes(value: number): Uint8Array {
   return Uint8Array.of(value >>> 24, value >>> 16, value >>> 8, value);
 }
 
-function sizeOf(head: Uint8Array): number {
-  const length = uint32At(head, 0) >>> 8;
-  if (length <= MAX_PAYLOAD_BYTES) return HEAD_BYTES + length;
+function sizeOf(header: Uint8Array): number {
+  const length = uint32At(header, 0) >>> 8;
+  if (length <= MAX_PAYLOAD_BYTES) return FRAME_HEADER_BYTES + length;
   throw new ProtocolViolation(`a frame has ${length} bytes`, H2_ERROR.FRAME_SIZE_ERROR);
 }
 
 function frameOf(bytes: Uint8Array): Frame {
-  const payload = bytes.subarray(HEAD_BYTES);
+  const payload = bytes.subarray(FRAME_HEADER_BYTES);
   return { type: bytes[3] ?? 0, flags: bytes[4] ?? 0, streamId: uint31At(bytes, 5), payload };
 }

@@ -34,8 +34,12 @@ function literal(text: string): string {
     ? Array.from(new TextEncoder().encode(text), (byte) => String.fromCharCode(byte)).join("")
     : text;
   let length = String.fromCharCode(Math.min(bytes.length, 127));
-  for (let rest = bytes.length - 127; rest >= 0; rest = rest < 128 ? -1 : rest >>> 7) {
-    length += String.fromCharCode(rest < 128 ? rest : rest & 127 | 128);
+  for (
+    let remainder = bytes.length - 127;
+    remainder >= 0;
+    remainder = remainder < 128 ? -1 : remainder >>> 7
+  ) {
+    length += String.fromCharCode(remainder < 128 ? remainder : remainder & 127 | 128);
   }
   return length + bytes;
 }
@@ -59,7 +63,9 @@ export class HpackDecoder {
       const first = block[this.#at] ?? 0;
       if (first >> 5 === 1) {
         this.#maxTableBytes = this.#integer(5);
-        if (fields.length > 0 || this.#maxTableBytes > TABLE_BYTES) throw invalid("table size update");
+        if (fields.length > 0 || this.#maxTableBytes > TABLE_BYTES) {
+          throw compressionError("table size update");
+        }
         this.#evict();
         continue;
       }
@@ -85,7 +91,7 @@ export class HpackDecoder {
 
   #entry(index: number): HeaderField {
     const field = STATIC_TABLE[index - 1] ?? this.#table[index - 1 - STATIC_TABLE.length];
-    if (field === undefined) throw invalid("index");
+    if (field === undefined) throw compressionError("index");
     return field;
   }
 
@@ -99,26 +105,26 @@ export class HpackDecoder {
     const bytes = this.#block.subarray(this.#at, this.#at += length);
     const text = isHuffman
       ? decodeHuffman(bytes)
-      : bytes.reduce((all, byte) => all + String.fromCharCode(byte), "");
-    if (text === undefined || bytes.length < length) throw invalid("string");
+      : bytes.reduce((decoded, byte) => decoded + String.fromCharCode(byte), "");
+    if (text === undefined || bytes.length < length) throw compressionError("string");
     return text;
   }
 
   #integer(prefixBits: number): number {
-    const full = (1 << prefixBits) - 1;
-    let value = this.#byte() & full;
-    if (value < full) return value;
+    const prefixMax = (1 << prefixBits) - 1;
+    let value = this.#byte() & prefixMax;
+    if (value < prefixMax) return value;
     for (let shift = 0; shift < 28; shift += 7) {
       const byte = this.#byte();
       value += (byte & 127) << shift;
       if (byte < 128) return value;
     }
-    throw invalid("integer");
+    throw compressionError("integer");
   }
 
   #byte(): number {
     const byte = this.#block[this.#at++];
-    if (byte === undefined) throw invalid("end");
+    if (byte === undefined) throw compressionError("end");
     return byte;
   }
 }
@@ -133,8 +139,8 @@ function sizeOf([name, value]: HeaderField): number {
   return name.length + value.length + 32;
 }
 
-function invalid(what: string): ProtocolViolation {
-  return new ProtocolViolation(`a header block has an invalid ${what}`, H2_ERROR.COMPRESSION_ERROR);
+function compressionError(element: string): ProtocolViolation {
+  return new ProtocolViolation(`a header block has an invalid ${element}`, H2_ERROR.COMPRESSION_ERROR);
 }
 
 /** The initial SETTINGS_HEADER_TABLE_SIZE, which the client keeps. */

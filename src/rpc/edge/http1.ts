@@ -3,7 +3,7 @@
 
 import { concatBytes, joinBytes } from "../../bytes/concat.ts";
 import { ConnectionLost } from "../http2/connection_lost.ts";
-import type { ExchangePlan } from "../http2/connector.ts";
+import type { ExchangeConfig } from "../http2/connector.ts";
 import { assertBodyWithin } from "../http2/http1_call.ts";
 import type { HttpReply, HttpRequest } from "../transport.ts";
 import { type Channel, type Dialer, openChannel } from "./dialer.ts";
@@ -11,7 +11,7 @@ import { type Channel, type Dialer, openChannel } from "./dialer.ts";
 /** Sends a request on a new connection and reads the whole response. */
 export async function exchangeOverStreams(
   dial: Dialer,
-  { plan, request }: { readonly plan: ExchangePlan; readonly request: HttpRequest },
+  { plan, request }: { readonly plan: ExchangeConfig; readonly request: HttpRequest },
 ): Promise<HttpReply> {
   const { method, target, body = new Uint8Array(0) } = request;
   const lines = [
@@ -21,11 +21,11 @@ export async function exchangeOverStreams(
   if (/[^!-~]/.test(method + target) || /[\r\n]/.test(lines.join(""))) {
     throw new ConnectionLost("the request line or a header contains an invalid character");
   }
-  const done = new AbortController();
+  const controller = new AbortController();
   const aborted = Promise.withResolvers<never>();
   const onAbort = (): void => aborted.reject(plan.signal.reason);
   const exchange = async (): Promise<HttpReply> => {
-    const channel = await openChannel(dial, { ...plan, protocol: "http/1.1", signal: done.signal });
+    const channel = await openChannel(dial, { ...plan, protocol: "http/1.1", signal: controller.signal });
     await channel.write(concatBytes(new TextEncoder().encode(`${lines.join("\r\n")}\r\n\r\n`), body));
     return await new ResponseReader(channel, plan.maxBodyBytes).read();
   };
@@ -35,7 +35,7 @@ export async function exchangeOverStreams(
     return await Promise.race([exchange(), aborted.promise]);
   } finally {
     plan.signal.removeEventListener("abort", onAbort);
-    done.abort();
+    controller.abort();
   }
 }
 
@@ -55,12 +55,12 @@ class ResponseReader {
     let status = 0;
     let head = "";
     for (let heads = 0; status < 200; heads++) {
-      if (heads > MAX_INFORMATIONAL_RESPONSES) throw invalid();
+      if (heads > MAX_INFORMATIONAL_RESPONSES) throw invalidResponseError();
       status = Number(await this.#lineOf(/^HTTP\/1\.[01] (\d{3})\b/));
       head = "";
       for (let line; (line = await this.#line()) !== "";) {
         head += `${line}\n`;
-        if (head.length > MAX_HEAD_BYTES) throw invalid();
+        if (head.length > MAX_HEAD_BYTES) throw invalidResponseError();
       }
     }
     if (/^transfer-encoding:.*chunked/im.test(head)) {
@@ -76,31 +76,31 @@ class ResponseReader {
 
   /** Moves bytes to the body; `Infinity` takes all until the connection closes. */
   async #take(size: number): Promise<void> {
-    for (let left = size; left > 0;) {
+    for (let remaining = size; remaining > 0;) {
       const chunk = this.#unread.length > 0 ? this.#unread : await this.#channel.read();
       if (chunk === undefined && size === Infinity) return;
-      if (chunk === undefined) throw truncated();
-      const part = chunk.subarray(0, left);
-      this.#unread = chunk.subarray(part.length);
-      assertBodyWithin(this.#bodyBytes += part.length, this.#maxBodyBytes);
+      if (chunk === undefined) throw truncatedResponseError();
+      const piece = chunk.subarray(0, remaining);
+      this.#unread = chunk.subarray(piece.length);
+      assertBodyWithin(this.#bodyBytes += piece.length, this.#maxBodyBytes);
       // A view would pin the whole chunk, which the limit does not count.
-      this.#body.push(part.slice());
-      left -= part.length;
+      this.#body.push(piece.slice());
+      remaining -= piece.length;
     }
   }
 
   async #lineOf(pattern: RegExp): Promise<string> {
-    const found = pattern.exec(await this.#line())?.[1];
-    if (found === undefined) throw invalid();
-    return found;
+    const capture = pattern.exec(await this.#line())?.[1];
+    if (capture === undefined) throw invalidResponseError();
+    return capture;
   }
 
   async #line(): Promise<string> {
     let end: number;
     while ((end = this.#unread.indexOf(0x0a)) < 0) {
-      if (this.#unread.length > MAX_HEAD_BYTES) throw invalid();
+      if (this.#unread.length > MAX_HEAD_BYTES) throw invalidResponseError();
       const chunk = await this.#channel.read();
-      if (chunk === undefined) throw truncated();
+      if (chunk === undefined) throw truncatedResponseError();
       this.#unread = concatBytes(this.#unread, chunk);
     }
     const line = new TextDecoder().decode(this.#unread.subarray(0, end));
@@ -109,11 +109,11 @@ class ResponseReader {
   }
 }
 
-function invalid(): ConnectionLost {
+function invalidResponseError(): ConnectionLost {
   return new ConnectionLost("the response is not valid HTTP/1.1");
 }
 
-function truncated(): ConnectionLost {
+function truncatedResponseError(): ConnectionLost {
   return new ConnectionLost("the peer closed the connection during the response");
 }
 

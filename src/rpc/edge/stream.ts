@@ -2,7 +2,7 @@
 
 import { microtask } from "../../async/time/clock.ts";
 import { END_STREAM, H2_ERROR, type Http2Stream, type ResponseHeaders } from "../http2/connector.ts";
-import { FRAME, frameHead, MAX_PAYLOAD_BYTES } from "./frames.ts";
+import { encodeFrameHeader, FRAME, MAX_PAYLOAD_BYTES } from "./frames.ts";
 import type { HeaderField } from "./hpack.ts";
 
 export interface StreamHost {
@@ -87,13 +87,15 @@ export class Stream implements Http2Stream {
     );
     const isLast = this.#sending === "ending" && size === this.writableLength;
     if (size === 0 && !isLast) return undefined;
-    out.push(frameHead({ type: FRAME.DATA, flags: isLast ? END_STREAM : 0, streamId: this.id }, size));
-    for (let left = size; left > 0;) {
+    out.push(
+      encodeFrameHeader({ type: FRAME.DATA, flags: isLast ? END_STREAM : 0, streamId: this.id }, size),
+    );
+    for (let remaining = size; remaining > 0;) {
       const chunk = this.#queue[this.#queueStart] ?? new Uint8Array(0);
-      out.push(chunk.subarray(0, left));
-      if (chunk.length > left) this.#queue[this.#queueStart] = chunk.subarray(left);
+      out.push(chunk.subarray(0, remaining));
+      if (chunk.length > remaining) this.#queue[this.#queueStart] = chunk.subarray(remaining);
       else this.#queueStart++;
-      left -= chunk.length;
+      remaining -= chunk.length;
     }
     if (this.#queueStart * 2 >= this.#queue.length) {
       this.#queue = this.#queue.slice(this.#queueStart);
@@ -108,29 +110,31 @@ export class Stream implements Http2Stream {
 
   receiveHeaders(fields: readonly HeaderField[], flags: number): void {
     const isLast = (flags & END_STREAM) !== 0;
-    const all: Record<string, string> = Object.create(null);
-    for (const [name, value] of fields) all[name] = name in all ? `${all[name]}, ${value}` : value;
-    const status = all[":status"];
+    const headerMap: Record<string, string> = Object.create(null);
+    for (const [name, value] of fields) {
+      headerMap[name] = name in headerMap ? `${headerMap[name]}, ${value}` : value;
+    }
+    const status = headerMap[":status"];
     if (this.#hasResponse) {
       if (!isLast || status !== undefined) return this.close(H2_ERROR.PROTOCOL_ERROR);
-      this.#listeners.trailers?.(all);
+      this.#listeners.trailers?.(headerMap);
     } else if (!/^[1-9]\d\d$/.test(status ?? "")) {
       return this.close(H2_ERROR.PROTOCOL_ERROR);
     } else if (Number(status) >= 200) {
       this.#hasResponse = true;
-      this.#listeners.response?.({ ...all, ":status": Number(status) }, flags);
+      this.#listeners.response?.({ ...headerMap, ":status": Number(status) }, flags);
     }
-    if (isLast) this.#peerEnded();
+    if (isLast) this.#onPeerEnd();
   }
 
   receiveData(chunk: Uint8Array, flags: number): void {
     if (!this.#hasResponse) return this.close(H2_ERROR.PROTOCOL_ERROR);
     this.#listeners.data?.(chunk);
-    if ((flags & END_STREAM) !== 0) this.#peerEnded();
+    if ((flags & END_STREAM) !== 0) this.#onPeerEnd();
   }
 
   /** The response is complete, so in gRPC the rest of the request no longer matters. */
-  #peerEnded(): void {
+  #onPeerEnd(): void {
     if (this.#isClosed) return;
     this.#listeners.end?.();
     this.#finish(H2_ERROR.NO_ERROR, this.#sending === "ended" ? undefined : H2_ERROR.CANCEL);

@@ -7,9 +7,9 @@ import { exchangeOverStreams } from "./http1.ts";
 import { microtask } from "../../async/time/clock.ts";
 import { concatBytes } from "../../bytes/concat.ts";
 import { TikvError } from "../../errors.ts";
-import { ConnectionLost, lossOfError } from "../http2/connection_lost.ts";
-import { type Dialing, type DialListener, type DialPlan, H2_ERROR } from "../http2/connector.ts";
-import { closedByPeer, WAITING_FOR } from "../http2/dial.ts";
+import { ConnectionLost, toConnectionLost } from "../http2/connection_lost.ts";
+import { type DialConfig, type DialListener, H2_ERROR, type PendingDial } from "../http2/connector.ts";
+import { peerClosedError, STAGE_TIMEOUT_MESSAGES } from "../http2/dial.ts";
 import { describePeer } from "../http2/sniff.ts";
 import { Connection } from "./connection.ts";
 import { ProtocolViolation } from "./frames.ts";
@@ -36,12 +36,12 @@ export function createStreamTransport(dial: Dialer, options: Http2TransportOptio
 }
 
 /** Runs one HTTP/2 connection on a dialer's streams, from dial to close. */
-class StreamDial implements Dialing {
-  readonly #plan: DialPlan;
+class StreamDial implements PendingDial {
+  readonly #config: DialConfig;
   readonly #listener: DialListener;
   readonly #ending = new AbortController();
   readonly #connection: Connection;
-  #stage: keyof typeof WAITING_FOR = "preparing";
+  #stage: keyof typeof STAGE_TIMEOUT_MESSAGES = "preparing";
   #channel: Channel | undefined;
   #isFlushing = false;
   /** The first received bytes, to identify a peer that does not speak HTTP/2. */
@@ -49,9 +49,9 @@ class StreamDial implements Dialing {
 
   constructor(
     dial: Dialer,
-    { plan, listener }: { readonly plan: DialPlan; readonly listener: DialListener },
+    { plan, listener }: { readonly plan: DialConfig; readonly listener: DialListener },
   ) {
-    this.#plan = plan;
+    this.#config = plan;
     this.#connection = new Connection(plan.limits.windowBytes, () => this.#flushSoon());
     this.#listener = listener;
     this.#connection.on("remoteSettings", () => this.#connected());
@@ -63,17 +63,17 @@ class StreamDial implements Dialing {
   }
 
   describeStage(): string {
-    return WAITING_FOR[this.#stage];
+    return STAGE_TIMEOUT_MESSAGES[this.#stage];
   }
 
   async #run(dial: Dialer): Promise<void> {
     const { signal } = this.#ending;
-    const target = await this.#plan.target();
-    const material = await this.#plan.tls?.();
+    const target = await this.#config.target();
+    const credentials = await this.#config.tls?.();
     if (signal.aborted) return;
     this.#stage = "socket";
-    this.#plan.sockets.add({ once: (_, closed) => signal.addEventListener("abort", closed) });
-    const channel = await openChannel(dial, { target, material, protocol: "h2", signal });
+    this.#config.sockets.add({ once: (_, closed) => signal.addEventListener("abort", closed) });
+    const channel = await openChannel(dial, { target, credentials, protocol: "h2", signal });
     if (signal.aborted) return;
     this.#channel = channel;
     this.#stage = "settings";
@@ -84,7 +84,7 @@ class StreamDial implements Dialing {
       if (room > 0) this.#greeting = concatBytes(this.#greeting, chunk.subarray(0, room));
       this.#connection.receive(chunk);
     }
-    throw closedByPeer();
+    throw peerClosedError();
   }
 
   #connected(): void {
@@ -124,7 +124,7 @@ class StreamDial implements Dialing {
     const isForeign = this.#stage === "settings" && this.#greeting.length > 0;
     const finding = isForeign ? describePeer(this.#greeting) : undefined;
     const loss = finding === undefined
-      ? lossOfError(error)
+      ? toConnectionLost(error)
       : new ConnectionLost(finding, { cause: new TikvError("protocol", finding, { cause: error }) });
     this.#end(error instanceof ProtocolViolation ? error.errorCode : H2_ERROR.NO_ERROR);
     this.#listener.lost(loss);

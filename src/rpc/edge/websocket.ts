@@ -4,7 +4,7 @@ import { systemClock } from "../../async/time/clock.ts";
 import { checkNames, namesOf } from "../../config/checks.ts";
 import { TikvError } from "../../errors.ts";
 import { ConnectionLost } from "../http2/connection_lost.ts";
-import { assertDialled, type Dialer, type Duplex } from "./dialer.ts";
+import { assertAddressArgument, type Dialer, type Duplex } from "./dialer.ts";
 import {
   isRelayToken,
   RELAY_CLOSE,
@@ -35,7 +35,7 @@ export function webSocketDialer(url: string | URL, options: WebSocketDialerOptio
     throw new TypeError('Cannot use the URL of the relay: expected "ws://host:port" or "wss://host"');
   }
   return (address, dialOptions) => {
-    assertDialled(address);
+    assertAddressArgument(address);
     const { protocol, tls = {}, signal } = dialOptions;
     if (Object.values(tls).some((value) => value !== undefined)) {
       throw new TikvError(
@@ -63,23 +63,23 @@ function streamsOf(
   // A WebSocket cannot pause its input. HTTP/2 flow control bounds it instead.
   const readable = new ReadableStream<Uint8Array>({
     start(controller): void {
-      const end = (loss: ConnectionLost | undefined): void => {
+      const end = (connectionError: ConnectionLost | undefined): void => {
         if (isClosed) return;
         isClosed = true;
-        reject(loss ?? new ConnectionLost(`the connection to the relay at ${relay} was closed`));
-        if (loss === undefined) controller.close();
-        else controller.error(loss);
+        reject(connectionError ?? new ConnectionLost(`the connection to the relay at ${relay} was closed`));
+        if (connectionError === undefined) controller.close();
+        else controller.error(connectionError);
         if (socket.readyState <= OPEN) socket.close(RELAY_CLOSE.ended);
       };
       socket.addEventListener("message", ({ data }) => {
         if (typeof data === "string") end(new ConnectionLost(`${relay} is not a TiKV relay: it sent text`));
         else if (!isClosed) controller.enqueue(new Uint8Array(data));
       });
-      socket.addEventListener("close", (event) => end(lossOfClose(relay, event)));
+      socket.addEventListener("close", (event) => end(errorOfClose(relay, event)));
       socket.addEventListener("error", (event) => {
         const detail = "message" in event && event.message ? `: ${event.message}` : "";
-        const what = isOpen ? "the connection broke to" : "cannot open a WebSocket to";
-        end(new ConnectionLost(`${what} the relay at ${relay}${detail}`, { isAbsent: !isOpen }));
+        const problem = isOpen ? "the connection broke to" : "cannot open a WebSocket to";
+        end(new ConnectionLost(`${problem} the relay at ${relay}${detail}`, { isAbsent: !isOpen }));
       });
       signal.addEventListener("abort", () => end(undefined));
     },
@@ -101,7 +101,7 @@ function streamsOf(
   return promise;
 }
 
-function lossOfClose(
+function errorOfClose(
   relay: string,
   { code, reason }: { readonly code: number; readonly reason: string },
 ): ConnectionLost | undefined {

@@ -21,9 +21,9 @@ interface Builtins {
 
 /** Returns a built-in module. Throws `unsupported` in a runtime without it. */
 export function builtin<N extends keyof Builtins>(name: N): Builtins[N] {
-  const found = runtimeModule<Builtins[N]>(name);
-  if (found === undefined) throw missingBuiltin(name);
-  return found as Builtins[N];
+  const builtinModule = runtimeModule<Builtins[N]>(name);
+  if (builtinModule === undefined) throw missingBuiltin(name);
+  return builtinModule as Builtins[N];
 }
 
 /** The error for a module that is absent, or a stub. */

@@ -17,12 +17,12 @@ import type {
   WireStream,
 } from "../transport.ts";
 import type { ConnectionLost } from "./connection_lost.ts";
-import { lossOfError } from "./connection_lost.ts";
+import { toConnectionLost } from "./connection_lost.ts";
 import { END_STREAM, H2_ERROR, type Http2Stream, type ResponseHeaders } from "./connector.ts";
 import type { Lane, LaneWaiter } from "./lane.ts";
 import type { Http2ClientSession, SessionCall } from "./session.ts";
 
-export interface CallPlan {
+export interface CallConfig {
   readonly path: string;
   readonly scheme: "http" | "https";
   readonly userAgent: string;
@@ -36,7 +36,7 @@ export interface CallPlan {
 /** One gRPC call. It waits in its lane for a session, then runs on one HTTP/2 stream. */
 export class Http2Call implements WireStream, LaneWaiter, SessionCall {
   readonly #lane: Lane;
-  readonly #plan: CallPlan;
+  readonly #config: CallConfig;
   readonly #handlers: StreamHandlers;
   readonly #options: WireOptions;
   readonly #decoder: FrameDecoder;
@@ -47,7 +47,7 @@ export class Http2Call implements WireStream, LaneWaiter, SessionCall {
   #session: Http2ClientSession | undefined;
   #stream: Http2Stream | undefined;
   #isHalfClosed = false;
-  #isDrainWanted = false;
+  #needsDrain = false;
   #hasDrainListener = false;
   #hasHeaders = false;
   /**
@@ -56,37 +56,37 @@ export class Http2Call implements WireStream, LaneWaiter, SessionCall {
    */
   #earlyError: unknown;
   /** The header block with the gRPC status: the trailers, or the headers of a trailers-only response. */
-  #final: ResponseHeaders | undefined;
+  #statusHeaders: ResponseHeaders | undefined;
   #hasEnded = false;
   #isFinished = false;
   /** The async context in which to open the stream; by default the current one. */
-  #callFrom: ContextRunner | undefined;
+  #runInContext: ContextRunner | undefined;
 
-  constructor(lane: Lane, plan: CallPlan, handlers: StreamHandlers, options: WireOptions) {
+  constructor(lane: Lane, config: CallConfig, handlers: StreamHandlers, options: WireOptions) {
     this.#lane = lane;
-    this.#plan = plan;
+    this.#config = config;
     this.#handlers = handlers;
     this.#options = options;
     // A stream without a deadline outlives the operation that opened it.
-    if (options.deadline.at === Infinity) this.#callFrom = runDetached;
+    if (options.deadline.at === Infinity) this.#runInContext = runDetached;
     const onMessage = (message: Uint8Array): void => {
       if (!this.#isFinished) handlers.onMessage(message);
     };
     const onLarge = handlers.onLargeMessage?.bind(handlers);
     this.#decoder = new FrameDecoder(
-      options.maxMessageBytes ?? plan.maxMessageBytes,
+      options.maxMessageBytes ?? config.maxMessageBytes,
       onMessage,
       onLarge,
-      plan.gzip,
+      config.gzip,
     );
     if (handlers.allocate !== undefined) this.#decoder.allocate = handlers.allocate.bind(handlers);
-    let isBuilt = false;
-    const stop = options.deadline.onExpired(`call ${plan.path}`, (reason) => {
+    let isConstructed = false;
+    const stop = options.deadline.onExpired(`call ${config.path}`, (reason) => {
       // Report an already expired deadline asynchronously, like every other status.
-      if (isBuilt) this.#abandon(reason);
+      if (isConstructed) this.#abandon(reason);
       else microtask(() => this.#abandon(reason));
     });
-    isBuilt = true;
+    isConstructed = true;
     this.#stopDeadline = stop;
   }
 
@@ -104,15 +104,16 @@ export class Http2Call implements WireStream, LaneWaiter, SessionCall {
     if (stream === undefined) {
       this.#backlog.push(message);
       this.#backlogBytes += message.length + FRAME_HEADER_BYTES;
-      if (this.#backlogBytes <= this.#plan.sendBufferBytes) return true;
+      if (this.#backlogBytes <= this.#config.sendBufferBytes) return true;
     } else {
       // Node emits "drain" only after a write() that returned false, which happens well below this limit.
       if (
-        writeFrame(stream, message, this.#plan.gzip) || stream.writableLength <= this.#plan.sendBufferBytes
+        writeFrame(stream, message, this.#config.gzip) ||
+        stream.writableLength <= this.#config.sendBufferBytes
       ) return true;
       this.#listenForDrain(stream);
     }
-    this.#isDrainWanted = true;
+    this.#needsDrain = true;
     return false;
   }
 
@@ -128,14 +129,14 @@ export class Http2Call implements WireStream, LaneWaiter, SessionCall {
   }
 
   waits(): void {
-    this.#callFrom ??= captureContext();
+    this.#runInContext ??= captureContext();
   }
 
   start(session: Http2ClientSession): boolean {
     if (this.#isFinished) return true;
     this.#session = session;
     const open = (): boolean => session.open(this, this.#headers(session.id.address));
-    if (this.#callFrom === undefined ? open() : this.#callFrom(open)) return true;
+    if (this.#runInContext === undefined ? open() : this.#runInContext(open)) return true;
     this.#session = undefined;
     return false;
   }
@@ -144,23 +145,23 @@ export class Http2Call implements WireStream, LaneWaiter, SessionCall {
     const session = this.#session;
     if (session === undefined) return;
     this.#stream = stream;
-    stream.on("response", (headers, flags) => this.#gotHeaders(headers, flags));
+    stream.on("response", (headers, flags) => this.#onHeaders(headers, flags));
     stream.on("data", (chunk: Uint8Array) => {
       session.noteRead(stream);
-      this.#gotData(chunk);
+      this.#onData(chunk);
     });
     stream.on("trailers", (trailers) => {
       session.noteRead(stream);
-      this.#final ??= trailers;
+      this.#statusHeaders ??= trailers;
       if (this.#hasEnded) this.#finishByPeer();
     });
     stream.on("end", () => {
       this.#hasEnded = true;
-      if (this.#final !== undefined) this.#finishByPeer();
+      if (this.#statusHeaders !== undefined) this.#finishByPeer();
     });
     // "close" follows every end, with or without an error, and determines the status.
     stream.on("error", () => {});
-    stream.on("close", () => this.#closed(session, stream));
+    stream.on("close", () => this.#onStreamClosed(session, stream));
     // The call was cancelled while the stream was opening.
     if (this.#isFinished) stream.close(H2_ERROR.CANCEL);
     else this.#flushBacklog(stream);
@@ -172,31 +173,31 @@ export class Http2Call implements WireStream, LaneWaiter, SessionCall {
     this.#lane.submit(this);
   }
 
-  reject(loss: ConnectionLost, connection: ConnectionId | undefined): void {
-    this.#finish(loss.status(connection, false));
+  reject(connectionError: ConnectionLost, connection: ConnectionId | undefined): void {
+    this.#finish(connectionError.status(connection, false));
   }
 
   windowGrew(): void {
     if (!this.#isFinished && !this.#isHalfClosed) this.#handlers.onOutdated?.();
   }
 
-  lost(loss: ConnectionLost): void {
-    this.#finish(loss.status(this.#session?.id, this.#isMaybeExecuted()));
+  lost(connectionError: ConnectionLost): void {
+    this.#finish(connectionError.status(this.#session?.id, this.#isMaybeExecuted()));
   }
 
   #headers(address: string): Metadata {
     const { deadline, metadata } = this.#options;
     const headers: Record<string, string> = {
       ":method": "POST",
-      ":scheme": this.#plan.scheme,
+      ":scheme": this.#config.scheme,
       ":authority": address,
-      ":path": this.#plan.path,
+      ":path": this.#config.path,
       "content-type": "application/grpc",
       "te": "trailers",
-      "user-agent": this.#plan.userAgent,
+      "user-agent": this.#config.userAgent,
     };
     if (deadline.at !== Infinity) headers["grpc-timeout"] = formatGrpcTimeout(deadline.remainingMs());
-    if (this.#plan.gzip !== undefined) headers["grpc-encoding"] = headers["grpc-accept-encoding"] = "gzip";
+    if (this.#config.gzip !== undefined) headers["grpc-encoding"] = headers["grpc-accept-encoding"] = "gzip";
     return metadata === undefined ? headers : { ...headers, ...metadata };
   }
 
@@ -206,38 +207,38 @@ export class Http2Call implements WireStream, LaneWaiter, SessionCall {
     const first = backlog[0];
     if (backlog.length === 1 && first !== undefined && this.#isHalfClosed) {
       // A unary call: send headers, message and END_STREAM together.
-      if (first.length <= COALESCE_BYTES) stream.end(encodeFrame(flatten(first), this.#plan.gzip));
+      if (first.length <= COALESCE_BYTES) stream.end(encodeFrame(flatten(first), this.#config.gzip));
       else {
-        writeFrame(stream, first, this.#plan.gzip);
+        writeFrame(stream, first, this.#config.gzip);
         stream.end();
       }
     } else {
-      for (const message of backlog) hasRoom = writeFrame(stream, message, this.#plan.gzip);
+      for (const message of backlog) hasRoom = writeFrame(stream, message, this.#config.gzip);
       if (this.#isHalfClosed) stream.end();
     }
     this.#backlog = [];
-    if (!this.#isDrainWanted) return;
+    if (!this.#needsDrain) return;
     if (!hasRoom) this.#listenForDrain(stream);
-    else microtask(() => this.#drained());
+    else microtask(() => this.#onDrained());
   }
 
   #listenForDrain(stream: Http2Stream): void {
     if (this.#hasDrainListener) return;
     this.#hasDrainListener = true;
-    stream.on("drain", () => this.#drained());
+    stream.on("drain", () => this.#onDrained());
   }
 
-  #drained(): void {
-    if (!this.#isDrainWanted || this.#isFinished) return;
-    this.#isDrainWanted = false;
+  #onDrained(): void {
+    if (!this.#needsDrain || this.#isFinished) return;
+    this.#needsDrain = false;
     this.#handlers.onDrain?.();
   }
 
-  #gotHeaders(headers: ResponseHeaders, flags: number): void {
+  #onHeaders(headers: ResponseHeaders, flags: number): void {
     if (this.#stream !== undefined) this.#session?.noteRead(this.#stream);
     if (this.#isFinished) return;
     if (headers["grpc-status"] !== undefined) {
-      this.#final = headers;
+      this.#statusHeaders = headers;
       if ((flags & END_STREAM) !== 0) this.#finishByPeer();
       return;
     }
@@ -251,30 +252,30 @@ export class Http2Call implements WireStream, LaneWaiter, SessionCall {
       return;
     }
     this.#hasHeaders = true;
-    if (this.#earlyError) return this.#broken(this.#earlyError);
+    if (this.#earlyError) return this.#failWithCause(this.#earlyError);
     this.#handlers.onHeaders?.(metadataOfHeaders(headers));
   }
 
-  #gotData(chunk: Uint8Array): void {
+  #onData(chunk: Uint8Array): void {
     if (this.#isFinished || this.#earlyError) return;
     try {
       // A plain view: slice() of the runtime's Buffer would not copy.
       this.#decoder.push(new Uint8Array(chunk.buffer, chunk.byteOffset, chunk.byteLength));
     } catch (error) {
-      if (this.#hasHeaders) this.#broken(error);
+      if (this.#hasHeaders) this.#failWithCause(error);
       else this.#earlyError = error;
     }
   }
 
   #finishByPeer(): void {
-    if (this.#isFinished || this.#final === undefined) return;
-    const { code, message } = statusOfHeaders(this.#final) ?? NO_STATUS;
+    if (this.#isFinished || this.#statusHeaders === undefined) return;
+    const { code, message } = statusOfHeaders(this.#statusHeaders) ?? NO_STATUS;
     if (code === NO_STATUS.code) return this.#fail(GRPC.UNKNOWN, MISSING_STATUS);
     if (code === GRPC.OK) {
       try {
         this.#decoder.finish();
       } catch (error) {
-        return this.#broken(error);
+        return this.#failWithCause(error);
       }
     }
     const stream = this.#stream;
@@ -285,7 +286,7 @@ export class Http2Call implements WireStream, LaneWaiter, SessionCall {
     this.#finish({
       code,
       message,
-      trailers: metadataOfHeaders(this.#final),
+      trailers: metadataOfHeaders(this.#statusHeaders),
       origin: "peer",
       isMaybeExecuted: true,
       connection: this.#session?.id,
@@ -293,8 +294,8 @@ export class Http2Call implements WireStream, LaneWaiter, SessionCall {
   }
 
   /** Handles the stream's final event. */
-  #closed(session: Http2ClientSession, stream: Http2Stream): void {
-    if (!this.#isFinished && this.#final === undefined) {
+  #onStreamClosed(session: Http2ClientSession, stream: Http2Stream): void {
+    if (!this.#isFinished && this.#statusHeaders === undefined) {
       // The session may report a lost connection just after its streams close.
       this.#options.deadline.clock.timer(0, () => {
         if (!this.#isFinished) this.#failByReset(session, stream);
@@ -307,12 +308,12 @@ export class Http2Call implements WireStream, LaneWaiter, SessionCall {
   }
 
   #failByReset(session: Http2ClientSession, stream: Http2Stream): void {
-    const { loss } = session;
-    if (loss !== undefined) return this.lost(loss);
+    const { connectionError } = session;
+    if (connectionError !== undefined) return this.lost(connectionError);
     const code = stream.rstCode ?? H2_ERROR.NO_ERROR;
-    if (!session.isIntact()) return this.lost(lossOfError("the connection broke"));
+    if (!session.isIntact()) return this.lost(toConnectionLost("the connection broke"));
     if (code === H2_ERROR.NO_ERROR && this.#hasHeaders) return this.#fail(GRPC.UNKNOWN, MISSING_STATUS);
-    this.lost(lossOfError(`the peer reset the stream with ${nameOfReset(code)}`));
+    this.lost(toConnectionLost(`the peer reset the stream with ${nameOfReset(code)}`));
   }
 
   /** False only if the peer certainly did not process the request. */
@@ -327,10 +328,10 @@ export class Http2Call implements WireStream, LaneWaiter, SessionCall {
 
   /** Fails the call with a `protocol` error. */
   #fail(code: number, text: string): void {
-    this.#broken(new TikvError("protocol", text), code);
+    this.#failWithCause(new TikvError("protocol", text), code);
   }
 
-  #broken(cause: unknown, code: number = GRPC.INTERNAL): void {
+  #failWithCause(cause: unknown, code: number = GRPC.INTERNAL): void {
     this.#endStream();
     this.#finish({
       code: TikvError.is(cause) && cause.kind === "too-large" ? GRPC.RESOURCE_EXHAUSTED : code,
@@ -349,10 +350,10 @@ export class Http2Call implements WireStream, LaneWaiter, SessionCall {
     const { deadline } = this.#options;
     const isTimeout = !deadline.isAborted && TikvError.is(cause) && cause.kind === "timeout";
     const waitsFor = this.#stream === undefined ? this.#lane.waitsFor : undefined;
-    const late = waitsFor === undefined ? "deadline exceeded" : `deadline exceeded, ${waitsFor}`;
+    const timeoutMessage = waitsFor === undefined ? "deadline exceeded" : `deadline exceeded, ${waitsFor}`;
     const status: WireStatus = {
       code: isTimeout ? GRPC.DEADLINE_EXCEEDED : GRPC.CANCELLED,
-      message: isTimeout ? late : "the caller cancelled the call",
+      message: isTimeout ? timeoutMessage : "the caller cancelled the call",
       trailers: {},
       origin: "caller",
       isMaybeExecuted: this.#isMaybeExecuted(),

@@ -38,13 +38,13 @@ export class ConnectionLost extends Error {
 }
 
 /** Wraps an error from a socket, session or stream, with a readable message. */
-export function lossOfError(error: unknown): ConnectionLost {
+export function toConnectionLost(error: unknown): ConnectionLost {
   if (error instanceof ConnectionLost) return error;
   if (TikvError.is(error)) return new ConnectionLost(error.message, { cause: error });
   const code = codeOf(error);
-  const meaning = code === undefined ? undefined : MEANING[code];
+  const description = code === undefined ? undefined : ERROR_DESCRIPTIONS[code];
   const text = error instanceof Error && error.message !== "" ? error.message : String(code ?? error);
-  return new ConnectionLost(meaning === undefined ? text : `${meaning} (${code})`, {
+  return new ConnectionLost(description === undefined ? text : `${description} (${code})`, {
     cause: error,
     isAbsent: code === "ECONNREFUSED" || code === "ENOTFOUND" ||
       // Deno's error for a missing network permission has no code, only this name.
@@ -68,10 +68,10 @@ export function codeOf(error: unknown): string | undefined {
 
 /** Returns whether the code is a network error, as opposed to a TLS or HTTP error. */
 export function isNetworkCode(code: string | undefined): boolean {
-  return code !== undefined && Object.hasOwn(MEANING, code);
+  return code !== undefined && Object.hasOwn(ERROR_DESCRIPTIONS, code);
 }
 
-const MEANING: Readonly<Record<string, string>> = {
+const ERROR_DESCRIPTIONS: Readonly<Record<string, string>> = {
   ECONNREFUSED: "connection refused",
   ECONNRESET: "the peer reset the connection",
   EPIPE: "the peer closed the connection",

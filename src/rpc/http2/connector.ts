@@ -12,9 +12,9 @@ import type { PemMaterial, TlsSource } from "./tls.ts";
 /** Opens the connections of a transport. */
 export interface Connector {
   /** Starts an HTTP/2 connection. The listener is never called synchronously. */
-  dial(plan: DialPlan, listener: DialListener): Dialing;
+  dial(config: DialConfig, listener: DialListener): PendingDial;
   /** Sends one HTTP/1.1 request on a new connection. */
-  exchange(plan: ExchangePlan, request: HttpRequest): Promise<HttpReply>;
+  exchange(config: ExchangeConfig, request: HttpRequest): Promise<HttpReply>;
   /** The connector pings its connections, so the session must not. */
   readonly sendsPings?: boolean | undefined;
 }
@@ -28,7 +28,7 @@ export interface SessionLimits {
   readonly windowBytes: number;
 }
 
-export interface DialPlan {
+export interface DialConfig {
   /** The advertised address, for `:authority`. */
   readonly address: string;
   readonly clock: Clock;
@@ -39,9 +39,9 @@ export interface DialPlan {
 }
 
 /** The destination and limits of an HTTP/1.1 request. */
-export interface ExchangePlan {
+export interface ExchangeConfig {
   readonly target: DialTarget;
-  readonly material: PemMaterial | undefined;
+  readonly credentials: PemMaterial | undefined;
   /** All request headers, with lowercase names. */
   readonly headers: Metadata;
   readonly maxBodyBytes: number;
@@ -50,11 +50,11 @@ export interface ExchangePlan {
 
 /** Receives the outcome of a dial. `lost` may also be called later, and more than once. */
 export interface DialListener {
-  connected(connected: Connected): void;
-  lost(loss: ConnectionLost): void;
+  connected(connected: EstablishedConnection): void;
+  lost(connectionError: ConnectionLost): void;
 }
 
-export interface Dialing {
+export interface PendingDial {
   /** Cancels the dial. The listener is not called afterwards. */
   cancel(): void;
   /** Describes the pending step, as the start of an error message. */
@@ -62,7 +62,7 @@ export interface Dialing {
 }
 
 /** A connection on which the peer's SETTINGS have arrived. */
-export interface Connected {
+export interface EstablishedConnection {
   readonly h2: Http2Peer;
   readonly link: Http2Streams;
   readonly socket: { readonly destroyed: boolean; destroy(): void };
@@ -87,7 +87,7 @@ export interface Http2Streams {
   /** Records activity on the stream, for keepalive. */
   noteRead(stream: Http2Stream): void;
   /** Ends the session and its streams. */
-  destroy(loss: ConnectionLost): void;
+  destroy(connectionError: ConnectionLost): void;
   /** `destroy()` may be called in a microtask, rather than in a later turn of the event loop. */
   readonly isDestroyedSoon?: boolean | undefined;
 }
@@ -136,7 +136,7 @@ export const END_STREAM = 1;
 /** Counts open sockets, so that `close()` can wait for the last one and tests can detect leaks. */
 export class SocketCount {
   #count = 0;
-  #waiting: (() => void)[] = [];
+  #waiters: (() => void)[] = [];
 
   get count(): number {
     return this.#count;
@@ -148,8 +148,8 @@ export class SocketCount {
     socket.once("close", () => {
       this.#count--;
       if (this.#count > 0) return;
-      const waiting = this.#waiting;
-      this.#waiting = [];
+      const waiting = this.#waiters;
+      this.#waiters = [];
       for (const resolve of waiting) resolve();
     });
   }
@@ -157,6 +157,6 @@ export class SocketCount {
   /** Resolves when no socket is open. */
   whenNone(): Promise<void> {
     if (this.#count === 0) return Promise.resolve();
-    return new Promise((resolve) => this.#waiting.push(resolve));
+    return new Promise((resolve) => this.#waiters.push(resolve));
   }
 }

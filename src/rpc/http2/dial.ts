@@ -12,19 +12,25 @@ import { isPromise } from "../../async/runtime.ts";
 import type { DialTarget } from "../../config/client_options.ts";
 import { TikvError } from "../../errors.ts";
 import { builtin, missingBuiltin } from "./builtin.ts";
-import { codeOf, ConnectionLost, isNetworkCode, lossOfError } from "./connection_lost.ts";
-import { type Dialing, type DialListener, type DialPlan, H2_ERROR, type Http2Streams } from "./connector.ts";
+import { codeOf, ConnectionLost, isNetworkCode, toConnectionLost } from "./connection_lost.ts";
+import {
+  type DialConfig,
+  type DialListener,
+  H2_ERROR,
+  type Http2Streams,
+  type PendingDial,
+} from "./connector.ts";
 import { sniffPeer } from "./sniff.ts";
 import { describeTlsFailure, describeValidity, type PemMaterial, tlsConnectOptions } from "./tls.ts";
 import { microtask } from "../../async/time/clock.ts";
 import { guardAgainstGoaway } from "./goaway_guard.ts";
 
-export interface SocketDialPlan extends DialPlan {
-  readonly link: LinkMaker;
+export interface SocketDialConfig extends DialConfig {
+  readonly link: LinkFactory;
 }
 
-export function dial(plan: SocketDialPlan, listener: DialListener): Dialing {
-  const attempt = new DialAttempt(plan, listener);
+export function dial(config: SocketDialConfig, listener: DialListener): PendingDial {
+  const attempt = new DialAttempt(config, listener);
   attempt.start();
   return attempt;
 }
@@ -32,7 +38,7 @@ export function dial(plan: SocketDialPlan, listener: DialListener): Dialing {
 type Stage = "preparing" | "socket" | "handshake" | "settings" | "connected" | "over";
 
 /** The timeout message for each stage. */
-export const WAITING_FOR: Readonly<Record<Stage, string>> = {
+export const STAGE_TIMEOUT_MESSAGES: Readonly<Record<Stage, string>> = {
   preparing: "the address was not resolved or the TLS material not loaded",
   socket: "no TCP connection was made",
   handshake: "the TLS handshake did not complete",
@@ -41,23 +47,23 @@ export const WAITING_FOR: Readonly<Record<Stage, string>> = {
   over: "the connection attempt did not complete",
 };
 
-class DialAttempt implements Dialing {
-  readonly #plan: SocketDialPlan;
+class DialAttempt implements PendingDial {
+  readonly #config: SocketDialConfig;
   readonly #listener: DialListener;
   #stage: Stage = "preparing";
   #socket: Socket | undefined;
   #link: Http2Link | undefined;
   #stopSniff: (() => void) | undefined;
 
-  constructor(plan: SocketDialPlan, listener: DialListener) {
-    this.#plan = plan;
+  constructor(config: SocketDialConfig, listener: DialListener) {
+    this.#config = config;
     this.#listener = listener;
   }
 
   start(): void {
     this.#prepare().then(
-      ([target, material]) => this.#open(target, material),
-      (error) => this.#fail(lossOfError(error)),
+      ([target, credentials]) => this.#open(target, credentials),
+      (error) => this.#fail(toConnectionLost(error)),
     );
   }
 
@@ -67,153 +73,157 @@ class DialAttempt implements Dialing {
   }
 
   describeStage(): string {
-    return WAITING_FOR[this.#stage];
+    return STAGE_TIMEOUT_MESSAGES[this.#stage];
   }
 
   async #prepare(): Promise<[DialTarget, PemMaterial | undefined]> {
     // Fail before opening a socket if the runtime lacks `node:http2`.
     builtin("node:http2");
-    const target = await this.#plan.target();
-    const material = this.#plan.tls === undefined ? undefined : await this.#plan.tls();
-    return [target, material];
+    const target = await this.#config.target();
+    const credentials = this.#config.tls === undefined ? undefined : await this.#config.tls();
+    return [target, credentials];
   }
 
-  #open(target: DialTarget, material: PemMaterial | undefined): void {
+  #open(target: DialTarget, credentials: PemMaterial | undefined): void {
     if (this.#stage === "over") return;
     this.#stage = "socket";
     let socket: Socket;
     try {
-      socket = material === undefined
+      socket = credentials === undefined
         ? builtin("node:net").connect({ host: target.host, port: target.port })
-        : builtin("node:tls").connect(tlsConnectOptions(target, material));
+        : builtin("node:tls").connect(tlsConnectOptions(target, credentials));
     } catch (error) {
       // Invalid TLS material throws here.
       this.#fail(
-        material === undefined
-          ? lossOfError(error)
-          : describeTlsFailure(error, target, { material, wallMs: this.#plan.clock.wallNow() }),
+        credentials === undefined
+          ? toConnectionLost(error)
+          : describeTlsFailure(error, target, { credentials, wallMs: this.#config.clock.wallNow() }),
       );
       return;
     }
     this.#socket = socket;
-    this.#plan.sockets.add(socket);
-    socket.on("error", (error) => this.#broken(error, target, material));
-    socket.on("close", () => this.#broken(undefined, target, material));
+    this.#config.sockets.add(socket);
+    socket.on("error", (error) => this.#onClosed(error, target, credentials));
+    socket.on("close", () => this.#onClosed(undefined, target, credentials));
     socket.on("connect", () => {
       if (this.#stage !== "socket") return;
       socket.setNoDelay(true);
-      if (material === undefined) this.#startHttp2(socket, target, material);
+      if (credentials === undefined) this.#startHttp2(socket, target, credentials);
       else this.#stage = "handshake";
     });
-    if (material !== undefined) {
+    if (credentials !== undefined) {
       socket.on("secureConnect", () => {
         if (this.#stage === "socket" || this.#stage === "handshake") {
-          this.#startHttp2(socket, target, material);
+          this.#startHttp2(socket, target, credentials);
         }
       });
     }
   }
 
-  #startHttp2(socket: Socket, target: DialTarget, material: PemMaterial | undefined): void {
+  #startHttp2(socket: Socket, target: DialTarget, credentials: PemMaterial | undefined): void {
     this.#stage = "settings";
-    const scheme = material === undefined ? "http" : "https";
+    const scheme = credentials === undefined ? "http" : "https";
     coalesceFrames(socket);
     let link: Http2Link;
     try {
-      link = this.#plan.link(`${scheme}://${this.#plan.address}`, {
+      link = this.#config.link(`${scheme}://${this.#config.address}`, {
         createConnection: () => socket,
         // The stream window must equal the connection window: Bun applies the latter to its streams, and
         // never replenishes a smaller stream window.
-        settings: { enablePush: false, initialWindowSize: this.#plan.limits.windowBytes },
+        settings: { enablePush: false, initialWindowSize: this.#config.limits.windowBytes },
         maxSessionMemory: SESSION_MEMORY_MB,
         // Otherwise a `grpc-message` with leading or trailing space, which PD sometimes sends, is silently
         // dropped.
         strictFieldWhitespaceValidation: false,
       });
     } catch (error) {
-      return this.#fail(lossOfLink(error));
+      return this.#fail(toLinkError(error));
     }
     this.#link = link;
     const listen = (h2: ClientHttp2Session): void => {
-      h2.on("error", (error) => this.#broken(error, target, material));
-      h2.on("close", () => this.#broken(undefined, target, material));
+      h2.on("error", (error) => this.#onClosed(error, target, credentials));
+      h2.on("close", () => this.#onClosed(undefined, target, credentials));
       h2.once("remoteSettings", () => {
         if (this.#stage !== "settings") return;
-        if (!h2.destroyed) h2.setLocalWindowSize(this.#plan.limits.windowBytes);
+        if (!h2.destroyed) h2.setLocalWindowSize(this.#config.limits.windowBytes);
         this.#stage = "connected";
         this.#listener.connected({ h2, link, socket });
       });
     };
     if (!isPromise(link.session)) listen(link.session);
-    else link.session.then(listen, (error) => this.#broken(error, target, material));
+    else link.session.then(listen, (error) => this.#onClosed(error, target, credentials));
   }
 
   /** Handles the end of the socket or the session, with or without an error. */
-  #broken(error: unknown, target: DialTarget, material: PemMaterial | undefined): void {
+  #onClosed(error: unknown, target: DialTarget, credentials: PemMaterial | undefined): void {
     const stage = this.#stage;
     if (stage === "over") return;
     if (stage === "connected") {
-      this.#listener.lost(error === undefined ? closedByPeer() : lossOfError(error));
+      this.#listener.lost(error === undefined ? peerClosedError() : toConnectionLost(error));
       return;
     }
-    if (material !== undefined && error !== undefined && !isNetworkCode(codeOf(error))) {
-      this.#fail(describeTlsFailure(error, target, { material, wallMs: this.#plan.clock.wallNow() }));
+    if (credentials !== undefined && error !== undefined && !isNetworkCode(codeOf(error))) {
+      this.#fail(describeTlsFailure(error, target, { credentials, wallMs: this.#config.clock.wallNow() }));
     } else if (stage === "settings") {
-      this.#diagnose(error, target, material);
+      this.#diagnose(error, target, credentials);
     } else {
-      const observed = error === undefined ? closedByPeer() : lossOfError(error);
+      const closeError = error === undefined ? peerClosedError() : toConnectionLost(error);
       // PD and TiKV without TLS close the connection on a ClientHello, without an alert.
-      const isEnded = material !== undefined && (error === undefined || codeOf(error) === "ECONNRESET");
-      const message = `${observed.message} during the TLS handshake (does it speak TLS?)`;
-      this.#fail(isEnded ? new ConnectionLost(message, { cause: observed.cause }) : observed);
+      const closedInHandshake = credentials !== undefined &&
+        (error === undefined || codeOf(error) === "ECONNRESET");
+      const message = `${closeError.message} during the TLS handshake (does it speak TLS?)`;
+      this.#fail(closedInHandshake ? new ConnectionLost(message, { cause: closeError.cause }) : closeError);
     }
   }
 
   /** The peer accepted the connection but sent no SETTINGS. Identifies its protocol for the error message. */
-  #diagnose(error: unknown, target: DialTarget, material: PemMaterial | undefined): void {
+  #diagnose(error: unknown, target: DialTarget, credentials: PemMaterial | undefined): void {
     this.#stage = "over";
-    const observed = error === undefined ? closedByPeer() : lossOfError(error);
-    this.#discard(observed);
-    this.#stopSniff = sniffPeer(this.#plan, target, material, (finding) => {
-      const message = finding ?? `${observed.message} before it sent HTTP/2 SETTINGS${this.#hint(material)}`;
-      const cause = finding === undefined
-        ? observed.cause
-        : new TikvError("protocol", finding, { cause: error });
+    const closeError = error === undefined ? peerClosedError() : toConnectionLost(error);
+    this.#discard(closeError);
+    this.#stopSniff = sniffPeer(this.#config, target, credentials, (diagnosis) => {
+      const message = diagnosis ??
+        `${closeError.message} before it sent HTTP/2 SETTINGS${this.#hint(credentials)}`;
+      const cause = diagnosis === undefined
+        ? closeError.cause
+        : new TikvError("protocol", diagnosis, { cause: error });
       this.#listener.lost(new ConnectionLost(message, { cause }));
     });
   }
 
   /** Suggests a likely cause when the peer closes silently, though it may simply have stopped. */
-  #hint(material: PemMaterial | undefined): string {
-    if (material === undefined) return " (does it expect TLS?)";
-    if (material.cert === undefined) return "";
-    const validity = describeValidity(material, this.#plan.clock.wallNow());
+  #hint(credentials: PemMaterial | undefined): string {
+    if (credentials === undefined) return " (does it expect TLS?)";
+    if (credentials.cert === undefined) return "";
+    const validity = describeValidity(credentials, this.#config.clock.wallNow());
     return ` (did it refuse the client certificate?${validity})`;
   }
 
-  #fail(loss: ConnectionLost): void {
+  #fail(connectionError: ConnectionLost): void {
     if (this.#stage === "over") return;
     this.#stage = "over";
-    this.#discard(loss);
-    this.#listener.lost(loss);
+    this.#discard(connectionError);
+    this.#listener.lost(connectionError);
   }
 
-  #discard(loss: ConnectionLost): void {
+  #discard(connectionError: ConnectionLost): void {
     this.#stopSniff?.();
     // Deferred: destroying a session from one of its event handlers crashes Deno.
-    this.#plan.clock.timer(0, () => {
-      this.#link?.destroy(loss);
+    this.#config.clock.timer(0, () => {
+      this.#link?.destroy(connectionError);
       this.#socket?.destroy();
     });
   }
 }
 
 /** Cloudflare Workers have `node:http2`, but its functions are stubs that throw. */
-function lossOfLink(error: unknown): ConnectionLost {
-  return lossOfError(/not implemented/i.test(String(error)) ? missingBuiltin("node:http2", error) : error);
+function toLinkError(error: unknown): ConnectionLost {
+  return toConnectionLost(
+    /not implemented/i.test(String(error)) ? missingBuiltin("node:http2", error) : error,
+  );
 }
 
-export function closedByPeer(): ConnectionLost {
+export function peerClosedError(): ConnectionLost {
   return new ConnectionLost("the peer closed the connection");
 }
 
@@ -239,10 +249,10 @@ export interface Http2Link extends Http2Streams {
 }
 
 /** Starts HTTP/2 on the socket that `options.createConnection` returns. */
-export type LinkMaker = (authority: string, options: SecureClientSessionOptions) => Http2Link;
+export type LinkFactory = (authority: string, options: SecureClientSessionOptions) => Http2Link;
 
 /** Starts a session with `node:http2`. */
-export function linkOfRuntime(authority: string, options: SecureClientSessionOptions): Http2Link {
+export function createNativeLink(authority: string, options: SecureClientSessionOptions): Http2Link {
   const session = builtin("node:http2").connect(authority, options);
   guardAgainstGoaway(session);
   return {
@@ -250,7 +260,7 @@ export function linkOfRuntime(authority: string, options: SecureClientSessionOpt
     request: (headers) => session.request(headers),
     noteRead: () => {},
     // Without an error, streams in Node and Deno end silently and their callers hang.
-    destroy: (loss) => session.destroy(loss, H2_ERROR.CANCEL),
+    destroy: (connectionError) => session.destroy(connectionError, H2_ERROR.CANCEL),
   };
 }
 

@@ -11,12 +11,12 @@ import { TikvError } from "../../errors.ts";
 import { errorOfStatus, GRPC } from "../grpc_status.ts";
 import type { HttpReply, HttpRequest, Metadata } from "../transport.ts";
 import { builtin } from "./builtin.ts";
-import { codeOf, ConnectionLost, isNetworkCode, lossOfError } from "./connection_lost.ts";
-import type { Connector, ExchangePlan } from "./connector.ts";
+import { codeOf, ConnectionLost, isNetworkCode, toConnectionLost } from "./connection_lost.ts";
+import type { Connector, ExchangeConfig } from "./connector.ts";
 import type { PemMaterial, TlsSource } from "./tls.ts";
 import { describeTlsFailure, isLateRejection, tlsConnectOptions } from "./tls.ts";
 
-export interface HttpPlan {
+export interface HttpCallConfig {
   readonly address: string;
   readonly clock: Clock;
   readonly target: () => DialTarget | Promise<DialTarget>;
@@ -29,26 +29,30 @@ export interface HttpPlan {
   readonly connector: Connector;
 }
 
-interface Dialled {
+interface ResolvedEndpoint {
   readonly target: DialTarget;
-  readonly material: PemMaterial | undefined;
+  readonly credentials: PemMaterial | undefined;
 }
 
 /** Sends a request and reads the whole response. */
-export async function callHttp(plan: HttpPlan, request: HttpRequest, deadline: Deadline): Promise<HttpReply> {
-  const { address, clock, closing } = plan;
+export async function callHttp(
+  config: HttpCallConfig,
+  request: HttpRequest,
+  deadline: Deadline,
+): Promise<HttpReply> {
+  const { address, clock, closing } = config;
   const name = `${request.method} ${request.target}`;
   const controller = new AbortController();
-  const end = deadline.withSignal(closing);
-  const stop = end.onExpired(`call ${name}`, (reason) => controller.abort(reason));
-  let dialled: Dialled | undefined;
+  const callDeadline = deadline.withSignal(closing);
+  const stop = callDeadline.onExpired(`call ${name}`, (reason) => controller.abort(reason));
+  let endpoint: ResolvedEndpoint | undefined;
   try {
     controller.signal.throwIfAborted();
-    dialled = await end.race(prepare(plan), `call ${name}`);
-    const headers = headersOf(plan, request);
-    const { maxBodyBytes, connector } = plan;
+    endpoint = await callDeadline.race(prepare(config), `call ${name}`);
+    const headers = headersOf(config, request);
+    const { maxBodyBytes, connector } = config;
     return await connector.exchange(
-      { ...dialled, headers, maxBodyBytes, signal: controller.signal },
+      { ...endpoint, headers, maxBodyBytes, signal: controller.signal },
       request,
     );
   } catch (error) {
@@ -60,33 +64,34 @@ export async function callHttp(plan: HttpPlan, request: HttpRequest, deadline: D
           message: "the request timed out",
           trailers: {},
           origin: "caller",
-          isMaybeExecuted: dialled !== undefined,
+          isMaybeExecuted: endpoint !== undefined,
           cause: controller.signal.reason,
         },
         name,
         address,
       );
     }
-    const { target, material } = dialled ?? {};
-    const isTls = target !== undefined && material !== undefined && isOfTls(error);
-    const loss = closing.aborted
-      ? lossOfError(closing.reason)
+    const { target, credentials } = endpoint ?? {};
+    const isTls = target !== undefined && credentials !== undefined && isTlsError(error);
+    const connectionError = closing.aborted
+      ? toConnectionLost(closing.reason)
       : isTls
-      ? describeTlsFailure(error, target, { material, wallMs: clock.wallNow() })
-      : lossOfError(error);
-    const isMaybeExecuted = dialled !== undefined && !loss.isTlsFailure && !loss.isAbsent;
-    throw errorOfStatus(loss.status(undefined, isMaybeExecuted), name, address);
+      ? describeTlsFailure(error, target, { credentials, wallMs: clock.wallNow() })
+      : toConnectionLost(error);
+    const isMaybeExecuted = endpoint !== undefined && !connectionError.isTlsFailure &&
+      !connectionError.isAbsent;
+    throw errorOfStatus(connectionError.status(undefined, isMaybeExecuted), name, address);
   } finally {
     stop();
   }
 }
 
 /** Resolves the address and loads the TLS material. Both may call slow user callbacks. */
-async function prepare(plan: HttpPlan): Promise<Dialled> {
-  return { target: await plan.target(), material: await plan.tls?.() };
+async function prepare(config: HttpCallConfig): Promise<ResolvedEndpoint> {
+  return { target: await config.target(), credentials: await config.tls?.() };
 }
 
-function headersOf({ headers, address }: HttpPlan, { body }: HttpRequest): Metadata {
+function headersOf({ headers, address }: HttpCallConfig, { body }: HttpRequest): Metadata {
   return {
     ...headers,
     "host": address,
@@ -96,25 +101,30 @@ function headersOf({ headers, address }: HttpPlan, { body }: HttpRequest): Metad
 }
 
 /** Sends a request with the runtime's `node:http`. */
-export async function exchangeOverSocket(plan: ExchangePlan, request: HttpRequest): Promise<HttpReply> {
-  const response = await open(plan, request);
-  const body = await read(response, plan.maxBodyBytes).catch((error) => Promise.reject(lossOfError(error)));
+export async function exchangeOverSocket(config: ExchangeConfig, request: HttpRequest): Promise<HttpReply> {
+  const response = await open(config, request);
+  const body = await read(response, config.maxBodyBytes).catch((error) =>
+    Promise.reject(toConnectionLost(error))
+  );
   return { status: response.statusCode ?? 0, body };
 }
 
 function open(
-  { target, material, headers, signal }: ExchangePlan,
+  { target, credentials, headers, signal }: ExchangeConfig,
   { method, target: path, body }: HttpRequest,
 ): Promise<IncomingMessage> {
   return new Promise((resolve, reject) => {
     const options = { method, path, signal, agent: false, headers };
-    const tls = material && { ...tlsConnectOptions(target, material), ALPNProtocols: ["http/1.1"] };
+    const tls = credentials && { ...tlsConnectOptions(target, credentials), ALPNProtocols: ["http/1.1"] };
     const request = tls === undefined
       ? builtin("node:http").request({ ...options, host: target.host, port: target.port })
       : builtin("node:https").request({ ...options, ...tls });
     let isSecured = false;
     request.once("socket", (socket) => socket.once("secureConnect", () => isSecured = true));
-    request.on("error", (error) => reject(isSecured && !isLateRejection(error) ? lossOfError(error) : error));
+    request.on(
+      "error",
+      (error) => reject(isSecured && !isLateRejection(error) ? toConnectionLost(error) : error),
+    );
     request.on("response", resolve);
     request.end(body);
   });
@@ -140,7 +150,7 @@ export function assertBodyWithin(size: number, maxBytes: number): void {
 }
 
 /** Treats any error that is not from this library, the network or the HTTP parser as a TLS error. */
-function isOfTls(error: unknown): boolean {
+function isTlsError(error: unknown): boolean {
   const code = codeOf(error);
   return !(error instanceof ConnectionLost) && !isNetworkCode(code) && code?.startsWith("HPE_") !== true;
 }

@@ -5,7 +5,7 @@ import { TikvError } from "../../errors.ts";
 import type { Observer } from "../../observe/events.ts";
 import type { ConnectionId } from "../transport.ts";
 import { ConnectionLost } from "./connection_lost.ts";
-import type { SessionOwner, SessionPlan } from "./session.ts";
+import type { SessionConfig, SessionOwner } from "./session.ts";
 import { Http2ClientSession } from "./session.ts";
 
 /** A call that is waiting for a session. */
@@ -18,10 +18,10 @@ export interface LaneWaiter {
    */
   start(session: Http2ClientSession): boolean;
   /** No connection is available. */
-  reject(loss: ConnectionLost, connection: ConnectionId | undefined): void;
+  reject(connectionError: ConnectionLost, connection: ConnectionId | undefined): void;
 }
 
-export interface LanePlan {
+export interface LaneConfig {
   readonly address: string;
   readonly clock: Clock;
   readonly random: Random;
@@ -30,7 +30,7 @@ export interface LanePlan {
   /** Called when a dial starts; the returned callback receives its outcome. */
   readonly watchDial?: ((address: string) => (failure: Error | undefined) => void) | undefined;
   /** Returns the options of a new session, with a new connection version. */
-  readonly sessionPlan: () => SessionPlan;
+  readonly sessionConfig: () => SessionConfig;
 }
 
 /**
@@ -41,26 +41,26 @@ export interface LanePlan {
  * can decide whether to wait or try another store.
  */
 export class Lane implements SessionOwner {
-  readonly #plan: LanePlan;
+  readonly #config: LaneConfig;
   /** In FIFO order. */
-  readonly #waiting: Set<LaneWaiter> = new Set();
+  readonly #waiters: Set<LaneWaiter> = new Set();
   readonly #sessions: Set<Http2ClientSession> = new Set();
   /** Callbacks from `watchDial`. */
-  readonly #dials = new Map<Http2ClientSession, (failure: Error | undefined) => void>();
+  readonly #dialCallbacks = new Map<Http2ClientSession, (failure: Error | undefined) => void>();
   #current: Http2ClientSession | undefined;
   #failures = 0;
   #retryAt = 0;
   #dialedAt = 0;
   #lostAt: number | undefined;
   // Set while closing deliberately, so that events do not report an error.
-  #isEnding = false;
+  #isClosing = false;
   readonly #drained = new WeakSet<Http2ClientSession>();
-  #lastFailure: { readonly loss: ConnectionLost; readonly id: ConnectionId } | undefined;
+  #lastFailure: { readonly connectionError: ConnectionLost; readonly id: ConnectionId } | undefined;
   /** The peer's stream window when the latest connection became ready; 0 before the first. */
   firstWindowBytes = 0;
 
-  constructor(plan: LanePlan) {
-    this.#plan = plan;
+  constructor(config: LaneConfig) {
+    this.#config = config;
   }
 
   get sessions(): Iterable<Http2ClientSession> {
@@ -73,35 +73,35 @@ export class Lane implements SessionOwner {
   }
 
   get waitingCalls(): number {
-    return this.#waiting.size;
+    return this.#waiters.size;
   }
 
   /** Returns whether the lane has no sessions, waiters or backoff state. */
   isDisposable(): boolean {
-    return this.#sessions.size === 0 && this.#waiting.size === 0 && this.#failures === 0;
+    return this.#sessions.size === 0 && this.#waiters.size === 0 && this.#failures === 0;
   }
 
   /** Starts the call on the current session, or queues it until one is ready. */
   submit(waiter: LaneWaiter): void {
     const session = this.#current;
-    if (session !== undefined && this.#waiting.size === 0 && session.canOpen() && waiter.start(session)) {
+    if (session !== undefined && this.#waiters.size === 0 && session.canOpen() && waiter.start(session)) {
       return;
     }
-    if (this.#waiting.size >= this.#plan.maxWaitingCalls) {
+    if (this.#waiters.size >= this.#config.maxWaitingCalls) {
       const error = new TikvError(
         "overloaded",
-        `Request queue is full: ${this.#waiting.size} requests are waiting for the connection`,
+        `Request queue is full: ${this.#waiters.size} requests are waiting for the connection`,
       );
       waiter.reject(new ConnectionLost(error.message, { cause: error }), undefined);
       return;
     }
     if (this.#current !== undefined) {
-      this.#waiting.add(waiter);
+      this.#waiters.add(waiter);
       waiter.waits?.();
     } else if (this.#lastFailure !== undefined && this.#now() < this.#retryAt) {
-      waiter.reject(this.#lastFailure.loss, this.#lastFailure.id);
+      waiter.reject(this.#lastFailure.connectionError, this.#lastFailure.id);
     } else {
-      this.#waiting.add(waiter);
+      this.#waiters.add(waiter);
       waiter.waits?.();
       this.#dial();
     }
@@ -109,40 +109,42 @@ export class Lane implements SessionOwner {
 
   /** Removes a cancelled call from the queue. */
   leave(waiter: LaneWaiter): void {
-    this.#waiting.delete(waiter);
+    this.#waiters.delete(waiter);
   }
 
   /** Closes the sessions up to a version. Waiting calls trigger a new dial. */
-  closeSessions(version: number, loss: ConnectionLost): void {
-    const wasEnding = this.#isEnding;
-    this.#isEnding = true;
-    for (const session of [...this.#sessions]) if (session.id.version <= version) session.close(loss);
-    this.#isEnding = wasEnding;
+  closeSessions(version: number, connectionError: ConnectionLost): void {
+    const wasClosing = this.#isClosing;
+    this.#isClosing = true;
+    for (const session of [...this.#sessions]) {
+      if (session.id.version <= version) session.close(connectionError);
+    }
+    this.#isClosing = wasClosing;
   }
 
   /** Rejects the waiting calls and closes all sessions. */
-  close(loss: ConnectionLost): void {
-    this.#isEnding = true;
-    this.#rejectAll(loss, undefined);
-    for (const session of [...this.#sessions]) session.finish(loss);
+  close(connectionError: ConnectionLost): void {
+    this.#isClosing = true;
+    this.#rejectAll(connectionError, undefined);
+    for (const session of [...this.#sessions]) session.finish(connectionError);
   }
 
-  sessionHasRoom(session: Http2ClientSession): void {
+  onCapacity(session: Http2ClientSession): void {
     if (session !== this.#current) return;
-    for (const waiter of this.#waiting) {
+    for (const waiter of this.#waiters) {
       if (!session.canOpen()) return;
-      this.#waiting.delete(waiter);
+      this.#waiters.delete(waiter);
       if (waiter.start(session)) continue;
-      this.#waiting.add(waiter);
+      this.#waiters.add(waiter);
       if (this.#current === undefined) this.#dial();
       return;
     }
   }
 
-  sessionMoved(session: Http2ClientSession, reason: string | undefined): void {
+  onStateChange(session: Http2ClientSession, reason: string | undefined): void {
     const { state } = session;
     if (state === "connecting") return;
-    const { address, observer } = this.#plan;
+    const { address, observer } = this.#config;
     const connection = session.id.version;
     if (state === "ready") {
       const now = this.#now();
@@ -151,52 +153,53 @@ export class Lane implements SessionOwner {
       this.#lostAt = undefined;
       observer({ type: "connection", address, state, connection, durationMs, outageMs });
     } else {
-      const isError = state === "closed" && !this.#isEnding && !this.#drained.has(session);
+      const isError = state === "closed" && !this.#isClosing && !this.#drained.has(session);
       if (state === "draining") this.#drained.add(session);
       if (isError) this.#lostAt ??= this.#now();
       observer({ type: "connection", address, state, reason, connection, isError });
     }
-    this.#dials.get(session)?.(session.loss);
-    this.#dials.delete(session);
+    this.#dialCallbacks.get(session)?.(session.connectionError);
+    this.#dialCallbacks.delete(session);
     if (state === "ready") {
       this.firstWindowBytes = session.windowBytes;
       this.#failures = 0;
       this.#lastFailure = undefined;
-      this.sessionHasRoom(session);
+      this.onCapacity(session);
       return;
     }
     if (state === "closed") this.#sessions.delete(session);
     if (session !== this.#current) return;
     this.#current = undefined;
-    if (session.loss !== undefined && !session.wasReady) this.#dialFailed(session, session.loss);
-    else if (this.#waiting.size > 0) this.#dial();
+    if (session.connectionError !== undefined && !session.wasReady) {
+      this.#dialFailed(session, session.connectionError);
+    } else if (this.#waiters.size > 0) this.#dial();
   }
 
   #dial(): void {
-    const session = new Http2ClientSession(this.#plan.sessionPlan(), this);
+    const session = new Http2ClientSession(this.#config.sessionConfig(), this);
     this.#current = session;
     this.#sessions.add(session);
     this.#dialedAt = this.#now();
-    const { address, observer, watchDial } = this.#plan;
+    const { address, observer, watchDial } = this.#config;
     observer({ type: "connection", address, state: "connecting", connection: session.id.version });
-    if (watchDial !== undefined) this.#dials.set(session, watchDial(address));
+    if (watchDial !== undefined) this.#dialCallbacks.set(session, watchDial(address));
   }
 
-  #dialFailed(session: Http2ClientSession, loss: ConnectionLost): void {
+  #dialFailed(session: Http2ClientSession, connectionError: ConnectionLost): void {
     this.#failures++;
-    this.#lastFailure = { loss, id: session.id };
-    this.#retryAt = this.#now() + redialBackoffMs(this.#failures, this.#plan.random);
-    this.#rejectAll(loss, session.id);
+    this.#lastFailure = { connectionError, id: session.id };
+    this.#retryAt = this.#now() + redialBackoffMs(this.#failures, this.#config.random);
+    this.#rejectAll(connectionError, session.id);
   }
 
-  #rejectAll(loss: ConnectionLost, connection: ConnectionId | undefined): void {
-    const waiting = [...this.#waiting];
-    this.#waiting.clear();
-    for (const waiter of waiting) waiter.reject(loss, connection);
+  #rejectAll(connectionError: ConnectionLost, connection: ConnectionId | undefined): void {
+    const waiting = [...this.#waiters];
+    this.#waiters.clear();
+    for (const waiter of waiting) waiter.reject(connectionError, connection);
   }
 
   #now(): number {
-    return this.#plan.clock.now();
+    return this.#config.clock.now();
   }
 }
 

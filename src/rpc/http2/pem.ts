@@ -10,35 +10,37 @@ export type PemContent = "certificates" | "private key";
  * Extracts the certificates or the private key as canonical PEM. Otherwise throws a `TypeError` that names
  * the option and never includes its content.
  */
-export function readPem(name: string, value: unknown, wanted: PemContent): string {
+export function readPem(name: string, value: unknown, content: PemContent): string {
   const fail: Fail = (problem) => {
     throw new TypeError(`Cannot use "${name}": ${problem}`);
   };
   const text = textOf(name, value);
-  if (text.trim() === "") fail(`it is empty, expected PEM: the contents of a file with ${wanted}`);
-  if (!text.includes(BEGIN)) fail(withoutPem(text));
+  if (text.trim() === "") fail(`it is empty, expected PEM: the contents of a file with ${content}`);
+  if (!text.includes(BEGIN)) fail(describeNonPem(text));
   if (/-----(\\r)?\\n/.test(text)) fail('its line breaks are written as "\\n", expected real ones');
-  const { label: expected, fitting: pattern } = WANTED[wanted];
+  const { label: expected, fitting: pattern } = PEM_LABELS[content];
   const blocks = blocksOf(text, fail);
-  const found = blocks.filter(({ label }) => pattern.test(label));
-  if (found.length === 0) {
+  const matchingBlocks = blocks.filter(({ label }) => pattern.test(label));
+  if (matchingBlocks.length === 0) {
     const problem = blocks.map(({ label }) => `"${label}"`).join(", ");
     fail(`it has ${problem}, expected "${expected}"`);
   }
   // Like OpenSSL, use the first key.
-  const used = wanted === "private key" ? found.slice(0, 1) : found;
-  return used.map((block, index) => {
-    const what = wanted === "private key" ? "its key" : `certificate ${index + 1} of ${used.length}`;
+  const selectedBlocks = content === "private key" ? matchingBlocks.slice(0, 1) : matchingBlocks;
+  return selectedBlocks.map((block, index) => {
+    const subject = content === "private key"
+      ? "its key"
+      : `certificate ${index + 1} of ${selectedBlocks.length}`;
     if (/ENCRYPTED/.test(block.label + block.headers)) {
       fail('it is encrypted with a passphrase, expected a plain key, as "openssl pkey -in FILE" writes it');
     }
-    const body = structureOf(block.body) ?? fail(`${what} is damaged`);
-    return pemOf(wanted === "certificates" ? "CERTIFICATE" : block.label, body);
+    const body = firstDerStructure(block.body) ?? fail(`${subject} is damaged`);
+    return pemOf(content === "certificates" ? "CERTIFICATE" : block.label, body);
   }).join("");
 }
 
 const BEGIN = "-----BEGIN ";
-const WANTED = {
+const PEM_LABELS = {
   // OpenSSL accepts two more labels; TRUSTED has extra data after the certificate.
   "certificates": { label: "CERTIFICATE", fitting: /^(X509 |TRUSTED )?CERTIFICATE$/ },
   "private key": { label: "PRIVATE KEY", fitting: /^((RSA|EC|DSA|ENCRYPTED) )?PRIVATE KEY$/ },
@@ -51,21 +53,21 @@ function textOf(name: string, value: unknown): string {
     throw new TypeError(`Cannot use ${nameOf(value)} as "${name}": expected PEM text or bytes`);
   }
   // Windows editors may write a byte order mark, which the decoder strips.
-  const mark = bytes.length < 2 ? 0 : (bytes[0] as number) << 8 | (bytes[1] as number);
-  const encoding = mark === 0xfffe ? "utf-16le" : mark === 0xfeff ? "utf-16be" : "utf-8";
+  const bom = bytes.length < 2 ? 0 : (bytes[0] as number) << 8 | (bytes[1] as number);
+  const encoding = bom === 0xfffe ? "utf-16le" : bom === 0xfeff ? "utf-16be" : "utf-8";
   return new TextDecoder(encoding).decode(bytes);
 }
 
 /** Diagnoses input that has no PEM header. */
-function withoutPem(text: string): string {
-  const whole = text.trim();
+function describeNonPem(text: string): string {
+  const trimmed = text.trim();
   // deno-lint-ignore no-control-regex
-  if (/[\0-\x08\ufffd]/.test(whole)) {
+  if (/[\0-\x08\ufffd]/.test(trimmed)) {
     return 'it is binary (DER or PKCS #12), expected PEM, as "openssl x509", "openssl pkey" or "openssl pkcs12" write it';
   }
-  if (whole.startsWith("LS0tLS1CRUdJTi")) return "it is base64-encoded PEM, decode it first";
-  if (/^[A-Za-z0-9+/=\s]{100,}$/.test(whole)) return `it has no line "${BEGIN}...", expected PEM with it`;
-  return /[\r\n]/.test(whole) || whole.length > 4096
+  if (trimmed.startsWith("LS0tLS1CRUdJTi")) return "it is base64-encoded PEM, decode it first";
+  if (/^[A-Za-z0-9+/=\s]{100,}$/.test(trimmed)) return `it has no line "${BEGIN}...", expected PEM with it`;
+  return /[\r\n]/.test(trimmed) || trimmed.length > 4096
     ? `it is not PEM, expected text with "${BEGIN}..."`
     : "it is not PEM but looks like a path, expected the contents of the file";
 }
@@ -82,27 +84,35 @@ interface Block {
 /** Parses the PEM blocks, ignoring explanatory text between them. */
 function blocksOf(text: string, fail: Fail): Block[] {
   const blocks: Block[] = [];
-  let open: { readonly label: string; readonly headers: string[]; readonly body: string[] } | undefined;
+  let currentBlock:
+    | { readonly label: string; readonly headers: string[]; readonly body: string[] }
+    | undefined;
   const endOf = (label: string): string => `-----END ${label}-----`;
-  for (const line of text.split(/\r\n|\r|\n/).map((one) => one.trim())) {
+  for (const line of text.split(/\r\n|\r|\n/).map((rawLine) => rawLine.trim())) {
     if (line.includes(BEGIN)) {
-      if (open !== undefined) fail(`it has no line "${endOf(open.label)}" before the next block`);
+      if (currentBlock !== undefined) {
+        fail(`it has no line "${endOf(currentBlock.label)}" before the next block`);
+      }
       const label = /^-----BEGIN ([A-Z0-9 ]+)-----$/.exec(line)?.[1] ??
         fail("its line breaks are missing, expected one after each line of the file");
-      open = { label, headers: [], body: [] };
-    } else if (open !== undefined && line === endOf(open.label)) {
-      blocks.push({ label: open.label, headers: open.headers.join(), body: open.body.join("") });
-      open = undefined;
+      currentBlock = { label, headers: [], body: [] };
+    } else if (currentBlock !== undefined && line === endOf(currentBlock.label)) {
+      blocks.push({
+        label: currentBlock.label,
+        headers: currentBlock.headers.join(),
+        body: currentBlock.body.join(""),
+      });
+      currentBlock = undefined;
     } else {
-      open?.[line.includes(":") ? "headers" : "body"].push(line);
+      currentBlock?.[line.includes(":") ? "headers" : "body"].push(line);
     }
   }
-  if (open !== undefined) fail(`it ends before the line "${endOf(open.label)}"`);
+  if (currentBlock !== undefined) fail(`it ends before the line "${endOf(currentBlock.label)}"`);
   return blocks;
 }
 
 /** Returns the base64 of a block's first DER structure; undefined if it is invalid or truncated. */
-function structureOf(base64: string): string | undefined {
+function firstDerStructure(base64: string): string | undefined {
   let binary: string;
   try {
     binary = atob(base64);
@@ -110,9 +120,9 @@ function structureOf(base64: string): string | undefined {
     return undefined;
   }
   // X.690 8.1: a SEQUENCE tag, then the length in short or long form.
-  const first = binary.charCodeAt(1);
-  const sizeBytes = first < 0x80 ? 0 : first & 0x7f;
-  let length = sizeBytes === 0 ? first : 0;
+  const lengthByte = binary.charCodeAt(1);
+  const sizeBytes = lengthByte < 0x80 ? 0 : lengthByte & 0x7f;
+  let length = sizeBytes === 0 ? lengthByte : 0;
   for (const byte of binary.slice(2, 2 + sizeBytes)) length = length * 256 + byte.charCodeAt(0);
   const end = 2 + sizeBytes + length;
   if (binary.charCodeAt(0) !== 0x30 || !(end <= binary.length)) return undefined;

@@ -4,13 +4,20 @@ import { isPromise } from "../../async/runtime.ts";
 import { type Clock, microtask, type Timer } from "../../async/time/clock.ts";
 import type { ConnectionId, Metadata } from "../transport.ts";
 import { ConnectionLost } from "./connection_lost.ts";
-import type { Connected, Dialing, DialListener, Http2Peer, Http2Stream, SessionLimits } from "./connector.ts";
+import type {
+  DialListener,
+  EstablishedConnection,
+  Http2Peer,
+  Http2Stream,
+  PendingDial,
+  SessionLimits,
+} from "./connector.ts";
 
-export interface SessionPlan {
+export interface SessionConfig {
   readonly id: ConnectionId;
   readonly clock: Clock;
   readonly limits: SessionLimits;
-  readonly dial: (listener: DialListener) => Dialing;
+  readonly dial: (listener: DialListener) => PendingDial;
 }
 
 export interface SessionCall {
@@ -19,7 +26,7 @@ export interface SessionCall {
   /** The stream could not be opened because the session was closing. Nothing was sent. */
   notOpened(): void;
   /** The connection was lost; the stream delivers nothing more. */
-  lost(loss: ConnectionLost): void;
+  lost(connectionError: ConnectionLost): void;
   /** The peer raised its initial window after this stream opened. */
   windowGrew(): void;
   /** Whether the call is a half-closed stream without a deadline, which the peer is about to end too. */
@@ -27,32 +34,32 @@ export interface SessionCall {
 }
 
 export interface SessionOwner {
-  sessionMoved(session: Http2ClientSession, reason: string | undefined): void;
+  onStateChange(session: Http2ClientSession, reason: string | undefined): void;
   /** A stream can be opened again: below the stream limit, or after a successful ping. */
-  sessionHasRoom(session: Http2ClientSession): void;
+  onCapacity(session: Http2ClientSession): void;
 }
 
 /** Dialing, until the peer's SETTINGS, a failure or the connect timeout. */
 interface Connecting {
   readonly t: "connecting";
-  readonly dialing: Dialing;
+  readonly dialing: PendingDial;
   readonly timer: Timer;
 }
 
 /** Accepts new streams. GOAWAY or idleness leads to draining, a lost connection to closed. */
-interface Ready extends Connected {
+interface Ready extends EstablishedConnection {
   readonly t: "ready";
 }
 
 /** Rejects new streams while open ones continue. Closes after the last one, or if the connection is lost. */
-interface Draining extends Connected {
+interface Draining extends EstablishedConnection {
   readonly t: "draining";
 }
 
 /** Terminal. */
 interface Closed {
   readonly t: "closed";
-  readonly loss: ConnectionLost;
+  readonly connectionError: ConnectionLost;
 }
 
 type SessionPhase = Connecting | Ready | Draining | Closed;
@@ -69,7 +76,7 @@ export const SESSION_TRANSITIONS: Readonly<Record<SessionState, readonly Session
 /** One HTTP/2 connection, from dial to close. */
 export class Http2ClientSession {
   readonly id: ConnectionId;
-  readonly #plan: SessionPlan;
+  readonly #config: SessionConfig;
   readonly #owner: SessionOwner;
   readonly #clock: Clock;
   readonly #calls: Set<SessionCall> = new Set();
@@ -83,19 +90,19 @@ export class Http2ClientSession {
   #lastReadAt = 0;
   #lastUsedAt = 0;
   /** New streams wait for a ping acknowledgement. */
-  #isVerifying = false;
+  #awaitsPingAck = false;
   #pingTimer: Timer | undefined;
   #wakeTimer: Timer | undefined;
   #lingerTimer: Timer | undefined;
   #wakeAt = Infinity;
 
   /** Starts dialing. `owner` is never called before the constructor returns. */
-  constructor(plan: SessionPlan, owner: SessionOwner) {
-    this.id = plan.id;
-    this.#plan = plan;
+  constructor(config: SessionConfig, owner: SessionOwner) {
+    this.id = config.id;
+    this.#config = config;
     this.#owner = owner;
-    this.#clock = plan.clock;
-    this.#state = this.#connecting();
+    this.#clock = config.clock;
+    this.#state = this.#startDial();
   }
 
   get state(): SessionState {
@@ -121,21 +128,21 @@ export class Http2ClientSession {
   }
 
   /** Why the session closed, if it has. */
-  get loss(): ConnectionLost | undefined {
-    return this.#state.t === "closed" ? this.#state.loss : undefined;
+  get connectionError(): ConnectionLost | undefined {
+    return this.#state.t === "closed" ? this.#state.connectionError : undefined;
   }
 
   /**
    * Returns whether a stream may be opened. After a long silence, sends a ping instead and returns false;
-   * `sessionHasRoom()` follows the acknowledgement. This keeps a call from failing on a connection that died
+   * `onCapacity()` follows the acknowledgement. This keeps a call from failing on a connection that died
    * while idle.
    */
   canOpen(): boolean {
-    if (this.#state.t !== "ready" || this.#isVerifying) return false;
+    if (this.#state.t !== "ready" || this.#awaitsPingAck) return false;
     if (this.#calls.size > 0) return this.#calls.size < this.#maxStreams;
     if (this.#maxStreams <= 0) return false;
-    if (this.#clock.now() - this.#lastReadAt < this.#plan.limits.pingIntervalMs) return true;
-    this.#isVerifying = true;
+    if (this.#clock.now() - this.#lastReadAt < this.#config.limits.pingIntervalMs) return true;
+    this.#awaitsPingAck = true;
     this.#ping(this.#state.h2);
     return false;
   }
@@ -152,7 +159,7 @@ export class Http2ClientSession {
       return false;
     }
     this.#calls.add(call);
-    this.#wakeWithin(this.#plan.limits.pingIntervalMs);
+    this.#wakeWithin(this.#config.limits.pingIntervalMs);
     if (isPromise(stream)) this.#openSoon(call, stream);
     else call.opened(stream);
     return true;
@@ -164,10 +171,10 @@ export class Http2ClientSession {
     if (!this.#calls.delete(call)) return;
     if (this.#calls.size === 0) {
       this.#lastUsedAt = this.#clock.now();
-      if (this.#state.t === "draining") return this.close(drained());
-      this.#wakeWithin(this.#plan.limits.idleCloseMs);
+      if (this.#state.t === "draining") return this.close(drainedError());
+      this.#wakeWithin(this.#config.limits.idleCloseMs);
     }
-    if (wasFull && this.#state.t === "ready") this.#owner.sessionHasRoom(this);
+    if (wasFull && this.#state.t === "ready") this.#owner.onCapacity(this);
   }
 
   /** Records activity, which postpones the next ping. */
@@ -191,37 +198,37 @@ export class Http2ClientSession {
   drain(reason: string): void {
     if (this.#state.t !== "ready") return;
     this.#transition({ ...this.#state, t: "draining" }, reason);
-    if (this.#calls.size === 0) this.close(drained());
+    if (this.#calls.size === 0) this.close(drainedError());
   }
 
   /**
    * Closes the connection, after a grace period if all remaining streams are half-closed and about to end.
    */
-  finish(loss: ConnectionLost): void {
+  finish(connectionError: ConnectionLost): void {
     const isEnding = this.#calls.size > 0 && [...this.#calls].every((call) => call.isEnding);
-    if (this.#state.t !== "ready" || !isEnding) return this.close(loss);
-    this.drain(loss.message);
-    this.#lingerTimer = this.#clock.timer(LINGER_MS, () => this.close(loss), { background: true });
+    if (this.#state.t !== "ready" || !isEnding) return this.close(connectionError);
+    this.drain(connectionError.message);
+    this.#lingerTimer = this.#clock.timer(LINGER_MS, () => this.close(connectionError), { background: true });
   }
 
   /** Closes the connection and fails its calls. */
-  close(loss: ConnectionLost): void {
+  close(connectionError: ConnectionLost): void {
     const state = this.#state;
     if (state.t === "closed") return;
     this.#wakeTimer?.cancel();
     this.#pingTimer?.cancel();
     this.#lingerTimer?.cancel();
     // Transition first: Bun emits the close event synchronously from destroy().
-    this.#transition({ t: "closed", loss }, loss.message);
+    this.#transition({ t: "closed", connectionError }, connectionError.message);
     if (state.t === "connecting") {
       state.timer.cancel();
       state.dialing.cancel();
       return;
     }
     const destroy = (): void => {
-      state.link.destroy(loss);
+      state.link.destroy(connectionError);
       state.socket.destroy();
-      for (const call of [...this.#calls]) call.lost(loss);
+      for (const call of [...this.#calls]) call.lost(connectionError);
       this.#calls.clear();
     };
     // Deferred: destroying a session from one of its event handlers crashes Deno.
@@ -229,11 +236,11 @@ export class Http2ClientSession {
     else this.#clock.timer(0, destroy);
   }
 
-  #connecting(): Connecting {
-    const { connectTimeoutMs } = this.#plan.limits;
-    const dialing = this.#plan.dial({
-      connected: (connected) => this.#connected(connected),
-      lost: (loss) => this.close(loss),
+  #startDial(): Connecting {
+    const { connectTimeoutMs } = this.#config.limits;
+    const dialing = this.#config.dial({
+      connected: (connected) => this.#onConnected(connected),
+      lost: (connectionError) => this.close(connectionError),
     });
     const timer = this.#clock.timer(connectTimeoutMs, () => {
       this.close(new ConnectionLost(`${dialing.describeStage()} within ${connectTimeoutMs} ms`));
@@ -251,27 +258,27 @@ export class Http2ClientSession {
     });
   }
 
-  #connected({ h2, link, socket }: Connected): void {
+  #onConnected({ h2, link, socket }: EstablishedConnection): void {
     if (this.#state.t !== "connecting") return;
     this.#state.timer.cancel();
-    this.#takeSettings(h2);
-    h2.on("remoteSettings", () => this.#takeSettings(h2));
+    this.#applySettings(h2);
+    h2.on("remoteSettings", () => this.#applySettings(h2));
     h2.on("goaway", (code: number, lastStreamId: number) => {
       this.#lastStreamId = Math.min(this.#lastStreamId, lastStreamId);
       this.drain(`the peer sent GOAWAY with code ${code}`);
     });
     this.#lastReadAt = this.#lastUsedAt = this.#clock.now();
     this.#transition({ t: "ready", h2, link, socket }, undefined);
-    this.#wakeWithin(this.#plan.limits.idleCloseMs);
+    this.#wakeWithin(this.#config.limits.idleCloseMs);
   }
 
-  #takeSettings(h2: Http2Peer): void {
+  #applySettings(h2: Http2Peer): void {
     const hadRoom = this.#calls.size < this.#maxStreams;
     this.#maxStreams = h2.remoteSettings.maxConcurrentStreams ?? Infinity;
-    const before = this.#windowBytes;
+    const previousWindow = this.#windowBytes;
     this.#windowBytes = h2.remoteSettings.initialWindowSize ?? Infinity;
-    if (this.#windowBytes > before) { for (const call of [...this.#calls]) call.windowGrew(); }
-    if (!hadRoom && this.#state.t === "ready") this.#owner.sessionHasRoom(this);
+    if (this.#windowBytes > previousWindow) { for (const call of [...this.#calls]) call.windowGrew(); }
+    if (!hadRoom && this.#state.t === "ready") this.#owner.onCapacity(this);
   }
 
   /** All state changes happen here. */
@@ -279,7 +286,7 @@ export class Http2ClientSession {
     const from = this.#state.t;
     if (!SESSION_TRANSITIONS[from].includes(next.t)) throw new Error(`Cannot move from ${from} to ${next.t}`);
     this.#state = next;
-    this.#owner.sessionMoved(this, reason);
+    this.#owner.onStateChange(this, reason);
   }
 
   /**
@@ -298,24 +305,24 @@ export class Http2ClientSession {
     this.#wakeAt = Infinity;
     const state = this.#state;
     if (state.t !== "ready" && state.t !== "draining") return;
-    const { pingIntervalMs, idleCloseMs } = this.#plan.limits;
+    const { pingIntervalMs, idleCloseMs } = this.#config.limits;
     const now = this.#clock.now();
     if (this.#calls.size > 0) {
-      const left = this.#lastReadAt + pingIntervalMs - now;
-      if (left <= 0) this.#ping(state.h2);
-      this.#wakeWithin(left > 0 ? left : pingIntervalMs);
+      const remainingMs = this.#lastReadAt + pingIntervalMs - now;
+      if (remainingMs <= 0) this.#ping(state.h2);
+      this.#wakeWithin(remainingMs > 0 ? remainingMs : pingIntervalMs);
       return;
     }
-    const left = this.#lastUsedAt + idleCloseMs - now;
+    const remainingMs = this.#lastUsedAt + idleCloseMs - now;
     // A call is waiting for the ping, so the connection is not idle.
-    if (this.#isVerifying) return this.#wakeWithin(pingIntervalMs);
-    if (left > 0) return this.#wakeWithin(left);
+    if (this.#awaitsPingAck) return this.#wakeWithin(pingIntervalMs);
+    if (remainingMs > 0) return this.#wakeWithin(remainingMs);
     this.drain(`it was idle for ${idleCloseMs} ms`);
   }
 
   #ping(h2: Http2Peer): void {
     if (this.#pingTimer !== undefined) return;
-    const { pingTimeoutMs } = this.#plan.limits;
+    const { pingTimeoutMs } = this.#config.limits;
     const expire = (): void => {
       this.close(new ConnectionLost(`the peer did not respond to a ping within ${pingTimeoutMs} ms`));
     };
@@ -325,21 +332,21 @@ export class Http2ClientSession {
       this.#pingTimer = this.#clock.timer(GRACE_MS, expire, { background: true });
     }, { background: true });
     try {
-      h2.ping((error) => this.#pinged(error));
+      h2.ping((error) => this.#onPingAck(error));
     } catch (error) {
       this.close(new ConnectionLost("the connection was about to close", { cause: error }));
     }
   }
 
-  #pinged(error: Error | null): void {
+  #onPingAck(error: Error | null): void {
     // An error means that the session is being destroyed; its events report the cause.
     if (error !== null && error !== undefined) return;
     this.#pingTimer?.cancel();
     this.#pingTimer = undefined;
     this.#lastReadAt = this.#clock.now();
-    if (!this.#isVerifying) return;
-    this.#isVerifying = false;
-    if (this.#state.t === "ready") this.#owner.sessionHasRoom(this);
+    if (!this.#awaitsPingAck) return;
+    this.#awaitsPingAck = false;
+    if (this.#state.t === "ready") this.#owner.onCapacity(this);
   }
 }
 
@@ -349,6 +356,6 @@ const LINGER_MS = 100;
 /** Extra time for a ping acknowledgement, enough for one turn of the event loop. */
 const GRACE_MS = 5;
 
-function drained(): ConnectionLost {
+function drainedError(): ConnectionLost {
   return new ConnectionLost("the connection was closed after its last call");
 }

@@ -47,21 +47,23 @@ export function checkTransport(value: unknown): void {
 export async function openTransport(
   settings: TransportSettings,
   isTls: boolean,
-  given: Transport | TransportMaker,
+  transportOrFactory: Transport | TransportMaker,
 ): Promise<ClientTransport> {
-  const isOwn = typeof given === "function";
-  const transport = isOwn ? await given(optionsOfSettings(settings, isTls)) : given;
-  if (isOwn) checkMethods("transport", transport ?? null, METHODS);
+  const ownsTransport = typeof transportOrFactory === "function";
+  const transport = ownsTransport
+    ? await transportOrFactory(optionsOfSettings(settings, isTls))
+    : transportOrFactory;
+  if (ownsTransport) checkMethods("transport", transport ?? null, METHODS);
   const idleness = new IdleDetector(settings.environment, settings.idleCloseMs);
   let releaseKeepAlive: (() => void) | undefined;
   idleness.onIdle(() => {
     if (transport.keepsProcessAlive?.()) releaseKeepAlive ??= keepProcessAlive();
-    if (isOwn) transport.drain?.();
+    if (ownsTransport) transport.drain?.();
   });
   const close = (): Promise<void> | undefined => {
     idleness.close();
     releaseKeepAlive?.();
-    return isOwn ? transport.close() : undefined;
+    return ownsTransport ? transport.close() : undefined;
   };
   return { transport, idleness, close };
 }
@@ -71,7 +73,7 @@ function optionsOfSettings(settings: TransportSettings, isTls: boolean): Http2Tr
     environment: settings.environment,
     observer: settings.observe,
     tls: settings.tls ?? (isTls ? {} : undefined),
-    resolve: (address, about) => dialTargetOf(settings, address, about),
+    resolve: (address, context) => dialTargetOf(settings, address, context),
     // Use half of the timeout per dial, so that `connect()` has time to try a second address.
     connectTimeoutMs: settings.connectTimeoutMs / 2,
     pingIntervalMs: settings.keepAliveMs,
@@ -113,11 +115,11 @@ function watchDial(
 async function dialTargetOf(
   settings: TransportSettings,
   address: string,
-  about: { readonly kind: Endpoint["kind"] },
+  context: { readonly kind: Endpoint["kind"] },
 ): Promise<DialTarget> {
   const mapped = settings.addressMap.get(address);
   if (mapped !== undefined) return parseAddress(mapped);
-  const resolved = await settings.resolveAddress?.(address, about) ?? address;
+  const resolved = await settings.resolveAddress?.(address, context) ?? address;
   if (typeof resolved === "string") return parseAddress(resolved);
   const { host, port, serverName } = resolved;
   if (typeof host === "string" && host !== "" && Number(port) > 0 && Number(port) < 65_536) {

@@ -13,31 +13,31 @@ import { type PemMaterial, tlsConnectOptions } from "./tls.ts";
  * function cancels without calling back.
  */
 export function sniffPeer(
-  plan: { readonly clock: Clock; readonly sockets: SocketCount },
+  config: { readonly clock: Clock; readonly sockets: SocketCount },
   target: DialTarget,
-  material: PemMaterial | undefined,
-  callback: (finding: string | undefined) => void,
+  credentials: PemMaterial | undefined,
+  callback: (diagnosis: string | undefined) => void,
 ): () => void {
-  const socket = material === undefined
+  const socket = credentials === undefined
     ? builtin("node:net").connect({ host: target.host, port: target.port })
-    : builtin("node:tls").connect(tlsConnectOptions(target, material));
-  plan.sockets.add(socket);
+    : builtin("node:tls").connect(tlsConnectOptions(target, credentials));
+  config.sockets.add(socket);
   let isDone = false;
   const stop = (): void => {
     isDone = true;
     timer.cancel();
     socket.destroy();
   };
-  const report = (finding: string | undefined): void => {
+  const report = (diagnosis: string | undefined): void => {
     if (isDone) return;
     stop();
-    callback(finding);
+    callback(diagnosis);
   };
-  const timer = plan.clock.timer(SNIFF_MS, () => report(undefined), { background: true });
+  const timer = config.clock.timer(SNIFF_MS, () => report(undefined), { background: true });
   socket.on("error", () => report(undefined));
   socket.on("close", () => report(undefined));
   socket.on("data", (bytes: Uint8Array) => report(describePeer(bytes)));
-  socket.on(material === undefined ? "connect" : "secureConnect", () => socket.write(PREFACE));
+  socket.on(credentials === undefined ? "connect" : "secureConnect", () => socket.write(PREFACE));
   return stop;
 }
 
@@ -54,8 +54,8 @@ export function describePeer(bytes: Uint8Array): string | undefined {
   // RFC 9113 6.5: a 9-byte frame header with type 4 is SETTINGS.
   if (bytes.length >= 9 && bytes[3] === 0x04) return undefined;
   const hex = Array.from(bytes.subarray(0, 8), (byte) => byte.toString(16).padStart(2, "0")).join(" ");
-  const shown = text === "" ? `the bytes ${hex}` : `"${text}"`;
-  return `the peer responded with ${shown}: it is not a gRPC server`;
+  const preview = text === "" ? `the bytes ${hex}` : `"${text}"`;
+  return `the peer responded with ${preview}: it is not a gRPC server`;
 }
 
 const SNIFF_MS = 500;

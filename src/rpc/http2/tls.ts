@@ -45,34 +45,41 @@ export interface TransportTlsOptions extends TransportTlsMaterial {
  * Validates and canonicalizes TLS material. Throws a `TypeError` that names the invalid option.
  * @param from the prefix of option names in messages
  */
-export function readTlsMaterial(material: TransportTlsMaterial, from: string = "tls"): PemMaterial {
-  const { ca, cert, key, ...names } = material;
+export function readTlsMaterial(credentials: TransportTlsMaterial, from: string = "tls"): PemMaterial {
+  const { ca, cert, key, ...otherFields } = credentials;
   if ((cert === undefined) !== (key === undefined)) {
     throw new TypeError(`Cannot use one of "${from}.cert" and "${from}.key": expected both or none`);
   }
-  const trust = ca === undefined ? names : { ...names, ca: readPem(`${from}.ca`, ca, "certificates") };
-  if (cert === undefined || key === undefined) return trust;
+  const withCa = ca === undefined
+    ? otherFields
+    : { ...otherFields, ca: readPem(`${from}.ca`, ca, "certificates") };
+  if (cert === undefined || key === undefined) return withCa;
   const pair = {
     cert: readPem(`${from}.cert`, cert, "certificates"),
     key: readPem(`${from}.key`, key, "private key"),
   };
-  assertPair(pair, from);
-  return { ...trust, ...pair };
+  assertKeyMatches(pair, from);
+  return { ...withCa, ...pair };
 }
 
-function assertPair({ cert, key }: { readonly cert: string; readonly key: string }, from: string): void {
-  const [own, ...others] = certificatesOf(cert).map((certificate) => isPair(certificate, key));
-  if (own !== false) return;
-  const reason = others.includes(true)
+function assertKeyMatches(
+  { cert, key }: { readonly cert: string; readonly key: string },
+  from: string,
+): void {
+  const [leafMatches, ...chainMatches] = certificatesOf(cert).map((certificate) =>
+    matchesKey(certificate, key)
+  );
+  if (leafMatches !== false) return;
+  const reason = chainMatches.includes(true)
     ? `it is the key of certificate ${
-      others.indexOf(true) + 2
+      chainMatches.indexOf(true) + 2
     } in "${from}.cert", expected that one to be the first`
     : `it is not the key of the certificate in "${from}.cert"`;
   throw new TypeError(`Cannot use "${from}.key": ${reason}`);
 }
 
 /** Returns undefined if `node:crypto` cannot parse the key or certificate, which TLS may still accept. */
-function isPair(certificate: X509Certificate | undefined, key: string): boolean | undefined {
+function matchesKey(certificate: X509Certificate | undefined, key: string): boolean | undefined {
   try {
     return certificate?.checkPrivateKey(builtin("node:crypto").createPrivateKey(key));
   } catch {
@@ -81,9 +88,9 @@ function isPair(certificate: X509Certificate | undefined, key: string): boolean 
 }
 
 function certificatesOf(pem: string): (X509Certificate | undefined)[] {
-  return pem.split(/(?<=-----END CERTIFICATE-----\n)/).map((one) => {
+  return pem.split(/(?<=-----END CERTIFICATE-----\n)/).map((block) => {
     try {
-      return new (builtin("node:crypto").X509Certificate)(one);
+      return new (builtin("node:crypto").X509Certificate)(block);
     } catch {
       return undefined;
     }
@@ -92,12 +99,12 @@ function certificatesOf(pem: string): (X509Certificate | undefined)[] {
 
 /** Validates fixed material immediately, and reloaded material on each connection. */
 export function tlsSourceOf({ reload, ...fixed }: TransportTlsOptions): TlsSource {
-  if (reload !== undefined) return () => loadAgain(fixed, reload);
-  const material = readTlsMaterial(fixed);
-  return () => material;
+  if (reload !== undefined) return () => reloadCredentials(fixed, reload);
+  const credentials = readTlsMaterial(fixed);
+  return () => credentials;
 }
 
-async function loadAgain(
+async function reloadCredentials(
   fixed: TransportTlsMaterial,
   reload: () => TransportTlsMaterial | Promise<TransportTlsMaterial>,
 ): Promise<PemMaterial> {
@@ -106,8 +113,8 @@ async function loadAgain(
     checkNames('what "tls.reload" returned', loaded, MATERIAL_NAMES);
     return readTlsMaterial({ ...fixed, ...loaded }, "tls.reload()");
   } catch (error) {
-    const why = error instanceof Error ? `: ${error.message}` : "";
-    const message = `the TLS material could not be reloaded${why}`;
+    const detail = error instanceof Error ? `: ${error.message}` : "";
+    const message = `the TLS material could not be reloaded${detail}`;
     throw new ConnectionLost(message, { cause: error, isTlsFailure: true });
   }
 }
@@ -122,17 +129,17 @@ const MATERIAL_NAMES: ReadonlySet<string> = new Set(
   ] satisfies (keyof TransportTlsMaterial)[],
 );
 
-export function tlsConnectOptions(target: DialTarget, material: PemMaterial): ConnectionOptions {
-  const name = material.serverName ?? target.serverName;
+export function tlsConnectOptions(target: DialTarget, credentials: PemMaterial): ConnectionOptions {
+  const name = credentials.serverName ?? target.serverName;
   const options: ConnectionOptions = {
     host: target.host,
     port: target.port,
     ALPNProtocols: ["h2"],
-    rejectUnauthorized: material.dangerouslyDisableVerification !== true,
+    rejectUnauthorized: credentials.dangerouslyDisableVerification !== true,
   };
-  if (material.ca !== undefined) options.ca = material.ca;
-  if (material.cert !== undefined) options.cert = material.cert;
-  if (material.key !== undefined) options.key = material.key;
+  if (credentials.ca !== undefined) options.ca = credentials.ca;
+  if (credentials.cert !== undefined) options.cert = credentials.cert;
+  if (credentials.key !== undefined) options.key = credentials.key;
   // RFC 6066 3: an IP address is not a server name.
   if (name !== undefined) options.servername = name;
   else if (builtin("node:net").isIP(target.host) === 0) options.servername = target.host;
@@ -143,16 +150,16 @@ export function tlsConnectOptions(target: DialTarget, material: PemMaterial): Co
 export function describeTlsFailure(
   error: unknown,
   target: DialTarget,
-  { material, wallMs }: { readonly material: PemMaterial; readonly wallMs: number },
+  { credentials, wallMs }: { readonly credentials: PemMaterial; readonly wallMs: number },
 ): ConnectionLost {
   const code = codeOf(error);
   const text = error instanceof Error ? error.message : String(error);
-  const name = material.serverName ?? target.serverName ?? target.host;
-  const known = code === undefined ? undefined : FAILURES[code] ?? ALERTS[ALERT.exec(code)?.[1] ?? ""];
+  const name = credentials.serverName ?? target.serverName ?? target.host;
+  const explain = code === undefined ? undefined : FAILURES[code] ?? ALERTS[ALERT.exec(code)?.[1] ?? ""];
   // Prefer a known explanation; OpenSSL's message remains in the cause.
-  const reason = known === undefined ? text.trim() : known(name, error, material);
-  const shown = code === undefined || reason.includes(code) ? reason : `${reason} (${code})`;
-  const message = `the TLS handshake failed: ${shown}${describeValidity(material, wallMs)}`;
+  const reason = explain === undefined ? text.trim() : explain(name, error, credentials);
+  const detail = code === undefined || reason.includes(code) ? reason : `${reason} (${code})`;
+  const message = `the TLS handshake failed: ${detail}${describeValidity(credentials, wallMs)}`;
   return new ConnectionLost(message, { cause: error, isTlsFailure: true });
 }
 
@@ -165,22 +172,22 @@ export function isLateRejection(error: unknown): boolean {
 }
 
 /** Describes configured certificates that are expired or not yet valid, which handshake errors often omit. */
-export function describeValidity(material: PemMaterial, wallMs: number): string {
+export function describeValidity(credentials: PemMaterial, wallMs: number): string {
   const notes = (["cert", "ca"] as const).flatMap((name) => {
-    const pem = material[name];
+    const pem = credentials[name];
     const certificates = pem === undefined ? [] : certificatesOf(pem);
     // Check only the leaf of the chain. CA bundles often contain expired entries, so report them only if all
     // are.
-    const outdated = (name === "cert" ? certificates.slice(0, 1) : certificates).map((certificate) =>
-      outdatedSince(certificate, wallMs)
+    const problems = (name === "cert" ? certificates.slice(0, 1) : certificates).map((certificate) =>
+      validityProblemOf(certificate, wallMs)
     );
-    const [note] = outdated;
-    return note === undefined || outdated.includes(undefined) ? [] : [`; "tls.${name}" ${note}`];
+    const [note] = problems;
+    return note === undefined || problems.includes(undefined) ? [] : [`; "tls.${name}" ${note}`];
   });
   return notes.join("");
 }
 
-function outdatedSince(certificate: X509Certificate | undefined, wallMs: number): string | undefined {
+function validityProblemOf(certificate: X509Certificate | undefined, wallMs: number): string | undefined {
   const [from, to] = [certificate?.validFromDate, certificate?.validToDate];
   if (to !== undefined && to.getTime() < wallMs) return `has expired on ${dayOf(to)}`;
   return from !== undefined && from.getTime() > wallMs ? `is not valid before ${dayOf(from)}` : undefined;
@@ -190,30 +197,30 @@ function dayOf(date: Date): string {
   return date.toISOString().slice(0, 10);
 }
 
-type Explain = (name: string, error: unknown, material: TransportTlsMaterial) => string;
+type ErrorExplainer = (name: string, error: unknown, credentials: TransportTlsMaterial) => string;
 
-const UNTRUSTED: Explain = (_name, _error, material) =>
-  material.ca === undefined
+const UNTRUSTED: ErrorExplainer = (_name, _error, credentials) =>
+  credentials.ca === undefined
     ? 'the client does not trust the server\'s certificate, give its CA as "ca"'
     // Deno uses the same code for an expired certificate.
     : "the client does not trust the server's certificate, it was not issued by the given CA or has expired";
 
-const WRONG_NAME: Explain = (name, error) =>
+const WRONG_NAME: ErrorExplainer = (name, error) =>
   `the client expects the name "${name}", and the server's certificate ${
     namesOf(error)
   }, set "serverName" to a name that it carries`;
 
-const EXPIRED: Explain = () => "the server's certificate is not valid at this time";
+const EXPIRED: ErrorExplainer = () => "the server's certificate is not valid at this time";
 
-const CLIENT_REJECTED: Explain = (_name, _error, material) =>
-  material.cert === undefined
+const CLIENT_REJECTED: ErrorExplainer = (_name, _error, credentials) =>
+  credentials.cert === undefined
     ? 'the server requires a client certificate, set "cert" and "key"'
     : "the server refused the client certificate";
 
-const NOT_TLS: Explain = () => "the server does not speak TLS on this port";
+const NOT_TLS: ErrorExplainer = () => "the server does not speak TLS on this port";
 
 /** Explanations by OpenSSL or runtime error code. */
-const FAILURES: Readonly<Record<string, Explain>> = {
+const FAILURES: Readonly<Record<string, ErrorExplainer>> = {
   SELF_SIGNED_CERT_IN_CHAIN: UNTRUSTED,
   DEPTH_ZERO_SELF_SIGNED_CERT: UNTRUSTED,
   UNABLE_TO_VERIFY_LEAF_SIGNATURE: UNTRUSTED,
@@ -234,7 +241,7 @@ const FAILURES: Readonly<Record<string, Explain>> = {
  */
 const ALERT = /_ALERT_([A-Z_]+)$/;
 
-const ALERTS: Readonly<Record<string, Explain>> = {
+const ALERTS: Readonly<Record<string, ErrorExplainer>> = {
   CERTIFICATE_REQUIRED: CLIENT_REJECTED,
   UNKNOWN_CA: CLIENT_REJECTED,
   BAD_CERTIFICATE: CLIENT_REJECTED,

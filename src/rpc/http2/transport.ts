@@ -22,19 +22,19 @@ import type {
   WireStream,
 } from "../transport.ts";
 import { parseAddress } from "./address.ts";
-import { type CallPlan, Http2Call } from "./call.ts";
+import { type CallConfig, Http2Call } from "./call.ts";
 import { ConnectionLost } from "./connection_lost.ts";
 import { type Connector, type SessionLimits, SocketCount } from "./connector.ts";
-import { dial, type LinkMaker, linkOfRuntime } from "./dial.ts";
+import { createNativeLink, dial, type LinkFactory } from "./dial.ts";
 import { callHttp, exchangeOverSocket } from "./http1_call.ts";
 import { Lane } from "./lane.ts";
-import type { SessionPlan, SessionState } from "./session.ts";
+import type { SessionConfig, SessionState } from "./session.ts";
 import { type TlsSource, tlsSourceOf, type TransportTlsOptions } from "./tls.ts";
 
 /** Resolves an advertised address to an endpoint. Called for each dial. */
 export type ResolveEndpoint = (
   address: string,
-  about: { readonly kind: Endpoint["kind"] },
+  context: { readonly kind: Endpoint["kind"] },
 ) => DialTarget | Promise<DialTarget>;
 
 /** Called when a connection attempt starts. The returned callback receives its outcome. */
@@ -112,20 +112,21 @@ export interface Http2Transport extends Transport {
 }
 
 /** Supplies an external HTTP/2 implementation that sends its own pings, within these limits. */
-export type ConnectionKeeper = (limits: SessionLimits) => LinkMaker;
+export type SessionManagerFactory = (limits: SessionLimits) => LinkFactory;
 
 /**
  * Creates the default transport, which connects lazily.
- * @param keeper manages the sessions instead of this transport
+ * @param managerFactory manages the sessions instead of this transport
  */
 export function createHttp2Transport(
   options: Http2TransportOptions = {},
-  keeper?: ConnectionKeeper,
+  managerFactory?: SessionManagerFactory,
 ): Http2Transport {
   return createTransportOver({
-    dial: (plan, listener) => dial({ ...plan, link: keeper?.(plan.limits) ?? linkOfRuntime }, listener),
+    dial: (config, listener) =>
+      dial({ ...config, link: managerFactory?.(config.limits) ?? createNativeLink }, listener),
     exchange: exchangeOverSocket,
-    sendsPings: keeper !== undefined,
+    sendsPings: managerFactory !== undefined,
   }, options);
 }
 
@@ -143,7 +144,7 @@ class PooledTransport implements Http2Transport {
   readonly #tls: TlsSource | undefined;
   readonly #limits: SessionLimits;
   readonly #pdLimits: SessionLimits;
-  readonly #callDefaults: Omit<CallPlan, "path">;
+  readonly #callDefaults: Omit<CallConfig, "path">;
   readonly #gzip: Gzip | undefined;
   readonly #lanes: Map<string, Lane[]> = new Map();
   readonly #sockets = new SocketCount();
@@ -184,7 +185,7 @@ class PooledTransport implements Http2Transport {
     return new Promise((resolve, reject) => {
       let headers: Metadata = {};
       let reply: Uint8Array | undefined;
-      let replies = 0;
+      let replyCount = 0;
       const stream = this.stream(endpoint, path, {
         onHeaders(metadata): void {
           headers = metadata;
@@ -192,12 +193,12 @@ class PooledTransport implements Http2Transport {
         onMessage(bytes): void {
           // The receiver owns the message, and a view would pin the whole chunk.
           reply = bytes.byteLength < bytes.buffer.byteLength ? bytes.slice() : bytes;
-          replies++;
+          replyCount++;
         },
         onClose(status): void {
-          if (status.code === GRPC.OK && reply !== undefined && replies === 1) {
+          if (status.code === GRPC.OK && reply !== undefined && replyCount === 1) {
             resolve({ headers, trailers: status.trailers, message: reply });
-          } else reject(errorOfUnary(status, replies, path, endpoint.address));
+          } else reject(errorOfUnary(status, replyCount, path, endpoint.address));
         },
       }, options);
       stream.send(message);
@@ -210,7 +211,7 @@ class PooledTransport implements Http2Transport {
     const lane = this.#laneOf(endpoint);
     const gzip = endpoint.kind === "store" ? this.#gzip : undefined;
     const call = new Http2Call(lane, { ...this.#callDefaults, path, gzip }, handlers, options);
-    if (this.#closing.signal.aborted) call.reject(closedLoss(), undefined);
+    if (this.#closing.signal.aborted) call.reject(clientClosedError(), undefined);
     else lane.submit(call);
     return call;
   }
@@ -245,9 +246,9 @@ class PooledTransport implements Http2Transport {
           resolve();
           return true;
         },
-        reject: (loss: ConnectionLost, connection: WireStatus["connection"]): void => {
+        reject: (connectionError: ConnectionLost, connection: WireStatus["connection"]): void => {
           stop();
-          reject(errorOfStatus(loss.status(connection, false), "connect", endpoint.address));
+          reject(errorOfStatus(connectionError.status(connection, false), "connect", endpoint.address));
         },
       };
       const stop = deadline.onExpired(`connect to ${endpoint.address}`, (reason) => {
@@ -261,8 +262,8 @@ class PooledTransport implements Http2Transport {
   closeAddress(address: string, version: number = Infinity): void {
     const lanes = this.#lanes.get(address);
     if (lanes === undefined) return;
-    const loss = new ConnectionLost("the connection was closed by this client as unusable");
-    for (const lane of lanes) lane.closeSessions(version, loss);
+    const connectionError = new ConnectionLost("the connection was closed by this client as unusable");
+    for (const lane of lanes) lane.closeSessions(version, connectionError);
     if (lanes.every((lane) => lane.isDisposable())) this.#lanes.delete(address);
   }
 
@@ -282,9 +283,9 @@ class PooledTransport implements Http2Transport {
   }
 
   async close(): Promise<void> {
-    const loss = closedLoss();
-    this.#closing.abort(loss);
-    for (const lanes of this.#lanes.values()) for (const lane of lanes) lane.close(loss);
+    const connectionError = clientClosedError();
+    this.#closing.abort(connectionError);
+    for (const lanes of this.#lanes.values()) for (const lane of lanes) lane.close(connectionError);
     this.#lanes.clear();
     await this.#sockets.whenNone();
   }
@@ -317,16 +318,16 @@ class PooledTransport implements Http2Transport {
     return lanes[index] ?? this.#newLane(endpoint);
   }
 
-  #sessionPlan({ address, kind }: Endpoint): SessionPlan {
+  #sessionConfig({ address, kind }: Endpoint): SessionConfig {
     const { clock } = this.#environment;
     const limits = kind === "pd" ? this.#pdLimits : this.#limits;
     const target = (): DialTarget | Promise<DialTarget> => this.#targetOf(address, kind);
-    const plan = { address, clock, sockets: this.#sockets, target, tls: this.#tls, limits };
+    const config = { address, clock, sockets: this.#sockets, target, tls: this.#tls, limits };
     return {
       id: { address, version: ++this.#version },
       clock,
       limits: this.#connector.sendsPings ? { ...limits, pingIntervalMs: Infinity } : limits,
-      dial: (listener) => this.#connector.dial(plan, listener),
+      dial: (listener) => this.#connector.dial(config, listener),
     };
   }
 
@@ -345,17 +346,17 @@ class PooledTransport implements Http2Transport {
       observer: this.#observer,
       watchDial: this.#options.watchDial,
       maxWaitingCalls: this.#options.maxWaitingCalls ?? 65_536,
-      sessionPlan: () => this.#sessionPlan(endpoint),
+      sessionConfig: () => this.#sessionConfig(endpoint),
     });
   }
 }
 
-function errorOfUnary(status: WireStatus, replies: number, path: string, address: string): unknown {
+function errorOfUnary(status: WireStatus, replyCount: number, path: string, address: string): unknown {
   const { origin, cause, code } = status;
   if (code === GRPC.OK) {
     const error = new TikvError(
       "protocol",
-      `Invalid response: it has ${replies} messages instead of one`,
+      `Invalid response: it has ${replyCount} messages instead of one`,
     );
     return errorOfStatus(
       { ...status, code: GRPC.INTERNAL, message: error.message, origin: "transport", cause: error },
@@ -372,7 +373,7 @@ function closedError(): TikvError {
   return new TikvError("closed", "Cannot send the request: the client is closed");
 }
 
-function closedLoss(): ConnectionLost {
+function clientClosedError(): ConnectionLost {
   return new ConnectionLost("the client is closed", { cause: closedError() });
 }
 

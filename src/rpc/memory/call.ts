@@ -62,11 +62,15 @@ export class MemoryCall implements WireStream {
     this.#link = link;
     this.#handlers = handlers;
     this.#options = options;
-    this.#toServer = new Pipe<ToServer>(link.request, (item) => this.#arrive(item));
+    this.#toServer = new Pipe<ToServer>(link.request, (item) => this.#deliverToServer(item));
     this.#toClient = new Pipe<ToClient>(link.reply, (item) => this.#receive(item));
     this.#server = new MemoryServerCall(target, options, link, this.#toClient);
     this.#toServer.push("open");
-    this.#stopDeadline = watch(options.deadline, `call ${target.path}`, (reason) => this.#expire(reason));
+    this.#stopDeadline = onExpiredAsync(
+      options.deadline,
+      `call ${target.path}`,
+      (reason) => this.#expire(reason),
+    );
   }
 
   send(message: Uint8Array): boolean {
@@ -115,7 +119,7 @@ export class MemoryCall implements WireStream {
     });
   }
 
-  #arrive(item: ToServer): void {
+  #deliverToServer(item: ToServer): void {
     if (item === "open") {
       const service = this.#link.serviceOf();
       if (service === undefined) return this.#refuse();
@@ -150,10 +154,10 @@ export class MemoryCall implements WireStream {
     if (item instanceof Uint8Array) {
       const limit = this.#options.maxMessageBytes ?? Infinity;
       if (item.length <= limit) this.#handlers.onMessage(item);
-      else if (this.#handlers.onLargeMessage === undefined) return this.#tooLarge(item.length, limit);
+      else if (this.#handlers.onLargeMessage === undefined) return this.#failTooLarge(item.length, limit);
       else {
-        const take = this.#handlers.onLargeMessage(item.length);
-        for (let at = 0; at < item.length; at += CHUNK_BYTES) take(item.subarray(at, at + CHUNK_BYTES));
+        const sink = this.#handlers.onLargeMessage(item.length);
+        for (let at = 0; at < item.length; at += CHUNK_BYTES) sink(item.subarray(at, at + CHUNK_BYTES));
       }
       this.#server.drained();
       return;
@@ -170,12 +174,18 @@ export class MemoryCall implements WireStream {
     });
   }
 
-  #tooLarge(size: number, limit: number): void {
+  #failTooLarge(size: number, limit: number): void {
     this.#toServer.push("cancel");
     const message = `a message of ${size} bytes was refused, the limit is ${limit}`;
     const cause = new TikvError("too-large", `Cannot receive: ${message}`);
     this.#toClient.clear();
-    this.#finish({ ...this.#lost(), code: GRPC.RESOURCE_EXHAUSTED, message, origin: "transport", cause });
+    this.#finish({
+      ...this.#baseStatus(),
+      code: GRPC.RESOURCE_EXHAUSTED,
+      message,
+      origin: "transport",
+      cause,
+    });
   }
 
   /** Closes the client side. `onClose` runs in a microtask. */
@@ -184,7 +194,7 @@ export class MemoryCall implements WireStream {
     this.#stopDeadline();
     this.#toClient.clear();
     this.#settle();
-    const end = { ...this.#lost(), ...status };
+    const end = { ...this.#baseStatus(), ...status };
     microtask(() => this.#handlers.onClose(end));
   }
 
@@ -200,7 +210,7 @@ export class MemoryCall implements WireStream {
     this.#link.onSettled(this);
   }
 
-  #lost(): Pick<WireStatus, "trailers" | "isMaybeExecuted" | "connection"> {
+  #baseStatus(): Pick<WireStatus, "trailers" | "isMaybeExecuted" | "connection"> {
     return { trailers: NO_METADATA, isMaybeExecuted: this.#hasSent, connection: this.connection };
   }
 }
@@ -217,7 +227,7 @@ class MemoryServerCall implements ServerCall {
   // Created lazily, since most services never read the signal.
   #controller: AbortController | undefined;
   #isFinished = false;
-  #isLost = false;
+  #isDisconnected = false;
   #isBlocked = false;
 
   constructor(target: CallTarget, options: WireOptions, link: CallLink, toClient: Pipe<ToClient>) {
@@ -231,7 +241,7 @@ class MemoryServerCall implements ServerCall {
 
   get signal(): AbortSignal {
     this.#controller ??= new AbortController();
-    if (this.#isLost) this.#controller.abort(lostReason());
+    if (this.#isDisconnected) this.#controller.abort(disconnectError());
     return this.#controller.signal;
   }
 
@@ -267,10 +277,10 @@ class MemoryServerCall implements ServerCall {
 
   /** Called when the client cancels or disconnects. */
   disconnect(): void {
-    if (this.#isLost) return;
-    this.#isLost = true;
+    if (this.#isDisconnected) return;
+    this.#isDisconnected = true;
     this.#isFinished = true;
-    this.#controller?.abort(lostReason());
+    this.#controller?.abort(disconnectError());
   }
 
   drained(): void {
@@ -288,17 +298,17 @@ class MemoryServerCall implements ServerCall {
   }
 }
 
-function lostReason(): TikvError {
+function disconnectError(): TikvError {
   return new TikvError("connection", "Cannot respond: the caller disconnected");
 }
 
 /** Like `Deadline.onExpired()`, but never calls back synchronously. */
-function watch(deadline: Deadline, what: string, callback: (reason: unknown) => void): () => void {
+function onExpiredAsync(deadline: Deadline, action: string, callback: (reason: unknown) => void): () => void {
   if (deadline.at === Infinity && deadline.signal === undefined) return () => {};
-  if (!deadline.isExpired()) return deadline.onExpired(what, callback);
+  if (!deadline.isExpired()) return deadline.onExpired(action, callback);
   let isStopped = false;
   microtask(() => {
-    if (!isStopped) deadline.onExpired(what, callback);
+    if (!isStopped) deadline.onExpired(action, callback);
   });
   return () => {
     isStopped = true;
@@ -322,8 +332,8 @@ class Pipe<T> {
   #queue: T[] = [];
   #head = 0;
   // The arrival time of each queued item.
-  #dues: number[] = [];
-  #lastDue = -Infinity;
+  #arrivalTimes: number[] = [];
+  #lastArrivalAt = -Infinity;
   #isScheduled = false;
   #timer: Timer | undefined;
 
@@ -340,9 +350,9 @@ class Pipe<T> {
   push(item: T): void {
     const now = this.#link.clock.now();
     // Preserve order even if this item has a shorter delay.
-    this.#lastDue = Math.max(this.#lastDue, now + this.#link.delayMs());
+    this.#lastArrivalAt = Math.max(this.#lastArrivalAt, now + this.#link.delayMs());
     this.#queue.push(item);
-    this.#dues.push(this.#lastDue);
+    this.#arrivalTimes.push(this.#lastArrivalAt);
     this.#schedule();
   }
 
@@ -354,7 +364,7 @@ class Pipe<T> {
   /** Drops all undelivered items. */
   clear(): void {
     this.#queue = [];
-    this.#dues = [];
+    this.#arrivalTimes = [];
     this.#head = 0;
     this.#timer?.cancel();
     this.#timer = undefined;
@@ -362,12 +372,12 @@ class Pipe<T> {
 
   #schedule(): void {
     if (this.#isScheduled || this.#timer !== undefined || this.length === 0) return;
-    const wait = (this.#dues[this.#head] ?? 0) - this.#link.clock.now();
-    if (wait <= 0) {
+    const waitMs = (this.#arrivalTimes[this.#head] ?? 0) - this.#link.clock.now();
+    if (waitMs <= 0) {
       this.#isScheduled = true;
       this.#link.defer(this.#run);
     } else {
-      this.#timer = this.#link.clock.timer(wait, this.#run);
+      this.#timer = this.#link.clock.timer(waitMs, this.#run);
     }
   }
 
@@ -376,12 +386,12 @@ class Pipe<T> {
     this.#timer = undefined;
     try {
       while (this.#head < this.#queue.length && !this.#link.isHeld()) {
-        if ((this.#dues[this.#head] ?? 0) > this.#link.clock.now()) break;
+        if ((this.#arrivalTimes[this.#head] ?? 0) > this.#link.clock.now()) break;
         const item = this.#queue[this.#head] as T;
         this.#head++;
         if (this.#head === this.#queue.length) {
           this.#queue = [];
-          this.#dues = [];
+          this.#arrivalTimes = [];
           this.#head = 0;
         }
         this.#deliver(item);

@@ -147,17 +147,19 @@ class MemoryTransport implements Transport {
     return new Promise((resolve, reject) => {
       let reply: Uint8Array | undefined;
       let headers: Metadata = {};
-      let received = 0;
+      let messageCount = 0;
       const stream = this.stream(endpoint, path, {
         onHeaders: (metadata) => {
           headers = metadata;
         },
         onMessage: (message) => {
-          received++;
+          messageCount++;
           reply = message;
         },
         onClose: (status) => {
-          const end = status.code === GRPC.OK && received !== 1 ? wrongCount(status, received) : status;
+          const end = status.code === GRPC.OK && messageCount !== 1
+            ? messageCountError(status, messageCount)
+            : status;
           if (end.code === GRPC.OK && reply !== undefined) {
             resolve({ headers, trailers: status.trailers, message: reply });
           } else if (end.origin === "caller" && options.deadline.isAborted) {
@@ -241,14 +243,14 @@ class MemoryTransport implements Transport {
     const { clock } = this.#environment;
     const { latencyMs = () => 0, copiesMessages = false, windowMessages = Infinity } = this.#options;
     const isHeld = (): boolean => host.state === "silent";
-    const towards = (direction: MemoryLink["direction"]) => {
-      const from: MemoryLink = { address, direction };
+    const pipeLinkFor = (direction: MemoryLink["direction"]) => {
+      const memoryLink: MemoryLink = { address, direction };
       const defer = (deliver: () => void): void => this.#scheduler.defer(deliver);
-      return { clock, delayMs: () => latencyMs(from), defer, isHeld };
+      return { clock, delayMs: () => latencyMs(memoryLink), defer, isHeld };
     };
     link = {
-      request: towards("request"),
-      reply: towards("reply"),
+      request: pipeLinkFor("request"),
+      reply: pipeLinkFor("reply"),
       windowMessages,
       copiesMessages,
       serviceOf: () => host.state === "refusing" ? undefined : serviceWithProbe(host.service),
@@ -269,10 +271,10 @@ function serviceWithProbe(service: Service | undefined): Service | undefined {
   };
 }
 
-function wrongCount(status: WireStatus, received: number): WireStatus {
+function messageCountError(status: WireStatus, messageCount: number): WireStatus {
   const cause = new TikvError(
     "protocol",
-    `Invalid response: it has ${received} messages instead of one`,
+    `Invalid response: it has ${messageCount} messages instead of one`,
   );
   return {
     ...status,

@@ -5,18 +5,18 @@ import type { EncodedMessage } from "../../bytes/chunks.ts";
 import { kindOf, TikvError } from "../../errors.ts";
 import type { BatchEntry } from "../batch/entry.ts";
 import {
+  type AmbiguousClose,
   BatchLanes,
   type LaneLimits,
   type LanesOwner,
   MAX_BATCH_BYTES,
-  type UnexplainedEnd,
 } from "../batch/lane.ts";
 import {
   type BatchResponses,
+  encodeUnaryRequest,
   type HealthFeedback,
   messageSize,
   readHealthFeedback,
-  wholeMessage,
 } from "../batch/wire.ts";
 import { AttemptRecord, type RequestPurpose, type RpcEvent } from "../attempt_record.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
@@ -29,7 +29,7 @@ import type { DialTimes } from "../../observe/dial_times.ts";
 import type { Observer } from "../../observe/events.ts";
 import { type MeasuredReply, readCostOf, storeMsOf } from "../commands/exec_details.ts";
 
-export interface ChannelShared extends Recorders {
+export interface ChannelDeps extends Recorders {
   readonly transport: Transport;
   readonly limits: LaneLimits;
   readonly maxRequestBytes: number;
@@ -68,13 +68,13 @@ export interface ChannelStats {
 /** The channel to one store address. Routes each command to a batch stream or a unary call. */
 export class StoreChannel implements LanesOwner {
   readonly address: string;
-  readonly #shared: ChannelShared;
+  readonly #deps: ChannelDeps;
   /** Keyed by size class and forwarded host; "" is for small, direct commands. */
   readonly #lanes = new Map<string, BatchLanes>();
   readonly #direct: BatchLanes;
-  #isUnsupported = false;
+  #isBatchUnsupported = false;
   // Commands that the store does not implement. In a batch, one would end the whole stream.
-  readonly #unbatched = new Set<string>();
+  readonly #unaryOnlyCommands = new Set<string>();
   #unaryCalls = 0;
   #unaryInFlight = 0;
   // In-flight unary calls, tracked only if they are recorded.
@@ -84,29 +84,29 @@ export class StoreChannel implements LanesOwner {
   #unknownSinceWarning = 0;
   #warnedAt = -Infinity;
   #transportLayerLoad = 0;
-  #usesAtSweep = -1;
+  #requestCountAtSweep = -1;
 
-  constructor(address: string, shared: ChannelShared) {
+  constructor(address: string, deps: ChannelDeps) {
     this.address = address;
-    this.#shared = shared;
+    this.#deps = deps;
     this.#direct = this.#lanesOf("", undefined);
   }
 
   send(request: ChannelRequest): Promise<unknown> {
     const { command, context, body } = request;
     const size = context.length + body.length;
-    if (size > this.#shared.maxRequestBytes) return Promise.reject(this.#tooLarge(request));
-    const isBatched = command.batchTag !== undefined && this.#shared.limits.maxBatchSize > 0 &&
-      !command.quirks.isUnary && !this.#unbatched.has(command.name);
-    const lanes = isBatched && !this.#isUnsupported ? this.#lanesFor(request, size) : undefined;
+    if (size > this.#deps.maxRequestBytes) return Promise.reject(this.#tooLargeError(request));
+    const isBatched = command.batchTag !== undefined && this.#deps.limits.maxBatchSize > 0 &&
+      !command.quirks.isUnary && !this.#unaryOnlyCommands.has(command.name);
+    const lanes = isBatched && !this.#isBatchUnsupported ? this.#lanesFor(request, size) : undefined;
     if (lanes === undefined) return this.#sendUnary(request);
     return new Promise((resolve, reject) => lanes.submit(request, resolve, reject));
   }
 
   stats(): ChannelStats {
-    const all = [...this.#lanes.values()];
-    const sum = (of: (lanes: BatchLanes) => number): number =>
-      all.reduce((total, lanes) => total + of(lanes), 0);
+    const laneGroups = [...this.#lanes.values()];
+    const sum = (select: (lanes: BatchLanes) => number): number =>
+      laneGroups.reduce((total, lanes) => total + select(lanes), 0);
     return {
       address: this.address,
       streams: sum((lanes) => lanes.openStreams),
@@ -118,16 +118,16 @@ export class StoreChannel implements LanesOwner {
       unaryCalls: this.#unaryCalls,
       unknownIds: this.#unknownIds,
       transportLayerLoad: this.#transportLayerLoad,
-      isBatching: !this.#isUnsupported,
+      isBatching: !this.#isBatchUnsupported,
     };
   }
 
   /** Returns whether the channel has been idle since the previous call. */
   sweep(): boolean {
     const { batches, unaryCalls, inFlight, queued } = this.stats();
-    const uses = batches + unaryCalls;
-    const isIdle = uses === this.#usesAtSweep && inFlight === 0 && queued === 0;
-    this.#usesAtSweep = uses;
+    const requestCount = batches + unaryCalls;
+    const isIdle = requestCount === this.#requestCountAtSweep && inFlight === 0 && queued === 0;
+    this.#requestCountAtSweep = requestCount;
     return isIdle;
   }
 
@@ -143,7 +143,7 @@ export class StoreChannel implements LanesOwner {
 
   onResponses(responses: BatchResponses): void {
     if (responses.transportLayerLoad > 0) this.#transportLayerLoad = responses.transportLayerLoad;
-    const { onHealthFeedback } = this.#shared;
+    const { onHealthFeedback } = this.#deps;
     if (responses.health === undefined || onHealthFeedback === undefined) return;
     try {
       onHealthFeedback(this.address, readHealthFeedback(responses.health));
@@ -154,21 +154,21 @@ export class StoreChannel implements LanesOwner {
   }
 
   onBatch(commands: number, waiting: number): void {
-    this.#shared.observer?.({ type: "batch", address: this.address, commands, waiting });
+    this.#deps.observer?.({ type: "batch", address: this.address, commands, waiting });
   }
 
   onBlocked(waiting: number): void {
-    this.#shared.observer?.({ type: "batch-blocked", address: this.address, waiting });
+    this.#deps.observer?.({ type: "batch-blocked", address: this.address, waiting });
   }
 
   onLate(): void {
-    this.#shared.observer?.({ type: "late-answer", address: this.address });
+    this.#deps.observer?.({ type: "late-answer", address: this.address });
   }
 
   onUnknownId(): void {
     this.#unknownIds++;
     this.#unknownSinceWarning++;
-    const now = this.#shared.clock.now();
+    const now = this.#deps.clock.now();
     if (now < this.#warnedAt + WARNING_INTERVAL_MS) return;
     this.#warn(`${this.#unknownSinceWarning} responses from ${this.address} match no request`);
     this.#warnedAt = now;
@@ -177,7 +177,7 @@ export class StoreChannel implements LanesOwner {
 
   onSettled(entry: BatchEntry, isError: boolean, outcome: unknown): void {
     const { purpose } = entry;
-    if (!isRecorded(this.#shared, purpose)) return;
+    if (!isRecorded(this.#deps, purpose)) return;
     const { command, context, body, plain, startedAt, replyBytes } = entry;
     const sentBytes = context.length + body.length;
     const sentAt = entry.isSent ? entry.sentAt : undefined;
@@ -193,12 +193,12 @@ export class StoreChannel implements LanesOwner {
       isError,
       isBatched: true,
       outcome,
-    }, this.#shared);
+    }, this.#deps);
   }
 
   /** Emits `hung-request` events for requests pending longer than the threshold. */
   emitHung(longerThanMs: number): void {
-    const { observer, clock } = this.#shared;
+    const { observer, clock } = this.#deps;
     if (observer === undefined) return;
     const waiting: PendingRequest[] = [...this.#pendingUnary];
     for (const lanes of this.#lanes.values()) waiting.push(...lanes.pending());
@@ -217,13 +217,13 @@ export class StoreChannel implements LanesOwner {
     if (hasResponded) {
       this.#warn(`${this.address} does not support a batched command: falling back to unary calls`);
     } else {
-      this.#isUnsupported = true;
+      this.#isBatchUnsupported = true;
       this.#warn(`${this.address} does not support batching: using unary calls from now on`);
     }
     for (const entry of entries) void this.#resend(entry, forwardedHost);
   }
 
-  onUnexplained(entries: BatchEntry[], end: UnexplainedEnd): void {
+  onUnexplained(entries: BatchEntry[], end: AmbiguousClose): void {
     void this.#diagnose(entries, end);
   }
 
@@ -233,11 +233,11 @@ export class StoreChannel implements LanesOwner {
    */
   async #diagnose(
     entries: readonly BatchEntry[],
-    { errorFor, forwardedHost }: UnexplainedEnd,
+    { errorFor, forwardedHost }: AmbiguousClose,
   ): Promise<void> {
-    const { clock } = this.#shared;
+    const { clock } = this.#deps;
     const context = entries.find((entry) => entry.context.length > 0)?.context ?? NO_BYTES;
-    const at = Math.min(clock.now() + DIAGNOSE_MS, ...entries.map(({ deadline }) => deadline.at));
+    const at = Math.min(clock.now() + PROBE_TIMEOUT_MS, ...entries.map(({ deadline }) => deadline.at));
     const deadline = new Deadline(clock, at);
     const probe = { command: COMMANDS.RawGet, context, body: NO_BYTES, deadline, priority: 0, forwardedHost };
     let reason: unknown;
@@ -260,11 +260,11 @@ export class StoreChannel implements LanesOwner {
     try {
       entry.resolve(await this.#unary({ command, context, body, deadline, priority: 0, forwardedHost }));
     } catch (error) {
-      const isUnknown = error instanceof RpcError && error.code === GRPC.UNIMPLEMENTED;
-      if (isUnknown && !this.#unbatched.has(command.name)) {
-        this.#unbatched.add(command.name);
+      const isUnimplemented = error instanceof RpcError && error.code === GRPC.UNIMPLEMENTED;
+      if (isUnimplemented && !this.#unaryOnlyCommands.has(command.name)) {
+        this.#unaryOnlyCommands.add(command.name);
         // Only this command is unimplemented, so batching stays enabled.
-        this.#isUnsupported = false;
+        this.#isBatchUnsupported = false;
       }
       entry.reject(error);
     }
@@ -275,7 +275,7 @@ export class StoreChannel implements LanesOwner {
     if (size <= MAX_SMALL_BYTES || command.path === "") {
       return forwardedHost === undefined ? this.#direct : this.#lanesOf(forwardedHost, forwardedHost);
     }
-    if (size > MAX_BATCH_BYTES || this.#shared.transport.mayStall?.(this.address) === true) return undefined;
+    if (size > MAX_BATCH_BYTES || this.#deps.transport.mayStall?.(this.address) === true) return undefined;
     // Large requests have their own streams, so that small ones never queue behind them.
     const lanes = this.#lanesOf(`large ${forwardedHost ?? ""}`, forwardedHost);
     return lanes.hasRoomFor(size) ? lanes : undefined;
@@ -284,7 +284,7 @@ export class StoreChannel implements LanesOwner {
   #lanesOf(name: string, forwardedHost: string | undefined): BatchLanes {
     let lanes = this.#lanes.get(name);
     if (lanes === undefined) {
-      const { transport, clock, limits } = this.#shared;
+      const { transport, clock, limits } = this.#deps;
       lanes = new BatchLanes({ address: this.address, transport, clock, forwardedHost }, limits, this);
       this.#lanes.set(name, lanes);
     }
@@ -293,9 +293,9 @@ export class StoreChannel implements LanesOwner {
 
   /** Sends a unary call and records it like a batched command. */
   async #sendUnary(request: ChannelRequest): Promise<unknown> {
-    const { clock } = this.#shared;
+    const { clock } = this.#deps;
     const { command, purpose, context, body } = request;
-    if (!isRecorded(this.#shared, purpose)) return await this.#unary(request);
+    if (!isRecorded(this.#deps, purpose)) return await this.#unary(request);
     const startedAt = clock.now();
     const waiting: PendingRequest = { command, purpose, startedAt };
     this.#pendingUnary.add(waiting);
@@ -321,14 +321,14 @@ export class StoreChannel implements LanesOwner {
         isError,
         isBatched: false,
         outcome,
-      }, this.#shared);
+      }, this.#deps);
     }
   }
 
   /** @param received receives the size of the response */
   async #unary(request: ChannelRequest, received?: { bytes: number }): Promise<unknown> {
     const { command, context, body, deadline, forwardedHost } = request;
-    const { transport, limits } = this.#shared;
+    const { transport, limits } = this.#deps;
     if (command.path === "") {
       throw new TikvError(
         "unsupported",
@@ -336,7 +336,7 @@ export class StoreChannel implements LanesOwner {
       );
     }
     // As with batches, fill one connection before using the next.
-    const lane = Math.floor(this.#unaryInFlight / FULL_UNARY_LANE) % limits.lanes;
+    const lane = Math.floor(this.#unaryInFlight / UNARY_LANE_CAPACITY) % limits.lanes;
     this.#unaryCalls++;
     this.#unaryInFlight++;
     request.purpose?.onSent?.();
@@ -344,7 +344,7 @@ export class StoreChannel implements LanesOwner {
       const reply = await transport.unary(
         { address: this.address, kind: "store", lane },
         command.path,
-        wholeMessage(context, body),
+        encodeUnaryRequest(context, body),
         {
           deadline,
           maxMessageBytes: limits.maxMessageBytes,
@@ -376,18 +376,18 @@ export class StoreChannel implements LanesOwner {
     }
   }
 
-  #tooLarge({ command, context, body }: ChannelRequest): RpcError {
+  #tooLargeError({ command, context, body }: ChannelRequest): RpcError {
     const size = messageSize(context, body);
     return unsentError(
       "too-large",
       `RPC error (${command.name} to ${this.address}): ` +
-        `the request has ${size} bytes, the limit is ${this.#shared.maxRequestBytes}`,
+        `the request has ${size} bytes, the limit is ${this.#deps.maxRequestBytes}`,
       { code: GRPC.RESOURCE_EXHAUSTED, context: { method: command.name, address: this.address } },
     );
   }
 
   #warn(message: string, cause?: unknown): void {
-    this.#shared.observer?.({ type: "warning", message, ...(cause === undefined ? {} : { cause }) });
+    this.#deps.observer?.({ type: "warning", message, ...(cause === undefined ? {} : { cause }) });
   }
 }
 
@@ -470,13 +470,13 @@ function eventOf(
 const NO_PURPOSE: RequestPurpose = {};
 
 /** Unary calls per connection before the next is used. Servers often limit concurrent streams to 100. */
-const FULL_UNARY_LANE = 100;
+const UNARY_LANE_CAPACITY = 100;
 
 const WARNING_INTERVAL_MS = 1_000;
 
 const NO_BYTES = new Uint8Array(0);
 /** Timeout of the probe in `#diagnose()`. */
-const DIAGNOSE_MS = 1_000;
+const PROBE_TIMEOUT_MS = 1_000;
 
 /** HTTP/2's initial stream window. A larger request may block its stream while it waits for a window update. */
 const MAX_SMALL_BYTES = 65_535;

@@ -15,14 +15,14 @@ import type { Descriptor } from "../commands/descriptor.ts";
 import type { RequestPurpose } from "../attempt_record.ts";
 import type { InterceptedCall, Interceptor } from "../../observe/interceptor.ts";
 import {
+  type ChannelDeps,
   type ChannelRequest,
-  type ChannelShared,
   type ChannelStats,
   isRecorded,
   StoreChannel,
 } from "./channel.ts";
 import { type Liveness, probeStore } from "./probe.ts";
-import { assertReached, type ClusterTime, type Replicas, TtlChecks, versionError } from "./preflight.ts";
+import { assertNotFutureTs, type ClusterTime, type Replicas, TtlChecks, versionError } from "./preflight.ts";
 import type { Transport } from "../transport.ts";
 
 /** See the client options of the same names. */
@@ -87,17 +87,17 @@ export interface StoreCallOptions extends RequestPurpose {
 
 /** Sends commands to store addresses. Region routing and retries belong to `region/`. */
 export class StoreClient {
-  readonly #shared: ChannelShared;
+  readonly #deps: ChannelDeps;
   readonly #interceptors: readonly Interceptor[];
   readonly #settings: StoreClientSettings;
   readonly #time: ClusterTime | undefined;
   readonly #channels = new Map<string, StoreChannel>();
   readonly #probes = new SingleFlight<string, Liveness>();
-  readonly #resolves = new SingleFlight<string, unknown>();
+  readonly #collapsedCalls = new SingleFlight<string, unknown>();
   readonly #ttlChecks: TtlChecks;
   readonly #idleness: IdleDetector | undefined;
-  #sweeper: Timer | undefined;
-  #hungWatch: Timer | undefined;
+  #sweepTimer: Timer | undefined;
+  #hungCheckTimer: Timer | undefined;
   /** Callbacks that cancel the calls currently inside interceptors. */
   readonly #intercepted = new Set<(reason: unknown) => void>();
   #isClosed = false;
@@ -109,7 +109,7 @@ export class StoreClient {
     this.#time = options.time;
     this.#idleness = options.idleness;
     this.#idleness?.onIdle(() => this.#suspend());
-    this.#shared = {
+    this.#deps = {
       transport,
       clock: environment.clock,
       limits: {
@@ -139,10 +139,13 @@ export class StoreClient {
     request: StoreRequest<I>,
     options: StoreCallOptions,
   ): Promise<O> {
-    const shared = command.quirks.collapseKey?.(request.plain);
-    if (shared !== undefined && options.regionId !== undefined && !this.#isClosed) {
-      const key = [command.name, store.address, options.forwardedHost, options.regionId, shared].join(" ");
-      const call = (own: StoreCallOptions): Promise<O> => this.#callOnce(store, command, request, own);
+    const collapseKey = command.quirks.collapseKey?.(request.plain);
+    if (collapseKey !== undefined && options.regionId !== undefined && !this.#isClosed) {
+      const key = [command.name, store.address, options.forwardedHost, options.regionId, collapseKey].join(
+        " ",
+      );
+      const call = (callOptions: StoreCallOptions): Promise<O> =>
+        this.#callOnce(store, command, request, callOptions);
       return this.#collapse(key, { what: `call ${command.name} at ${store.address}`, options, call });
     }
     return this.#callOnce(store, command, request, options);
@@ -156,14 +159,14 @@ export class StoreClient {
       deadline,
       what: `probe ${address}`,
       run: (signal: AbortSignal) =>
-        probeStore(this.#shared, { address, signal, timeoutMs: storeLivenessTimeoutMs }),
+        probeStore(this.#deps, { address, signal, timeoutMs: storeLivenessTimeoutMs }),
     };
     return await this.#probes.run(address, task);
   }
 
   /** Closes the connections to an address, or only those up to `version`. */
   closeAddress(address: string, version?: number): void {
-    this.#shared.transport.closeAddress(address, version);
+    this.#deps.transport.closeAddress(address, version);
   }
 
   stats(): ChannelStats[] {
@@ -174,12 +177,12 @@ export class StoreClient {
   close(): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
-    this.#sweeper?.cancel();
-    this.#hungWatch?.cancel();
+    this.#sweepTimer?.cancel();
+    this.#hungCheckTimer?.cancel();
     const cause = closedError();
     for (const channel of this.#channels.values()) channel.close(cause);
     this.#channels.clear();
-    for (const end of [...this.#intercepted]) end(cause);
+    for (const abort of [...this.#intercepted]) abort(cause);
   }
 
   #callOnce<I, O>(
@@ -202,23 +205,23 @@ export class StoreClient {
     // Every request passes through here, after interceptors have modified it.
     const violation = command.guard?.(request.plain, this.#settings.apiVersion);
     if (violation !== undefined) return Promise.reject(guardError(command, violation, store.address));
-    const needed = command.needs?.(request.plain);
-    if (needed !== undefined) {
+    const capability = command.needs?.(request.plain);
+    if (capability !== undefined) {
       const route = { store, region: options.region, isForwarded: options.forwardedHost !== undefined };
-      const error = versionError(command.name, needed, route);
+      const error = versionError(command.name, capability, route);
       if (error !== undefined) return Promise.reject(error);
     }
     const time = this.#time;
     if (time !== undefined) {
       const ts = command.timestamp?.(request.plain) ?? 0n;
       if (ts > time.last) {
-        this.#shared.observer?.({ type: "timestamp-check", operation: options.operation });
+        this.#deps.observer?.({ type: "timestamp-check", operation: options.operation });
         const what = { name: command.name, ts, address: store.address };
-        return assertReached(time, what, options.deadline)
+        return assertNotFutureTs(time, what, options.deadline)
           .then(() => this.#send(store, command, request, options));
       }
     }
-    const sent: ChannelRequest = {
+    const outgoing: ChannelRequest = {
       command,
       context: command.hasContext ? request.context : NO_CONTEXT,
       body: request.body,
@@ -227,17 +230,17 @@ export class StoreClient {
       priority: options.priority ?? 0,
       forwardedHost: options.forwardedHost,
       // Keep the options only if needed: if they were retained for every request, V8 would pretenure them.
-      purpose: isRecorded(this.#shared, options) || options.onSent !== undefined ? options : undefined,
+      purpose: isRecorded(this.#deps, options) || options.onSent !== undefined ? options : undefined,
     };
     if (command.quirks.needsTtl && this.#settings.apiVersion === "v1ttl") {
-      return this.#sendAfterTtlCheck(store.address, sent) as Promise<O>;
+      return this.#sendAfterTtlCheck(store.address, outgoing) as Promise<O>;
     }
     const channel = this.#channelOf(store.address);
-    return channel.send(sent) as Promise<O>;
+    return channel.send(outgoing) as Promise<O>;
   }
 
   async #sendAfterTtlCheck(address: string, request: ChannelRequest): Promise<unknown> {
-    await this.#ttlChecks.before(address, request);
+    await this.#ttlChecks.assertEnabled(address, request);
     return await this.#channelOf(address).send(request);
   }
 
@@ -253,12 +256,12 @@ export class StoreClient {
       readonly call: (options: StoreCallOptions) => Promise<O>;
     },
   ): Promise<O> {
-    return this.#resolves.run(key, {
+    return this.#collapsedCalls.run(key, {
       deadline: options.deadline,
       what,
       // The shared RPC is cancelled only when its last waiter cancels.
       run: (signal) =>
-        call({ ...options, deadline: Deadline.after(this.#shared.clock, COLLAPSED_TIMEOUT_MS, signal) }),
+        call({ ...options, deadline: Deadline.after(this.#deps.clock, COLLAPSED_TIMEOUT_MS, signal) }),
     }) as Promise<O>;
   }
 
@@ -280,8 +283,8 @@ export class StoreClient {
     const send = intercept(this.#interceptors, (intercepted) => {
       const plain = intercepted.request as I;
       // An interceptor may have replaced the body.
-      const sent = plain === request.plain ? request : { ...request, plain, body: command.encode(plain) };
-      return this.#send(store, command, sent, options);
+      const outgoing = plain === request.plain ? request : { ...request, plain, body: command.encode(plain) };
+      return this.#send(store, command, outgoing, options);
     });
     return this.#withDeadline(startIntercepted(send, call) as Promise<O>, command, { store, options });
   }
@@ -294,8 +297,8 @@ export class StoreClient {
     { store, options }: { readonly store: StoreRef; readonly options: StoreCallOptions },
   ): Promise<O> {
     return new Promise((resolve, reject) => {
-      const end = (reason: unknown): void => {
-        leave();
+      const abort = (reason: unknown): void => {
+        cleanup();
         if (!TikvError.is(reason) || options.deadline.isAbortReason(reason)) return reject(reason);
         const message = `RPC error (${command.name} to ${store.address}): ${reason.message}`;
         const isTimeout = reason.kind === "timeout";
@@ -308,24 +311,24 @@ export class StoreClient {
           }),
         );
       };
-      const leave = (): void => {
+      const cleanup = (): void => {
         stop();
-        this.#intercepted.delete(end);
+        this.#intercepted.delete(abort);
       };
       let stop = (): void => {};
-      this.#intercepted.add(end);
+      this.#intercepted.add(abort);
       // Expire slightly after the request, whose error is more precise.
       const { clock, at, signal, startedAt } = options.deadline;
-      const late = new Deadline(clock, at + GRACE_MS, signal, startedAt);
-      stop = late.onExpired("wait for an interceptor", end);
+      const graceDeadline = new Deadline(clock, at + GRACE_MS, signal, startedAt);
+      stop = graceDeadline.onExpired("wait for an interceptor", abort);
       response.then((reply) => {
-        leave();
+        cleanup();
         if (reply !== undefined) return resolve(reply);
         reject(
           new TikvError("misuse", `Invalid response to ${command.name}: an interceptor returned none`),
         );
       }, (error) => {
-        leave();
+        cleanup();
         reject(error);
       });
     });
@@ -338,41 +341,41 @@ export class StoreClient {
 
   #open(address: string): StoreChannel {
     this.#idleness?.touch();
-    const channel = new StoreChannel(address, this.#shared);
+    const channel = new StoreChannel(address, this.#deps);
     this.#channels.set(address, channel);
-    this.#sweepLater();
-    this.#watchHung();
+    this.#scheduleSweep();
+    this.#scheduleHungCheck();
     return channel;
   }
 
   /** Periodically checks for hung requests while there are channels and an observer. */
-  #watchHung(): void {
+  #scheduleHungCheck(): void {
     const { hungRequestMs = Infinity } = this.#settings;
-    if (this.#hungWatch !== undefined || hungRequestMs === Infinity) return;
-    if (this.#shared.observer === undefined) return;
-    this.#hungWatch = this.#shared.clock.timer(hungRequestMs / 2, () => {
-      this.#hungWatch = undefined;
+    if (this.#hungCheckTimer !== undefined || hungRequestMs === Infinity) return;
+    if (this.#deps.observer === undefined) return;
+    this.#hungCheckTimer = this.#deps.clock.timer(hungRequestMs / 2, () => {
+      this.#hungCheckTimer = undefined;
       for (const channel of this.#channels.values()) channel.emitHung(hungRequestMs);
-      if (this.#channels.size > 0 && !this.#isClosed) this.#watchHung();
+      if (this.#channels.size > 0 && !this.#isClosed) this.#scheduleHungCheck();
     }, { background: true });
   }
 
-  #sweepLater(): void {
-    if (this.#sweeper !== undefined || this.#settings.idleCloseMs === Infinity) return;
-    this.#sweeper = this.#shared.clock.timer(this.#settings.idleCloseMs, () => this.#sweep(), {
+  #scheduleSweep(): void {
+    if (this.#sweepTimer !== undefined || this.#settings.idleCloseMs === Infinity) return;
+    this.#sweepTimer = this.#deps.clock.timer(this.#settings.idleCloseMs, () => this.#sweep(), {
       background: true,
     });
   }
 
   /** Retires the channels that were idle since the previous sweep. */
   #sweep(): void {
-    this.#sweeper = undefined;
+    this.#sweepTimer = undefined;
     this.#retire([...this.#channels.values()].filter((channel) => channel.sweep()));
-    if (this.#channels.size > 0) this.#sweepLater();
+    if (this.#channels.size > 0) this.#scheduleSweep();
   }
 
   #retire(idle: readonly StoreChannel[]): void {
-    const { clock, observer } = this.#shared;
+    const { clock, observer } = this.#deps;
     const startedAt = clock.now();
     for (const channel of idle) {
       this.#channels.delete(channel.address);
@@ -390,9 +393,9 @@ export class StoreClient {
   #suspend(): void {
     if (this.stats().some(({ inFlight, queued }) => inFlight + queued > 0)) return this.#idleness?.touch();
     this.#retire([...this.#channels.values()]);
-    this.#sweeper?.cancel();
-    this.#hungWatch?.cancel();
-    this.#sweeper = this.#hungWatch = undefined;
+    this.#sweepTimer?.cancel();
+    this.#hungCheckTimer?.cancel();
+    this.#sweepTimer = this.#hungCheckTimer = undefined;
   }
 }
 

@@ -21,27 +21,27 @@ export class HungRequests {
   readonly #reported = new Map<string, number>();
 
   find(
-    waiting: Iterable<PendingRequest>,
+    pending: Iterable<PendingRequest>,
     { address, now, longerThanMs }: {
       readonly address: string;
       readonly now: number;
       readonly longerThanMs: number;
     },
   ): HungEvent[] {
-    const found = new Map<string, { oldest: PendingRequest; count: number }>();
-    for (const request of waiting) {
+    const hungByMethod = new Map<string, { oldest: PendingRequest; count: number }>();
+    for (const request of pending) {
       const { command: { name, isLong }, startedAt } = request;
       if (now - startedAt < (isLong === true ? LONG_FACTOR : 1) * longerThanMs) continue;
-      const kind = found.get(name);
-      if (kind === undefined) found.set(name, { oldest: request, count: 1 });
+      const group = hungByMethod.get(name);
+      if (group === undefined) hungByMethod.set(name, { oldest: request, count: 1 });
       else {
-        kind.count++;
-        if (startedAt < kind.oldest.startedAt) kind.oldest = request;
+        group.count++;
+        if (startedAt < group.oldest.startedAt) group.oldest = request;
       }
     }
-    for (const name of [...this.#reported.keys()]) if (!found.has(name)) this.#reported.delete(name);
+    for (const name of [...this.#reported.keys()]) if (!hungByMethod.has(name)) this.#reported.delete(name);
     const events: HungEvent[] = [];
-    for (const [method, { oldest, count }] of found) {
+    for (const [method, { oldest, count }] of hungByMethod) {
       const waitedMs = now - oldest.startedAt;
       if (waitedMs < 2 * (this.#reported.get(method) ?? 0)) continue;
       this.#reported.set(method, waitedMs);

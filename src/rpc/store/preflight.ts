@@ -30,7 +30,7 @@ export interface ClusterTime {
  * crash another store. A write at a future timestamp is invisible and blocks other writers of the key until
  * PD catches up.
  */
-export async function assertReached(
+export async function assertNotFutureTs(
   time: ClusterTime,
   { name, ts, address }: { readonly name: string; readonly ts: bigint; readonly address: string },
   deadline: Deadline,
@@ -41,16 +41,17 @@ export async function assertReached(
       cause,
       context: { method: name, address },
     });
-  let now: bigint;
+  let currentTs: bigint;
   try {
-    now = await time.timestamp(deadline);
+    currentTs = await time.timestamp(deadline);
   } catch (cause) {
     const kind = TikvError.is(cause) ? cause.kind : "connection";
     throw fail(kind, "its timestamp could not be validated with PD", cause);
   }
-  if (ts <= now) return;
-  const aheadMs = physicalMsOf(ts as Timestamp) - physicalMsOf(now as Timestamp);
-  const reason = `it has a timestamp more than ${aheadMs} ms ahead of the cluster, whose newest is ${now}`;
+  if (ts <= currentTs) return;
+  const aheadMs = physicalMsOf(ts as Timestamp) - physicalMsOf(currentTs as Timestamp);
+  const reason =
+    `it has a timestamp more than ${aheadMs} ms ahead of the cluster, whose newest is ${currentTs}`;
   throw fail("misuse", `${reason}; such a request crashes TiKV`);
 }
 
@@ -68,16 +69,16 @@ type Send = (address: string, request: ChannelRequest) => Promise<unknown>;
 export class TtlChecks {
   readonly #send: Send;
   /** Addresses of the stores known to have TTL enabled. */
-  readonly #passed = new Set<string>();
+  readonly #ttlEnabledStores = new Set<string>();
 
   constructor(send: Send) {
     this.#send = send;
   }
 
   /** Rejects if the request's target store has TTL disabled. */
-  async before(address: string, { command, deadline, forwardedHost }: ChannelRequest): Promise<void> {
+  async assertEnabled(address: string, { command, deadline, forwardedHost }: ChannelRequest): Promise<void> {
     const target = forwardedHost ?? address;
-    if (this.#passed.has(target)) return;
+    if (this.#ttlEnabledStores.has(target)) return;
     const reply = await this.#send(address, {
       command: COMMANDS.RawPut,
       context: NO_REGION,
@@ -87,7 +88,7 @@ export class TtlChecks {
       forwardedHost,
     }) as ReplyOf<"RawPut">;
     if (reply.error !== "") throw ttlDisabledError(command.name, target, reply.error);
-    this.#passed.add(target);
+    this.#ttlEnabledStores.add(target);
   }
 }
 
@@ -127,10 +128,10 @@ export function versionError(
   },
 ): RpcError | undefined {
   const replicas = capability.scope === "replicas" || isForwarded ? region?.peers ?? [] : [];
-  const old = [store, ...replicas.map((peer) => peer.store)]
+  const outdatedStore = [store, ...replicas.map((peer) => peer.store)]
     .find(({ version }) => !supports(version, capability));
-  if (old === undefined) return undefined;
-  const { id, address, version } = old;
+  if (outdatedStore === undefined) return undefined;
+  const { id, address, version } = outdatedStore;
   const message = requirement(capability, { node: `store ${id ?? address}`, version });
   return unsentError("unsupported", message, {
     code: GRPC.UNIMPLEMENTED,

@@ -29,7 +29,7 @@ export async function probeStore(
   try {
     const reply = await transport.unary({ address, kind: "store" }, HEALTH_CHECK_PATH, REQUEST, { deadline });
     const { status } = fromBinary(compact.grpc_health_v1_HealthCheckResponse, reply.message);
-    return OF_STATUS[status] ?? "unreachable";
+    return LIVENESS_BY_STATUS[status] ?? "unreachable";
   } catch (error) {
     // UNIMPLEMENTED from the peer proves that it is reachable.
     if (error instanceof RpcError && error.code === GRPC.UNIMPLEMENTED && error.origin === "peer") {
@@ -44,7 +44,7 @@ const HEALTH_CHECK_PATH = "/grpc.health.v1.Health/Check";
 // An empty service name checks the server as a whole.
 const REQUEST = new Uint8Array(0);
 
-const OF_STATUS: Readonly<Record<number, Liveness>> = {
+const LIVENESS_BY_STATUS: Readonly<Record<number, Liveness>> = {
   [Serving.UNKNOWN]: "unknown",
   [Serving.SERVING]: "reachable",
   [Serving.NOT_SERVING]: "unreachable",

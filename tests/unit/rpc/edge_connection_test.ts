@@ -6,10 +6,10 @@ import { test } from "node:test";
 import { concatBytes } from "../../../src/bytes/concat.ts";
 import { Connection } from "../../../src/rpc/edge/connection.ts";
 import {
+  encodeFrameHeader,
   FLAG,
   FRAME,
   type Frame,
-  frameHead,
   FrameReader,
   ProtocolViolation,
   uint32At,
@@ -24,7 +24,7 @@ import { forEachSeed } from "../../simulation/seeds.ts";
 
 function frame(type: number, flags: number, streamId: number, ...parts: ArrayLike<number>[]): Uint8Array {
   const payload = concatBytes(...parts.map((part) => Uint8Array.from(part)));
-  return concatBytes(frameHead({ type, flags, streamId }, payload.length), payload);
+  return concatBytes(encodeFrameHeader({ type, flags, streamId }, payload.length), payload);
 }
 
 function settings(id: number, value: number): Uint8Array {
@@ -212,7 +212,10 @@ const block = (...parts: ArrayLike<number>[]): Uint8Array =>
   frame(FRAME.HEADERS, FLAG.END_HEADERS, 1, ...parts);
 const repeated = (count: number, bytes: Uint8Array): Uint8Array[] => Array(count).fill(bytes);
 const VIOLATIONS: Readonly<Record<string, readonly [code: number, ...Uint8Array[]]>> = {
-  "the head of an oversized frame": [FRAME_SIZE_ERROR, frameHead({ type: 0, flags: 0, streamId: 1 }, 16_385)],
+  "the head of an oversized frame": [
+    FRAME_SIZE_ERROR,
+    encodeFrameHeader({ type: 0, flags: 0, streamId: 1 }, 16_385),
+  ],
   "a short PING": [FRAME_SIZE_ERROR, frame(FRAME.PING, 0, 0, [1])],
   "padding beyond the frame": [PROTOCOL_ERROR, frame(FRAME.DATA, FLAG.PADDED, 1, [1])],
   "DATA on an idle stream": [PROTOCOL_ERROR, frame(FRAME.DATA, 0, 3)],

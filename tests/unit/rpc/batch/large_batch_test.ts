@@ -20,7 +20,7 @@ function read(message: Uint8Array, pieces: () => number): ReducedBatch {
   for (let at = 0; at < message.length;) {
     assert.equal(result, undefined);
     const size = pieces();
-    batch.take(message.subarray(at, at + size));
+    batch.push(message.subarray(at, at + size));
     at += size;
   }
   return result ?? assert.fail("it did not end");

@@ -13,9 +13,9 @@ import { ProtoReader } from "../../../../src/bytes/reader.ts";
 import { ProtoWriter } from "../../../../src/bytes/writer.ts";
 import {
   BatchResponses,
+  encodeUnaryRequest,
   messageSize,
   readHealthFeedback,
-  wholeMessage,
   writeBatchRequest,
 } from "../../../../src/rpc/batch/wire.ts";
 import { encodeLargePut } from "../../../../src/rpc/commands/wire_raw.ts";
@@ -100,7 +100,9 @@ test("large values are included in a batch without copying", () => {
   const { requests, requestIds } = fromBinary(tikv.BatchCommandsRequestSchema, flatten(written));
   assert.deepEqual(requestIds, [0n, 1n, 2n, 3n, 4n]);
   assert.deepEqual(requests.map(({ cmd }) => cmd.value), expected);
-  const alone = items.map(({ body }) => fromBinary(kvrpc.RawPutRequestSchema, wholeMessage(context, body)));
+  const alone = items.map(({ body }) =>
+    fromBinary(kvrpc.RawPutRequestSchema, encodeUnaryRequest(context, body))
+  );
   assert.deepEqual(alone, expected);
 });
 
@@ -110,7 +112,7 @@ test("wholeMessage() prepends the Context to the body", () => {
     const { context, ...body } = message as kvrpc.RawGetRequest;
     const contextBytes = context === undefined ? new Uint8Array() : toBinary(kvrpc.ContextSchema, context);
     const bodyBytes = toBinary(kvrpc.RawGetRequestSchema, create(kvrpc.RawGetRequestSchema, body as never));
-    const whole = wholeMessage(contextBytes, bodyBytes);
+    const whole = encodeUnaryRequest(contextBytes, bodyBytes);
     assert.equal(whole.length, messageSize(contextBytes, bodyBytes));
     if (context === undefined || contextBytes.length > 0) {
       assert.deepEqual(whole, toBinary(kvrpc.RawGetRequestSchema, message as kvrpc.RawGetRequest));
