@@ -21,7 +21,7 @@ export interface BackupAccess {
 }
 
 /** A range deletion that is about to start. */
-export interface Removal {
+export interface RangeRemoval {
   readonly session: TxnSession;
   readonly backups: BackupAccess;
   readonly range: KeyRange;
@@ -30,22 +30,22 @@ export interface Removal {
 }
 
 /** Runs `remove`, unless it would erase commits that a backup still has to log. */
-export async function guardBackups<T>(removal: Removal, remove: () => Promise<T>): Promise<T> {
+export async function guardBackups<T>(removal: RangeRemoval, remove: () => Promise<T>): Promise<T> {
   const guard = new BackupGuard(removal);
   const { environment: { clock }, observe } = removal.session.settings;
   const warn = (cause: unknown): void =>
     observe({ type: "warning", message: "Failed to report a range deletion to the backups in PD", cause });
   await guard.prepare();
-  const done = new AbortController();
+  const stopRenewals = new AbortController();
   const renewals = (async (): Promise<void> => {
-    const deadline = Deadline.after(clock, Infinity, done.signal);
+    const deadline = Deadline.after(clock, Infinity, stopRenewals.signal);
     while (await deadline.sleep(LEASE_MS / 3, ACTION).then(() => true, () => false)) {
       await guard.announce(LEASE_MS).catch(warn);
     }
   })();
   // After a failure, let the lease expire: a store may still be deleting.
   const result = await remove().finally(() => {
-    done.abort();
+    stopRenewals.abort();
     return renewals;
   });
   await guard.announce(0).catch(warn);
@@ -53,20 +53,20 @@ export async function guardBackups<T>(removal: Removal, remove: () => Promise<T>
 }
 
 class BackupGuard {
-  readonly #removal: Removal;
+  readonly #removal: RangeRemoval;
   readonly #registry: BackupRegistry;
   /** Keyed by backup name. */
   readonly #deletions = new Map<string, Omit<Deletion, "untilTs">>();
   #startTs = 0n as Timestamp;
 
-  constructor(removal: Removal) {
+  constructor(removal: RangeRemoval) {
     this.#removal = removal;
     this.#registry = removal.backups.registry();
   }
 
   async prepare(): Promise<void> {
     const { range } = this.#removal;
-    const backups = await this.#backups();
+    const backups = await this.#listBackups();
     const nowTs = this.#startTs = await this.#now();
     if (backups.length === 0) return;
     const id = `${nowTs}`;
@@ -86,22 +86,22 @@ class BackupGuard {
    * started.
    */
   async announce(leaseMs: number): Promise<void> {
-    for (const { name, checkpointTs } of await this.#backups()) {
+    for (const { name, checkpointTs } of await this.#listBackups()) {
       const fromTs = checkpointTs < this.#startTs ? checkpointTs : this.#startTs;
       // An abandoned backup never acknowledges deletions. Use one fixed ID for them, so that records do not
       // accumulate.
       const deletion = this.#deletions.get(name) ?? { id: "any", range: ALL_KEYS, fromTs };
       this.#deletions.set(name, deletion);
       const untilTs = await this.#now() + timestampOf(leaseMs) as Timestamp;
-      await this.#registry.announce(name, { ...deletion, untilTs }, this.#call());
+      await this.#registry.announce(name, { ...deletion, untilTs }, this.#callOptions());
     }
   }
 
-  async #backups(): Promise<BackupRegistration[]> {
+  async #listBackups(): Promise<BackupRegistration[]> {
     const { session: { settings: { keyspace, observe } }, range, ignoreBackups, operation } = this.#removal;
     const onDamaged = (key: string, cause: unknown): void =>
       observe({ type: "warning", message: `Ignoring the damaged backup record "${key}" in PD`, cause });
-    const all = await this.#registry.list(this.#call(), onDamaged).catch((cause) => {
+    const registrations = await this.#registry.list(this.#callOptions(), onDamaged).catch((cause) => {
       operation.deadline.throwIfExpired(ACTION);
       if (!TikvError.is(cause)) throw cause;
       // A PD without meta storage has no backups.
@@ -113,7 +113,7 @@ class BackupGuard {
       observe({ type: "warning", message, cause });
       return [];
     });
-    return all.filter((backup) =>
+    return registrations.filter((backup) =>
       backup.keyspace === keyspace && intersect(backup.range, range) !== undefined
     );
   }
@@ -127,7 +127,7 @@ class BackupGuard {
     if (unchangedTs >= nowTs) return nowTs;
     let { checkpointTs } = backup;
     for (let idleMs = 0; idleMs < IDLE_MS; idleMs += POLL_MS) {
-      const latest = await this.#registry.get(backup.name, this.#call()) ?? backup;
+      const latest = await this.#registry.get(backup.name, this.#callOptions()) ?? backup;
       if (latest.checkpointTs >= nowTs) return nowTs;
       if (latest.checkpointTs > checkpointTs) [checkpointTs, idleMs] = [latest.checkpointTs, 0];
       if (ignoreBackups) break;
@@ -152,9 +152,9 @@ class BackupGuard {
     const controller = new AbortController();
     const stop = deadline.within(FEED_MS).onExpired(ACTION, (reason) => controller.abort(reason));
     try {
-      const shared = intersect(backup.range, range) ?? range;
+      const overlap = intersect(backup.range, range) ?? range;
       for await (
-        const { kind, ts } of backups.changes(shared, { since: unchangedTs, signal: controller.signal })
+        const { kind, ts } of backups.changes(overlap, { since: unchangedTs, signal: controller.signal })
       ) {
         unchangedTs = kind === "resolved" ? ts : ts - 1n as Timestamp;
         if (kind !== "resolved" || unchangedTs >= nowTs) break;
@@ -174,7 +174,7 @@ class BackupGuard {
     return oracle.timestamp(operation.fork({ deadline: operation.deadline.within(settings.timeoutMs) }));
   }
 
-  #call(): CallOptions {
+  #callOptions(): CallOptions {
     const { session: { settings }, operation: { deadline } } = this.#removal;
     deadline.throwIfExpired(ACTION);
     return { signal: deadline.signal, timeoutMs: Math.min(settings.timeoutMs, deadline.remainingMs()) };

@@ -84,11 +84,11 @@ export class BackupRegistry {
 
   /** Returns the previous registration. */
   async put(
-    { range, ...rest }: BackupRegistration,
+    { range, ...fields }: BackupRegistration,
     call: CallOptions,
   ): Promise<BackupRegistration | undefined> {
     const options = { ...call, withPrevious: true };
-    const { previous } = await this.#storage.put(BACKUPS + rest.name, serialize(range, rest), options);
+    const { previous } = await this.#storage.put(BACKUPS + fields.name, serialize(range, fields), options);
     return previous?.length ? parse<BackupRegistration>(previous) : undefined;
   }
 
@@ -97,8 +97,8 @@ export class BackupRegistry {
     return entries.filter(({ value }) => value.length > 0).map(({ value }) => parse<Deletion>(value));
   }
 
-  async announce(name: string, { range, ...rest }: Deletion, call: CallOptions): Promise<void> {
-    await this.#storage.put(`${DELETIONS}${name}/${rest.id}`, serialize(range, rest), call);
+  async announce(name: string, { range, ...fields }: Deletion, call: CallOptions): Promise<void> {
+    await this.#storage.put(`${DELETIONS}${name}/${fields.id}`, serialize(range, fields), call);
   }
 
   async acknowledge(name: string, { id }: Deletion, call: CallOptions): Promise<void> {
@@ -112,8 +112,8 @@ export class BackupRegistry {
 }
 
 function serialize({ start, end }: KeyRange, fields: object): string {
-  const all = { ...fields, startHex: hex(start), endHex: hex(end) };
-  return JSON.stringify(all, (_, value: unknown) => typeof value === "bigint" ? String(value) : value);
+  const record = { ...fields, startHex: hex(start), endHex: hex(end) };
+  return JSON.stringify(record, (_, value: unknown) => typeof value === "bigint" ? String(value) : value);
 }
 
 function parse<T>(bytes: Uint8Array): T {

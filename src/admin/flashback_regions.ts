@@ -24,8 +24,8 @@ import type { TxnLayers } from "./txn_layers.ts";
 import { admittedSession } from "../observe/lifecycle.ts";
 import { openSnapshot } from "../txn/snapshot/snapshot.ts";
 
-export interface FlashbackRegions {
-  readonly parts: TxnLayers;
+export interface FlashbackRangeContext {
+  readonly deps: TxnLayers;
   /** The keyspace prefix of stored keys. */
   readonly keyPrefix: Uint8Array;
   readonly range: KeyRange;
@@ -45,8 +45,8 @@ export interface FlashbackTimestamps {
 /**
  * Puts the regions into the flashback state, in which they reject writes, and reads at or after `startTs`.
  */
-export async function closeRegions(
-  regions: FlashbackRegions,
+export async function enterFlashbackState(
+  regions: FlashbackRangeContext,
   startTs: Timestamp,
   operation: Operation,
 ): Promise<void> {
@@ -63,21 +63,21 @@ export async function closeRegions(
 }
 
 /** Whether any prepared region has a write lock with startTs <= `ts`. */
-export async function haveLocks(
-  regions: FlashbackRegions,
+export async function hasWriteLocks(
+  regions: FlashbackRangeContext,
   ts: Timestamp,
   operation: Operation,
 ): Promise<boolean> {
   let isLocked = false;
   await forEachRegion(regions, async (region, range, regionOperation) => {
-    const found = isLocked ||
+    const result = isLocked ||
       await hasLock(
-        regions.parts.session,
+        regions.deps.session,
         { region, range, keyPrefix: regions.keyPrefix, ts },
         regionOperation,
       );
-    if (found === STALE) return STALE;
-    isLocked ||= found;
+    if (result === STALE) return STALE;
+    isLocked ||= result;
     return undefined;
   }, operation);
   return isLocked;
@@ -88,12 +88,12 @@ export async function haveLocks(
  * response was lost. That request may still arrive and lock a key, and if its startTs has committed by then,
  * resolving the lock crashes TiKV (`rollback_lock` in `check_txn_status.rs`).
  */
-export async function prepareRegions(
-  regions: FlashbackRegions,
+export async function prewriteRegions(
+  regions: FlashbackRangeContext,
   { to, startTs }: Omit<FlashbackTimestamps, "commitTs">,
   operation: Operation,
 ): Promise<boolean> {
-  let isCertain = true;
+  let noResponseLost = true;
   await forEachRegion(regions, async (region, { start, end }, regionOperation) => {
     const body = { startKey: start, endKey: end, version: to, startTs };
     try {
@@ -103,21 +103,21 @@ export async function prepareRegions(
         regionOperation,
       );
     } finally {
-      if (regionOperation.pastUncertainty === "open") isCertain = false;
+      if (regionOperation.pastUncertainty === "open") noResponseLost = false;
     }
   }, operation);
-  return isCertain;
+  return noResponseLost;
 }
 
 /** A region left the flashback state before it was restored, so the flashback cannot finish. */
-export class AbandonedFlashback extends TikvError {}
+export class FlashbackCancelledError extends TikvError {}
 
 /**
  * Sends FlashbackToVersion, which rewrites the old data and clears the flashback state. All regions must have
  * entered that state before commitTs.
  */
 export async function restoreRegions(
-  regions: FlashbackRegions,
+  regions: FlashbackRangeContext,
   { to, startTs, commitTs }: FlashbackTimestamps,
   operation: Operation,
 ): Promise<void> {
@@ -125,10 +125,10 @@ export async function restoreRegions(
     // TiKV panics if it finds the flashback's lock next to a newer write (`flashback_to_version_read_write`),
     // so skip regions that have left the flashback state. An older flashback startTs comes from a delayed
     // Prepare request.
-    const closedTs = await closedAt(regions, { region, range }, regionOperation);
-    if (closedTs === STALE) return STALE;
-    if (closedTs === undefined) await rollBackFlashbackLocks(regions, range, regionOperation);
-    else if (closedTs <= startTs) {
+    const flashbackStartTs = await getFlashbackStartTs(regions, { region, range }, regionOperation);
+    if (flashbackStartTs === STALE) return STALE;
+    if (flashbackStartTs === undefined) await rollBackFlashbackLocks(regions, range, regionOperation);
+    else if (flashbackStartTs <= startTs) {
       const body = { startKey: range.start, endKey: range.end, version: to, startTs, commitTs };
       try {
         return await sendWithRetry(
@@ -141,15 +141,15 @@ export async function restoreRegions(
       }
     }
     // The region was either restored earlier or had its flashback cancelled; compare the data to find out.
-    const reads = { signal: operation.deadline.signal, timeoutMs: REGION_TIMEOUT_MS };
-    const isRestored = await hasSameEntries(regions.parts, { range, at: [to, commitTs] }, reads).catch(
+    const readOptions = { signal: operation.deadline.signal, timeoutMs: REGION_TIMEOUT_MS };
+    const isRestored = await hasSameEntries(regions.deps, { range, at: [to, commitTs] }, readOptions).catch(
       (error) => {
         if (isRegionError(error, "FlashbackInProgress")) return false;
         throw error;
       },
     );
     if (isRestored) return undefined;
-    throw new AbandonedFlashback(
+    throw new FlashbackCancelledError(
       "server",
       `Region ${region.id} is not closed by this flashback any more; call ranges.reopen() and start a new flashback`,
       { context: { regionId: region.id } },
@@ -158,17 +158,17 @@ export async function restoreRegions(
 }
 
 /** Takes regions out of the flashback state without changing data. Returns their count. */
-export async function openRegions(
-  regions: FlashbackRegions & { readonly onClosedBy?: ((startTs: bigint) => void) | undefined },
+export async function exitFlashbackState(
+  regions: FlashbackRangeContext & { readonly onFlashbackFound?: ((startTs: bigint) => void) | undefined },
   operation: Operation,
 ): Promise<number> {
-  const { oracle } = regions.parts.session;
-  const opened = new Set<bigint>();
+  const { oracle } = regions.deps.session;
+  const cancelledRegionIds = new Set<bigint>();
   await forEachRegion(regions, async (region, range, regionOperation) => {
     for (let round = 0;; round++) {
-      const closedTs = await closedAt(regions, { region, range }, regionOperation);
-      if (closedTs === STALE) return STALE;
-      if (closedTs === undefined) break;
+      const flashbackStartTs = await getFlashbackStartTs(regions, { region, range }, regionOperation);
+      if (flashbackStartTs === STALE) return STALE;
+      if (flashbackStartTs === undefined) break;
       if (round > 0) {
         const cause = new TikvError(
           "region-unavailable",
@@ -177,30 +177,30 @@ export async function openRegions(
         operation.deadline.throwIfExpired("reopen a range");
         await regionOperation.backoffs.wait("regionMiss", cause);
       }
-      regions.onClosedBy?.(closedTs);
-      opened.add(region.id);
+      regions.onFlashbackFound?.(flashbackStartTs);
+      cancelledRegionIds.add(region.id);
       // FlashbackToVersion on an empty range clears the flashback state and changes no data. The bounds need
       // a non-empty key, since empty ones would mean the whole region.
       const start = range.start.length > 0 ? range.start : Uint8Array.of(0);
       const startTs = await oracle.timestamp(regionOperation);
       const commitTs = await oracle.timestamp(regionOperation);
       const body = { startKey: start, endKey: start, version: startTs, startTs, commitTs };
-      const done = await sendWithRetry(
+      const sendResult = await sendWithRetry(
         regions,
         { region, command: COMMANDS.KvFlashbackToVersion, body },
         regionOperation,
       );
-      if (done === STALE) return STALE;
+      if (sendResult === STALE) return STALE;
     }
     await rollBackFlashbackLocks(regions, range, regionOperation);
     return undefined;
   }, operation);
-  return opened.size;
+  return cancelledRegionIds.size;
 }
 
 /** Returns the startTs of the region's in-progress flashback, or undefined if there is none. */
-async function closedAt(
-  { parts: { session: { oracle, routing: { sender } } } }: FlashbackRegions,
+async function getFlashbackStartTs(
+  { deps: { session: { oracle, routing: { sender } } } }: FlashbackRangeContext,
   { region, range: { start } }: { readonly region: Region; readonly range: KeyRange },
   operation: Operation,
 ): Promise<bigint | Stale | undefined> {
@@ -231,16 +231,18 @@ async function closedAt(
  * TiKV), and that key's region may still be in the flashback state.
  */
 async function rollBackFlashbackLocks(
-  { parts: { session: { oracle, routing }, locks }, keyPrefix }: FlashbackRegions,
+  { deps: { session: { oracle, routing }, locks }, keyPrefix }: FlashbackRangeContext,
   range: KeyRange,
   operation: Operation,
 ): Promise<void> {
-  const stored = (key: Uint8Array): Uint8Array => Uint8Array.from([...keyPrefix, ...key]);
+  const withKeyPrefix = (key: Uint8Array): Uint8Array => Uint8Array.from([...keyPrefix, ...key]);
   const maxTs = await oracle.timestamp(operation);
   for (let rest: KeyRange | undefined = range; rest !== undefined;) {
-    const found = await scanLocks({ routing, locks }, { range: rest, maxTs }, operation);
-    for (const { key, primaryLock, lockTtl, lockVersion } of found.locks) {
-      if (lockTtl !== 0n || !equalBytes(stored(primaryLock), encodeBytes(stored(key)))) continue;
+    const result = await scanLocks({ routing, locks }, { range: rest, maxTs }, operation);
+    for (const { key, primaryLock, lockTtl, lockVersion } of result.locks) {
+      if (lockTtl !== 0n || !equalBytes(withKeyPrefix(primaryLock), encodeBytes(withKeyPrefix(key)))) {
+        continue;
+      }
       const request = routing.sender.request(COMMANDS.KvBatchRollback, {
         startVersion: lockVersion,
         keys: [key],
@@ -248,7 +250,7 @@ async function rollBackFlashbackLocks(
       const { error } = await sendToKey(routing, key, { request, operation });
       if (error !== undefined) throw serverError("KvBatchRollback", error.abort || error.retryable);
     }
-    rest = found.rest;
+    rest = result.rest;
   }
 }
 
@@ -257,7 +259,7 @@ async function rollBackFlashbackLocks(
  * abandoned Prepare request could put a region back into the flashback state after the cleanup.
  */
 async function forEachRegion(
-  { parts: { session }, range, concurrency, onDone }: FlashbackRegions,
+  { deps: { session }, range, concurrency, onDone }: FlashbackRangeContext,
   work: (region: Region, range: KeyRange, operation: Operation) => Promise<Stale | undefined>,
   operation: Operation,
 ): Promise<void> {
@@ -267,17 +269,17 @@ async function forEachRegion(
     regionsPerTask: 1,
     concurrency,
     lookupMs: settings.timeoutMs,
-    work: async (share, child) => {
+    work: async (subrange, child) => {
       child.deadline.throwIfExpired("flash a region back");
       const deadline = Deadline.after(settings.environment.clock, REGION_TIMEOUT_MS);
       const regionOperation = child.fork({ deadline, isolatesUndetermined: true });
       try {
-        await runByRegion(regions, { range: share.range, work }, regionOperation);
+        await runByRegion(regions, { range: subrange.range, work }, regionOperation);
       } finally {
         child.join(regionOperation);
       }
     },
-    onDone: (share) => onDone?.(share.regions),
+    onDone: (subrange) => onDone?.(subrange.regions),
   }, operation);
 }
 
@@ -286,7 +288,7 @@ async function forEachRegion(
  * where the failed attempt stopped.
  */
 async function sendWithRetry<I, O extends { readonly error: string }>(
-  { parts: { session: { routing: { sender } } } }: FlashbackRegions,
+  { deps: { session: { routing: { sender } } } }: FlashbackRangeContext,
   { region, command, body }: {
     readonly region: Region;
     readonly command: Descriptor<I, O>;
@@ -307,13 +309,13 @@ async function sendWithRetry<I, O extends { readonly error: string }>(
  * equal changes cancel out.
  */
 async function hasSameEntries(
-  parts: TxnLayers,
+  deps: TxnLayers,
   { range, at }: { readonly range: KeyRange; readonly at: readonly [Timestamp, Timestamp] },
   defaults: CallOptions,
 ): Promise<boolean> {
-  const session = admittedSession(parts.session);
+  const session = admittedSession(deps.session);
   const scanAt = async (ts: Timestamp) => {
-    const snapshot = await openSnapshot({ ...parts, session }, { ts, cacheBytes: 0 }, {
+    const snapshot = await openSnapshot({ ...deps, session }, { ts, cacheBytes: 0 }, {
       defaults,
       timestamp: (operation) => session.oracle.timestamp(operation),
     });

@@ -85,14 +85,14 @@ export async function readKeyHistory(
 
 function historyOf({ lock, writes, values }: MvccInfo): KeyHistory {
   // Short values are inlined in the write or lock record; long ones are in the default CF, keyed by startTs.
-  const long = new Map(values.map(({ startTs, value }) => [startTs, value]));
+  const longValues = new Map(values.map(({ startTs, value }) => [startTs, value]));
   const valueOf = ({ type, startTs, shortValue }: ValueRecord): Uint8Array | undefined => {
     if (type !== Op.Put) return undefined;
-    return shortValue.length > 0 ? shortValue : long.get(startTs) ?? shortValue;
+    return shortValue.length > 0 ? shortValue : longValues.get(startTs) ?? shortValue;
   };
   return {
     versions: writes.flatMap((write) => {
-      const kind = kindOf(VERSIONS, write.type);
+      const kind = kindOf(VERSION_KINDS, write.type);
       const version: KeyVersion = {
         kind,
         startTs: write.startTs as Timestamp,
@@ -103,7 +103,7 @@ function historyOf({ lock, writes, values }: MvccInfo): KeyHistory {
       return write.hasOverlappedRollback ? [rollbackOf(write.commitTs), version] : [version];
     }),
     lock: lock && {
-      kind: kindOf(LOCKS, lock.type),
+      kind: kindOf(LOCK_KINDS, lock.type),
       startTs: lock.startTs as Timestamp,
       primary: lock.primary,
       value: valueOf(lock),
@@ -128,13 +128,13 @@ function kindOf<K>(kinds: ReadonlyMap<Op, K>, op: Op): K {
 }
 
 // `MvccInfo::into_proto` in `src/storage/types.rs` of TiKV.
-const VERSIONS: ReadonlyMap<Op, KeyVersion["kind"]> = new Map([
+const VERSION_KINDS: ReadonlyMap<Op, KeyVersion["kind"]> = new Map([
   [Op.Put, "put"],
   [Op.Del, "delete"],
   [Op.Lock, "lock"],
   [Op.Rollback, "rollback"],
 ]);
-const LOCKS: ReadonlyMap<Op, KeyLock["kind"]> = new Map([
+const LOCK_KINDS: ReadonlyMap<Op, KeyLock["kind"]> = new Map([
   [Op.Put, "put"],
   [Op.Del, "delete"],
   [Op.Lock, "lock"],

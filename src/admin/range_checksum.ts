@@ -55,12 +55,12 @@ export async function checksumRange(
   input: RangeInput,
   options: RangeChecksumOptions = {},
 ): Promise<RangeChecksum> {
-  const { ts: givenTs } = OPTIONS.ofCall(options);
+  const { ts: requestedTs } = OPTIONS.ofCall(options);
   const range = toRange(input);
   const { session } = parts;
   const start = startOfLongCall(session, { name: "ranges.checksum", options, defaults });
   return await runOperation(session, start, async (operation) => {
-    const ts = givenTs ?? await session.oracle.timestamp(operation);
+    const ts = requestedTs ?? await session.oracle.timestamp(operation);
     const snapshot = new SnapshotContext(parts, ts, transactionReads(undefined, undefined));
     snapshot.assertFixedTs("checksum a range");
     return withJson({ ...await computeChecksum(snapshot, { range, keyPrefix }, operation), ts });

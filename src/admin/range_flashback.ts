@@ -14,17 +14,17 @@ import { decodeCursor, encodeCursor } from "../plan/cursor.ts";
 import { runSubranges } from "../plan/range_task.ts";
 import { runOperation, startOfLongCall } from "../observe/lifecycle.ts";
 import { isRegionError } from "../region/failure/region_error.ts";
-import type { Hold, HoldRequest } from "./gc/barriers.ts";
+import type { BarrierRef, BarrierRequest } from "./gc/barriers.ts";
 import { forceResolveRange } from "../txn/locks/lock_scan.ts";
-import { boundedRange, type Concurrency, CONCURRENT } from "./range_removal.ts";
+import { boundedRange, type Concurrency, CONCURRENCY_SCHEMA } from "./range_removal.ts";
 import type { CallOptions, Timestamp } from "../types.ts";
 import {
-  AbandonedFlashback,
-  closeRegions,
+  enterFlashbackState,
+  exitFlashbackState,
+  FlashbackCancelledError,
   type FlashbackTimestamps,
-  haveLocks,
-  openRegions,
-  prepareRegions,
+  hasWriteLocks,
+  prewriteRegions,
   restoreRegions,
 } from "./flashback_regions.ts";
 import { splitAt } from "./range_split.ts";
@@ -84,7 +84,7 @@ export interface ReopenedRange {
 }
 
 export interface FlashbackContext {
-  readonly parts: TxnLayers;
+  readonly deps: TxnLayers;
   readonly defaults: CallOptions;
   /** The keyspace prefix of stored keys. */
   readonly keyPrefix: Uint8Array;
@@ -100,7 +100,7 @@ interface FlashbackRun extends FlashbackContext {
 }
 
 /** The state that a cursor stores. */
-interface Resumable extends FlashbackTimestamps {
+interface FlashbackCheckpoint extends FlashbackTimestamps {
   /**
    * The GC barrier's ID. Equals `startTs` (reported in FlashbackInProgress), except in cursors from older
    * versions.
@@ -108,8 +108,8 @@ interface Resumable extends FlashbackTimestamps {
   readonly id: Timestamp;
 }
 
-interface Prepared extends Resumable {
-  readonly hold: Hold;
+interface PreparedFlashback extends FlashbackCheckpoint {
+  readonly hold: BarrierRef;
 }
 
 /** Implements {@linkcode Ranges.flashback}. */
@@ -118,10 +118,11 @@ export async function flashbackRange(
   input: RangeInput,
   options: FlashbackOptions,
 ): Promise<FlashbackResult> {
-  const { parts: { session, clock }, defaults } = context;
-  const { to, cursor, onProgress, concurrency = session.routing.concurrency } = FLASHBACK.ofCall(options);
+  const { deps: { session, clock }, defaults } = context;
+  const { to, cursor, onProgress, concurrency = session.routing.concurrency } = FLASHBACK_OPTIONS_SCHEMA
+    .ofCall(options);
   const range = boundedRange(input, "flash back");
-  const resumed = cursor === undefined ? undefined : readCursor({ ...context, range, to }, cursor);
+  const checkpoint = cursor === undefined ? undefined : readCursor({ ...context, range, to }, cursor);
   const start = startOfLongCall(session, { name: "ranges.flashback", options, defaults });
   return await runOperation(session, start, async (parent) => {
     // Isolate the undetermined state of single requests: errors report the outcome for the whole range.
@@ -129,60 +130,73 @@ export async function flashbackRange(
     await clock.assertPast(to, operation, "flash a range back to");
     if (isEmptyRange(range)) return withJsonWithin({ regions: 0, beforeTs: to });
     const run: FlashbackRun = { ...context, range, concurrency, to, onProgress };
-    const prepared = resumed === undefined
+    const prepared = checkpoint === undefined
       ? await prepare(run, operation)
-      : { ...resumed, hold: await holdForResume(run, resumed.id, operation) };
+      : { ...checkpoint, hold: await acquireResumeBarrier(run, checkpoint.id, operation) };
     const regions = await restore(run, prepared, operation);
     return withJsonWithin({ regions, beforeTs: prepared.commitTs - 1n as Timestamp });
   });
 }
 
 /** Implements {@linkcode Ranges.reopen}. */
-export async function reopenRange(
-  { parts, defaults, keyPrefix }: Omit<FlashbackContext, "scopeId">,
+export async function cancelFlashback(
+  { deps, defaults, keyPrefix }: Omit<FlashbackContext, "scopeId">,
   input: RangeInput,
   options: ReopenRangeOptions = {},
 ): Promise<ReopenedRange> {
-  const { session } = parts;
-  const { concurrency = session.routing.concurrency } = REOPEN.ofCall(options);
+  const { session } = deps;
+  const { concurrency = session.routing.concurrency } = CANCEL_OPTIONS_SCHEMA.ofCall(options);
   const range = toRange(input);
   const start = startOfLongCall(session, { name: "ranges.reopen", options, defaults });
   return await runOperation(session, start, async (parent) => {
     // Cancelling a flashback is idempotent and changes no data, so it is never undetermined.
     const operation = parent.fork({ isolatesUndetermined: true });
-    const abandoned = new Set<bigint>();
-    const onClosedBy = (startTs: bigint): void => void abandoned.add(startTs);
+    const cancelledStartTs = new Set<bigint>();
+    const onFlashbackFound = (startTs: bigint): void => void cancelledStartTs.add(startTs);
     try {
-      return { regions: await openRegions({ parts, keyPrefix, range, concurrency, onClosedBy }, operation) };
+      return {
+        regions: await exitFlashbackState(
+          { deps, keyPrefix, range, concurrency, onFlashbackFound },
+          operation,
+        ),
+      };
     } finally {
-      for (const id of abandoned) await parts.barriers.cleanUp(barrierName(id));
+      for (const id of cancelledStartTs) await deps.barriers.cleanUp(barrierName(id));
     }
   });
 }
 
 /** The prepare phase. It cannot be resumed, so the client's shared GC barrier is enough to block GC. */
-async function prepare(run: FlashbackRun, operation: Operation): Promise<Prepared> {
-  const hold = await acquire(run, { name: undefined, ts: run.to, ttlMs: CLOSING_BARRIER_TTL_MS }, operation);
+async function prepare(run: FlashbackRun, operation: Operation): Promise<PreparedFlashback> {
+  const hold = await acquireBarrier(
+    run,
+    { name: undefined, ts: run.to, ttlMs: PREPARE_BARRIER_TTL_MS },
+    operation,
+  );
   try {
-    return await close(run, operation);
+    return await prepareWithoutLocks(run, operation);
   } catch (error) {
     throw operation.deadline.isAbortReason(error) ? error : unchangedDataError(error);
   } finally {
-    await release(run, hold);
+    await releaseBarrier(run, hold);
   }
 }
 
 /** Acquires or takes over the GC barrier that lets another process resume the flashback. */
-function holdForResume(run: FlashbackRun, id: Timestamp, operation: Operation): Promise<Hold> {
-  return acquire(
+function acquireResumeBarrier(run: FlashbackRun, id: Timestamp, operation: Operation): Promise<BarrierRef> {
+  return acquireBarrier(
     run,
     { name: barrierName(id), ts: run.to, ttlMs: BARRIER_TTL_MS, outlivesClient: true },
     operation,
   );
 }
 
-function acquire({ parts }: FlashbackRun, request: HoldRequest, operation: Operation): Promise<Hold> {
-  return parts.barriers.acquire(
+function acquireBarrier(
+  { deps }: FlashbackRun,
+  request: BarrierRequest,
+  operation: Operation,
+): Promise<BarrierRef> {
+  return deps.barriers.acquire(
     request,
     operation.fork({ deadline: operation.deadline.within(BARRIER_TIMEOUT_MS) }),
   );
@@ -198,35 +212,35 @@ function barrierName(id: bigint): string {
  * if its transaction has keys outside the range, if it committed before `to`, or if the flashback is
  * cancelled.
  */
-async function close(run: FlashbackRun, operation: Operation): Promise<Prepared> {
-  const { parts: { session: { oracle } }, range } = run;
+async function prepareWithoutLocks(run: FlashbackRun, operation: Operation): Promise<PreparedFlashback> {
+  const { deps: { session: { oracle } }, range } = run;
   for (let round = 0; round < MAX_ROUNDS; round++) {
     await resolveRangeLocks(run, operation);
     // Split at the bounds, so that adjacent keys stay available.
     if (round === 0) await splitAt(run, [range.start, range.end], operation);
     try {
-      let done = 0;
+      let preparedCount = 0;
       const report = (regions: number): void => {
-        done += regions;
-        run.onProgress?.(withJsonWithin({ step: "close", regions: done, cursor: undefined }));
+        preparedCount += regions;
+        run.onProgress?.(withJsonWithin({ step: "close", regions: preparedCount, cursor: undefined }));
       };
       report(0);
-      await closeRegions(run, await oracle.timestamp(operation), operation);
+      await enterFlashbackState(run, await oracle.timestamp(operation), operation);
       // Every existing lock has a startTs before the next timestamp. The lock check is a read, which ignores
       // locks whose min_commit_ts exceeds its timestamp. min_commit_ts can be the latest timestamp plus 1, so
       // skip one timestamp.
       await oracle.timestamp(operation);
       const now = await oracle.timestamp(operation);
-      await closeRegions(run, now, operation);
-      if (!await haveLocks({ ...run, onDone: report }, now - 1n as Timestamp, operation)) {
-        return await begin(run, operation);
+      await enterFlashbackState(run, now, operation);
+      if (!await hasWriteLocks({ ...run, onDone: report }, now - 1n as Timestamp, operation)) {
+        return await prewrite(run, operation);
       }
     } catch (error) {
-      await abandon(run, error);
+      await cancelAfterFailure(run, error);
       throw error;
     }
     const cause = new TikvError("region-unavailable", "Transactions are being committed in the range");
-    await abandon(run, cause);
+    await cancelAfterFailure(run, cause);
     await operation.backoffs.wait("txnLock", cause);
   }
   throw new TikvError(
@@ -236,17 +250,23 @@ async function close(run: FlashbackRun, operation: Operation): Promise<Prepared>
 }
 
 /** Runs the flashback's prewrite on the prepared regions, and returns its timestamps. */
-async function begin(run: FlashbackRun, operation: Operation): Promise<Prepared> {
-  const { to, parts: { session: { oracle } } } = run;
+async function prewrite(run: FlashbackRun, operation: Operation): Promise<PreparedFlashback> {
+  const { to, deps: { session: { oracle } } } = run;
   for (let round = 0; round < MAX_ROUNDS; round++) {
     const startTs = await oracle.timestamp(operation);
-    if (!await prepareRegions(run, { to, startTs }, operation)) continue;
+    if (!await prewriteRegions(run, { to, startTs }, operation)) continue;
     const commitTs = await oracle.timestamp(operation);
     operation.deadline.throwIfExpired("flash a range back");
     try {
-      return { to, startTs, commitTs, id: startTs, hold: await holdForResume(run, startTs, operation) };
+      return {
+        to,
+        startTs,
+        commitTs,
+        id: startTs,
+        hold: await acquireResumeBarrier(run, startTs, operation),
+      };
     } catch (error) {
-      await run.parts.barriers.cleanUp(barrierName(startTs));
+      await run.deps.barriers.cleanUp(barrierName(startTs));
       throw error;
     }
   }
@@ -255,7 +275,7 @@ async function begin(run: FlashbackRun, operation: Operation): Promise<Prepared>
 
 /** Force-resolves the transactions that have locks in the range. */
 async function resolveRangeLocks(
-  { parts: { session: { oracle, routing, settings }, locks }, range, concurrency }: FlashbackRun,
+  { deps: { session: { oracle, routing, settings }, locks }, range, concurrency }: FlashbackRun,
   operation: Operation,
 ): Promise<void> {
   const maxTs = await oracle.timestamp(operation);
@@ -265,8 +285,8 @@ async function resolveRangeLocks(
       regionsPerTask: 1,
       concurrency,
       lookupMs: settings.timeoutMs,
-      work: async (share, child) =>
-        void await forceResolveRange({ routing, locks }, { range: share.range, maxTs }, child),
+      work: async (subrange, child) =>
+        void await forceResolveRange({ routing, locks }, { range: subrange.range, maxTs }, child),
     }, operation);
   } catch (error) {
     if (operation.deadline.isAbortReason(error) || !isRegionError(error, "FlashbackInProgress")) throw error;
@@ -280,14 +300,16 @@ async function resolveRangeLocks(
 /**
  * Cancels the flashback without changing data. Uses a new deadline, because the caller's may have expired.
  */
-async function abandon(run: FlashbackRun, reason: unknown): Promise<void> {
-  const { environment, observe } = run.parts.session.settings;
-  const deadline = Deadline.after(environment.clock, ABANDON_TIMEOUT_MS);
+async function cancelAfterFailure(run: FlashbackRun, reason: unknown): Promise<void> {
+  const { environment, observe } = run.deps.session.settings;
+  const deadline = Deadline.after(environment.clock, CANCEL_TIMEOUT_MS);
   const operation = new Operation("ranges.reopen", { deadline, environment, observer: observe });
   try {
-    await openRegions(run, operation);
+    await exitFlashbackState(run, operation);
   } catch (error) {
-    const reasons = [reason, error].map((each) => each instanceof Error ? each.message : String(each)).join(
+    const reasons = [reason, error].map((failure) =>
+      failure instanceof Error ? failure.message : String(failure)
+    ).join(
       "; ",
     );
     const hint = "Some regions refuse reads and writes until ranges.reopen() has opened them";
@@ -304,39 +326,43 @@ function unchangedDataError(error: unknown): unknown {
   return new TikvError(error.kind === "undetermined" ? "region-unavailable" : error.kind, message, options);
 }
 
-async function restore(run: FlashbackRun, times: Prepared, operation: Operation): Promise<number> {
-  const cursor = cursorOf(run, times);
+async function restore(
+  run: FlashbackRun,
+  prepared: PreparedFlashback,
+  operation: Operation,
+): Promise<number> {
+  const cursor = cursorOf(run, prepared);
   let regions = 0;
-  const report = (more: number): void => {
-    regions += more;
+  const report = (delta: number): void => {
+    regions += delta;
     run.onProgress?.(withJsonWithin({ step: "restore", regions, cursor }));
   };
   try {
     report(0);
-    await restoreRegions({ ...run, onDone: report }, times, operation);
+    await restoreRegions({ ...run, onDone: report }, prepared, operation);
   } catch (error) {
     const detail = error instanceof Error ? error.message : String(error);
-    const isAbandoned = error instanceof AbandonedFlashback;
-    if (isAbandoned) await release(run, times.hold);
-    else run.parts.barriers.drop(times.hold);
+    const isCancelled = error instanceof FlashbackCancelledError;
+    if (isCancelled) await releaseBarrier(run, prepared.hold);
+    else run.deps.barriers.drop(prepared.hold);
     throw new UnfinishedFlashbackError(
-      isAbandoned
+      isCancelled
         ? `Flashback cannot be finished: ${detail}`
         : `Flashback stopped after ${regions} regions: ${detail}; ` +
           "the others reject reads and writes until the call is repeated with this error's cursor",
       {
-        startTs: times.startTs,
+        startTs: prepared.startTs,
         cursor,
         cause: error,
         context: TikvError.is(error) ? error.context : undefined,
       },
     );
   }
-  await release(run, times.hold);
+  await releaseBarrier(run, prepared.hold);
   return regions;
 }
 
-async function release({ parts: { barriers } }: FlashbackRun, hold: Hold): Promise<void> {
+async function releaseBarrier({ deps: { barriers } }: FlashbackRun, hold: BarrierRef): Promise<void> {
   barriers.drop(hold);
   await barriers.cleanUp(hold.name);
 }
@@ -345,17 +371,17 @@ type FlashbackScope = Pick<FlashbackRun, "scopeId" | "range" | "to">;
 
 function cursorOf(
   { scopeId, range, to }: FlashbackScope,
-  { id, startTs, commitTs }: Resumable,
+  { id, startTs, commitTs }: FlashbackCheckpoint,
 ): string {
   const body = new Uint8Array(CURSOR_BYTES);
   const view = new DataView(body.buffer);
-  for (const [index, part] of [scopeHash(scopeId), to, id, startTs, commitTs].entries()) {
-    view.setBigUint64(8 * index, part);
+  for (const [index, field] of [scopeHash(scopeId), to, id, startTs, commitTs].entries()) {
+    view.setBigUint64(8 * index, field);
   }
   return encodeCursor({ range, isReverse: false }, body);
 }
 
-function readCursor({ scopeId, range, to }: FlashbackScope, cursor: string): Resumable {
+function readCursor({ scopeId, range, to }: FlashbackScope, cursor: string): FlashbackCheckpoint {
   const body = decodeCursor({ range, isReverse: false }, cursor);
   const view = new DataView(body.buffer, body.byteOffset, body.byteLength);
   if (body.length !== CURSOR_BYTES || view.getBigUint64(0) !== scopeHash(scopeId)) {
@@ -380,12 +406,12 @@ const MAX_ROUNDS = 16;
 const CURSOR_BYTES = 40;
 /** Long enough for an operator to notice an unfinished flashback. */
 const BARRIER_TTL_MS = 24 * 3_600_000;
-const ABANDON_TIMEOUT_MS = 60_000;
-const CLOSING_BARRIER_TTL_MS = 300_000;
+const CANCEL_TIMEOUT_MS = 60_000;
+const PREPARE_BARRIER_TTL_MS = 300_000;
 const BARRIER_TIMEOUT_MS = 120_000;
-const REOPEN = schema.call<ReopenRangeOptions, Concurrency>(CONCURRENT.fields);
-const FLASHBACK = schema.call<FlashbackOptions, Concurrency>({
-  ...CONCURRENT.fields,
+const CANCEL_OPTIONS_SCHEMA = schema.call<ReopenRangeOptions, Concurrency>(CONCURRENCY_SCHEMA.fields);
+const FLASHBACK_OPTIONS_SCHEMA = schema.call<FlashbackOptions, Concurrency>({
+  ...CONCURRENCY_SCHEMA.fields,
   to: schema.timestamp.required(),
   cursor: schema.any(),
   onProgress: schema.callback(),

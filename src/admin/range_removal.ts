@@ -77,7 +77,8 @@ export async function deleteRange(
   input: RangeInput,
   options: DeleteRangeOptions = {},
 ): Promise<DeletedRange> {
-  const { notifyOnly, ignoreBackups, concurrency = session.routing.concurrency } = DELETE.ofCall(options);
+  const { notifyOnly, ignoreBackups, concurrency = session.routing.concurrency } = DELETE_OPTIONS_SCHEMA
+    .ofCall(options);
   const range = boundedRange(input, "delete");
   const start = startOfLongCall(session, { name: "ranges.delete", options, defaults });
   return await runOperation(session, start, async (operation) => {
@@ -94,14 +95,14 @@ export async function destroyRange(
   input: RangeInput,
   options: DestroyRangeOptions = {},
 ): Promise<DestroyedRange> {
-  const { ignoreBackups, concurrency = session.routing.concurrency } = DESTROY.ofCall(options);
+  const { ignoreBackups, concurrency = session.routing.concurrency } = DESTROY_OPTIONS_SCHEMA.ofCall(options);
   const range = boundedRange(input, "destroy");
   const start = startOfLongCall(session, { name: "ranges.destroy", options, defaults });
   return await runOperation(session, start, async (operation) => {
     if (isEmptyRange(range)) return withJsonWithin({ stores: 0, regions: 0 });
     const count = await guardBackups(
       { session, backups, range, ignoreBackups, operation },
-      () => destroyOnAll({ session, stores }, { range, concurrency }, operation),
+      () => destroyOnAllStores({ session, stores }, { range, concurrency }, operation),
     );
     const regions = await deleteInRegions(session, { range, notifyOnly: true, concurrency }, operation);
     return withJsonWithin({ stores: count, regions });
@@ -109,45 +110,45 @@ export async function destroyRange(
 }
 
 /** Returns the number of stores. */
-async function destroyOnAll(
+async function destroyOnAllStores(
   { session, stores }: Pick<RemovalContext, "session" | "stores">,
   { range, concurrency }: { readonly range: KeyRange; readonly concurrency: number },
   operation: Operation,
 ): Promise<number> {
-  const all = await stores.list(operation).catch((error: unknown) => {
+  const targetStores = await stores.list(operation).catch((error: unknown) => {
     session.settings.observe({ type: "destroy-failure" });
     throw error;
   });
   const failures: { readonly store: PlanStore; readonly error: unknown }[] = [];
-  const undetermined: Uncertainty[] = [];
-  await runShards(all, async (store, child) => {
+  const uncertainties: Uncertainty[] = [];
+  await runShards(targetStores, async (store, child) => {
     try {
-      await destroyOn(store, { stores, range }, child);
+      await destroyOnStore(store, { stores, range }, child);
     } catch (error) {
       session.settings.observe({ type: "destroy-failure", storeId: store.id });
       child.deadline.throwIfExpired("destroy a range");
       // Continue, so that the other stores still free their space.
       failures.push({ store, error });
-      if (child.uncertainty !== undefined) undetermined.push(child.uncertainty);
+      if (child.uncertainty !== undefined) uncertainties.push(child.uncertainty);
     }
     return undefined;
   }, { operation, concurrency });
   // `runShards` clears the undetermined state of tasks that do not throw, so restore it.
-  for (const state of undetermined) operation.markUndetermined(state);
-  if (failures.length > 0) throw failureOf(failures, all.length);
-  return all.length;
+  for (const state of uncertainties) operation.markUndetermined(state);
+  if (failures.length > 0) throw failureOf(failures, targetStores.length);
+  return targetStores.length;
 }
 
-async function destroyOn(
+async function destroyOnStore(
   store: PlanStore,
   { stores, range: { start, end } }: { readonly stores: StoreTargets; readonly range: KeyRange },
   operation: Operation,
 ): Promise<void> {
   const command = COMMANDS.UnsafeDestroyRange;
   const body = { startKey: start, endKey: end };
-  const reply = await stores.send(store, { command, body, attemptTimeoutMs: DESTROY_MS }, operation);
-  const text = textErrorOf(reply);
-  if (text !== undefined) throw serverError(command.name, text);
+  const reply = await stores.send(store, { command, body, attemptTimeoutMs: DESTROY_TIMEOUT_MS }, operation);
+  const errorText = textErrorOf(reply);
+  if (errorText !== undefined) throw serverError(command.name, errorText);
 }
 
 function failureOf(
@@ -178,12 +179,12 @@ async function deleteInRegions(
     regionsPerTask: 1,
     concurrency,
     lookupMs: settings.timeoutMs,
-    work: async (share, child) => {
+    work: async (subrange, child) => {
       // A per-region timeout, so that an unavailable region cannot block the call forever.
-      const regionOperation = child.fork({ deadline: child.deadline.within(REGION_MS) });
+      const regionOperation = child.fork({ deadline: child.deadline.within(REGION_TIMEOUT_MS) });
       try {
         await sendRange(routing, {
-          range: share.range,
+          range: subrange.range,
           request: ({ start, end }) =>
             routing.sender.request(COMMANDS.KvDeleteRange, { startKey: start, endKey: end, notifyOnly }),
           take: ({ error }) => {
@@ -204,17 +205,17 @@ async function deleteInRegions(
  * `src/server/service/kv.rs`). In a keyspace the prefix would supply the bounds, but they are still required
  * because the operation is irreversible.
  */
-export function boundedRange(input: RangeInput, what: "delete" | "destroy" | "flash back"): KeyRange {
+export function boundedRange(input: RangeInput, action: "delete" | "destroy" | "flash back"): KeyRange {
   const range = toRange(input);
-  const open = range.start.length === 0 ? "start" : range.end.length === 0 ? "end" : undefined;
-  if (open === undefined) return range;
-  throw new RangeError(`Cannot ${what} a range without "${open}": expected both "start" and "end"`);
+  const missingBound = range.start.length === 0 ? "start" : range.end.length === 0 ? "end" : undefined;
+  if (missingBound === undefined) return range;
+  throw new RangeError(`Cannot ${action} a range without "${missingBound}": expected both "start" and "end"`);
 }
 
 /** client-go's `UnsafeDestroyRangeTimeout`. */
-const DESTROY_MS = 300_000;
+const DESTROY_TIMEOUT_MS = 300_000;
 /** client-go's `deleteRangeOneRegionMaxBackoff`. */
-const REGION_MS = 100_000;
+const REGION_TIMEOUT_MS = 100_000;
 
 /** Stays optional after validation, because it defaults to the client's setting. */
 export type Concurrency = Pick<DestroyRangeOptions, "concurrency">;
@@ -222,17 +223,17 @@ export type Concurrency = Pick<DestroyRangeOptions, "concurrency">;
 type ConcurrentOptions = Omit<DestroyRangeOptions, "ignoreBackups">;
 
 /** The options of a call that works on many regions or stores. */
-export const CONCURRENT: schema.Of<ConcurrentOptions, schema.Call & Concurrency> = schema.call<
+export const CONCURRENCY_SCHEMA: schema.Of<ConcurrentOptions, schema.Call & Concurrency> = schema.call<
   ConcurrentOptions,
   Concurrency
 >({ concurrency: schema.integer(1, 2 ** 16) });
 
-const DESTROY = schema.call<DestroyRangeOptions, Concurrency>({
-  ...CONCURRENT.fields,
+const DESTROY_OPTIONS_SCHEMA = schema.call<DestroyRangeOptions, Concurrency>({
+  ...CONCURRENCY_SCHEMA.fields,
   ignoreBackups: schema.boolean.default(false),
 });
 
-const DELETE = schema.call<DeleteRangeOptions, Concurrency>({
-  ...DESTROY.fields,
+const DELETE_OPTIONS_SCHEMA = schema.call<DeleteRangeOptions, Concurrency>({
+  ...DESTROY_OPTIONS_SCHEMA.fields,
   notifyOnly: schema.boolean.default(false).orNull(),
 });

@@ -59,7 +59,7 @@ export interface SplitRange extends ScatteredRange {
 }
 
 export interface SplitContext {
-  readonly parts: TxnLayers;
+  readonly deps: TxnLayers;
   readonly defaults: CallOptions;
 }
 
@@ -70,21 +70,21 @@ export async function splitRange(
   into: SplitTarget,
   options: SplitRangeOptions = {},
 ): Promise<SplitRange> {
-  const { scatter: isScattered } = SPLIT.ofCall(options);
+  const { scatter: isScattered } = SPLIT_OPTIONS_SCHEMA.ofCall(options);
   const range = toRange(input);
   const target = checkTarget(into);
-  const { parts: { session }, defaults } = context;
+  const { deps: { session }, defaults } = context;
   const start = startOfLongCall(session, { name: "ranges.split", options, defaults });
   return await runOperation(session, start, async (operation) => {
     if (isEmptyRange(range)) {
       return withJsonWithin({ boundaries: [], borders: [], regions: 0, failedRegionIds: [] });
     }
     const segments = await sampleRange(context, { range, isBySize: target.regions === undefined }, operation);
-    const cuts = target.regions === undefined
-      ? cutBySize(segments, target.regionBytes)
-      : cutEvenly(segments, target.regions);
-    const inner = cuts.filter((key) => compareBytes(key, range.start) > 0);
-    const boundaries = [range.start, ...inner, range.end].filter((key) => key.length > 0);
+    const splitKeys = target.regions === undefined
+      ? splitKeysBySize(segments, target.regionBytes)
+      : splitKeysByCount(segments, target.regions);
+    const innerKeys = splitKeys.filter((key) => compareBytes(key, range.start) > 0);
+    const boundaries = [range.start, ...innerKeys, range.end].filter((key) => key.length > 0);
     const ids = await splitAt(context, boundaries, operation);
     const failedRegionIds = isScattered ? await scatterRegions(context, ids, operation) : [];
     return withJsonWithin({
@@ -102,21 +102,25 @@ export async function scatterRange(
   input: RangeInput,
   options: ScatterRangeOptions = {},
 ): Promise<ScatteredRange> {
-  SCATTER.ofCall(options);
+  SCATTER_OPTIONS_SCHEMA.ofCall(options);
   const range = toRange(input);
-  const { parts: { session, meta }, defaults } = context;
+  const { deps: { session, meta }, defaults } = context;
   const start = startOfLongCall(session, { name: "ranges.scatter", options, defaults });
   return await runOperation(session, start, async (operation) => {
     const failedRegionIds: RegionId[] = [];
     let regions = 0;
-    let rest: KeyRange | undefined = isEmptyRange(range) ? undefined : range;
-    while (rest !== undefined) {
-      const of: KeyRange = rest;
-      const page = await pdStep(operation, STEP_MS, (call) => meta.scanRegions(of, PAGE_REGIONS, call));
+    let remainingRange: KeyRange | undefined = isEmptyRange(range) ? undefined : range;
+    while (remainingRange !== undefined) {
+      const pageRange: KeyRange = remainingRange;
+      const page = await pdStep(
+        operation,
+        STEP_TIMEOUT_MS,
+        (call) => meta.scanRegions(pageRange, PAGE_REGIONS, call),
+      );
       failedRegionIds.push(...await scatterRegions(context, page.map(({ id }) => id), operation));
       regions += page.length;
       const end = page.length < PAGE_REGIONS ? undefined : page.at(-1)?.end;
-      rest = end === undefined || end.length === 0 || isEmptyRange({ start: end, end: range.end })
+      remainingRange = end === undefined || end.length === 0 || isEmptyRange({ start: end, end: range.end })
         ? undefined
         : { start: end, end: range.end };
     }
@@ -126,21 +130,21 @@ export async function scatterRange(
 
 /** Samples all regions of a range, and returns the segments in key order. */
 async function sampleRange(
-  { parts, defaults }: SplitContext,
+  { deps, defaults }: SplitContext,
   { range, isBySize }: { readonly range: KeyRange; readonly isBySize: boolean },
   operation: Operation,
 ): Promise<readonly Segment[]> {
-  const { session } = parts;
+  const { session } = deps;
   const { routing: { regions, concurrency }, settings } = session;
-  const layers = { ...parts, session: admittedSession(session) };
-  let found: { readonly start: Uint8Array; segments: readonly Segment[] }[] = [];
-  let size = 0;
+  const layers = { ...deps, session: admittedSession(session) };
+  let samples: { readonly start: Uint8Array; segments: readonly Segment[] }[] = [];
+  let segmentCount = 0;
   await runSubranges(regions, {
     range,
     regionsPerTask: 1,
     concurrency,
     lookupMs: settings.timeoutMs,
-    work: async (share, { deadline }) => {
+    work: async (subrange, { deadline }) => {
       const signal = deadline.signal;
       // One snapshot per region: the whole scan may outlast the GC lifetime.
       const snapshot = await openSnapshot(layers, { signal }, {
@@ -148,26 +152,26 @@ async function sampleRange(
         timestamp: (child) => session.oracle.timestamp(child),
       });
       const segments = await sampleEntries(
-        share.range,
+        subrange.range,
         (part, options) =>
           isBySize ? snapshot.scan(part, options).pages() : snapshot.scanKeys(part, options)
             .mapPages((keys) => keys.map((key) => ({ key, value: key }))).pages(),
         ({ key, value }) => isBySize ? key.length + value.length : 1,
       );
-      found.push({ start: share.range.start, segments });
-      size += segments.length;
-      while (size > MAX_TOTAL_SEGMENTS && size > 2 * found.length) {
-        found = found.map(({ start, segments }) => ({ start, segments: joinPairs(segments) }));
-        size = found.reduce((sum, { segments }) => sum + segments.length, 0);
+      samples.push({ start: subrange.range.start, segments });
+      segmentCount += segments.length;
+      while (segmentCount > MAX_TOTAL_SEGMENTS && segmentCount > 2 * samples.length) {
+        samples = samples.map(({ start, segments }) => ({ start, segments: joinPairs(segments) }));
+        segmentCount = samples.reduce((sum, { segments }) => sum + segments.length, 0);
       }
     },
   }, operation);
-  return found.sort((a, b) => compareBytes(a.start, b.start)).flatMap(({ segments }) => segments);
+  return samples.sort((a, b) => compareBytes(a.start, b.start)).flatMap(({ segments }) => segments);
 }
 
 /** Splits regions at the keys, and returns the IDs of the regions that start there. */
 export function splitAt(
-  { parts: { session, meta, regions } }: SplitContext,
+  { deps: { session, meta, regions } }: SplitContext,
   keys: readonly Uint8Array[],
   operation: Operation,
 ): Promise<RegionId[]> {
@@ -181,17 +185,17 @@ async function scatterRegions(
   operation: Operation,
 ): Promise<RegionId[]> {
   const failed = new Set<RegionId>();
-  for (let at = 0; at < ids.length; at += PAGE_REGIONS) {
-    const page = ids.slice(at, at + PAGE_REGIONS);
+  for (let offset = 0; offset < ids.length; offset += PAGE_REGIONS) {
+    const page = ids.slice(offset, offset + PAGE_REGIONS);
     const { failedRegionIds } = await pdStep(
       operation,
-      STEP_MS,
-      (call) => context.parts.meta.scatterRegions(page, call),
+      STEP_TIMEOUT_MS,
+      (call) => context.deps.meta.scatterRegions(page, call),
     );
     for (const id of failedRegionIds) failed.add(id as RegionId);
   }
   const operatorOf = (id: RegionId): Promise<PdOperator | undefined> =>
-    pdStep(operation, STEP_MS, (call) => context.parts.meta.operator(id, call));
+    pdStep(operation, STEP_TIMEOUT_MS, (call) => context.deps.meta.operator(id, call));
   for (const id of ids) {
     if (!failed.has(id)) await waitForScatter(operatorOf, id, operation);
   }
@@ -199,10 +203,10 @@ async function scatterRegions(
 }
 
 /** Rejects a size that yields too many regions, which suggests a wrong unit. */
-function cutBySize(segments: readonly Segment[], regionBytes: number): Uint8Array[] {
+function splitKeysBySize(segments: readonly Segment[], regionBytes: number): Uint8Array[] {
   const bytes = segments.reduce((sum, { weight }) => sum + weight, 0);
   const regions = Math.ceil(bytes / regionBytes);
-  if (regions <= MAX_REGIONS) return cutByWeight(segments, regionBytes);
+  if (regions <= MAX_REGIONS) return splitKeysByWeight(segments, regionBytes);
   throw new RangeError(
     `Cannot split the range: its ${bytes} bytes would make ${regions} regions, expected at most ${MAX_REGIONS}`,
   );
@@ -242,29 +246,29 @@ async function sampleEntries(
   weightOf: (entry: Entry) => number,
 ): Promise<readonly Segment[]> {
   let segments: readonly Segment[] = [];
-  let rest = range;
+  let remainingRange = range;
   for (let sampleStep = 1;; sampleStep = Math.min(2 * sampleStep, MAX_STEP)) {
-    const found: Segment[] = [];
-    for await (const page of read(rest, { sampleStep, limit: SAMPLES })) {
+    const samples: Segment[] = [];
+    for await (const page of read(remainingRange, { sampleStep, limit: SAMPLES_PER_SCAN })) {
       for (const [index, entry] of page.entries()) {
         // The next page starts right after this page's last entry, so that entry represents only itself.
         const entries = index < page.length - 1 ? sampleStep : 1;
-        found.push({ key: entry.key, weight: weightOf(entry) * entries });
+        samples.push({ key: entry.key, weight: weightOf(entry) * entries });
       }
     }
-    segments = [...segments, ...found];
+    segments = [...segments, ...samples];
     while (segments.length > MAX_SEGMENTS) segments = joinPairs(segments);
-    const last = found.at(-1);
-    if (last === undefined || found.length < SAMPLES) return segments;
-    rest = { start: keyAfter(last.key), end: rest.end };
+    const last = samples.at(-1);
+    if (last === undefined || samples.length < SAMPLES_PER_SCAN) return segments;
+    remainingRange = { start: keyAfter(last.key), end: remainingRange.end };
   }
 }
 
 /** Halves the number of segments by merging adjacent pairs. */
 function joinPairs(segments: readonly Segment[]): Segment[] {
   const joined: Segment[] = [];
-  for (let at = 0; at < segments.length; at += 2) {
-    const [first, second] = [segments[at], segments[at + 1]];
+  for (let offset = 0; offset < segments.length; offset += 2) {
+    const [first, second] = [segments[offset], segments[offset + 1]];
     if (first === undefined) break;
     joined.push({ key: first.key, weight: first.weight + (second?.weight ?? 0) });
   }
@@ -272,37 +276,37 @@ function joinPairs(segments: readonly Segment[]): Segment[] {
 }
 
 /** Returns split keys for `count` subranges of similar weight; fewer if there are too few segments. */
-function cutEvenly(segments: readonly Segment[], parts: number): Uint8Array[] {
-  const all = segments.reduce((sum, { weight }) => sum + weight, 0);
-  const cuts: Uint8Array[] = [];
-  let before = 0;
+function splitKeysByCount(segments: readonly Segment[], deps: number): Uint8Array[] {
+  const totalWeight = segments.reduce((sum, { weight }) => sum + weight, 0);
+  const splitKeys: Uint8Array[] = [];
+  let cumulativeWeight = 0;
   let part = 1;
   for (const [index, { key, weight }] of segments.entries()) {
     // Split before or after this segment, whichever is closer to the target.
-    const isDue = before + weight / 2 > (all * part) / parts;
-    if (isDue && index > 0) cuts.push(key);
-    while (part < parts && before + weight / 2 > (all * part) / parts) part++;
-    before += weight;
-    if (cuts.length === parts - 1) break;
+    const isPastTarget = cumulativeWeight + weight / 2 > (totalWeight * part) / deps;
+    if (isPastTarget && index > 0) splitKeys.push(key);
+    while (part < deps && cumulativeWeight + weight / 2 > (totalWeight * part) / deps) part++;
+    cumulativeWeight += weight;
+    if (splitKeys.length === deps - 1) break;
   }
-  return cuts;
+  return splitKeys;
 }
 
 /** Returns split keys such that no subrange exceeds `maxWeight`, unless a single segment does. */
-function cutByWeight(segments: readonly Segment[], maxWeight: number): Uint8Array[] {
-  const cuts: Uint8Array[] = [];
-  let since = 0;
+function splitKeysByWeight(segments: readonly Segment[], maxWeight: number): Uint8Array[] {
+  const splitKeys: Uint8Array[] = [];
+  let accumulatedWeight = 0;
   for (const [index, { key, weight }] of segments.entries()) {
-    if (index > 0 && since + weight > maxWeight) {
-      cuts.push(key);
-      since = 0;
+    if (index > 0 && accumulatedWeight + weight > maxWeight) {
+      splitKeys.push(key);
+      accumulatedWeight = 0;
     }
-    since += weight;
+    accumulatedWeight += weight;
   }
-  return cuts;
+  return splitKeys;
 }
 
-const SAMPLES = 1_024;
+const SAMPLES_PER_SCAN = 1_024;
 /** The largest sampling step: TiKV scans this many entries for each one that it returns. */
 const MAX_STEP = 64;
 const MAX_SEGMENTS = 1_024;
@@ -312,9 +316,11 @@ const MAX_REGIONS = 2 ** 17;
 /** Regions per PD request. */
 const PAGE_REGIONS = 256;
 /** client-go's limit for a split (`maxSplitRegionsBackoff`). */
-const STEP_MS = 120_000;
+const STEP_TIMEOUT_MS = 120_000;
 /** Bounds the segments kept in memory across all regions. */
 const MAX_TOTAL_SEGMENTS = 2 ** 18;
 const TARGET_NAMES = namesOf<SplitTarget>({ regions: true, regionBytes: true });
-const SCATTER = schema.call<ScatterRangeOptions>({});
-const SPLIT = schema.call<SplitRangeOptions>({ scatter: schema.boolean.default(true).orNull() });
+const SCATTER_OPTIONS_SCHEMA = schema.call<ScatterRangeOptions>({});
+const SPLIT_OPTIONS_SCHEMA = schema.call<SplitRangeOptions>({
+  scatter: schema.boolean.default(true).orNull(),
+});

@@ -18,12 +18,12 @@ import type { BackupAccess } from "./backup_guard.ts";
 import type { TxnLayers } from "./txn_layers.ts";
 import { checksumRange, type RangeChecksum, type RangeChecksumOptions } from "./range_checksum.ts";
 import {
+  cancelFlashback,
   type FlashbackContext,
   type FlashbackOptions,
   flashbackRange,
   type FlashbackResult,
   type ReopenedRange,
-  reopenRange,
   type ReopenRangeOptions,
 } from "./range_flashback.ts";
 import {
@@ -203,7 +203,7 @@ export interface Ranges {
 }
 
 /** The client components that range operations use. */
-export interface RangesParts {
+export interface RangesDependencies {
   readonly clusterId: bigint;
   readonly storeTargets: StoreTargets;
   readonly anySession: () => Session;
@@ -215,51 +215,51 @@ export interface RangesParts {
 
 /** Implements `client.ranges`. */
 export function createRanges(
-  parts: RangesParts,
+  deps: RangesDependencies,
   { defaults, changes }: { readonly defaults: CallOptions; readonly changes: BackupAccess["changes"] },
 ): Ranges {
-  const backups = { registry: () => parts.backups(), changes };
+  const backups = { registry: () => deps.backups(), changes };
   // A cursor is valid for one cluster and keyspace.
   const scopeIdOf = ({ settings: { keyspace = "", apiVersion } }: Session): string =>
-    `${parts.clusterId}/${apiVersion}/${keyspace}`;
+    `${deps.clusterId}/${apiVersion}/${keyspace}`;
   const flashbackContext = (): FlashbackContext => {
-    const txn = parts.txn();
+    const txn = deps.txn();
     const scopeId = scopeIdOf(txn.session);
-    return { parts: txn, defaults, keyPrefix: parts.txnKeyPrefix(), scopeId };
+    return { deps: txn, defaults, keyPrefix: deps.txnKeyPrefix(), scopeId };
   };
   const unsafeDestroy: Ranges["unsafeDestroy"] = async (range, options) =>
     await destroyRange(
-      { session: parts.txn().session, stores: parts.storeTargets, defaults, backups },
+      { session: deps.txn().session, stores: deps.storeTargets, defaults, backups },
       range,
       options,
     );
   return {
     flashback: async (range, options) => await flashbackRange(flashbackContext(), range, options),
-    reopen: async (range, options) => await reopenRange(flashbackContext(), range, options),
+    reopen: async (range, options) => await cancelFlashback(flashbackContext(), range, options),
     unsafeDestroy,
     destroy: unsafeDestroy,
     delete: async (range, options) =>
-      await deleteRange({ session: parts.txn().session, defaults, backups }, range, options),
+      await deleteRange({ session: deps.txn().session, defaults, backups }, range, options),
     checksum: async (range, options) => {
-      const context = { parts: parts.txn(), defaults, keyPrefix: parts.txnKeyPrefix() };
+      const context = { parts: deps.txn(), defaults, keyPrefix: deps.txnKeyPrefix() };
       return await checksumRange(context, range, options);
     },
 
     split: async (range, into, options) =>
-      await splitRange({ parts: parts.txn(), defaults }, range, into, options),
-    scatter: async (range, options) => await scatterRange({ parts: parts.txn(), defaults }, range, options),
+      await splitRange({ deps: deps.txn(), defaults }, range, into, options),
+    scatter: async (range, options) => await scatterRange({ deps: deps.txn(), defaults }, range, options),
 
     run: async (range, work, options) => {
-      const session = parts.anySession();
+      const session = deps.anySession();
       return await runOnRange(
         {
           session,
           defaults,
           scopeId: scopeIdOf(session),
-          countRegions: async (of, { deadline }) => {
+          countRegions: async (subrange, { deadline }) => {
             let regions = 0;
-            const page = { timeoutMs: session.settings.timeoutMs, signal: deadline.signal };
-            for await (const _ of parts.pd().regions(of, page)) regions++;
+            const pageOptions = { timeoutMs: session.settings.timeoutMs, signal: deadline.signal };
+            for await (const _ of deps.pd().regions(subrange, pageOptions)) regions++;
             return regions;
           },
         },

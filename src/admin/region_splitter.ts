@@ -43,8 +43,8 @@ export async function waitForScatter(
 ): Promise<void> {
   for (;;) {
     operation.deadline.throwIfExpired("wait for regions to be scattered");
-    const current = await operatorOf(id);
-    if (current?.description !== "scatter-region" || current.status !== "running") return;
+    const operator = await operatorOf(id);
+    if (operator?.description !== "scatter-region" || operator.status !== "running") return;
     const cause = new TikvError("timeout", `Region ${id} is still being moved`);
     await operation.backoffs.wait("regionMiss", cause, { regionId: id });
   }

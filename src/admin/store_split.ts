@@ -33,24 +33,24 @@ export async function splitOnStores(
 ): Promise<RegionId[]> {
   const { meta, regions } = routing;
   const ids: RegionId[] = [];
-  for (let at = 0; at < keys.length; at += PAGE) {
-    let remaining = keys.slice(at, at + PAGE);
-    const child = operation.fork({ deadline: operation.deadline.within(STEP_MS) });
+  for (let offset = 0; offset < keys.length; offset += KEYS_PER_PAGE) {
+    let remaining = keys.slice(offset, offset + KEYS_PER_PAGE);
+    const child = operation.fork({ deadline: operation.deadline.within(STEP_TIMEOUT_MS) });
     for (let round = 0;; round++) {
       const [first, last] = [remaining[0], remaining.at(-1)];
       if (first === undefined || last === undefined) break;
       const range = { start: first, end: keyAfter(last) };
-      const known = await meta.scanRegions(range, 0, { operation: child, deadline: child.deadline });
-      const starts = new KeyMap(known.map(({ start, id }) => [start, id]));
+      const pdRegions = await meta.scanRegions(range, 0, { operation: child, deadline: child.deadline });
+      const idsByStartKey = new KeyMap(pdRegions.map(({ start, id }) => [start, id]));
       for (const key of remaining) {
-        const id = starts.get(key);
+        const id = idsByStartKey.get(key);
         if (id !== undefined) ids.push(id);
         const cached = regions.peek(key);
         if (cached !== undefined && equalBytes(cached.start, key) !== (id !== undefined)) {
           regions.invalidate(cached, "epoch-not-match");
         }
       }
-      remaining = remaining.filter((key) => !starts.has(key));
+      remaining = remaining.filter((key) => !idsByStartKey.has(key));
       if (remaining.length === 0) break;
       if (round > 0) {
         const cause = new TikvError(
@@ -71,7 +71,7 @@ async function sendSplits(
   operation: Operation,
 ): Promise<void> {
   const shard = (items: readonly Uint8Array[], batchOperation: Operation) =>
-    shardItems(items, { regions, operation: batchOperation, keyOf: (key) => key, cut: (all) => [all] });
+    shardItems(items, { regions, operation: batchOperation, keyOf: (key) => key, cut: (group) => [group] });
   await runShards(await shard(keys, operation), async ({ region, items }, batchOperation) => {
     const splitKeys = items.filter((key) => compareBytes(key, region.start) > 0);
     if (splitKeys.length === 0) return undefined;
@@ -84,6 +84,6 @@ async function sendSplits(
   }, { operation, concurrency });
 }
 
-const PAGE = 256;
+const KEYS_PER_PAGE = 256;
 /** client-go's limit for a split (`maxSplitRegionsBackoff`). */
-const STEP_MS = 120_000;
+const STEP_TIMEOUT_MS = 120_000;

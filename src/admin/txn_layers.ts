@@ -77,8 +77,8 @@ export function createTxnLayers(
     observe,
   });
   const safeTs = new SafeTs({ ...stores, background, environment, observe });
-  const locksOf = (to: Routing): LockResolver =>
-    new LockResolver({ routing: to, settings, clock, background, safePoint });
+  const locksOf = (lockRouting: Routing): LockResolver =>
+    new LockResolver({ routing: lockRouting, settings, clock, background, safePoint });
   return {
     session: {
       routing,

@@ -6,7 +6,7 @@ import type { Clock, Environment, Timer } from "../async/time/clock.ts";
 export class AlignedTimers {
   readonly #clock: Clock;
   readonly #phase: number;
-  readonly #due = new Map<number, { readonly timer: Timer; readonly callbacks: Set<() => void> }>();
+  readonly #buckets = new Map<number, { readonly timer: Timer; readonly callbacks: Set<() => void> }>();
 
   constructor({ clock, random }: Environment) {
     this.#clock = clock;
@@ -19,21 +19,21 @@ export class AlignedTimers {
   }
 
   at(time: number, callback: () => void): Timer {
-    const due = this.#due.get(time) ?? {
+    const bucket = this.#buckets.get(time) ?? {
       callbacks: new Set<() => void>(),
       timer: this.#clock.timer(Math.max(0, time - this.#clock.now()), (): void => {
-        this.#due.delete(time);
-        for (const each of due.callbacks) each();
+        this.#buckets.delete(time);
+        for (const dueCallback of bucket.callbacks) dueCallback();
       }),
     };
-    this.#due.set(time, due);
-    due.callbacks.add(callback);
+    this.#buckets.set(time, bucket);
+    bucket.callbacks.add(callback);
     return {
       cancel: () => {
-        due.callbacks.delete(callback);
-        if (due.callbacks.size > 0 || this.#due.get(time) !== due) return;
-        due.timer.cancel();
-        this.#due.delete(time);
+        bucket.callbacks.delete(callback);
+        if (bucket.callbacks.size > 0 || this.#buckets.get(time) !== bucket) return;
+        bucket.timer.cancel();
+        this.#buckets.delete(time);
       },
     };
   }

@@ -12,7 +12,7 @@ export type FeedItem =
 
 export interface BufferOptions {
   /** The reader's start position. */
-  readonly seen: Position;
+  readonly startPosition: Position;
   readonly maxBytes: number;
   readonly createSpillFile: (() => SpillFile) | undefined;
   /** A spilled transaction may be released in parts that fit `maxBytes`. */
@@ -69,8 +69,8 @@ export class ChangeBuffer {
    * timestamp after which changes were dropped.
    */
   shed(resolvedTs: bigint): bigint {
-    const room = this.#options.maxBytes / 2 - this.#readyBytes;
-    const last = this.#readyBytes > 0 && room <= 0 ? undefined : this.#pending.shrinkTo(room);
+    const freeBytes = this.#options.maxBytes / 2 - this.#readyBytes;
+    const last = this.#readyBytes > 0 && freeBytes <= 0 ? undefined : this.#pending.shrinkTo(freeBytes);
     this.#pending.dropAfter(last ?? resolvedTs);
     return last ?? resolvedTs;
   }
@@ -79,7 +79,7 @@ export class ChangeBuffer {
   resolve(ts: bigint): void {
     const isSpilled = this.#spilled?.isEmpty === false;
     if (isSpilled) this.#spilled?.write(this.#pending.takeAll());
-    const txns = this.#queued(this.#pending.takeUpTo(ts, this.#options.seen));
+    const txns = this.#accountAndReverse(this.#pending.takeUpTo(ts, this.#options.startPosition));
     const last = this.#ready.at(-1);
     if (last !== undefined && txns.length === 0 && !isSpilled) last.ts = ts;
     else this.#ready.push({ ts, txns, isSpilled });
@@ -91,7 +91,7 @@ export class ChangeBuffer {
     while (batch.isSpilled && batch.txns.length === 0) {
       const rows = this.#spilled?.takeOldest(batch.ts, { isPartial: this.#options.splitsTransactions }) ?? [];
       if (rows.length === 0) break;
-      batch.txns = this.#queued(transactionsAfter(rows, this.#options.seen));
+      batch.txns = this.#accountAndReverse(transactionsAfter(rows, this.#options.startPosition));
     }
     const txn = batch.txns.pop();
     if (txn === undefined) {
@@ -108,7 +108,7 @@ export class ChangeBuffer {
     this.#spilled?.close();
   }
 
-  #queued(txns: CommittedRows[]): CommittedRows[] {
+  #accountAndReverse(txns: CommittedRows[]): CommittedRows[] {
     for (const { bytes } of txns) this.#readyBytes += bytes;
     return txns.reverse();
   }
@@ -145,23 +145,23 @@ export class PendingChanges {
   /**
    * Removes and returns the transactions up to `ts` in order, omitting those at or before `startPosition`.
    */
-  takeUpTo(ts: bigint, seen: Position): CommittedRows[] {
-    const done: CommittedRows[] = [];
-    for (const commitTs of this.#sorted()) {
+  takeUpTo(ts: bigint, startPosition: Position): CommittedRows[] {
+    const transactions: CommittedRows[] = [];
+    for (const commitTs of this.#sortedCommitTs()) {
       if (commitTs > ts) break;
-      for (const txn of transactionsAfter(this.#remove(commitTs), seen)) done.push(txn);
+      for (const txn of transactionsAfter(this.#remove(commitTs), startPosition)) transactions.push(txn);
     }
-    return done;
+    return transactions;
   }
 
   /** Removes all rows and returns them grouped by ascending commit timestamp. */
   takeAll(): RowChange[][] {
-    return this.#sorted().map((commitTs) => this.#remove(commitTs));
+    return this.#sortedCommitTs().map((commitTs) => this.#remove(commitTs));
   }
 
   /** Drops the newest commits down to `bytes`, but never the oldest. Returns the last commitTs kept. */
   shrinkTo(bytes: number): bigint | undefined {
-    const sorted = this.#sorted();
+    const sorted = this.#sortedCommitTs();
     while (sorted.length > 1 && this.#bytes > bytes) this.#remove(sorted.pop() ?? 0n);
     return sorted.at(-1);
   }
@@ -170,7 +170,7 @@ export class PendingChanges {
     for (const commitTs of [...this.#rows.keys()]) if (commitTs > ts) this.#remove(commitTs);
   }
 
-  #sorted(): bigint[] {
+  #sortedCommitTs(): bigint[] {
     return [...this.#rows.keys()].sort((a, b) => (a < b ? -1 : 1));
   }
 
@@ -183,29 +183,30 @@ export class PendingChanges {
 }
 
 /** The transactions in the rows of one commit timestamp that come after a position, without duplicates. */
-function transactionsAfter(rows: RowChange[], seen: Position): CommittedRows[] {
+function transactionsAfter(rows: RowChange[], startPosition: Position): CommittedRows[] {
   return transactionsOf(rows).filter(({ commitTs, startTs }) =>
-    commitTs > seen.commitTs || (commitTs === seen.commitTs && startTs > seen.startTs)
+    commitTs > startPosition.commitTs ||
+    (commitTs === startPosition.commitTs && startTs > startPosition.startTs)
   );
 }
 
 /** Groups rows by startTs: with async commit and 1PC, several transactions can share a commitTs. */
 function transactionsOf(rows: RowChange[]): CommittedRows[] {
   rows.sort((a, b) => a.startTs === b.startTs ? compareBytes(a.key, b.key) : a.startTs < b.startTs ? -1 : 1);
-  const done: (CommittedRows & { readonly rows: RowChange[]; bytes: number })[] = [];
+  const transactions: (CommittedRows & { readonly rows: RowChange[]; bytes: number })[] = [];
   for (const row of rows) {
     const { startTs, commitTs, source } = row;
-    let txn = done.at(-1);
+    let txn = transactions.at(-1);
     if (txn?.startTs !== startTs) {
       txn = { startTs, commitTs, source, rows: [], bytes: 0 };
-      done.push(txn);
+      transactions.push(txn);
     }
     const last = txn.rows.at(-1);
     if (last !== undefined && compareBytes(last.key, row.key) === 0) continue;
     txn.rows.push(row);
     txn.bytes += memoryOf(row);
   }
-  return done;
+  return transactions;
 }
 
 function memoryOf({ key, value, oldValue }: RowChange): number {

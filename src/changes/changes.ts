@@ -68,27 +68,27 @@ export function createChanges(
 ): Changes {
   checkChangesOptions(options);
   const { dataMode = options.mode, cursor } = options;
-  const resolved = cursor === undefined ? options : { ...options, since: cursor };
+  const effectiveOptions = cursor === undefined ? options : { ...options, since: cursor };
   return new ChangesView(
-    { load: () => load(dataMode), guard, options: resolved },
+    { load: () => load(dataMode), guard, options: effectiveOptions },
     toRange(range),
     ROOT_CODING,
   );
 }
 
-interface ViewParts {
+interface ChangesViewDependencies {
   readonly load: () => Promise<FeedStart>;
   readonly guard: ScopeGuard;
   readonly options: ChangesOptions;
 }
 
 class ChangesView<K extends KeyCodec<unknown>, V extends Codec<unknown>> implements Changes<K, V> {
-  readonly #parts: ViewParts;
+  readonly #deps: ChangesViewDependencies;
   readonly #range: KeyRange;
   readonly #coding: Coding<K, V>;
 
-  constructor(parts: ViewParts, range: KeyRange, coding: Coding<K, V>) {
-    this.#parts = parts;
+  constructor(deps: ChangesViewDependencies, range: KeyRange, coding: Coding<K, V>) {
+    this.#deps = deps;
     this.#range = range;
     this.#coding = coding;
   }
@@ -102,11 +102,11 @@ class ChangesView<K extends KeyCodec<unknown>, V extends Codec<unknown>> impleme
     if (range === undefined) {
       throw new RangeError("The prefix is outside the change feed's range");
     }
-    return new ChangesView(this.#parts, range, coding);
+    return new ChangesView(this.#deps, range, coding);
   }
 
   [Symbol.asyncIterator](): AsyncIterableIterator<ChangeEvent<KeyOut<K>, ValueOut<V>>> {
-    const { load, guard, options } = this.#parts;
+    const { load, guard, options } = this.#deps;
     const coding = this.#coding;
     return new LazyIterator(guard, async (startSignal) => {
       const { startReader } = await load();

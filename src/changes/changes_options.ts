@@ -51,11 +51,11 @@ export interface ChangesOptions {
 }
 
 export function checkChangesOptions(options: ChangesOptions): void {
-  CHANGES.read("the options of the changes", options);
+  CHANGES_OPTIONS_SCHEMA.read("the options of the changes", options);
 }
 
 // No defaults here: they depend on the client, or are applied by the reader, which other features also use.
-const CHANGES = schema.object<ChangesOptions, ChangesOptions>({
+const CHANGES_OPTIONS_SCHEMA = schema.object<ChangesOptions, ChangesOptions>({
   since: schema.asGiven((name, since) => {
     if (typeof since === "bigint") return assertValidTs(name, since);
     if (typeof since === "string") return;

@@ -42,18 +42,18 @@ export class CursorFormat {
       throw new RangeError(`Invalid cursor: ${JSON.stringify(cursor)} is not a change feed cursor`);
     }
     if (!cursor.startsWith(`${this.#scope}-`)) {
-      const isOther = !cursor.startsWith(this.#scope.slice(0, this.#scope.lastIndexOf("-")));
-      const mismatch = isOther ? "cluster" : "key range";
+      const isOtherCluster = !cursor.startsWith(this.#scope.slice(0, this.#scope.lastIndexOf("-")));
+      const mismatch = isOtherCluster ? "cluster" : "key range";
       throw new TikvError(
         "misuse",
         `The cursor belongs to another ${mismatch}: resume where it was created, or pass a timestamp`,
       );
     }
-    return { commitTs: numberOf(match[4]), startTs: numberOf(match[5]) };
+    return { commitTs: parseBase36(match[4]), startTs: parseBase36(match[5]) };
   }
 }
 
-function numberOf(digits: string = "0"): bigint {
+function parseBase36(digits: string = "0"): bigint {
   let number = 0n;
   for (const digit of digits) number = number * 36n + BigInt(Number.parseInt(digit, BASE));
   return number;

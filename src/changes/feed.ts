@@ -44,7 +44,7 @@ import {
   RAW_KEYS,
 } from "./feed_error.ts";
 import { type FeedHub, hubOf } from "./feed_hub.ts";
-import { feedOperation, type FeedParts } from "./feed_parts.ts";
+import { type FeedDependencies, feedOperation } from "./feed_parts.ts";
 import { Frontier, type KeySpan } from "./frontier.ts";
 import type { RowChange } from "./row_matcher.ts";
 
@@ -64,7 +64,7 @@ export interface FeedOptions extends BufferOptions {
 
 /** Merges the subscriptions of some ranges into one stream in commit order. */
 export class ChangeFeed {
-  readonly #parts: FeedParts;
+  readonly #deps: FeedDependencies;
   readonly #options: FeedOptions;
   readonly #hub: FeedHub;
   readonly #frontier: Frontier;
@@ -83,23 +83,25 @@ export class ChangeFeed {
   readonly #scanning = new Set<KeySpan>();
   #wake: (() => void) | undefined;
   #failure: { readonly error: unknown } | undefined;
-  #retry: Timer | undefined;
+  #retryTimer: Timer | undefined;
   #progressTimer: Timer | undefined;
   #isAdvanceQueued = false;
   /** An incremental scan has finished since the GC safe point was last checked. */
   #needsGcCheck = false;
   #isCheckingGc = false;
 
-  constructor(parts: FeedParts, options: FeedOptions) {
-    const { ranges, seen } = options;
-    const { closing } = parts.session;
-    this.#parts = parts;
+  constructor(deps: FeedDependencies, options: FeedOptions) {
+    const { ranges, startPosition } = options;
+    const { closing } = deps.session;
+    this.#deps = deps;
     this.#options = options;
-    this.#hub = hubOf(parts);
+    this.#hub = hubOf(deps);
     this.#buffer = new ChangeBuffer(options);
-    this.#resolvedTs = seen.startTs === MAX_TS ? seen.commitTs : seen.commitTs - 1n;
+    this.#resolvedTs = startPosition.startTs === MAX_TS
+      ? startPosition.commitTs
+      : startPosition.commitTs - 1n;
     this.#frontier = new Frontier(ranges, this.#resolvedTs);
-    this.#requestId = parts.streams.nextRequestId();
+    this.#requestId = deps.streams.nextRequestId();
     this.#stopListening = onAborted(closing, () => this.close(closing.reason));
     this.#scheduleProgressCheck();
     if (closing.aborted) this.close(closing.reason);
@@ -143,7 +145,7 @@ export class ChangeFeed {
     this.#failure = { error: reason };
     this.#ended.abort(reason);
     this.#stopListening();
-    this.#retry?.cancel();
+    this.#retryTimer?.cancel();
     this.#progressTimer?.cancel();
     for (const span of this.#frontier.all()) this.#unsubscribe(span);
     this.#buffer.close();
@@ -151,7 +153,7 @@ export class ChangeFeed {
   }
 
   get #now(): number {
-    return this.#parts.session.settings.environment.clock.now();
+    return this.#deps.session.settings.environment.clock.now();
   }
 
   #notify(): void {
@@ -161,10 +163,10 @@ export class ChangeFeed {
   }
 
   /** Subscribes idle spans, a few at a time: incremental scans dominate memory use in TiKV and the client. */
-  #subscribeAll(now: number = this.#now): void {
+  #subscribeIdleSpans(now: number = this.#now): void {
     if (this.#failure !== undefined) return;
-    this.#retry?.cancel();
-    this.#retry = undefined;
+    this.#retryTimer?.cancel();
+    this.#retryTimer = undefined;
     const limit = this.#buffer.pressure > 1 / 2 ? 1 : MAX_SCANS;
     let nextAt = Infinity;
     for (const span of this.#frontier.all()) {
@@ -173,27 +175,30 @@ export class ChangeFeed {
       else if (this.#scanning.size < limit) void this.#subscribe(span);
     }
     if (nextAt === Infinity) return;
-    this.#retry = this.#hub.timers.at(nextAt, () => this.#subscribeAll(Math.max(nextAt, this.#now)));
+    this.#retryTimer = this.#hub.timers.at(
+      nextAt,
+      () => this.#subscribeIdleSpans(Math.max(nextAt, this.#now)),
+    );
   }
 
   async #subscribe(span: KeySpan): Promise<void> {
     span.state = "locating";
     this.#scanning.add(span);
     try {
-      const { regions } = this.#parts;
+      const { regions } = this.#deps;
       const { signal } = this.#ended;
       const region = regions.peek(span.start) ??
-        await regions.locate(span.start, feedOperation(this.#parts, signal));
+        await regions.locate(span.start, feedOperation(this.#deps, signal));
       span.region = region;
       await this.#hub.assertApiVersion(region, span, signal);
       this.#checkStoreVersion(region);
       if (this.#failure !== undefined) return;
       this.#frontier.fit(span, region);
       // Changes past the horizon would be dropped, so park the span until the buffer drains.
-      const isBeyond = this.#horizon !== undefined && span.ts >= this.#horizon;
-      if (isBeyond || this.#state !== "running") this.#park(span);
+      const isPastHorizon = this.#horizon !== undefined && span.ts >= this.#horizon;
+      if (isPastHorizon || this.#state !== "running") this.#park(span);
       else this.#register(span, region);
-      this.#subscribeAll();
+      this.#subscribeIdleSpans();
     } catch (error) {
       if (this.#failure !== undefined) return;
       if (TikvError.is(error) && error.retry === "never" && error.kind !== "protocol") {
@@ -224,10 +229,10 @@ export class ChangeFeed {
       onScanned: () => {
         this.#scanning.delete(span);
         this.#needsGcCheck = true;
-        this.#subscribeAll();
+        this.#subscribeIdleSpans();
       },
       onResolved: (resolvedTs) => {
-        const ts = this.#parts.keys.mode === "raw" ? resolvedTs - RAW_LAG : resolvedTs;
+        const ts = this.#deps.keys.mode === "raw" ? resolvedTs - RAW_LAG : resolvedTs;
         if (ts <= span.ts) return;
         span.ts = ts;
         span.advancedAt = this.#now;
@@ -260,7 +265,7 @@ export class ChangeFeed {
   #onFailure(span: KeySpan, region: Region, failure: FeedFailure): void {
     if (this.#failure !== undefined) return;
     if (failure.kind === "fatal") return this.close(failure.error);
-    const { regions } = this.#parts;
+    const { regions } = this.#deps;
     if (failure.kind === "stale-region") regions.invalidate(region, "epoch-not-match");
     if (failure.kind === "not-leader") {
       const index = failure.leader === undefined ? -1 : region.indexOfPeer(failure.leader);
@@ -282,7 +287,7 @@ export class ChangeFeed {
     span.lastError = cause;
     span.failures++;
     span.notBefore = this.#hub.timers.next(stepMs, Math.max(stepMs, minWaitMs));
-    this.#subscribeAll();
+    this.#subscribeIdleSpans();
   }
 
   #park(span: KeySpan): void {
@@ -322,7 +327,7 @@ export class ChangeFeed {
     this.#isCheckingGc = true;
     this.#needsGcCheck = false;
     try {
-      const safePoint = await this.#options.safePoint(feedOperation(this.#parts, this.#ended.signal));
+      const safePoint = await this.#options.safePoint(feedOperation(this.#deps, this.#ended.signal));
       if (this.#failure !== undefined) return;
       if (safePoint > this.#resolvedTs) {
         return this.close(historyLostError(this.#resolvedTs as Timestamp, { safePoint }));
@@ -374,7 +379,7 @@ export class ChangeFeed {
     this.#horizon = horizon;
     for (const span of this.#frontier.all()) this.#parkAtHorizon(span);
     // Parking may have freed scan slots for lagging spans.
-    this.#subscribeAll();
+    this.#subscribeIdleSpans();
     this.#scheduleAdvance();
   }
 
@@ -385,10 +390,10 @@ export class ChangeFeed {
   }
 
   #resumeIfDrained(): void {
-    const isReached = this.#horizon !== undefined && this.#resolvedTs >= this.#horizon;
+    const isHorizonReached = this.#horizon !== undefined && this.#resolvedTs >= this.#horizon;
     const hasRoom = this.#state === "paused"
       ? !this.#buffer.hasReady
-      : isReached && this.#buffer.pressure <= 1 / 4;
+      : isHorizonReached && this.#buffer.pressure <= 1 / 4;
     if (hasRoom && !this.isAbandoned) this.#resume();
   }
 
@@ -404,7 +409,7 @@ export class ChangeFeed {
       if (span.state === "parked") span.state = "idle";
       span.advancedAt = this.#now;
     }
-    this.#subscribeAll();
+    this.#subscribeIdleSpans();
   }
 
   #scheduleProgressCheck(): void {
@@ -418,42 +423,44 @@ export class ChangeFeed {
 
   #checkProgress(): void {
     const now = this.#now;
-    const stuck = this.#frontier.all().filter(({ state, advancedAt }) =>
-      state !== "parked" && now - advancedAt >= STUCK_MS
+    const blockedSpans = this.#frontier.all().filter(({ state, advancedAt }) =>
+      state !== "parked" && now - advancedAt >= RESOLVE_LOCKS_AFTER_MS
     );
     // TiKV does not resolve the locks of crashed clients, and they block the resolved timestamp.
-    for (const { subscription } of stuck) subscription?.unblock();
+    for (const { subscription } of blockedSpans) subscription?.resolveBlockingLocks();
     const { minTs } = this.#frontier;
-    const stalled = stuck.filter(({ ts, advancedAt }) => ts === minTs && now - advancedAt >= STALLED_MS);
-    reportStall(this.#parts, stalled);
+    const stalled = blockedSpans.filter(({ ts, advancedAt }) =>
+      ts === minTs && now - advancedAt >= STALL_WARNING_MS
+    );
+    reportStall(this.#deps, stalled);
     this.#isPollDue = this.isAbandoned || stalled.length > 0;
     if (this.#isPollDue) this.#notify();
   }
 }
 
 /** Warns about a stalled feed, choosing the slowest span with the most specific cause. */
-function reportStall(parts: FeedParts, slowest: readonly KeySpan[]): void {
+function reportStall(deps: FeedDependencies, slowest: readonly KeySpan[]): void {
   const span = slowest.find(({ lastError }) => lastError !== undefined) ??
-    slowest.find(({ subscription }) => subscription?.diagnose().isGuess === false) ?? slowest[0];
+    slowest.find(({ subscription }) => subscription?.diagnose().isTentative === false) ?? slowest[0];
   if (span === undefined) return;
   const { region, subscription, lastError, advancedAt, ts } = span;
-  const { clock } = parts.session.settings.environment;
+  const { clock } = deps.session.settings.environment;
   const lagMs = Math.max(clock.now() - advancedAt, clock.wallNow() - physicalMsOf(ts as Timestamp));
-  const where = region === undefined
+  const location = region === undefined
     ? "a region lookup"
     : `region ${region.id} on store ${region.leader.storeId}`;
   const causes = [subscription?.diagnose().cause ?? "not subscribed"];
   if (lastError !== undefined) causes.push(`last error: ${lastError}`);
-  const hasRawKeys = parts.keys.apiVersion !== "v2" && region !== undefined &&
+  const hasRawKeys = deps.keys.apiVersion !== "v2" && region !== undefined &&
     intersect(region, RAW_KEYS) !== undefined;
   if (hasRawKeys && lastError === "RegionNotFound") {
     causes.push(
       'writes to keys that start with "r" interrupt this region\'s feed: isolate them with pd.splitRegions(["r", "s"])',
     );
   }
-  hubOf(parts).warn(
-    where,
-    `Change feed stalled at ${where} (lag ${Math.round(lagMs / 1_000)} s): ${causes.join("; ")}`,
+  hubOf(deps).warn(
+    location,
+    `Change feed stalled at ${location} (lag ${Math.round(lagMs / 1_000)} s): ${causes.join("; ")}`,
   );
 }
 
@@ -466,6 +473,6 @@ const MIN_BACKOFF_MS = 50;
 const MAX_BACKOFF_MS = 2_000;
 const PROGRESS_CHECK_MS = 1_000;
 /** TiCDC's delay before it resolves locks (`subscription_client.go`). */
-const STUCK_MS = 4_000;
-const STALLED_MS = 10_000;
+const RESOLVE_LOCKS_AFTER_MS = 4_000;
+const STALL_WARNING_MS = 10_000;
 const MAX_TIMEOUT_DOUBLINGS = 6;

@@ -8,9 +8,9 @@ import * as COMMANDS from "../rpc/commands/descriptors.ts";
 import { keyErrorOf } from "../txn/locks/key_error.ts";
 import { memoryDefault } from "../async/runtime.ts";
 import { AlignedTimers } from "./aligned_timers.ts";
-import { feedOperation, type FeedParts } from "./feed_parts.ts";
+import { type FeedDependencies, feedOperation } from "./feed_parts.ts";
 import { RegionFeed, type RegionSubscription, type Subscriber } from "./region_feed.ts";
-import type { MatchBudget } from "./row_matcher.ts";
+import type { MemoryQuota } from "./row_matcher.ts";
 
 /** Why a watch reads a snapshot: to start, after a commit, or during a stall. */
 export type SnapshotReason = "first" | "prompt" | "poll";
@@ -27,28 +27,28 @@ export class FeedHub {
     prompt: new Semaphore(MAX_READS),
     poll: new Semaphore(MAX_READS),
   };
-  readonly #parts: FeedParts;
+  readonly #deps: FeedDependencies;
   readonly #regions = new Map<string, RegionFeed>();
   readonly #lockScans = new Semaphore(MAX_LOCK_SCANS);
-  readonly #budget: MatchBudget = { freeBytes: MATCH_BYTES };
+  readonly #memoryQuota: MemoryQuota = { freeBytes: MATCHER_QUOTA_BYTES };
   readonly #apiChecks = new SingleFlight<bigint, void>();
   /** The time of the last warning per topic, oldest first. */
   readonly #warnedAt = new Map<string, number>();
   #isApiChecked: boolean;
 
-  constructor(parts: FeedParts) {
-    this.#parts = parts;
-    this.timers = new AlignedTimers(parts.session.settings.environment);
-    this.#isApiChecked = parts.keys.mode === "raw";
+  constructor(deps: FeedDependencies) {
+    this.#deps = deps;
+    this.timers = new AlignedTimers(deps.session.settings.environment);
+    this.#isApiChecked = deps.keys.mode === "raw";
   }
 
   subscribe(region: Region, subscriber: Subscriber): RegionSubscription {
     const id = `${region.id}/${region.version}/${region.leader.store.address}`;
-    const feed = this.#regions.get(id) ?? new RegionFeed(this.#parts, {
+    const feed = this.#regions.get(id) ?? new RegionFeed(this.#deps, {
       region,
       timers: this.timers,
       lockScans: this.#lockScans,
-      budget: this.#budget,
+      memoryQuota: this.#memoryQuota,
       onEnd: () => this.#regions.delete(id),
     });
     this.#regions.set(id, feed);
@@ -65,16 +65,16 @@ export class FeedHub {
     signal: AbortSignal,
   ): Promise<void> {
     if (this.#isApiChecked) return;
-    const { routing, settings: { revealKeys } } = this.#parts.session;
+    const { routing, settings: { revealKeys } } = this.#deps.session;
     await this.#apiChecks.run(region.id, {
-      deadline: feedOperation(this.#parts, signal).deadline,
+      deadline: feedOperation(this.#deps, signal).deadline,
       what: "check the API version",
-      run: async (abandoned) => {
+      run: async (flightSignal) => {
         const key = start.length === 0 ? FIRST_KEY : start;
         const request = routing.sender.request(COMMANDS.KvGet, { key, version: ts });
         const { error } = await sendToKey(routing, key, {
           request,
-          operation: feedOperation(this.#parts, abandoned),
+          operation: feedOperation(this.#deps, flightSignal),
         });
         if (error !== undefined && error.locked === undefined) {
           throw keyErrorOf(error, { method: "KvGet", revealKeys });
@@ -86,11 +86,11 @@ export class FeedHub {
 
   /** Emits a warning, unless one with the same topic was emitted in the last minute. */
   warn(topic: string, message: string, cause?: unknown): void {
-    const { environment, observe } = this.#parts.session.settings;
+    const { environment, observe } = this.#deps.session.settings;
     const now = environment.clock.now();
-    for (const [other, at] of this.#warnedAt) {
-      if (now - at < WARN_AGAIN_MS) break;
-      this.#warnedAt.delete(other);
+    for (const [oldTopic, warnedAt] of this.#warnedAt) {
+      if (now - warnedAt < WARNING_INTERVAL_MS) break;
+      this.#warnedAt.delete(oldTopic);
     }
     if (this.#warnedAt.has(topic)) return;
     this.#warnedAt.set(topic, now);
@@ -99,17 +99,17 @@ export class FeedHub {
 }
 
 /** The hub of a client's data mode, created on first use. */
-export function hubOf(parts: FeedParts): FeedHub {
-  const hub = HUBS.get(parts.regions) ?? new FeedHub(parts);
-  HUBS.set(parts.regions, hub);
+export function hubOf(deps: FeedDependencies): FeedHub {
+  const hub = HUBS.get(deps.regions) ?? new FeedHub(deps);
+  HUBS.set(deps.regions, hub);
   return hub;
 }
 
 /** There is one region cache per client and data mode. */
-const HUBS = new WeakMap<FeedParts["regions"], FeedHub>();
+const HUBS = new WeakMap<FeedDependencies["regions"], FeedHub>();
 const FIRST_KEY = new Uint8Array(1);
 const MAX_READS = 128;
 const MAX_LOCK_SCANS = 8;
 /** The memory for uncommitted prewrites. A transaction that exceeds it is rescanned after its commit. */
-const MATCH_BYTES = memoryDefault({ usual: 32, inWorkers: 8 });
-const WARN_AGAIN_MS = 60_000;
+const MATCHER_QUOTA_BYTES = memoryDefault({ usual: 32, inWorkers: 8 });
+const WARNING_INTERVAL_MS = 60_000;

@@ -10,7 +10,7 @@ import type { TxnSession } from "../txn/session.ts";
 import type { FeedStreams } from "./feed_streams.ts";
 
 /** The client components that change feeds use. */
-export interface FeedParts {
+export interface FeedDependencies {
   readonly session: TxnSession;
   readonly streams: FeedStreams;
   readonly regions: Pick<RegionCache, "peek" | "locate" | "invalidate" | "updateLeader">;
@@ -20,10 +20,10 @@ export interface FeedParts {
 }
 
 /** An operation for one background step of a feed. */
-export function feedOperation({ session }: FeedParts, signal: AbortSignal): Operation {
+export function feedOperation({ session }: FeedDependencies, signal: AbortSignal): Operation {
   const { environment, observe: observer } = session.settings;
-  const deadline = Deadline.after(environment.clock, STEP_MS, signal);
+  const deadline = Deadline.after(environment.clock, STEP_TIMEOUT_MS, signal);
   return new Operation("changes", { deadline, environment, observer });
 }
 
-const STEP_MS = 20_000;
+const STEP_TIMEOUT_MS = 20_000;

@@ -63,10 +63,10 @@ export class FeedStreams {
     const { address } = request;
     let stream = this.#streams.get(address);
     if (stream === undefined) {
-      const opened: FeedStream = new FeedStream(this.#options, address, () => {
-        if (this.#streams.get(address) === opened) this.#streams.delete(address);
+      const newStream: FeedStream = new FeedStream(this.#options, address, () => {
+        if (this.#streams.get(address) === newStream) this.#streams.delete(address);
       });
-      stream = opened;
+      stream = newStream;
       this.#streams.set(address, stream);
     }
     // TiKV rejects a duplicate request ID for a region, including while its deregistration is pending.
@@ -88,7 +88,7 @@ class FeedStream {
   readonly #onEnd: () => void;
   /** Keyed by request ID and region ID. */
   readonly #registrations = new Map<string, StreamRegistration>();
-  #idle: Timer | undefined;
+  #idleTimer: Timer | undefined;
 
   constructor(options: FeedStreamsOptions, address: string, onEnd: () => void) {
     const { transport, clock, lane, closing } = options;
@@ -113,8 +113,8 @@ class FeedStream {
     const { regionId, version, confVer, range, checkpointTs, isRaw } = request;
     const registration: StreamRegistration = { requestId, regionId, listener };
     this.#registrations.set(idOf(requestId, regionId), registration);
-    this.#idle?.cancel();
-    this.#idle = undefined;
+    this.#idleTimer?.cancel();
+    this.#idleTimer = undefined;
     this.#send({
       requestId,
       regionId,
@@ -164,11 +164,11 @@ class FeedStream {
   }
 
   #onClose(status: WireStatus): void {
-    this.#idle?.cancel();
+    this.#idleTimer?.cancel();
     this.#onEnd();
-    const lost = [...this.#registrations.values()];
+    const registrations = [...this.#registrations.values()];
     this.#registrations.clear();
-    for (const registration of lost) {
+    for (const registration of registrations) {
       const { listener } = registration;
       registration.listener = undefined;
       listener?.onLost(status);
@@ -183,7 +183,7 @@ class FeedStream {
   /** Closes an idle stream after a delay, because regions often resubscribe after an error. */
   #endIfIdle(): void {
     for (const { listener } of this.#registrations.values()) if (listener !== undefined) return;
-    this.#idle ??= this.#options.clock.timer(IDLE_MS, () => {
+    this.#idleTimer ??= this.#options.clock.timer(IDLE_MS, () => {
       this.#onEnd();
       this.#wire.cancel(undefined);
     }, { background: true });

@@ -45,21 +45,21 @@ export class KeySpan {
 
 /** The sorted, disjoint spans that cover a feed's ranges, like TiCDC's span frontier. */
 export class Frontier {
-  readonly #all: KeySpan[];
+  readonly #spans: KeySpan[];
 
   /** @param ranges sorted and disjoint */
   constructor(ranges: readonly KeyRange[], ts: bigint) {
-    this.#all = ranges.map((range) => new KeySpan(range, ts));
+    this.#spans = ranges.map((range) => new KeySpan(range, ts));
   }
 
   all(): readonly KeySpan[] {
-    return this.#all;
+    return this.#spans;
   }
 
   /** The resolved timestamp of the whole feed. */
   get minTs(): bigint {
-    let min = this.#all[0]?.ts ?? 0n;
-    for (const { ts } of this.#all) if (ts < min) min = ts;
+    let min = this.#spans[0]?.ts ?? 0n;
+    for (const { ts } of this.#spans) if (ts < min) min = ts;
     return min;
   }
 
@@ -68,28 +68,28 @@ export class Frontier {
    * within the region, keeping the smaller timestamp.
    */
   fit(span: KeySpan, region: KeyRange): void {
-    const index = this.#all.indexOf(span);
-    this.#cutAt(index, region.end);
+    const index = this.#spans.indexOf(span);
+    this.#splitAt(index, region.end);
     for (;;) {
-      const next = this.#all[index + 1];
-      const isNext = next !== undefined && next.state === "idle" && equalBytes(span.end, next.start);
-      if (!isNext || span.end.length === 0 || compareEnds(span.end, region.end) >= 0) return;
-      this.#cutAt(index + 1, region.end);
+      const next = this.#spans[index + 1];
+      const isMergeable = next !== undefined && next.state === "idle" && equalBytes(span.end, next.start);
+      if (!isMergeable || span.end.length === 0 || compareEnds(span.end, region.end) >= 0) return;
+      this.#splitAt(index + 1, region.end);
       span.end = next.end;
       if (next.ts < span.ts) span.ts = next.ts;
-      this.#all.splice(index + 1, 1);
+      this.#spans.splice(index + 1, 1);
     }
   }
 
-  #cutAt(index: number, key: Uint8Array): void {
-    const span = this.#all[index];
+  #splitAt(index: number, key: Uint8Array): void {
+    const span = this.#spans[index];
     if (span === undefined || key.length === 0 || compareBytes(key, span.start) <= 0) return;
     if (compareEnds(key, span.end) >= 0) return;
-    const rest = new KeySpan({ start: key, end: span.end }, span.ts);
-    rest.failures = span.failures;
-    rest.timeouts = span.timeouts;
-    rest.advancedAt = span.advancedAt;
+    const rightSpan = new KeySpan({ start: key, end: span.end }, span.ts);
+    rightSpan.failures = span.failures;
+    rightSpan.timeouts = span.timeouts;
+    rightSpan.advancedAt = span.advancedAt;
     span.end = key;
-    this.#all.splice(index + 1, 0, rest);
+    this.#spans.splice(index + 1, 0, rightSpan);
   }
 }

@@ -21,7 +21,7 @@ export class LazyIterator<S, T> implements AsyncIterableIterator<T> {
   readonly #map: (item: S) => T;
   #source: Promise<ItemSource<S>> | undefined;
   /** The previous `next()` call. Never rejects. */
-  #last: Promise<unknown> = Promise.resolve();
+  #previousCall: Promise<unknown> = Promise.resolve();
   #isDone = false;
 
   /** @param open opens the source; its signal aborts when the iterator is closed */
@@ -39,8 +39,8 @@ export class LazyIterator<S, T> implements AsyncIterableIterator<T> {
   async next(): Promise<IteratorResult<T>> {
     // Checked outside `#next()`, where an error would also end the iteration for the request that owns it.
     this.#guard.assertInScope();
-    const next = this.#last.then(() => this.#next());
-    this.#last = next.catch(() => {});
+    const next = this.#previousCall.then(() => this.#next());
+    this.#previousCall = next.catch(() => {});
     return await next;
   }
 

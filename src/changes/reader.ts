@@ -15,18 +15,18 @@ import { CursorFormat, type Position } from "./cursor.ts";
 import { ChangeFeed } from "./feed.ts";
 import { historyLostError, RAW_KEYS } from "./feed_error.ts";
 import { hubOf, type SnapshotReason } from "./feed_hub.ts";
-import type { FeedParts } from "./feed_parts.ts";
+import type { FeedDependencies } from "./feed_parts.ts";
 import type { ItemSource } from "./lazy_iterator.ts";
 import type { RowChange } from "./row_matcher.ts";
 import { SpillFile } from "./spilled_changes.ts";
 
 export interface ChangesContext {
-  readonly feed: FeedParts;
+  readonly feed: FeedDependencies;
   readonly clusterId: bigint;
   readonly defaults: CallOptions;
   readonly safePoint: SafePointQuery;
   /** Acquires a GC barrier. The client's default signal does not cancel it. */
-  readonly hold: (options: HoldHistoryOptions) => Promise<HeldHistory>;
+  readonly acquireBarrier: (options: HoldHistoryOptions) => Promise<HeldHistory>;
 }
 
 /** An event whose keys have no keyspace prefix, before codecs are applied. */
@@ -58,7 +58,7 @@ export interface ReaderOptions extends ChangesOptions {
   readonly hasOwnBarrier?: boolean | undefined;
 }
 
-type FeedHistory = Pick<HeldHistory, "ts" | "signal" | "advance" | typeof Symbol.asyncDispose>;
+type FeedBarrier = Pick<HeldHistory, "ts" | "signal" | "advance" | typeof Symbol.asyncDispose>;
 
 /** The entry point of the lazily loaded change feed code. */
 export interface FeedStart {
@@ -84,7 +84,7 @@ async function startReader(
     readonly startSignal: AbortSignal;
   },
 ): Promise<ChangeReader> {
-  const { feed, clusterId, defaults, hold } = context;
+  const { feed, clusterId, defaults, acquireBarrier } = context;
   const { since, historyTtlMs: ttlMs = HISTORY_TTL_MS } = options;
   const signal = anySignal(defaults.signal, options.signal);
   if (signal?.aborted) throw signal.reason;
@@ -100,34 +100,39 @@ async function startReader(
     : { commitTs: checkpointBefore(feed, since), startTs: MAX_TS };
   const ts = position === undefined ? undefined : checkpointOf(position) as Timestamp;
   const { background, settings: { environment } } = feed.session;
-  const holding = options.hasOwnBarrier && ts !== undefined ? noBarrier(ts) : hold({ ts, ttlMs });
+  const pendingBarrier = options.hasOwnBarrier && ts !== undefined
+    ? noBarrier(ts)
+    : acquireBarrier({ ts, ttlMs });
   const startAbort = anySignal(signal, startSignal);
-  let held: FeedHistory;
+  let gcBarrier: FeedBarrier;
   try {
-    held = await new Deadline(environment.clock, Infinity, startAbort).race(holding, "hold history");
+    gcBarrier = await new Deadline(environment.clock, Infinity, startAbort).race(
+      pendingBarrier,
+      "hold history",
+    );
   } catch (error) {
     if (startAbort?.aborted) {
       // The request may still reach PD, so release the GC barrier once it is acquired.
-      const drop = async (late: FeedHistory): Promise<void> => await late[Symbol.asyncDispose]();
-      background.start("release the history of changes", () => holding.then(drop, () => {}));
+      const drop = async (barrier: FeedBarrier): Promise<void> => await barrier[Symbol.asyncDispose]();
+      background.start("release the history of changes", () => pendingBarrier.then(drop, () => {}));
     }
     throw toReaderError(error);
   }
   return new ChangeReader({
     context,
-    held,
+    gcBarrier,
     format,
     signal,
     options,
     ranges,
-    seen: position ?? { commitTs: checkpointBefore(feed, held.ts), startTs: MAX_TS },
+    startPosition: position ?? { commitTs: checkpointBefore(feed, gcBarrier.ts), startTs: MAX_TS },
   });
 }
 
 /** One iteration over a change feed. It keeps a GC barrier at its position. */
 export class ChangeReader implements ItemSource<ReaderEvent> {
   readonly #feed: ChangeFeed;
-  readonly #history: FeedHistory;
+  readonly #gcBarrier: FeedBarrier;
   readonly #context: ChangesContext;
   readonly #format: CursorFormat;
   readonly #exceptSource: bigint | undefined;
@@ -139,27 +144,28 @@ export class ChangeReader implements ItemSource<ReaderEvent> {
   #position: Position;
   #released: Promise<void> | undefined;
 
-  constructor({ context, held, format, signal, options, ranges, seen }: {
+  constructor({ context, gcBarrier, format, signal, options, ranges, startPosition }: {
     readonly context: ChangesContext;
-    readonly held: FeedHistory;
+    readonly gcBarrier: FeedBarrier;
     readonly format: CursorFormat;
     readonly signal: AbortSignal | undefined;
     readonly options: ReaderOptions;
     readonly ranges: readonly KeyRange[];
-    readonly seen: Position;
+    readonly startPosition: Position;
   }) {
-    const { exceptSource, maxBufferedBytes: maxBytes = BUFFERED_BYTES, canPoll = false, onCommit } = options;
+    const { exceptSource, maxBufferedBytes: maxBytes = DEFAULT_BUFFER_BYTES, canPoll = false, onCommit } =
+      options;
     this.#context = context;
     this.#format = format;
     this.#exceptSource = exceptSource === undefined ? undefined : BigInt(exceptSource);
     this.#signal = signal;
-    this.#position = seen;
-    this.startTs = held.ts;
+    this.#position = startPosition;
+    this.startTs = gcBarrier.ts;
     const { safePoint } = context;
     const createSpillFile = spillFilesOf(context.feed, options);
     this.#feed = new ChangeFeed(context.feed, {
       ranges,
-      seen,
+      startPosition,
       maxBytes,
       createSpillFile,
       splitsTransactions: options.splitsTransactions === true,
@@ -167,9 +173,9 @@ export class ChangeReader implements ItemSource<ReaderEvent> {
       onCommit: onCommit && ((row) => onCommit({ ...row, key: context.feed.keys.decodeKey(row.key) })),
       safePoint,
     });
-    this.#history = held;
-    held.signal.addEventListener("abort", this.#onLost);
-    if (held.signal.aborted) this.#onLost();
+    this.#gcBarrier = gcBarrier;
+    gcBarrier.signal.addEventListener("abort", this.#onBarrierLost);
+    if (gcBarrier.signal.aborted) this.#onBarrierLost();
     this.#stopListening = signal && onAborted(signal, this.#onAbort);
     if (signal?.aborted) this.#onAbort();
   }
@@ -189,7 +195,7 @@ export class ChangeReader implements ItemSource<ReaderEvent> {
   /** The next event, or undefined once a second while the feed is stalled. */
   async nextOrStall(): Promise<ReaderEvent | undefined> {
     // Requesting the next event acknowledges the previous one.
-    this.#history.advance(checkpointOf(this.#position) as Timestamp);
+    this.#gcBarrier.advance(checkpointOf(this.#position) as Timestamp);
     for (;;) {
       const item = await this.#feed.next();
       if (item === undefined) {
@@ -249,29 +255,29 @@ export class ChangeReader implements ItemSource<ReaderEvent> {
     const released = this.#release();
     if (this.#signal?.aborted) return;
     // Wait briefly, so that GC is unblocked on return, but do not hang if PD is unavailable.
-    const deadline = Deadline.after(environment.clock, RELEASE_MS);
+    const deadline = Deadline.after(environment.clock, RELEASE_TIMEOUT_MS);
     await deadline.race(released, "release the history of changes").catch(() => {});
   }
 
   #release(): Promise<void> {
     if (this.#released !== undefined) return this.#released;
-    this.#history.signal.removeEventListener("abort", this.#onLost);
-    const released = this.#released = Promise.resolve(this.#history[Symbol.asyncDispose]());
+    this.#gcBarrier.signal.removeEventListener("abort", this.#onBarrierLost);
+    const released = this.#released = Promise.resolve(this.#gcBarrier[Symbol.asyncDispose]());
     this.#context.feed.session.background.start("release the history of changes", () => released);
     return released;
   }
 
-  readonly #onLost = (): void => this.#feed.close(toReaderError(this.#history.signal.reason));
+  readonly #onBarrierLost = (): void => this.#feed.close(toReaderError(this.#gcBarrier.signal.reason));
   readonly #onAbort = (): void => this.#feed.close(this.#signal?.reason);
 }
 
-function noBarrier(ts: Timestamp): Promise<FeedHistory> {
+function noBarrier(ts: Timestamp): Promise<FeedBarrier> {
   const { signal } = new AbortController();
   return Promise.resolve({ ts, signal, advance: () => {}, [Symbol.asyncDispose]: () => Promise.resolve() });
 }
 
 function spillFilesOf(
-  { session }: FeedParts,
+  { session }: FeedDependencies,
   { spillDirectory }: ChangesOptions,
 ): (() => SpillFile) | undefined {
   if (spillDirectory === undefined) return undefined;
@@ -285,7 +291,7 @@ function toReaderError(error: unknown): unknown {
 }
 
 /** Returns the checkpoint that covers all writes made after `ts`. */
-function checkpointBefore({ keys }: FeedParts, ts: bigint): bigint {
+function checkpointBefore({ keys }: FeedDependencies, ts: bigint): bigint {
   return keys.mode === "raw" ? ts - RAW_TIMESTAMP_AGE : ts;
 }
 
@@ -295,7 +301,10 @@ function checkpointOf({ commitTs, startTs }: Position): bigint {
 }
 
 /** Rejects feeds that would lose changes or crash TiKV. */
-function assertSupported({ session: { settings }, keys }: FeedParts, ranges: readonly KeyRange[]): void {
+function assertSupported(
+  { session: { settings }, keys }: FeedDependencies,
+  ranges: readonly KeyRange[],
+): void {
   if (keys.apiVersion === "v2") return;
   if (keys.mode === "raw") {
     const message = `Raw change feeds need API version 2: raw data has no timestamps in "${keys.apiVersion}"`;
@@ -324,5 +333,5 @@ const HISTORY_TTL_MS = 300_000;
  */
 const RAW_TIMESTAMP_AGE = timestampOf(10_000);
 /** How long `close()` waits for PD. */
-const RELEASE_MS = 1_000;
-const BUFFERED_BYTES = memoryDefault({ usual: 64, inWorkers: 16 });
+const RELEASE_TIMEOUT_MS = 1_000;
+const DEFAULT_BUFFER_BYTES = memoryDefault({ usual: 64, inWorkers: 16 });

@@ -15,15 +15,15 @@ import type { CachedStore } from "../region/cache/store.ts";
 import { MAX_TS, timestampOf } from "../types.ts";
 import type { AlignedTimers } from "./aligned_timers.ts";
 import { failureOf, failureOfStatus, type FeedFailure, messageOf, RAW_KEYS } from "./feed_error.ts";
-import { feedOperation, type FeedParts } from "./feed_parts.ts";
+import { type FeedDependencies, feedOperation } from "./feed_parts.ts";
 import { RangeIndex } from "./range_index.ts";
-import { type MatchBudget, type RowChange, RowMatcher } from "./row_matcher.ts";
+import { type MemoryQuota, type RowChange, RowMatcher } from "./row_matcher.ts";
 import { Op } from "../../gen/kvrpcpb_pb.ts";
 import type { Operation } from "../async/operation/operation.ts";
 import { KeyMap } from "../bytes/key_map.ts";
 import { sendToKey } from "../plan/dispatch.ts";
 import * as COMMANDS from "../rpc/commands/descriptors.ts";
-import { scanWholeKeys } from "../txn/locks/lock_scan.ts";
+import { scanLocksUntruncated } from "../txn/locks/lock_scan.ts";
 import { keyErrorOf } from "../txn/locks/key_error.ts";
 
 /**
@@ -49,16 +49,16 @@ export interface Subscriber {
 export interface RegionSubscription {
   cancel(): void;
   /** Clears locks that block the resolved timestamp, in the background. Rate-limited per region. */
-  unblock(): void;
-  /** Why the subscriber does not advance. `isGuess` if the cause may also lie in another region. */
-  diagnose(): { readonly cause: string; readonly isGuess: boolean };
+  resolveBlockingLocks(): void;
+  /** Why the subscriber does not advance. `isTentative` if the cause may also lie in another region. */
+  diagnose(): { readonly cause: string; readonly isTentative: boolean };
 }
 
 export interface RegionFeedOptions {
   readonly region: Region;
   readonly timers: AlignedTimers;
   readonly lockScans: Semaphore;
-  readonly budget: MatchBudget;
+  readonly memoryQuota: MemoryQuota;
   /** Called when the last subscriber has left or failed. */
   readonly onEnd: () => void;
 }
@@ -79,7 +79,7 @@ interface Registration {
 
 /** Distributes the changes of one region epoch on one store. */
 export class RegionFeed {
-  readonly #parts: FeedParts;
+  readonly #deps: FeedDependencies;
   readonly #options: RegionFeedOptions;
   readonly #store: CachedStore;
   readonly #members = new Set<Member>();
@@ -102,14 +102,14 @@ export class RegionFeed {
   /** The result of the last lock scan; cleared when the resolved timestamp advances. */
   #blocker: string | undefined;
 
-  constructor(parts: FeedParts, options: RegionFeedOptions) {
-    this.#parts = parts;
+  constructor(deps: FeedDependencies, options: RegionFeedOptions) {
+    this.#deps = deps;
     this.#options = options;
     this.#store = options.region.leader.store;
   }
 
   subscribe(subscriber: Subscriber): RegionSubscription {
-    const { start, end } = this.#parts.keys.encodeRange(subscriber.range);
+    const { start, end } = this.#deps.keys.encodeRange(subscriber.range);
     const member: Member = { start, end, subscriber, isScanned: false };
     this.#members.add(member);
     this.#index.add(member);
@@ -118,13 +118,13 @@ export class RegionFeed {
     this.#startBackfills();
     return {
       cancel: () => this.#remove([member]),
-      unblock: () => void this.#unblock(),
+      resolveBlockingLocks: () => void this.#resolveBlockingLocks(),
       diagnose: () => this.#diagnose(member),
     };
   }
 
   get #now(): number {
-    return this.#parts.session.settings.environment.clock.now();
+    return this.#deps.session.settings.environment.clock.now();
   }
 
   #start(member: Member): void {
@@ -133,9 +133,9 @@ export class RegionFeed {
     if (covers(subscriber.range, region)) this.#initialMember = member;
     const request = member === this.#initialMember
       ? subscriber
-      : { range: region, checkpointTs: NO_HISTORY, timeoutScale: subscriber.timeoutScale };
+      : { range: region, checkpointTs: LOCKS_ONLY_CHECKPOINT, timeoutScale: subscriber.timeoutScale };
     this.#live = this.#register(this.#members, request);
-    this.#checkLater();
+    this.#scheduleTimeoutCheck();
   }
 
   /** If more subscribers are waiting than there are slots, those with similar checkpoints share a scan. */
@@ -163,7 +163,7 @@ export class RegionFeed {
     members: Set<Member>,
     request: Pick<Subscriber, "range" | "checkpointTs" | "timeoutScale"> & { readonly requestId?: bigint },
   ): Registration {
-    const { streams, keys, stores, session } = this.#parts;
+    const { streams, keys, stores, session } = this.#deps;
     const { range, checkpointTs, timeoutScale, requestId = streams.nextRequestId() } = request;
     const { id: regionId, version, confVer } = this.#options.region;
     const { address } = this.#store;
@@ -173,7 +173,7 @@ export class RegionFeed {
     const matcher = new RowMatcher(
       isLive ? 0n : checkpointTs,
       (change) => changes.push(change),
-      this.#options.budget,
+      this.#options.memoryQuota,
     );
     const deregister = streams.open(requestId, {
       address,
@@ -208,7 +208,7 @@ export class RegionFeed {
       onError: (error) => this.#fail(members, failureOf(error)),
       onLost: (status) => {
         // Trigger a health check of the store, so that its regions are reloaded if it is down.
-        stores.onSendFailure(this.#store, feedOperation(this.#parts, session.closing).deadline).catch(
+        stores.onSendFailure(this.#store, feedOperation(this.#deps, session.closing).deadline).catch(
           () => {},
         );
         this.#fail(this.#members, failureOfStatus(status, address));
@@ -235,13 +235,13 @@ export class RegionFeed {
   #deliver(changes: readonly RowChange[], members: ReadonlySet<Member>): void {
     const batches = new Map<Member, RowChange[]>();
     for (const change of changes) {
-      let isTaken = false;
+      let needsCopy = false;
       for (const member of this.#index.containing(change.key)) {
         if (!members.has(member) || change.commitTs <= member.subscriber.checkpointTs) continue;
         const batch = batches.get(member) ?? [];
-        batch.push(isTaken ? copyOf(change) : change);
+        batch.push(needsCopy ? copyOf(change) : change);
         batches.set(member, batch);
-        isTaken = true;
+        needsCopy = true;
       }
     }
     for (const [member, batch] of batches) if (members.has(member)) member.subscriber.onChanges(batch);
@@ -254,12 +254,12 @@ export class RegionFeed {
    */
   #finishScans(): void {
     if (this.#live?.matcher.isInitialized !== true) return;
-    const done = [...this.#backfills].filter(({ matcher }) => matcher.isInitialized);
-    for (const backfill of done) this.#endBackfill(backfill);
-    const scanned = done.flatMap(({ members }) => [...members]);
-    if (this.#initialMember !== undefined) scanned.push(this.#initialMember);
+    const finishedBackfills = [...this.#backfills].filter(({ matcher }) => matcher.isInitialized);
+    for (const backfill of finishedBackfills) this.#endBackfill(backfill);
+    const scannedMembers = finishedBackfills.flatMap(({ members }) => [...members]);
+    if (this.#initialMember !== undefined) scannedMembers.push(this.#initialMember);
     this.#initialMember = undefined;
-    for (const member of scanned) {
+    for (const member of scannedMembers) {
       member.isScanned = true;
       if (this.#members.has(member)) member.subscriber.onScanned();
     }
@@ -314,10 +314,10 @@ export class RegionFeed {
    * Schedules the periodic timeout check, because a registration can stop without an error. Deregistering a
    * region's last registration also resets the store's lock tracker.
    */
-  #checkLater(): void {
+  #scheduleTimeoutCheck(): void {
     const { timers } = this.#options;
-    this.#timer = timers.at(timers.next(CHECK_MS), () => {
-      this.#checkLater();
+    this.#timer = timers.at(timers.next(CHECK_INTERVAL_MS), () => {
+      this.#scheduleTimeoutCheck();
       for (const registration of [this.#live, ...this.#backfills]) {
         if (registration === undefined) continue;
         const { members, receivedAt, timeoutScale } = registration;
@@ -330,37 +330,38 @@ export class RegionFeed {
     });
   }
 
-  async #unblock(): Promise<void> {
+  async #resolveBlockingLocks(): Promise<void> {
     const matcher = this.#live?.matcher;
-    if (matcher === undefined || this.#parts.keys.mode === "raw" || this.#now < this.#nextLockScanAt) return;
+    if (matcher === undefined || this.#deps.keys.mode === "raw" || this.#now < this.#nextLockScanAt) return;
     this.#nextLockScanAt = Infinity;
     const { region, lockScans } = this.#options;
-    const { clock } = this.#parts.session.settings.environment;
+    const { clock } = this.#deps.session.settings.environment;
     let permit: Permit | undefined;
     try {
       permit = await lockScans.acquire(new Deadline(clock, Infinity, this.#ended.signal), "scan locks");
-      const operation = feedOperation(this.#parts, this.#ended.signal);
-      const oldest = await clearLocksIn(
-        this.#parts,
+      const operation = feedOperation(this.#deps, this.#ended.signal);
+      const oldestLockTs = await clearLocksIn(
+        this.#deps,
         { range: region, prewrites: matcher.pending() },
         operation,
       );
-      this.#blocker = oldest <= this.#resolvedTs
-        ? `transaction ${oldest} holds a lock in the region`
+      this.#blocker = oldestLockTs <= this.#resolvedTs
+        ? `transaction ${oldestLockTs} holds a lock in the region`
         : undefined;
     } catch (error) {
       this.#blocker = `resolving its locks failed: ${messageOf(error)}`;
     } finally {
       permit?.release();
-      this.#nextLockScanAt = this.#now + LOCK_SCAN_MS;
+      this.#nextLockScanAt = this.#now + LOCK_SCAN_INTERVAL_MS;
     }
   }
 
   #diagnose({ isScanned }: Member): ReturnType<RegionSubscription["diagnose"]> {
-    const isSilent = this.#resolvedTs === 0n || this.#now - (this.#live?.receivedAt ?? 0) > 2 * CHECK_MS;
-    if (!isScanned) return { cause: "the incremental scan has not finished", isGuess: false };
-    if (isSilent) return { cause: "the store sends no resolved timestamps", isGuess: false };
-    return { cause: this.#blocker ?? STALE_LOCK, isGuess: this.#blocker === undefined };
+    const isSilent = this.#resolvedTs === 0n ||
+      this.#now - (this.#live?.receivedAt ?? 0) > 2 * CHECK_INTERVAL_MS;
+    if (!isScanned) return { cause: "the incremental scan has not finished", isTentative: false };
+    if (isSilent) return { cause: "the store sends no resolved timestamps", isTentative: false };
+    return { cause: this.#blocker ?? STALE_LOCK_MESSAGE, isTentative: this.#blocker === undefined };
   }
 }
 
@@ -386,59 +387,61 @@ export interface StuckRegion {
  * Returns the start timestamp of the oldest write lock found, or `MAX_TS`.
  */
 async function clearLocksIn(
-  { session, locks, keys }: FeedParts,
+  { session, locks, keys }: FeedDependencies,
   { range, prewrites }: StuckRegion,
   operation: Operation,
 ): Promise<bigint> {
   const { routing, settings: { revealKeys } } = session;
-  const vanished = new KeyMap<bigint[]>();
+  const staleLocks = new KeyMap<bigint[]>();
   for (const prewrite of prewrites) {
     const key = keys.decodeKey(prewrite.key);
-    vanished.set(key, [...vanished.get(key) ?? [], prewrite.startTs]);
+    staleLocks.set(key, [...staleLocks.get(key) ?? [], prewrite.startTs]);
   }
   const maxTs = await session.oracle.timestamp(operation);
-  let oldest: bigint = MAX_TS;
-  let rest: KeyRange | undefined = range;
-  while (rest !== undefined) {
-    const found: Awaited<ReturnType<typeof scanWholeKeys>> = await scanWholeKeys(
+  let oldestLockTs: bigint = MAX_TS;
+  let remainingRange: KeyRange | undefined = range;
+  while (remainingRange !== undefined) {
+    const page: Awaited<ReturnType<typeof scanLocksUntruncated>> = await scanLocksUntruncated(
       { routing, locks },
-      { range: rest, maxTs },
+      { range: remainingRange, maxTs },
       operation,
     );
-    for (const { key, lockType, lockVersion } of found.locks) {
-      vanished.delete(key);
-      if ((lockType === Op.Put || lockType === Op.Del) && lockVersion < oldest) oldest = lockVersion;
+    for (const { key, lockType, lockVersion } of page.locks) {
+      staleLocks.delete(key);
+      if ((lockType === Op.Put || lockType === Op.Del) && lockVersion < oldestLockTs) {
+        oldestLockTs = lockVersion;
+      }
     }
-    if (found.locks.length > 0) await locks.resolveLocks(found.locks, { startTs: 0n }, operation);
-    rest = found.rest;
+    if (page.locks.length > 0) await locks.resolveLocks(page.locks, { startTs: 0n }, operation);
+    remainingRange = page.rest;
   }
   // TiKV's lock tracker drops a lock only when it sees a write record (`pop_lock` in `delegate.rs`). None is
   // written by a range deletion, or by an unprotected rollback that overlaps a commit. CheckSecondaryLocks
   // writes the missing rollback record, and changes nothing if the key is still prewritten or has been
   // committed.
-  for (const [key, starts] of vanished) {
+  for (const [key, startTimestamps] of staleLocks) {
     // In API V1 the tracker also misses commits of `r` keys, which it treats as raw data. A rollback record
     // at an unused timestamp does not decode as raw data, so the store resets the region's feeds and their
     // tracker.
-    const isMisread = keys.apiVersion !== "v2" && contains(RAW_KEYS, key);
-    for (const startVersion of isMisread ? [maxTs] : starts) {
+    const isTreatedAsRaw = keys.apiVersion !== "v2" && contains(RAW_KEYS, key);
+    for (const startVersion of isTreatedAsRaw ? [maxTs] : startTimestamps) {
       const request = routing.sender.request(COMMANDS.KvCheckSecondaryLocks, { keys: [key], startVersion });
       const { error } = await sendToKey(routing, key, { request, operation });
       if (error !== undefined) throw keyErrorOf(error, { method: "KvCheckSecondaryLocks", revealKeys });
     }
   }
-  return oldest;
+  return oldestLockTs;
 }
 
-const STALE_LOCK = "no lock blocks its resolved timestamp, so TiKV may be tracking a stale lock; " +
+const STALE_LOCK_MESSAGE = "no lock blocks its resolved timestamp, so TiKV may be tracking a stale lock; " +
   "a split or leader transfer clears it";
 /** A checkpoint whose scan returns locks only. It does not filter live rows. */
-const NO_HISTORY = 2n ** 63n - 1n;
+const LOCKS_ONLY_CHECKPOINT = 2n ** 63n - 1n;
 /** A store runs 6 scans at a time (`cdc.incremental-scan-concurrency`). */
 const MAX_BACKFILLS = 4;
 const MAX_CHECKPOINT_DISTANCE = timestampOf(10_000);
-const CHECK_MS = 2_000;
-const LOCK_SCAN_MS = 4_000;
+const CHECK_INTERVAL_MS = 2_000;
+const LOCK_SCAN_INTERVAL_MS = 4_000;
 /** Stores send resolved timestamps every second, but a scan may queue for longer. */
 const SILENCE_TIMEOUT_MS = 15_000;
 const STALL_TIMEOUT_MS = 30_000;

@@ -24,7 +24,7 @@ export interface RowChange {
 export type RowOutcome = "ok" | "initialized" | "lost-prewrite";
 
 /** The memory quota that a client's matchers share for unmatched rows. */
-export interface MatchBudget {
+export interface MemoryQuota {
   freeBytes: number;
 }
 
@@ -37,11 +37,11 @@ export class RowMatcher {
    * Commits and rollbacks that are deferred until the incremental scan ends, because the scan may still
    * deliver their prewrites.
    */
-  #early: Event_Row[] | undefined = [];
-  readonly #budget: MatchBudget;
+  #deferredRows: Event_Row[] | undefined = [];
+  readonly #quota: MemoryQuota;
   #bytes = 0;
   /** Start timestamps of transactions that exceeded the memory quota. None of their rows are kept. */
-  readonly #dropped = new Set<bigint>();
+  readonly #droppedTxns = new Set<bigint>();
   /** The earliest commitTs of a dropped transaction. Changes from that timestamp need another scan. */
   missedTs: bigint | undefined;
 
@@ -49,16 +49,16 @@ export class RowMatcher {
   constructor(
     checkpointTs: bigint,
     emit: (change: RowChange) => void,
-    budget: MatchBudget = { freeBytes: Infinity },
+    quota: MemoryQuota = { freeBytes: Infinity },
   ) {
-    this.#budget = budget;
+    this.#quota = quota;
     this.#checkpointTs = checkpointTs;
     this.#emit = emit;
   }
 
   /** Whether the incremental scan has finished. */
   get isInitialized(): boolean {
-    return this.#early === undefined;
+    return this.#deferredRows === undefined;
   }
 
   /** The prewrites that have neither committed nor rolled back. */
@@ -72,13 +72,13 @@ export class RowMatcher {
   take(row: Event_Row): RowOutcome {
     const isTwoPhase = row.type === Event_LogType.PREWRITE || row.type === Event_LogType.COMMIT ||
       row.type === Event_LogType.ROLLBACK;
-    if (isTwoPhase && this.#dropped.has(row.startTs)) {
-      this.#miss(row);
+    if (isTwoPhase && this.#droppedTxns.has(row.startTs)) {
+      this.#recordMissedCommit(row);
       return "ok";
     }
-    const before = this.#bytes;
+    const previous = this.#bytes;
     const outcome = this.#take(row);
-    if (this.#bytes > before && this.#budget.freeBytes < 0) this.#drop(row.startTs);
+    if (this.#bytes > previous && this.#quota.freeBytes < 0) this.#drop(row.startTs);
     return outcome;
   }
 
@@ -96,12 +96,12 @@ export class RowMatcher {
         this.#commit(row, row);
         return "ok";
       case Event_LogType.COMMIT:
-        if (this.#early === undefined) return this.#match(row) ? "ok" : "lost-prewrite";
-        this.#early.push(this.#charged(copyRow(row, false)));
+        if (this.#deferredRows === undefined) return this.#match(row) ? "ok" : "lost-prewrite";
+        this.#deferredRows.push(this.#chargeRow(copyRow(row, false)));
         return "ok";
       case Event_LogType.ROLLBACK:
-        if (this.#early === undefined) this.#removePrewrite(row);
-        else this.#early.push(this.#charged(copyRow(row, false)));
+        if (this.#deferredRows === undefined) this.#removePrewrite(row);
+        else this.#deferredRows.push(this.#chargeRow(copyRow(row, false)));
         return "ok";
       case Event_LogType.INITIALIZED:
         return this.#initialize();
@@ -112,17 +112,17 @@ export class RowMatcher {
   }
 
   #initialize(): RowOutcome {
-    const early = this.#early ?? [];
-    this.#early = undefined;
+    const deferredRows = this.#deferredRows ?? [];
+    this.#deferredRows = undefined;
     let outcome: RowOutcome = "initialized";
-    for (const row of early) {
+    for (const row of deferredRows) {
       this.#charge(-sizeOf(row));
       if (row.type !== Event_LogType.COMMIT) continue;
       const isAmbiguous = this.#prewrites.get(row.startTs)?.get(row.key) === AMBIGUOUS;
       // A commit without a prewrite preceded the scan's snapshot, so the scan has delivered it.
       if (!this.#match(row) && isAmbiguous) outcome = "lost-prewrite";
     }
-    for (const row of early) if (row.type === Event_LogType.ROLLBACK) this.#removePrewrite(row);
+    for (const row of deferredRows) if (row.type === Event_LogType.ROLLBACK) this.#removePrewrite(row);
     return outcome;
   }
 
@@ -133,41 +133,42 @@ export class RowMatcher {
       this.#prewrites.set(row.startTs, txnRows);
     }
     // TiKV resends a rewritten lock without its long value, for example after a heartbeat.
-    const before = txnRows.get(row.key);
-    if (before !== undefined && isValueMissing(row)) return;
+    const previous = txnRows.get(row.key);
+    if (previous !== undefined && isValueMissing(row)) return;
     // A pipelined transaction can rewrite a key, and scan rows can arrive after newer live rows, so the order
     // is unknown.
-    const isAmbiguous = this.#early !== undefined && before !== undefined && !isValueMissing(before) &&
-      !isSameWrite(before, row);
-    if (before !== undefined) this.#charge(-sizeOf(before));
-    txnRows.set(row.key, this.#charged(isAmbiguous ? AMBIGUOUS : copyRow(row, true)));
+    const isAmbiguous = this.#deferredRows !== undefined && previous !== undefined &&
+      !isValueMissing(previous) &&
+      !isSameWrite(previous, row);
+    if (previous !== undefined) this.#charge(-sizeOf(previous));
+    txnRows.set(row.key, this.#chargeRow(isAmbiguous ? AMBIGUOUS : copyRow(row, true)));
   }
 
   #drop(startTs: bigint): void {
-    this.#dropped.add(startTs);
+    this.#droppedTxns.add(startTs);
     for (const row of this.#prewrites.get(startTs)?.values() ?? []) this.#charge(-sizeOf(row));
     this.#prewrites.delete(startTs);
-    this.#early = this.#early?.filter((row) => {
+    this.#deferredRows = this.#deferredRows?.filter((row) => {
       if (row.startTs !== startTs) return true;
       this.#charge(-sizeOf(row));
-      this.#miss(row);
+      this.#recordMissedCommit(row);
       return false;
     });
   }
 
-  #miss({ type, commitTs }: Event_Row): void {
+  #recordMissedCommit({ type, commitTs }: Event_Row): void {
     if (type !== Event_LogType.COMMIT || commitTs <= this.#checkpointTs) return;
     if (this.missedTs === undefined || commitTs < this.missedTs) this.missedTs = commitTs;
   }
 
-  #charged(row: Event_Row): Event_Row {
+  #chargeRow(row: Event_Row): Event_Row {
     this.#charge(sizeOf(row));
     return row;
   }
 
   #charge(bytes: number): void {
     this.#bytes += bytes;
-    this.#budget.freeBytes -= bytes;
+    this.#quota.freeBytes -= bytes;
   }
 
   #match(commit: Event_Row): boolean {
@@ -179,12 +180,12 @@ export class RowMatcher {
 
   #removePrewrite({ startTs, key }: Event_Row): Event_Row | undefined {
     const txnRows = this.#prewrites.get(startTs);
-    const found = txnRows?.get(key);
-    if (txnRows === undefined || found === undefined) return undefined;
+    const prewrite = txnRows?.get(key);
+    if (txnRows === undefined || prewrite === undefined) return undefined;
     txnRows.delete(key);
-    this.#charge(-sizeOf(found));
+    this.#charge(-sizeOf(prewrite));
     if (txnRows.size === 0) this.#prewrites.delete(startTs);
-    return found;
+    return prewrite;
   }
 
   #commit({ commitTs, startTs, opType, txnSource }: Event_Row, { key, value, oldValue }: Event_Row): void {
@@ -218,11 +219,11 @@ function copyRow(row: Event_Row, hasValues: boolean): Event_Row {
 }
 
 function sizeOf({ key, value, oldValue }: Event_Row): number {
-  return ROW_BYTES + 2 * key.length + value.length + oldValue.length;
+  return ROW_OVERHEAD_BYTES + 2 * key.length + value.length + oldValue.length;
 }
 
 /** The heap overhead of an unmatched row, including its map entry. */
-const ROW_BYTES = 800;
+const ROW_OVERHEAD_BYTES = 800;
 const NO_BYTES = new Uint8Array(0);
 /** Marks a key with several prewrites whose order is unknown. */
 const AMBIGUOUS: Event_Row = create(compact.cdcpb_Event_Row);

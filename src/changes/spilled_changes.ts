@@ -38,24 +38,24 @@ export class SpilledChanges {
     const lengths = groups.map((rows) => rows.reduce((sum, row) => sum + lengthOf(row), LINK_BYTES));
     const bytes = new Uint8Array(lengths.reduce((sum, length) => sum + length));
     const view = new DataView(bytes.buffer);
-    let at = 0;
+    let offset = 0;
     for (const [index, rows] of groups.entries()) {
       for (const { startTs, source, key, value, oldValue } of rows) {
-        view.setBigUint64(at, startTs);
-        view.setBigUint64(at + 8, source);
-        at += 16;
+        view.setBigUint64(offset, startTs);
+        view.setBigUint64(offset + 8, source);
+        offset += 16;
         for (const field of [key, value, oldValue]) {
-          view.setInt32(at, field?.length ?? -1);
-          if (field !== undefined) bytes.set(field, at + 4);
-          at += 4 + (field?.length ?? 0);
+          view.setInt32(offset, field?.length ?? -1);
+          if (field !== undefined) bytes.set(field, offset + 4);
+          offset += 4 + (field?.length ?? 0);
         }
       }
-      view.setBigUint64(at, groups[index + 1]?.[0]?.commitTs ?? 0n);
-      view.setFloat64(at + 8, lengths[index + 1] ?? 0);
-      at += LINK_BYTES;
+      view.setBigUint64(offset, groups[index + 1]?.[0]?.commitTs ?? 0n);
+      view.setFloat64(offset + 8, lengths[index + 1] ?? 0);
+      offset += LINK_BYTES;
     }
     const last = [...this.#files].at(-1);
-    const file = last !== undefined && last.size < FILE_BYTES ? last : this.#createFile();
+    const file = last !== undefined && last.size < MAX_FILE_BYTES ? last : this.#createFile();
     this.#files.add(file);
     const position = file.size;
     file.append(bytes);
@@ -100,23 +100,23 @@ export class SpilledChanges {
 }
 
 function lengthOf({ key, value, oldValue }: RowChange): number {
-  return ROW_BYTES + key.length + (value?.length ?? 0) + (oldValue?.length ?? 0);
+  return ROW_HEADER_BYTES + key.length + (value?.length ?? 0) + (oldValue?.length ?? 0);
 }
 
 /** Appends the record's rows and returns the rest of the run. */
 function readRecord({ file, position, length, commitTs }: SortedRun, rows: RowChange[]): SortedRun {
   const bytes = file.read(position, length);
   const view = new DataView(bytes.buffer);
-  let at = 0;
+  let offset = 0;
   const field = (): Uint8Array | undefined => {
-    const size = view.getInt32(at);
-    at += 4;
-    return size < 0 ? undefined : bytes.slice(at, at += size);
+    const size = view.getInt32(offset);
+    offset += 4;
+    return size < 0 ? undefined : bytes.slice(offset, offset += size);
   };
-  while (at < length - LINK_BYTES) {
-    const startTs = view.getBigUint64(at);
-    const source = view.getBigUint64(at + 8);
-    at += 16;
+  while (offset < length - LINK_BYTES) {
+    const startTs = view.getBigUint64(offset);
+    const source = view.getBigUint64(offset + 8);
+    offset += 16;
     rows.push({
       key: field() ?? new Uint8Array(),
       value: field(),
@@ -129,8 +129,8 @@ function readRecord({ file, position, length, commitTs }: SortedRun, rows: RowCh
   return {
     file,
     position: position + length,
-    commitTs: view.getBigUint64(at),
-    length: view.getFloat64(at + 8),
+    commitTs: view.getBigUint64(offset),
+    length: view.getFloat64(offset + 8),
   };
 }
 
@@ -161,9 +161,9 @@ export class SpillFile {
     this.#directory = directory;
     this.#fs = fs;
     const path = `${directory}/tikv-changes-${random.next().toString(36).slice(2)}`;
-    this.#fd = this.#attempt(() => fs.openSync(path, "wx+", 0o600));
+    this.#fd = this.#wrapIoErrors(() => fs.openSync(path, "wx+", 0o600));
     try {
-      this.#attempt(() => fs.unlinkSync(path));
+      this.#wrapIoErrors(() => fs.unlinkSync(path));
     } catch (error) {
       this.close();
       throw error;
@@ -186,16 +186,22 @@ export class SpillFile {
   }
 
   #transfer(method: "readSync" | "writeSync", bytes: Uint8Array, position: number): void {
-    this.#attempt(() => {
-      for (let done = 0; done < bytes.length;) {
-        const count = this.#fs[method](this.#fd, bytes, done, bytes.length - done, position + done);
+    this.#wrapIoErrors(() => {
+      for (let transferred = 0; transferred < bytes.length;) {
+        const count = this.#fs[method](
+          this.#fd,
+          bytes,
+          transferred,
+          bytes.length - transferred,
+          position + transferred,
+        );
         if (count === 0) throw new Error("unexpected end of file");
-        done += count;
+        transferred += count;
       }
     });
   }
 
-  #attempt<T>(work: () => T): T {
+  #wrapIoErrors<T>(work: () => T): T {
     try {
       return work();
     } catch (cause) {
@@ -205,6 +211,6 @@ export class SpillFile {
   }
 }
 
-const ROW_BYTES = 2 * 8 + 3 * 4;
+const ROW_HEADER_BYTES = 2 * 8 + 3 * 4;
 const LINK_BYTES = 2 * 8;
-const FILE_BYTES = 1024 * 1024 * 1024;
+const MAX_FILE_BYTES = 1024 * 1024 * 1024;

@@ -55,10 +55,10 @@ export function createWatch<V extends Codec<unknown> = ByteValues>(
   target: Iterable<KeyInput> | PrefixInput,
   options: WatchOptions<V> = {},
 ): AsyncIterable<WatchedState<ValueOut<V>>> {
-  checkNames("the options of the watch", options, NAMES);
+  checkNames("the options of the watch", options, OPTION_NAMES);
   checkSignal(options.signal);
   checkMethods("value", options.value, ["encode", "decode"]);
-  const watched = watchedOf(target);
+  const watched = toWatchTarget(target);
   const { value, signal } = options;
   const coding = subCoding<ByteKeys, V>(ROOT_CODING, "", { value });
   const decode = (bytes: Uint8Array, key: Uint8Array): ValueOut<V> => coding.decodeValue(bytes, key);
@@ -79,13 +79,13 @@ export function createWatch<V extends Codec<unknown> = ByteValues>(
   };
 }
 
-interface Watched {
+interface WatchTarget {
   readonly ranges: readonly KeyRange[];
   /** Undefined for a prefix watch. */
   readonly keys: readonly Uint8Array[] | undefined;
 }
 
-function watchedOf(target: Iterable<KeyInput> | PrefixInput): Watched {
+function toWatchTarget(target: Iterable<KeyInput> | PrefixInput): WatchTarget {
   if (typeof target === "string" || ArrayBuffer.isView(target)) {
     throw new TypeError("watch() got a single key: expected an array of keys, or { prefix }");
   }
@@ -104,20 +104,20 @@ function watchedOf(target: Iterable<KeyInput> | PrefixInput): Watched {
   return { ranges: keys.map((key) => ({ start: key, end: keyAfter(key) })), keys };
 }
 
-interface WatchParts<V> {
+interface WatchDependencies<V> {
   readonly reader: ChangeReader;
-  readonly watched: Watched;
+  readonly watched: WatchTarget;
   readonly decode: (bytes: Uint8Array, key: Uint8Array) => V;
   readonly context: WatchContext;
   readonly signal: AbortSignal | undefined;
 }
 
 class Watch<V> implements ItemSource<WatchedState<V>> {
-  readonly #options: WatchParts<V>;
+  readonly #options: WatchDependencies<V>;
   readonly #entries = new KeyMap<V>();
   readonly #closed = new AbortController();
   /** The encoded values, which a poll compares. */
-  readonly #stored = new KeyMap<Uint8Array>();
+  readonly #encodedValues = new KeyMap<Uint8Array>();
   #changed = new KeyMap<true>();
   #storedBytes = 0;
   /** The commitTs of each key's latest unresolved commit that the state does not include yet. */
@@ -126,7 +126,7 @@ class Watch<V> implements ItemSource<WatchedState<V>> {
   /** The timestamp of the last snapshot or resolved event; the state includes all commits up to it. */
   #ts: Timestamp | undefined;
 
-  constructor(options: WatchParts<V>) {
+  constructor(options: WatchDependencies<V>) {
     this.#options = options;
   }
 
@@ -150,10 +150,10 @@ class Watch<V> implements ItemSource<WatchedState<V>> {
 
   /** Records a row that is committed but not yet resolved. */
   hint({ key, commitTs }: RowChange): void {
-    const isLarge = this.#stored.size > PROMPT_ENTRIES || this.#storedBytes > PROMPT_BYTES;
+    const isLarge = this.#encodedValues.size > MAX_HINTED_ENTRIES || this.#storedBytes > MAX_HINTED_BYTES;
     if (isLarge || commitTs <= (this.#ts ?? 0n)) return;
     const isNewest = commitTs > (this.#hints.get(key) ?? 0n);
-    if (isNewest && this.#hints.size < PROMPT_ENTRIES) this.#hints.set(key.slice(), commitTs);
+    if (isNewest && this.#hints.size < MAX_HINTED_ENTRIES) this.#hints.set(key.slice(), commitTs);
     this.#isReadDue = true;
     this.#options.reader.interrupt();
   }
@@ -179,23 +179,23 @@ class Watch<V> implements ItemSource<WatchedState<V>> {
     const { reader, watched: { keys, ranges }, context, signal } = this.#options;
     const ts = kind === "first" ? reader.startTs : undefined;
     const snapshot = await context.snapshot({ ts, signal: anySignal(signal, this.#closed.signal) });
-    const found = new KeyMap<Uint8Array>();
+    const values = new KeyMap<Uint8Array>();
     const permit = await reader.admitRead(kind, this.#closed.signal);
     try {
       if (keys !== undefined) {
-        for (const [key, value] of await snapshot.batchGet(keys)) found.set(key, value);
+        for (const [key, value] of await snapshot.batchGet(keys)) values.set(key, value);
       } else {
         for (const range of ranges) {
-          for await (const { key, value } of snapshot.scan(range)) found.set(key, value);
+          for await (const { key, value } of snapshot.scan(range)) values.set(key, value);
         }
       }
     } finally {
       permit.release();
     }
-    for (const key of [...this.#stored.keys()]) if (!found.has(key)) this.#apply(key, undefined);
-    for (const [key, value] of found) {
-      const before = this.#stored.get(key);
-      if (before === undefined || !equalBytes(before, value)) this.#apply(key, value);
+    for (const key of [...this.#encodedValues.keys()]) if (!values.has(key)) this.#apply(key, undefined);
+    for (const [key, value] of values) {
+      const previous = this.#encodedValues.get(key);
+      if (previous === undefined || !equalBytes(previous, value)) this.#apply(key, value);
     }
     return this.#advance(snapshot.ts);
   }
@@ -214,12 +214,12 @@ class Watch<V> implements ItemSource<WatchedState<V>> {
 
   #apply(key: Uint8Array, value: Uint8Array | undefined): void {
     this.#changed.set(key.slice(), true);
-    this.#storedBytes += (value?.length ?? 0) - (this.#stored.get(key)?.length ?? 0);
+    this.#storedBytes += (value?.length ?? 0) - (this.#encodedValues.get(key)?.length ?? 0);
     if (value === undefined) {
       this.#entries.delete(key);
-      this.#stored.delete(key);
+      this.#encodedValues.delete(key);
     } else {
-      this.#stored.set(key.slice(), value.slice());
+      this.#encodedValues.set(key.slice(), value.slice());
       this.#entries.set(key, this.#options.decode(value, key));
     }
   }
@@ -232,6 +232,6 @@ class Watch<V> implements ItemSource<WatchedState<V>> {
 }
 
 /** Above either limit, a hint does not trigger a snapshot read. */
-const PROMPT_ENTRIES = 1_000;
-const PROMPT_BYTES = 1024 * 1024;
-const NAMES = namesOf<WatchOptions>({ value: true, signal: true });
+const MAX_HINTED_ENTRIES = 1_000;
+const MAX_HINTED_BYTES = 1024 * 1024;
+const OPTION_NAMES = namesOf<WatchOptions>({ value: true, signal: true });

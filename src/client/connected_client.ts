@@ -140,6 +140,6 @@ async function startFeeds(
     clusterId,
     defaults,
     safePoint,
-    hold: (options) => holdHistory(context, options),
+    acquireBarrier: (options) => holdHistory(context, options),
   });
 }

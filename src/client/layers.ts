@@ -11,7 +11,7 @@ import type { TxnLayers } from "../admin/txn_layers.ts";
 import { loadModule } from "../async/time/clock.ts";
 import type { Deadline } from "../async/time/deadline.ts";
 import { EMPTY } from "../bytes/concat.ts";
-import type { FeedParts } from "../changes/feed_parts.ts";
+import type { FeedDependencies } from "../changes/feed_parts.ts";
 import { gcStepsOf, type PdGcState } from "../pd/api/gc.ts";
 import { PdMeta } from "../pd/metadata/meta.ts";
 import { createPd, type Pd } from "../pd/client.ts";
@@ -39,7 +39,7 @@ export interface ClientLayers extends CoreLayers {
   /** The transaction layers, created on first use. */
   readonly txn: () => TxnLayers;
   /** The state shared by change feeds, created on first use. */
-  readonly feeds: (mode: "raw" | "txn") => Promise<FeedParts>;
+  readonly feeds: (mode: "raw" | "txn") => Promise<FeedDependencies>;
   /** Returns the key ranges that a GC state governs. */
   readonly gcSpace: (state: PdGcState) => GcSpace;
   /** The keyspace prefix of stored transactional keys. */
@@ -104,7 +104,7 @@ function pdOf(core: CoreLayers, mode: DataMode): Pd {
 function feedsOf(core: CoreLayers): ClientLayers["feeds"] {
   const { transport, clusterId, stores, guard, keyspace, session: { settings, closing } } = core;
   const { environment: { clock }, connectionsPerStore: lane } = settings;
-  const openStreams = async (): Promise<FeedParts["streams"]> => {
+  const openStreams = async (): Promise<FeedDependencies["streams"]> => {
     const { FeedStreams } = await loadModule(clock, import("../changes/feed_streams.ts"));
     return new FeedStreams({ transport, clock, clusterId, lane, closing });
   };

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// An entry's key starts with the latest timestamp at which it can commit (see `stampWrites()`). Up to a
+// An entry's key starts with the latest timestamp at which it can commit (see `versionstampWrites()`). Up to a
 // snapshot's own timestamp the log is therefore complete and final.
 
 import { Pause } from "../async/time/pause.ts";

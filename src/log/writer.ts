@@ -6,7 +6,7 @@ import { nameOf } from "../bytes/utf8.ts";
 import type { Codec } from "../codec/codec.ts";
 import { kindOf, TikvError, TxnAbortedError } from "../errors.ts";
 import { assertKeySize } from "../plan/size_limits.ts";
-import { STAMP_BYTES } from "../txn/buffer/undo_log.ts";
+import { VERSIONSTAMP_BYTES } from "../txn/buffer/undo_log.ts";
 import type { TxnIdentity } from "../txn/identity.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
 import { CORE, type ViewInternals } from "../txn/transaction/composed_call.ts";
@@ -47,7 +47,7 @@ export class LogWriters<V extends Codec<unknown>> {
     const { coding, windowMs } = this.#layout;
     const root = concatBytes(internals.prefix, coding.prefix);
     const prefix = concatBytes(root, ENTRIES);
-    assertKeySize(core.txn.session.settings, concatBytes(prefix, new Uint8Array(STAMP_BYTES)), "txn");
+    assertKeySize(core.txn.session.settings, concatBytes(prefix, new Uint8Array(VERSIONSTAMP_BYTES)), "txn");
     const prepare = (): Promise<void> => this.#checkOnce(core.txn, root);
     return {
       append: (value) => {

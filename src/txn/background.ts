@@ -25,8 +25,8 @@ export function startInBackground(
   const name = OPERATION_NAMES[kind];
   let finish: () => void = () => {};
   const done = new Promise<void>((resolve) => finish = resolve);
-  if (session.background.size >= MAX_RUNNING) {
-    const message = `Skipped background task "${name}": ${MAX_RUNNING} tasks are already running; ` +
+  if (session.background.size >= MAX_BACKGROUND_TASKS) {
+    const message = `Skipped background task "${name}": ${MAX_BACKGROUND_TASKS} tasks are already running; ` +
       "other transactions will resolve its locks";
     observer({ type: "warning", message });
     finish();
@@ -60,4 +60,4 @@ const OPERATION_NAMES: Readonly<Record<BackgroundTask["kind"], string>> = {
  * Bounds memory when tasks pile up behind a hung store; a busy client stays well below it. (client-go's pool
  * of 128 workers only reuses goroutines and rejects no work.)
  */
-const MAX_RUNNING = 4_096;
+const MAX_BACKGROUND_TASKS = 4_096;

@@ -146,7 +146,7 @@ class HeartbeatLoop {
     }
     this.#timer?.cancel();
     this.#stopListening?.();
-    this.#controller.abort(STOPPED);
+    this.#controller.abort(STOP_REASON);
   }
 
   #schedule(ms: number): void {
@@ -230,4 +230,4 @@ const INTERVAL_RATIO = 1 / 2;
 const TIMEOUT_RATIO = 1 / 4;
 const RETRY_RATIO = 1 / 20;
 const MAX_OUTAGE_RATIO = 10 * INTERVAL_RATIO;
-const STOPPED = new DOMException("The transaction needs no more heartbeats", "AbortError");
+const STOP_REASON = new DOMException("The transaction needs no more heartbeats", "AbortError");

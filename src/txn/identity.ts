@@ -34,12 +34,12 @@ export interface TxnIdentity {
    */
   readonly runSeparately?: ((body: (txn: object) => Promise<void>) => Promise<void>) | undefined;
   /** Implements `UndeterminedError.resolve()`: runs `forceOutcome()` as a public call. */
-  readonly outcome: (primary: Uint8Array, options?: CallOptions) => Promise<WriteOutcome>;
+  readonly resolveOutcome: (primary: Uint8Array, options?: CallOptions) => Promise<WriteOutcome>;
   /**
    * Makes the outcome of an undetermined commit final, without waiting for the lock TTL: the transaction is
    * rolled back unless it has reached its commit point. Calls `LockResolver.outcomeOf()` with `isAbandoned`.
    */
-  readonly abandon: (primary: Uint8Array, operation: Operation) => Promise<WriteOutcome>;
+  readonly forceOutcome: (primary: Uint8Array, operation: Operation) => Promise<WriteOutcome>;
 }
 
 /** The part of the lock resolver that writers use. */

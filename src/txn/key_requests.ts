@@ -23,7 +23,7 @@ function batchingOf(
     regions: session.routing.regions,
     keyOf: (key) => key,
     maxSize,
-    sizeOf: (key) => Math.max(key.length, maxSize / MAX_KEYS),
+    sizeOf: (key) => Math.max(key.length, maxSize / MAX_BATCH_KEYS),
   };
 }
 
@@ -84,8 +84,8 @@ export async function sendPrimary(
     }
     candidates = batch.items;
     if (await send(batch, operation) === STALE) continue;
-    const done = new Set(candidates);
-    return keys.filter((key) => !done.has(key));
+    const sentKeys = new Set(candidates);
+    return keys.filter((key) => !sentKeys.has(key));
   }
 }
 
@@ -100,4 +100,4 @@ const WINDOW_RADIUS = 512;
  * The key limit of a request. Commit copies each value of up to 255 bytes into its write record, so a request
  * with many short keys becomes a far larger Raft entry, which TiKV rejects above 8 MiB.
  */
-const MAX_KEYS = 4_096;
+const MAX_BATCH_KEYS = 4_096;

@@ -211,8 +211,8 @@ export class Transactions {
         return safePoint.checkCommit(readTs, ageMs, commitOperation);
       },
       runSeparately: (body) => this.#runSeparately(body),
-      outcome: (primary, options) => this.#queryOutcome({ startTs, primary }, options),
-      abandon: (primary, operation) => this.#abandon({ startTs, primary }, operation),
+      resolveOutcome: (primary, options) => this.#queryOutcome({ startTs, primary }, options),
+      forceOutcome: (primary, operation) => this.#abandon({ startTs, primary }, operation),
     };
     return new TransactionCore({
       txn,

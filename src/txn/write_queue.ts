@@ -30,13 +30,13 @@ export interface WriteQueueOptions<W, R> {
   readonly transaction?: TransactionOptions | undefined;
 }
 
-interface Pending<W, R> {
+interface PendingWrite<W, R> {
   readonly sequence: number;
   readonly keys: readonly string[];
   readonly write: W;
   readonly result: PromiseWithResolvers<R>;
   /** The next write for each of this write's keys. */
-  readonly successors: Set<Pending<W, R>>;
+  readonly successors: Set<PendingWrite<W, R>>;
   /** The number of unfinished predecessors. */
   blockers: number;
   outage?: Outage | undefined;
@@ -56,7 +56,7 @@ export class WriteQueue<W, R> {
   readonly #client: WriteQueueClient;
   readonly #options: WriteQueueOptions<W, R>;
   /** The last unfinished write of each key. */
-  readonly #tails = new Map<string, Pending<W, R>>();
+  readonly #tails = new Map<string, PendingWrite<W, R>>();
   #sequence = 0;
 
   constructor(client: WriteQueueClient, options: WriteQueueOptions<W, R>) {
@@ -72,7 +72,7 @@ export class WriteQueue<W, R> {
     if (this.#client.isClosed === true) {
       return Promise.reject(new TikvError("closed", "The client is closed"));
     }
-    const pending: Pending<W, R> = {
+    const pending: PendingWrite<W, R> = {
       sequence: ++this.#sequence,
       keys,
       write,
@@ -104,14 +104,14 @@ export class WriteQueue<W, R> {
     await Promise.allSettled(Array.from(keys, (key) => this.#tails.get(key)?.result.promise));
   }
 
-  async #run(first: Pending<W, R>): Promise<void> {
+  async #run(first: PendingWrite<W, R>): Promise<void> {
     const batch = first.outage === undefined ? this.#batchFrom(first) : [first];
     const outage = await this.#settle(batch, first.outage);
     const members = new Set(batch);
     for (const pending of batch) {
       for (const key of pending.keys) if (this.#tails.get(key) === pending) this.#tails.delete(key);
     }
-    const ready: Pending<W, R>[] = [];
+    const ready: PendingWrite<W, R>[] = [];
     for (const next of batch.flatMap(({ successors }) => [...successors])) {
       if (members.has(next)) continue;
       if (outage !== undefined && next.sequence <= outage.lastSequence) next.outage = outage;
@@ -121,16 +121,16 @@ export class WriteQueue<W, R> {
   }
 
   /** Collects a batch. A write joins it once all its predecessors have. */
-  #batchFrom(first: Pending<W, R>): Pending<W, R>[] {
+  #batchFrom(first: PendingWrite<W, R>): PendingWrite<W, R>[] {
     const { bytesOf = () => 0 } = this.#options;
     const batch = [first];
-    const blockersLeft = new Map<Pending<W, R>, number>();
+    const blockersLeft = new Map<PendingWrite<W, R>, number>();
     let bytes = bytesOf(first.write);
     for (const member of batch) {
       for (const next of member.successors) {
-        const left = (blockersLeft.get(next) ?? next.blockers) - 1;
-        blockersLeft.set(next, left);
-        if (left > 0 || batch.length >= MAX_BATCH_WRITES || bytes >= MAX_BATCH_BYTES) continue;
+        const remainingBlockers = (blockersLeft.get(next) ?? next.blockers) - 1;
+        blockersLeft.set(next, remainingBlockers);
+        if (remainingBlockers > 0 || batch.length >= MAX_BATCH_WRITES || bytes >= MAX_BATCH_BYTES) continue;
         batch.push(next);
         bytes += bytesOf(next.write);
       }
@@ -138,7 +138,7 @@ export class WriteQueue<W, R> {
     return batch.sort((a, b) => a.sequence - b.sequence);
   }
 
-  async #settle(batch: readonly Pending<W, R>[], outage?: Outage): Promise<Outage | undefined> {
+  async #settle(batch: readonly PendingWrite<W, R>[], outage?: Outage): Promise<Outage | undefined> {
     if (outage !== undefined) {
       for (const { result } of batch) result.reject(copyOf(outage.error));
       return outage;
@@ -161,7 +161,7 @@ export class WriteQueue<W, R> {
   }
 
   /** Throws only if nothing was written. */
-  async #commit(batch: readonly Pending<W, R>[]): Promise<void> {
+  async #commit(batch: readonly PendingWrite<W, R>[]): Promise<void> {
     const { apply, isNoOp, retriesOn, draining = this.#client } = this.#options;
     // Callers lock the keys that they depend on, so a serializable client default would only add cost.
     const transaction = { isolation: "snapshot", ...this.#options.transaction } as const;
@@ -178,7 +178,7 @@ export class WriteQueue<W, R> {
         const state = await queryOutcome(error);
         if (state === "rolled-back") {
           if (attempt < MAX_ATTEMPTS) continue;
-          throw notApplied(`${attempt} commits in a row got no response and were rolled back`);
+          throw notAppliedError(`${attempt} commits in a row got no response and were rolled back`);
         }
         if (state === "unknown") undetermined = error;
       }
@@ -188,7 +188,9 @@ export class WriteQueue<W, R> {
       const value = results[i] as R;
       if (undetermined === undefined) result.resolve(value);
       else if (i >= results.length || isNoOp?.(value) !== true) result.reject(undetermined);
-      else result.reject(notApplied("its result depends on a concurrent write whose outcome is unknown"));
+      else {result.reject(
+          notAppliedError("its result depends on a concurrent write whose outcome is unknown"),
+        );}
     }
   }
 }
@@ -203,7 +205,7 @@ export async function queryOutcome(error: UndeterminedError): Promise<WriteOutco
   }
 }
 
-function notApplied(reason: string): TikvError {
+function notAppliedError(reason: string): TikvError {
   return new TikvError("connection", `The write was not applied: ${reason}`);
 }
 

@@ -236,8 +236,8 @@ export async function openLocks(fixture: TxnFixture): Promise<PessimisticLocksFi
     context: undefined,
     writeContext: undefined,
     minCommitTs: new MinCommitTs(),
-    outcome: () => Promise.reject(new Error("not in this test")),
-    abandon: () => Promise.reject(new Error("not in this test")),
+    resolveOutcome: () => Promise.reject(new Error("not in this test")),
+    forceOutcome: () => Promise.reject(new Error("not in this test")),
   };
   const heartbeat = new Heartbeat(txn);
   const held: string[] = [];

@@ -110,7 +110,7 @@ export const OWN: readonly KnownBug[] = [
     from: "6399e6b",
     patches: [{
       file: "src/txn/locks/lock_resolver.ts",
-      text: 'if (isUncertain) return { state: "unknown" };',
+      text: 'if (mayBeCollected) return { state: "unknown" };',
       replacement: "",
     }],
     caughtBy: {
@@ -315,7 +315,7 @@ export const OWN: readonly KnownBug[] = [
     from: "an invariant of async commit",
     patches: [{
       file: "src/txn/commit/limits.ts",
-      text: 'if (by === "heartbeat" && this.#isCommitting) return;',
+      text: 'if (writer === "heartbeat" && this.#isCommitting) return;',
       replacement: "",
     }],
     caughtBy: { file: "tests/unit/txn/min_commit_ts_test.ts", failure: "20n !== 10n" },
@@ -326,7 +326,7 @@ export const OWN: readonly KnownBug[] = [
     from: "16f5349",
     patches: [{
       file: "src/changes/feed.ts",
-      text: "this.#needsGcCheck = true;\n        this.#subscribeAll();",
+      text: "this.#needsGcCheck = true;\n        this.#subscribeIdleSpans();",
       replacement: "this.#subscribeAll();",
     }],
     caughtBy: {
@@ -341,7 +341,7 @@ export const OWN: readonly KnownBug[] = [
     from: "78135fc",
     patches: [{
       file: "src/changes/feed.ts",
-      text: "this.#subscribeAll();\n    this.#scheduleAdvance();",
+      text: "this.#subscribeIdleSpans();\n    this.#scheduleAdvance();",
       replacement: "this.#scheduleAdvance();",
     }],
     caughtBy: {
@@ -488,7 +488,7 @@ export const OWN: readonly KnownBug[] = [
     from: "f15b5da",
     patches: [{
       file: "src/txn/transaction/statement.ts",
-      text: "earlier.push(run.log);",
+      text: "previousLogs.push(run.log);",
       replacement: "run.log.clear();",
     }],
     caughtBy: {

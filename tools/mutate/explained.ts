@@ -57,13 +57,13 @@ export const EXPLAINED: readonly Explained[] = [
   {
     why: "only an allocation hint: copies get a larger block",
     file: "src/txn/snapshot/snapshot_cache.ts",
-    code: "left--;",
-    change: "left-- → left++",
+    code: "remainingCount--;",
+    change: "remainingCount-- → remainingCount++",
   },
   {
     why: "leaves one byte of the block unused",
     file: "src/txn/buffer/arena.ts",
-    code: "this.#at = 0;",
+    code: "this.#offset = 0;",
     change: "0 → 1",
   },
   {
@@ -94,7 +94,7 @@ export const EXPLAINED: readonly Explained[] = [
   {
     why: "allocates one unused element",
     file: "src/txn/buffer/buffer_store.ts",
-    code: "const ids = new Int32Array(old.count + 1);",
+    code: "const ids = new Int32Array(oldIndex.count + 1);",
     change: "1 → 2",
   },
   {
@@ -112,7 +112,7 @@ export const EXPLAINED: readonly Explained[] = [
   {
     why: "both values are below every real startTs",
     file: "src/changes/region_feed.ts",
-    code: "if (found.locks.length > 0) await locks.resolveLocks(found.locks, { startTs: 0n }, operation);",
+    code: "if (page.locks.length > 0) await locks.resolveLocks(page.locks, { startTs: 0n }, operation);",
     change: "0n → 1n",
   },
   {
@@ -166,8 +166,8 @@ export const EXPLAINED: readonly Explained[] = [
   {
     why: "only delays yielding to the event loop",
     file: "src/txn/pipelined/flush.ts",
-    code: "if (pace.isExpired(WINDOW)) await pace.next();",
-    change: "await pace.next(); → nothing",
+    code: "if (timeSlicer.isExpired(WINDOW_MUTATIONS)) await timeSlicer.next();",
+    change: "await timeSlicer.next(); → nothing",
   },
   {
     why: "an empty integer has no first byte, so the second condition is false",

@@ -23,7 +23,7 @@ export interface GcBarriersOptions {
   readonly observe: Observer;
 }
 
-export interface HoldRequest {
+export interface BarrierRequest {
   /** Undefined for the client's shared barrier. */
   readonly name: string | undefined;
   readonly ts: Timestamp;
@@ -33,7 +33,7 @@ export interface HoldRequest {
 }
 
 /** A reference to a barrier, which protects one timestamp from GC. */
-export interface Hold extends HoldRequest {
+export interface BarrierRef extends BarrierRequest {
   readonly name: string;
   ts: Timestamp;
   outlivesClient?: boolean | undefined;
@@ -43,13 +43,13 @@ export interface Hold extends HoldRequest {
 
 interface Barrier {
   readonly name: string;
-  readonly holds: Set<Hold>;
+  readonly refs: Set<BarrierRef>;
   /** Serializes the writes of this barrier. */
   readonly lock: Semaphore;
   /** The last value written to PD; undefined during a write and after a failed one. */
-  stored: { readonly ts: Timestamp; readonly ttlMs: number; readonly at: Instant } | undefined;
+  stored: { readonly ts: Timestamp; readonly ttlMs: number; readonly writtenAt: Instant } | undefined;
   /** The barrier in PD may be older than its references require, so it can be advanced or deleted. */
-  isBehind: boolean;
+  needsUpdate: boolean;
   renewal: Timer | undefined;
 }
 
@@ -65,61 +65,61 @@ export class GcBarriers {
   }
 
   /** Resolves once PD protects the timestamp. Sends no request if the barrier already covers it. */
-  async acquire(request: HoldRequest, operation: Operation): Promise<Hold> {
+  async acquire(request: BarrierRequest, operation: Operation): Promise<BarrierRef> {
     this.#options.closing.throwIfAborted();
-    const barrier = request.name === undefined ? this.#sharedBarrier() : this.#named(request.name);
-    const hold: Hold = { ...request, name: barrier.name, ended: new AbortController() };
-    barrier.holds.add(hold);
-    if (covers(barrier, hold)) return hold;
+    const barrier = request.name === undefined ? this.#sharedBarrier() : this.#getOrCreate(request.name);
+    const ref: BarrierRef = { ...request, name: barrier.name, ended: new AbortController() };
+    barrier.refs.add(ref);
+    if (covers(barrier, ref)) return ref;
     try {
-      await this.#locked(barrier, operation, async () => {
-        if (barrier.holds.has(hold) && !covers(barrier, hold)) await this.#store(barrier, operation);
+      await this.#withLock(barrier, operation, async () => {
+        if (barrier.refs.has(ref) && !covers(barrier, ref)) await this.#write(barrier, operation);
       });
-      hold.ended.signal.throwIfAborted();
-      return hold;
+      ref.ended.signal.throwIfAborted();
+      return ref;
     } catch (error) {
-      this.drop(hold);
+      this.drop(ref);
       // The write may have reached PD, so delete the shared barrier. Keep a named one: it may protect an
       // earlier run's checkpoint.
-      if (request.name === undefined && barrier.holds.size === 0) this.#deleteInBackground(barrier.name);
+      if (request.name === undefined && barrier.refs.size === 0) this.#deleteInBackground(barrier.name);
       throw error;
     }
   }
 
   /** Advances a reference's timestamp. PD is updated at the next renewal. */
-  advance(hold: Hold, ts: Timestamp): void {
-    const barrier = this.#barriers.get(hold.name);
-    if (ts <= hold.ts || !barrier?.holds.has(hold)) return;
-    markIfOldest(barrier, hold);
-    hold.ts = ts;
+  advance(ref: BarrierRef, ts: Timestamp): void {
+    const barrier = this.#barriers.get(ref.name);
+    if (ts <= ref.ts || !barrier?.refs.has(ref)) return;
+    markIfOldest(barrier, ref);
+    ref.ts = ts;
   }
 
   /** Removes a reference without writing to PD. Returns whether the barrier has other references. */
-  drop(hold: Hold): boolean {
-    const barrier = this.#barriers.get(hold.name);
+  drop(ref: BarrierRef): boolean {
+    const barrier = this.#barriers.get(ref.name);
     if (barrier === undefined) return false;
-    if (barrier.holds.delete(hold)) markIfOldest(barrier, hold);
+    if (barrier.refs.delete(ref)) markIfOldest(barrier, ref);
     this.#forgetIfUnused(barrier);
-    return barrier.holds.size > 0;
+    return barrier.refs.size > 0;
   }
 
   isHeld(name: string): boolean {
-    return (this.#barriers.get(name)?.holds.size ?? 0) > 0;
+    return (this.#barriers.get(name)?.refs.size ?? 0) > 0;
   }
 
   /** Advances a barrier to its oldest remaining reference, or deletes it if there is none. */
   async sync(name: string, operation: Operation): Promise<void> {
-    const barrier = this.#named(name);
-    await this.#locked(barrier, operation, async () => {
-      if (!barrier.isBehind) return;
-      await (barrier.holds.size === 0 ? this.#delete(barrier, operation) : this.#store(barrier, operation));
+    const barrier = this.#getOrCreate(name);
+    await this.#withLock(barrier, operation, async () => {
+      if (!barrier.needsUpdate) return;
+      await (barrier.refs.size === 0 ? this.#delete(barrier, operation) : this.#write(barrier, operation));
     });
   }
 
   /** Like {@linkcode GcBarriers.sync}, with a separate timeout; a failure only emits a warning. */
   async cleanUp(name: string, signal?: AbortSignal): Promise<void> {
     try {
-      await this.sync(name, this.#operation("history.release", RELEASE_MS, signal));
+      await this.sync(name, this.#operation("history.release", RELEASE_TIMEOUT_MS, signal));
     } catch (cause) {
       warnBarrierLeaked(this.#options.observe, name, cause);
     }
@@ -128,37 +128,37 @@ export class GcBarriers {
   /** Writes pending advances to PD. A failure only retains more history, so it emits a warning. */
   async flush(operation: Operation): Promise<void> {
     for (const barrier of [...this.#barriers.values()]) {
-      if (barrier.isBehind) await this.#renewOrWarn(barrier, operation);
+      if (barrier.needsUpdate) await this.#renewOrWarn(barrier, operation);
     }
   }
 
   /** Renews a referenced barrier with a full TTL. */
   async renew(name: string, operation: Operation): Promise<void> {
-    const barrier = this.#named(name);
-    await this.#locked(barrier, operation, () => this.#store(barrier, operation));
+    const barrier = this.#getOrCreate(name);
+    await this.#withLock(barrier, operation, () => this.#write(barrier, operation));
   }
 
   #sharedBarrier(): Barrier {
-    if (this.#shared !== undefined && this.#shared.holds.size > 0) return this.#shared;
+    if (this.#shared !== undefined && this.#shared.refs.size > 0) return this.#shared;
     // Use a new name, so that a delayed deletion of the previous barrier cannot remove this one.
-    return this.#shared = this.#named(uniqueName(this.#options.environment));
+    return this.#shared = this.#getOrCreate(uniqueName(this.#options.environment));
   }
 
-  #named(name: string): Barrier {
+  #getOrCreate(name: string): Barrier {
     const barrier = this.#barriers.get(name) ??
       {
         name,
-        holds: new Set(),
+        refs: new Set(),
         lock: new Semaphore(1),
         stored: undefined,
-        isBehind: true,
+        needsUpdate: true,
         renewal: undefined,
       };
     this.#barriers.set(name, barrier);
     return barrier;
   }
 
-  async #locked(barrier: Barrier, { deadline }: Operation, work: () => Promise<void>): Promise<void> {
+  async #withLock(barrier: Barrier, { deadline }: Operation, work: () => Promise<void>): Promise<void> {
     const permit = barrier.lock.tryAcquire() ?? await barrier.lock.acquire(deadline, "update the GC barrier");
     try {
       await work();
@@ -169,7 +169,7 @@ export class GcBarriers {
   }
 
   #forgetIfUnused(barrier: Barrier): void {
-    if (barrier.holds.size > 0) return;
+    if (barrier.refs.size > 0) return;
     barrier.renewal?.cancel();
     barrier.stored = undefined;
     if (barrier.lock.free > 0) this.#barriers.delete(barrier.name);
@@ -179,30 +179,30 @@ export class GcBarriers {
    * Writes the barrier to PD. References that GC has passed are aborted, and the write is retried for the
    * others.
    */
-  async #store(barrier: Barrier, operation: Operation): Promise<void> {
+  async #write(barrier: Barrier, operation: Operation): Promise<void> {
     const { gc: { calls }, environment: { clock } } = this.#options;
     const call = { operation, deadline: operation.deadline };
-    while (barrier.holds.size > 0) {
-      const wanted = [...barrier.holds].reduce<Pick<Hold, "ts" | "ttlMs">>(
+    while (barrier.refs.size > 0) {
+      const target = [...barrier.refs].reduce<Pick<BarrierRef, "ts" | "ttlMs">>(
         (a, b) => ({ ts: a.ts < b.ts ? a.ts : b.ts, ttlMs: Math.max(a.ttlMs, b.ttlMs) }),
         { ts: MAX_TS as Timestamp, ttlMs: 0 },
       );
-      const at = new Instant(clock);
+      const writtenAt = new Instant(clock);
       barrier.stored = undefined;
-      barrier.isBehind = false;
+      barrier.needsUpdate = false;
       try {
         for (const { name, scope } of this.#copiesOf(barrier)) {
-          await calls.setBarrier({ name, ...wanted }, scope, call);
+          await calls.setBarrier({ name, ...target }, scope, call);
         }
-        barrier.stored = { ...wanted, at };
-        return this.#renewIn(barrier, renewalMs(wanted.ttlMs));
+        barrier.stored = { ...target, writtenAt };
+        return this.#scheduleRenewal(barrier, renewalMs(target.ttlMs));
       } catch (error) {
-        barrier.isBehind = true;
+        barrier.needsUpdate = true;
         if (!(error instanceof SnapshotTooOldError) || operation.deadline.isAbortReason(error)) {
-          this.#renewIn(barrier, renewalMs(wanted.ttlMs) / 10);
+          this.#scheduleRenewal(barrier, renewalMs(target.ttlMs) / 10);
           throw error;
         }
-        endPassedHolds(barrier, error);
+        abortCollectedRefs(barrier, error);
       }
     }
   }
@@ -212,21 +212,23 @@ export class GcBarriers {
     for (const { name, scope } of this.#copiesOf(barrier)) {
       await this.#options.gc.calls.deleteBarrier(name, scope, { operation, deadline: operation.deadline });
     }
-    barrier.isBehind = false;
+    barrier.needsUpdate = false;
   }
 
   /** TiKV applies the shared safe point to every keyspace, so keyspace-level GC needs both scopes. */
   #copiesOf({ name }: Barrier): { readonly name: string; readonly scope: GcScope }[] {
     const { gc: { scope }, hasOwnGc } = this.#options;
-    const own = { name, scope };
-    return hasOwnGc ? [{ name: `${name}@keyspace-${scope.keyspaceId}`, scope: SHARED_SCOPE }, own] : [own];
+    const keyspaceCopy = { name, scope };
+    return hasOwnGc
+      ? [{ name: `${name}@keyspace-${scope.keyspaceId}`, scope: SHARED_SCOPE }, keyspaceCopy]
+      : [keyspaceCopy];
   }
 
-  async #renewOrWarn({ name, holds }: Barrier, operation: Operation): Promise<void> {
+  async #renewOrWarn({ name, refs }: Barrier, operation: Operation): Promise<void> {
     try {
       await this.renew(name, operation);
     } catch (cause) {
-      if (holds.size === 0) return;
+      if (refs.size === 0) return;
       this.#options.observe({
         type: "warning",
         message: `Failed to renew GC barrier "${name}"; retrying`,
@@ -235,9 +237,10 @@ export class GcBarriers {
     }
   }
 
-  #renewIn(barrier: Barrier, ms: number): void {
+  #scheduleRenewal(barrier: Barrier, ms: number): void {
     const { clock } = this.#options.environment;
-    const renew = (): void => void this.#renewOrWarn(barrier, this.#operation("history.renew", RENEW_MS));
+    const renew = (): void =>
+      void this.#renewOrWarn(barrier, this.#operation("history.renew", RENEW_TIMEOUT_MS));
     barrier.renewal?.cancel();
     barrier.renewal = runDetached(() => clock.timer(ms, renew, { background: true }));
   }
@@ -248,10 +251,10 @@ export class GcBarriers {
 
   #close(): void {
     for (const barrier of [...this.#barriers.values()]) {
-      const holds = [...barrier.holds];
-      for (const hold of holds) this.drop(hold);
-      if (holds.some((hold) => !hold.outlivesClient)) this.#deleteInBackground(barrier.name);
-      for (const hold of holds) hold.ended.abort(this.#options.closing.reason);
+      const refs = [...barrier.refs];
+      for (const ref of refs) this.drop(ref);
+      if (refs.some((ref) => !ref.outlivesClient)) this.#deleteInBackground(barrier.name);
+      for (const ref of refs) ref.ended.abort(this.#options.closing.reason);
     }
   }
 
@@ -268,23 +271,23 @@ export function warnBarrierLeaked(observe: Observer, name: string, cause: unknow
   observe({ type: "warning", message, cause });
 }
 
-function covers({ stored }: Barrier, { ts, ttlMs }: Hold): boolean {
+function covers({ stored }: Barrier, { ts, ttlMs }: BarrierRef): boolean {
   // The age matters after the process was suspended: the barrier may have expired before its timer fires.
   return stored !== undefined && stored.ts <= ts && stored.ttlMs >= ttlMs &&
-    stored.at.ageMs < stored.ttlMs / 2;
+    stored.writtenAt.ageMs < stored.ttlMs / 2;
 }
 
-function markIfOldest(barrier: Barrier, { ts }: Hold): void {
-  if (barrier.stored === undefined || ts <= barrier.stored.ts) barrier.isBehind = true;
+function markIfOldest(barrier: Barrier, { ts }: BarrierRef): void {
+  if (barrier.stored === undefined || ts <= barrier.stored.ts) barrier.needsUpdate = true;
 }
 
-function endPassedHolds({ name, holds }: Barrier, { safePoint, cause }: SnapshotTooOldError): void {
-  for (const hold of [...holds]) {
-    const { ts } = hold;
+function abortCollectedRefs({ name, refs }: Barrier, { safePoint, cause }: SnapshotTooOldError): void {
+  for (const ref of [...refs]) {
+    const { ts } = ref;
     if (ts >= safePoint) continue;
-    holds.delete(hold);
+    refs.delete(ref);
     const message = `Timestamp ${ts} of GC barrier "${name}" is older than the GC safe point ${safePoint}`;
-    hold.ended.abort(new SnapshotTooOldError(message, { ts, safePoint, cause }));
+    ref.ended.abort(new SnapshotTooOldError(message, { ts, safePoint, cause }));
   }
 }
 
@@ -294,9 +297,9 @@ function renewalMs(ttlMs: number): number {
 }
 
 function uniqueName({ random, clock }: Environment): string {
-  const part = (): string => Math.floor(random.next() * 2 ** 32).toString(16).padStart(8, "0");
-  return `tikv-client-${Math.floor(clock.wallNow()).toString(16)}-${part()}${part()}`;
+  const randomHex = (): string => Math.floor(random.next() * 2 ** 32).toString(16).padStart(8, "0");
+  return `tikv-client-${Math.floor(clock.wallNow()).toString(16)}-${randomHex()}${randomHex()}`;
 }
 
-const RENEW_MS = 10_000;
-const RELEASE_MS = 3_000;
+const RENEW_TIMEOUT_MS = 10_000;
+const RELEASE_TIMEOUT_MS = 3_000;

@@ -119,9 +119,9 @@ export async function collectGarbage(
   upTo: Timestamp | GcKeep,
   options: GcOptions = {},
 ): Promise<GcResult> {
-  const { waitMs, concurrency = session.routing.concurrency, onProgress } = GC.ofCall(options);
+  const { waitMs, concurrency = session.routing.concurrency, onProgress } = GC_OPTIONS_SCHEMA.ofCall(options);
   const { calls, scope } = gc;
-  checkUpTo(upTo);
+  checkGcTarget(upTo);
   const start = startOfLongCall(session, { name: "gc", options, defaults });
   return await runOperation(session, start, async (operation) => {
     const { deadline } = operation;
@@ -132,20 +132,20 @@ export async function collectGarbage(
     const state = await callPd((call) => calls.stateForGcRun(scope, call));
     const target = typeof upTo === "bigint"
       ? upTo
-      : laterOf(before(await session.oracle.timestamp(operation), upTo.keepMs), state.txnSafePoint);
+      : maxTimestamp(subtractMs(await session.oracle.timestamp(operation), upTo.keepMs), state.txnSafePoint);
     assertNotBehind(target, state.txnSafePoint);
     await callPd((call) => barriers.flush(call.operation));
-    const all = await callPd((call) => calls.statesOrEmpty(call));
+    const clusterState = await callPd((call) => calls.statesOrEmpty(call));
     await clearExpiredBarriers(
       gc,
-      { own: state.expiredBarriers ?? [], global: all.expiredBarriers ?? [] },
+      { scoped: state.expiredBarriers ?? [], global: clusterState.expiredBarriers ?? [] },
       callPd,
     );
-    const limit = limitByKeyspaces(target, state.keyspaceId === undefined ? all.states : []);
+    const limit = limitByKeyspaces(target, state.keyspaceId === undefined ? clusterState.states : []);
     // A concurrent run may have advanced further; with `keepMs`, adopt its safe point.
-    const toAdvance = { ...scope, staysIfLater: typeof upTo !== "bigint" || limit.ts < target };
+    const advanceScope = { ...scope, staysIfLater: typeof upTo !== "bigint" || limit.ts < target };
     const { now: safePoint, blocker = limit.blocker } = await callPd((call) =>
-      calls.advanceTxnSafePoint(limit.ts, toAdvance, call)
+      calls.advanceTxnSafePoint(limit.ts, advanceScope, call)
     );
     let locks = 0, regions = 0;
     const report = (step: GcProgress["step"]): void =>
@@ -167,13 +167,13 @@ export async function collectGarbage(
             regionsPerTask: 1,
             concurrency,
             lookupMs: session.settings.timeoutMs,
-            work: async (share, child) => {
-              const resolved = await forceResolveRange(space, { range: share.range, maxTs }, child);
+            work: async (subrange, child) => {
+              const resolvedCount = await forceResolveRange(space, { range: subrange.range, maxTs }, child);
               // Add after the await: other tasks update the count concurrently.
-              locks += resolved;
+              locks += resolvedCount;
             },
-            onDone: (share) => {
-              regions += share.regions;
+            onDone: (subrange) => {
+              regions += subrange.regions;
               report("locks");
             },
           }, operation);
@@ -206,25 +206,25 @@ function limitByKeyspaces(
   return limit;
 }
 
-function checkUpTo(upTo: Timestamp | GcKeep): void {
+function checkGcTarget(upTo: Timestamp | GcKeep): void {
   if (typeof upTo === "bigint") return assertValidTs("safePoint", upTo);
   if (typeof upTo !== "object" || upTo === null) {
     throw new TypeError(`Cannot use ${nameOf(upTo)} as the safe point: expected a timestamp or { keepMs }`);
   }
-  KEEP.read("the safe point", upTo);
+  KEEP_SCHEMA.read("the safe point", upTo);
 }
 
-function before(now: Timestamp, ms: number): Timestamp {
+function subtractMs(now: Timestamp, ms: number): Timestamp {
   return timestampOf(BigInt(Math.max(1, Math.floor(physicalMsOf(now) - ms))), 0n);
 }
 
 /** The safe point never moves back, even for a longer `keepMs`. */
-function laterOf(a: Timestamp, b: Timestamp): Timestamp {
+function maxTimestamp(a: Timestamp, b: Timestamp): Timestamp {
   return a > b ? a : b;
 }
 
 export interface ExpiredBarriers {
-  readonly own: readonly PdGcBarrier[];
+  readonly scoped: readonly PdGcBarrier[];
   readonly global: readonly PdGcBarrier[];
 }
 
@@ -236,16 +236,16 @@ export interface ExpiredBarriers {
  */
 async function clearExpiredBarriers(
   { calls, scope: ownScope }: GcSteps,
-  { own, global }: ExpiredBarriers,
+  { scoped, global }: ExpiredBarriers,
   callPd: <T>(work: (call: PdOperationCall) => Promise<T>) => Promise<T>,
 ): Promise<void> {
   const excess = [
-    ...own.map((barrier) => ({ ...barrier, scope: ownScope })),
+    ...scoped.map((barrier) => ({ ...barrier, scope: ownScope })),
     ...global.map((barrier) => ({ ...barrier, scope: { ...ownScope, isGlobal: true } })),
-  ].sort((a, b) => Number(a.ts - b.ts)).slice(0, -LEFT_TO_PD);
-  for (let at = 0; at < excess.length; at += DELETE_CONCURRENCY) {
+  ].sort((a, b) => Number(a.ts - b.ts)).slice(0, -MAX_EXPIRED_BARRIERS);
+  for (let offset = 0; offset < excess.length; offset += DELETE_CONCURRENCY) {
     const results = await Promise.allSettled(
-      excess.slice(at, at + DELETE_CONCURRENCY).map(async ({ name, scope }) => {
+      excess.slice(offset, offset + DELETE_CONCURRENCY).map(async ({ name, scope }) => {
         const deleted = await callPd((call) => calls.deleteBarrier(name, scope, call));
         // The owner may have renewed the barrier since it was listed. PD has no conditional delete, so
         // restore it.
@@ -289,12 +289,12 @@ const SHARED_RANGES: readonly KeyRange[] = [["m", "n"], ["t", "u"], ["x", "y"]].
  * Expired barriers that are left for PD to delete atomically. Well below etcd's limit, since more may expire
  * during the run.
  */
-const LEFT_TO_PD = 32;
+const MAX_EXPIRED_BARRIERS = 32;
 const DELETE_CONCURRENCY = 16;
 
 const ACTION = "collect garbage up to";
-const KEEP = schema.object<GcKeep>({ keepMs: schema.number(0, Number.MAX_SAFE_INTEGER).required() });
-const GC = schema.call<GcOptions, Pick<GcOptions, "concurrency">>({
+const KEEP_SCHEMA = schema.object<GcKeep>({ keepMs: schema.number(0, Number.MAX_SAFE_INTEGER).required() });
+const GC_OPTIONS_SCHEMA = schema.call<GcOptions, Pick<GcOptions, "concurrency">>({
   // TiDB's delay (client-go's `gcSafePointCacheInterval`).
   waitMs: schema.number(0, 2 ** 31 - 1).default(100_000),
   concurrency: schema.integer(1, 2 ** 16),

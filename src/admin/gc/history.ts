@@ -10,7 +10,7 @@ import { type CallOptions, MAX_TS, type Timestamp } from "../../types.ts";
 import type { LockClock } from "../../txn/locks/lock_clock.ts";
 import type { TxnSession } from "../../txn/session.ts";
 import { checkReadTs } from "../../txn/snapshot/snapshot_options.ts";
-import { type GcBarriers, type Hold, warnBarrierLeaked } from "./barriers.ts";
+import { type BarrierRef, type GcBarriers, warnBarrierLeaked } from "./barriers.ts";
 
 /** Options of `client.holdHistory()`. */
 export interface HoldHistoryOptions extends CallOptions {
@@ -78,51 +78,51 @@ export async function holdHistory(
   context: HistoryContext,
   options: HoldHistoryOptions = {},
 ): Promise<HeldHistory> {
-  const { ts: givenTs, name, ttlMs, timeoutMs, signal } = HOLD.ofCall(options);
+  const { ts: requestedTs, name, ttlMs, timeoutMs, signal } = HOLD_OPTIONS_SCHEMA.ofCall(options);
   const { session, clock, defaults, barriers } = context;
   const start = { name: "holdHistory", options: { timeoutMs, signal }, defaults };
   return await runOperation(session, start, async (operation) => {
-    const ts = givenTs ?? await session.oracle.timestamp(operation);
-    if (givenTs !== undefined) await clock.assertPast(givenTs, operation, "hold history at");
-    const hold = await barriers.acquire({ name, ts, ttlMs }, operation);
+    const ts = requestedTs ?? await session.oracle.timestamp(operation);
+    if (requestedTs !== undefined) await clock.assertPast(requestedTs, operation, "hold history at");
+    const ref = await barriers.acquire({ name, ts, ttlMs }, operation);
     // Keep the client from becoming idle: it would stop refreshing the PD members, and renewals could miss a
     // leader change.
     const idleness = session.running?.idleness;
-    if (idleness !== undefined && !hold.ended.signal.aborted) {
+    if (idleness !== undefined && !ref.ended.signal.aborted) {
       idleness.hold();
-      hold.ended.signal.addEventListener("abort", () => idleness.release());
+      ref.ended.signal.addEventListener("abort", () => idleness.release());
     }
-    return new HistoryHandle(context, hold, { isNamed: name !== undefined });
+    return new HistoryHandle(context, ref, { isNamed: name !== undefined });
   });
 }
 
 class HistoryHandle implements HeldHistory {
   readonly #context: HistoryContext;
-  readonly #hold: Hold;
+  readonly #ref: BarrierRef;
   readonly #isNamed: boolean;
   #release: Promise<void> | undefined;
   #detach: Promise<void> | undefined;
 
-  constructor(context: HistoryContext, hold: Hold, { isNamed }: { readonly isNamed: boolean }) {
+  constructor(context: HistoryContext, ref: BarrierRef, { isNamed }: { readonly isNamed: boolean }) {
     this.#context = context;
-    this.#hold = hold;
+    this.#ref = ref;
     this.#isNamed = isNamed;
   }
 
   get ts(): Timestamp {
-    return this.#hold.ts;
+    return this.#ref.ts;
   }
 
   get name(): string {
-    return this.#hold.name;
+    return this.#ref.name;
   }
 
   get signal(): AbortSignal {
-    return this.#hold.ended.signal;
+    return this.#ref.ended.signal;
   }
 
   advance(ts: Timestamp): void {
-    this.#context.barriers.advance(this.#hold, checkGcTs("ts", ts));
+    this.#context.barriers.advance(this.#ref, checkGcTs("ts", ts));
   }
 
   async detach(options: CallOptions = {}): Promise<void> {
@@ -154,7 +154,7 @@ class HistoryHandle implements HeldHistory {
   async #runDetach(options: CallOptions): Promise<void> {
     const { session, defaults, barriers } = this.#context;
     this.signal.throwIfAborted();
-    this.#hold.outlivesClient = true;
+    this.#ref.outlivesClient = true;
     try {
       const start = { name: "history.detach", options, defaults };
       await runOperation(
@@ -164,31 +164,31 @@ class HistoryHandle implements HeldHistory {
       );
       this.signal.throwIfAborted();
     } finally {
-      barriers.drop(this.#hold);
-      this.#hold.ended.abort(new TikvError("closed", `GC barrier "${this.name}" was detached`));
+      barriers.drop(this.#ref);
+      this.#ref.ended.abort(new TikvError("closed", `GC barrier "${this.name}" was detached`));
     }
   }
 
   async #runRelease(options: CallOptions): Promise<void> {
     const { session, defaults, barriers, releasesLazily } = this.#context;
-    const isLost = this.signal.reason instanceof SnapshotTooOldError;
-    if (isLost || this.#hold.outlivesClient || session.closing.aborted) return;
-    const hasOthers = barriers.drop(this.#hold);
-    this.#hold.ended.abort(new TikvError("closed", `The hold on GC barrier "${this.name}" was released`));
-    if (hasOthers && releasesLazily) return;
+    const isCollected = this.signal.reason instanceof SnapshotTooOldError;
+    if (isCollected || this.#ref.outlivesClient || session.closing.aborted) return;
+    const hasOtherRefs = barriers.drop(this.#ref);
+    this.#ref.ended.abort(new TikvError("closed", `The hold on GC barrier "${this.name}" was released`));
+    if (hasOtherRefs && releasesLazily) return;
     const start = { name: "history.release", options, defaults };
     await runOperation(admittedSession(session), start, async (operation) => {
       // If the other references were released concurrently, the last release deletes the barrier.
-      if (!hasOthers || barriers.isHeld(this.name)) await barriers.sync(this.name, operation);
+      if (!hasOtherRefs || barriers.isHeld(this.name)) await barriers.sync(this.name, operation);
     });
   }
 }
 
 /** Almost 25 days. */
 const MAX_TTL_MS = 2 ** 31 - 1;
-const HOLD = schema.call<HoldHistoryOptions>({
-  ts: schema.custom((_, wanted) => {
-    const ts = checkReadTs(wanted);
+const HOLD_OPTIONS_SCHEMA = schema.call<HoldHistoryOptions>({
+  ts: schema.custom((_, value) => {
+    const ts = checkReadTs(value);
     if (ts === MAX_TS) throw new RangeError('holdHistory() needs a fixed timestamp, not "latest"');
     return ts;
   }),

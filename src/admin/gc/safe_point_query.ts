@@ -18,28 +18,28 @@ export function createSafePointQuery(
    * The next request, not sent yet. Callers never join an in-flight request, whose result could predate their
    * call.
    */
-  let next: Promise<Timestamp> | undefined;
-  let previous: Promise<unknown> = Promise.resolve();
+  let nextRequest: Promise<Timestamp> | undefined;
+  let previousRequest: Promise<unknown> = Promise.resolve();
   let sentAt = -Infinity;
 
   const send = async (): Promise<Timestamp> => {
-    await previous;
+    await previousRequest;
     const deadline = Deadline.after(clock, TIMEOUT_MS, closing);
     const waitMs = sentAt + INTERVAL_MS - clock.now();
     if (waitMs > 0) await deadline.sleep(waitMs, ACTION);
-    next = undefined;
+    nextRequest = undefined;
     sentAt = clock.now();
     const operation = new Operation("gc.safePoint", { deadline, environment, observer: observe });
     return await calls.effectiveGcSafePoint(scope, { operation, deadline });
   };
 
   return ({ deadline }) => {
-    if (next === undefined) {
-      next = runDetached(send);
+    if (nextRequest === undefined) {
+      nextRequest = runDetached(send);
       // Only orders the requests; the callers receive the error through `next`.
-      previous = next.catch(() => {});
+      previousRequest = nextRequest.catch(() => {});
     }
-    return deadline.race(next, ACTION);
+    return deadline.race(nextRequest, ACTION);
   };
 }
 

@@ -31,7 +31,7 @@ export interface GcSchedule extends GcKeep {
 /** Resolves when the signal is aborted. Its timers do not keep the process alive between runs. */
 export async function runGcSchedule(client: GcClient, schedule: GcSchedule): Promise<void> {
   const { keepMs, everyMs, waitMs, environment: { clock, random }, signal } = schedule;
-  let hasDeferred = false;
+  let hasWarnedAboutTidb = false;
   /**
    * The oldest transaction safe point that the GC safe point has not reached, and when this process first saw
    * it.
@@ -47,10 +47,10 @@ export async function runGcSchedule(client: GcClient, schedule: GcSchedule): Pro
     try {
       const { keyspaceId, txnSafePoint, gcSafePoint } = await client.pd.safePoints.state({ signal });
       if (await isManagedByTidb(client.pd, { keyspaceId, signal })) {
-        if (!hasDeferred) {
+        if (!hasWarnedAboutTidb) {
           schedule.warn("Scheduled GC is skipped: TiDB uses this cluster and runs its own GC");
         }
-        hasDeferred = true;
+        hasWarnedAboutTidb = true;
         continue;
       }
       const ageMs = physicalMsOf(await client.pd.timestamp({ signal })) - physicalMsOf(txnSafePoint);

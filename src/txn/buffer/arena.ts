@@ -12,8 +12,8 @@ import type { KeyFlags } from "./key_flags.ts";
 export class ByteArena {
   readonly #blocks: Uint8Array<ArrayBuffer>[] = youngArray();
   // The current block, free from `#at` to `#end`. Large strings get dedicated blocks.
-  #open = -1;
-  #at = 0;
+  #currentBlock = -1;
+  #offset = 0;
   #end = 0;
   #capacity = 0;
 
@@ -24,19 +24,19 @@ export class ByteArena {
   /** Copies bytes into the arena and returns their address. */
   add(bytes: Uint8Array): number {
     const length = bytes.length;
-    if (length > this.#end - this.#at || this.#open < 0) {
+    if (length > this.#end - this.#offset || this.#currentBlock < 0) {
       if (length >= DEDICATED_BLOCK_BYTES) return this.#addBlock(new Uint8Array(bytes)) * BLOCK_SPAN;
       this.#openBlock(length);
     }
-    const at = this.#at;
-    this.#at = at + length;
-    copyInto(this.#blocks[this.#open] as Uint8Array, at, bytes);
-    return this.#open * BLOCK_SPAN + at;
+    const offset = this.#offset;
+    this.#offset = offset + length;
+    copyInto(this.#blocks[this.#currentBlock] as Uint8Array, offset, bytes);
+    return this.#currentBlock * BLOCK_SPAN + offset;
   }
 
   view(address: number, length: number): Uint8Array {
-    const at = address & OFFSET_MASK;
-    return this.#blockOf(address).subarray(at, at + length);
+    const offset = address & OFFSET_MASK;
+    return this.#blockOf(address).subarray(offset, offset + length);
   }
 
   /** Compares a string with `other` lexicographically, starting at offset `from`. */
@@ -52,7 +52,7 @@ export class ByteArena {
   }
 
   /** Returns whether the bytes at `address` start with `other`. */
-  equals(address: number, other: Uint8Array): boolean {
+  startsWith(address: number, other: Uint8Array): boolean {
     const block = this.#blockOf(address);
     const start = address & OFFSET_MASK;
     // Compare backwards: consecutive keys usually differ at the end.
@@ -70,16 +70,16 @@ export class ByteArena {
   }
 
   /** Packs the first three bytes and the length, capped at 4, into a 32-bit sort key. */
-  digest(address: number, length: number): number {
+  sortKey(address: number, length: number): number {
     const block = this.#blockOf(address);
-    const at = address & OFFSET_MASK;
+    const offset = address & OFFSET_MASK;
     if (length > 3) {
-      return (((block[at] as number) << 24) | ((block[at + 1] as number) << 16) |
-        ((block[at + 2] as number) << 8) | 4);
+      return (((block[offset] as number) << 24) | ((block[offset + 1] as number) << 16) |
+        ((block[offset + 2] as number) << 8) | 4);
     }
-    let digest = 0;
-    for (let i = 0; i < 3; i++) digest = digest << 8 | (i < length ? block[at + i] as number : 0);
-    return digest << 8 | length;
+    let sortKey = 0;
+    for (let i = 0; i < 3; i++) sortKey = sortKey << 8 | (i < length ? block[offset + i] as number : 0);
+    return sortKey << 8 | length;
   }
 
   #blockOf(address: number): Uint8Array {
@@ -87,12 +87,12 @@ export class ByteArena {
   }
 
   /** Block sizes double, so small buffers stay small and large ones need few blocks. */
-  #openBlock(atLeast: number): void {
+  #openBlock(minBytes: number): void {
     let size = Math.min(BLOCK_SPAN, Math.max(SMALL_BLOCK_BYTES, this.#end * 2));
-    while (size < atLeast) size *= 2;
-    if (this.#open < 0 && atLeast <= FIRST_BLOCK_BYTES) size = FIRST_BLOCK_BYTES;
-    this.#open = this.#addBlock(new Uint8Array(size));
-    this.#at = 0;
+    while (size < minBytes) size *= 2;
+    if (this.#currentBlock < 0 && minBytes <= FIRST_BLOCK_BYTES) size = FIRST_BLOCK_BYTES;
+    this.#currentBlock = this.#addBlock(new Uint8Array(size));
+    this.#offset = 0;
     this.#end = size;
   }
 
@@ -127,7 +127,7 @@ export class IntList {
   #grow(): void {
     const first = this.#blocks[0];
     const isFullSize = this.#length >= BLOCK_LENGTH;
-    const block = new Int32Array(isFullSize ? BLOCK_LENGTH : Math.max(FIRST_LENGTH, this.#length * 4));
+    const block = new Int32Array(isFullSize ? BLOCK_LENGTH : Math.max(INITIAL_LENGTH, this.#length * 4));
     if (isFullSize) this.#blocks.push(block);
     else {
       if (first !== undefined) block.set(first);
@@ -162,10 +162,10 @@ export class KeyList {
   /** Copies a key in and returns its ID. */
   add(key: Uint8Array): number {
     const id = ++this.#count;
-    const at = id * ROW_LENGTH;
-    this.#rows.reserve(at + ROW_LENGTH);
-    this.#rows.set(at, this.#bytes.add(key));
-    this.#rows.set(at + KEY_LENGTH, key.length);
+    const offset = id * ROW_LENGTH;
+    this.#rows.reserve(offset + ROW_LENGTH);
+    this.#rows.set(offset, this.#bytes.add(key));
+    this.#rows.set(offset + KEY_LENGTH_COLUMN, key.length);
     return id;
   }
 
@@ -175,7 +175,7 @@ export class KeyList {
   }
 
   keyLength(id: number): number {
-    return this.#rows.get(id * ROW_LENGTH + KEY_LENGTH) & KEY_LENGTH_MASK;
+    return this.#rows.get(id * ROW_LENGTH + KEY_LENGTH_COLUMN) & KEY_LENGTH_MASK;
   }
 
   /** Compares a key with `other`, starting at offset `from`. */
@@ -184,7 +184,7 @@ export class KeyList {
   }
 
   equals(id: number, other: Uint8Array): boolean {
-    return this.keyLength(id) === other.length && this.#bytes.equals(this.#address(id), other);
+    return this.keyLength(id) === other.length && this.#bytes.startsWith(this.#address(id), other);
   }
 
   /**
@@ -200,8 +200,8 @@ export class KeyList {
   }
 
   /** Returns an order-preserving 32-bit sort key of the three bytes at offset `from`. */
-  digest(id: number, from: number): number {
-    return this.#bytes.digest(this.#address(id) + from, this.keyLength(id) - from);
+  sortKey(id: number, from: number): number {
+    return this.#bytes.sortKey(this.#address(id) + from, this.keyLength(id) - from);
   }
 
   #address(id: number): number {
@@ -212,7 +212,7 @@ export class KeyList {
 /** Integers per row. Column 0 is the key's arena address. */
 const ROW_LENGTH = 5;
 /** Column 1 holds the key length in its low 16 bits and the flags in its high 16 bits. */
-const KEY_LENGTH = 1;
+const KEY_LENGTH_COLUMN = 1;
 const KEY_LENGTH_MASK = 0xffff;
 const FLAGS_SHIFT = 16;
 
@@ -245,13 +245,14 @@ export class EntryStates {
 
   /** The arena address of the value; meaningless without a value. */
   address(id: number): number {
-    const at = id * ROW_LENGTH;
-    return this.#rows.get(at + ADDRESS_HIGH) * ADDRESS_PART + (this.#rows.get(at + ADDRESS_LOW) >>> 0);
+    const offset = id * ROW_LENGTH;
+    return this.#rows.get(offset + ADDRESS_HIGH_COLUMN) * TWO_POW_32 +
+      (this.#rows.get(offset + ADDRESS_LOW_COLUMN) >>> 0);
   }
 
   /** The value length, {@linkcode NO_VALUE}, {@linkcode EMPTY_VALUE} or {@linkcode DELETED}. */
   length(id: number): number {
-    return this.#rows.get(id * ROW_LENGTH + VALUE_LENGTH);
+    return this.#rows.get(id * ROW_LENGTH + VALUE_LENGTH_COLUMN);
   }
 
   valueBytes(id: number): number {
@@ -260,7 +261,7 @@ export class EntryStates {
   }
 
   flags(id: number): KeyFlags {
-    return this.#rows.get(id * ROW_LENGTH + KEY_LENGTH) >>> FLAGS_SHIFT;
+    return this.#rows.get(id * ROW_LENGTH + KEY_LENGTH_COLUMN) >>> FLAGS_SHIFT;
   }
 
   /** Whether the entry has a value, a tombstone or a flag. */
@@ -269,16 +270,16 @@ export class EntryStates {
   }
 
   setValue(id: number, address: number, length: number): void {
-    const at = id * ROW_LENGTH;
+    const offset = id * ROW_LENGTH;
     // `Int32Array` keeps the low 32 bits.
-    this.#rows.set(at + ADDRESS_LOW, address);
-    this.#rows.set(at + ADDRESS_HIGH, Math.floor(address / ADDRESS_PART));
-    this.#rows.set(at + VALUE_LENGTH, length);
+    this.#rows.set(offset + ADDRESS_LOW_COLUMN, address);
+    this.#rows.set(offset + ADDRESS_HIGH_COLUMN, Math.floor(address / TWO_POW_32));
+    this.#rows.set(offset + VALUE_LENGTH_COLUMN, length);
   }
 
   setFlags(id: number, flags: KeyFlags): void {
-    const at = id * ROW_LENGTH + KEY_LENGTH;
-    this.#rows.set(at, (this.#rows.get(at) & KEY_LENGTH_MASK) | (flags << FLAGS_SHIFT));
+    const offset = id * ROW_LENGTH + KEY_LENGTH_COLUMN;
+    this.#rows.set(offset, (this.#rows.get(offset) & KEY_LENGTH_MASK) | (flags << FLAGS_SHIFT));
   }
 
   copy(id: number, from: EntryStates, source: number): void {
@@ -293,15 +294,15 @@ export class EntryStates {
 }
 
 // Columns 2 to 4 of a row locate the value.
-const VALUE_LENGTH = 2;
-const ADDRESS_LOW = 3;
-const ADDRESS_HIGH = 4;
-const ADDRESS_PART = 2 ** 32;
+const VALUE_LENGTH_COLUMN = 2;
+const ADDRESS_LOW_COLUMN = 3;
+const ADDRESS_HIGH_COLUMN = 4;
+const TWO_POW_32 = 2 ** 32;
 
 const BLOCK_BITS = 14;
 const BLOCK_LENGTH = 2 ** BLOCK_BITS;
 const BLOCK_MASK = BLOCK_LENGTH - 1;
-const FIRST_LENGTH = 16;
+const INITIAL_LENGTH = 16;
 
 const BLOCK_SPAN = 1 << 20;
 const OFFSET_MASK = BLOCK_SPAN - 1;

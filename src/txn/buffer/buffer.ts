@@ -20,7 +20,7 @@ import {
   pendingWriteOf,
 } from "./buffer_store.ts";
 import { applyFlagChanges, type FlagChange, flagsAfterUndo, KEY_FLAG, type KeyFlags } from "./key_flags.ts";
-import { type BufferCheckpoint, STAMP_BYTES, type StampedWrite, UndoLog } from "./undo_log.ts";
+import { type BufferCheckpoint, UndoLog, VERSIONSTAMP_BYTES, type VersionstampedWrite } from "./undo_log.ts";
 
 export type { BufferEntry, BufferView, BufferWalkOptions, PendingWrite } from "./buffer_store.ts";
 
@@ -32,7 +32,7 @@ export interface WriteBufferOptions extends BufferLimits {
 }
 
 /** Makes a buffer read-only until released. */
-export interface BufferHold extends Disposable {
+export interface BufferFreeze extends Disposable {
   /** Idempotent. */
   release(): void;
 }
@@ -54,7 +54,7 @@ export class WriteBuffer implements BufferView {
   #sizeBytes = 0;
   #memoryBytes = 0;
   #hasValues = true;
-  #holds = 0;
+  #freezeCount = 0;
 
   /** Throws a `RangeError` if a limit is negative or NaN. */
   constructor(options: WriteBufferOptions = {}) {
@@ -75,17 +75,18 @@ export class WriteBuffer implements BufferView {
 
   /** The total size of all keys and their current values. */
   get sizeBytes(): number {
-    return this.#sizeBytes + this.#stampedBytes;
+    return this.#sizeBytes + this.#versionstampedBytes;
   }
 
   /** The versionstamped writes in call order. `entries()` does not include them. */
-  get stamped(): readonly StampedWrite[] {
+  get stamped(): readonly VersionstampedWrite[] {
     return this.#log.stamped;
   }
 
   /** Allocated memory; 0 before the first write. */
   get memoryBytes(): number {
-    return this.#store.capacityBytes + this.#log.capacityBytes + (this.#hasValues ? this.#stampedBytes : 0);
+    return this.#store.capacityBytes + this.#log.capacityBytes +
+      (this.#hasValues ? this.#versionstampedBytes : 0);
   }
 
   /** The number of open stages. */
@@ -126,12 +127,15 @@ export class WriteBuffer implements BufferView {
   }
 
   /** Adds a versionstamped write, without copying its bytes. */
-  putStamped(write: StampedWrite): void {
-    this.#assertNotHeld("write");
+  putStamped(write: VersionstampedWrite): void {
+    this.#assertNotFrozen("write");
     this.#assertValues("write a value");
-    const keyBytes = write.prefix.length + STAMP_BYTES;
+    const keyBytes = write.prefix.length + VERSIONSTAMP_BYTES;
     this.#assertFits({ length: keyBytes }, undefined, write.value.length);
-    this.#log.stamped.push({ ...write, totalBytes: this.#stampedBytes + keyBytes + write.value.length });
+    this.#log.stamped.push({
+      ...write,
+      totalBytes: this.#versionstampedBytes + keyBytes + write.value.length,
+    });
     this.#compact();
   }
 
@@ -145,7 +149,7 @@ export class WriteBuffer implements BufferView {
    * request to check that the key fits the limits.
    */
   updateFlags(key: Uint8Array, changes: readonly FlagChange[]): void {
-    this.#assertNotHeld("change flags");
+    this.#assertNotFrozen("change flags");
     const { states } = this.#store;
     let id = this.#store.find(key);
     const isPresent = id !== 0 && states.isPresent(id);
@@ -161,13 +165,13 @@ export class WriteBuffer implements BufferView {
 
   /** Opens a stage, whose writes can be undone together, and returns its handle. */
   stage(): number {
-    this.#assertNotHeld("open a stage");
+    this.#assertNotFrozen("open a stage");
     return this.#log.stage();
   }
 
   /** Closes a stage and keeps its writes. Throws `misuse` unless it is the innermost stage. */
   release(handle: number): void {
-    this.#assertNotHeld("release a stage");
+    this.#assertNotFrozen("release a stage");
     this.#log.release(handle);
   }
 
@@ -179,14 +183,14 @@ export class WriteBuffer implements BufferView {
    * stage is open.
    */
   cleanup(handle: number): void {
-    this.#assertNotHeld("clean up a stage");
+    this.#assertNotFrozen("clean up a stage");
     this.#log.cleanup(handle);
     this.#compact();
   }
 
   /** Creates a checkpoint for {@linkcode WriteBuffer.revert}. */
   checkpoint(): BufferCheckpoint {
-    this.#assertNotHeld("make a checkpoint");
+    this.#assertNotFrozen("make a checkpoint");
     return this.#log.checkpoint();
   }
 
@@ -196,7 +200,7 @@ export class WriteBuffer implements BufferView {
    * stage is still open.
    */
   revert(checkpoint: BufferCheckpoint): void {
-    this.#assertNotHeld("revert to the checkpoint");
+    this.#assertNotFrozen("revert to the checkpoint");
     this.#log.revert(checkpoint);
     this.#compact();
   }
@@ -243,12 +247,12 @@ export class WriteBuffer implements BufferView {
   }
 
   /** Rejects changes until released, so that the writes can be iterated across awaits. */
-  hold(): BufferHold {
-    let isHeld = true;
-    this.#holds++;
+  hold(): BufferFreeze {
+    let isFrozen = true;
+    this.#freezeCount++;
     const release = (): void => {
-      if (isHeld) this.#holds--;
-      isHeld = false;
+      if (isFrozen) this.#freezeCount--;
+      isFrozen = false;
     };
     return { release, [Symbol.dispose]: release };
   }
@@ -258,21 +262,21 @@ export class WriteBuffer implements BufferView {
    * to a later write. Throws `misuse` if a stage is open.
    */
   take(): WriteBuffer {
-    this.#assertNotHeld("flush the writes");
+    this.#assertNotFrozen("flush the writes");
     if (this.depth > 0) {
       throw new TikvError("misuse", "Cannot flush the writes: an open statement could still roll them back");
     }
-    const taken = new WriteBuffer();
-    taken.#store = this.#store;
-    taken.#log = taken.#newLog();
-    taken.#keyCount = this.#keyCount;
-    taken.#lockOnlyCount = this.#lockOnlyCount;
-    taken.#sizeBytes = this.#sizeBytes;
+    const flushBuffer = new WriteBuffer();
+    flushBuffer.#store = this.#store;
+    flushBuffer.#log = flushBuffer.#newLog();
+    flushBuffer.#keyCount = this.#keyCount;
+    flushBuffer.#lockOnlyCount = this.#lockOnlyCount;
+    flushBuffer.#sizeBytes = this.#sizeBytes;
     this.#store = new BufferStore();
     this.#log = this.#newLog();
     this.#keyCount = this.#lockOnlyCount = this.#sizeBytes = 0;
-    if (taken.#lockOnlyCount > 0) this.#retainLockOnly(taken);
-    return taken;
+    if (flushBuffer.#lockOnlyCount > 0) this.#retainLockOnly(flushBuffer);
+    return flushBuffer;
   }
 
   /** Frees the values but keeps keys and flags. Reading or writing a value then throws `misuse`. */
@@ -284,25 +288,25 @@ export class WriteBuffer implements BufferView {
     this.#reportMemory();
   }
 
-  get #stampedBytes(): number {
+  get #versionstampedBytes(): number {
     return this.#log.stamped.at(-1)?.totalBytes ?? 0;
   }
 
-  #retainLockOnly(taken: WriteBuffer): void {
-    for (const { key, flags, write } of taken.entries(ALL_KEYS, { lockOnly: true })) {
+  #retainLockOnly(flushBuffer: WriteBuffer): void {
+    for (const { key, flags, write } of flushBuffer.entries(ALL_KEYS, { lockOnly: true })) {
       if (write.kind !== "lock-only") continue;
-      taken.#subtractEntry(taken.#store.find(key));
+      flushBuffer.#subtractEntry(flushBuffer.#store.find(key));
       this.#store.find(key);
       this.#addEntry(this.#store.add(key), flags);
     }
   }
 
   #newLog(): UndoLog {
-    return new UndoLog(this.#store.states, (...undone) => this.#undo(...undone));
+    return new UndoLog(this.#store.states, (...args) => this.#undo(...args));
   }
 
   #write(key: Uint8Array, value: Uint8Array | undefined, changes: readonly FlagChange[]): void {
-    this.#assertNotHeld("write");
+    this.#assertNotFrozen("write");
     this.#assertValues("write a value");
     const store = this.#store;
     const { states } = store;
@@ -379,8 +383,8 @@ export class WriteBuffer implements BufferView {
     });
   }
 
-  #assertNotHeld(verb: string): void {
-    if (this.#holds === 0) return;
+  #assertNotFrozen(verb: string): void {
+    if (this.#freezeCount === 0) return;
     throw new TikvError("misuse", `Cannot ${verb}: the writes of the transaction are being committed`);
   }
 
@@ -408,9 +412,9 @@ export class BufferSnapshot implements BufferView {
   /** Returns undefined if the key was absent or lock-only. */
   get(key: Uint8Array): PendingWrite | undefined {
     this.#assertOpen();
-    const found = this.#store.find(key);
-    if (found === 0) return undefined;
-    const { states, id } = this.#log.asOf(found, this.#position);
+    const entryId = this.#store.find(key);
+    if (entryId === 0) return undefined;
+    const { states, id } = this.#log.asOf(entryId, this.#position);
     if (states.length(id) === NO_VALUE) return undefined;
     return copyWrite(pendingWriteOf(this.#store, states, id));
   }
@@ -421,12 +425,12 @@ export class BufferSnapshot implements BufferView {
   ): Generator<BufferEntry, void, undefined> {
     const hasLockOnly = options.lockOnly === true;
     this.#assertOpen();
-    for (const found of this.#store.walk(range, options.reverse === true)) {
+    for (const entryId of this.#store.walk(range, options.reverse === true)) {
       this.#assertOpen();
-      const { states, id } = this.#log.asOf(found, this.#position);
+      const { states, id } = this.#log.asOf(entryId, this.#position);
       if (states.length(id) === NO_VALUE && !(hasLockOnly && states.isPresent(id))) continue;
       const write = pendingWriteOf(this.#store, states, id);
-      yield { key: this.#store.key(found), flags: states.flags(id), write };
+      yield { key: this.#store.key(entryId), flags: states.flags(id), write };
     }
   }
 

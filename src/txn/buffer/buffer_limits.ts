@@ -28,11 +28,11 @@ export interface WriteSizes {
 /** Fills in the defaults. Throws a `RangeError` if a limit is negative or NaN. */
 export function toBufferLimits(limits: BufferLimits): Readonly<Record<keyof BufferLimits, number>> {
   const { maxEntryBytes = Infinity, maxTotalBytes = Infinity, maxKeys = Infinity } = limits;
-  const all = { maxEntryBytes, maxTotalBytes, maxKeys };
-  for (const [name, limit] of Object.entries(all)) {
+  const resolvedLimits = { maxEntryBytes, maxTotalBytes, maxKeys };
+  for (const [name, limit] of Object.entries(resolvedLimits)) {
     if (!(limit >= 0)) throw new RangeError(`Cannot use ${name} ${limit}: expected 0 or more`);
   }
-  return all;
+  return resolvedLimits;
 }
 
 /**
@@ -61,10 +61,10 @@ export function assertFits(
   }
 }
 
-function tooLarge(what: string, actual: number, limit: string, advice?: string): TikvError<"too-large"> {
+function tooLarge(subject: string, actual: number, limit: string, advice?: string): TikvError<"too-large"> {
   return new TikvError(
     "too-large",
-    `Cannot buffer the write: ${what} would have ${actual} of at most ${limit}${
+    `Cannot buffer the write: ${subject} would have ${actual} of at most ${limit}${
       advice === undefined ? "" : `; ${advice}`
     }`,
   );

@@ -107,7 +107,7 @@ export class BufferStore {
 
   /** Drops the garbage and reassigns all IDs, keeping everything that the undo log references. */
   compact(log: UndoLog): void {
-    const [old, oldValues, rows] = [this.#index, this.#values, new IntList()];
+    const [oldIndex, oldValues, rows] = [this.#index, this.#values, new IntList()];
     const states = new EntryStates(rows);
     const values = new ByteArena();
     const move = (from: EntryStates, source: number, to: EntryStates, target: number): void => {
@@ -116,13 +116,13 @@ export class BufferStore {
       to.setValue(target, address, length);
     };
     const index = new KeyIndex(rows);
-    const ids = new Int32Array(old.count + 1);
-    const isRecorded = new Uint8Array(old.count + 1);
+    const ids = new Int32Array(oldIndex.count + 1);
+    const isRecorded = new Uint8Array(oldIndex.count + 1);
     for (const id of log.recorded()) isRecorded[id] = 1;
-    for (let at = old.first(); at !== 0; at = old.after(at)) {
-      const id = old.at(at);
+    for (let position = oldIndex.first(); position !== 0; position = oldIndex.after(position)) {
+      const id = oldIndex.at(position);
       if (isRecorded[id] === 0 && !this.states.isPresent(id)) continue;
-      const key = old.key(id);
+      const key = oldIndex.key(id);
       index.find(key);
       const newId = index.insert(key);
       ids[id] = newId;

@@ -45,12 +45,12 @@ export type FlagChange =
   | "no-constraint-check";
 
 export function applyFlagChanges(flags: KeyFlags, changes: readonly FlagChange[]): KeyFlags {
-  let changed = flags;
+  let result = flags;
   for (const change of changes) {
-    const { set = 0, clear = 0 }: Bits = CHANGES[change];
-    changed = (changed & ~clear) | set;
+    const { set = 0, clear = 0 }: FlagMasks = CHANGES[change];
+    result = (result & ~clear) | set;
   }
-  return changed;
+  return result;
 }
 
 /**
@@ -58,17 +58,17 @@ export function applyFlagChanges(flags: KeyFlags, changes: readonly FlagChange[]
  * never restores flags, so it loses a delete when a later insert, which set `newlyInserted`, is undone.
  */
 export function flagsAfterUndo(current: KeyFlags, previous: KeyFlags, hadValue: boolean): KeyFlags {
-  const kept = (current & PERSISTENT_FLAGS) | (previous & ~PERSISTENT_FLAGS);
+  const flags = (current & PERSISTENT_FLAGS) | (previous & ~PERSISTENT_FLAGS);
   // Restore the old value's deferred constraint check, unless a lock has performed it since.
-  if (!hadValue || hasFlag(current, KEY_FLAG.locked)) return kept;
-  return kept | (previous & KEY_FLAG.needConstraintCheckInPrewrite);
+  if (!hadValue || hasFlag(current, KEY_FLAG.locked)) return flags;
+  return flags | (previous & KEY_FLAG.needConstraintCheckInPrewrite);
 }
 
 export function hasFlag(flags: KeyFlags, flag: KeyFlags): boolean {
   return (flags & flag) === flag;
 }
 
-interface Bits {
+interface FlagMasks {
   readonly set?: KeyFlags;
   readonly clear?: KeyFlags;
 }
@@ -92,4 +92,4 @@ const CHANGES = {
   "assert-none": { clear: ASSERTIONS },
   "need-constraint-check": { set: KEY_FLAG.needConstraintCheckInPrewrite },
   "no-constraint-check": { clear: KEY_FLAG.needConstraintCheckInPrewrite },
-} as const satisfies Readonly<Record<FlagChange, Bits>>;
+} as const satisfies Readonly<Record<FlagChange, FlagMasks>>;

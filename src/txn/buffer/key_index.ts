@@ -98,21 +98,21 @@ class KeyHashTable {
   // hash's high bits, so rehashing into a larger table writes sequentially.
   #slots: Int32Array<ArrayBuffer> = NO_SLOTS;
   // `hash >>> #shift` is the slot index.
-  #shift = 32 - FIRST_BITS;
+  #shift = 32 - INITIAL_BITS;
   // The first `#sortedCount` keys were inserted in ascending or descending order; `#hashedCount` of them are
   // hashed.
-  #ordered = 0;
+  #sortedCount = 0;
   #isAscending = true;
-  #filled = 0;
+  #hashedCount = 0;
   #lastFoundId = 0;
   // Replaces the hash table once hash flooding is detected.
-  #flooded: Map<string, number> | undefined;
+  #fallbackMap: Map<string, number> | undefined;
   #hasLongProbe = false;
   // Saved by a failed `find()` for `add()`: whether the key extends the sorted run, or else its hash and free
   // slot.
-  #isNext = true;
+  #extendsSortedRun = true;
   #hash = 0;
-  #free = 0;
+  #freeSlotIndex = 0;
 
   constructor(keys: KeyList) {
     this.#keys = keys;
@@ -124,7 +124,7 @@ class KeyHashTable {
 
   /** The insertion order, if all keys were inserted sorted. */
   get order(): "ascending" | "descending" | undefined {
-    if (this.#ordered < this.#keys.count) return undefined;
+    if (this.#sortedCount < this.#keys.count) return undefined;
     return this.#isAscending ? "ascending" : "descending";
   }
 
@@ -135,8 +135,8 @@ class KeyHashTable {
     // Fast path: keys are usually revisited in insertion order.
     const next = this.#lastFoundId + 1;
     if (next <= count && keys.equals(next, key)) return this.#lastFoundId = next;
-    this.#isNext = this.#ordered === count && this.#extendsRun(key);
-    if (this.#isNext) return 0;
+    this.#extendsSortedRun = this.#sortedCount === count && this.#extendsRun(key);
+    if (this.#extendsSortedRun) return 0;
     const id = count < MAX_LINEAR_KEYS ? this.#linearSearch(key) : this.#lookUp(key);
     if (id !== 0) this.#lastFoundId = id;
     return id;
@@ -144,9 +144,11 @@ class KeyHashTable {
 
   /** Indexes the newest key. Must directly follow a failed {@linkcode KeyHashTable.find} of that key. */
   add(id: number): void {
-    if (this.#flooded !== undefined) this.#flooded.set(contentOf(this.#keys.key(id)), id);
-    if (this.#isNext) this.#ordered = id;
-    else if (this.#flooded === undefined && id > MAX_LINEAR_KEYS) this.#put(this.#free, this.#hash, id);
+    if (this.#fallbackMap !== undefined) this.#fallbackMap.set(contentOf(this.#keys.key(id)), id);
+    if (this.#extendsSortedRun) this.#sortedCount = id;
+    else if (this.#fallbackMap === undefined && id > MAX_LINEAR_KEYS) {
+      this.#put(this.#freeSlotIndex, this.#hash, id);
+    }
   }
 
   /** Whether a key extends the sorted run. */
@@ -166,15 +168,15 @@ class KeyHashTable {
 
   #lookUp(key: Uint8Array): number {
     const keys = this.#keys;
-    if (this.#flooded !== undefined) return this.#lookUpFlooded(key);
+    if (this.#fallbackMap !== undefined) return this.#lookUpInFallback(key);
     // Keep the load factor below 3/4, counting the key that may be added next.
     while ((keys.count + 1) * 4 > this.#slots.length / 2 * 3) this.#grow();
-    this.#fill();
-    if (this.#filled < this.#ordered) {
+    this.#hashNextBatch();
+    if (this.#hashedCount < this.#sortedCount) {
       const id = this.#binarySearch(key);
       if (id !== 0) return id;
     }
-    if (this.#hasLongProbe) return this.#lookUpFlooded(key);
+    if (this.#hasLongProbe) return this.#lookUpInFallback(key);
     const slots = this.#slots;
     const last = slots.length - 2;
     const hash = hashOf(key);
@@ -182,18 +184,18 @@ class KeyHashTable {
     for (let probes = 0; slots[at + 1] !== 0; at = at === last ? 0 : at + 2) {
       const id = slots[at + 1] as number;
       if (slots[at] === hash && keys.equals(id, key)) return id;
-      if (++probes === MAX_PROBES) return this.#lookUpFlooded(key);
+      if (++probes === MAX_PROBES) return this.#lookUpInFallback(key);
     }
     this.#hash = hash;
-    this.#free = at;
+    this.#freeSlotIndex = at;
     return 0;
   }
 
   /** Hashes the next batch of unhashed keys, including at least the first `MAX_LINEAR_KEYS`. */
-  #fill(): void {
-    const end = Math.max(MAX_LINEAR_KEYS, Math.min(this.#ordered, this.#filled + FILL_BATCH_KEYS));
-    while (this.#filled < end) {
-      const id = ++this.#filled;
+  #hashNextBatch(): void {
+    const end = Math.max(MAX_LINEAR_KEYS, Math.min(this.#sortedCount, this.#hashedCount + FILL_BATCH_KEYS));
+    while (this.#hashedCount < end) {
+      const id = ++this.#hashedCount;
       const hash = hashOf(this.#keys.key(id));
       this.#put(this.#freeSlot(hash), hash, id);
     }
@@ -201,8 +203,8 @@ class KeyHashTable {
 
   /** Binary-searches the sorted keys that are not hashed yet. */
   #binarySearch(key: Uint8Array): number {
-    let low = this.#filled + 1;
-    let high = this.#ordered;
+    let low = this.#hashedCount + 1;
+    let high = this.#sortedCount;
     while (low <= high) {
       const middle = (low + high) >>> 1;
       const order = this.#keys.compare(middle, 0, key);
@@ -224,15 +226,15 @@ class KeyHashTable {
   }
 
   /** Falls back to a native `Map`, whose hash function resists flooding. */
-  #lookUpFlooded(key: Uint8Array): number {
-    if (this.#flooded === undefined) {
-      this.#flooded = new Map<string, number>();
+  #lookUpInFallback(key: Uint8Array): number {
+    if (this.#fallbackMap === undefined) {
+      this.#fallbackMap = new Map<string, number>();
       for (let id = 1; id <= this.#keys.count; id++) {
-        this.#flooded.set(contentOf(this.#keys.key(id)), id);
+        this.#fallbackMap.set(contentOf(this.#keys.key(id)), id);
       }
       this.#slots = NO_SLOTS;
     }
-    return this.#flooded.get(contentOf(key)) ?? 0;
+    return this.#fallbackMap.get(contentOf(key)) ?? 0;
   }
 
   #put(at: number, hash: number, id: number): void {
@@ -241,12 +243,12 @@ class KeyHashTable {
   }
 
   #grow(): void {
-    const old = this.#slots;
-    if (old.length > 0) this.#shift--;
+    const oldSlots = this.#slots;
+    if (oldSlots.length > 0) this.#shift--;
     this.#slots = new Int32Array(2 ** (33 - this.#shift));
-    for (let at = 0; at < old.length; at += 2) {
-      const hash = old[at] as number;
-      if (old[at + 1] !== 0) this.#put(this.#freeSlot(hash), hash, old[at + 1] as number);
+    for (let at = 0; at < oldSlots.length; at += 2) {
+      const hash = oldSlots[at] as number;
+      if (oldSlots[at + 1] !== 0) this.#put(this.#freeSlot(hash), hash, oldSlots[at + 1] as number);
     }
   }
 }
@@ -259,14 +261,14 @@ function hashOf(key: Uint8Array): number {
   for (; i + 4 <= length; i += 4) {
     const word = (key[i] as number) | ((key[i + 1] as number) << 8) | ((key[i + 2] as number) << 16) |
       ((key[i + 3] as number) << 24);
-    hash = Math.imul(hash ^ word, FACTOR);
+    hash = Math.imul(hash ^ word, HASH_MULTIPLIER);
     hash ^= hash >>> 15;
   }
   for (; i < length; i++) {
-    hash = Math.imul(hash ^ (key[i] as number), FACTOR);
+    hash = Math.imul(hash ^ (key[i] as number), HASH_MULTIPLIER);
     hash ^= hash >>> 15;
   }
-  return Math.imul(hash, FACTOR);
+  return Math.imul(hash, HASH_MULTIPLIER);
 }
 
 /** An iterator position, or 0 for none. Valid until the next insert. */
@@ -396,10 +398,10 @@ class KeyOrder {
     let slot = this.#slotOf(chunk, key);
     const size = this.#sizes[chunk] as number;
     if (size === (this.#chunks[chunk] as Int32Array).length) {
-      const kept = this.#makeRoom(chunk, slot);
-      if (slot > kept) {
+      const keptCount = this.#makeRoom(chunk, slot);
+      if (slot > keptCount) {
         chunk++;
-        slot -= kept;
+        slot -= keptCount;
       }
     }
     const ids = this.#chunks[chunk] as Int32Array;
@@ -417,11 +419,11 @@ class KeyOrder {
       return size;
     }
     // When appending, split at the end so that sequential inserts fill their chunks.
-    const kept = slot === size ? size - 1 : size >>> 1;
-    this.#chunks.splice(chunk + 1, 0, resized(ids.subarray(kept), CHUNK_SLOTS));
-    this.#sizes.splice(chunk + 1, 0, size - kept);
-    this.#sizes[chunk] = kept;
-    return kept;
+    const keptCount = slot === size ? size - 1 : size >>> 1;
+    this.#chunks.splice(chunk + 1, 0, resized(ids.subarray(keptCount), CHUNK_SLOTS));
+    this.#sizes.splice(chunk + 1, 0, size - keptCount);
+    this.#sizes[chunk] = keptCount;
+    return keptCount;
   }
 }
 
@@ -448,7 +450,7 @@ const FILL_BATCH_KEYS = 32;
  * keys.
  */
 const MAX_PROBES = 4_096;
-const FIRST_BITS = 6;
+const INITIAL_BITS = 6;
 /** 2 ** 32 divided by the golden ratio, as in Fibonacci hashing. */
-const FACTOR = 0x9e3779b1;
+const HASH_MULTIPLIER = 0x9e3779b1;
 const NO_SLOTS: Int32Array<ArrayBuffer> = new Int32Array(0);

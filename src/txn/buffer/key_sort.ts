@@ -25,7 +25,7 @@ export function sortKeys(keys: KeyList, ids: Int32Array): void {
     for (let i = start; i < end; i++) {
       const id = ids[i] as number;
       words[i * 2 + LOW_WORD] = id;
-      words[i * 2 + 1 - LOW_WORD] = keys.digest(id, from);
+      words[i * 2 + 1 - LOW_WORD] = keys.sortKey(id, from);
     }
     packed.subarray(start, end).sort();
     let first = start;
@@ -61,11 +61,11 @@ function insertionSort(keys: KeyList, { ids, start, end, from }: SortRun): void 
 
 function sharedPrefix(keys: KeyList, { ids, start, end, from }: SortRun): number {
   const first = keys.key(ids[start] as number);
-  let shared = first.length;
-  for (let i = start + 1; i < end && shared > from; i++) {
-    shared = keys.sharedPrefix(ids[i] as number, { from, limit: shared, other: first });
+  let prefixLength = first.length;
+  for (let i = start + 1; i < end && prefixLength > from; i++) {
+    prefixLength = keys.sharedPrefix(ids[i] as number, { from, limit: prefixLength, other: first });
   }
-  return shared;
+  return prefixLength;
 }
 
 const MAX_INSERTION_SORT_KEYS = 16;

@@ -24,15 +24,15 @@ export class UndoLog {
   /**
    * The versionstamped writes. Append-only, so an undo truncates the list. `totalBytes` is a running total.
    */
-  readonly stamped: (StampedWrite & { readonly totalBytes: number })[] = [];
+  readonly stamped: (VersionstampedWrite & { readonly totalBytes: number })[] = [];
   readonly #states: EntryStates;
   readonly #restore: RestoreEntry;
   // A record holds an entry's previous state, its ID, and the position of its previous record.
   #records: EntryStates = new EntryStates();
   #entries: number[] = [];
-  #older: number[] = [];
+  #previousRecords: number[] = [];
   // The position of each entry's newest record; absent or below the oldest mark if it has none.
-  #newest: number[] = [];
+  #latestRecords: number[] = [];
   // The position of record 0. It only grows, so dropped records precede every mark.
   #base = 0;
   #marks: Mark[] = [];
@@ -50,22 +50,22 @@ export class UndoLog {
 
   get capacityBytes(): number {
     return this.#records.capacityBytes +
-      (this.#entries.length + this.#older.length + this.#newest.length) * 8;
+      (this.#entries.length + this.#previousRecords.length + this.#latestRecords.length) * 8;
   }
 
   /** Must be called before an entry is created or modified. */
   save(entry: number): void {
     const mark = this.#marks.at(-1);
     if (mark === undefined) return;
-    const newest = this.#newest[entry] ?? -1;
+    const newest = this.#latestRecords[entry] ?? -1;
     if (newest >= mark.position) return;
     const record = this.#entries.length;
     this.#records.reserve(record);
     this.#records.copy(record, this.#states, entry);
     this.#entries.push(entry);
-    this.#older.push(newest);
-    while (this.#newest.length < entry) this.#newest.push(-1);
-    this.#newest[entry] = this.#base + record;
+    this.#previousRecords.push(newest);
+    while (this.#latestRecords.length < entry) this.#latestRecords.push(-1);
+    this.#latestRecords[entry] = this.#base + record;
   }
 
   /** Opens a nested stage and returns its handle, which is the new depth. */
@@ -77,7 +77,7 @@ export class UndoLog {
 
   /** Closes the innermost stage and keeps its changes. */
   release(handle: number): void {
-    if (handle !== this.#depth || handle === 0) throw wrongStage("release", handle, this.#depth);
+    if (handle !== this.#depth || handle === 0) throw wrongStageError("release", handle, this.#depth);
     const at = this.#marks.findLastIndex((mark) => mark.stage === handle);
     this.#marks.splice(at, 1);
     this.#depth--;
@@ -87,7 +87,7 @@ export class UndoLog {
   /** Closes the innermost stage and undoes its changes. Ignores a closed stage. */
   cleanup(handle: number): void {
     if (handle === 0 || handle > this.#depth) return;
-    if (handle !== this.#depth) throw wrongStage("clean up", handle, this.#depth);
+    if (handle !== this.#depth) throw wrongStageError("clean up", handle, this.#depth);
     const at = this.#marks.findLastIndex((mark) => mark.stage === handle);
     const position = this.#marks[at]?.position ?? this.#end();
     this.stamped.length = this.#marks[at]?.stampedCount ?? this.stamped.length;
@@ -139,7 +139,7 @@ export class UndoLog {
     for (let record = this.#entries.length - 1; record >= position - this.#base; record--) {
       const entry = this.#entries[record] as number;
       // Deduplicate by yielding only for the entry's oldest record since the position.
-      if ((this.#older[record] as number) < position) yield entry;
+      if ((this.#previousRecords[record] as number) < position) yield entry;
     }
   }
 
@@ -147,10 +147,10 @@ export class UndoLog {
   asOf(entry: number, position: number): { readonly states: EntryStates; readonly id: number } {
     let states = this.#states;
     let id = entry;
-    for (let at = this.#newest[entry] ?? -1; at >= position;) {
+    for (let at = this.#latestRecords[entry] ?? -1; at >= position;) {
       states = this.#records;
       id = at - this.#base;
-      at = this.#older[id] as number;
+      at = this.#previousRecords[id] as number;
     }
     return { states, id };
   }
@@ -168,7 +168,7 @@ export class UndoLog {
       newest[entry] = this.#base + record;
       move(this.#records, record);
     }
-    this.#newest = newest;
+    this.#latestRecords = newest;
   }
 
   /** The IDs that records reference, with duplicates. */
@@ -178,28 +178,28 @@ export class UndoLog {
 
   #undoTo(position: number): void {
     const start = Math.max(0, position - this.#base);
-    const kept: number[] = [];
+    const keptRecords: number[] = [];
     for (let record = this.#entries.length - 1; record >= start; record--) {
       const entry = this.#entries[record] as number;
-      const older = this.#older[record] as number;
-      this.#newest[entry] = older;
+      const previousRecord = this.#previousRecords[record] as number;
+      this.#latestRecords[entry] = previousRecord;
       // Skip this record: an older one holds the entry's state at `position`.
-      if (older >= position) continue;
-      if (!this.#restore(entry, this.#records, record)) kept.push(record);
+      if (previousRecord >= position) continue;
+      if (!this.#restore(entry, this.#records, record)) keptRecords.push(record);
     }
     // Keep the records of entries whose persistent flags survived: those entries still differ from their
     // state at the remaining marks.
     let end = start;
-    for (const record of kept.reverse()) {
+    for (const record of keptRecords.reverse()) {
       const entry = this.#entries[record] as number;
       this.#records.copy(end, this.#records, record);
       this.#entries[end] = entry;
-      this.#older[end] = this.#older[record] as number;
-      this.#newest[entry] = this.#base + end;
+      this.#previousRecords[end] = this.#previousRecords[record] as number;
+      this.#latestRecords[entry] = this.#base + end;
       end++;
     }
     this.#entries.length = Math.min(this.#entries.length, end);
-    this.#older.length = this.#entries.length;
+    this.#previousRecords.length = this.#entries.length;
   }
 
   /** Drops all records once no mark remains. */
@@ -207,8 +207,8 @@ export class UndoLog {
     this.#base = this.#end();
     this.#records = new EntryStates();
     this.#entries = [];
-    this.#older = [];
-    this.#newest = [];
+    this.#previousRecords = [];
+    this.#latestRecords = [];
   }
 
   #end(): number {
@@ -222,7 +222,7 @@ interface Mark extends BufferCheckpoint {
   readonly stampedCount: number;
 }
 
-function wrongStage(verb: string, handle: number, depth: number): TikvError<"misuse"> {
+function wrongStageError(verb: string, handle: number, depth: number): TikvError<"misuse"> {
   const expected = depth === 0 ? "no stage is open" : `expected the newest stage, ${depth}`;
   return new TikvError("misuse", `Cannot ${verb} stage ${handle}: ${expected}`);
 }
@@ -232,7 +232,7 @@ function wrongStage(verb: string, handle: number, depth: number): TikvError<"mis
  * write has no key, so it takes no lock and is invisible to reads. Savepoints and statements undo it like any
  * other write.
  */
-export interface StampedWrite {
+export interface VersionstampedWrite {
   readonly prefix: Uint8Array;
   readonly value: Uint8Array;
   /** The maximum time from allocating the versionstamp to the commit timestamp. */
@@ -242,4 +242,4 @@ export interface StampedWrite {
 }
 
 /** The key suffix: an 8-byte commit deadline and the 4-byte index of the write. */
-export const STAMP_BYTES = 12;
+export const VERSIONSTAMP_BYTES = 12;

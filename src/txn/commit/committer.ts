@@ -45,7 +45,7 @@ import { startInBackground } from "../background.ts";
 import { type SendKeys, sendKeys, sendPrimary } from "../key_requests.ts";
 import { idempotentSender } from "../locks/lock_calls.ts";
 import { writeErrorOf } from "../locks/write_error.ts";
-import { CLEANUP_MS, releaseInBackground } from "../pessimistic/lock_releases.ts";
+import { CLEANUP_TIMEOUT_MS, pessimisticRollbackInBackground } from "../pessimistic/lock_releases.ts";
 import type { Pipeline } from "../pipelined/pipeline.ts";
 import { prewriteAll, queryOnePcCommitTs } from "./prewrite.ts";
 import type { CommitPath, CommitRun } from "./run.ts";
@@ -99,9 +99,9 @@ async function finishCommit(run: CommitRun, operation: Operation): Promise<Commi
   const commitTs = await fetchCommitTs(run, operation);
   // Only CheckNotExists mutations: there is no lock to commit.
   if (keys.length === 0) return { commitTs, path: "2pc" };
-  const rest = await commitPrimary(run, { keys, commitTs }, operation);
-  commitInBackground(run, rest);
-  return { commitTs: rest.commitTs, path: "2pc" };
+  const secondaries = await commitPrimary(run, { keys, commitTs }, operation);
+  commitInBackground(run, secondaries);
+  return { commitTs: secondaries.commitTs, path: "2pc" };
 }
 
 /**
@@ -112,12 +112,12 @@ function rollBackInBackground(run: CommitRun): void {
   const { txn, held, mutations, primary } = run.options;
   if (run.triesOnePc || !run.hasSent) {
     // No prewrite lock exists, only pessimistic locks acquired before or during the prewrite.
-    const locked = mutations.filter(({ key, check }) => check === "lock" || held?.has(key) === true);
-    void releaseInBackground(txn, { keys: locked.map(({ key }) => key) });
+    const lockedMutations = mutations.filter(({ key, check }) => check === "lock" || held?.has(key) === true);
+    void pessimisticRollbackInBackground(txn, { keys: lockedMutations.map(({ key }) => key) });
     return;
   }
   const keys = mutations.map(({ key }) => key);
-  startInBackground(txn, { kind: "clean-up", budgetMs: CLEANUP_MS }, async (operation) => {
+  startInBackground(txn, { kind: "clean-up", budgetMs: CLEANUP_TIMEOUT_MS }, async (operation) => {
     const sender = idempotentSender(txn.session.routing.sender);
     const send: SendKeys = async ({ region, items }, child) => {
       const body = { startVersion: txn.startTs, keys: [...items] };
@@ -129,8 +129,8 @@ function rollBackInBackground(run: CommitRun): void {
     };
     // Roll back the primary first: if it could still commit after a secondary is rolled back, the transaction
     // would not be atomic.
-    const rest = await sendPrimary(txn, { keys, primary }, { operation, send });
-    await sendKeys(txn, rest, { operation, send });
+    const secondaries = await sendPrimary(txn, { keys, primary }, { operation, send });
+    await sendKeys(txn, secondaries, { operation, send });
   });
 }
 
@@ -157,7 +157,7 @@ async function preferSchemaError(run: CommitRun, error: unknown, operation: Oper
 /** Emits `large-commit` at the thresholds at which client-go logs a large transaction. */
 function emitIfLarge({ options, sizeBytes }: CommitRun): void {
   const { txn, mutations: { length: keys } } = options;
-  if (keys <= LARGE_KEYS && sizeBytes <= LARGE_BYTES) return;
+  if (keys <= LARGE_TXN_KEYS && sizeBytes <= LARGE_TXN_BYTES) return;
   txn.session.settings.observe({ type: "large-commit", startTs: txn.startTs, keys, sizeBytes });
 }
 
@@ -409,5 +409,5 @@ const SECONDARIES_TIMEOUT_MS = 41_000;
 /** One hour, as a TSO difference. */
 const MAX_COMMIT_TS_PUSH = timestampOf(3_600_000);
 
-const LARGE_KEYS = 10_000;
-const LARGE_BYTES = 4 * 1024 * 1024;
+const LARGE_TXN_KEYS = 10_000;
+const LARGE_TXN_BYTES = 4 * 1024 * 1024;

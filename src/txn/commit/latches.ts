@@ -8,7 +8,7 @@ import { WriteConflictError } from "../../errors.ts";
 import { physicalMsOf, type Timestamp } from "../../types.ts";
 
 /** The latches held by one commit. */
-export interface LatchHold {
+export interface LatchGuard {
   /**
    * Releases the latches; only the first call has an effect. With `commitTs`, transactions that started
    * before it fail on these keys. Omit it if the commit failed or is undetermined.
@@ -58,12 +58,12 @@ export class Latches {
    * Acquires the latches of `keys`, which must be sorted and distinct so that commits cannot deadlock.
    * Rejects with a {@linkcode WriteConflictError} if a key was committed after startTs.
    */
-  async acquire(keys: readonly Uint8Array[], options: LatchOptions): Promise<LatchHold> {
-    const held: Latch[] = [];
+  async acquire(keys: readonly Uint8Array[], options: LatchOptions): Promise<LatchGuard> {
+    const acquiredLatches: Latch[] = [];
     try {
-      for (const key of keys) held.push(await this.#acquireOne(key, options));
+      for (const key of keys) acquiredLatches.push(await this.#acquireOne(key, options));
     } catch (error) {
-      for (const latch of held) this.#release(latch);
+      for (const latch of acquiredLatches) this.#release(latch);
       throw error;
     }
     let isReleased = false;
@@ -71,7 +71,7 @@ export class Latches {
       release: (commitTs, unwritten) => {
         if (isReleased) return;
         isReleased = true;
-        for (const latch of held) {
+        for (const latch of acquiredLatches) {
           const isWritten = commitTs !== undefined && unwritten?.has(latch.key) !== true;
           if (isWritten && commitTs > latch.commitTs) latch.commitTs = commitTs;
           this.#release(latch);
@@ -89,10 +89,10 @@ export class Latches {
       return latch;
     }
     const waiter: Waiter = { ...options, state: "waiting", settle: () => {} };
-    const settled = new Promise<void>((resolve) => waiter.settle = resolve);
+    const wakeUp = new Promise<void>((resolve) => waiter.settle = resolve);
     latch.waiters.push(waiter);
     try {
-      await options.deadline.race(settled, "wait for another commit of this client");
+      await options.deadline.race(wakeUp, "wait for another commit of this client");
     } catch (error) {
       if (waiter.state === "granted") this.#release(latch);
       else latch.waiters = latch.waiters.filter((other) => other !== waiter);
@@ -119,26 +119,26 @@ export class Latches {
   #latchOf(key: Uint8Array, { startTs }: LatchOptions): Latch {
     const slotIndex = hashOf(key) & this.#mask;
     const slot = this.#slots.get(slotIndex) ?? [];
-    const found = slot.find((latch) => equalBytes(latch.key, key));
-    if (found !== undefined) return found;
-    const kept = slot.length < SLOT_LATCHES ? slot : this.#recycle(slotIndex, physicalMsOf(startTs));
+    const existing = slot.find((latch) => equalBytes(latch.key, key));
+    if (existing !== undefined) return existing;
+    const liveLatches = slot.length < SLOT_LATCHES ? slot : this.#recycle(slotIndex, physicalMsOf(startTs));
     // If the slot is still full, evict its oldest idle latch.
-    if (kept.length >= MAX_SLOT_LATCHES) {
-      const oldest = kept.findIndex(isIdle);
-      if (oldest >= 0) kept.splice(oldest, 1);
+    if (liveLatches.length >= MAX_SLOT_LATCHES) {
+      const oldest = liveLatches.findIndex(isIdle);
+      if (oldest >= 0) liveLatches.splice(oldest, 1);
     }
     const latch: Latch = { key: key.slice(), slotIndex, commitTs: 0n, isHeld: false, waiters: [] };
-    kept.push(latch);
-    this.#slots.set(slotIndex, kept);
+    liveLatches.push(latch);
+    this.#slots.set(slotIndex, liveLatches);
     return latch;
   }
 
   /** Evicts the latches of a slot that do not match `keeps`, and returns the rest. */
-  #retain(slotIndex: number, keeps: (latch: Latch) => boolean): Latch[] {
-    const rest = (this.#slots.get(slotIndex) ?? []).filter(keeps);
-    if (rest.length === 0) this.#slots.delete(slotIndex);
-    else this.#slots.set(slotIndex, rest);
-    return rest;
+  #retain(slotIndex: number, predicate: (latch: Latch) => boolean): Latch[] {
+    const retained = (this.#slots.get(slotIndex) ?? []).filter(predicate);
+    if (retained.length === 0) this.#slots.delete(slotIndex);
+    else this.#slots.set(slotIndex, retained);
+    return retained;
   }
 
   /** Evicts a slot's idle latches whose last commit is older than `EXPIRY_MS`. `nowMs` is TSO time. */
@@ -181,9 +181,9 @@ function isIdle({ isHeld, waiters }: Latch): boolean {
 }
 
 function staleError({ key, commitTs }: Latch, { startTs, revealKeys }: LatchOptions): WriteConflictError {
-  const shown = shortKey(key, revealKeys);
+  const redactedKey = shortKey(key, revealKeys);
   return new WriteConflictError(
-    `Write conflict on key ${shown}: another transaction of this client committed it first`,
+    `Write conflict on key ${redactedKey}: another transaction of this client committed it first`,
     {
       key,
       startTs,

@@ -43,8 +43,11 @@ export function lockSizer(
     readonly settings: Pick<Settings, "maxEntryBytes">;
   },
 ): (item: { readonly key: Uint8Array; readonly value?: Uint8Array | undefined }) => number {
-  const budgetBytes = Math.min(Math.max(settings.maxEntryBytes / 2, MIN_BUDGET_BYTES), MAX_BUDGET_BYTES);
-  const scale = batchBytes / budgetBytes;
+  const maxRequestBytes = Math.min(
+    Math.max(settings.maxEntryBytes / 2, MIN_REQUEST_BYTES),
+    MAX_REQUEST_BYTES,
+  );
+  const scale = batchBytes / maxRequestBytes;
   return ({ key, value }) => {
     const bytes = key.length + (value?.length ?? 0);
     // The key is stored with the lock and again with a long value.
@@ -70,8 +73,8 @@ export class MinCommitTs {
     this.#isCommitting = true;
   }
 
-  raise(ts: bigint, by: MinCommitTsWriter): void {
-    if (by === "heartbeat" && this.#isCommitting) return;
+  raise(ts: bigint, writer: MinCommitTsWriter): void {
+    if (writer === "heartbeat" && this.#isCommitting) return;
     if (ts > this.#value) this.#value = ts;
   }
 }
@@ -82,6 +85,6 @@ const LOCK_OVERHEAD_BYTES = 128;
  * The minimum request size. A smaller `maxEntryBytes` is an application's limit on values, not TiKV's Raft
  * entry limit.
  */
-const MIN_BUDGET_BYTES = 32 * 1024;
+const MIN_REQUEST_BYTES = 32 * 1024;
 /** Half of TiKV's default `raft-entry-max-size`. */
-const MAX_BUDGET_BYTES = 4 * 1024 * 1024;
+const MAX_REQUEST_BYTES = 4 * 1024 * 1024;

@@ -19,7 +19,7 @@ import type {
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import { physicalMsOf, type Timestamp } from "../../types.ts";
 import { windowAround } from "../key_requests.ts";
-import type { LockWatch } from "../locks/lock.ts";
+import type { LockWaitHandle } from "../locks/lock.ts";
 import { conflictWithLock, lockWaitError } from "../locks/write_error.ts";
 import { lockSizer } from "./limits.ts";
 import { classifyKeyErrors } from "./prewrite_errors.ts";
@@ -85,13 +85,18 @@ async function buildBatches(
   operation: Operation,
 ): Promise<PrewriteBatch[]> {
   const { regions } = run.options.txn.session.routing;
-  const groups = await shardItems(mutations, { regions, operation, keyOf: ({ key }) => key, cut: unsplit });
+  const groups = await shardItems(mutations, {
+    regions,
+    operation,
+    keyOf: ({ key }) => key,
+    cut: asSingleBatch,
+  });
   if (origin === undefined) run.regions = groups.length;
   const batches = groups.flatMap(({ region, items }) => {
     const chunks = batchByBytes(items, sizerOf(run), run.limits.batchBytes);
-    const isSame = origin !== undefined && groups.length === 1 && chunks.length === 1;
+    const isUnsplit = origin !== undefined && groups.length === 1 && chunks.length === 1;
     // After regrouping, the region's key count is unknown: disable resolve-lock-lite.
-    const txnSize = isSame ? origin.txnSize : origin === undefined ? BigInt(items.length) : MAX_TXN_SIZE;
+    const txnSize = isUnsplit ? origin.txnSize : origin === undefined ? BigInt(items.length) : MAX_TXN_SIZE;
     return chunks.map((chunk): PrewriteBatch => ({
       region,
       mutations: chunk,
@@ -105,8 +110,8 @@ async function buildBatches(
     run.triesOnePc = false;
     if (operation.isUndetermined) run.isOnePcPending = true;
   }
-  const at = batches.findIndex((batch) => hasPrimary(run, batch));
-  const [first] = at > 0 ? batches.splice(at, 1) : [];
+  const primaryIndex = batches.findIndex((batch) => hasPrimary(run, batch));
+  const [first] = primaryIndex > 0 ? batches.splice(primaryIndex, 1) : [];
   return first === undefined ? batches : [first, ...batches];
 }
 
@@ -120,7 +125,7 @@ function sizerOf({ options, limits }: CommitRun): (mutation: CommitMutation) => 
 /** Builds a large commit's batches lazily, primary first, so that sending overlaps with grouping. */
 class LazyBatches implements ShardSource<PrewriteBatch> {
   readonly #run: CommitRun;
-  #rest: ItemsSource<CommitMutation> | undefined;
+  #secondaries: ItemsSource<CommitMutation> | undefined;
 
   constructor(run: CommitRun) {
     this.#run = run;
@@ -128,13 +133,13 @@ class LazyBatches implements ShardSource<PrewriteBatch> {
   }
 
   get isDone(): boolean {
-    return this.#rest?.isDone === true;
+    return this.#secondaries?.isDone === true;
   }
 
   async next(operation: Operation): Promise<PrewriteBatch[]> {
     const run = this.#run;
-    if (this.#rest !== undefined) {
-      const batches = await this.#rest.next(operation);
+    if (this.#secondaries !== undefined) {
+      const batches = await this.#secondaries.next(operation);
       return batches.map(({ region, items }) => ({
         region,
         mutations: items,
@@ -146,12 +151,12 @@ class LazyBatches implements ShardSource<PrewriteBatch> {
       }));
     }
     const { txn, mutations, primary } = run.options;
-    const nearPrimary = windowAround(mutations, mutations.findIndex(({ key }) => equalBytes(key, primary)));
-    const [first] = await buildBatches(run, { mutations: nearPrimary, origin: undefined }, operation);
-    const done = new Set(first?.mutations);
-    this.#rest = new ItemsSource({
+    const primaryWindow = windowAround(mutations, mutations.findIndex(({ key }) => equalBytes(key, primary)));
+    const [first] = await buildBatches(run, { mutations: primaryWindow, origin: undefined }, operation);
+    const primaryMutations = new Set(first?.mutations);
+    this.#secondaries = new ItemsSource({
       regions: txn.session.routing.regions,
-      items: mutations.filter((mutation) => !done.has(mutation)),
+      items: mutations.filter((mutation) => !primaryMutations.has(mutation)),
       keyOf: ({ key }) => key,
       maxSize: run.limits.batchBytes,
       sizeOf: sizerOf(run),
@@ -167,7 +172,7 @@ async function prewriteBatch(
 ): Promise<PrewriteBatch[] | undefined> {
   const { txn: { locks, startTs, context }, lockInserts } = run.options;
   if (batch.uncertainty !== undefined) operation.markUndetermined(batch.uncertainty);
-  let watch: LockWatch | undefined;
+  let lockWait: LockWaitHandle | undefined;
   let holderTs: bigint | undefined;
   try {
     for (;;) {
@@ -183,7 +188,10 @@ async function prewriteBatch(
         onPrewritten(run, batch, reply);
         return undefined;
       }
-      const { failure, assertion, locks: found, isFinal, isUnapplied } = classifyKeyErrors(run, reply.errors);
+      const { failure, assertion, locks: blockingLocks, isFinal, isUnapplied } = classifyKeyErrors(
+        run,
+        reply.errors,
+      );
       const { pastUncertainty } = operation;
       // This response has cleared the undetermined state of any earlier attempt. Restore it unless the key
       // error rules that attempt out. An attempt in flight can still succeed unless the error is permanent. A
@@ -192,26 +200,30 @@ async function prewriteBatch(
       if (pastUncertainty !== undefined && !isRuledOut) operation.markUndetermined(pastUncertainty);
       if (failure !== undefined) throw failure;
       if (assertion !== undefined) run.assertionError ??= assertion;
-      const [blocker] = found;
+      const [blocker] = blockingLocks;
       if (blocker === undefined) return undefined;
       if (lockInserts !== undefined) {
-        await lockInserts(found.map(({ key }) => key), operation);
+        await lockInserts(blockingLocks.map(({ key }) => key), operation);
         continue;
       }
-      if (watch === undefined) {
-        watch = locks.waits.watch(startTs);
+      if (lockWait === undefined) {
+        lockWait = locks.waits.watch(startTs);
         run.blockedBatches++;
       }
-      watch.update(found);
-      const waitMs = await locks.resolveLocks(found, { startTs, context, releasesRegion: true }, operation);
+      lockWait.update(blockingLocks);
+      const waitMs = await locks.resolveLocks(
+        blockingLocks,
+        { startTs, context, releasesRegion: true },
+        operation,
+      );
       if (waitMs > 0) {
         // With other batches, the transaction may hold prewrite locks that block others while it waits.
         const hasOtherBatches = batch.mutations.length < run.options.mutations.length;
         // If the lock has changed owner, pessimistic transactions are queued for it. A prewrite cannot join
         // that queue and would starve.
-        const isQueued = run.options.isContended === true ||
+        const hasLockQueue = run.options.isContended === true ||
           (holderTs ??= blocker.lockVersion) !== blocker.lockVersion;
-        if (run.options.yieldsToLocks === true && (hasOtherBatches || isQueued)) {
+        if (run.options.yieldsToLocks === true && (hasOtherBatches || hasLockQueue)) {
           throw conflictWithLock(run.options.txn, blocker);
         }
         const cause = lockWaitError(run.options.txn, blocker, "the prewrite is blocked");
@@ -219,8 +231,8 @@ async function prewriteBatch(
       }
     }
   } finally {
-    if (watch !== undefined) {
-      watch.done();
+    if (lockWait !== undefined) {
+      lockWait.done();
       run.blockedBatches--;
     }
   }
@@ -324,7 +336,7 @@ function hasPrimary(run: CommitRun, { mutations }: PrewriteBatch): boolean {
 /** Above this number of keys, batches are built lazily. */
 const LAZY_BATCHING_KEYS = 1_024;
 
-function unsplit<T>(items: readonly T[]): readonly (readonly T[])[] {
+function asSingleBatch<T>(items: readonly T[]): readonly (readonly T[])[] {
   return [items];
 }
 
@@ -333,7 +345,7 @@ const MAX_TXN_SIZE = 0xffff_ffff_ffff_ffffn;
 
 /** The initial lock TTL, which grows with the transaction's size (client-go's `txnLockTTL`). */
 export function lockTtlMs(sizeBytes: number, elapsedMs: number): number {
-  if (sizeBytes < SIZED_TTL_BYTES) return DEFAULT_TTL_MS + elapsedMs;
+  if (sizeBytes < TTL_SCALING_THRESHOLD_BYTES) return DEFAULT_TTL_MS + elapsedMs;
   const ttlMs = Math.floor(TTL_FACTOR * Math.sqrt(sizeBytes / (1024 * 1024)));
   return Math.min(MAX_TTL_MS, Math.max(DEFAULT_TTL_MS, ttlMs)) + elapsedMs;
 }
@@ -492,4 +504,4 @@ const ACTIONS = {
 const DEFAULT_TTL_MS = 3_000;
 const MAX_TTL_MS = 20_000;
 const TTL_FACTOR = 6_000;
-const SIZED_TTL_BYTES = 16 * 1024;
+const TTL_SCALING_THRESHOLD_BYTES = 16 * 1024;

@@ -42,13 +42,13 @@ export function classifyKeyErrors(run: CommitRun, errors: readonly KeyError[]): 
       // Do not wait for a younger transaction: its commit would be a write conflict anyway.
       if (failsOnLock || (!isPessimistic && lock.lockVersion > txn.startTs)) {
         const failure = conflictWithLock(txn, lock);
-        return { failure, assertion, locks, isFinal: false, isUnapplied: locksKey(run, lock.key) };
+        return { failure, assertion, locks, isFinal: false, isUnapplied: writesLockOn(run, lock.key) };
       }
       locks.push(lock);
     }
   }
   const isFinal = locks.length === 0;
-  const isUnapplied = isFinal || locks.some(({ key }) => locksKey(run, key));
+  const isUnapplied = isFinal || locks.some(({ key }) => writesLockOn(run, key));
   return { failure: undefined, assertion, locks, isFinal, isUnapplied };
 }
 
@@ -81,7 +81,7 @@ function isPermanent(run: CommitRun, { conflict, alreadyExist }: KeyError): bool
   return conflict !== undefined && mutationOf(run, conflict.key)?.op !== "check-not-exists";
 }
 
-function locksKey(run: CommitRun, key: Uint8Array): boolean {
+function writesLockOn(run: CommitRun, key: Uint8Array): boolean {
   const mutation = mutationOf(run, key);
   return mutation !== undefined && mutation.op !== "check-not-exists";
 }

@@ -32,7 +32,7 @@ export interface CommitLag {
 }
 
 /** The versionstamp of a transaction's versionstamped writes; see `txn/transaction/plan.ts`. */
-export interface CommitStamp {
+export interface CommitVersionstamp {
   /** A timestamp allocated after `commit()` was called. */
   readonly ts: Timestamp;
   /** The latest allowed commit timestamp. */
@@ -74,7 +74,7 @@ export interface CommitterOptions {
   readonly isContended?: boolean | undefined;
   /** Returns false to reject a commitTs. Disables async commit and 1PC. */
   readonly acceptsCommitTs?: ((commitTs: Timestamp) => boolean) | undefined;
-  readonly stamp?: CommitStamp | undefined;
+  readonly stamp?: CommitVersionstamp | undefined;
   /** Throws if the caller's schema is not valid at `ts`. */
   readonly checkSchema?: ((ts: Timestamp) => void | PromiseLike<void>) | undefined;
   /**
@@ -194,7 +194,7 @@ export class CommitRun {
       cause,
       startTs: txn.startTs,
       primary,
-      resolve: (options) => txn.outcome(primary, options),
+      resolve: (options) => txn.resolveOutcome(primary, options),
     });
   }
 }
@@ -230,10 +230,10 @@ export interface BufferedKey {
 export function opOf(buffered: BufferedKey): CommitMutation["op"] | undefined {
   const { isPessimistic, flags, write, isFiltered } = buffered;
   if (isFiltered || write.kind === "lock-only") return LOCK_OPS[buffered.lock];
-  const isPresumed = hasFlag(flags, KEY_FLAG.presumeNotExists);
-  if (write.kind === "value") return isPresumed ? "insert" : "put";
+  const isPresumedAbsent = hasFlag(flags, KEY_FLAG.presumeNotExists);
+  if (write.kind === "value") return isPresumedAbsent ? "insert" : "put";
   // Inserted and then deleted: only the uniqueness check remains.
-  if (isPresumed && !isPessimistic) return "check-not-exists";
+  if (isPresumedAbsent && !isPessimistic) return "check-not-exists";
   return hasFlag(flags, KEY_FLAG.newlyInserted) ? LOCK_OPS[buffered.lock] : "delete";
 }
 

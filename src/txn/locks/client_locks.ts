@@ -12,7 +12,7 @@ import { checkCallOptions } from "../../config/checks.ts";
 import * as schema from "../../config/schema.ts";
 import { runOperation } from "../../observe/lifecycle.ts";
 import { type CallOptions, MAX_TS, type Timestamp } from "../../types.ts";
-import { scanWholeKeys } from "./lock_scan.ts";
+import { scanLocksUntruncated } from "./lock_scan.ts";
 import { toWriteOutcome } from "./txn_status.ts";
 import type { ResolvingLock } from "./lock.ts";
 import { checkReadTs } from "../snapshot/snapshot_options.ts";
@@ -130,13 +130,13 @@ export interface Locks {
 export function createLocks({ session, locks, clock }: SnapshotDependencies, defaults: CallOptions): Locks {
   async function* scanPages(
     range: KeyRange,
-    givenTs: Timestamp | undefined,
+    requestedTs: Timestamp | undefined,
     options: CallOptions,
   ): AsyncGenerator<LockInfo, void, undefined> {
-    let maxTs = givenTs;
-    let rest: KeyRange | undefined = isEmptyRange(range) ? undefined : range;
-    while (rest !== undefined) {
-      const of: KeyRange = rest;
+    let maxTs = requestedTs;
+    let remainingRange: KeyRange | undefined = isEmptyRange(range) ? undefined : range;
+    while (remainingRange !== undefined) {
+      const pageRange: KeyRange = remainingRange;
       const page = await runOperation(
         session,
         { name: "locks.scan", options, defaults },
@@ -144,21 +144,25 @@ export function createLocks({ session, locks, clock }: SnapshotDependencies, def
           // No cached timestamp is as late as MAX_TS, so this fetches a new one.
           maxTs ??= await clock.now(operation, MAX_TS);
           await clock.assertPast(maxTs, operation, "scan locks up to");
-          return await scanWholeKeys({ routing: session.routing, locks }, { range: of, maxTs }, operation);
+          return await scanLocksUntruncated(
+            { routing: session.routing, locks },
+            { range: pageRange, maxTs },
+            operation,
+          );
         },
       );
       yield* page.locks.map(copyTree);
-      rest = page.rest;
+      remainingRange = page.rest;
     }
   }
 
   const outcome: Locks["outcome"] = async ({ startTs, primary }, options) => {
     checkCallOptions(options);
-    const checked = checkReadTs(startTs);
-    if (checked === undefined) {
+    const checkedTs = checkReadTs(startTs);
+    if (checkedTs === undefined) {
       throw new TypeError(`Cannot use undefined as "startTs": expected a timestamp`);
     }
-    const txn = { startTs: checked, primary: toOwnBytes(primary) };
+    const txn = { startTs: checkedTs, primary: toOwnBytes(primary) };
     const start = { name: "locks.endOf", options, defaults };
     return await runOperation(
       session,
@@ -171,24 +175,25 @@ export function createLocks({ session, locks, clock }: SnapshotDependencies, def
     waiting: () => withJsonWithin(locks.waits.list()),
 
     scan(input, options = {}): AsyncGenerator<LockInfo, void, undefined> {
-      const { maxTs: checked, ...call } = SCAN.ofCall(options);
-      if (checked === MAX_TS) throw new RangeError('Cannot use "latest" as "maxTs": expected a timestamp');
-      return scanPages(toRange(input), checked, call);
+      const { maxTs: checkedTs, ...call } = SCAN_OPTIONS_SCHEMA.ofCall(options);
+      if (checkedTs === MAX_TS) throw new RangeError('Cannot use "latest" as "maxTs": expected a timestamp');
+      return scanPages(toRange(input), checkedTs, call);
     },
 
     outcome,
     endOf: outcome,
 
-    async resolve(found, options = {}): Promise<ResolvedLocks> {
-      const { readTs: callerTs, lite: isLite, requestSource: source, ...call } = RESOLVE.ofCall(options);
-      const list = Array.from(found, checkLock);
+    async resolve(inputLocks, options = {}): Promise<ResolvedLocks> {
+      const { readTs: callerTs, lite: isLite, requestSource: source, ...call } = RESOLVE_OPTIONS_SCHEMA
+        .ofCall(options);
+      const checkedLocks = Array.from(inputLocks, checkLock);
       const start = { name: "locks.resolve", options: call, defaults };
       const { waitMs, ignored, readThrough } = await runOperation(
         session,
         start,
         async (operation) => {
           if (callerTs !== undefined && callerTs !== MAX_TS) await clock.assertPast(callerTs, operation);
-          return await locks.resolve(list, {
+          return await locks.resolve(checkedLocks, {
             // A callerTs of 0 does not push min_commit_ts.
             callerTs: callerTs ?? 0n,
             mode: callerTs === undefined ? "write" : "read",
@@ -212,8 +217,8 @@ function checkLock(lock: unknown): LockInfo {
 }
 
 const readTs = schema.custom((_, ts: Timestamp) => checkReadTs(ts));
-const SCAN = schema.call<ScanLocksOptions>({ maxTs: readTs });
-const RESOLVE = schema.call<Omit<ResolveLocksOptions, "onlyThese">>({
+const SCAN_OPTIONS_SCHEMA = schema.call<ScanLocksOptions>({ maxTs: readTs });
+const RESOLVE_OPTIONS_SCHEMA = schema.call<Omit<ResolveLocksOptions, "onlyThese">>({
   readTs,
   lite: schema.boolean.default(false).orNull(),
   requestSource: schema.text,

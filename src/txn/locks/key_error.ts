@@ -83,10 +83,10 @@ const MAPPERS: readonly KeyErrorMapper[] = [
 function conflictOf({ conflict: detail }: KeyError, call: KeyErrorContext): TikvError | undefined {
   if (detail === undefined) return undefined;
   const reason = REASONS[detail.reason] ?? "unknown";
-  const other = detail.conflictCommitTs === 0n
+  const conflictDetail = detail.conflictCommitTs === 0n
     ? `conflicting startTs ${detail.conflictTs}`
     : `conflicting commitTs ${detail.conflictCommitTs}`;
-  const timestamps = `startTs ${detail.startTs}, ${other}`;
+  const timestamps = `startTs ${detail.startTs}, ${conflictDetail}`;
   const message = `Write conflict on key ${formatKey(detail.key, call)}: ${timestamps} (${reason})`;
   return new WriteConflictError(message, {
     key: detail.key,
@@ -141,16 +141,16 @@ function assertionOf({ assertionFailed: detail }: KeyError, call: KeyErrorContex
 /** Errors without a protobuf field arrive as Rust debug text; known ones are matched by name. */
 function abortOf(text: string, call: KeyErrorContext): TikvError {
   const summary = shortText(text, call.revealKeys);
-  const known = KNOWN_ABORTS.find(({ name }) => text.includes(name));
-  if (known === undefined) {
+  const knownAbort = KNOWN_ABORTS.find(({ name }) => text.includes(name));
+  if (knownAbort === undefined) {
     return new TikvError("server", `${call.method} failed: the store returned "${summary}"`, {
       context: contextOf(call),
     });
   }
-  if (known.kind === "txn-aborted") return abortedError(call, undefined, known.hint);
+  if (knownAbort.kind === "txn-aborted") return abortedError(call, undefined, knownAbort.hint);
   return new TikvError(
-    known.kind,
-    `${call.method} failed: ${known.hint} (the store returned "${summary}")`,
+    knownAbort.kind,
+    `${call.method} failed: ${knownAbort.hint} (the store returned "${summary}")`,
     {
       context: contextOf(call),
     },

@@ -16,8 +16,8 @@ export function isPrimaryLock({ key, primaryLock }: Pick<LockInfo, "key" | "prim
 
 /** Formats a lock's owner for messages: its startTs and start time. */
 export function formatOwner(startTs: bigint): string {
-  const since = new Date(physicalMsOf(startTs as Timestamp)).toISOString();
-  return `transaction ${startTs} (${since})`;
+  const startTime = new Date(physicalMsOf(startTs as Timestamp)).toISOString();
+  return `transaction ${startTs} (${startTime})`;
 }
 
 /** Returns one lock per holder of a shared lock, whose own startTs and primary are meaningless. */
@@ -69,7 +69,7 @@ export interface ResolvingLock {
 }
 
 /** One caller's entry in the {@linkcode LockRegistry}. */
-export interface LockWatch {
+export interface LockWaitHandle {
   /** Replaces the locks that the caller is waiting for. */
   update(locks: readonly LockInfo[]): void;
   /** Removes the entry. */
@@ -78,13 +78,13 @@ export interface LockWatch {
 
 /** Tracks the client's current lock waits, for `locks.waiting()`. */
 export class LockRegistry {
-  readonly #watches = new Map<LockWatch, readonly ResolvingLock[]>();
+  readonly #waiters = new Map<LockWaitHandle, readonly ResolvingLock[]>();
 
   /** Registers a waiter, which must call `done()`. */
-  watch(callerTs: bigint): LockWatch {
-    const watch: LockWatch = {
+  watch(callerTs: bigint): LockWaitHandle {
+    const watch: LockWaitHandle = {
       update: (locks) =>
-        void this.#watches.set(
+        void this.#waiters.set(
           watch,
           locks.map(({ lockVersion, key, primaryLock }) => ({
             callerTs: callerTs as Timestamp,
@@ -93,12 +93,12 @@ export class LockRegistry {
             primary: primaryLock,
           })),
         ),
-      done: () => void this.#watches.delete(watch),
+      done: () => void this.#waiters.delete(watch),
     };
     return watch;
   }
 
   list(): ResolvingLock[] {
-    return [...this.#watches.values()].flat();
+    return [...this.#waiters.values()].flat();
   }
 }

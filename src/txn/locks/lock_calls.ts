@@ -105,7 +105,7 @@ export class LockCalls {
     await sendItems(this.routing, {
       items: keys,
       keyOf: identity,
-      ...KEY_LIMIT,
+      ...KEY_BATCH_LIMITS,
       request: (items) => {
         const body: BodyOf<"KvCheckSecondaryLocks"> = { keys: [...items], startVersion: startTs };
         return sender.request(COMMANDS.KvCheckSecondaryLocks, body, { context });
@@ -127,7 +127,7 @@ export class LockCalls {
     await sendItems(this.routing, {
       items: keys,
       keyOf: identity,
-      ...KEY_LIMIT,
+      ...KEY_BATCH_LIMITS,
       request: (items) => sender.request(COMMANDS.KvResolveLock, resolveBody(outcome, items), { context }),
       take: ({ error }) => {
         if (error !== undefined) throw this.#errorOf("KvResolveLock", error);
@@ -167,8 +167,9 @@ export class LockCalls {
       } catch (error) {
         // TiKV resolves a few hundred locks at a time and responds only at the end, so a retry makes
         // progress.
-        const isSlow = TikvError.is(error) && error.kind === "timeout" && !operation.deadline.isExpired();
-        if (isSlow) continue;
+        const isRequestTimeout = TikvError.is(error) && error.kind === "timeout" &&
+          !operation.deadline.isExpired();
+        if (isRequestTimeout) continue;
         throw error;
       }
       if (reply === STALE) continue;
@@ -182,7 +183,7 @@ export class LockCalls {
    * Sends PessimisticRollback for one lock, or for all of its transaction's locks in the region, up to the
    * lock's for_update_ts.
    */
-  async release(
+  async rollBack(
     lock: LockInfo,
     { operation, context, clean }: LockRequestContext & {
       /** If set, the whole region is rolled back and added here. Otherwise only this lock is rolled back. */
@@ -298,7 +299,7 @@ function identity<T>(value: T): T {
  * TiKV writes each key several times into one Raft entry, which is limited to 8 MiB. Few transactions reach
  * this batch size in one region.
  */
-const KEY_LIMIT = {
+const KEY_BATCH_LIMITS = {
   maxSize: 1024 * 1024,
   // 256 is the approximate size of a lock without its key.
   sizeOf: (key: Uint8Array): number => key.length + 256,

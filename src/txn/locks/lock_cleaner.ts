@@ -39,7 +39,7 @@ export class LockCleaner {
   readonly #options: LockCleanerOptions;
   /** Keys with a background job in flight. */
   readonly #inFlight = new Set<string>();
-  #running = 0;
+  #runningJobs = 0;
 
   constructor(options: LockCleanerOptions) {
     this.#options = options;
@@ -51,14 +51,14 @@ export class LockCleaner {
     const ids = new Map(keys.map((key) => [`${job.id}/${hex(key)}`, key]));
     for (const id of ids.keys()) if (this.#inFlight.has(id)) ids.delete(id);
     if (ids.size === 0) return;
-    const rest = [...ids.values()];
-    if (this.#running < MAX_BACKGROUND_JOBS) {
-      this.#start(job, { ids: [...ids.keys()], rest });
+    const newKeys = [...ids.values()];
+    if (this.#runningJobs < MAX_BACKGROUND_JOBS) {
+      this.#start(job, { ids: [...ids.keys()], newKeys });
       return;
     }
     // Too many background jobs: resolve inline, as backpressure.
     try {
-      await work(operation, context, rest);
+      await work(operation, context, newKeys);
     } catch (error) {
       operation.deadline.throwIfExpired("resolve locks");
       this.#warn(error);
@@ -71,7 +71,7 @@ export class LockCleaner {
 
   #start(
     { context, work }: CleanUpJob,
-    { ids, rest }: { readonly ids: readonly string[]; readonly rest: readonly Uint8Array[] },
+    { ids, newKeys }: { readonly ids: readonly string[]; readonly newKeys: readonly Uint8Array[] },
   ): void {
     const { background, environment, observe } = this.#options;
     // Keep the request source for attribution, but do not charge the caller's resource group.
@@ -83,20 +83,20 @@ export class LockCleaner {
         await work(
           new Operation(OPERATION_NAME, { deadline, environment, observer: observe }),
           jobContext,
-          rest,
+          newKeys,
         );
       } catch (error) {
         // The next reader or writer resolves these locks.
         if (!signal.aborted) this.#warn(error);
       } finally {
-        this.#running--;
+        this.#runningJobs--;
         observe({ type: "lock-resolution", state: "finished" });
         for (const id of ids) this.#inFlight.delete(id);
       }
     });
     // The client is closing.
     if (!isStarted) return;
-    this.#running++;
+    this.#runningJobs++;
     observe({ type: "lock-resolution", state: "started" });
     for (const id of ids) this.#inFlight.add(id);
   }

@@ -44,53 +44,53 @@ export class LockClock implements Oracle {
   }
 
   /** As {@linkcode LockClock.assertIssued}, for a user's timestamp: Unix time is rejected too. */
-  assertPast(ts: Timestamp, operation: Operation, what: string = READ): void | Promise<void> {
-    const checking = this.assertIssued(ts, operation, what);
-    if (checking === undefined) return this.#assertNotUnixTime(ts, what);
-    return checking.then(() => this.#assertNotUnixTime(ts, what));
+  assertPast(ts: Timestamp, operation: Operation, action: string = READ_ACTION): void | Promise<void> {
+    const pendingCheck = this.assertIssued(ts, operation, action);
+    if (pendingCheck === undefined) return this.#assertNotUnixTime(ts, action);
+    return pendingCheck.then(() => this.#assertNotUnixTime(ts, action));
   }
 
   /**
    * Rejects a timestamp that PD has not allocated yet. A read at it would not be repeatable, and would push
    * later commits past it. Contacts PD only if `ts` exceeds every timestamp seen.
-   * @param what the action, for the error message
+   * @param action the action, for the error message
    */
-  assertIssued(ts: Timestamp, operation: Operation, what: string): void | Promise<void> {
+  assertIssued(ts: Timestamp, operation: Operation, action: string): void | Promise<void> {
     if (this.#last !== undefined && ts <= this.#last.ts) return;
-    return this.#assertPastNow(ts, operation, what);
+    return this.#assertPastNow(ts, operation, action);
   }
 
   /**
    * Rejects Unix time in seconds or milliseconds. Read as a TSO timestamp, it falls on January 1, 1970, so
    * the read would silently find no data.
    */
-  #assertNotUnixTime(ts: Timestamp, what: string): void {
+  #assertNotUnixTime(ts: Timestamp, action: string): void {
     if (ts < YEAR_2001_SECONDS || ts >= YEAR_2286_MS) return;
     // A simulated clock may really be in 1970.
     if (physicalMsOf(this.#last?.ts ?? ts) < YEAR_2001_SECONDS * 1_000n) return;
     throw new RangeError(
-      `Cannot ${what} ${ts}: it looks like Unix time; convert milliseconds with timestampOf()`,
+      `Cannot ${action} ${ts}: it looks like Unix time; convert milliseconds with timestampOf()`,
     );
   }
 
-  async #assertPastNow(ts: Timestamp, operation: Operation, what: string): Promise<void> {
+  async #assertPastNow(ts: Timestamp, operation: Operation, action: string): Promise<void> {
     this.#observe({ type: "timestamp-check", operation: operation.name });
     const now = await this.timestamp(operation);
     if (ts <= now) return;
-    const ahead = physicalMsOf(ts) - physicalMsOf(now);
-    const detail = `it is ${ahead} ms ahead of the cluster, whose newest is ${now}`;
-    const hint = what === READ ? '; "latest" reads the newest version of one key' : "";
-    throw new RangeError(`Cannot ${what} ${ts}: ${detail}${hint}`);
+    const aheadMs = physicalMsOf(ts) - physicalMsOf(now);
+    const detail = `it is ${aheadMs} ms ahead of the cluster, whose newest is ${now}`;
+    const hint = action === READ_ACTION ? '; "latest" reads the newest version of one key' : "";
+    throw new RangeError(`Cannot ${action} ${ts}: ${detail}${hint}`);
   }
 
   /**
    * Returns a timestamp at most `MAX_AGE_MS` old, or an older one if PD is unavailable. A cached timestamp
    * before `since` is refreshed.
    */
-  async now(operation: Operation, since: bigint = 0n): Promise<Timestamp> {
+  async now(operation: Operation, minTs: bigint = 0n): Promise<Timestamp> {
     const last = this.#last;
     const { clock } = operation.environment;
-    if (last !== undefined && last.ts >= since && clock.now() - last.at < MAX_AGE_MS) return last.ts;
+    if (last !== undefined && last.ts >= minTs && clock.now() - last.at < MAX_AGE_MS) return last.ts;
     if (last === undefined) return await this.timestamp(operation);
     try {
       return await this.timestamp(operation.fork({ deadline: operation.deadline.within(TSO_TIMEOUT_MS) }));
@@ -105,7 +105,7 @@ export class LockClock implements Oracle {
   }
 }
 
-const READ = "read at";
+const READ_ACTION = "read at";
 const YEAR_2001_SECONDS = 1_000_000_000n;
 const YEAR_2286_MS = 10_000_000_000_000n;
 /** Far below the minimum lock TTL of 3 s. client-go's cached timestamp is up to 2 s old. */

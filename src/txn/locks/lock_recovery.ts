@@ -24,7 +24,7 @@ export class SecondaryStatuses {
   #minCommitTs: bigint;
   /** The commitTs reported for keys without a lock; 0 if they were rolled back. */
   #decidedTs: bigint | undefined;
-  #isSync = false;
+  #hasFallenBackTo2pc = false;
 
   constructor(primary: LockInfo) {
     this.#startTs = primary.lockVersion;
@@ -46,14 +46,14 @@ export class SecondaryStatuses {
       if (lock.lockVersion !== this.#startTs) {
         throw this.#protocolError(`the response has a lock of transaction ${lock.lockVersion}`);
       }
-      if (!lock.useAsyncCommit) this.#isSync = true;
+      if (!lock.useAsyncCommit) this.#hasFallenBackTo2pc = true;
       if (lock.minCommitTs > this.#minCommitTs) this.#minCommitTs = lock.minCommitTs;
     }
   }
 
   outcome(): AsyncCommitOutcome {
     // A 2PC lock means that the transaction fell back, so only the primary can decide.
-    if (this.#isSync) return { state: "sync" };
+    if (this.#hasFallenBackTo2pc) return { state: "sync" };
     if (this.#decidedTs === 0n) return { state: "rolled-back" };
     if (this.#decidedTs === undefined) return { state: "committed", commitTs: this.#minCommitTs };
     if (this.#decidedTs < this.#minCommitTs) {

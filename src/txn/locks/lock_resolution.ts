@@ -51,7 +51,7 @@ export interface ResolveResult {
 }
 
 /** The dependencies that all calls of one resolver share. */
-export interface ResolverParts {
+export interface ResolverDependencies {
   readonly calls: LockCalls;
   readonly clock: LockClock;
   readonly statuses: TxnStatusCache;
@@ -73,17 +73,17 @@ interface LockDecision {
   readonly allKeys: readonly Uint8Array[];
 }
 
-export class LockResolution {
-  readonly #parts: ResolverParts;
+export class ResolvePass {
+  readonly #deps: ResolverDependencies;
   readonly #options: ResolveOptions;
-  readonly #clean: CleanRegions = new Set();
-  readonly #lite = new Map<string, { readonly outcome: ResolvedTxn; readonly keys: Uint8Array[] }>();
+  readonly #cleanRegions: CleanRegions = new Set();
+  readonly #liteResolves = new Map<string, { readonly outcome: ResolvedTxn; readonly keys: Uint8Array[] }>();
   readonly #ignored = new Set<bigint>();
   readonly #readThrough = new Set<bigint>();
   #waitMs: number | undefined;
 
-  constructor(parts: ResolverParts, options: ResolveOptions) {
-    this.#parts = parts;
+  constructor(deps: ResolverDependencies, options: ResolveOptions) {
+    this.#deps = deps;
     this.#options = options;
   }
 
@@ -91,11 +91,11 @@ export class LockResolution {
     await runShards(groups, async (group, child) => {
       await this.#resolveGroup(group, child);
       return undefined;
-    }, { operation, concurrency: this.#parts.concurrency });
-    await runShards([...this.#lite.values()], async ({ outcome, keys }, child) => {
+    }, { operation, concurrency: this.#deps.concurrency });
+    await runShards([...this.#liteResolves.values()], async ({ outcome, keys }, child) => {
       await this.#cleanUpKeys(outcome, keys, child);
       return undefined;
-    }, { operation, concurrency: this.#parts.concurrency });
+    }, { operation, concurrency: this.#deps.concurrency });
     return {
       waitMs: this.#waitMs ?? 0,
       ignored: [...this.#ignored],
@@ -106,9 +106,9 @@ export class LockResolution {
   async #resolveGroup(group: LockGroup, operation: Operation): Promise<void> {
     const decision = await this.#decide(group.first, operation);
     if (decision.step === "resolve") await this.#resolve(group, decision, operation);
-    else if (decision.step === "release") await this.#release(group, decision, operation);
+    else if (decision.step === "release") await this.#rollBackPessimistic(group, decision, operation);
     this.#recordResult(group.first, decision);
-    this.#parts.cleaner.emit(operation.name, {
+    this.#deps.cleaner.emit(operation.name, {
       lockTs: group.first.lockVersion,
       locks: group.locks.length,
       state: decision.status?.state ?? (decision.step === "wait" ? "missing" : "mismatch"),
@@ -119,7 +119,7 @@ export class LockResolution {
 
   /** Repeats CheckTxnStatus until the step is `wait`, `resolve` or `release`. */
   async #decide(lock: LockInfo, operation: Operation): Promise<LockDecision> {
-    const { calls, clock, statuses } = this.#parts;
+    const { calls, clock, statuses } = this.#deps;
     const txn = { startTs: lock.lockVersion, primary: lock.primaryLock };
     const { startTs } = txn;
     const cached = statuses.get(txn);
@@ -146,11 +146,11 @@ export class LockResolution {
         this.#options.context,
       );
       if (isFinal(response)) statuses.add(txn, response);
-      const ownMs = isUnconditional ? 0 : remainingMs(startTs, Number(lock.lockTtl), now);
-      const primaryMs = response.state === "alive" ? remainingMs(startTs, response.ttlMs, now) : 0;
+      const lockRemainingMs = isUnconditional ? 0 : remainingMs(startTs, Number(lock.lockTtl), now);
+      const primaryRemainingMs = response.state === "alive" ? remainingMs(startTs, response.ttlMs, now) : 0;
       const lockCase = classifyLock(lock, response, {
-        isLockExpired: ownMs <= 0,
-        isPrimaryExpired: primaryMs <= 0,
+        isLockExpired: lockRemainingMs <= 0,
+        isPrimaryExpired: primaryRemainingMs <= 0,
         isSyncForced: forcesSyncCommit,
       });
       const step = LOCK_STEPS[lockCase];
@@ -158,9 +158,9 @@ export class LockResolution {
       switch (step) {
         case "wait":
           // Use the primary's TTL, not the encountered lock's: heartbeats extend only the primary.
-          return { step, status, waitMs: Math.max(1, primaryMs), isFresh: true, allKeys: [] };
+          return { step, status, waitMs: Math.max(1, primaryRemainingMs), isFresh: true, allKeys: [] };
         case "wait-own":
-          return { step: "wait", status, waitMs: Math.max(1, ownMs), isFresh: true, allKeys: [] };
+          return { step: "wait", status, waitMs: Math.max(1, lockRemainingMs), isFresh: true, allKeys: [] };
         case "resolve":
         case "release":
           return { step, status, waitMs: 0, isFresh: true, allKeys: [] };
@@ -169,10 +169,10 @@ export class LockResolution {
             this.#options.limitWait !== undefined ||
             (this.#options.isRepeated === true && ++polls > MAX_POLLS)
           ) {
-            return { step: "wait", status, waitMs: Math.max(1, ownMs), isFresh: true, allKeys: [] };
+            return { step: "wait", status, waitMs: Math.max(1, lockRemainingMs), isFresh: true, allKeys: [] };
           }
           await operation.backoffs.wait("txnNotFound", unknownStatusError(lock, lockCase), {
-            maxMs: Math.max(1, ownMs),
+            maxMs: Math.max(1, lockRemainingMs),
           });
           break;
         case "roll-back-missing":
@@ -203,25 +203,25 @@ export class LockResolution {
     const outcome = resolvedTxnOf(first, decision.status);
     if (decision.allKeys.length > 0) return await this.#resolveAll(first, decision, operation);
     const keys = [];
-    const inRegions = [];
+    const regionKeys = [];
     const { isLite = false, resolvesRegion = false } = this.#options;
     for (const lock of locks) {
       const mode = resolvesRegion
         ? "region"
-        : resolveModeOf(lock, isLite ? Infinity : this.#parts.liteThreshold);
-      if (mode === "region") inRegions.push(lock.key);
+        : resolveModeOf(lock, isLite ? Infinity : this.#deps.liteThreshold);
+      if (mode === "region") regionKeys.push(lock.key);
       else if (mode === "keys" || !decision.isFresh) keys.push(lock.key);
     }
     if (keys.length > 0) this.#addLite(outcome, keys);
-    if (inRegions.length === 0) return;
-    const { calls, cleaner } = this.#parts;
+    if (regionKeys.length === 0) return;
+    const { calls, cleaner } = this.#deps;
     await cleaner.run({
       ...this.#jobOptions(operation),
       id: `region/${idOf(outcome)}`,
-      keys: inRegions,
-      work: async (jobOperation, context, rest) => {
-        const clean = this.#isDetached ? new Set<string>() : this.#clean;
-        for (const key of rest) {
+      keys: regionKeys,
+      work: async (jobOperation, context, jobKeys) => {
+        const clean = this.#isDetached ? new Set<string>() : this.#cleanRegions;
+        for (const key of jobKeys) {
           await calls.resolveRegion(key, outcome, { operation: jobOperation, context, clean });
         }
       },
@@ -231,26 +231,30 @@ export class LockResolution {
   /** Resolves all keys of an async commit, so that other clients need not repeat the recovery. */
   async #resolveAll(lock: LockInfo, { allKeys, status }: LockDecision, operation: Operation): Promise<void> {
     const txn = { startTs: lock.lockVersion, primary: lock.primaryLock };
-    const onDone = (): void => this.#parts.statuses.markResolved(txn);
+    const onDone = (): void => this.#deps.statuses.markResolved(txn);
     await this.#cleanUpKeys(resolvedTxnOf(lock, status), allKeys, operation, onDone);
   }
 
-  async #release({ first, locks }: LockGroup, decision: LockDecision, operation: Operation): Promise<void> {
+  async #rollBackPessimistic(
+    { first, locks }: LockGroup,
+    decision: LockDecision,
+    operation: Operation,
+  ): Promise<void> {
     const { context, releasesRegion } = this.#options;
     if (decision.allKeys.length > 0 && decision.status !== undefined) {
       await this.#resolveAll(first, decision, operation);
     }
-    const clean = releasesRegion === true ? this.#clean : undefined;
+    const clean = releasesRegion === true ? this.#cleanRegions : undefined;
     for (const lock of locks) {
       if (decision.isFresh && isPrimaryLock(lock)) continue;
-      await this.#parts.calls.release(lock, { operation, context, clean });
+      await this.#deps.calls.rollBack(lock, { operation, context, clean });
     }
   }
 
   #addLite(outcome: ResolvedTxn, keys: readonly Uint8Array[]): void {
     const id = idOf(outcome);
-    const entry = this.#lite.get(id);
-    if (entry === undefined) this.#lite.set(id, { outcome, keys: [...keys] });
+    const entry = this.#liteResolves.get(id);
+    if (entry === undefined) this.#liteResolves.set(id, { outcome, keys: [...keys] });
     else entry.keys.push(...keys);
   }
 
@@ -260,13 +264,13 @@ export class LockResolution {
     operation: Operation,
     onDone?: () => void,
   ): Promise<void> {
-    const { calls, cleaner } = this.#parts;
+    const { calls, cleaner } = this.#deps;
     await cleaner.run({
       ...this.#jobOptions(operation),
       id: `keys/${idOf(outcome)}`,
       keys,
-      work: async (jobOperation, context, rest) => {
-        await calls.resolveKeys(rest, outcome, { operation: jobOperation, context });
+      work: async (jobOperation, context, jobKeys) => {
+        await calls.resolveKeys(jobKeys, outcome, { operation: jobOperation, context });
         onDone?.();
       },
     });

@@ -47,10 +47,10 @@ import { remainingMs } from "./lock_decision.ts";
 import { expandSharedLock, groupLocks, isPessimisticLock, LockRegistry } from "./lock.ts";
 import { asyncCommitKeys, recoverAsyncCommit } from "./lock_recovery.ts";
 import {
-  LockResolution,
   type ResolveOptions,
+  ResolvePass,
+  type ResolverDependencies,
   type ResolveResult,
-  type ResolverParts,
 } from "./lock_resolution.ts";
 import { isFinal, type TxnOutcome, TxnStatusCache } from "./txn_status.ts";
 import { hex } from "../../bytes/hex.ts";
@@ -89,14 +89,14 @@ export interface OutcomeQuery {
 
 /** Checks the status of the transactions that own blocking locks, and resolves the locks of finished ones. */
 export class LockResolver {
-  readonly #parts: ResolverParts;
+  readonly #deps: ResolverDependencies;
   readonly #safePoint: GcSafePoint;
   readonly waits: LockRegistry = new LockRegistry();
 
   constructor({ routing, settings, clock, background, safePoint }: LockResolverOptions) {
     const { environment, observe } = settings;
     this.#safePoint = safePoint;
-    this.#parts = {
+    this.#deps = {
       calls: new LockCalls({ routing, settings }),
       clock,
       statuses: new TxnStatusCache(),
@@ -116,9 +116,9 @@ export class LockResolver {
     operation: Operation,
   ): Promise<ResolveResult> {
     const work = (): Promise<ResolveResult> =>
-      isolated(
+      runIsolated(
         operation,
-        (child) => new LockResolution(this.#parts, options).run(groupLocks(locks), child),
+        (child) => new ResolvePass(this.#deps, options).run(groupLocks(locks), child),
       );
     const { tracing } = operation;
     const attributes = { "tikv.locks": locks.length };
@@ -144,7 +144,7 @@ export class LockResolver {
    * cannot change. Once GC has passed startTs, a missing record proves nothing, and the outcome is `unknown`.
    */
   async outcomeOf(txn: OutcomeQuery, operation: Operation, context?: ContextFields): Promise<TxnOutcome> {
-    return await isolated(operation, (child) => this.#outcomeOf(txn, child, context));
+    return await runIsolated(operation, (child) => this.#outcomeOf(txn, child, context));
   }
 
   /**
@@ -156,8 +156,8 @@ export class LockResolver {
     region: Region,
     { operation, context }: LockRequestContext,
   ): Promise<boolean> {
-    const found = { locks: locks.flatMap(expandSharedLock), region, context };
-    return await isolated(operation, (child) => batchResolveLocks(this.#parts, found, child));
+    const page = { locks: locks.flatMap(expandSharedLock), region, context };
+    return await runIsolated(operation, (child) => batchResolveLocks(this.#deps, page, child));
   }
 
   async #outcomeOf(
@@ -166,7 +166,7 @@ export class LockResolver {
     context: ContextFields | undefined,
   ): Promise<TxnOutcome> {
     const { startTs, primary, isAbandoned = false } = txn;
-    const { calls, clock, statuses } = this.#parts;
+    const { calls, clock, statuses } = this.#deps;
     await clock.assertIssued(startTs as Timestamp, operation, "check the status of transaction");
     let forcesSyncCommit = false;
     for (;;) {
@@ -192,9 +192,9 @@ export class LockResolver {
       if (isFinal(response)) {
         // Check the safe point after CheckTxnStatus: GC may have run just before it.
         const ageMs = physicalMsOf(now) - physicalMsOf(startTs as Timestamp);
-        const isUncertain = response.state === "rolled-back" &&
+        const mayBeCollected = response.state === "rolled-back" &&
           await this.#safePoint.hasPassed({ startTs, ageMs }, operation);
-        if (isUncertain) return { state: "unknown" };
+        if (mayBeCollected) return { state: "unknown" };
         statuses.add(txn, response);
         return response;
       }
@@ -224,7 +224,7 @@ export class LockResolver {
 }
 
 /** Runs `work` in a child operation whose undetermined state does not propagate to the caller. */
-async function isolated<T>(operation: Operation, work: (child: Operation) => Promise<T>): Promise<T> {
+async function runIsolated<T>(operation: Operation, work: (child: Operation) => Promise<T>): Promise<T> {
   const child = operation.fork({ isolatesUndetermined: true });
   try {
     return await work(child);
@@ -242,52 +242,52 @@ export interface LockPage {
 
 /** Force-resolves a page of locks for GC, regardless of TTL. Returns false if the region has changed. */
 async function batchResolveLocks(
-  parts: ResolverParts,
+  deps: ResolverDependencies,
   { locks, region, context }: LockPage,
   operation: Operation,
 ): Promise<boolean> {
-  const outcomes = new Map<string, { readonly ending: ResolvedTxn; readonly keys: Uint8Array[] }>();
+  const outcomes = new Map<string, { readonly outcome: ResolvedTxn; readonly keys: Uint8Array[] }>();
   for (const lock of locks) {
     if (isPessimisticLock(lock)) {
       // Send CheckTxnStatus first. If this lock is the primary, removing it directly would leave the
       // transaction's other locks without one.
-      await forceStatus(parts, { lock, forcesSyncCommit: false, context }, operation);
+      await forceStatus(deps, { lock, forcesSyncCommit: false, context }, operation);
       // Use PessimisticRollback, not the transaction's status: this lock may name a stale primary.
-      await parts.calls.release(lock, { operation, context });
+      await deps.calls.rollBack(lock, { operation, context });
       continue;
     }
     const { lockVersion: startTs, isTxnFile, key, primaryLock } = lock;
     const id = `${startTs}/${hex(primaryLock)}`;
-    const known = outcomes.get(id);
-    if (known !== undefined) {
-      known.keys.push(key);
+    const existing = outcomes.get(id);
+    if (existing !== undefined) {
+      existing.keys.push(key);
       continue;
     }
-    const commitTs = await forceCommitTs(parts, { lock, context }, operation);
-    outcomes.set(id, { ending: { startTs, commitTs, isTxnFile }, keys: [key] });
+    const commitTs = await forceCommitTs(deps, { lock, context }, operation);
+    outcomes.set(id, { outcome: { startTs, commitTs, isTxnFile }, keys: [key] });
   }
-  const all = [...outcomes.values()];
-  const hasUniqueStartTs = ({ ending }: typeof all[number]): boolean =>
-    all.every((other) => other.ending === ending || other.ending.startTs !== ending.startTs);
+  const txns = [...outcomes.values()];
+  const hasUniqueStartTs = ({ outcome }: typeof txns[number]): boolean =>
+    txns.every((other) => other.outcome === outcome || other.outcome.startTs !== outcome.startTs);
   // A batch ResolveLock matches by startTs alone, so transactions that share one are resolved by key; see
   // `TxnId`.
-  for (const entry of all.filter((entry) => !hasUniqueStartTs(entry))) {
-    await parts.calls.resolveKeys(entry.keys, entry.ending, { operation, context });
+  for (const entry of txns.filter((entry) => !hasUniqueStartTs(entry))) {
+    await deps.calls.resolveKeys(entry.keys, entry.outcome, { operation, context });
   }
-  const rest = all.filter(hasUniqueStartTs).map(({ ending }) => ending);
-  return rest.length === 0 || await parts.calls.resolveTransactions(region, rest, { operation, context });
+  const rest = txns.filter(hasUniqueStartTs).map(({ outcome }) => outcome);
+  return rest.length === 0 || await deps.calls.resolveTransactions(region, rest, { operation, context });
 }
 
 async function forceCommitTs(
-  parts: ResolverParts,
+  deps: ResolverDependencies,
   { lock, context }: { readonly lock: LockInfo; readonly context: ContextFields | undefined },
   operation: Operation,
 ): Promise<bigint> {
-  let response = await forceStatus(parts, { lock, forcesSyncCommit: false, context }, operation);
+  let response = await forceStatus(deps, { lock, forcesSyncCommit: false, context }, operation);
   if (response.state === "alive" && response.asyncPrimary !== undefined) {
-    const outcome = await recoverAsyncCommit(parts.calls, response.asyncPrimary, { operation, context });
+    const outcome = await recoverAsyncCommit(deps.calls, response.asyncPrimary, { operation, context });
     if (outcome.state !== "sync") return outcome.state === "committed" ? outcome.commitTs : 0n;
-    response = await forceStatus(parts, { lock, forcesSyncCommit: true, context }, operation);
+    response = await forceStatus(deps, { lock, forcesSyncCommit: true, context }, operation);
   }
   if (response.state === "committed") return response.commitTs;
   if (response.state === "rolled-back") return 0n;
@@ -296,14 +296,14 @@ async function forceCommitTs(
 }
 
 function forceStatus(
-  { calls }: ResolverParts,
+  { calls }: ResolverDependencies,
   { lock, forcesSyncCommit, context }: {
     readonly lock: LockInfo;
     readonly forcesSyncCommit: boolean;
     readonly context: ContextFields | undefined;
   },
   operation: Operation,
-): ReturnType<ResolverParts["calls"]["checkTxnStatus"]> {
+): ReturnType<ResolverDependencies["calls"]["checkTxnStatus"]> {
   const query = statusQueryOf(lock, {
     callerTs: 0n,
     currentTs: MAX_TS,

@@ -91,7 +91,7 @@ export async function scanLocks(
 }
 
 /** Like {@linkcode scanLocks}, but never truncates the holders of a shared lock. */
-export async function scanWholeKeys(
+export async function scanLocksUntruncated(
   space: LockSpace,
   scan: LockScan,
   operation: Operation,

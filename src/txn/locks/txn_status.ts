@@ -125,10 +125,10 @@ export class TxnStatusCache {
   /** Caches a final status. A contradiction indicates corruption and throws a `protocol` error. */
   add(txn: TxnId, status: FinalStatus, lockedKeys: readonly Uint8Array[] = []): void {
     const id = idOf(txn);
-    const before = this.#entries.get(id);
-    if (before !== undefined) {
-      if (!isSame(before.status, status)) {
-        const detail = `it was ${formatStatus(before.status)} before and is ${formatStatus(status)} now`;
+    const existing = this.#entries.get(id);
+    if (existing !== undefined) {
+      if (!isSameStatus(existing.status, status)) {
+        const detail = `it was ${formatStatus(existing.status)} before and is ${formatStatus(status)} now`;
         throw new TikvError(
           "protocol",
           `Cannot determine the status of transaction ${txn.startTs}: ${detail}`,
@@ -172,7 +172,7 @@ export function keysOfAsyncCommit(primary: Uint8Array, secondaries: readonly Uin
   return [primary, ...secondaries.filter((key) => !equalBytes(key, primary))];
 }
 
-function isSame(a: FinalStatus, b: FinalStatus): boolean {
+function isSameStatus(a: FinalStatus, b: FinalStatus): boolean {
   if (a.state === "rolled-back" || b.state === "rolled-back") return a.state === b.state;
   return a.commitTs === b.commitTs;
 }

@@ -74,8 +74,10 @@ export class StatementLocks {
    * with the same primary.
    */
   lastPrimaryIn(targets: readonly LockTarget[]): Uint8Array | undefined {
-    const last = this.#previousPrimary;
-    return last !== undefined && targets.some(({ key }) => equalBytes(key, last)) ? last : undefined;
+    const previous = this.#previousPrimary;
+    return previous !== undefined && targets.some(({ key }) => equalBytes(key, previous))
+      ? previous
+      : undefined;
   }
 
   /** Records the primary that the current run chose; undefined resets it. */
@@ -89,9 +91,9 @@ export class StatementLocks {
    */
   reuse(target: LockTarget, options: FairLockOptions, now: number): LockedKey | undefined {
     const { key, shouldNotExist } = target;
-    const last = this.#previous.get(key);
-    if (last === undefined) return undefined;
-    const { conflictTs, exists } = last.locked;
+    const previous = this.#previous.get(key);
+    if (previous === undefined) return undefined;
+    const { conflictTs, exists } = previous.locked;
     if (options.forUpdateTs !== undefined && options.forUpdateTs < conflictTs) {
       const detail = `it was written at ${conflictTs}`;
       throw new TikvError(
@@ -99,19 +101,19 @@ export class StatementLocks {
         `Cannot lock key ${this.#formatKey(key)} at ${options.forUpdateTs}: ${detail}`,
       );
     }
-    if (!this.#canReuse(last, options, now)) return undefined;
+    if (!this.#canReuse(previous, options, now)) return undefined;
     if (shouldNotExist && exists === true) {
       throw new KeyExistsError(`Key ${this.#formatKey(key)} already exists`, { key });
     }
     this.#previous.delete(key);
-    this.#current.set(key, last);
-    return { ...withOwnValue(last.locked), target, conflictTs: 0n };
+    this.#current.set(key, previous);
+    return { ...withCopiedValue(previous.locked), target, conflictTs: 0n };
   }
 
   add(lock: FairLock): void {
     const { key } = lock.locked.target;
     this.#previous.delete(key);
-    this.#current.set(key, { ...lock, locked: withOwnValue(lock.locked) });
+    this.#current.set(key, { ...lock, locked: withCopiedValue(lock.locked) });
   }
 
   /** Removes a key whose lock is being rolled back. */
@@ -147,6 +149,6 @@ export class StatementLocks {
 }
 
 /** Copies the value, because each run of the statement may modify the one that it receives. */
-function withOwnValue(locked: LockedKey): LockedKey {
+function withCopiedValue(locked: LockedKey): LockedKey {
   return { ...locked, value: locked.value && copyBytes(locked.value) };
 }

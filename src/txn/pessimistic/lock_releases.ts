@@ -28,7 +28,7 @@ export interface PessimisticRollback {
 }
 
 /** Tracks in-flight pessimistic rollbacks, which outlive the deadline of the failed lock call. */
-export class LockReleases {
+export class PendingRollbacks {
   readonly #txn: TxnIdentity;
   readonly #running = new KeyMap<Promise<void>>();
 
@@ -41,9 +41,9 @@ export class LockReleases {
     const { keys } = rollback;
     if (keys.length === 0) return;
     const done = operation === undefined
-      ? releaseInBackground(this.#txn, rollback)
+      ? pessimisticRollbackInBackground(this.#txn, rollback)
       // Lock resolution removes any remaining lock.
-      : releaseLocks(this.#txn, rollback, operation).catch(() => {});
+      : pessimisticRollback(this.#txn, rollback, operation).catch(() => {});
     for (const key of keys) this.#running.set(key, done);
     await done;
     for (const key of keys) if (this.#running.get(key) === done) this.#running.delete(key);
@@ -57,12 +57,12 @@ export class LockReleases {
 }
 
 /** A lock request whose caller stopped waiting for the response. */
-export interface LateRequest {
+export interface AbandonedRequest {
   readonly keys: readonly Uint8Array[];
   readonly forUpdateTs: bigint;
 }
 
-export interface LateLocksParts {
+export interface AbandonedLockDependencies {
   readonly txn: TxnIdentity;
   /** Whether the transaction has since acquired the lock through another request. */
   readonly isHeld: (key: Uint8Array) => boolean;
@@ -83,38 +83,38 @@ export type LocksOutcome = "committed" | "undone";
  * record on the key, which makes TiKV reject the request (`actions/acquire_pessimistic_lock.rs`). A committed
  * transaction must not: the key may be a former primary, and CheckTxnStatus on it would report a rollback.
  */
-export class LateLocks {
-  readonly releases: LockReleases;
+export class AbandonedLockRequests {
+  readonly rollbacks: PendingRollbacks;
   /** The background tasks that await a response, by key. */
   readonly #pending = new KeyMap<Promise<void>>();
   readonly #txn: TxnIdentity;
-  readonly #parts: LateLocksParts;
-  readonly #lost = new KeySet();
-  #end: LocksOutcome | undefined;
+  readonly #deps: AbandonedLockDependencies;
+  readonly #keysWithoutResponse = new KeySet();
+  #txnOutcome: LocksOutcome | undefined;
 
-  constructor(parts: LateLocksParts) {
-    this.releases = new LockReleases(parts.txn);
-    this.#txn = parts.txn;
-    this.#parts = parts;
+  constructor(deps: AbandonedLockDependencies) {
+    this.rollbacks = new PendingRollbacks(deps.txn);
+    this.#txn = deps.txn;
+    this.#deps = deps;
   }
 
   /** Whether a request without a response may still lock a key. */
   get hasLost(): boolean {
-    return this.#lost.size > 0;
+    return this.#keysWithoutResponse.size > 0;
   }
 
   /** Awaits the response of an abandoned request in the background. */
-  track(request: LateRequest, response: Promise<PessimisticLockReply>): void {
+  track(request: AbandonedRequest, response: Promise<PessimisticLockReply>): void {
     // Avoid an unhandled rejection if the task is skipped.
     response.catch(() => {});
     let isStarted = false;
     const { keys } = request;
-    const budgetMs = MANAGED_LOCK_TTL_MS + CLEANUP_MS;
+    const budgetMs = MANAGED_LOCK_TTL_MS + CLEANUP_TIMEOUT_MS;
     const done = startInBackground(this.#txn, { kind: "release", budgetMs }, async (operation) => {
       isStarted = true;
       await this.#awaitResponse(request, response, operation);
     });
-    if (!isStarted) return this.#markLost(keys);
+    if (!isStarted) return this.#markResponseLost(keys);
     for (const key of keys) this.#pending.set(key, done);
     void done.then(() => {
       for (const key of keys) if (this.#pending.get(key) === done) this.#pending.delete(key);
@@ -133,7 +133,7 @@ export class LateLocks {
       await graceDeadline.race(Promise.all(pending), "wait for a lock response").catch(() => {});
       operation.deadline.throwIfExpired("lock keys");
     }
-    await this.releases.wait(keys, operation);
+    await this.rollbacks.wait(keys, operation);
   }
 
   /**
@@ -141,34 +141,34 @@ export class LateLocks {
    * requests still in flight.
    */
   async end(outcome: LocksOutcome, keys: readonly Uint8Array[], operation: Operation): Promise<void> {
-    this.#end = outcome;
-    if (keys.length > 0) await releaseLocks(this.#txn, { keys }, operation);
-    if (outcome === "undone") await this.#fenceLost(operation);
+    this.#txnOutcome = outcome;
+    if (keys.length > 0) await pessimisticRollback(this.#txn, { keys }, operation);
+    if (outcome === "undone") await this.#fenceLostRequests(operation);
   }
 
   /** Like {@linkcode end}, in the background. */
   endInBackground(outcome: LocksOutcome, keys: readonly Uint8Array[]): void {
-    this.#end = outcome;
+    this.#txnOutcome = outcome;
     if (keys.length === 0 && (outcome === "committed" || !this.hasLost)) return;
     void startInBackground(
       this.#txn,
-      { kind: "release", budgetMs: CLEANUP_MS },
+      { kind: "release", budgetMs: CLEANUP_TIMEOUT_MS },
       (operation) => this.end(outcome, keys, operation),
     );
   }
 
-  #markLost(keys: readonly Uint8Array[]): void {
-    for (const key of keys) this.#lost.add(key);
+  #markResponseLost(keys: readonly Uint8Array[]): void {
+    for (const key of keys) this.#keysWithoutResponse.add(key);
   }
 
-  async #fenceLost(operation: Operation): Promise<void> {
-    const keys = [...this.#lost];
+  async #fenceLostRequests(operation: Operation): Promise<void> {
+    const keys = [...this.#keysWithoutResponse];
     if (keys.length > 0) await writeRollbacks(this.#txn, keys, operation);
-    for (const key of keys) this.#lost.delete(key);
+    for (const key of keys) this.#keysWithoutResponse.delete(key);
   }
 
   async #awaitResponse(
-    { keys, forUpdateTs }: LateRequest,
+    { keys, forUpdateTs }: AbandonedRequest,
     response: Promise<PessimisticLockReply>,
     operation: Operation,
   ): Promise<void> {
@@ -185,31 +185,31 @@ export class LateLocks {
       ts = lockedAt(reply, forUpdateTs);
     } catch (error) {
       if (error instanceof RpcError && !error.isMaybeExecuted) return;
-      this.#markLost(keys);
-      if (this.#end === "undone") await this.#fenceLost(operation);
+      this.#markResponseLost(keys);
+      if (this.#txnOutcome === "undone") await this.#fenceLostRequests(operation);
       return;
     }
     if (ts === undefined) return;
-    if (this.#end === undefined) await this.#releaseUnused({ keys, forUpdateTs: ts }, operation);
-    else await releaseLocks(this.#txn, { keys }, operation);
+    if (this.#txnOutcome === undefined) await this.#rollBackUnused({ keys, forUpdateTs: ts }, operation);
+    else await pessimisticRollback(this.#txn, { keys }, operation);
   }
 
   /**
    * Rolls back the locks that an abandoned request acquired, except those that the running transaction now
    * holds.
    */
-  async #releaseUnused(
+  async #rollBackUnused(
     { keys, forUpdateTs }: Required<PessimisticRollback>,
     operation: Operation,
   ): Promise<void> {
-    const { isHeld, isRequested, settled } = this.#parts;
-    let rest = keys;
-    while (rest.length > 0) {
-      const free = rest.filter((key) => !isHeld(key) && !isRequested(key));
-      await this.releases.start({ keys: free, forUpdateTs }, operation);
-      rest = rest.filter(isRequested);
+    const { isHeld, isRequested, settled } = this.#deps;
+    let remainingKeys = keys;
+    while (remainingKeys.length > 0) {
+      const unusedKeys = remainingKeys.filter((key) => !isHeld(key) && !isRequested(key));
+      await this.rollbacks.start({ keys: unusedKeys, forUpdateTs }, operation);
+      remainingKeys = remainingKeys.filter(isRequested);
       // Recheck the requested keys once the running call has succeeded or failed.
-      if (rest.length > 0) await settled();
+      if (remainingKeys.length > 0) await settled();
     }
   }
 }
@@ -243,20 +243,23 @@ async function writeRollbacks(
 }
 
 /** client-go's `cleanupMaxBackoff`. */
-export const CLEANUP_MS = 20_000;
+export const CLEANUP_TIMEOUT_MS = 20_000;
 
 /** Sends PessimisticRollback in the background, even if the caller has aborted. Never rejects. */
-export function releaseInBackground(txn: TxnIdentity, rollback: PessimisticRollback): Promise<void> {
+export function pessimisticRollbackInBackground(
+  txn: TxnIdentity,
+  rollback: PessimisticRollback,
+): Promise<void> {
   if (rollback.keys.length === 0) return Promise.resolve();
   return startInBackground(
     txn,
-    { kind: "release", budgetMs: CLEANUP_MS },
-    (operation) => releaseLocks(txn, rollback, operation),
+    { kind: "release", budgetMs: CLEANUP_TIMEOUT_MS },
+    (operation) => pessimisticRollback(txn, rollback, operation),
   );
 }
 
 /** Sends PessimisticRollback for the keys. */
-export async function releaseLocks(
+export async function pessimisticRollback(
   txn: TxnIdentity,
   { keys, forUpdateTs = MAX_TS }: PessimisticRollback,
   operation: Operation,

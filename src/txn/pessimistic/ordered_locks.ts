@@ -19,7 +19,7 @@ export interface LockSteps {
     targets: readonly LockTarget[],
     onBlocked: (key: Uint8Array) => void,
   ) => Promise<LockedKey[]>;
-  readonly release: (keys: readonly Uint8Array[]) => Promise<void>;
+  readonly rollBack: (keys: readonly Uint8Array[]) => Promise<void>;
   /**
    * Whether the first key would be sent in a separate request before all others, as a new primary in another
    * region is.
@@ -46,19 +46,24 @@ export async function lockInOrder(targets: readonly LockTarget[], steps: LockSte
       continue;
     }
     const blockers: Uint8Array[] = [];
-    const taken = await steps.probe(run, (key) => void blockers.push(key));
+    const acquired = await steps.probe(run, (key) => void blockers.push(key));
     const [blocker] = blockers.sort(compareBytes);
     if (blocker === undefined) {
-      locked.push(...taken);
+      locked.push(...acquired);
       continue;
     }
-    const keys = new KeySet(taken.map(({ target }) => target.key));
-    const gap = run.findIndex(({ key }) => !keys.has(key));
-    locked.push(...taken.slice(0, gap));
-    await steps.release(taken.slice(gap).map(({ target }) => target.key));
-    const at = Math.min(Math.max(gap, countBefore(run, blocker)), run.length - 1);
-    if (run.length - gap <= FEW_KEYS) runs.push(...run.slice(gap).reverse().map((target) => [target]));
-    else runs.push(run.slice(at + 1), run.slice(at, at + 1), run.slice(gap, at));
+    const keys = new KeySet(acquired.map(({ target }) => target.key));
+    const firstUnlocked = run.findIndex(({ key }) => !keys.has(key));
+    locked.push(...acquired.slice(0, firstUnlocked));
+    await steps.rollBack(acquired.slice(firstUnlocked).map(({ target }) => target.key));
+    const blockerIndex = Math.min(Math.max(firstUnlocked, countBefore(run, blocker)), run.length - 1);
+    if (run.length - firstUnlocked <= MAX_SEQUENTIAL_KEYS) {
+      runs.push(...run.slice(firstUnlocked).reverse().map((target) => [target]));
+    } else {runs.push(
+        run.slice(blockerIndex + 1),
+        run.slice(blockerIndex, blockerIndex + 1),
+        run.slice(firstUnlocked, blockerIndex),
+      );}
   }
   return locked;
 }
@@ -67,4 +72,4 @@ export async function lockInOrder(targets: readonly LockTarget[], steps: LockSte
  * Up to this many remaining keys are locked one by one after a conflict: further no-wait batches would cost
  * more round trips than they save.
  */
-const FEW_KEYS = 5;
+const MAX_SEQUENTIAL_KEYS = 5;

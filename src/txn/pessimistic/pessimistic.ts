@@ -37,7 +37,7 @@ import { TikvError } from "../../errors.ts";
 import type { TxnIdentity } from "../identity.ts";
 import { StatementLocks } from "./fair_locking.ts";
 import type { Heartbeat } from "../heartbeat.ts";
-import { LateLocks, type LocksOutcome } from "./lock_releases.ts";
+import { AbandonedLockRequests, type LocksOutcome } from "./lock_releases.ts";
 import { lockInOrder, MAX_ORDERED_KEYS } from "./ordered_locks.ts";
 import {
   type LockAttemptOptions,
@@ -49,7 +49,7 @@ import {
   sendLocks,
 } from "./pessimistic_request.ts";
 
-export interface PessimisticLocksParts {
+export interface PessimisticLocksDependencies {
   readonly txn: TxnIdentity;
   readonly heartbeat: Heartbeat;
   /** Called for each lock that is now held until the transaction ends. */
@@ -64,22 +64,22 @@ export class PessimisticLocks {
   readonly #held = new HeldLocks();
   /** Keys that may be locked: a request was sent, and no response has confirmed or ruled out the lock. */
   readonly #undetermined = new KeySet();
-  readonly #late: LateLocks;
+  readonly #abandonedRequests: AbandonedLockRequests;
   /** The keys of the running lock call. */
-  #requested: KeySet = new KeySet();
+  #requestedKeys: KeySet = new KeySet();
   readonly #mutex: Semaphore = new Semaphore(1);
-  #fair: StatementLocks | undefined;
+  #statementLocks: StatementLocks | undefined;
   #primary: Uint8Array | undefined;
   #forUpdateTs = 0n;
   #isContended = false;
 
-  constructor({ txn, heartbeat, onHeld }: PessimisticLocksParts) {
+  constructor({ txn, heartbeat, onHeld }: PessimisticLocksDependencies) {
     this.#txn = txn;
-    this.#late = new LateLocks({
+    this.#abandonedRequests = new AbandonedLockRequests({
       ...YOUNG,
       txn,
-      isHeld: (key) => this.#held.has(key) || this.#fair?.has(key) === true,
-      isRequested: (key) => this.#requested.has(key),
+      isHeld: (key) => this.#held.has(key) || this.#statementLocks?.has(key) === true,
+      isRequested: (key) => this.#requestedKeys.has(key),
       settled: () => this.settled(),
     });
     this.#heartbeat = heartbeat;
@@ -107,12 +107,12 @@ export class PessimisticLocks {
   }
 
   get size(): number {
-    return this.#held.size + (this.#fair?.size ?? 0);
+    return this.#held.size + (this.#statementLocks?.size ?? 0);
   }
 
   /** Whether any key may need a pessimistic rollback. */
   get mayHold(): boolean {
-    return this.size > 0 || this.#undetermined.size > 0 || this.#late.hasLost;
+    return this.size > 0 || this.#undetermined.size > 0 || this.#abandonedRequests.hasLost;
   }
 
   /** The locks held until the transaction ends, without the running statement's provisional locks. */
@@ -123,8 +123,8 @@ export class PessimisticLocks {
   /** Returns the lock on a key, including a provisional lock of the current statement run. */
   heldLock(key: Uint8Array): HeldLock | undefined {
     const held = this.#held.get(key);
-    if (held !== undefined || this.#fair === undefined) return held;
-    const fair = this.#fair.current.get(key);
+    if (held !== undefined || this.#statementLocks === undefined) return held;
+    const fair = this.#statementLocks.current.get(key);
     if (fair === undefined) return undefined;
     const { exists, forUpdateTs } = fair.locked;
     return { exists, isShared: false, forUpdateTs };
@@ -154,12 +154,12 @@ export class PessimisticLocks {
     operation: Operation,
   ): Promise<LockedKey[]> {
     // Serialize lock calls: the first one chooses the primary.
-    const permit = await this.#mutex.acquire(operation.deadline, WAIT_FOR_CALLS);
+    const permit = await this.#mutex.acquire(operation.deadline, MUTEX_WAIT_ACTION);
     try {
-      const missing = targets.filter(({ key }) => needsLock(this.heldLock(key), options.isShared));
-      return await this.#lock(missing, options, operation);
+      const unlockedTargets = targets.filter(({ key }) => needsLock(this.heldLock(key), options.isShared));
+      return await this.#lock(unlockedTargets, options, operation);
     } finally {
-      this.#requested = new KeySet();
+      this.#requestedKeys = new KeySet();
       permit.release();
     }
   }
@@ -167,45 +167,45 @@ export class PessimisticLocks {
   /** Resolves when no lock call is running. */
   async settled(): Promise<void> {
     const { clock } = this.#txn.session.settings.environment;
-    (await this.#mutex.acquire(Deadline.never(clock), WAIT_FOR_CALLS)).release();
+    (await this.#mutex.acquire(Deadline.never(clock), MUTEX_WAIT_ACTION)).release();
   }
 
   /** Starts a statement: locks are provisional until `doneFair()`. */
   startFair(): void {
-    if (this.#fair !== undefined) {
+    if (this.#statementLocks !== undefined) {
       throw new TikvError("misuse", "Cannot begin fair locking: it is already active");
     }
-    this.#fair = new StatementLocks(this.#now(), (key) => this.#formatKey(key));
+    this.#statementLocks = new StatementLocks(this.#now(), (key) => this.#formatKey(key));
   }
 
   /** Starts the statement's next run, and rolls back the locks that the finished run did not reuse. */
   retryFair(): void {
-    const fair = this.#fair;
+    const fair = this.#statementLocks;
     if (fair === undefined) return;
     // The next run may choose another primary. Heartbeats for the old one continue until then.
     if (fair.hasChosenPrimary) this.#primary = undefined;
     else if (this.#primary === undefined) this.#heartbeat.stop();
-    this.#startRelease(fair.next(this.#now()));
+    this.#startRollback(fair.next(this.#now()));
   }
 
   /** Rolls back the locks of a failed statement. No-op outside fair locking. */
   cancelFair(): void {
-    const fair = this.#fair;
+    const fair = this.#statementLocks;
     if (fair === undefined) return;
-    this.#fair = undefined;
+    this.#statementLocks = undefined;
     if (fair.hasChosenPrimary) this.#primary = undefined;
     if (this.#primary === undefined) this.#heartbeat.stop();
-    this.#startRelease([...fair.keys()]);
+    this.#startRollback([...fair.keys()]);
   }
 
   /** Keeps the locks of the statement's last run. No-op outside fair locking. */
   doneFair(): void {
-    const fair = this.#fair;
+    const fair = this.#statementLocks;
     if (fair === undefined) return;
     // Leave fair locking first, in case a later step throws.
-    this.#fair = undefined;
+    this.#statementLocks = undefined;
     if (this.#primary === undefined) this.#heartbeat.stop();
-    this.#startRelease(fair.unused());
+    this.#startRollback(fair.unused());
     this.#hold(Array.from(fair.current.values(), ({ locked }) => locked), false);
   }
 
@@ -213,12 +213,12 @@ export class PessimisticLocks {
    * Sends PessimisticRollback for all locks, including undetermined ones, and stops the heartbeat
    * permanently.
    */
-  async release(operation: Operation): Promise<void> {
+  async rollBack(operation: Operation): Promise<void> {
     this.#heartbeat.close();
-    (await this.#mutex.acquire(operation.deadline, WAIT_FOR_CALLS)).release();
+    (await this.#mutex.acquire(operation.deadline, MUTEX_WAIT_ACTION)).release();
     const keys = this.#takeAll();
     try {
-      await this.#late.end("undone", keys, operation);
+      await this.#abandonedRequests.end("undone", keys, operation);
     } catch (error) {
       // Keep the keys, so that the caller can retry.
       for (const key of keys) this.#undetermined.add(key);
@@ -227,16 +227,16 @@ export class PessimisticLocks {
   }
 
   /** Like {@linkcode rollBack}, in the background. Prewritten locks are not affected. */
-  releaseInBackground(outcome: LocksOutcome): void {
+  rollBackInBackground(outcome: LocksOutcome): void {
     this.#heartbeat.close();
-    this.#late.endInBackground(outcome, this.#takeAll());
+    this.#abandonedRequests.endInBackground(outcome, this.#takeAll());
   }
 
   /** After a commit attempt, rolls back the undetermined locks, which its mutations did not cover. */
-  releaseUndetermined(outcome: LocksOutcome): void {
+  rollBackUndetermined(outcome: LocksOutcome): void {
     const keys = [...this.#undetermined].filter((key) => !this.#held.has(key));
     this.#undetermined.clear();
-    this.#late.endInBackground(outcome, keys);
+    this.#abandonedRequests.endInBackground(outcome, keys);
   }
 
   async #lock(
@@ -244,10 +244,10 @@ export class PessimisticLocks {
     options: LockCallOptions,
     operation: Operation,
   ): Promise<LockedKey[]> {
-    const [first, ...rest] = targets;
+    const [first, ...otherTargets] = targets;
     if (first === undefined) return [];
     this.assertAlive();
-    if (this.#fair !== undefined && options.isShared) {
+    if (this.#statementLocks !== undefined && options.isShared) {
       throw new TikvError("misuse", "Cannot lock in share mode: a statement with fair locking is running");
     }
     if (this.#primary === undefined && options.isShared) {
@@ -257,22 +257,24 @@ export class PessimisticLocks {
       );
     }
     const keys = targets.map(({ key }) => key);
-    await this.#late.wait(keys, operation);
-    this.#requested = new KeySet(keys);
+    await this.#abandonedRequests.wait(keys, operation);
+    this.#requestedKeys = new KeySet(keys);
     const hadPrimary = this.#primary !== undefined;
     let locked: readonly LockedKey[] = [];
     try {
-      let left = targets;
-      if (options.locksOnlyIfExists && rest.length > 0) {
+      let pendingTargets = targets;
+      if (options.locksOnlyIfExists && otherTargets.length > 0) {
         // With lock_only_if_exists, lock one key at a time until one exists and becomes the primary.
-        while (this.#primary === undefined && left.length > 0) {
-          locked = [...locked, ...await this.#lockBatch(left.slice(0, 1), options, operation)];
-          left = left.slice(1);
+        while (this.#primary === undefined && pendingTargets.length > 0) {
+          locked = [...locked, ...await this.#lockBatch(pendingTargets.slice(0, 1), options, operation)];
+          pendingTargets = pendingTargets.slice(1);
         }
       }
-      if (left.length > 0) locked = [...locked, ...await this.#lockAll(left, options, operation)];
+      if (pendingTargets.length > 0) {
+        locked = [...locked, ...await this.#lockAll(pendingTargets, options, operation)];
+      }
     } catch (error) {
-      await this.#undo(targets, error, operation);
+      await this.#rollBackFailedCall(targets, error, operation);
       if (!hadPrimary) this.#forgetPrimary();
       throw error;
     }
@@ -291,7 +293,7 @@ export class PessimisticLocks {
     // in a statement retry, which already holds the locks of its previous run.
     const isOrdered = options.isFair && !options.isShared && options.waitMs > 0 &&
       options.forUpdateTs === undefined &&
-      (this.#fair?.size ?? 0) === 0 && targets.length <= MAX_ORDERED_KEYS;
+      (this.#statementLocks?.size ?? 0) === 0 && targets.length <= MAX_ORDERED_KEYS;
     if (second === undefined || !isOrdered) return await this.#lockBatch(targets, options, operation);
     const waitUntil = this.#now() + options.waitMs;
     const { routing: { regions }, oracle } = this.#txn.session;
@@ -319,7 +321,7 @@ export class PessimisticLocks {
         !contains(await regions.locate(first.key, operation), second.key),
       wait: (target) => step([target]),
       probe: (batch, onBlocked) => step(batch, owners.hasResolved ? undefined : onBlocked),
-      release: (keys) => operation.deadline.race(this.#startRelease(keys), "release locks"),
+      rollBack: (keys) => operation.deadline.race(this.#startRollback(keys), "release locks"),
     });
   }
 
@@ -329,22 +331,23 @@ export class PessimisticLocks {
     operation: Operation,
   ): Promise<LockedKey[]> {
     const [first] = targets as [LockTarget];
-    const isFirst = this.#primary === undefined;
-    if (isFirst) this.#setPrimary(this.#fair?.lastPrimaryIn(targets) ?? first.key);
+    const choosesPrimary = this.#primary === undefined;
+    if (choosesPrimary) this.#setPrimary(this.#statementLocks?.lastPrimaryIn(targets) ?? first.key);
     const reused = new KeyMap<LockedKey>();
-    const rest = targets.filter((target) => {
-      const last = this.#fair?.reuse(target, options, this.#now());
-      if (last !== undefined) reused.set(target.key, last);
-      return last === undefined;
+    const otherTargets = targets.filter((target) => {
+      const reusedLock = this.#statementLocks?.reuse(target, options, this.#now());
+      if (reusedLock !== undefined) reused.set(target.key, reusedLock);
+      return reusedLock === undefined;
     });
     if (reused.size > 0) {
       this.#txn.session.settings.observe({ type: "fair-lock", keys: 0, conflicts: 0, reused: reused.size });
     }
-    if (rest.length === 0) return [...reused.values()];
-    const send = (attempt: LockAttemptOptions): Promise<LockedKey[]> => this.#send(rest, attempt, operation);
+    if (otherTargets.length === 0) return [...reused.values()];
+    const send = (attempt: LockAttemptOptions): Promise<LockedKey[]> =>
+      this.#send(otherTargets, attempt, operation);
     const locked = await retryOnConflict(this.#txn, options, { operation, send });
     // An absent key was not locked, so it cannot be the primary.
-    if (isFirst && options.locksOnlyIfExists && locked[0]?.exists !== true) this.#forgetPrimary();
+    if (choosesPrimary && options.locksOnlyIfExists && locked[0]?.exists !== true) this.#forgetPrimary();
     return [...reused.values(), ...locked];
   }
 
@@ -363,7 +366,7 @@ export class PessimisticLocks {
     const settled = targets.length === 1 || options.onBlocked !== undefined
       ? targets.filter(({ key }) => !this.#undetermined.has(key))
       : [];
-    let isSettled = settled.length > 0;
+    let isResponseConclusive = settled.length > 0;
     // From here a request may be in flight, even after the call ends.
     for (const { key } of targets) this.#undetermined.add(key);
     const call: LockCall = {
@@ -380,34 +383,36 @@ export class PessimisticLocks {
         // Start heartbeats now: locking the other keys may take longer than the TTL.
         if (!isMissing && equalBytes(key.target.key, primary)) this.#heartbeat.start(primary);
       },
-      onAbandon: (left, response) => {
-        isSettled = false;
+      onAbandon: (pendingTargets, response) => {
+        isResponseConclusive = false;
         const { forUpdateTs } = options;
-        this.#late.track({ keys: left.map(({ key }) => key), forUpdateTs }, response);
+        this.#abandonedRequests.track({ keys: pendingTargets.map(({ key }) => key), forUpdateTs }, response);
       },
     };
     const child = operation.fork({ isolatesUndetermined: true });
     try {
       await sendLocks(call, targets, child);
     } catch (error) {
-      if (isSettled && this.#requested.size === 1) this.#undetermined.delete(first.key);
+      if (isResponseConclusive && this.#requestedKeys.size === 1) this.#undetermined.delete(first.key);
       throw error;
     } finally {
       operation.join(child);
     }
     if (locked.size < targets.length) {
       this.#isContended = true;
-      for (const { key } of isSettled ? settled : []) if (!locked.has(key)) this.#undetermined.delete(key);
+      for (const { key } of isResponseConclusive ? settled : []) {
+        if (!locked.has(key)) this.#undetermined.delete(key);
+      }
     }
     return targets.flatMap(({ key }) => locked.get(key) ?? []);
   }
 
   #record(locked: readonly LockedKey[], options: LockCallOptions): void {
     const acquired = locked.filter(({ exists }) => !options.locksOnlyIfExists || exists === true);
-    if (this.#fair === undefined) return this.#hold(acquired, options.isShared);
+    if (this.#statementLocks === undefined) return this.#hold(acquired, options.isShared);
     for (const lock of acquired) {
-      if (this.#fair.current.has(lock.target.key)) continue;
-      this.#fair.add({ locked: lock, hasValue: options.returnsValues });
+      if (this.#statementLocks.current.has(lock.target.key)) continue;
+      this.#statementLocks.add({ locked: lock, hasValue: options.returnsValues });
     }
   }
 
@@ -419,41 +424,47 @@ export class PessimisticLocks {
   }
 
   /** Rolls back the locks of a failed call. */
-  async #undo(targets: readonly LockTarget[], error: unknown, operation: Operation): Promise<void> {
+  async #rollBackFailedCall(
+    targets: readonly LockTarget[],
+    error: unknown,
+    operation: Operation,
+  ): Promise<void> {
     const keys = targets.map(({ key }) => key)
-      .filter((key) => this.#undetermined.has(key) || this.#fair?.current.has(key) === true);
-    const released = this.#startRelease(keys);
+      .filter((key) => this.#undetermined.has(key) || this.#statementLocks?.current.has(key) === true);
+    const rollback = this.#startRollback(keys);
     // After a deadlock, wait for the rollback: the other transactions in the cycle are blocked on these
     // locks.
     const isDeadlock = TikvError.is(error) && error.kind === "deadlock";
-    if (isDeadlock) await operation.deadline.race(released, "release locks").catch(() => {});
+    if (isDeadlock) await operation.deadline.race(rollback, "release locks").catch(() => {});
   }
 
   /**
    * Starts a pessimistic rollback. An in-flight request may lock a key afterwards, so undetermined keys are
    * rolled back again when the transaction ends.
    */
-  #startRelease(keys: readonly Uint8Array[]): Promise<void> {
-    for (const key of keys) this.#fair?.drop(key);
-    return this.#late.releases.start({ keys, forUpdateTs: this.#forUpdateTs });
+  #startRollback(keys: readonly Uint8Array[]): Promise<void> {
+    for (const key of keys) this.#statementLocks?.drop(key);
+    return this.#abandonedRequests.rollbacks.start({ keys, forUpdateTs: this.#forUpdateTs });
   }
 
   #takeAll(): Uint8Array[] {
-    const keys = [...new KeySet([...this.#held.keys(), ...this.#undetermined, ...this.#fair?.keys() ?? []])];
+    const keys = [
+      ...new KeySet([...this.#held.keys(), ...this.#undetermined, ...this.#statementLocks?.keys() ?? []]),
+    ];
     this.#held.clear();
     this.#undetermined.clear();
-    this.#fair = undefined;
+    this.#statementLocks = undefined;
     return keys;
   }
 
   #setPrimary(key: Uint8Array): void {
     this.#primary = key;
-    this.#fair?.choosePrimary(key);
+    this.#statementLocks?.choosePrimary(key);
   }
 
   #forgetPrimary(): void {
     this.#primary = undefined;
-    this.#fair?.choosePrimary(undefined);
+    this.#statementLocks?.choosePrimary(undefined);
     this.#heartbeat.stop();
   }
 
@@ -533,4 +544,4 @@ export function needsLock(held: HeldLock | undefined, isShared: boolean): boolea
   );
 }
 
-const WAIT_FOR_CALLS = "wait for other lock calls";
+const MUTEX_WAIT_ACTION = "wait for other lock calls";

@@ -24,7 +24,7 @@ import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import { elapsedMsOf, type TxnIdentity } from "../identity.ts";
 import { lockSizer } from "../commit/limits.ts";
 import { lockWaitError, writeErrorOf } from "../locks/write_error.ts";
-import { expandSharedLock, formatOwner, type LockWatch } from "../locks/lock.ts";
+import { expandSharedLock, formatOwner, type LockWaitHandle } from "../locks/lock.ts";
 import { idempotentSender } from "../locks/lock_calls.ts";
 import { MANAGED_LOCK_TTL_MS } from "../heartbeat.ts";
 
@@ -146,17 +146,22 @@ export async function sendLocks(
 ): Promise<void> {
   const { concurrency } = call.txn.session.routing;
   const batches = await buildBatches(call, targets, { operation, isRetry: false });
-  const at = batches.findIndex((batch) => batch.targets.some(({ key }) => equalBytes(key, call.primary)));
+  const primaryIndex = batches.findIndex((batch) =>
+    batch.targets.some(({ key }) => equalBytes(key, call.primary))
+  );
   // A resolver would roll back a secondary lock whose primary is missing.
-  const [first] = at < 0 ? [] : batches.splice(at, 1);
+  const [first] = primaryIndex < 0 ? [] : batches.splice(primaryIndex, 1);
   let isBlocked = false;
   const onBlocked = call.onBlocked && ((key: Uint8Array): void => {
     isBlocked = true;
     call.onBlocked?.(key);
   });
-  const watched = onBlocked === undefined ? call : { ...call, onBlocked };
+  const trackedCall = onBlocked === undefined ? call : { ...call, onBlocked };
   for (const phase of first === undefined ? [batches] : [[first], batches]) {
-    await runShards(phase, (batch, child) => lockBatch(watched, batch, child), { operation, concurrency });
+    await runShards(phase, (batch, child) => lockBatch(trackedCall, batch, child), {
+      operation,
+      concurrency,
+    });
     if (isBlocked) return;
   }
 }
@@ -185,7 +190,7 @@ interface Blockers {
   readonly startTs: Set<bigint>;
   /** The most recent blocking lock. */
   blocker: LockInfo | undefined;
-  readonly watch: LockWatch;
+  readonly watch: LockWaitHandle;
 }
 
 /** Locks the keys of a batch. Returns replacement batches if it must be regrouped. */
@@ -288,19 +293,21 @@ function handleLocked(call: LockCall, { targets }: LockBatch, reply: Pessimistic
       const { type, existence, value, lockedWithConflictTs } = result;
       const isConflict = type === PessimisticLockKeyResultType.LockResultLockedWithConflict;
       // LockedWithConflict always returns the value and existence.
-      const isKnown = isConflict || returnsValues || checksExistence;
+      const hasExistence = isConflict || returnsValues || checksExistence;
       call.onLocked({
         target,
-        exists: isKnown ? existence : undefined,
+        exists: hasExistence ? existence : undefined,
         value: existence && (isConflict || returnsValues) ? value : undefined,
         conflictTs: isConflict ? lockedWithConflictTs : 0n,
         forUpdateTs: isConflict ? lockedWithConflictTs : forUpdateTs,
       });
       return;
     }
-    const isKnown = returnsValues || checksExistence;
-    const isMissing = isKnown ? reply.notFounds[index] : undefined;
-    if (isKnown && isMissing === undefined) throw resultCountError(targets.length, reply.notFounds.length);
+    const hasExistence = returnsValues || checksExistence;
+    const isMissing = hasExistence ? reply.notFounds[index] : undefined;
+    if (hasExistence && isMissing === undefined) {
+      throw resultCountError(targets.length, reply.notFounds.length);
+    }
     const value = returnsValues && isMissing === false ? reply.values[index] : undefined;
     const exists = isMissing === undefined ? undefined : !isMissing;
     call.onLocked({ target, exists, value, conflictTs: 0n, forUpdateTs });
@@ -335,30 +342,32 @@ async function handleKeyErrors(
     locks.push(...expandSharedLock(error.locked));
   }
   // A recently updated lock has a live owner, so CheckTxnStatus is skipped.
-  const idle = locks.filter(({ durationToLastUpdateMs: ms }) => ms === 0n || ms >= ACTIVE_MS);
+  const staleLocks = locks.filter(({ durationToLastUpdateMs: ms }) =>
+    ms === 0n || ms >= SKIP_RESOLVE_THRESHOLD_MS
+  );
   // TiKV reports one lock per request, after waiting 1 s. A second lock of the same owner suggests many
   // orphans, so resolve the whole region.
-  const resolvesRegion = idle.some(({ lockVersion }) => blockers.startTs.has(lockVersion));
-  for (const { lockVersion } of idle) blockers.startTs.add(lockVersion);
+  const resolvesRegion = staleLocks.some(({ lockVersion }) => blockers.startTs.has(lockVersion));
+  for (const { lockVersion } of staleLocks) blockers.startTs.add(lockVersion);
   blockers.blocker = locks[0];
   blockers.watch.update(locks);
-  const aliveMs = idle.length === 0 ? undefined : await txn.locks.resolveLocks(
-    idle,
+  const remainingTtlMs = staleLocks.length === 0 ? undefined : await txn.locks.resolveLocks(
+    staleLocks,
     { startTs: 0n, context: txn.context, releasesRegion: true, resolvesRegion },
     operation,
   );
-  if (aliveMs === 0 && call.owners !== undefined) call.owners.hasResolved = true;
-  if (aliveMs === 0) return;
+  if (remainingTtlMs === 0 && call.owners !== undefined) call.owners.hasResolved = true;
+  if (remainingTtlMs === 0) return;
   const [blocker] = locks;
   if (blocker === undefined) {
     throw new TikvError("protocol", "Cannot lock keys: the store returned no reason");
   }
   if (waitUntil === undefined) throw lockWaitError(txn, blocker, "lock waiting is disabled");
   if (clock.now() >= waitUntil) throw lockWaitError(txn, blocker, "lock wait timed out");
-  if (aliveMs === undefined) {
+  if (remainingTtlMs === undefined) {
     await operation.backoffs.wait("txnLockFast", lockWaitError(txn, blocker, "the holder is still active"), {
       regionId: batch.region.id,
-      maxMs: ACTIVE_WAIT_MS,
+      maxMs: ACTIVE_LOCK_BACKOFF_MS,
     });
   }
 }
@@ -367,12 +376,12 @@ async function handleKeyErrors(
 function waitMsOf({ txn, waitUntil }: LockCall, { deadline }: Operation): bigint {
   const { clock } = txn.session.settings.environment;
   if (waitUntil === undefined) return -1n;
-  const maxWaitMs = Math.min(waitUntil - clock.now(), STORE_WAIT_MS);
-  const leftMs = Math.min(deadline.remainingMs(), txn.session.settings.attemptTimeoutMs);
+  const maxWaitMs = Math.min(waitUntil - clock.now(), MAX_STORE_WAIT_MS);
+  const availableMs = Math.min(deadline.remainingMs(), txn.session.settings.attemptTimeoutMs);
   // Leave time before the deadline to receive the lock's owner and retry once.
-  const restMs = Math.ceil(clampBackoffMs(maxWaitMs, leftMs) ?? leftMs);
+  const waitMs = Math.ceil(clampBackoffMs(maxWaitMs, availableMs) ?? availableMs);
   // 0 would select TiKV's default timeout.
-  return restMs <= 0 ? -1n : BigInt(restMs);
+  return waitMs <= 0 ? -1n : BigInt(waitMs);
 }
 
 /** Builds a PessimisticLockRequest. A negative `waitMs` means no-wait. */
@@ -406,8 +415,8 @@ export function lockBody(call: LockCall, { targets }: LockBatch, waitMs: bigint)
 }
 
 /** client-go's `skipResolveThresholdMs`. */
-const ACTIVE_MS = 300n;
-const ACTIVE_WAIT_MS = 50;
+const SKIP_RESOLVE_THRESHOLD_MS = 300n;
+const ACTIVE_LOCK_BACKOFF_MS = 50;
 
 /** TiKV caps each wait at `wait-for-lock-timeout`, 1 s by default; the request is then retried. */
-const STORE_WAIT_MS = 1_000;
+const MAX_STORE_WAIT_MS = 1_000;

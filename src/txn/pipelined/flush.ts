@@ -25,7 +25,7 @@ import { mutationBody } from "../commit/prewrite.ts";
 import { MANAGED_LOCK_TTL_MS } from "../heartbeat.ts";
 import { elapsedMsOf, type TxnIdentity } from "../identity.ts";
 import { COMMIT_LIMITS, lockSizer } from "../commit/limits.ts";
-import { expandSharedLock, type LockWatch } from "../locks/lock.ts";
+import { expandSharedLock, type LockWaitHandle } from "../locks/lock.ts";
 import { idempotentSender } from "../locks/lock_calls.ts";
 import { conflictWithLock, lockWaitError, writeErrorOf } from "../locks/write_error.ts";
 import { TimeSlicer } from "../../async/time/time_slice.ts";
@@ -62,9 +62,9 @@ export async function flushWrites(flush: Flush, operation: Operation): Promise<v
   const cut = (items: readonly CommitMutation[]) => batchByBytes(items, sizeOf, batchBytes);
   const batches = new FlushBatches(flush.mutations, { regions, cut });
   await runShards<FlushBatch>(batches, async (batch, child) => {
-    const rest = await flushBatch(flush, batch, { sender: retryingSender, operation: child });
-    if (rest === undefined) return undefined;
-    return await shardItems(rest, { regions, operation: child, keyOf: ({ key }) => key, cut });
+    const staleMutations = await flushBatch(flush, batch, { sender: retryingSender, operation: child });
+    if (staleMutations === undefined) return undefined;
+    return await shardItems(staleMutations, { regions, operation: child, keyOf: ({ key }) => key, cut });
   }, { operation, concurrency: flush.concurrency });
 }
 
@@ -79,7 +79,7 @@ async function flushBatch(
   const last = items.at(-1);
   if (first !== undefined && last !== undefined) flush.ranges.add(region.id, first.key, last.key);
   let mutations = items;
-  let watch: LockWatch | undefined;
+  let lockWait: LockWaitHandle | undefined;
   const { clock } = operation.deadline;
   let blockedAt: number | undefined;
   try {
@@ -95,14 +95,14 @@ async function flushBatch(
       if (reply === STALE) return mutations;
       const { errors } = reply;
       if (errors.length === 0) break;
-      const corrected = await withoutOwnDeletes(flush, { mutations, errors }, operation);
+      const corrected = await correctInsertsAfterDelete(flush, { mutations, errors }, operation);
       if (corrected !== undefined) {
         mutations = corrected;
         continue;
       }
       const locks = locksOf(flush, { mutations, errors });
-      watch ??= txn.locks.waits.watch(txn.startTs);
-      watch.update(locks);
+      lockWait ??= txn.locks.waits.watch(txn.startTs);
+      lockWait.update(locks);
       const { startTs, context } = txn;
       const waitMs = await txn.locks.resolveLocks(locks, { startTs, context }, operation);
       const [blocker] = locks;
@@ -117,7 +117,7 @@ async function flushBatch(
     if (mutations.some(({ op, key }) => op !== "check-not-exists" && equalBytes(key, primary))) onPrimary();
     return undefined;
   } finally {
-    watch?.done();
+    lockWait?.done();
   }
 }
 
@@ -170,15 +170,15 @@ interface RejectedBatch {
  * committed versions, and the delete is still a lock (`check_for_newer_version`). Returns undefined if the
  * errors have another cause.
  */
-async function withoutOwnDeletes(
+async function correctInsertsAfterDelete(
   { generation, readEarlier }: Flush,
   { mutations, errors }: RejectedBatch,
   operation: Operation,
 ): Promise<readonly CommitMutation[] | undefined> {
   if (generation === 1n || errors.every(({ alreadyExist }) => alreadyExist === undefined)) return undefined;
   const inserts = mutations.filter(({ op }) => op === "insert" || op === "check-not-exists");
-  const earlier = await readEarlier(inserts.map(({ key }) => key), operation);
-  const isDeleted = ({ key }: CommitMutation): boolean => earlier.get(key)?.length === 0;
+  const flushedValues = await readEarlier(inserts.map(({ key }) => key), operation);
+  const isDeleted = ({ key }: CommitMutation): boolean => flushedValues.get(key)?.length === 0;
   if (!inserts.some(isDeleted)) return undefined;
   return mutations.flatMap((mutation): readonly CommitMutation[] => {
     const { op } = mutation;
@@ -237,7 +237,7 @@ export class FlushBatches implements ShardSource<FlushBatch> {
   readonly #mutations: Iterator<CommitMutation, void>;
   readonly #cut: ShardItemsOptions<CommitMutation>["cut"];
   /** The last batch, which is not full yet. */
-  #open: FlushBatch | undefined;
+  #partialBatch: FlushBatch | undefined;
   isDone = false;
 
   constructor(
@@ -251,30 +251,30 @@ export class FlushBatches implements ShardSource<FlushBatch> {
 
   async next(operation: Operation): Promise<FlushBatch[]> {
     const batches: FlushBatch[] = [];
-    const pace = new TimeSlicer(operation.deadline.clock);
+    const timeSlicer = new TimeSlicer(operation.deadline.clock);
     while (batches.length === 0 && !this.isDone) {
       operation.deadline.throwIfExpired("flush the writes");
       const window = this.#take();
       const groups = await this.#regions.groupKeys(window.map(({ key }) => key), operation);
       for (const { region, indexes } of groups) {
         const items = indexes.map((index) => window[index] as CommitMutation);
-        const open = this.#open;
-        const isSame = open !== undefined && open.region === region;
-        if (open !== undefined && !isSame) batches.push(open);
-        const all = isSame ? [...open.items, ...items] : items;
-        const chunks = this.#cut(all).map((chunk) => ({ region, items: chunk }));
-        this.#open = chunks.pop();
+        const partialBatch = this.#partialBatch;
+        const isSameRegion = partialBatch !== undefined && partialBatch.region === region;
+        if (partialBatch !== undefined && !isSameRegion) batches.push(partialBatch);
+        const regionMutations = isSameRegion ? [...partialBatch.items, ...items] : items;
+        const chunks = this.#cut(regionMutations).map((chunk) => ({ region, items: chunk }));
+        this.#partialBatch = chunks.pop();
         batches.push(...chunks);
       }
-      if (this.isDone && this.#open !== undefined) batches.push(this.#open);
-      if (pace.isExpired(WINDOW)) await pace.next();
+      if (this.isDone && this.#partialBatch !== undefined) batches.push(this.#partialBatch);
+      if (timeSlicer.isExpired(WINDOW_MUTATIONS)) await timeSlicer.next();
     }
     return batches;
   }
 
   #take(): readonly CommitMutation[] {
     const window: CommitMutation[] = [];
-    while (window.length < WINDOW) {
+    while (window.length < WINDOW_MUTATIONS) {
       const { done, value } = this.#mutations.next();
       if (done === true) {
         this.isDone = true;
@@ -301,8 +301,8 @@ export class FlushedRanges {
 
   /** Records a batch by its first and last key. Must be called before the batch is sent. */
   add(regionId: bigint, first: Uint8Array, last: Uint8Array): void {
-    this.#ranges.set(regionId, extended(this.#ranges.get(regionId), first, last));
-    this.#bounds = extended(this.#bounds, first, last);
+    this.#ranges.set(regionId, extendRange(this.#ranges.get(regionId), first, last));
+    this.#bounds = extendRange(this.#bounds, first, last);
   }
 
   /** Returns the sorted ranges, merging those that overlap after a region split or merge. */
@@ -320,7 +320,7 @@ export class FlushedRanges {
 }
 
 /** Copies the keys, which are views of the write buffer. */
-function extended(range: KeyRange | undefined, first: Uint8Array, last: Uint8Array): KeyRange {
+function extendRange(range: KeyRange | undefined, first: Uint8Array, last: Uint8Array): KeyRange {
   if (range === undefined) return { start: first.slice(), end: keyAfter(last) };
   const isBefore = compareBytes(first, range.start) < 0;
   const isAfter = compareBytes(last, range.end) >= 0;
@@ -329,7 +329,7 @@ function extended(range: KeyRange | undefined, first: Uint8Array, last: Uint8Arr
 }
 
 /** Mutations grouped per step; a step takes well under a millisecond. */
-const WINDOW = 1_024;
+const WINDOW_MUTATIONS = 1_024;
 
 /** client-go's total backoff for a flush. */
 const LOCK_WAIT_MS = 20_000;

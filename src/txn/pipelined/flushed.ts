@@ -25,8 +25,8 @@ export async function readFlushed(
   keys: readonly Uint8Array[],
   operation: Operation,
 ): Promise<KeyMap<Uint8Array>> {
-  const found = new KeyMap<Uint8Array>();
-  if (keys.length === 0) return found;
+  const values = new KeyMap<Uint8Array>();
+  if (keys.length === 0) return values;
   const { routing } = txn.session;
   await sendItems(routing, {
     items: keys,
@@ -39,10 +39,10 @@ export async function readFlushed(
     take: ({ error, pairs }) => {
       const failure = error ?? pairs.find((pair) => pair.error !== undefined)?.error;
       if (failure !== undefined) throw writeErrorOf(failure, { txn, method: "KvBufferBatchGet" });
-      for (const { key, value } of pairs) found.set(key, copyBytes(value));
+      for (const { key, value } of pairs) values.set(key, copyBytes(value));
     },
   }, operation);
-  return found;
+  return values;
 }
 
 /** Scans the flushed writes in key order: ScanLock finds the keys, and BufferBatchGet reads their values. */
@@ -72,10 +72,10 @@ async function loadPage(
       continue;
     }
     if (error !== undefined) throw writeErrorOf(error, { txn, method: "KvScanLock" });
-    const own = locks.filter(({ lockVersion }) => lockVersion === txn.startTs);
-    const puts = own.filter(({ lockType }) => lockType !== Op.Del).map(({ key }) => key);
+    const ownLocks = locks.filter(({ lockVersion }) => lockVersion === txn.startTs);
+    const puts = ownLocks.filter(({ lockType }) => lockType !== Op.Del).map(({ key }) => key);
     const values = isKeysOnly ? undefined : await readFlushed(txn, puts, operation);
-    const entries = own.map(({ key, lockType }): LayerEntry => {
+    const entries = ownLocks.map(({ key, lockType }): LayerEntry => {
       if (lockType === Op.Del) return { key, value: undefined };
       if (values === undefined) return { key: copyBytes(key), value: EMPTY };
       const value = values.get(key);

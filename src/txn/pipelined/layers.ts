@@ -26,31 +26,31 @@ export interface Layer {
 export class PageLayer implements Layer {
   readonly #pages: Pages<LayerEntry>;
   #page: readonly LayerEntry[] = [];
-  #at = 0;
-  #isLast = false;
+  #index = 0;
+  #isExhausted = false;
 
   constructor(pages: Pages<LayerEntry>) {
     this.#pages = pages;
   }
 
   get first(): LayerEntry | undefined {
-    return this.#page[this.#at];
+    return this.#page[this.#index];
   }
 
   get isReady(): boolean {
-    return this.#isLast || this.first !== undefined;
+    return this.#isExhausted || this.first !== undefined;
   }
 
   next(): void {
-    this.#at++;
+    this.#index++;
   }
 
   /** Loads pages until the layer is ready. */
   async fill(): Promise<void> {
     while (!this.isReady) {
       const { done, value } = await this.#pages.next();
-      if (done === true) this.#isLast = true;
-      else [this.#page, this.#at] = [value, 0];
+      if (done === true) this.#isExhausted = true;
+      else [this.#page, this.#index] = [value, 0];
     }
   }
 
@@ -96,9 +96,9 @@ export function mergeLayers(
   const entries: Entry[] = [];
   let lastKey: Uint8Array | undefined;
   while (entries.length < maxEntries && layers.every(({ isReady }) => isReady)) {
-    const top = lowestOf(layers);
-    if (top === undefined) return { entries, lastKey: undefined };
-    const { key, value } = top;
+    const smallest = lowestOf(layers);
+    if (smallest === undefined) return { entries, lastKey: undefined };
+    const { key, value } = smallest;
     lastKey = key;
     if (value !== undefined) entries.push({ key, value: isKeysOnly ? EMPTY : value });
     for (const layer of layers) {

@@ -42,12 +42,12 @@ export function checkPipelined(
 ): PipelinedSettings | undefined {
   if (option === false) return undefined;
   if (option === true || typeof option === "object") {
-    return PIPELINED.check(name, option === true ? {} : option);
+    return PIPELINED_OPTIONS_SCHEMA.check(name, option === true ? {} : option);
   }
   throw new TypeError(`Cannot use ${nameOf(option)} as "${name}": expected true, or an object`);
 }
 
-const PIPELINED = schema.object<PipelinedOptions, PipelinedSettings>({
+const PIPELINED_OPTIONS_SCHEMA = schema.object<PipelinedOptions, PipelinedSettings>({
   flushBytes: schema.number(1).default(8 * 1024 * 1024),
   flushConcurrency: schema.number(1),
   resolveConcurrency: schema.number(1).default(8),

@@ -26,7 +26,7 @@ import {
   rollBackPrimary,
 } from "./resolve.ts";
 
-export interface PipelineParts {
+export interface PipelineDependencies {
   readonly txn: TxnIdentity;
   readonly settings: PipelinedSettings;
   /** The transaction's write buffer, which each flush empties. */
@@ -51,8 +51,8 @@ interface RunningFlush {
 export class Pipeline {
   readonly txn: TxnIdentity;
   /** Makes the caller's write loop yield to the event loop. */
-  readonly pace: TimeSlicer;
-  readonly #parts: PipelineParts;
+  readonly slicer: TimeSlicer;
+  readonly #deps: PipelineDependencies;
   readonly #heartbeat: Heartbeat;
   /** Aborted when the transaction ends. */
   readonly #ended = new AbortController();
@@ -67,13 +67,13 @@ export class Pipeline {
   #sizeBytes = 0;
   #averageFlushMs: number | undefined;
 
-  constructor(parts: PipelineParts) {
-    this.txn = parts.txn;
-    this.pace = new TimeSlicer(parts.txn.session.settings.environment.clock);
-    this.#parts = parts;
-    this.#heartbeat = new Heartbeat(parts.txn, {
+  constructor(deps: PipelineDependencies) {
+    this.txn = deps.txn;
+    this.slicer = new TimeSlicer(deps.txn.session.settings.environment.clock);
+    this.#deps = deps;
+    this.#heartbeat = new Heartbeat(deps.txn, {
       maxAgeMs: MAX_AGE_MS,
-      onRenewed: (minCommitTs) => broadcastLater(parts.txn, { minCommitTs }),
+      onRenewed: (minCommitTs) => broadcastLater(deps.txn, { minCommitTs }),
     });
   }
 
@@ -84,7 +84,7 @@ export class Pipeline {
 
   /** Whether there are any writes, buffered or flushed. */
   get hasWritten(): boolean {
-    return this.hasFlushed || this.#parts.buffer.writeCount > 0;
+    return this.hasFlushed || this.#deps.buffer.writeCount > 0;
   }
 
   /** The number of flushes started. */
@@ -99,7 +99,7 @@ export class Pipeline {
 
   /** The buffers that are not in TiKV yet, newest first. */
   get writes(): readonly BufferView[] {
-    const { buffer } = this.#parts;
+    const { buffer } = this.#deps;
     return this.#flushing === undefined ? [buffer] : [buffer, this.#flushing.writes];
   }
 
@@ -120,7 +120,7 @@ export class Pipeline {
 
   /** Whether the buffer has reached `flushBytes`. */
   get isDue(): boolean {
-    const { buffer, settings } = this.#parts;
+    const { buffer, settings } = this.#deps;
     return buffer.writeCount > 0 && buffer.memoryBytes >= settings.flushBytes;
   }
 
@@ -154,7 +154,7 @@ export class Pipeline {
 
   /** Waits until all writes are flushed. */
   async flushAll(operation: Operation): Promise<void> {
-    const { buffer } = this.#parts;
+    const { buffer } = this.#deps;
     this.assertAlive();
     while (this.#flushing !== undefined || buffer.writeCount > 0) await this.#advance(operation);
   }
@@ -162,17 +162,17 @@ export class Pipeline {
   /** Reads keys from the in-flight and finished flushes. A delete is an empty value. */
   async read(keys: readonly Uint8Array[], operation: Operation): Promise<KeyMap<Uint8Array>> {
     this.assertAlive();
-    const found = new KeyMap<Uint8Array>();
-    if (!this.hasFlushed) return found;
-    const rest: Uint8Array[] = [];
+    const values = new KeyMap<Uint8Array>();
+    if (!this.hasFlushed) return values;
+    const flushedKeys: Uint8Array[] = [];
     for (const key of keys) {
       const pending = this.#flushing?.writes.get(key);
-      if (pending?.kind === "value") found.set(key, pending.value);
-      else if (pending?.kind === "tombstone") found.set(key, EMPTY);
-      else if (this.#ranges.mayHave(key)) rest.push(key);
+      if (pending?.kind === "value") values.set(key, pending.value);
+      else if (pending?.kind === "tombstone") values.set(key, EMPTY);
+      else if (this.#ranges.mayHave(key)) flushedKeys.push(key);
     }
-    for (const [key, value] of await readFlushed(this.txn, rest, operation)) found.set(key, value);
-    return found;
+    for (const [key, value] of await readFlushed(this.txn, flushedKeys, operation)) values.set(key, value);
+    return values;
   }
 
   /** Flushes the remaining writes and returns the primary's mutation; undefined if no key is locked. */
@@ -184,7 +184,7 @@ export class Pipeline {
   /** Stops the heartbeat and cancels the in-flight flush. */
   stop(): void {
     this.#heartbeat.close();
-    this.#ended.abort(ENDED);
+    this.#ended.abort(END_REASON);
   }
 
   /** Commits the secondaries in the background, once the primary is committed. */
@@ -207,7 +207,7 @@ export class Pipeline {
   }
 
   #start(): void {
-    const { buffer, onStart } = this.#parts;
+    const { buffer, onStart } = this.#deps;
     const writes = buffer.take();
     this.#keyCount += writes.keyCount;
     this.#sizeBytes += writes.sizeBytes;
@@ -220,13 +220,13 @@ export class Pipeline {
     const { txn } = this;
     const { environment, observe: observer } = txn.session.settings;
     const { clock } = environment;
-    const { settings, failsOnLock, assertionLevel } = this.#parts;
+    const { settings, failsOnLock, assertionLevel } = this.#deps;
     try {
       const deadline = Deadline.never(clock).withSignal(this.#ended.signal);
       const budgetMs = BACKOFF_BUDGET_MS;
       const operation = new Operation("txn.flush", { deadline, environment, observer, budgetMs });
-      const checked = this.#parts.beforeFlush?.(writes, operation);
-      if (checked !== undefined) await checked;
+      const pendingCheck = this.#deps.beforeFlush?.(writes, operation);
+      if (pendingCheck !== undefined) await pendingCheck;
       const dueAt = clock.now();
       await this.#pause(operation);
       const beganAt = clock.now();
@@ -247,20 +247,20 @@ export class Pipeline {
           onPrimary: () => this.#heartbeat.lost ?? this.#heartbeat.start(first.key),
         }, operation);
       }
-      const tookMs = clock.now() - beganAt;
+      const durationMs = clock.now() - beganAt;
       const size = { keys: writes.writeCount, sizeBytes: writes.sizeBytes };
       const { startTs } = txn;
-      observer({ type: "flush", startTs, ...size, durationMs: tookMs, pausedMs: beganAt - dueAt });
+      observer({ type: "flush", startTs, ...size, durationMs, pausedMs: beganAt - dueAt });
       this.#averageFlushMs = this.#averageFlushMs === undefined
-        ? tookMs
-        : this.#averageFlushMs + (tookMs - this.#averageFlushMs) * EWMA_WEIGHT;
+        ? durationMs
+        : this.#averageFlushMs + (durationMs - this.#averageFlushMs) * EWMA_WEIGHT;
     } catch (error) {
       this.#failure ??= { error };
       // The transaction cannot commit, so let its locks expire.
       this.#heartbeat.close();
     } finally {
       this.#flushing = undefined;
-      this.#parts.onMemoryChange();
+      this.#deps.onMemoryChange();
       // The buffer may have filled during the flush.
       this.onWrite();
     }
@@ -284,7 +284,7 @@ export class Pipeline {
 
   /** Sleeps to maintain `writeThrottleRatio`. */
   async #pause({ deadline }: Operation): Promise<void> {
-    const { writeThrottleRatio: ratio } = this.#parts.settings;
+    const { writeThrottleRatio: ratio } = this.#deps.settings;
     if (ratio === 0 || this.#averageFlushMs === undefined) return;
     await deadline.sleep(this.#averageFlushMs * ratio / (1 - ratio), "flush the writes");
   }
@@ -293,8 +293,8 @@ export class Pipeline {
     const { txn } = this;
     const { commitTs = 0n } = status;
     const primary = this.#primary;
-    const concurrency = this.#parts.settings.resolveConcurrency;
-    void startInBackground(txn, { kind, budgetMs: RESOLVE_MS }, async (operation) => {
+    const concurrency = this.#deps.settings.resolveConcurrency;
+    void startInBackground(txn, { kind, budgetMs: RESOLVE_TIMEOUT_MS }, async (operation) => {
       await this.#flushing?.done;
       if (primary === undefined) return;
       if (kind === "clean-up") await rollBackPrimary(txn, primary.key, operation);
@@ -308,13 +308,13 @@ export class Pipeline {
   }
 }
 
-const ENDED = new DOMException("The transaction has ended", "AbortError");
+const END_REASON = new DOMException("The transaction has ended", "AbortError");
 /** client-go's `MaxPipelinedTxnTTL`. */
 const MAX_AGE_MS = 24 * 3_600_000;
 /** The backoff budget of a flush: three times client-go's, to outlast a store restart. */
 const BACKOFF_BUDGET_MS = 60_000;
 /** The timeout for resolving all regions. Other transactions resolve any remaining locks. */
-const RESOLVE_MS = 600_000;
+const RESOLVE_TIMEOUT_MS = 600_000;
 /**
  * The delay before the completion broadcast, which evicts the status from the stores' caches. In-flight
  * requests may still need it (client-go's `pipelined_flush.go`).

@@ -28,25 +28,25 @@ export async function resolveFlushed(
   { txn, ranges, commitTs, concurrency }: FlushedLocks,
   operation: Operation,
 ): Promise<void> {
-  const { regions, sender: plain } = txn.session.routing;
-  const sender = idempotentSender(plain);
+  const { regions, sender: baseSender } = txn.session.routing;
+  const sender = idempotentSender(baseSender);
   const body = { startVersion: txn.startTs, commitVersion: commitTs, keys: [] };
   const request = sender.request(COMMANDS.KvResolveLock, body, { context: txn.writeContext });
   let failure: { readonly error: unknown } | undefined;
-  const resolve = async (part: RangeShard, child: Operation): Promise<RangeShard[] | undefined> => {
-    const reply = part.region === undefined ? STALE : await sender.send(part.region, request, child);
-    if (reply === STALE) return await shardRange(part.range, regions, child);
+  const resolve = async (shard: RangeShard, child: Operation): Promise<RangeShard[] | undefined> => {
+    const reply = shard.region === undefined ? STALE : await sender.send(shard.region, request, child);
+    if (reply === STALE) return await shardRange(shard.range, regions, child);
     if (reply.error !== undefined) throw writeErrorOf(reply.error, { txn, method: "KvResolveLock" });
     return undefined;
   };
-  const all = ranges.map((range): RangeShard => ({ region: undefined, range }));
-  await runShards(all, async (part, child) => {
+  const shards = ranges.map((range): RangeShard => ({ region: undefined, range }));
+  await runShards(shards, async (shard, child) => {
     // One timeout covers a region and any regions that it splits into, so that an unavailable region cannot
     // occupy a concurrency slot indefinitely.
     const regionOperation = child.fork({ deadline: child.deadline.within(REGION_TIMEOUT_MS) });
     try {
-      if (part.region === undefined) return await resolve(part, regionOperation);
-      await runShards([part], resolve, { operation: regionOperation, concurrency });
+      if (shard.region === undefined) return await resolve(shard, regionOperation);
+      await runShards([shard], resolve, { operation: regionOperation, concurrency });
     } catch (error) {
       if (operation.deadline.isExpired()) throw error;
       failure ??= { error };

@@ -11,7 +11,7 @@ import type { SnapshotScan } from "../snapshot/snapshot_scan.ts";
 import type { SnapshotSource } from "../transaction/source.ts";
 import { scanFlushed } from "./flushed.ts";
 import { mergeLayers, PageLayer, WritesLayer } from "./layers.ts";
-import { Pipeline, type PipelineParts } from "./pipeline.ts";
+import { Pipeline, type PipelineDependencies } from "./pipeline.ts";
 
 /**
  * The read layers below a pipelined transaction's buffer: the in-flight flush, the flushed locks, then the
@@ -20,36 +20,36 @@ import { Pipeline, type PipelineParts } from "./pipeline.ts";
 export class PipelinedSource implements SnapshotSource {
   readonly ts: Timestamp;
   readonly #pipeline: Pipeline;
-  readonly #below: SnapshotSource;
+  readonly #snapshot: SnapshotSource;
 
-  constructor(pipeline: Pipeline, below: SnapshotSource) {
-    this.ts = below.ts;
+  constructor(pipeline: Pipeline, snapshot: SnapshotSource) {
+    this.ts = snapshot.ts;
     this.#pipeline = pipeline;
-    this.#below = below;
+    this.#snapshot = snapshot;
   }
 
   async get(key: Uint8Array, operation: Operation): Promise<Uint8Array | undefined> {
-    const own = await this.#pipeline.read([key], operation);
-    const value = own.get(key);
+    const flushedValues = await this.#pipeline.read([key], operation);
+    const value = flushedValues.get(key);
     if (value !== undefined) return value.length === 0 ? undefined : value;
-    return await this.#below.get(key, operation);
+    return await this.#snapshot.get(key, operation);
   }
 
   async batchGet(keys: readonly Uint8Array[], operation: Operation): Promise<KeyMap<Uint8Array>> {
-    const own = await this.#pipeline.read(keys, operation);
-    if (own.size === 0) return await this.#below.batchGet(keys, operation);
-    const committed = await this.#below.batchGet(keys.filter((key) => !own.has(key)), operation);
-    const found = new KeyMap<Uint8Array>();
+    const flushedValues = await this.#pipeline.read(keys, operation);
+    if (flushedValues.size === 0) return await this.#snapshot.batchGet(keys, operation);
+    const committed = await this.#snapshot.batchGet(keys.filter((key) => !flushedValues.has(key)), operation);
+    const values = new KeyMap<Uint8Array>();
     for (const key of keys) {
-      const value = own.get(key) ?? committed.get(key);
-      if (value !== undefined && value.length > 0) found.set(key, value);
+      const value = flushedValues.get(key) ?? committed.get(key);
+      if (value !== undefined && value.length > 0) values.set(key, value);
     }
-    return found;
+    return values;
   }
 
   /** Valid only before the first write: TiKV does not count flushed writes. */
   count(range: KeyRange, operation: Operation): Promise<number> {
-    return this.#below.count(range, operation);
+    return this.#snapshot.count(range, operation);
   }
 
   async *scanPages(scan: SnapshotScan, calls: PageCalls): Pages {
@@ -59,35 +59,37 @@ export class PipelinedSource implements SnapshotSource {
     // The transaction's deletes can hide rows, so the snapshot scan has no limit; a small limit still sets
     // the page size.
     const { batchSize = limit <= SHORT_SCAN_KEYS ? limit : undefined } = scan;
-    const unlimited = { ...scan, batchSize, limit: Infinity };
-    const below = new PageLayer(this.#below.scanPages(unlimited, calls));
+    const unlimitedScan = { ...scan, batchSize, limit: Infinity };
+    const snapshot = new PageLayer(this.#snapshot.scanPages(unlimitedScan, calls));
     let flushed: PageLayer | undefined;
     let generation = 0n;
-    let rest: KeyRange | undefined = range;
+    let remainingRange: KeyRange | undefined = range;
     let remaining = limit;
     try {
-      while (rest !== undefined && remaining > 0) {
+      while (remainingRange !== undefined && remaining > 0) {
         if (pipeline.flushedGeneration !== generation) {
           generation = pipeline.flushedGeneration;
           await flushed?.close();
-          flushed = new PageLayer(scanFlushed(pipeline.txn, { ...unlimited, range: rest }, calls));
+          flushed = new PageLayer(
+            scanFlushed(pipeline.txn, { ...unlimitedScan, range: remainingRange }, calls),
+          );
         }
-        await Promise.all([below.fill(), flushed?.fill()]);
+        await Promise.all([snapshot.fill(), flushed?.fill()]);
         // A flush finished during the wait: its writes have left memory and may be missing from the loaded
         // page.
         if (pipeline.flushedGeneration !== generation) continue;
-        const writes = pipeline.writes.map((buffer) => new WritesLayer(buffer, rest as KeyRange));
-        const layers = flushed === undefined ? [...writes, below] : [...writes, flushed, below];
+        const writes = pipeline.writes.map((buffer) => new WritesLayer(buffer, remainingRange as KeyRange));
+        const layers = flushed === undefined ? [...writes, snapshot] : [...writes, flushed, snapshot];
         const { entries, lastKey } = mergeLayers(layers, {
           maxEntries: Math.min(remaining, PAGE_KEYS),
           isKeysOnly,
         });
         remaining -= entries.length;
-        rest = lastKey === undefined ? undefined : after(lastKey, rest, false);
+        remainingRange = lastKey === undefined ? undefined : after(lastKey, remainingRange, false);
         if (entries.length > 0) yield entries;
       }
     } finally {
-      await Promise.all([below.close(), flushed?.close()]);
+      await Promise.all([snapshot.close(), flushed?.close()]);
     }
   }
 
@@ -97,7 +99,7 @@ export class PipelinedSource implements SnapshotSource {
     calls: PageCalls,
   ): Pages {
     this.#assertUnwritten();
-    for await (const page of this.#below.scanPages(scan, calls)) {
+    for await (const page of this.#snapshot.scanPages(scan, calls)) {
       this.#assertUnwritten();
       yield page;
     }
@@ -115,13 +117,13 @@ export class PipelinedSource implements SnapshotSource {
 
 /** The implementation of pipelined transactions. It is injected, to keep it out of the core bundle. */
 export interface Pipelining {
-  create(parts: PipelineParts): Pipeline;
-  wrapSource(pipeline: Pipeline, below: SnapshotSource): SnapshotSource;
+  create(deps: PipelineDependencies): Pipeline;
+  wrapSource(pipeline: Pipeline, snapshot: SnapshotSource): SnapshotSource;
 }
 
 export const PIPELINING: Pipelining = {
-  create: (parts) => new Pipeline(parts),
-  wrapSource: (pipeline, below) => new PipelinedSource(pipeline, below),
+  create: (deps) => new Pipeline(deps),
+  wrapSource: (pipeline, snapshot) => new PipelinedSource(pipeline, snapshot),
 };
 
 /** Up to this limit, a scan uses the limit as its page size. */

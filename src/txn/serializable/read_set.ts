@@ -91,8 +91,8 @@ export class ReadSet {
   }
 
   /** Removes the reads of earlier runs of a statement that the latest run has repeated. */
-  supersede(earlier: readonly ReadLog[], latest: ReadLog): void {
-    for (const log of earlier) this.#sizeBytes -= log.removeRepeated(latest);
+  supersede(previousItems: readonly ReadLog[], latestLog: ReadLog): void {
+    for (const log of previousItems) this.#sizeBytes -= log.removeRepeated(latestLog);
     this.#allowanceBytes = 0;
     if (this.#sizeBytes > this.#limitBytes) this.drop();
   }
@@ -163,18 +163,18 @@ export class ReadLog {
     const { exists, ts } = read;
     const entry = this.#keys.get(read.key);
     if (entry !== undefined) entry.calls++;
-    const known = entry?.reads;
-    const at = known?.findIndex((other) => isSameResult(other, read)) ?? -1;
-    const same = known?.[at];
-    if (known !== undefined && same !== undefined) {
+    const existingReads = entry?.reads;
+    const index = existingReads?.findIndex((other) => isSameResult(other, read)) ?? -1;
+    const duplicate = existingReads?.[index];
+    if (existingReads !== undefined && duplicate !== undefined) {
       // The latest read is the one most likely to be protected by a lock.
-      if (this.#reserve(ts, 0) && ts > same.ts) known[at] = { ...same, ts };
+      if (this.#reserve(ts, 0) && ts > duplicate.ts) existingReads[index] = { ...duplicate, ts };
       return;
     }
     if (!this.#reserve(ts, sizeOfKeyRead(read))) return;
     const copy = { key: copyBytes(read.key), exists, value: read.value && copyBytes(read.value), ts };
-    if (known === undefined) this.#keys.set(copy.key, { reads: [copy], calls: 1 });
-    else known.push(copy);
+    if (existingReads === undefined) this.#keys.set(copy.key, { reads: [copy], calls: 1 });
+    else existingReads.push(copy);
   }
 
   /** Records that `range`, a part of the scan's range, contained exactly the rows of a page. */
@@ -204,13 +204,13 @@ export class ReadLog {
    * Removes the reads that `laterLog` has repeated at least as often, and returns their size. If a key was
    * read more often here, the extra read may belong to a concurrent caller that still uses its result.
    */
-  removeRepeated(later: ReadLog): number {
-    const before = this.sizeBytes;
+  removeRepeated(laterLog: ReadLog): number {
+    const initialBytes = this.sizeBytes;
     for (const [key, { reads, calls }] of [...this.#keys]) {
-      const again = later.#keys.get(key);
-      if (again === undefined || again.calls < calls) continue;
+      const laterEntry = laterLog.#keys.get(key);
+      if (laterEntry === undefined || laterEntry.calls < calls) continue;
       // An existence check does not supersede a read of the value.
-      const hasValue = again.reads.some(({ exists, value }) => !exists || value !== undefined);
+      const hasValue = laterEntry.reads.some(({ exists, value }) => !exists || value !== undefined);
       if (!hasValue && reads.some(({ value }) => value !== undefined)) continue;
       this.#keys.delete(key);
       for (const read of reads) this.sizeBytes -= sizeOfKeyRead(read);
@@ -218,15 +218,15 @@ export class ReadLog {
     const scansOf = (
       { ranges }: ReadLog,
     ): RangeRead["scan"][] => [...new Set(ranges.map(({ scan }) => scan))];
-    const scans = repeated(scansOf(this), scansOf(later));
+    const scans = filterRepeated(scansOf(this), scansOf(laterLog));
     for (const { scan, range, rows } of this.ranges) {
       if (scans.has(scan)) this.sizeBytes -= rows.sizeBytes + sizeOfRange(range);
     }
     this.ranges = this.ranges.filter(({ scan }) => !scans.has(scan));
-    const counts = repeated(this.counts, later.counts);
+    const counts = filterRepeated(this.counts, laterLog.counts);
     for (const { range } of counts) this.sizeBytes -= sizeOfRange(range);
     this.counts = this.counts.filter((read) => !counts.has(read));
-    return before - this.sizeBytes;
+    return initialBytes - this.sizeBytes;
   }
 
   clear(): void {
@@ -243,16 +243,16 @@ export class ReadLog {
 }
 
 /** Returns the range requests of `earlier` that occur at least as often in `later`. */
-function repeated<T extends Pick<CountRead, "range"> & Partial<RangeRead["scan"]>>(
-  earlier: readonly T[],
-  later: readonly T[],
+function filterRepeated<T extends Pick<CountRead, "range"> & Partial<RangeRead["scan"]>>(
+  previousItems: readonly T[],
+  laterLog: readonly T[],
 ): Set<T> {
   const idOf = ({ range, isKeysOnly, reverse, limit }: T): string =>
     [range.start, range.end, isKeysOnly, reverse, limit].join("/");
   const surplus = new Map<string, number>();
-  for (const id of earlier.map(idOf)) surplus.set(id, (surplus.get(id) ?? 0) + 1);
-  for (const id of later.map(idOf)) surplus.set(id, (surplus.get(id) ?? 0) - 1);
-  return new Set(earlier.filter((read) => (surplus.get(idOf(read)) ?? 0) <= 0));
+  for (const id of previousItems.map(idOf)) surplus.set(id, (surplus.get(id) ?? 0) + 1);
+  for (const id of laterLog.map(idOf)) surplus.set(id, (surplus.get(id) ?? 0) - 1);
+  return new Set(previousItems.filter((read) => (surplus.get(idOf(read)) ?? 0) <= 0));
 }
 
 function sizeOfKeyRead({ key, value }: KeyRead): number {
@@ -278,32 +278,32 @@ function isSameResult(a: KeyRead, b: KeyRead): boolean {
 export class PackedRows {
   readonly #bytes: Uint8Array;
   /** The end offsets of each key and each value, alternating. */
-  readonly #ends: Uint32Array;
+  readonly #endOffsets: Uint32Array;
 
   constructor(entries: readonly Entry[]) {
     this.#bytes = new Uint8Array(entries.reduce((sum, { key, value }) => sum + key.length + value.length, 0));
-    this.#ends = new Uint32Array(2 * entries.length);
+    this.#endOffsets = new Uint32Array(2 * entries.length);
     let offset = 0;
     entries.forEach(({ key, value }, index) => {
       this.#bytes.set(key, offset);
-      this.#ends[2 * index] = offset += key.length;
+      this.#endOffsets[2 * index] = offset += key.length;
       this.#bytes.set(value, offset);
-      this.#ends[2 * index + 1] = offset += value.length;
+      this.#endOffsets[2 * index + 1] = offset += value.length;
     });
   }
 
   get count(): number {
-    return this.#ends.length / 2;
+    return this.#endOffsets.length / 2;
   }
 
   get sizeBytes(): number {
-    return this.#bytes.length + this.#ends.byteLength;
+    return this.#bytes.length + this.#endOffsets.byteLength;
   }
 
   /** Returns the entries as views of the buffer. */
   unpack(): Entry[] {
     const field = (index: number): Uint8Array =>
-      this.#bytes.subarray(this.#ends[index - 1] ?? 0, this.#ends[index]);
+      this.#bytes.subarray(this.#endOffsets[index - 1] ?? 0, this.#endOffsets[index]);
     return Array.from(
       { length: this.count },
       (_, index) => ({ key: field(2 * index), value: field(2 * index + 1) }),

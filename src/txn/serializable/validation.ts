@@ -106,9 +106,9 @@ class Validator {
   }
 
   async #checkKeys(reads: readonly KeyRead[], operation: Operation): Promise<undefined> {
-    const found = await this.#source.batchGet(reads.map(({ key }) => key), operation);
+    const values = await this.#source.batchGet(reads.map(({ key }) => key), operation);
     for (const { key, exists, value } of reads) {
-      const current = found.get(key);
+      const current = values.get(key);
       if (current === undefined ? !exists : exists && equalBytes(value ?? current, current)) continue;
       const change = current === undefined ? "deleted" : exists ? "updated" : "inserted";
       throw readConflictError(this.#validation.txn, { key, range: undefined, change });
@@ -125,17 +125,20 @@ class Validator {
    * regions.
    */
   async #shard(read: RangeRead, operation: Operation): Promise<ValidationTask[] | undefined> {
-    const parts = await shardRange(read.range, this.#validation.txn.session.routing.regions, operation);
-    const all = read.rows.unpack();
+    const shards = await shardRange(read.range, this.#validation.txn.session.routing.regions, operation);
+    const allRows = read.rows.unpack();
     const check = (range: KeyRange): ValidationTask => (child) => {
-      const end = range.end.length === 0 ? all.length : countBefore(all, range.end);
-      return this.#checkRange({ ...read, range, rows: all.slice(countBefore(all, range.start), end) }, child);
+      const end = range.end.length === 0 ? allRows.length : countBefore(allRows, range.end);
+      return this.#checkRange(
+        { ...read, range, rows: allRows.slice(countBefore(allRows, range.start), end) },
+        child,
+      );
     };
-    return parts.length === 1 ? await check(read.range)(operation) : parts.map(({ range }) => check(range));
+    return shards.length === 1 ? await check(read.range)(operation) : shards.map(({ range }) => check(range));
   }
 
   async #checkRange(
-    { scan: { range: scanned, isKeysOnly }, range, rows, except }: RangeCheck,
+    { scan: { range: scanRange, isKeysOnly }, range, rows, except }: RangeCheck,
     operation: Operation,
   ): Promise<undefined> {
     // One extra row detects a phantom in the same request.
@@ -150,20 +153,20 @@ class Validator {
     };
     const pages = this.#source.scanPages(scan, pageCallsWithin(this.#validation.txn.session, operation));
     const conflict = (key: Uint8Array, change: "inserted" | "updated" | "deleted"): Error =>
-      readConflictError(this.#validation.txn, { key, range: scanned, change });
-    let at = 0;
+      readConflictError(this.#validation.txn, { key, range: scanRange, change });
+    let rowIndex = 0;
     for await (const page of pages) {
       for (const { key, value } of page) {
         if (except?.has(key) === true) continue;
-        const row = rows[at++];
+        const row = rows[rowIndex++];
         const order = row === undefined ? -1 : compareBytes(key, row.key);
         if (row === undefined || order < 0) throw conflict(key, "inserted");
         if (order > 0) throw conflict(row.key, "deleted");
         if (!isKeysOnly && !equalBytes(value, row.value)) throw conflict(key, "updated");
       }
     }
-    const missing = rows[at];
-    if (missing !== undefined) throw conflict(missing.key, "deleted");
+    const missingRow = rows[rowIndex];
+    if (missingRow !== undefined) throw conflict(missingRow.key, "deleted");
   }
 
   /**
@@ -176,8 +179,8 @@ class Validator {
     const { txn, ranges, counts, hasQueued } = this.#validation;
     const now = txn.session.settings.environment.clock.now();
     const limitMs = lockVersion < txn.startTs ? MAX_LOCK_WAIT_MS : hasQueued ? YIELD_WAIT_MS : 0;
-    const leftMs = (this.#blockedAt ??= now) + limitMs - now;
-    if (leftMs > 0) return Math.ceil(leftMs);
+    const remainingMs = (this.#blockedAt ??= now) + limitMs - now;
+    if (remainingMs > 0) return Math.ceil(remainingMs);
     const hasKey = ({ range }: { readonly range: KeyRange }): boolean => contains(range, key);
     const range = ranges.find(hasKey)?.scan.range ?? counts.find(hasKey)?.range;
     throw readConflictError(txn, { key, range, change: lockVersion });

@@ -250,10 +250,10 @@ export class ReadDetails {
     const counted = this.#counted.get(operation) ?? new Map<string, RetryCause>();
     this.#counted.set(operation, counted);
     for (const cause of operation.backoffs.causes()) {
-      const before = counted.get(cause.reason);
+      const previous = counted.get(cause.reason);
       counted.set(cause.reason, cause);
-      const count = cause.count - (before?.count ?? 0);
-      if (count > 0) this.#addWait({ ...cause, count, waitedMs: cause.waitedMs - (before?.waitedMs ?? 0) });
+      const count = cause.count - (previous?.count ?? 0);
+      if (count > 0) this.#addWait({ ...cause, count, waitedMs: cause.waitedMs - (previous?.waitedMs ?? 0) });
     }
   }
 
@@ -289,19 +289,19 @@ export class ReadDetails {
   }
 
   #addRequest(name: string, count: number, ms: number): void {
-    const before = this.#requests.get(name);
+    const previous = this.#requests.get(name);
     this.#requests.set(name, {
-      count: (before?.count ?? 0) + count,
-      totalMs: (before?.totalMs ?? 0) + ms,
+      count: (previous?.count ?? 0) + count,
+      totalMs: (previous?.totalMs ?? 0) + ms,
     });
   }
 
   #addWait({ reason, count, waitedMs }: RetryCause): void {
-    const before = this.#waits.get(reason);
+    const previous = this.#waits.get(reason);
     this.#waits.set(reason, {
       reason,
-      count: (before?.count ?? 0) + count,
-      waitedMs: (before?.waitedMs ?? 0) + waitedMs,
+      count: (previous?.count ?? 0) + count,
+      waitedMs: (previous?.waitedMs ?? 0) + waitedMs,
     });
   }
 }
@@ -322,13 +322,13 @@ function scanOf({ scanDetailV2: detail }: ExecDetailsV2): ScanStats {
 
 /** Older TiKV versions report only milliseconds; newer ones also report nanoseconds. */
 function timeOf({ timeDetailV2: ns, timeDetail: ms, scanDetailV2: scan }: ExecDetailsV2): TimeStats {
-  const ofEngine = {
+  const engineTimes = {
     snapshotMs: Number(scan?.getSnapshotNanos ?? 0n) / NS_PER_MS,
     blockReadMs: Number(scan?.rocksdbBlockReadNanos ?? 0n) / NS_PER_MS,
   };
   if (ns !== undefined) {
     return {
-      ...ofEngine,
+      ...engineTimes,
       suspendMs: Number(ns.processSuspendWallTimeNs) / NS_PER_MS,
       waitMs: Number(ns.waitWallTimeNs) / NS_PER_MS,
       processMs: Number(ns.processWallTimeNs) / NS_PER_MS,
@@ -336,9 +336,9 @@ function timeOf({ timeDetailV2: ns, timeDetail: ms, scanDetailV2: scan }: ExecDe
       rpcMs: Number(ns.totalRpcWallTimeNs) / NS_PER_MS,
     };
   }
-  if (ms === undefined) return { ...NO_TIME, ...ofEngine };
+  if (ms === undefined) return { ...NO_TIME, ...engineTimes };
   return {
-    ...ofEngine,
+    ...engineTimes,
     suspendMs: 0,
     waitMs: Number(ms.waitWallTimeMs),
     processMs: Number(ms.processWallTimeMs),

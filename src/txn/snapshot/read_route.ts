@@ -68,7 +68,7 @@ export type CheckedRoute = schema.Checked<
 >;
 
 /** The schema of {@linkcode ReplicaReadOptions}. */
-export const ROUTE: schema.Fields<ReplicaReadOptions, CheckedRoute> = {
+export const ROUTE_FIELDS: schema.Fields<ReplicaReadOptions, CheckedRoute> = {
   replicaRead: schema.asGiven((_, value) => typeof value === "function" || checkReplicas(value)),
   matchLabels: schema.custom(checkLabels).default(new Map()),
   matchStores: schema.custom(checkStores).default(new Set()).orNull(),
@@ -83,16 +83,16 @@ export function routesOf(
 ): Routes | undefined {
   const matchLabels = options.matchLabels;
   const preferredLabels = matchLabels.size === 0 ? labels : new Map([...labels, ...matchLabels]);
-  const shared = { storeIds: options.matchStores, busyThresholdMs: options.busyThresholdMs };
+  const commonFields = { storeIds: options.matchStores, busyThresholdMs: options.busyThresholdMs };
   const { replicaRead = !isStale ? "leader" : preferredLabels.size > 0 ? "closest" : "mixed" } = options;
   const routeTo = (replicas: ReplicaRead): ReadRoute | undefined => {
     const mode = checkReplicas(replicas);
     if (mode === "closest" && preferredLabels.size === 0) {
       throw new TypeError('Cannot use "closest": expected the client to have "labels", or "matchLabels"');
     }
-    if (mode === "leader" && shared.busyThresholdMs === 0) return undefined;
-    return mode === "closest" ? { ...shared, mode: "mixed", isStale, labels: preferredLabels } : {
-      ...shared,
+    if (mode === "leader" && commonFields.busyThresholdMs === 0) return undefined;
+    return mode === "closest" ? { ...commonFields, mode: "mixed", isStale, labels: preferredLabels } : {
+      ...commonFields,
       mode: mode === "any" ? "mixed" : mode,
       isStale: isStale && mode !== "leader",
       labels: matchLabels,
@@ -109,7 +109,7 @@ export function routesOf(
   if (route !== undefined) {
     return { isStale: route.isStale, labels: route.labels, of: (request) => routeAfterLock(route, request) };
   }
-  if (matchLabels.size + shared.storeIds.size === 0) return undefined;
+  if (matchLabels.size + commonFields.storeIds.size === 0) return undefined;
   throw new TypeError('Cannot use "matchLabels" or "matchStores" with "leader": expected "replicaRead"');
 }
 
@@ -123,9 +123,9 @@ function checkReplicas(value: unknown): ReplicaRead {
   if (typeof value !== "string") {
     throw new TypeError(`Cannot use ${nameOf(value)} as "replicaRead": expected a string or a function`);
   }
-  const found = REPLICAS.find((one) => one === value);
-  if (found !== undefined) return found;
-  const expected = REPLICAS.map((one) => `"${one}"`).join(", ");
+  const mode = REPLICA_READ_MODES.find((name) => name === value);
+  if (mode !== undefined) return mode;
+  const expected = REPLICA_READ_MODES.map((name) => `"${name}"`).join(", ");
   throw new RangeError(`Cannot use "${value}" as "replicaRead": expected one of ${expected}`);
 }
 
@@ -141,7 +141,7 @@ function checkStores(name: string, ids: readonly bigint[]): ReadonlySet<bigint> 
   return new Set(ids);
 }
 
-const REPLICAS = [
+const REPLICA_READ_MODES = [
   "leader",
   "follower",
   "any",

@@ -75,10 +75,10 @@ export class SafePoint {
     { startTs, ageMs }: { readonly startTs: bigint; readonly ageMs: number },
     operation: Operation,
   ): Promise<boolean> {
-    const isNew = ageMs < RECENT_TXN_MS;
+    const isRecent = ageMs < RECENT_TXN_MS;
     // An in-flight load may predate the store's response, so wait for it and load again.
-    if (this.#loading !== undefined) await this.#reload(operation, isNew);
-    await this.#reload(operation, isNew);
+    if (this.#loading !== undefined) await this.#reload(operation, isRecent);
+    await this.#reload(operation, isRecent);
     return this.#cached !== undefined && startTs < this.#cached.ts;
   }
 
@@ -90,12 +90,12 @@ export class SafePoint {
     for (;;) {
       this.#retryAt = -Infinity;
       try {
-        const until = isOptional || this.#isValid ? deadline.within(FALLBACK_TIMEOUT_MS) : deadline;
-        return await until.race(this.#refresh(), ACTION);
+        const waitDeadline = isOptional || this.#isValid ? deadline.within(FALLBACK_TIMEOUT_MS) : deadline;
+        return await waitDeadline.race(this.#refresh(), ACTION);
       } catch (error) {
         deadline.throwIfExpired(ACTION);
         if (isOptional || this.#isValid) return;
-        if (!TikvError.is(error) || !TRANSIENT.includes(error.kind)) throw error;
+        if (!TikvError.is(error) || !TRANSIENT_ERROR_KINDS.includes(error.kind)) throw error;
         await backoffs.wait("pdRPC", error, { maxMs: RETRY_MS });
       }
     }
@@ -108,15 +108,15 @@ export class SafePoint {
       return this.#loadAndCheck(check, operation);
     }
     if (age >= this.#intervals.refreshMs) runDetached(() => this.#refresh());
-    assertUncollected(check, cached.ts);
+    assertNotBelowSafePoint(check, cached.ts);
   }
 
   async #loadAndCheck(check: SafePointCheck, operation: Operation): Promise<void> {
-    const isJoined = this.#loading !== undefined;
+    const wasLoading = this.#loading !== undefined;
     await this.#reload(operation);
     // A load that was already in flight can return a value that has since expired.
-    if (isJoined && !this.#isValid) await this.#reload(operation);
-    if (this.#cached !== undefined) assertUncollected(check, this.#cached.ts);
+    if (wasLoading && !this.#isValid) await this.#reload(operation);
+    if (this.#cached !== undefined) assertNotBelowSafePoint(check, this.#cached.ts);
   }
 
   get #age(): number {
@@ -149,12 +149,12 @@ export class SafePoint {
   #load(): Promise<void> {
     const { load, background, environment, observe } = this.#options;
     return new Promise((resolve, reject) => {
-      const isStarted = background.start(NAME, async (signal) => {
+      const isStarted = background.start(TASK_NAME, async (signal) => {
         // Taken before the request, so that the age is never underestimated.
         const at = new Instant(environment.clock);
         const deadline = Deadline.after(environment.clock, LOAD_TIMEOUT_MS, signal);
         try {
-          const bound = await load(new Operation(NAME, { deadline, environment, observer: observe }));
+          const bound = await load(new Operation(TASK_NAME, { deadline, environment, observer: observe }));
           // Keep it monotonic: a new PD leader may return an older value.
           const cached = this.#cached?.ts ?? bound.ts;
           this.#cached = { ...bound, ts: cached > bound.ts ? cached : bound.ts, at };
@@ -180,7 +180,7 @@ interface SafePointCheck {
   readonly errorOf: (ts: Timestamp, detail: string) => string;
 }
 
-function assertUncollected({ ts, errorOf }: SafePointCheck, safePoint: Timestamp): void {
+function assertNotBelowSafePoint({ ts, errorOf }: SafePointCheck, safePoint: Timestamp): void {
   if (ts >= safePoint) return;
   const detail = `the GC safe point is ${safePoint}`;
   throw new SnapshotTooOldError(errorOf(ts, detail), { ts, safePoint });
@@ -194,7 +194,7 @@ function commitError(ts: Timestamp, detail: string): string {
   return `Transaction reading at ${ts} is too old to commit: ${detail}, so conflicts may go undetected`;
 }
 
-const NAME = "txn.safePoint";
+const TASK_NAME = "txn.safePoint";
 const ACTION = "read the GC safe point";
 /**
  * Matches client-go: `pollTxnSafePointInterval`, and `gcSafePointCacheInterval` minus one poll. GC waits at
@@ -208,7 +208,7 @@ const RETRY_DELAY_MS = 1_000;
 const LOAD_TIMEOUT_MS = 10_000;
 const RETRY_MS = 100;
 /** The error kinds of a load during which PD was unavailable. */
-const TRANSIENT: readonly string[] = ["timeout", "connection"];
+const TRANSIENT_ERROR_KINDS: readonly string[] = ["timeout", "connection"];
 /** The timeout for PD when a fallback exists. */
 const FALLBACK_TIMEOUT_MS = 1_000;
 /** A younger transaction never triggers a safe point load at commit. */

@@ -127,31 +127,34 @@ export interface Snapshot<K extends KeyCodec<unknown> = ByteKeys, V extends Code
 
 /** Opens a snapshot, calling `timestamp` unless the options determine the read timestamp. */
 export async function openSnapshot(
-  parts: SnapshotDependencies,
+  deps: SnapshotDependencies,
   options: SnapshotOptions,
   { defaults, timestamp }: {
     readonly defaults: CallOptions;
     readonly timestamp: (operation: Operation) => Promise<Timestamp>;
   },
 ): Promise<Snapshot> {
-  const settings = checkSnapshotOptions(options, parts.session.settings.labels);
+  const settings = checkSnapshotOptions(options, deps.session.settings.labels);
   const { signal, timeoutMs } = options;
-  const ofSnapshot = narrowDefaults(defaults, { signal, timeoutMs });
+  const snapshotDefaults = narrowDefaults(defaults, { signal, timeoutMs });
   return await runOperation(
-    parts.session,
-    { name: "snapshot", options: undefined, defaults: ofSnapshot },
+    deps.session,
+    { name: "snapshot", options: undefined, defaults: snapshotDefaults },
     async (operation) => {
       const { staleMs, maxStaleMs, routes } = settings;
       let { ts } = settings;
-      if (staleMs !== undefined) ts = await parts.staleTime.ago(staleMs, operation);
+      if (staleMs !== undefined) ts = await deps.staleTime.ago(staleMs, operation);
       else if (maxStaleMs !== undefined) {
-        ts = await parts.staleTime.newest(maxStaleMs, routes?.labels ?? new Map(), operation);
+        ts = await deps.staleTime.newest(maxStaleMs, routes?.labels ?? new Map(), operation);
       }
-      const begun = { ...parts, session: admittedSession(parts.session) };
-      const reads = new SnapshotReads(begun, ts ?? await timestamp(operation), settings);
-      const preparing = reads.prepare(operation);
-      if (preparing !== undefined) await preparing;
-      return new SnapshotView<ByteKeys, ByteValues>(new SnapshotViewSource(reads, ofSnapshot), ROOT_CODING);
+      const admittedDeps = { ...deps, session: admittedSession(deps.session) };
+      const reads = new SnapshotReads(admittedDeps, ts ?? await timestamp(operation), settings);
+      const pendingPrepare = reads.prepare(operation);
+      if (pendingPrepare !== undefined) await pendingPrepare;
+      return new SnapshotView<ByteKeys, ByteValues>(
+        new SnapshotViewSource(reads, snapshotDefaults),
+        ROOT_CODING,
+      );
     },
   );
 }
@@ -176,8 +179,10 @@ class SnapshotView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extend
     options?: CallOptions,
   ): Promise<VersionedValue<ValueOut<V>> | undefined> {
     const encoded = this.#coding.encodeKeyPooled(key);
-    const found = await this.#source.get(encoded, "snapshot.getVersioned", options, WITH_COMMIT_TS);
-    return found === undefined ? undefined : versioned(this.#coding.decodeValueOf(found.value, key), found);
+    const result = await this.#source.get(encoded, "snapshot.getVersioned", options, WITH_COMMIT_TS);
+    return result === undefined
+      ? undefined
+      : toVersionedValue(this.#coding.decodeValueOf(result.value, key), result);
   }
 
   async batchGetVersioned(
@@ -185,10 +190,10 @@ class SnapshotView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extend
     options?: CallOptions,
   ): Promise<ReadonlyKeyMap<VersionedValue<ValueOut<V>>, KeyOut<K>>> {
     const encode = (key: KeyIn<K>): Uint8Array => this.#coding.encodeKeyPooled(key);
-    const found = await this.#source.batchGet(iterable(keys, "keys"), encode, options, WITH_COMMIT_TS);
+    const result = await this.#source.batchGet(iterable(keys, "keys"), encode, options, WITH_COMMIT_TS);
     return await this.#coding.decodeMap(
-      found,
-      (one, key) => versioned(this.#coding.decodeValue(one.value, key), one),
+      result,
+      (entry, key) => toVersionedValue(this.#coding.decodeValue(entry.value, key), entry),
       this.#source.clock,
     );
   }
@@ -207,23 +212,23 @@ class SnapshotView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extend
   }
 
   at(ts: Timestamp): Snapshot<K, V> {
-    const { reads: { parts, settings }, defaults } = this.#source;
-    const checked = checkReadTs(ts) ?? MAX_TS as Timestamp;
-    if (checked === MAX_TS && settings.routes?.isStale === true) {
+    const { reads: { deps, settings }, defaults } = this.#source;
+    const checkedTs = checkReadTs(ts) ?? MAX_TS as Timestamp;
+    if (checkedTs === MAX_TS && settings.routes?.isStale === true) {
       throw new RangeError('Reads at "latest" must go to the leader: follower reads need a fixed timestamp');
     }
-    const reads = new SnapshotReads(parts, checked, settings);
+    const reads = new SnapshotReads(deps, checkedTs, settings);
     return new SnapshotView(new SnapshotViewSource(reads, defaults), this.#coding);
   }
 }
 
-function versioned<T>(value: T, { commitTs }: Versioned): VersionedValue<T> {
+function toVersionedValue<T>(value: T, { commitTs }: Versioned): VersionedValue<T> {
   return withJson({ value, commitTs: commitTs as Timestamp });
 }
 
 /** Runs the reads of a snapshot as public calls, with the defaults of one view. */
 export class SnapshotViewSource implements ByteSource {
-  readonly names: ReadNames = NAMES;
+  readonly names: ReadNames = READ_NAMES;
   readonly scanOptions: typeof SNAPSHOT_SCAN = SNAPSHOT_SCAN;
   readonly reads: SnapshotReads;
   readonly defaults: CallOptions;
@@ -234,7 +239,7 @@ export class SnapshotViewSource implements ByteSource {
   }
 
   get clock(): Clock {
-    return this.reads.parts.session.settings.environment.clock;
+    return this.reads.deps.session.settings.environment.clock;
   }
 
   get(
@@ -252,7 +257,7 @@ export class SnapshotViewSource implements ByteSource {
     options: CallOptions | undefined,
     hints?: ReadHints,
   ): Promise<KeyMap<Versioned | undefined>> {
-    const name = hints?.needsCommitTs === true ? "snapshot.batchGetVersioned" : NAMES.batchGet;
+    const name = hints?.needsCommitTs === true ? "snapshot.batchGetVersioned" : READ_NAMES.batchGet;
     const encoded = encodeAll(keys, encode, this.clock);
     return this.#run(name, options, (operation) => this.reads.batchGetVersioned(encoded, operation, hints));
   }
@@ -262,7 +267,7 @@ export class SnapshotViewSource implements ByteSource {
     reads.assertFixedTs("scan");
     const start = { name: scan.name, options: scan, defaults };
     return (limit, timing) =>
-      reads.scanPages({ ...scan, limit }, pageCallsOf(reads.parts.session, start, timing));
+      reads.scanPages({ ...scan, limit }, pageCallsOf(reads.deps.session, start, timing));
   }
 
   async count(range: KeyRange, options: CallOptions | undefined): Promise<number | undefined> {
@@ -271,7 +276,7 @@ export class SnapshotViewSource implements ByteSource {
     if (this.reads.settings.context?.isolationLevel === ISOLATION_LEVELS["read-committed-check-ts"]) {
       return undefined;
     }
-    return await this.#run(NAMES.count, options, (operation) => this.reads.count(range, operation));
+    return await this.#run(READ_NAMES.count, options, (operation) => this.reads.count(range, operation));
   }
 
   #run<T>(
@@ -280,10 +285,10 @@ export class SnapshotViewSource implements ByteSource {
     work: (operation: Operation) => Promise<T>,
   ): Promise<T> {
     checkCallOptions(options);
-    return runOperation(this.reads.parts.session, { name, options, defaults: this.defaults }, work);
+    return runOperation(this.reads.deps.session, { name, options, defaults: this.defaults }, work);
   }
 }
 
-const NAMES = readNamesOf("snapshot");
+const READ_NAMES = readNamesOf("snapshot");
 
 const WITH_COMMIT_TS = { needsCommitTs: true };

@@ -28,7 +28,7 @@ export class SnapshotCache {
   #packed: PackedReads | undefined;
   /** The current block for small copies. */
   #block = EMPTY;
-  #blockAt = 0;
+  #blockOffset = 0;
 
   constructor(limitBytes: number) {
     this.#limitBytes = limitBytes;
@@ -42,11 +42,11 @@ export class SnapshotCache {
   /** With `needsCommitTs`, a value cached without its commit timestamp is a miss. */
   get(key: Uint8Array, needsCommitTs: boolean): CachedRead | undefined {
     this.#unpack();
-    const found = this.#entries.get(key);
-    if (found === undefined || found.value === undefined) return found;
-    if (needsCommitTs && found.commitTs === 0n) return undefined;
+    const cached = this.#entries.get(key);
+    if (cached === undefined || cached.value === undefined) return cached;
+    if (needsCommitTs && cached.commitTs === 0n) return undefined;
     // Return a copy, which the caller may modify.
-    return { value: found.value.slice(), commitTs: needsCommitTs ? found.commitTs : 0n };
+    return { value: cached.value.slice(), commitTs: needsCommitTs ? cached.commitTs : 0n };
   }
 
   set(key: Uint8Array, read: Versioned | undefined): void {
@@ -57,30 +57,30 @@ export class SnapshotCache {
   async setAll(
     keys: readonly Uint8Array[],
     reads: ReadonlyKeyMap<Versioned | undefined>,
-    pace: TimeSlicer,
+    timeSlicer: TimeSlicer,
   ): Promise<void> {
     let sizeBytes = 0;
-    const found: (Versioned | undefined)[] = [];
-    while (found.length < keys.length) {
-      const key = keys[found.length] as Uint8Array;
+    const cached: (Versioned | undefined)[] = [];
+    while (cached.length < keys.length) {
+      const key = keys[cached.length] as Uint8Array;
       const read = reads.get(key);
-      found.push(read);
+      cached.push(read);
       sizeBytes += sizeOfRead(key, read?.value);
-      if (pace.isExpired()) await pace.next();
+      if (timeSlicer.isExpired()) await timeSlicer.next();
     }
     if (this.#sizeBytes === 0 && sizeBytes <= Math.min(MAX_PACKED_BYTES, this.#limitBytes / 4)) {
       const packed = this.#packed = new PackedReads(sizeBytes - keys.length * OVERHEAD_BYTES);
-      keys.forEach((key, index) => packed.add(key, found[index]));
+      keys.forEach((key, index) => packed.add(key, cached[index]));
       this.#sizeBytes = sizeBytes;
       return;
     }
-    let left = keys.length;
+    let remainingCount = keys.length;
     for (const key of keys) {
-      const read = found[keys.length - left];
-      if (sizeBytes <= this.#limitBytes) this.#set(key, read, sizeBytes - left * OVERHEAD_BYTES);
+      const read = cached[keys.length - remainingCount];
+      if (sizeBytes <= this.#limitBytes) this.#set(key, read, sizeBytes - remainingCount * OVERHEAD_BYTES);
       sizeBytes -= sizeOfRead(key, read?.value);
-      left--;
-      if (pace.isExpired()) await pace.next();
+      remainingCount--;
+      if (timeSlicer.isExpired()) await timeSlicer.next();
     }
   }
 
@@ -129,25 +129,25 @@ export class SnapshotCache {
   }
 
   #remove(key: Uint8Array): void {
-    const before = this.#entries.get(key);
-    if (before === undefined) return;
+    const existing = this.#entries.get(key);
+    if (existing === undefined) return;
     this.#entries.delete(key);
-    this.#sizeBytes -= before.size;
+    this.#sizeBytes -= existing.size;
   }
 
   /** Small copies share a block, because one allocation each would dominate the cost of caching. */
   #copy(bytes: Uint8Array, pendingBytes: number): Uint8Array {
     const { length } = bytes;
     if (length > MAX_SHARED_BYTES || HAS_CHEAP_ARRAYS) return copyBytes(bytes);
-    if (length > this.#block.length - this.#blockAt) {
+    if (length > this.#block.length - this.#blockOffset) {
       this.#block = new Uint8Array(Math.max(length, Math.min(pendingBytes, BLOCK_BYTES)));
-      this.#blockAt = 0;
+      this.#blockOffset = 0;
     }
     const block = this.#block;
-    const at = this.#blockAt;
-    this.#blockAt = at + length;
-    copyInto(block, at, bytes);
-    return new Uint8Array(block.buffer, at, length);
+    const offset = this.#blockOffset;
+    this.#blockOffset = offset + length;
+    copyInto(block, offset, bytes);
+    return new Uint8Array(block.buffer, offset, length);
   }
 }
 
@@ -165,9 +165,12 @@ export interface CachedRead {
 /** Read results packed into one buffer. Supports iteration but not lookup. */
 export class PackedReads {
   readonly #bytes: Uint8Array;
-  readonly #ends: { readonly key: number; readonly value: number | undefined; readonly commitTs: bigint }[] =
-    [];
-  #at = 0;
+  readonly #endOffsets: {
+    readonly key: number;
+    readonly value: number | undefined;
+    readonly commitTs: bigint;
+  }[] = [];
+  #offset = 0;
 
   /** `sizeBytes` is the total size of the keys and values to be added. */
   constructor(sizeBytes: number) {
@@ -175,7 +178,7 @@ export class PackedReads {
   }
 
   add(key: Uint8Array, read: CachedRead | undefined): void {
-    this.#ends.push({
+    this.#endOffsets.push({
       key: this.#append(key),
       value: read?.value === undefined ? undefined : this.#append(read.value),
       commitTs: read?.commitTs ?? 0n,
@@ -185,20 +188,20 @@ export class PackedReads {
   /** Visits the reads in insertion order, as views of the buffer. */
   forEach(visit: (key: Uint8Array, read: CachedRead) => void): void {
     const bytes = this.#bytes;
-    let at = 0;
-    for (const { key, value, commitTs } of this.#ends) {
-      visit(bytes.subarray(at, key), {
+    let offset = 0;
+    for (const { key, value, commitTs } of this.#endOffsets) {
+      visit(bytes.subarray(offset, key), {
         value: value === undefined ? undefined : bytes.subarray(key, value),
         commitTs,
       });
-      at = value ?? key;
+      offset = value ?? key;
     }
   }
 
   /** Returns the end offset. */
   #append(bytes: Uint8Array): number {
-    copyInto(this.#bytes, this.#at, bytes);
-    return this.#at += bytes.length;
+    copyInto(this.#bytes, this.#offset, bytes);
+    return this.#offset += bytes.length;
   }
 }
 

@@ -35,23 +35,23 @@ export async function computeChecksum(
   { range, keyPrefix }: ChecksumRange,
   operation: Operation,
 ): Promise<RangeTotals> {
-  const { routing: { regions, concurrency }, settings } = snapshot.parts.session;
+  const { routing: { regions, concurrency }, settings } = snapshot.deps.session;
   const rule = encodeRequest(keyPrefix);
   let [checksum, keys, bytes] = [0n, 0, 0];
-  const preparing = snapshot.prepare(operation);
-  if (preparing !== undefined) await preparing;
+  const pendingPrepare = snapshot.prepare(operation);
+  if (pendingPrepare !== undefined) await pendingPrepare;
   const work = async (
     region: Region,
-    part: KeyRange,
+    regionRange: KeyRange,
     batchOperation: Operation,
   ): Promise<Stale | undefined> => {
     if (await checkFlashback(snapshot, region, batchOperation) === STALE) return STALE;
-    const data = await checksumRegion(snapshot, { region, range: part, rule }, batchOperation);
+    const data = await checksumRegion(snapshot, { region, range: regionRange, rule }, batchOperation);
     if (data === STALE) return STALE;
-    const found = readTotals(data);
-    checksum ^= found.checksum;
-    keys += found.keys;
-    bytes += found.bytes;
+    const totals = readTotals(data);
+    checksum ^= totals.checksum;
+    keys += totals.keys;
+    bytes += totals.bytes;
     return undefined;
   };
   await runSubranges(regions, {
@@ -60,10 +60,11 @@ export async function computeChecksum(
     isByBucket: true,
     concurrency,
     lookupMs: settings.timeoutMs,
-    work: ({ range: share }, ofShare) => runByRegion(regions, { range: share, work }, ofShare),
+    work: ({ range: subrange }, subrangeOperation) =>
+      runByRegion(regions, { range: subrange, work }, subrangeOperation),
   }, operation);
-  const checking = snapshot.parts.safePoint.check(snapshot.ts, operation);
-  if (checking !== undefined) await checking;
+  const pendingCheck = snapshot.deps.safePoint.check(snapshot.ts, operation);
+  if (pendingCheck !== undefined) await pendingCheck;
   return { checksum, keys, bytes };
 }
 
@@ -78,7 +79,7 @@ export async function hasLock(
 ): Promise<boolean | typeof STALE> {
   const { startKey: end } = requestBounds(range, true, settings);
   const ranges = [{ start: range.start, end }];
-  const body = { tp: CHECKSUM, data: encodeRequest(keyPrefix), startTs: ts, ranges };
+  const body = { tp: REQ_TYPE_CHECKSUM, data: encodeRequest(keyPrefix), startTs: ts, ranges };
   const reply = await sender.send(region, sender.request(COMMANDS.Coprocessor, body), operation);
   if (reply === STALE) return STALE;
   if (reply.otherError !== "") throw checksumError(reply.otherError);
@@ -95,7 +96,7 @@ async function checkFlashback(
   region: Region,
   operation: Operation,
 ): Promise<Stale | undefined> {
-  const { sender } = snapshot.parts.session.routing;
+  const { sender } = snapshot.deps.session.routing;
   const options = snapshot.requestOptions({ isFirst: true, keys: 1, hasMetLock: false });
   const request = sender.request(COMMANDS.KvBatchGet, { keys: [], version: snapshot.ts }, options);
   const reply = await snapshot.record(request, operation, () => sender.send(region, request, operation));
@@ -110,14 +111,19 @@ async function checksumRegion(
   { region, range, rule }: { readonly region: Region; readonly range: KeyRange; readonly rule: Uint8Array },
   operation: Operation,
 ): Promise<Uint8Array | typeof STALE> {
-  const { routing: { sender }, settings } = snapshot.parts.session;
+  const { routing: { sender }, settings } = snapshot.deps.session;
   // The coprocessor treats an empty end as the smallest key, as a reverse scan does.
   const { startKey: end } = requestBounds(range, true, settings);
-  const body = { tp: CHECKSUM, data: rule, startTs: snapshot.ts, ranges: [{ start: range.start, end }] };
-  let locked: LockedRead | undefined;
+  const body = {
+    tp: REQ_TYPE_CHECKSUM,
+    data: rule,
+    startTs: snapshot.ts,
+    ranges: [{ start: range.start, end }],
+  };
+  let lockedRead: LockedRead | undefined;
   try {
     for (;;) {
-      const hasMetLock = locked !== undefined;
+      const hasMetLock = lockedRead !== undefined;
       const options = snapshot.requestOptions({ isFirst: !hasMetLock, keys: 1, hasMetLock });
       const request = sender.request(COMMANDS.Coprocessor, body, options);
       const reply = await snapshot.record<WithDetails<Response> | Stale>(
@@ -127,15 +133,15 @@ async function checksumRegion(
       );
       if (reply === STALE) return STALE;
       if (reply.locked !== undefined) {
-        locked ??= new LockedRead(snapshot);
-        await locked.resolve([reply.locked], operation);
+        lockedRead ??= new LockedRead(snapshot);
+        await lockedRead.resolve([reply.locked], operation);
         continue;
       }
       if (reply.otherError === "") return reply.data;
       throw checksumError(reply.otherError);
     }
   } finally {
-    locked?.done();
+    lockedRead?.done();
     snapshot.settings.details?.addWaits(operation);
   }
 }
@@ -173,4 +179,4 @@ function readTotals(data: Uint8Array): RangeTotals {
 type WithDetails<R> = R & { readonly execDetailsV2Bytes?: undefined };
 
 /** `REQ_TYPE_CHECKSUM` in `src/coprocessor/mod.rs` of TiKV. */
-const CHECKSUM = 105n;
+const REQ_TYPE_CHECKSUM = 105n;

@@ -44,14 +44,14 @@ export interface ReadAttempt extends RoutedRequest {
 /** The state shared by all reads at one timestamp: settings, resolved locks and request options. */
 export class SnapshotContext {
   readonly ts: Timestamp;
-  readonly parts: SnapshotDependencies;
+  readonly deps: SnapshotDependencies;
   readonly settings: SnapshotSettings;
   readonly #resolved: ResolvedLockSet;
-  #isPast = false;
+  #isTsValidated = false;
 
-  constructor(parts: SnapshotDependencies, ts: Timestamp, settings: SnapshotSettings) {
+  constructor(deps: SnapshotDependencies, ts: Timestamp, settings: SnapshotSettings) {
     this.ts = ts;
-    this.parts = parts;
+    this.deps = deps;
     this.settings = settings;
     this.#resolved = new ResolvedLockSet(settings.context);
   }
@@ -67,11 +67,11 @@ export class SnapshotContext {
    */
   prepare(operation: Operation): void | Promise<void> {
     if (this.isLatest) return;
-    this.parts.safePoint.prepare();
-    if (this.#isPast) return;
-    const checking = this.parts.clock.assertPast(this.ts, operation);
-    if (checking !== undefined) return checking.then(() => void (this.#isPast = true));
-    this.#isPast = true;
+    this.deps.safePoint.prepare();
+    if (this.#isTsValidated) return;
+    const pendingCheck = this.deps.clock.assertPast(this.ts, operation);
+    if (pendingCheck !== undefined) return pendingCheck.then(() => void (this.#isTsValidated = true));
+    this.#isTsValidated = true;
   }
 
   /**
@@ -104,14 +104,17 @@ export class SnapshotContext {
   }
 
   /** Rejects multi-key reads at `"latest"`, which would not be consistent. */
-  assertFixedTs(what: string): void {
+  assertFixedTs(action: string): void {
     if (!this.isLatest) return;
-    throw new TikvError("misuse", `Cannot ${what} at "latest": a consistent result needs a fixed timestamp`);
+    throw new TikvError(
+      "misuse",
+      `Cannot ${action} at "latest": a consistent result needs a fixed timestamp`,
+    );
   }
 
   /** Converts a `KeyError` other than a lock. */
   errorOf(method: string, error: Parameters<typeof keyErrorOf>[0]): TikvError {
-    const { revealKeys } = this.parts.session.settings;
+    const { revealKeys } = this.deps.session.settings;
     return keyErrorOf(error, { method, revealKeys });
   }
 }
@@ -125,7 +128,7 @@ async function sendRecorded<R>(
   },
 ): Promise<R> {
   const { clock } = operation.environment;
-  const [sentAt, before] = [clock.now(), operation.attempts];
+  const [sentAt, initialAttempts] = [clock.now(), operation.attempts];
   let reply: R | undefined;
   const records: AttemptRecord[] = request.records = [];
   try {
@@ -134,7 +137,7 @@ async function sendRecorded<R>(
     details.addTraffic(trafficOf(records));
     if (request.units !== undefined) details.addUnits(request.units);
     details.addReply(request.command.name, {
-      attempts: operation.attempts - before,
+      attempts: operation.attempts - initialAttempts,
       durationMs: clock.now() - sentAt,
       reply: typeof reply === "object" ? measuredOf(reply as object, records) : undefined,
     });
@@ -183,7 +186,7 @@ export class ResolvedLockSet {
 }
 
 function addTo(resolved: Set<bigint>, startTs: Iterable<bigint>): void {
-  for (const one of startTs) resolved.add(one);
+  for (const ts of startTs) resolved.add(ts);
   // An evicted transaction is rediscovered from the lock resolver's status cache.
   for (const oldest of resolved) {
     if (resolved.size <= MAX_RESOLVED_LOCKS) break;

@@ -22,7 +22,7 @@ export async function getFromStore(
   key: Uint8Array,
   { operation, needsCommitTs }: { readonly operation: Operation; readonly needsCommitTs: boolean },
 ): Promise<Versioned | undefined> {
-  const { sender } = snapshot.parts.session.routing;
+  const { sender } = snapshot.deps.session.routing;
   const body = { key, version: snapshot.ts, needCommitTs: needsCommitTs };
   const { resolved } = snapshot;
   let locked: LockedRead | undefined;
@@ -61,14 +61,14 @@ function versionedOf(
 }
 
 async function send(
-  { parts }: SnapshotContext,
+  { deps }: SnapshotContext,
   key: Uint8Array,
   { request, operation }: {
     readonly request: RegionRequest<BodyOf<"KvGet">, ReplyOf<"KvGet">>;
     readonly operation: Operation;
   },
 ): Promise<ReplyOf<"KvGet">> {
-  const { routing } = parts.session;
+  const { routing } = deps.session;
   const first = await sendToCached(routing, key, request, operation);
   return first === STALE ? await sendToKey(routing, key, { request, operation }) : first;
 }
@@ -90,7 +90,7 @@ export function batchGetFromStores(
   read: BatchRead,
   operation: Operation,
 ): Promise<void> {
-  const { regions, concurrency } = snapshot.parts.session.routing;
+  const { regions, concurrency } = snapshot.deps.session.routing;
   const isRetry = operation.attempts > 0;
   const region = keys[0] && regions.peek(keys[0]);
   const isOneRequest = region !== undefined && keys.length <= KEYS_PER_REQUEST &&
@@ -100,8 +100,8 @@ export function batchGetFromStores(
     : new ItemsSource({ regions, items: keys, keyOf, maxSize: KEYS_PER_REQUEST, sizeOf });
   return runShards<KeyBatch>(
     parts,
-    (part, batchOperation) =>
-      readBatch(snapshot, isRetry ? { ...part, isRetry } : part, { read, operation: batchOperation }),
+    (batch, batchOperation) =>
+      readBatch(snapshot, isRetry ? { ...batch, isRetry } : batch, { read, operation: batchOperation }),
     { operation, concurrency },
   );
 }
@@ -112,9 +112,9 @@ async function regroup(
   keys: readonly Uint8Array[],
   operation: Operation,
 ): Promise<KeyBatch[]> {
-  const { regions } = snapshot.parts.session.routing;
+  const { regions } = snapshot.deps.session.routing;
   const parts = await shardItems(keys, { regions, operation, keyOf, cut: (items) => [items] });
-  return parts.map((part) => ({ ...part, isRetry: true }));
+  return parts.map((batch) => ({ ...batch, isRetry: true }));
 }
 
 function keyOf(key: Uint8Array): Uint8Array {
@@ -131,7 +131,7 @@ async function readBatch(
   { region, items, isRetry = false }: KeyBatch,
   { read, operation }: { readonly read: BatchRead; readonly operation: Operation },
 ): Promise<KeyBatch[] | undefined> {
-  const { sender } = snapshot.parts.session.routing;
+  const { sender } = snapshot.deps.session.routing;
   const { needsCommitTs = false, hasMetLock = false } = read;
   let pending: readonly Uint8Array[] = items;
   let locked: LockedRead | undefined;
@@ -189,11 +189,11 @@ function collectResponse(
       found.set(pair.key, needsCommitTs ? versionedOf(pair, true) : pair);
       continue;
     }
-    const ofPair = locksInError(pair.error);
+    const pairLocks = locksInError(pair.error);
     const { locked } = pair.error;
-    if (locked === undefined || ofPair.length === 0) throw snapshot.errorOf("KvBatchGet", pair.error);
+    if (locked === undefined || pairLocks.length === 0) throw snapshot.errorOf("KvBatchGet", pair.error);
     lockedKeys.push(locked.key);
-    locks.push(...ofPair);
+    locks.push(...pairLocks);
   }
   return { locks, lockedKeys };
 }

@@ -5,7 +5,7 @@ import type { Operation } from "../../async/operation/operation.ts";
 import { shortKey } from "../../bytes/redact.ts";
 import { TikvError } from "../../errors.ts";
 import type { ResolvedLockSet, SnapshotContext } from "./snapshot_context.ts";
-import { formatOwner, type LockWatch } from "../locks/lock.ts";
+import { formatOwner, type LockWaitHandle } from "../locks/lock.ts";
 
 export interface LockedReadOptions {
   /** The resolved locks that the read's requests carry. */
@@ -23,7 +23,7 @@ export interface LockedReadOptions {
 export class LockedRead {
   readonly #snapshot: SnapshotContext;
   readonly #options: LockedReadOptions;
-  readonly #watch: LockWatch;
+  readonly #lockWait: LockWaitHandle;
   #firstLockTs: bigint | undefined;
   #retriesWithoutBackoff = 0;
 
@@ -33,7 +33,7 @@ export class LockedRead {
   ) {
     this.#snapshot = snapshot;
     this.#options = { resolved, isLite, needsCleanUp };
-    this.#watch = snapshot.parts.locks.waits.watch(snapshot.ts);
+    this.#lockWait = snapshot.deps.locks.waits.watch(snapshot.ts);
   }
 
   /** Resolves locks, backing off if any is still alive. The caller then retries the read. */
@@ -41,17 +41,17 @@ export class LockedRead {
     const snapshot = this.#snapshot;
     const { resolved, isLite, needsCleanUp } = this.#options;
     if (this.#canIgnore(locks)) return resolved.ignore(locks.map(({ lockVersion }) => lockVersion));
-    this.#watch.update(locks);
+    this.#lockWait.update(locks);
     const { clock } = operation.environment;
     const startedAt = clock.now();
-    const { waitMs, ignored, readThrough } = await snapshot.parts.locks.resolve(locks, {
+    const { waitMs, ignored, readThrough } = await snapshot.deps.locks.resolve(locks, {
       callerTs: snapshot.ts,
       mode: "read",
       isRepeated: true,
       context: snapshot.settings.context,
       isLite,
       needsCleanUp,
-      limitWait: snapshot.parts.limitLockWait,
+      limitWait: snapshot.deps.limitLockWait,
     }, operation);
     snapshot.settings.details?.addLocks(locks.length, clock.now() - startedAt);
     if (ignored.length > 0) resolved.ignore(ignored);
@@ -67,7 +67,7 @@ export class LockedRead {
 
   /** Unregisters the read's lock wait. */
   done(): void {
-    this.#watch.done();
+    this.#lockWait.done();
   }
 
   /**
@@ -80,7 +80,7 @@ export class LockedRead {
   }
 
   #error(locks: readonly LockInfo[]): TikvError {
-    const { revealKeys } = this.#snapshot.parts.session.settings;
+    const { revealKeys } = this.#snapshot.deps.session.settings;
     const [first] = locks;
     if (first === undefined) return new TikvError("timeout", "The requested keys are locked");
     const key = shortKey(first.key, revealKeys);

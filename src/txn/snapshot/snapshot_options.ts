@@ -15,7 +15,13 @@ import {
 } from "../context_options.ts";
 import type { ReadDetails } from "./read_details.ts";
 import type { ReadScanOptions } from "./reader.ts";
-import { type CheckedRoute, type ReplicaReadOptions, ROUTE, type Routes, routesOf } from "./read_route.ts";
+import {
+  type CheckedRoute,
+  type ReplicaReadOptions,
+  ROUTE_FIELDS,
+  type Routes,
+  routesOf,
+} from "./read_route.ts";
 
 export type ReadIsolation = "snapshot" | "read-committed" | "read-committed-check-ts";
 
@@ -117,7 +123,7 @@ export function checkSnapshotOptions(
   options: SnapshotOptions,
   labels: ReadonlyMap<string, string>,
 ): SnapshotSettings & ReadTsOptions {
-  const checked = SNAPSHOT.read("the options of the snapshot", options);
+  const checked = SNAPSHOT_OPTIONS_SCHEMA.read("the options of the snapshot", options);
   const {
     ts,
     staleMs,
@@ -129,13 +135,15 @@ export function checkSnapshotOptions(
     cacheBytes,
     details,
   } = checked;
-  const given = (["ts", "staleMs", "maxStaleMs"] as const).filter((name) => checked[name] !== undefined);
-  if (given.length > 1) {
-    throw new TypeError(`Cannot use "${given.join('" and "')}" together: expected one of them`);
+  const tsOptionNames = (["ts", "staleMs", "maxStaleMs"] as const).filter((name) =>
+    checked[name] !== undefined
+  );
+  if (tsOptionNames.length > 1) {
+    throw new TypeError(`Cannot use "${tsOptionNames.join('" and "')}" together: expected one of them`);
   }
-  const isPast = staleMs !== undefined || maxStaleMs !== undefined;
-  const isStale = checked.staleRead ?? isPast;
-  if (isStale && !isPast && (ts === undefined || ts === MAX_TS)) {
+  const hasStaleness = staleMs !== undefined || maxStaleMs !== undefined;
+  const isStale = checked.staleRead ?? hasStaleness;
+  if (isStale && !hasStaleness && (ts === undefined || ts === MAX_TS)) {
     throw new TypeError(
       'Cannot use "staleRead" for current data: expected a "ts", "staleMs" or "maxStaleMs"',
     );
@@ -202,9 +210,9 @@ interface ConvertedSnapshotOptions extends schema.Call, CheckedRoute, CheckedCon
   firstAttemptTimeoutMs: number | undefined;
 }
 
-const SNAPSHOT = schema.object<SnapshotOptions, ConvertedSnapshotOptions>({
+const SNAPSHOT_OPTIONS_SCHEMA = schema.object<SnapshotOptions, ConvertedSnapshotOptions>({
   ...schema.CALL,
-  ...ROUTE,
+  ...ROUTE_FIELDS,
   ...CONTEXT,
   ts: schema.custom((_, ts) => checkReadTs(ts)),
   staleMs: schema.integer(1),

@@ -24,8 +24,8 @@ export class SnapshotReads extends SnapshotContext {
   /** Undefined if disabled, and at `"latest"`, where results can change. */
   readonly cache: SnapshotCache | undefined;
 
-  constructor(parts: SnapshotDependencies, ts: Timestamp, settings: SnapshotSettings) {
-    super(parts, ts, settings);
+  constructor(deps: SnapshotDependencies, ts: Timestamp, settings: SnapshotSettings) {
+    super(deps, ts, settings);
     this.cache = this.isLatest || settings.cacheBytes === 0
       ? undefined
       : new SnapshotCache(settings.cacheBytes);
@@ -69,13 +69,13 @@ export class SnapshotReads extends SnapshotContext {
       this.settings.details?.addCacheHits(1);
       return cached.value === undefined ? undefined : { value: cached.value, commitTs: cached.commitTs };
     }
-    const { safePoint } = this.parts;
+    const { safePoint } = this.deps;
     try {
-      const preparing = this.prepare(operation);
-      if (preparing !== undefined) await preparing;
+      const pendingPrepare = this.prepare(operation);
+      if (pendingPrepare !== undefined) await pendingPrepare;
       const found = await getFromStore(this, key, { operation, needsCommitTs });
-      const checking = safePoint.check(this.ts, operation);
-      if (checking !== undefined) await checking;
+      const pendingCheck = safePoint.check(this.ts, operation);
+      if (pendingCheck !== undefined) await pendingCheck;
       this.cache?.set(key, found);
       return found;
     } finally {
@@ -85,38 +85,38 @@ export class SnapshotReads extends SnapshotContext {
 
   /** Returns the keys in request order. Missing keys map to undefined. */
   async batchGetVersioned(
-    encoded: readonly Uint8Array[] | Promise<readonly Uint8Array[]>,
+    encodedKeys: readonly Uint8Array[] | Promise<readonly Uint8Array[]>,
     operation: Operation,
     { needsCommitTs = false, hasMetLock }: ReadHints = {},
   ): Promise<KeyMap<Versioned | undefined>> {
-    const keys = isPromise(encoded) ? await encoded : encoded;
+    const keys = isPromise(encodedKeys) ? await encodedKeys : encodedKeys;
     this.assertFixedTs("read several keys");
     const cache = this.cache?.sizeBytes === 0 ? undefined : this.cache;
     // Insert every key up front to keep request order, since responses arrive in any order.
     const found = new KeyMap<Versioned | undefined>().reserve(keys.length);
-    const rest: Uint8Array[] = [];
-    const pace = new TimeSlicer(operation.deadline.clock);
+    const cacheMisses: Uint8Array[] = [];
+    const timeSlicer = new TimeSlicer(operation.deadline.clock);
     for (let index = 0; index < keys.length; index++) {
       const key = keys[index] as Uint8Array;
-      if (pace.isExpired()) await pace.next();
+      if (timeSlicer.isExpired()) await timeSlicer.next();
       if (!found.add(key, undefined)) continue;
       const cached = cache?.get(key, needsCommitTs);
-      if (cached === undefined) rest.push(key);
+      if (cached === undefined) cacheMisses.push(key);
       else if (cached.value !== undefined) found.set(key, { value: cached.value, commitTs: cached.commitTs });
     }
     const { details } = this.settings;
-    details?.addCacheHits(found.size - rest.length);
-    if (rest.length === 0) return found;
+    details?.addCacheHits(found.size - cacheMisses.length);
+    if (cacheMisses.length === 0) return found;
     try {
-      const preparing = this.prepare(operation);
-      if (preparing !== undefined) await preparing;
-      await batchGetFromStores(this, rest, { needsCommitTs, hasMetLock, found }, operation);
-      const checking = this.parts.safePoint.check(this.ts, operation);
-      if (checking !== undefined) await checking;
+      const pendingPrepare = this.prepare(operation);
+      if (pendingPrepare !== undefined) await pendingPrepare;
+      await batchGetFromStores(this, cacheMisses, { needsCommitTs, hasMetLock, found }, operation);
+      const pendingCheck = this.deps.safePoint.check(this.ts, operation);
+      if (pendingCheck !== undefined) await pendingCheck;
     } finally {
       details?.addWaits(operation);
     }
-    await this.cache?.setAll(rest, found, new TimeSlicer(operation.deadline.clock));
+    await this.cache?.setAll(cacheMisses, found, new TimeSlicer(operation.deadline.clock));
     return found;
   }
 }

@@ -38,21 +38,21 @@ interface ScanPageRequest {
 
 async function loadPage(
   snapshot: SnapshotContext,
-  of: ScanPageRequest,
+  request: ScanPageRequest,
   operation: Operation,
 ): Promise<readonly Entry[] | PartialPage<Entry> | typeof STALE> {
-  const { safePoint } = snapshot.parts;
+  const { safePoint } = snapshot.deps;
   try {
-    const preparing = snapshot.prepare(operation);
-    if (preparing !== undefined) await preparing;
-    const reply = await sendScan(snapshot, of, operation);
+    const pendingPrepare = snapshot.prepare(operation);
+    if (pendingPrepare !== undefined) await pendingPrepare;
+    const reply = await sendScan(snapshot, request, operation);
     if (reply === STALE) return STALE;
     const { pairs } = reply;
     const page = pairs.some(({ error }) => error !== undefined)
-      ? await completePage(snapshot, { ...of, pairs }, operation)
-      : entriesOf(pairs, snapshot.parts.session.settings);
-    const checking = safePoint.check(snapshot.ts, operation);
-    if (checking !== undefined) await checking;
+      ? await completePage(snapshot, { ...request, pairs }, operation)
+      : entriesOf(pairs, snapshot.deps.session.settings);
+    const pendingCheck = safePoint.check(snapshot.ts, operation);
+    if (pendingCheck !== undefined) await pendingCheck;
     return page;
   } finally {
     snapshot.settings.details?.addWaits(operation);
@@ -67,7 +67,7 @@ async function sendScan(
   { page, scan }: ScanPageRequest,
   operation: Operation,
 ): Promise<EntriesReply | typeof STALE> {
-  const { routing, settings } = snapshot.parts.session;
+  const { routing, settings } = snapshot.deps.session;
   const body = {
     ...requestBounds(page.range, scan.reverse, settings),
     limit: page.limit,
@@ -129,7 +129,7 @@ async function completePage(
   const last = pairs.at(-1);
   // Locked keys count toward the store's limit, even if they turn out not to exist.
   const lastKey = last === undefined || pairs.length < page.limit ? undefined : keyOf(last);
-  return { entries: entriesOf(entries, snapshot.parts.session.settings), lastKey };
+  return { entries: entriesOf(entries, snapshot.deps.session.settings), lastKey };
 }
 
 async function readLocked(

@@ -53,13 +53,13 @@ export class StaleTime {
     operation: Operation,
   ): Promise<Timestamp> {
     const { clock, safeTs } = this.#options;
-    const oldest = await this.ago(maxMs, operation);
-    const safe = await safeTs.minimum(labels, operation);
+    const oldestAllowedTs = await this.ago(maxMs, operation);
+    const minSafeTs = await safeTs.minimum(labels, operation);
     const { last } = clock;
     // A safe timestamp should never exceed the TSO. Cap it at the last timestamp from PD in case a store
     // reports a bad value.
-    const newest = last !== undefined && safe > last.ts ? last.ts : safe;
-    return newest > oldest ? newest as Timestamp : oldest;
+    const newest = last !== undefined && minSafeTs > last.ts ? last.ts : minSafeTs;
+    return newest > oldestAllowedTs ? newest as Timestamp : oldestAllowedTs;
   }
 
   #age(): number {
@@ -101,7 +101,7 @@ export interface SafeTsOptions {
   readonly observe: Observer;
 }
 
-interface StoreReading {
+interface SafeTsSample {
   readonly labels: ReadonlyMap<string, string>;
   readonly ts: bigint;
 }
@@ -114,9 +114,9 @@ export class SafeTs {
   readonly #options: SafeTsOptions;
   readonly #latest = new Map<bigint, bigint>();
   /** The stores that responded to the last refresh. */
-  #readings: readonly StoreReading[] = [];
-  #readAt = -Infinity;
-  #reading: Promise<void> | undefined;
+  #samples: readonly SafeTsSample[] = [];
+  #refreshedAt = -Infinity;
+  #refreshPromise: Promise<void> | undefined;
 
   constructor(options: SafeTsOptions) {
     this.#options = options;
@@ -127,22 +127,24 @@ export class SafeTs {
    * 0 if unknown. Unresponsive stores are excluded, since reads go to other replicas.
    */
   async minimum(labels: ReadonlyMap<string, string>, operation: Operation): Promise<bigint> {
-    const age = this.#options.environment.clock.now() - this.#readAt;
+    const age = this.#options.environment.clock.now() - this.#refreshedAt;
     if (age >= REFRESH_MS) {
-      const reading = this.#refresh();
+      const refreshPromise = this.#refresh();
       // An old safe timestamp is still correct, but makes the read needlessly stale.
-      if (age >= MAX_AGE_MS) await operation.deadline.race(reading, "get safe timestamps from the stores");
+      if (age >= MAX_AGE_MS) {
+        await operation.deadline.race(refreshPromise, "get safe timestamps from the stores");
+      }
     }
-    const required = this.#readings.filter((one) => matches(one.labels, labels));
-    const timestamps = (required.length > 0 ? required : this.#readings).map(({ ts }) => ts);
-    return timestamps.reduce((least, ts) => least === 0n || ts < least ? ts : least, 0n);
+    const required = this.#samples.filter((sample) => matches(sample.labels, labels));
+    const timestamps = (required.length > 0 ? required : this.#samples).map(({ ts }) => ts);
+    return timestamps.reduce((min, ts) => min === 0n || ts < min ? ts : min, 0n);
   }
 
   // Never rejects: a failure keeps the cached values.
   #refresh(): Promise<void> {
-    if (this.#reading !== undefined) return this.#reading;
+    if (this.#refreshPromise !== undefined) return this.#refreshPromise;
     const { background, environment, observe } = this.#options;
-    const reading = new Promise<void>((resolve) => {
+    const refreshPromise = new Promise<void>((resolve) => {
       const isStarted = background.start(SAFE_TS_TASK, async (signal) => {
         const deadline = Deadline.after(environment.clock, REFRESH_TIMEOUT_MS, signal);
         try {
@@ -152,22 +154,22 @@ export class SafeTs {
           const message = "Failed to get safe timestamps from the stores; using cached values";
           observe({ type: "warning", message, cause: error });
         } finally {
-          this.#reading = undefined;
+          this.#refreshPromise = undefined;
           resolve();
         }
       });
       if (!isStarted) resolve();
     });
     // The task cannot finish synchronously, so its `finally` runs after this assignment.
-    this.#reading = reading;
-    return reading;
+    this.#refreshPromise = refreshPromise;
+    return refreshPromise;
   }
 
   async #read(operation: Operation): Promise<void> {
     const { stores, load, environment } = this.#options;
     const at = environment.clock.now();
     const targets = await stores(operation);
-    const readings = await Promise.all(targets.map(async (store): Promise<StoreReading[]> => {
+    const samples = await Promise.all(targets.map(async (store): Promise<SafeTsSample[]> => {
       try {
         const ts = await load(store, operation.fork());
         this.#emit(store, ts);
@@ -186,8 +188,8 @@ export class SafeTs {
         return [];
       }
     }));
-    this.#readings = readings.flat();
-    this.#readAt = at;
+    this.#samples = samples.flat();
+    this.#refreshedAt = at;
   }
 
   #emit({ id: storeId, address }: SafeTsStore, ts: bigint): void {
@@ -202,8 +204,8 @@ export class SafeTs {
 
   // Keep it monotonic: responses may arrive out of order.
   #raise(storeId: bigint, ts: bigint): bigint {
-    const before = this.#latest.get(storeId) ?? 0n;
-    const raised = ts > before ? ts : before;
+    const previous = this.#latest.get(storeId) ?? 0n;
+    const raised = ts > previous ? ts : previous;
     this.#latest.set(storeId, raised);
     return raised;
   }

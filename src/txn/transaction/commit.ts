@@ -33,14 +33,14 @@ export async function commitWrites(source: CommitSource, operation: Operation): 
   if (pipeline !== undefined && (pipeline.hasFlushed || pipeline.isDue)) {
     return await commitFlushed(source, pipeline, operation);
   }
-  if (data.guards !== undefined) await data.guards.check(data.buffer, storedOf(data), operation);
+  if (data.guards !== undefined) await data.guards.check(data.buffer, storedValueReader(data), operation);
   const isContended = await data.hooks?.beforeCommit(data, operation);
   const plan = await planOf(data, operation, { isContended });
   if (plan === undefined) {
     // Validate even without writes: locking reads and `current` statements may have read at different
     // timestamps.
     await validatorOf(data, [])?.(await txn.session.oracle.timestamp(operation), operation);
-    await locks.release(operation.fork({ isolatesUndetermined: true }));
+    await locks.rollBack(operation.fork({ isolatesUndetermined: true }));
     return { commitTs: undefined, path: "none" };
   }
   const { mutations } = plan;
@@ -54,7 +54,7 @@ export async function commitWrites(source: CommitSource, operation: Operation): 
     const onCommit = { name: "onCommit", callback: settings.onCommit };
     try {
       const { commitTs, path } = await commitTransaction(run, operation);
-      locks.releaseUndetermined("committed");
+      locks.rollBackUndetermined("committed");
       emitCommit(run, operation, { ...size, error: undefined });
       invokeCallback(txn, onCommit, commitInfoOf(run, { commitTs, error: undefined }));
       return withJson({ commitTs, path });
@@ -67,7 +67,7 @@ export async function commitWrites(source: CommitSource, operation: Operation): 
 }
 
 /** Returns a reader of the stored values, which bypasses the write buffer. */
-function storedOf({ reads }: TransactionData): Pick<SnapshotSource, "batchGet"> {
+function storedValueReader({ reads }: TransactionData): Pick<SnapshotSource, "batchGet"> {
   const writes = { get: () => undefined, entries: () => [] };
   return { batchGet: (keys, operation) => reads.batchGet(keys, { operation, writes, validates: "nothing" }) };
 }
@@ -101,9 +101,9 @@ async function commitFlushed(
     invokeCallback(txn, onCommit, commitInfoOf(run, { commitTs, error: undefined }));
     return withJson({ commitTs, path: "2pc" });
   } catch (error) {
-    const failed = { commitTs: undefined, error };
+    const failure = { commitTs: undefined, error };
     if (run !== undefined) emitCommit(run, operation, { ...sizeOf(pipeline), error });
-    invokeCallback(txn, onCommit, run === undefined ? flushInfoOf(txn, failed) : commitInfoOf(run, failed));
+    invokeCallback(txn, onCommit, run === undefined ? flushInfoOf(txn, failure) : commitInfoOf(run, failure));
     throw error;
   }
 }
@@ -148,7 +148,7 @@ function emitCommit(
 /** The `onCommit` argument when the final flush fails. */
 function flushInfoOf(
   { startTs }: TransactionData["txn"],
-  end: Pick<CommitInfo, "commitTs" | "error">,
+  outcome: Pick<CommitInfo, "commitTs" | "error">,
 ): CommitInfo {
   return withJson({
     startTs,
@@ -156,7 +156,7 @@ function flushInfoOf(
     hasAsyncFallback: false,
     hasOnePcFallback: false,
     lag: undefined,
-    ...end,
+    ...outcome,
   });
 }
 
@@ -222,7 +222,7 @@ async function commitLatched(
   const { details } = data.settings;
   const { observe, environment: { clock } } = settings;
   const startedAt = clock.now();
-  const hold = await measured(
+  const latchGuard = await measured(
     { details, session },
     { step: "latch" },
     () =>
@@ -235,11 +235,11 @@ async function commitLatched(
   observe({ type: "latch", waitMs: clock.now() - startedAt });
   try {
     const result = await commit();
-    const checked = mutations.filter(({ op }) => op === "check-not-exists").map(({ key }) => key);
-    hold.release(result.commitTs, new KeySet(checked));
+    const checkOnlyKeys = mutations.filter(({ op }) => op === "check-not-exists").map(({ key }) => key);
+    latchGuard.release(result.commitTs, new KeySet(checkOnlyKeys));
     return result;
   } finally {
     // A failed or undetermined commit records no commit timestamp in the latches.
-    hold.release();
+    latchGuard.release();
   }
 }

@@ -70,7 +70,7 @@ export class TransactionCore implements TransactionData {
   #run: CommitRun | undefined;
   #guards: WriteGuards | undefined;
   /** Unsubscribes from the client's `closing` signal. */
-  #stopWatching: (() => void) | undefined;
+  #removeCloseListener: (() => void) | undefined;
   /** Keeps the client from becoming idle until the transaction ends. */
   #idleness: IdleDetector | undefined;
   #finalizer: Timer | undefined;
@@ -150,8 +150,8 @@ export class TransactionCore implements TransactionData {
     return this.#calls.names;
   }
 
-  assertActive(what: string): void {
-    if (this.#state.name !== "active") throw notActiveError(what, this.#state);
+  assertActive(action: string): void {
+    if (this.#state.name !== "active") throw notActiveError(action, this.#state);
     this.pipeline?.assertAlive();
   }
 
@@ -195,7 +195,7 @@ export class TransactionCore implements TransactionData {
     work: (operation: Operation) => Promise<T>,
   ): Promise<T> {
     this.assertActive(name);
-    this.#watchClosing();
+    this.#rollBackOnClose();
     const start = { name, options, defaults: this.defaults };
     return await runOperation(this.txn.session, start, work);
   }
@@ -208,7 +208,7 @@ export class TransactionCore implements TransactionData {
 
   /** Locks keys before the first read, and advances the read timestamp to their forUpdateTs. */
   async lockAhead(keys: readonly Uint8Array[], operation: Operation): Promise<void> {
-    this.#watchClosing({ holdsLocks: true });
+    this.#rollBackOnClose({ holdsLocks: true });
     await this.measured("lock", operation, () => lockAhead(this, keys, operation));
   }
 
@@ -223,10 +223,10 @@ export class TransactionCore implements TransactionData {
 
   /** Raises the commit-wait timestamp. `timeoutMs`, if given, replaces the previous timeout. */
   commitAfter(wait: CommitWait, timeoutMs: number | undefined): void {
-    const before = this.#commitWait ?? wait;
+    const previous = this.#commitWait ?? wait;
     this.#commitWait = {
-      untilTs: wait.untilTs > before.untilTs ? wait.untilTs : before.untilTs,
-      timeoutMs: timeoutMs ?? before.timeoutMs,
+      untilTs: wait.untilTs > previous.untilTs ? wait.untilTs : previous.untilTs,
+      timeoutMs: timeoutMs ?? previous.timeoutMs,
     };
   }
 
@@ -266,7 +266,7 @@ export class TransactionCore implements TransactionData {
     this.txn.session.running?.assertInScope();
     this.#transition(states.rollingBack());
     const start = { name: "txn.rollback", options, defaults: this.#defaults };
-    return this.#rollback = this.#release(
+    return this.#rollback = this.#runRollback(
       (work) => runOperation(this.txn.session, start, work),
       undefined,
     );
@@ -279,7 +279,10 @@ export class TransactionCore implements TransactionData {
     if (this.#state.name !== "active") return await this.#rollback;
     if (operation.deadline.isExpired() || this.txn.session.closing.aborted) return this.fail(reason);
     this.#transition(states.rollingBack(reason));
-    this.#rollback = this.#release((work) => work(operation.fork({ isolatesUndetermined: true })), reason);
+    this.#rollback = this.#runRollback(
+      (work) => work(operation.fork({ isolatesUndetermined: true })),
+      reason,
+    );
     await this.#rollback;
   }
 
@@ -292,7 +295,7 @@ export class TransactionCore implements TransactionData {
     if (this.#needsCleanup) {
       startInBackground(this.txn, { kind: "release", budgetMs: ROLLBACK_TIMEOUT_MS }, async (operation) => {
         await this.#calls.settled();
-        await this.locks.release(operation);
+        await this.locks.rollBack(operation);
       });
     }
     this.#transition(states.rolledBack(reason));
@@ -332,7 +335,7 @@ export class TransactionCore implements TransactionData {
         data: this,
         commitWait: this.#commitWait,
         keepAlive: (primary, options) => this.#heartbeat.start(primary, options),
-        onRun: (started) => this.#run = started,
+        onRun: (commitRun) => this.#run = commitRun,
       };
       const result = await run((operation) =>
         this.measured("commit", operation, () => commitWrites(source, operation))
@@ -345,14 +348,14 @@ export class TransactionCore implements TransactionData {
         // PessimisticRollback does not affect prewritten locks, so it is safe here. It removes the remaining
         // pessimistic locks, which would block others until their TTL expires. An in-flight prewrite still
         // succeeds without its lock if there is no newer write.
-        this.locks.releaseInBackground("committed");
+        this.locks.rollBackInBackground("committed");
         this.#resolveUndetermined(this.#run.options.primary);
       } else {
         this.#transition(states.rollingBack(error));
         this.pipeline?.undo();
         // Once started, the committer rolls back its own mutations.
-        if (this.#run === undefined) this.locks.releaseInBackground("undone");
-        else this.locks.releaseUndetermined("undone");
+        if (this.#run === undefined) this.locks.rollBackInBackground("undone");
+        else this.locks.rollBackUndetermined("undone");
         this.#transition(states.rolledBack(error));
       }
       throw error;
@@ -375,13 +378,13 @@ export class TransactionCore implements TransactionData {
         this.txn,
         { kind: "clean-up", budgetMs: ROLLBACK_TIMEOUT_MS },
         async (operation) => {
-          await this.txn.abandon(primary, operation);
+          await this.txn.forceOutcome(primary, operation);
         },
       );
     }, { background: true });
   }
 
-  async #release(
+  async #runRollback(
     run: (work: (operation: Operation) => Promise<void>) => Promise<void>,
     reason: unknown,
   ): Promise<void> {
@@ -392,11 +395,11 @@ export class TransactionCore implements TransactionData {
         // Wait for in-flight lock requests, so that their locks are released too.
         await run(async (operation) => {
           await operation.deadline.race(this.#calls.settled(), "wait for pending calls");
-          await this.locks.release(operation);
+          await this.locks.rollBack(operation);
         });
       } catch (error) {
         // The heartbeat has stopped, so the locks expire even if this fails too.
-        this.locks.releaseInBackground("undone");
+        this.locks.rollBackInBackground("undone");
         const message = "Failed to release the locks of a transaction in time; continuing in the background";
         this.txn.session.settings.observe({ type: "warning", message, cause: error });
       }
@@ -422,12 +425,12 @@ export class TransactionCore implements TransactionData {
     this.pipeline?.stop();
     this.#calls.detach();
     // Creating an error would dominate the cost of ending, so share one if no call is in flight.
-    this.#ended?.abort(this.#calls.isIdle ? ENDED : notActiveError("go on", this.#state));
+    this.#ended?.abort(this.#calls.isIdle ? END_REASON : notActiveError("go on", this.#state));
     // Free the values, in case the caller keeps a reference to the finished transaction.
     this.buffer.discardValues();
     this.#guards = undefined;
     this.reads.readSet?.drop();
-    this.#stopWatching?.();
+    this.#removeCloseListener?.();
   }
 
   #newPipeline(pipelining: Pipelining | undefined, snapshot: () => SnapshotSource): Pipeline | undefined {
@@ -440,7 +443,7 @@ export class TransactionCore implements TransactionData {
       failsOnLock,
       assertionLevel,
       beforeFlush: (writes, operation) => this.#guards?.check(writes, snapshot(), operation),
-      onStart: () => this.#watchClosing(),
+      onStart: () => this.#rollBackOnClose(),
       onMemoryChange: () => {
         if (onMemoryChange === undefined) return;
         invokeCallback(this.txn, { name: "onMemoryChange", callback: onMemoryChange }, this.memoryBytes);
@@ -449,10 +452,12 @@ export class TransactionCore implements TransactionData {
   }
 
   /** Rolls back when the client closes, if the transaction holds locks. */
-  #watchClosing({ holdsLocks = this.settings.isPessimistic } = {}): void {
-    if (this.#stopWatching !== undefined || (!holdsLocks && this.pipeline?.hasFlushed !== true)) return;
+  #rollBackOnClose({ holdsLocks = this.settings.isPessimistic } = {}): void {
+    if (this.#removeCloseListener !== undefined || (!holdsLocks && this.pipeline?.hasFlushed !== true)) {
+      return;
+    }
     const { closing } = this.txn.session;
-    this.#stopWatching = onAborted(closing, () => this.fail(closing.reason));
+    this.#removeCloseListener = onAborted(closing, () => this.fail(closing.reason));
   }
 
   #transition(state: TransactionState): void {
@@ -521,8 +526,11 @@ class TransactionCalls {
 
   /** Waits for the in-flight calls, except those that run user callbacks. */
   async settled(): Promise<void> {
-    const ends = Array.from(this.#running, ({ promise, isUser }) => isUser === true ? undefined : promise);
-    await Promise.allSettled(ends);
+    const promises = Array.from(
+      this.#running,
+      ({ promise, isUser }) => isUser === true ? undefined : promise,
+    );
+    await Promise.allSettled(promises);
   }
 
   async #finish<T>(running: RunningCall, work: () => Promise<T>): Promise<T> {
@@ -540,4 +548,4 @@ const RESOLVE_DELAY_MS = 5_000;
 const ROLLBACK_TIMEOUT_MS = 20_000;
 
 /** The abort reason for prefetches, which the caller never sees. */
-const ENDED = new DOMException("The transaction has ended", "AbortError");
+const END_REASON = new DOMException("The transaction has ended", "AbortError");

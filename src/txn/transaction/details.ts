@@ -179,12 +179,12 @@ export class TransactionDetails {
     this.reads.merge(other.reads);
     this.#writes.merge(other.#writes);
     for (const [name, counters] of other.#requests) {
-      const own = this.#countersOf(name);
-      own.count += counters.count;
-      own.totalMs += counters.totalMs;
-      own.busyMs += counters.busyMs;
-      for (const id of counters.ids) own.ids.add(id);
-      if (counters.slowest.ms >= own.slowest.ms) own.slowest = counters.slowest;
+      const target = this.#countersOf(name);
+      target.count += counters.count;
+      target.totalMs += counters.totalMs;
+      target.busyMs += counters.busyMs;
+      for (const id of counters.ids) target.ids.add(id);
+      if (counters.slowest.ms >= target.slowest.ms) target.slowest = counters.slowest;
     }
     for (const [step, { count, totalMs }] of other.#steps) this.#addStep(step, count, totalMs);
     this.#writeTime = sumOf(this.#writeTime, other.#writeTime);
@@ -293,8 +293,8 @@ export class TransactionDetails {
   }
 
   #countersOf(name: string): RequestCounters {
-    const found = this.#requests.get(name);
-    if (found !== undefined) return found;
+    const existing = this.#requests.get(name);
+    if (existing !== undefined) return existing;
     const slowest = { ms: 0, regionId: 0n, storeId: 0n };
     const created = {
       count: 0,
@@ -310,8 +310,8 @@ export class TransactionDetails {
   }
 
   #addStep(step: TransactionStep, count: number, ms: number): void {
-    const before = this.#steps.get(step);
-    this.#steps.set(step, { count: (before?.count ?? 0) + count, totalMs: (before?.totalMs ?? 0) + ms });
+    const previous = this.#steps.get(step);
+    this.#steps.set(step, { count: (previous?.count ?? 0) + count, totalMs: (previous?.totalMs ?? 0) + ms });
   }
 }
 

@@ -48,13 +48,13 @@ async function lockOptimistic(
   operation: Operation,
 ): Promise<KeyMap<LockedValue>> {
   const { keys, wants, onlyIfExists } = request;
-  const found = wants === "nothing" && !onlyIfExists
+  const storedValues = wants === "nothing" && !onlyIfExists
     ? new KeyMap<Uint8Array>()
     : await data.reads.batchGet(keys, { operation, writes: data.buffer, validates: validatedOf(request) });
   data.assertActive("lock keys");
   const locked = new KeyMap<LockedValue>();
   for (const key of keys) {
-    const value = found.get(key);
+    const value = storedValues.get(key);
     if (!onlyIfExists || value !== undefined) data.buffer.updateFlags(key, ["locked"]);
     locked.set(key, { exists: value !== undefined, value });
   }
@@ -117,13 +117,17 @@ async function lockPessimistic(
   // Read the keys that were already locked; no other transaction can have written them since.
   const alreadyLocked = wants === "nothing" ? [] : keys.filter((key) => !result.has(key));
   if (alreadyLocked.length > 0) {
-    const found = await data.reads.batchGet(alreadyLocked, { operation, writes: data.buffer, validates });
+    const storedValues = await data.reads.batchGet(alreadyLocked, {
+      operation,
+      writes: data.buffer,
+      validates,
+    });
     for (const key of alreadyLocked) {
-      const value = found.get(key);
+      const value = storedValues.get(key);
       result.set(key, { exists: value !== undefined, value });
     }
   }
-  overlay(data, result);
+  applyBufferedWrites(data, result);
   return result;
 }
 
@@ -132,7 +136,7 @@ function validatedOf({ wants, isUnvalidated }: LockRequest): Validated {
 }
 
 /** Applies the transaction's buffered writes to the result. */
-function overlay({ buffer }: Pick<TransactionData, "buffer">, result: KeyMap<LockedValue>): void {
+function applyBufferedWrites({ buffer }: Pick<TransactionData, "buffer">, result: KeyMap<LockedValue>): void {
   for (const key of result.keys()) {
     const pending = buffer.get(key);
     if (pending?.kind === "value") result.set(key, { exists: true, value: pending.value });
@@ -154,7 +158,7 @@ function isInsert({ buffer }: Pick<TransactionData, "buffer">, key: Uint8Array):
  * whole request at the first locked key (`commands/acquire_pessimistic_lock.rs` at 8e964719), so each skipped
  * key costs one more request.
  */
-export async function lockFreeKeys(
+export async function lockKeysSkipLocked(
   data: TransactionData,
   request: LockRequest,
   operation: Operation,
@@ -171,9 +175,9 @@ export async function lockFreeKeys(
       return await lockKeys(data, { ...request, keys, waitMs: 0 }, operation);
     } catch (error) {
       if (!(error instanceof LockWaitTimeoutError)) throw error;
-      const free = keys.filter((key) => !equalBytes(key, error.key));
-      if (free.length === keys.length) throw error;
-      keys = free;
+      const otherKeys = keys.filter((key) => !equalBytes(key, error.key));
+      if (otherKeys.length === keys.length) throw error;
+      keys = otherKeys;
     }
   }
   return new KeyMap();

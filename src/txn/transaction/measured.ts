@@ -36,12 +36,12 @@ export function measuredLocks(
   const { clock } = session.settings.environment;
   return {
     waits: locks.waits,
-    resolveLocks: async (found, caller, operation) => {
+    resolveLocks: async (blockingLocks, caller, operation) => {
       const startedAt = clock.now();
       try {
-        return await locks.resolveLocks(found, caller, operation);
+        return await locks.resolveLocks(blockingLocks, caller, operation);
       } finally {
-        details.addLocks(found.length, clock.now() - startedAt);
+        details.addLocks(blockingLocks.length, clock.now() - startedAt);
       }
     },
   };
@@ -84,7 +84,7 @@ function measuredSender(
       request: RegionRequest<I, O>,
       operation: Operation,
     ): Promise<O | typeof STALE> {
-      const end = details.beginRequest(request.command.name, {
+      const recordResponse = details.beginRequest(request.command.name, {
         regionId: region.id,
         storeId: region.leader.store.id,
         now,
@@ -95,7 +95,7 @@ function measuredSender(
         reply = await sender.send(region, request, operation);
         return reply;
       } finally {
-        end(reply === STALE ? undefined : measuredOf(reply as object, records));
+        recordResponse(reply === STALE ? undefined : measuredOf(reply as object, records));
         details.addTraffic(trafficOf(records));
         if (request.units !== undefined) details.addUnits(request.units);
       }

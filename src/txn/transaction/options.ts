@@ -22,7 +22,7 @@ import type { CommitLag, CommitPath, CommitWait } from "../commit/run.ts";
 import {
   type CheckedRoute,
   type ReplicaReadOptions,
-  ROUTE,
+  ROUTE_FIELDS,
   type Routes,
   routesOf,
 } from "../snapshot/read_route.ts";
@@ -273,21 +273,21 @@ export interface TxnSettings extends CheckedBegin {
 type ClientDefaults = Pick<Settings, "maxEntryBytes" | "labels" | "isolation">;
 
 export function checkBeginOptions(options: BeginOptions, client: ClientDefaults): TxnSettings {
-  return withDerived(BEGIN.read(WHAT, options), client);
+  return withDerivedSettings(BEGIN_OPTIONS_SCHEMA.read(OPTIONS_LABEL, options), client);
 }
 
 export function checkTransactionOptions(
   options: TransactionOptions,
   client: ClientDefaults,
 ): TxnSettings & { readonly maxAttempts: number; readonly pessimisticAfter: number | undefined } {
-  return withDerived(RUN.read(WHAT, options), client);
+  return withDerivedSettings(TRANSACTION_OPTIONS_SCHEMA.read(OPTIONS_LABEL, options), client);
 }
 
 export function checkCommitWait(wait: CommitWaitOptions): CommitWait {
-  return COMMIT_WAIT.check("commitWait", wait);
+  return COMMIT_WAIT_SCHEMA.check("commitWait", wait);
 }
 
-function withDerived<T extends Omit<CheckedBegin, "startTs"> & Pick<BeginOptions, "startTs">>(
+function withDerivedSettings<T extends Omit<CheckedBegin, "startTs"> & Pick<BeginOptions, "startTs">>(
   checked: T,
   client: ClientDefaults,
 ): T & TxnSettings {
@@ -338,9 +338,9 @@ function assertPipelined(
 /** client-go's `PipelinedRequestSource`, by which dashboards identify pipelined transactions. */
 const PIPELINED_SOURCE = "external_pdml";
 
-const WHAT = "the options of the transaction";
+const OPTIONS_LABEL = "the options of the transaction";
 
-const COMMIT_WAIT = schema.object<CommitWaitOptions>({
+const COMMIT_WAIT_SCHEMA = schema.object<CommitWaitOptions>({
   untilTs: schema.timestamp.required(),
   timeoutMs: schema.number(0).default(1_000).orNull(),
 }).nested();
@@ -351,12 +351,12 @@ const ASSERTION_LEVELS = {
   strict: AssertionLevel.Strict,
 };
 // `kvrpcpb.DiskFullOpt`.
-const DISK_FULL = { "refuse": 0, "write-almost-full": 1, "write-full": 2 };
+const DISK_FULL_OPTIONS = { "refuse": 0, "write-almost-full": 1, "write-full": 2 };
 
 /** The schema fields shared by `begin()` and `transaction()`. */
-const SHARED: schema.Fields<Omit<BeginOptions, "startTs">, CheckedBegin> = {
+const COMMON_FIELDS: schema.Fields<Omit<BeginOptions, "startTs">, CheckedBegin> = {
   ...schema.CALL,
-  ...ROUTE,
+  ...ROUTE_FIELDS,
   ...CONTEXT,
   mode: schema.oneOf("optimistic", "pessimistic").orNull(),
   isolation: schema.oneOf("snapshot", "serializable"),
@@ -365,13 +365,13 @@ const SHARED: schema.Fields<Omit<BeginOptions, "startTs">, CheckedBegin> = {
   fairLocking: schema.boolean.default(true).orNull(),
   commit: schema.oneOf("auto", "1pc", "async", "2pc").default("auto").orNull(),
   causalConsistency: schema.boolean.default(false).orNull(),
-  commitWait: COMMIT_WAIT,
+  commitWait: COMMIT_WAIT_SCHEMA,
   acceptsCommitTs: schema.callback(),
   checkSchema: schema.callback(),
   filter: schema.callback(),
   onLock: schema.oneOf("resolve", "conflict").default("resolve").orNull(),
   assertions: schema.lookup(ASSERTION_LEVELS).default(AssertionLevel.Fast).orNull(),
-  onFullDisk: schema.lookup(DISK_FULL).default(DISK_FULL.refuse).orNull(),
+  onFullDisk: schema.lookup(DISK_FULL_OPTIONS).default(DISK_FULL_OPTIONS.refuse).orNull(),
   syncLog: schema.boolean.default(false).orNull(),
   txnSource: schema.uint64,
   maxEntryBytes: schema.number(1).orNull(),
@@ -387,13 +387,16 @@ const SHARED: schema.Fields<Omit<BeginOptions, "startTs">, CheckedBegin> = {
   onBackground: schema.callback(),
 };
 
-const BEGIN = schema.object<BeginOptions, ConvertedBeginOptions>({ ...SHARED, startTs: schema.timestamp });
+const BEGIN_OPTIONS_SCHEMA = schema.object<BeginOptions, ConvertedBeginOptions>({
+  ...COMMON_FIELDS,
+  startTs: schema.timestamp,
+});
 
-const RUN = schema.object<
+const TRANSACTION_OPTIONS_SCHEMA = schema.object<
   TransactionOptions,
   ConvertedBeginOptions & { pessimisticAfter: number | undefined }
 >({
-  ...SHARED,
+  ...COMMON_FIELDS,
   maxAttempts: schema.number(1).default(10),
   pessimisticAfter: schema.number(1),
 });

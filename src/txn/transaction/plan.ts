@@ -20,8 +20,8 @@ import {
   assertionOf,
   type BufferedKey,
   type CommitMutation,
-  type CommitStamp,
   type CommitterOptions,
+  type CommitVersionstamp,
   opOf,
   pessimisticActionOf,
   sizeOfMutation,
@@ -30,7 +30,7 @@ import { adoptLocks } from "../contention/lock_ahead.ts";
 import type { LockCallOptions, LockTarget } from "../pessimistic/pessimistic_request.ts";
 import { MAX_LOCK_WAIT_MS, validate } from "../serializable/validation.ts";
 import type { TransactionData } from "./data.ts";
-import { STAMP_BYTES } from "../buffer/undo_log.ts";
+import { VERSIONSTAMP_BYTES } from "../buffer/undo_log.ts";
 import { measured } from "./measured.ts";
 import { rangesWrittenTo } from "../serializable/range_queue.ts";
 import type { Reads, ReadSet } from "../serializable/read_set.ts";
@@ -72,13 +72,15 @@ export async function planOf(
   const filtered = filteredKeys(data);
   if (!isPessimistic && data.buffer.keyCount === 0) return undefined;
   adoptLocks(data);
-  const late = data.commitsLocked ? await lockMissing(data, { filtered, operation, isContended }) : undefined;
+  const lockedAtCommit = data.commitsLocked
+    ? await lockUnlockedKeys(data, { filtered, operation, isContended })
+    : undefined;
   const mutations: CommitMutation[] = [];
   let stashedError: TikvError | undefined;
-  const pace = new TimeSlicer(operation.deadline.clock);
+  const timeSlicer = new TimeSlicer(operation.deadline.clock);
   for (const entry of data.buffer.entries(ALL_KEYS, { lockOnly: true })) {
-    if (pace.isExpired()) await pace.next();
-    const mutation = mutationOf(data, entry, { filtered, late });
+    if (timeSlicer.isExpired()) await timeSlicer.next();
+    const mutation = mutationOf(data, entry, { filtered, lockedAtCommit });
     if (mutation === undefined) continue;
     assertAllowed(data, mutation);
     mutations.push(mutation);
@@ -89,9 +91,11 @@ export async function planOf(
   const hasLazyInsert = mutations.some(({ key, check }) =>
     check === "constraint" && !data.locks.held.has(key)
   );
-  const stamped = data.buffer.stamped.length === 0 ? undefined : await stampWrites(data, operation);
-  if (stamped !== undefined) {
-    for (const mutation of stamped.mutations) mutations.push(mutation);
+  const versionstamped = data.buffer.stamped.length === 0
+    ? undefined
+    : await versionstampWrites(data, operation);
+  if (versionstamped !== undefined) {
+    for (const mutation of versionstamped.mutations) mutations.push(mutation);
     mutations.sort((a, b) => compareBytes(a.key, b.key));
   }
   if (mutations.length === 0) return undefined;
@@ -121,7 +125,7 @@ export async function planOf(
     canUseOnePc: canCommitInPrewrite && (commit === "auto" || commit === "1pc"),
     stashedError,
     validate,
-    stamp: stamped?.stamp,
+    stamp: versionstamped?.stamp,
     lockInserts: data.commitsLocked
       ? (keys, batchOperation) => lockLazyInserts(data, { keys, waitMs }, batchOperation)
       : undefined,
@@ -172,35 +176,35 @@ async function lockLazyInserts(
   }
 }
 
-interface MissingLocks extends Pick<CommitterOptions, "isContended"> {
+interface CommitLockOptions extends Pick<CommitterOptions, "isContended"> {
   readonly filtered: KeySet | undefined;
   readonly operation: Operation;
 }
 
 /** Locks the mutated keys that have no pessimistic lock yet, and returns them. */
-async function lockMissing(
+async function lockUnlockedKeys(
   data: TransactionData,
-  { filtered, operation, isContended }: MissingLocks,
+  { filtered, operation, isContended }: CommitLockOptions,
 ): Promise<KeySet> {
   const { buffer, locks, reads, settings, txn } = data;
   const targets: LockTarget[] = [];
-  const pace = new TimeSlicer(operation.deadline.clock);
+  const timeSlicer = new TimeSlicer(operation.deadline.clock);
   // An optimistic transaction's lock-only keys have not been locked in TiKV yet.
   for (const entry of buffer.entries(ALL_KEYS, { lockOnly: !settings.isPessimistic })) {
-    if (pace.isExpired()) await pace.next();
+    if (timeSlicer.isExpired()) await timeSlicer.next();
     const { key, flags } = entry;
-    const facts = factsOf(data, entry, filtered);
+    const bufferedKey = bufferedKeyOf(data, entry, filtered);
     const shouldNotExist = isInsert(flags);
     // Keys without a mutation need no lock, nor do lazy inserts, which prewrite checks. An insert that was
     // later deleted still needs its existence check.
-    const needsLock = opOf(facts) !== undefined || (shouldNotExist && !facts.isFiltered);
+    const needsLock = opOf(bufferedKey) !== undefined || (shouldNotExist && !bufferedKey.isFiltered);
     // DO_PESSIMISTIC_CHECK skips the existence check, so a key that is flagged as locked needs a real lock.
-    const isLazy = !reads.isPast && pessimisticActionOf(facts) === "constraint";
+    const isLazy = !reads.isPast && pessimisticActionOf(bufferedKey) === "constraint";
     const held = locks.heldLock(key);
     if (held === undefined && needsLock && !isLazy) targets.push({ key, shouldNotExist });
     // An optimistic insert reports an existing key at commit, even if `lockAhead()` has already locked the
     // key.
-    if (!settings.isPessimistic && shouldNotExist && !facts.isFiltered && held?.exists === true) {
+    if (!settings.isPessimistic && shouldNotExist && !bufferedKey.isFiltered && held?.exists === true) {
       const value = entry.write.kind === "value" ? entry.write.value : undefined;
       throw new KeyExistsError(keyExistsMessage(key, txn.session.settings.revealKeys), { key, value });
     }
@@ -240,7 +244,7 @@ const COMMIT_LOCK_OPTIONS = {
   isFair: false,
 } as const satisfies LockCallOptions;
 
-function factsOf(
+function bufferedKeyOf(
   data: TransactionData,
   { key, flags, write }: BufferEntry,
   filtered: KeySet | undefined,
@@ -265,10 +269,13 @@ function lockOf({ settings, locks }: TransactionData, key: Uint8Array, flags: nu
 function mutationOf(
   data: TransactionData,
   entry: BufferEntry,
-  { filtered, late }: { readonly filtered: KeySet | undefined; readonly late: KeySet | undefined },
+  { filtered, lockedAtCommit }: {
+    readonly filtered: KeySet | undefined;
+    readonly lockedAtCommit: KeySet | undefined;
+  },
 ): CommitMutation | undefined {
-  const facts = factsOf(data, entry, filtered);
-  const op = opOf(facts);
+  const bufferedKey = bufferedKeyOf(data, entry, filtered);
+  const op = opOf(bufferedKey);
   if (op === undefined) return undefined;
   const { key, flags, write } = entry;
   return {
@@ -276,7 +283,9 @@ function mutationOf(
     key,
     value: (op === "put" || op === "insert") && write.kind === "value" ? write.value : undefined,
     assertion: data.settings.assertionLevel === AssertionLevel.Off ? "none" : assertionOf(flags),
-    check: data.reads.isPast && late?.has(key) === true ? "constraint" : pessimisticActionOf(facts),
+    check: data.reads.isPast && lockedAtCommit?.has(key) === true
+      ? "constraint"
+      : pessimisticActionOf(bufferedKey),
   };
 }
 
@@ -298,9 +307,9 @@ function assertionErrorOf(
   if (assertion === "none") return undefined;
   const exists = locks.heldLock(key)?.exists;
   if (exists === undefined || exists === (assertion === "exists")) return undefined;
-  const shown = shortKey(key, txn.session.settings.revealKeys);
+  const redactedKey = shortKey(key, txn.session.settings.revealKeys);
   return new AssertionFailedError(
-    `Assertion "${assertion}" failed on key ${shown} when it was locked`,
+    `Assertion "${assertion}" failed on key ${redactedKey} when it was locked`,
     {
       key,
       startTs: txn.startTs,
@@ -316,14 +325,14 @@ function assertionErrorOf(
  */
 function primaryOf({ locks }: TransactionData, mutations: readonly CommitMutation[]): Uint8Array {
   const { primary } = locks;
-  const chosen = primary === undefined
+  const candidate = primary === undefined
     ? mutations.find(({ op }) => op !== "check-not-exists" && op !== "shared-lock")
     : mutations.find(({ key }) => equalBytes(key, primary));
-  if (chosen !== undefined && chosen.op !== "shared-lock") return chosen.key;
+  if (candidate !== undefined && candidate.op !== "shared-lock") return candidate.key;
   const [first] = mutations;
   const hasShared = mutations.some(({ op }) => op === "shared-lock");
   if (primary === undefined && first !== undefined && !hasShared) return first.key;
-  const reason = chosen !== undefined || primary === undefined
+  const reason = candidate !== undefined || primary === undefined
     ? "a key that is locked in share mode cannot be its primary"
     : "its primary is not among its keys";
   throw new TikvError("misuse", `Cannot commit the transaction: ${reason}`);
@@ -341,7 +350,7 @@ function fitsAsyncCommit({ txn }: TransactionData, mutations: readonly CommitMut
   }
   // The primary lock and its value must fit in one Raft entry.
   const { maxEntryBytes } = txn.session.settings;
-  const lockBytes = LOCK_ROOM_BYTES + keyBytes + BYTES_PER_SECONDARY * mutations.length;
+  const lockBytes = PRIMARY_LOCK_BASE_BYTES + keyBytes + BYTES_PER_SECONDARY * mutations.length;
   return keyBytes <= asyncMaxKeyBytes && largestBytes + Math.max(MIN_LOCK_BYTES, lockBytes) <= maxEntryBytes;
 }
 
@@ -359,10 +368,10 @@ function fitsAsyncCommit({ txn }: TransactionData, mutations: readonly CommitMut
  *   readers do not push it (`actions/check_txn_status.rs`). If one lock fell back, only the owner can commit.
  * - In 2PC the owner checks each commit timestamp, including the new one after a reader's push.
  */
-export async function stampWrites(
+export async function versionstampWrites(
   { buffer, txn, commitsLocked }: TransactionData,
   operation: Operation,
-): Promise<{ readonly stamp: CommitStamp; readonly mutations: readonly CommitMutation[] }> {
+): Promise<{ readonly stamp: CommitVersionstamp; readonly mutations: readonly CommitMutation[] }> {
   const writes = [...buffer.stamped];
   for (const prepare of new Set(writes.map(({ prepare }) => prepare))) {
     await operation.deadline.race(prepare(), "open the log");
@@ -370,7 +379,7 @@ export async function stampWrites(
   const ts = await txn.session.oracle.timestamp(operation);
   const deadlineOf = (windowMs: number): Timestamp => ts + timestampOf(BigInt(windowMs), 0n) as Timestamp;
   const mutations = writes.map(({ prefix, value, windowMs }, index): CommitMutation => {
-    const key = new Uint8Array(prefix.length + STAMP_BYTES);
+    const key = new Uint8Array(prefix.length + VERSIONSTAMP_BYTES);
     key.set(prefix);
     const suffix = new DataView(key.buffer, prefix.length);
     suffix.setBigUint64(0, deadlineOf(windowMs));
@@ -379,7 +388,7 @@ export async function stampWrites(
     // the transaction's rollback record.
     return { op: "insert", key, value, assertion: "none", check: commitsLocked ? "constraint" : "none" };
   });
-  const windowMs = writes.reduce((least, { windowMs }) => Math.min(least, windowMs), Infinity);
+  const windowMs = writes.reduce((min, { windowMs }) => Math.min(min, windowMs), Infinity);
   return { stamp: { ts, deadlineTs: deadlineOf(windowMs) }, mutations };
 }
 
@@ -425,16 +434,16 @@ function unprotectedReads(
   }
   // Without writes, the transaction is ordered at the timestamp of its reads.
   if (readSet.isOneSnapshot && mutations.every(({ op }) => op === "check-not-exists")) return undefined;
-  const { keys: all, ranges, counts } = readSet.reads();
+  const { keys: keyReads, ranges, counts } = readSet.reads();
   // For each key that the commit locks, the timestamp after which a new version fails the commit. A read at
   // or after it needs no validation.
   const unchangedSince = new KeyMap<bigint>();
-  for (const { op, key } of all.length === 0 ? [] : mutations) {
+  for (const { op, key } of keyReads.length === 0 ? [] : mutations) {
     if (op !== "check-not-exists") unchangedSince.set(key, locks.heldLock(key)?.forUpdateTs ?? txn.startTs);
   }
-  const keys = all.filter(({ key, ts }) => {
-    const since = unchangedSince.get(key);
-    return since === undefined || ts < since;
+  const keys = keyReads.filter(({ key, ts }) => {
+    const protectedFromTs = unchangedSince.get(key);
+    return protectedFromTs === undefined || ts < protectedFromTs;
   });
   return keys.length + ranges.length + counts.length === 0 ? undefined : { keys, ranges, counts };
 }
@@ -444,4 +453,4 @@ const MIN_LOCK_BYTES = 16 * 1024;
 /** Per-key overhead: the keyspace prefix and the length. */
 const BYTES_PER_SECONDARY = 8;
 /** The allowance for a primary lock, excluding its secondaries. */
-const LOCK_ROOM_BYTES = 10 * 1024;
+const PRIMARY_LOCK_BASE_BYTES = 10 * 1024;

@@ -27,7 +27,7 @@ import type { SnapshotSource } from "./source.ts";
 
 /** The byte-level reads of a transaction view, over the current buffer or a statement's snapshot of it. */
 export class TransactionSource implements ByteSource {
-  readonly names: ReadNames = NAMES;
+  readonly names: ReadNames = READ_NAMES;
   readonly #core: TransactionCore;
   readonly #view: TransactionReadView;
 
@@ -45,7 +45,7 @@ export class TransactionSource implements ByteSource {
     const core = this.#core;
     assertKeySize(core.txn.session.settings, key);
     const { writes, isUnvalidated } = this.#view;
-    const validates = isUnvalidated ? "nothing" : name === NAMES.has ? "existence" : "values";
+    const validates = isUnvalidated ? "nothing" : name === READ_NAMES.has ? "existence" : "values";
     return core.run(name, options, (operation) => core.reads.get(key, { operation, writes, validates }));
   }
 
@@ -62,7 +62,7 @@ export class TransactionSource implements ByteSource {
     const { writes, isUnvalidated } = this.#view;
     const validates = isUnvalidated ? "nothing" : "values";
     return core.run(
-      NAMES.batchGet,
+      READ_NAMES.batchGet,
       options,
       (operation) => core.reads.batchGet(encoded, { operation, writes, validates }),
     );
@@ -81,7 +81,7 @@ export class TransactionSource implements ByteSource {
     const { writes, isUnvalidated } = this.#view;
     const validates = isUnvalidated ? "nothing" : "existence";
     return await core.run(
-      NAMES.count,
+      READ_NAMES.count,
       options,
       (operation) => countKeys(core, range, { operation, writes, validates }),
     );
@@ -122,40 +122,45 @@ export async function countKeys(
   { operation, writes, validates }: TransactionRead,
 ): Promise<number> {
   // Collect the buffered keys before the first await, so that writes made after the call are not counted.
-  const written: Uint8Array[] = [];
-  const locked: Uint8Array[] = [];
+  const writtenKeys: Uint8Array[] = [];
+  const lockedKeys: Uint8Array[] = [];
   let total = 0;
   for (const { key, write } of writes.entries(range)) {
-    written.push(copyBytes(key));
+    writtenKeys.push(copyBytes(key));
     if (write.kind === "value") total++;
   }
   for (const { key } of buffer.entries(range, { lockOnly: true })) {
     if (reads.isNewerByLock(key) && (writes.get(key)?.kind ?? "lock-only") === "lock-only") {
-      locked.push(copyBytes(key));
+      lockedKeys.push(copyBytes(key));
     }
   }
   const log = validates === "nothing" ? undefined : reads.log;
-  const existing = async (source: SnapshotSource, all: readonly Uint8Array[]): Promise<number> => {
+  const countExisting = async (
+    source: SnapshotSource,
+    candidates: readonly Uint8Array[],
+  ): Promise<number> => {
     let count = 0;
-    for (const keys of batchesOf(all)) {
-      const found = await source.batchGet(keys, operation);
-      for (const key of keys) log?.addKey({ key, exists: found.has(key), value: undefined, ts: source.ts });
-      count += found.size;
+    for (const keys of batchesOf(candidates)) {
+      const values = await source.batchGet(keys, operation);
+      for (const key of keys) log?.addKey({ key, exists: values.has(key), value: undefined, ts: source.ts });
+      count += values.size;
     }
     return count;
   };
   const source = await reads.source(operation);
   const count = await source.count(range, operation);
   log?.addCount({ range, count }, source.ts);
-  total += count - await existing(source, [...written, ...locked]);
-  return locked.length === 0 ? total : total + await existing(reads.atLocks(), locked);
+  total += count - await countExisting(source, [...writtenKeys, ...lockedKeys]);
+  return lockedKeys.length === 0 ? total : total + await countExisting(reads.atLocks(), lockedKeys);
 }
 
 /** BatchGet also returns the values, so the keys are read in batches to bound memory. */
 function* batchesOf(keys: readonly Uint8Array[]): Generator<readonly Uint8Array[]> {
-  for (let at = 0; at < keys.length; at += BATCH_KEYS) yield keys.slice(at, at + BATCH_KEYS);
+  for (let offset = 0; offset < keys.length; offset += BATCH_KEYS) {
+    yield keys.slice(offset, offset + BATCH_KEYS);
+  }
 }
 
 const BATCH_KEYS = 1_024;
 
-const NAMES = readNamesOf("txn");
+const READ_NAMES = readNamesOf("txn");

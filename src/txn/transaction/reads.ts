@@ -129,33 +129,33 @@ export class TransactionReads {
   ): Promise<KeyMap<Uint8Array>> {
     const log = validates === "nothing" ? undefined : this.log;
     const buffered = new KeyMap<Uint8Array>();
-    const rest: Uint8Array[] = [];
+    const snapshotKeys: Uint8Array[] = [];
     const locked: Uint8Array[] = [];
     for (const key of keys) {
       const pending = writes.get(key);
       if (pending?.kind === "value") buffered.set(key, pending.value);
-      else if (pending?.kind !== "tombstone") (this.isNewerByLock(key) ? locked : rest).push(key);
+      else if (pending?.kind !== "tombstone") (this.isNewerByLock(key) ? locked : snapshotKeys).push(key);
     }
     const parts: SourceBatch[] = [];
     if (locked.length > 0) parts.push({ source: this.atLocks(), keys: locked });
-    if (rest.length > 0) parts.push({ source: await this.source(operation), keys: rest });
-    const found: KeyMap<Uint8Array>[] = [buffered];
-    await runShards(parts, async (part, ofPart) => {
-      const values = await part.source.batchGet(part.keys, ofPart);
-      found.push(values);
+    if (snapshotKeys.length > 0) parts.push({ source: await this.source(operation), keys: snapshotKeys });
+    const results: KeyMap<Uint8Array>[] = [buffered];
+    await runShards(parts, async (batch, batchOperation) => {
+      const values = await batch.source.batchGet(batch.keys, batchOperation);
+      results.push(values);
       if (log === undefined) return undefined;
-      const { ts } = part.source;
-      for (const key of part.keys) log.addKey(keyReadOf(key, { value: values.get(key), validates, ts }));
+      const { ts } = batch.source;
+      for (const key of batch.keys) log.addKey(keyReadOf(key, { value: values.get(key), validates, ts }));
       return undefined;
     }, { operation, concurrency: parts.length });
-    const some = found.filter(({ size }) => size > 0);
-    if (some.length <= 1) return some[0] ?? buffered;
-    const all = new KeyMap<Uint8Array>();
+    const nonEmptyResults = results.filter(({ size }) => size > 0);
+    if (nonEmptyResults.length <= 1) return nonEmptyResults[0] ?? buffered;
+    const merged = new KeyMap<Uint8Array>();
     for (const key of keys) {
-      const value = some.find((map) => map.has(key))?.get(key);
-      if (value !== undefined) all.set(key, value);
+      const value = nonEmptyResults.find((map) => map.has(key))?.get(key);
+      if (value !== undefined) merged.set(key, value);
     }
-    return all;
+    return merged;
   }
 
   /**
@@ -252,9 +252,9 @@ export class StatementRun {
     const { session } = this.#txn;
     for (const { target, forUpdateTs } of locked) {
       if (this.#readTs === undefined || forUpdateTs <= this.#readTs) continue;
-      const shown = shortKey(target.key, session.settings.revealKeys);
+      const redactedKey = shortKey(target.key, session.settings.revealKeys);
       const error = new WriteConflictError(
-        `Write conflict on key ${shown}: written at ${forUpdateTs}, after the statement read it`,
+        `Write conflict on key ${redactedKey}: written at ${forUpdateTs}, after the statement read it`,
         {
           key: target.key,
           startTs: this.#readTs,

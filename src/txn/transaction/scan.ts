@@ -29,13 +29,13 @@ export function scanTransaction(
   const log = view.isUnvalidated ? undefined : core.reads.log;
   return (limit, timing) => {
     core.reads.lastScan = { range: scan.range, limit };
-    const read = (part: ScanRequest): Pages => {
+    const read = (subScan: ScanRequest): Pages => {
       const start = { name: scan.name, options: scan, defaults: core.defaults };
       const calls = pageCallsOf(session, start, timing);
-      if (statement === undefined) return core.reads.snapshot.scanPages(part, calls);
+      if (statement === undefined) return core.reads.snapshot.scanPages(subScan, calls);
       return lazyPages(
         () => runOperation(session, start, (operation) => statement.source(operation)),
-        (source) => source.scanPages(part, calls),
+        (source) => source.scanPages(subScan, calls),
       );
     };
     const record = log &&
@@ -55,7 +55,7 @@ async function* lazyPages(
 interface ScanSources {
   readonly writes: BufferView;
   /** Scans the snapshot. */
-  readonly read: (part: ScanRequest) => Pages;
+  readonly read: (subScan: ScanRequest) => Pages;
   /** Adds a page to the read set. Pages that were only prefetched do not count. */
   readonly record: ((page: Omit<ScannedPage, "ts">) => void) | undefined;
 }
@@ -69,12 +69,12 @@ async function* unionPages(
   scan: ScanRequest,
   { writes, read, record }: ScanSources,
 ): Pages {
-  let rest: KeyRange | undefined = scan.range;
+  let remainingRange: KeyRange | undefined = scan.range;
   let fetchLimit = scan.limit;
   let remaining = scan.limit;
-  while (rest !== undefined && remaining > 0) {
-    const pages = read({ ...scan, range: rest, limit: fetchLimit });
-    let seen = 0;
+  while (remainingRange !== undefined && remaining > 0) {
+    const pages = read({ ...scan, range: remainingRange, limit: fetchLimit });
+    let fetchedCount = 0;
     try {
       for (;;) {
         core.assertActive(scan.name);
@@ -83,20 +83,26 @@ async function* unionPages(
         // A page covers the range up to its last key. The end of the scan covers the rest, unless the limit
         // was reached.
         const last: Uint8Array | undefined = done === true ? undefined : lastKeyOf(page);
-        if (done === true && seen >= fetchLimit) break;
-        const range: KeyRange = last === undefined ? rest : upTo(last, rest, scan.reverse);
-        const part = { ...scan, range, limit: remaining };
-        const stored = await withLocked(core, part, { page: done === true ? [] : page, writes, record });
+        if (done === true && fetchedCount >= fetchLimit) break;
+        const range: KeyRange = last === undefined
+          ? remainingRange
+          : truncateRange(last, remainingRange, scan.reverse);
+        const subScan = { ...scan, range, limit: remaining };
+        const stored = await applyLockedValues(core, subScan, {
+          page: done === true ? [] : page,
+          writes,
+          record,
+        });
         core.assertActive(scan.name);
-        for (const merged of mergedPages(part, { page: stored, writes })) {
+        for (const merged of mergedPages(subScan, { page: stored, writes })) {
           remaining -= merged.length;
           yield merged;
           core.assertActive(scan.name);
         }
         if (done === true || remaining <= 0) return;
-        seen += page.length;
-        rest = last === undefined ? undefined : after(last, rest, scan.reverse);
-        if (rest === undefined) return;
+        fetchedCount += page.length;
+        remainingRange = last === undefined ? undefined : after(last, remainingRange, scan.reverse);
+        if (remainingRange === undefined) return;
       }
     } finally {
       await pages.return();
@@ -114,30 +120,30 @@ interface PageAndWrites {
 }
 
 /** Replaces the locked keys in a page's range with their latest values; see `isNewerByLock()`. */
-async function withLocked(
+async function applyLockedValues(
   core: TransactionCore,
   scan: ScanRequest,
   { page, writes, record }: PageAndWrites & Pick<ScanSources, "record">,
 ): Promise<readonly Entry[]> {
   const { name, range, reverse } = scan;
-  const locked = newerByLock(core, range);
+  const locked = keysNewerByLock(core, range);
   if (locked === undefined) {
     record?.({ range, rows: page, except: undefined });
     return page;
   }
   const validates = record === undefined ? "nothing" : scan.isKeysOnly ? "existence" : "values";
-  const found = await core.call(
+  const latestValues = await core.call(
     { name },
     () =>
       core.run(name, scan, (operation) => core.reads.batchGet([...locked], { operation, writes, validates })),
   );
   const stored = page.filter(({ key }) => !locked.has(key));
   record?.({ range, rows: stored, except: locked });
-  for (const [key, value] of found) stored.push({ key: copyBytes(key), value });
+  for (const [key, value] of latestValues) stored.push({ key: copyBytes(key), value });
   return stored.sort((a, b) => reverse ? compareBytes(b.key, a.key) : compareBytes(a.key, b.key));
 }
 
-function newerByLock({ locks, reads, buffer }: TransactionCore, range: KeyRange): KeySet | undefined {
+function keysNewerByLock({ locks, reads, buffer }: TransactionCore, range: KeyRange): KeySet | undefined {
   if (locks.size === 0 || locks.forUpdateTs <= reads.ts) return undefined;
   const locked = new KeySet();
   for (const { key } of buffer.entries(range, { lockOnly: true })) {
@@ -151,19 +157,19 @@ function* mergedPages(
   { range, limit, batchSize = MAX_PAGE_KEYS, reverse, isKeysOnly }: ScanRequest,
   { page, writes }: PageAndWrites,
 ): Generator<readonly Entry[], void, undefined> {
-  let rest: KeyRange | undefined = range;
-  let from = 0;
+  let remainingRange: KeyRange | undefined = range;
+  let pageIndex = 0;
   let remaining = limit;
-  while (rest !== undefined && remaining > 0) {
+  while (remainingRange !== undefined && remaining > 0) {
     const merged: Entry[] = [];
-    const room = Math.min(batchSize, remaining);
-    const pending = writes.entries(rest, { reverse })[Symbol.iterator]();
+    const pageLimit = Math.min(batchSize, remaining);
+    const pending = writes.entries(remainingRange, { reverse })[Symbol.iterator]();
     let buffered = pending.next();
-    while (merged.length < room) {
-      const stored = page[from];
+    while (merged.length < pageLimit) {
+      const stored = page[pageIndex];
       const order = orderOf(buffered.done === true ? undefined : buffered.value, stored, reverse);
       if (order === undefined) break;
-      if (order >= 0) from++;
+      if (order >= 0) pageIndex++;
       if (order > 0) {
         if (stored !== undefined) merged.push(stored);
         continue;
@@ -179,7 +185,7 @@ function* mergedPages(
     if (last === undefined) return;
     remaining -= merged.length;
     yield merged;
-    rest = after(last, rest, reverse);
+    remainingRange = after(last, remainingRange, reverse);
   }
 }
 
@@ -196,7 +202,7 @@ function orderOf(
 }
 
 /** Truncates a range after `key` in scan direction. */
-function upTo(key: Uint8Array, { start, end }: KeyRange, isReverse: boolean): KeyRange {
+function truncateRange(key: Uint8Array, { start, end }: KeyRange, isReverse: boolean): KeyRange {
   return isReverse ? { start: key, end } : { start, end: keyAfter(key) };
 }
 

@@ -143,15 +143,17 @@ export interface UnfinishedTransaction {
 
 /** Describes what a transaction's callback is blocked on, for the timeout error. */
 export function describeUnfinished({ startTs, waits, calls, revealKeys }: UnfinishedTransaction): string {
-  const own = waits.find(({ callerTs }) => callerTs === startTs);
-  if (own !== undefined) {
-    return `it is waiting for key ${shortKey(own.key, revealKeys)}, locked by ${formatOwner(own.lockTs)}`;
+  const ownWait = waits.find(({ callerTs }) => callerTs === startTs);
+  if (ownWait !== undefined) {
+    return `it is waiting for key ${shortKey(ownWait.key, revealKeys)}, locked by ${
+      formatOwner(ownWait.lockTs)
+    }`;
   }
-  const other = waits.find(({ lockTs }) => lockTs === startTs);
-  if (other !== undefined) {
+  const blockedWait = waits.find(({ lockTs }) => lockTs === startTs);
+  if (blockedWait !== undefined) {
     // Typically the callback has started another transaction and awaits it.
-    return `it holds the lock on key ${shortKey(other.key, revealKeys)}, which ${
-      formatOwner(other.callerTs)
+    return `it holds the lock on key ${shortKey(blockedWait.key, revealKeys)}, which ${
+      formatOwner(blockedWait.callerTs)
     } in this client is waiting for; ` +
       "the callback must not await that transaction";
   }

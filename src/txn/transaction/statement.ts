@@ -30,11 +30,11 @@ async function runOnce<T>(core: TransactionCore, body: StatementBody<T>): Promis
   const stage = core.buffer.stage();
   const outcome = await settle(async () => await body(core.buffer.snapshot(stage)));
   if ("error" in outcome) {
-    undo(core, stage, outcome.error);
+    rollBackStage(core, stage, outcome.error);
     throw outcome.error;
   }
   core.assertActive("end a statement");
-  keep(core, stage);
+  commitStage(core, stage);
   return outcome.value;
 }
 
@@ -52,13 +52,13 @@ async function runCurrent<T>(
   }
   if (settings.fairLocking) locks.startFair();
   const { readSet } = core.reads;
-  const earlier: ReadLog[] = [];
+  const previousLogs: ReadLog[] = [];
   try {
     for (let runs = 1;; runs++) {
       const run = core.reads.statement = new StatementRun({
         txn: core.txn,
         snapshotAt: (ts) => core.reads.at(ts),
-        log: readSet?.createLog(earlier.at(-1)),
+        log: readSet?.createLog(previousLogs.at(-1)),
       });
       const stage = buffer.stage();
       const outcome = await settle(async () => {
@@ -69,12 +69,12 @@ async function runCurrent<T>(
       });
       core.reads.statement = undefined;
       run.end();
-      if (run.log !== undefined) readSet?.supersede(earlier, run.log);
+      if (run.log !== undefined) readSet?.supersede(previousLogs, run.log);
       await locks.settled();
       const { conflict } = run;
       if (conflict === undefined || core.state.name !== "active") {
         if ("error" in outcome) {
-          undo(core, stage, outcome.error);
+          rollBackStage(core, stage, outcome.error);
           throw outcome.error;
         }
         core.assertActive("end a statement");
@@ -82,9 +82,9 @@ async function runCurrent<T>(
         return outcome.value;
       }
       // Discard the outcome: the callback read stale data.
-      undo(core, stage, conflict.error);
+      rollBackStage(core, stage, conflict.error);
       if (runs >= maxRuns) throw conflict.error;
-      if (run.log !== undefined) earlier.push(run.log);
+      if (run.log !== undefined) previousLogs.push(run.log);
       locks.retryFair();
       await waitForNextRun(core, { conflict, runs });
     }
@@ -148,19 +148,19 @@ function finishStatement(core: TransactionCore, stage: number): void {
     core.locks.doneFair();
   } catch (error) {
     // The locks exceed the buffer limits. They stay held and are released with the transaction.
-    undo(core, stage, error);
+    rollBackStage(core, stage, error);
     throw error;
   }
-  keep(core, stage);
+  commitStage(core, stage);
 }
 
-function keep(core: TransactionCore, stage: number): void {
+function commitStage(core: TransactionCore, stage: number): void {
   assertInnermost(core, stage);
   core.buffer.release(stage);
 }
 
 /** Undoes the statement's writes, unless the transaction has ended. */
-function undo(core: TransactionCore, stage: number, cause: unknown): void {
+function rollBackStage(core: TransactionCore, stage: number, cause: unknown): void {
   if (core.state.name !== "active") return;
   assertInnermost(core, stage, cause);
   core.buffer.cleanup(stage);

@@ -25,7 +25,7 @@ import { isVersioned } from "../../codec/schema_codec.ts";
 import { checkScanOptions, remainingRange } from "../../plan/scan_options.ts";
 import { TypedReader } from "../../plan/typed_reader.ts";
 import { scanTransaction } from "./scan.ts";
-import { lockFreeKeys, lockKeys, type LockRequest } from "./locks.ts";
+import { lockKeys, lockKeysSkipLocked, type LockRequest } from "./locks.ts";
 import { assertKey, deleteKey, insertKey, putKey, updateKey } from "./writes.ts";
 import { assertKeySize, maxKeyLength } from "../../plan/size_limits.ts";
 import { TikvError } from "../../errors.ts";
@@ -149,7 +149,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
   put(key: KeyIn<K>, value: ValueIn<V>, options?: undefined): void {
     // In untyped code, a raw option such as `ttlSeconds` would otherwise be silently ignored.
     if (options !== undefined) throw optionsError(options);
-    putKey(this.#core, this.#briefKeyOf(key), this.#coding.borrowValue(value));
+    putKey(this.#core, this.#borrowedKeyOf(key), this.#coding.borrowValue(value));
     this.#guardVersion(key);
   }
 
@@ -160,7 +160,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
   }
 
   delete(key: KeyIn<K>): void {
-    deleteKey(this.#core, this.#briefKeyOf(key));
+    deleteKey(this.#core, this.#borrowedKeyOf(key));
     this.#guardVersion(key);
   }
 
@@ -211,12 +211,12 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
       checkCallOptions(options, READ_LOCK_NAMES);
       const encoded = this.#keysOf(keys);
       const locked = await this.#lock(name, { keys: encoded, wants: "values", options });
-      const found = new KeyMap<Uint8Array>();
+      const results = new KeyMap<Uint8Array>();
       for (const key of encoded) {
         const value = locked.get(key)?.value;
-        if (value !== undefined) found.set(key, value);
+        if (value !== undefined) results.set(key, value);
       }
-      return await this.#valuesOf(found);
+      return await this.#valuesOf(results);
     });
   }
 
@@ -246,22 +246,22 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
         { ...checked, name, range: rest, isKeysOnly: true },
         { writes: this.#core.buffer, isUnvalidated: this.#isUnvalidated },
       );
-      const found: Entry<KeyOut<K>, ValueOut<V>>[] = [];
+      const results: Entry<KeyOut<K>, ValueOut<V>>[] = [];
       for await (const page of pass(Infinity, "ahead")) {
-        for (let at = 0; at < page.length && found.length < limit;) {
-          const keys = page.slice(at, at + limit - found.length).map(({ key }) => key);
-          at += keys.length;
+        for (let offset = 0; offset < page.length && results.length < limit;) {
+          const keys = page.slice(offset, offset + limit - results.length).map(({ key }) => key);
+          offset += keys.length;
           const lockOptions = { ...call, waitMs, skipLocked, onlyIfExists: true };
           const locked = await this.#lock(name, { keys, wants: "values", options: lockOptions });
           for (const key of keys) {
             const value = locked.get(key)?.value;
             if (value === undefined) continue;
-            found.push({ key: this.#coding.decodeKey(key), value: this.#coding.decodeValue(value, key) });
+            results.push({ key: this.#coding.decodeKey(key), value: this.#coding.decodeValue(value, key) });
           }
         }
-        if (found.length >= limit) break;
+        if (results.length >= limit) break;
       }
-      return found;
+      return results;
     });
   }
 
@@ -336,7 +336,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
     const { pipeline } = core;
     if (pipeline === undefined) return;
     // Yield to the event loop: a loop that only awaits resolved promises would starve the flushes.
-    if (pipeline.pace.isExpired()) await pipeline.pace.next();
+    if (pipeline.slicer.isExpired()) await pipeline.slicer.next();
     if (!pipeline.isDue) return;
     const name = "txn.ready";
     await core.call({ name }, () => core.run(name, options, (operation) => pipeline.makeRoom(operation)));
@@ -461,7 +461,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
         core.measured(
           "lock",
           operation,
-          () => (isSkipping ? lockFreeKeys : lockKeys)(core, request, operation),
+          () => (isSkipping ? lockKeysSkipLocked : lockKeys)(core, request, operation),
         ),
     );
   }
@@ -495,13 +495,13 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
   }
 
   /** Encodes into a short-lived buffer, for keys that the write buffer copies. */
-  #briefKeyOf(key: KeyIn<K>): Uint8Array {
+  #borrowedKeyOf(key: KeyIn<K>): Uint8Array {
     return assertKeySize(this.#core.txn.session.settings, this.#coding.encodeKeyPooled(key), "txn");
   }
 
-  #valuesOf(found: KeyMap<Uint8Array>): Promise<ReadonlyKeyMap<ValueOut<V>, KeyOut<K>>> {
+  #valuesOf(results: KeyMap<Uint8Array>): Promise<ReadonlyKeyMap<ValueOut<V>, KeyOut<K>>> {
     const { clock } = this.#core.txn.session.settings.environment;
-    return this.#coding.decodeMap(found, (value, key) => this.#coding.decodeValue(value, key), clock);
+    return this.#coding.decodeMap(results, (value, key) => this.#coding.decodeValue(value, key), clock);
   }
 
   #keysOf(keys: Iterable<KeyIn<K>>): Uint8Array[] {
@@ -519,9 +519,9 @@ function optionsError(options: unknown): TypeError {
 /**
  * Rejects features that pipelined transactions lack, because flushed writes cannot be undone individually.
  */
-function assertNotPipelined({ pipeline }: TransactionCore, what: string): void {
+function assertNotPipelined({ pipeline }: TransactionCore, action: string): void {
   if (pipeline === undefined) return;
-  throw new TikvError("misuse", `Cannot ${what}: the transaction was begun with "pipelined"`);
+  throw new TikvError("misuse", `Cannot ${action}: the transaction was begun with "pipelined"`);
 }
 
 const WAIT_NAMES = namesOf<NonNullable<Parameters<Transaction["commitAfter"]>[1]>>({ timeoutMs: true });

@@ -50,7 +50,7 @@ function insertInto(data: TransactionData, { key, value, isLazy }: Insert): void
   // After this transaction's delete, an insert is a plain put.
   const isOverDelete = pending?.kind === "tombstone" && !hasFlag(flags, KEY_FLAG.presumeNotExists);
   if (isOverDelete) return buffer.put(key, value);
-  if (hasFlag(flags, KEY_FLAG.assertExist)) throw contradiction(data, "insert", key, "exists");
+  if (hasFlag(flags, KEY_FLAG.assertExist)) throw contradictionError(data, "insert", key, "exists");
   const held = data.settings.isPessimistic ? data.locks.heldLock(key) : undefined;
   // Record a read: whether the insert throws reveals the key's existence to the caller.
   if (held?.exists !== undefined) {
@@ -70,26 +70,26 @@ export function assertKey(data: TransactionData, key: Uint8Array, assertion: "ex
   data.assertActive(name);
   const flags = data.buffer.flags(key) ?? 0;
   if (assertion === "not-exists") {
-    if (hasFlag(flags, KEY_FLAG.assertExist)) throw contradiction(data, name, key, "exists");
+    if (hasFlag(flags, KEY_FLAG.assertExist)) throw contradictionError(data, name, key, "exists");
     return data.buffer.updateFlags(key, ["assert-not-exist"]);
   }
   if (hasFlag(flags, KEY_FLAG.assertNotExist) || hasFlag(flags, KEY_FLAG.presumeNotExists)) {
-    throw contradiction(data, name, key, "does not exist");
+    throw contradictionError(data, name, key, "does not exist");
   }
   data.buffer.updateFlags(key, ["assert-exist"]);
 }
 
 /** Contradictory assertions would always fail the commit. */
-function contradiction(
+function contradictionError(
   { txn }: TransactionData,
   call: string,
   key: Uint8Array,
   asserted: string,
 ): TikvError<"misuse"> {
-  const shown = shortKey(key, txn.session.settings.revealKeys);
+  const redactedKey = shortKey(key, txn.session.settings.revealKeys);
   return new TikvError(
     "misuse",
-    `Cannot ${call} key ${shown}: this transaction has asserted that it ${asserted}`,
+    `Cannot ${call} key ${redactedKey}: this transaction has asserted that it ${asserted}`,
   );
 }
 
@@ -126,15 +126,15 @@ export async function updateKey(
     const buffered = bufferedWrite(buffer, key);
     const current = buffered === undefined ? stored : buffered.value;
     // Pass a copy: the callback may mutate it, and a retry needs the original.
-    const changing = change(current === undefined ? undefined : copyBytes(current));
+    const changeResult = change(current === undefined ? undefined : copyBytes(current));
     // Only an async callback can interleave with other writes.
-    if (!(changing instanceof Uint8Array) && changing !== undefined) {
-      const value = await changing;
+    if (!(changeResult instanceof Uint8Array) && changeResult !== undefined) {
+      const value = await changeResult;
       data.assertActive("update a value");
-      if (pipeline?.generation !== generation || !isSame(buffered, bufferedWrite(buffer, key))) continue;
+      if (pipeline?.generation !== generation || !isSameWrite(buffered, bufferedWrite(buffer, key))) continue;
       return write(data, key, { value, current });
     }
-    return write(data, key, { value: changing, current });
+    return write(data, key, { value: changeResult, current });
   }
   throw new TikvError(
     "misuse",
@@ -162,7 +162,7 @@ function bufferedWrite(
   return { value: pending.kind === "value" ? copyBytes(pending.value) : undefined };
 }
 
-function isSame(a: ReturnType<typeof bufferedWrite>, b: ReturnType<typeof bufferedWrite>): boolean {
+function isSameWrite(a: ReturnType<typeof bufferedWrite>, b: ReturnType<typeof bufferedWrite>): boolean {
   if (a?.value === undefined || b?.value === undefined) {
     return (a === undefined) === (b === undefined) && a?.value === b?.value;
   }

@@ -105,7 +105,7 @@ test("[TXN-123] [T-38] a heartbeat can switch primaries, stop and restart, but n
   heartbeat.start(utf8Encode("a"));
   assert.equal(heartbeat.isRunning, false);
   assert.deepEqual(await heartbeats(30_000), []);
-  locks.releaseInBackground("undone");
+  locks.rollBackInBackground("undone");
 });
 
 test("[TXN-123] a failed heartbeat is retried before the lock expires", async () => {

@@ -6,7 +6,7 @@ import { Deadline } from "../../../src/async/time/deadline.ts";
 import { KeySet } from "../../../src/bytes/key_map.ts";
 import { utf8Encode } from "../../../src/bytes/utf8.ts";
 import { ManualClock, SeededRandom } from "../../../src/testing/mod.ts";
-import { Latches, type LatchHold } from "../../../src/txn/commit/latches.ts";
+import { Latches, type LatchGuard } from "../../../src/txn/commit/latches.ts";
 import { WriteConflictError } from "../../../src/errors.ts";
 import { type Timestamp, timestampOf } from "../../../src/types.ts";
 
@@ -16,7 +16,7 @@ const at = (seconds: number): Timestamp => timestampOf(BigInt(seconds) * 1_000n,
 function setUp(slots = 16): {
   readonly clock: ManualClock;
   readonly latches: Latches;
-  take(keys: string, startTs: Timestamp, signal?: AbortSignal): Promise<LatchHold>;
+  take(keys: string, startTs: Timestamp, signal?: AbortSignal): Promise<LatchGuard>;
 } {
   const clock = new ManualClock();
   const latches = new Latches(slots);

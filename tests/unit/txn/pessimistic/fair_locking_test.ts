@@ -56,7 +56,7 @@ test("[TXN-121] fair locking locks a single key despite a newer version and retu
   locks.doneFair();
   assert.deepEqual(fair.held, ["a"]);
   assert.deepEqual([...locks.held], [[utf8Encode("a"), lock]]);
-  await fixture.clock.run(locks.release(fair.operation()));
+  await fixture.clock.run(locks.rollBack(fair.operation()));
 });
 
 test("[TXN-121] without a conflict, the lock has the request's for_update_ts", async () => {
@@ -76,7 +76,7 @@ test("[TXN-121] without a conflict, the lock has the request's for_update_ts", a
   await fair.lock(["b"], { forUpdateTs: await fair.timestamp() });
   locks.doneFair();
   assert.equal(locks.held.get("a")?.forUpdateTs, forUpdateTs);
-  await fixture.clock.run(locks.release(fair.operation()));
+  await fixture.clock.run(locks.rollBack(fair.operation()));
 });
 
 test("[TXN-121] [T-40] a retry reuses the previous attempt's locks and releases those unused for two attempts", async () => {
@@ -106,7 +106,7 @@ test("[TXN-121] [T-40] a retry reuses the previous attempt's locks and releases 
   locks.doneFair();
   assert.deepEqual(await lockedNow(fixture, fair), ["a", "d"]);
   assert.deepEqual(fair.held, ["a", "d"]);
-  await fixture.clock.run(locks.release(fair.operation()));
+  await fixture.clock.run(locks.rollBack(fair.operation()));
   assert.deepEqual(await lockedNow(fixture, fair), []);
 });
 
@@ -194,7 +194,7 @@ test("[TXN-121] [T-38] [T-40] a retry with a new primary locks its keys again an
   assert.deepEqual(text(locks.primary), "a");
   assert.deepEqual(await lockedNow(fixture, fair), ["a"]);
   assert.deepEqual(await fair.heartbeats(10_500), ["a"]);
-  await fixture.clock.run(locks.release(fair.operation()));
+  await fixture.clock.run(locks.rollBack(fair.operation()));
 });
 
 test("[TXN-121] [T-40] a retry locks a key again once the lock is 18 s old", async () => {
@@ -234,7 +234,7 @@ test("[TXN-121] a multi-key call uses WakeUpModeNormal, and its locks still belo
   assert.deepEqual(fair.held, ["a", "m", "c"]);
   assert.deepEqual([...locks.held.keys()].map((key) => utf8Decode(key)), ["a", "m", "c"]);
   assert.deepEqual(await lockedNow(fixture, fair), ["a", "c", "m"]);
-  await fixture.clock.run(locks.release(fair.operation()));
+  await fixture.clock.run(locks.rollBack(fair.operation()));
   assert.deepEqual(await lockedNow(fixture, fair), []);
 });
 
@@ -271,7 +271,7 @@ test("[TXN-121] [TXN-124] fair locking rejects shared locks and a nested startFa
   assert.throws(() => locks.startFair(), hasKind("misuse"));
   locks.cancelFair();
   await fair.lock(["b"], { isShared: true });
-  await fixture.clock.run(locks.release(fair.operation()));
+  await fixture.clock.run(locks.rollBack(fair.operation()));
 });
 
 test("[TXN-121] [T-38] cancelFair() leaves no lock, primary or heartbeat", async () => {
@@ -307,7 +307,7 @@ test("[TXN-121] [T-38] cancelFair() keeps a primary from before the statement, a
   assert.equal(text(locks.primary), "p");
   assert.deepEqual(await fair.heartbeats(10_500), ["p"]);
   assert.deepEqual(await lockedNow(fixture, fair), ["p"]);
-  await fixture.clock.run(locks.release(fair.operation()));
+  await fixture.clock.run(locks.rollBack(fair.operation()));
   assert.deepEqual(await fair.heartbeats(30_000), []);
 });
 
@@ -326,7 +326,7 @@ test("[TXN-121] [T-38] a statement whose last attempt locked nothing leaves no l
   await fair.lock(["b"]);
   assert.equal(text(locks.primary), "b");
   assert.deepEqual(await fair.heartbeats(10_500), ["b"]);
-  await fixture.clock.run(locks.release(fair.operation()));
+  await fixture.clock.run(locks.rollBack(fair.operation()));
 });
 
 test("[TXN-121] [T-38] the heartbeat stops when the statement's only lock is released", async () => {
@@ -342,7 +342,7 @@ test("[TXN-121] [T-38] the heartbeat stops when the statement's only lock is rel
   await fair.lock(["b"]);
   locks.doneFair();
   assert.deepEqual(await fair.heartbeats(10_500), ["b"]);
-  await fixture.clock.run(locks.release(fair.operation()));
+  await fixture.clock.run(locks.rollBack(fair.operation()));
 });
 
 test("[TXN-121] [T-41] an exception in doneFair() still ends the statement", async () => {
@@ -363,7 +363,7 @@ test("[TXN-121] [T-41] an exception in doneFair() still ends the statement", asy
   await fair.lock(["c"]);
   locks.doneFair();
   assert.deepEqual(await lockedNow(fixture, fair), ["a", "b", "c"]);
-  await fixture.clock.run(locks.release(fair.operation()));
+  await fixture.clock.run(locks.rollBack(fair.operation()));
   assert.deepEqual(await lockedNow(fixture, fair), []);
 });
 
@@ -427,5 +427,5 @@ test("[TXN-121] [TXN-115] fair locking with locksOnlyIfExists does not lock a mi
   assert.deepEqual(takeRequests(fair), [["a"]]);
   locks.doneFair();
   assert.deepEqual(fair.held, ["b"]);
-  await fixture.clock.run(locks.release(fair.operation()));
+  await fixture.clock.run(locks.rollBack(fair.operation()));
 });

@@ -135,7 +135,7 @@ test("[TXN-121] a statement's earlier lock is released if the call that reuses i
     )),
     TimeoutError,
   );
-  await clock.run(locks.release(operation()));
+  await clock.run(locks.rollBack(operation()));
   await clock.advance(5_000);
   assert.deepEqual(await locksIn(fixture, client), []);
 });
