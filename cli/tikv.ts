@@ -30,7 +30,7 @@ export async function main(args: readonly string[], print: Print = printToConsol
     return await line.run(line, print);
   } catch (error) {
     if (error instanceof OutputClosedError) return OUTPUT_CLOSED;
-    // Messages quote file contents, keys and server responses.
+    // Escape control characters: messages quote file contents, keys and server responses.
     const message = error instanceof Error ? error.message : String(error);
     console.error(`tikv: ${message.split("\n").map(printable).join("\n")}`);
     if (error instanceof InputError) return 2;

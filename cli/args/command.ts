@@ -25,7 +25,7 @@ export interface CliCommand {
   readonly isWrite?: true;
   /** Options that only cause a warning despite `isWrite`. */
   readonly ignores?: readonly string[];
-  /** It does not connect to a cluster, so the global options do not apply. */
+  /** The command does not connect to a cluster, so the global options do not apply. */
   readonly isLocal?: true;
   readonly run: Run;
 }

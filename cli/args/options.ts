@@ -188,7 +188,7 @@ async function loadTlsFiles(paths: TlsPaths): Promise<TransportTlsOptions> {
   try {
     readTlsMaterial(first);
   } catch {
-    // Without `reload`, `connect()` fails immediately with the same error.
+    // Omit `reload`, so that `connect()` reports the invalid certificates immediately.
     return first;
   }
   return { ...first, reload };

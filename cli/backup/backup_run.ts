@@ -105,8 +105,8 @@ export class BackupRun {
     } catch (error) {
       this.#failed.abort(error);
       await this.#task;
-      // If sealing fails, the next run seals the tail. Save the manifest so that a lost log end is
-      // detectable.
+      // If sealing fails, the next run seals the tail. Still save the manifest: its checkpoint lets that run
+      // detect a truncated tail.
       if (hasLog) await this.#log.rotate().catch(() => this.#backup.save()).catch(() => {});
       const resumeHint = await this.#shutDown(hasLog);
       const { reason } = this.#signal;
@@ -224,7 +224,7 @@ export class BackupRun {
       await this.#log.append(ts, rows);
       appendedTs = ts;
       this.#changes += rows.length;
-      // The task shows its own progress.
+      // The background task reports its own progress.
       if (this.#task !== undefined) continue;
       this.#status.show(() =>
         `logged: ${this.#changes} changes, up to ${showTimestamp(backup.manifest.checkpointTs)}`
@@ -281,7 +281,9 @@ export class BackupRun {
     await this.#backup.save({ omitted: mergeNotes([manifest, { gaps: [], omitted: added }]).omitted });
   }
 
-  /** Requests a new snapshot if an immutable file was lost. `LogWriter` detects the loss of the tail. */
+  /**
+   * Requests a new snapshot if an immutable file was lost. `BackupLogWriter` detects the loss of the tail.
+   */
   async #checkFiles(): Promise<void> {
     if (this.#task !== undefined || performance.now() - this.#filesCheckedAt < CHECK_MS) return;
     const chain = chainTo(this.#backup.manifest, latestTs(this.#backup.manifest));
@@ -332,7 +334,7 @@ export class BackupRun {
       return this.#goalTs !== undefined && manifest.checkpointTs >= this.#goalTs &&
         manifest.checkpointTs >= (manifest.pendingTs ?? latestTs(manifest));
     };
-    // A short task need not wait for the next resolved timestamp.
+    // Wait briefly for the background task, so that the run can finish before the next resolved timestamp.
     for (
       let waitedMs = 0;
       hasCaughtUp() && this.#task !== undefined && waitedMs < CHECKPOINT_MS;
@@ -343,7 +345,10 @@ export class BackupRun {
     return hasCaughtUp() && this.#task === undefined && !this.#needsSnapshot && !this.#isSnapshotDue;
   }
 
-  /** Completes the pending snapshot, or discards it if it may be wrong; the next checkpoint then starts another. */
+  /**
+   * Completes the pending snapshot. Discards it if it may be inconsistent with the log; the next checkpoint
+   * then starts a new one.
+   */
   async #snapshot(ts: Timestamp): Promise<void> {
     const [backup, signal] = [this.#backup, this.#signal];
     const isInGap = (): boolean =>

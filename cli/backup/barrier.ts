@@ -4,7 +4,10 @@ import { type Client, TikvError, type Timestamp } from "../../mod.ts";
 import { showDuration } from "../args/duration.ts";
 import { warn } from "../terminal/log.ts";
 
-/** The GC barrier of a backup. Only progress renews it, so it expires if the backup fails or stalls. */
+/**
+ * The GC barrier of a backup. It is renewed only when the backup advances, so it expires if the backup fails
+ * or stalls.
+ */
 export class BackupBarrier {
   /** The TTL, counted from the last progress. */
   readonly ttlMs: number;
@@ -16,7 +19,7 @@ export class BackupBarrier {
   #dueAt = 0;
   #writing: Promise<void> = Promise.resolve();
 
-  /** With a `holdMs` below a second, the barrier is released on exit. */
+  /** If `barrierTtlMs` is below a second, the barrier is released on exit. */
   constructor(client: Client, { name, holdMs }: { readonly name: string; readonly holdMs: number }) {
     this.#client = client;
     this.#name = name;
@@ -62,7 +65,9 @@ export class BackupBarrier {
     return (this.#progress?.at ?? -Infinity) + this.ttlMs - performance.now();
   }
 
-  /** Detaches immediately, so that the barrier stays in PD but the client does not renew it periodically. */
+  /**
+   * Writes the barrier to PD and detaches from it, so that the client does not renew it in the background.
+   */
   #write(): Promise<void> {
     const write = async (): Promise<void> => {
       const progress = this.#progress;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // Lists a backup directory. The files are authoritative; the manifest is an index that avoids reading them
-// and reveals missing ones. In a copied directory, it may be older or newer than the files.
+// and reveals missing ones. In a copied directory, the manifest may be older or newer than the files.
 
 import { readdir } from "node:fs/promises";
 import { join } from "node:path";
@@ -28,7 +28,7 @@ import type { Fault, FileFaults } from "./windows.ts";
 export interface Catalog extends Backup {
   /** The format version of the manifest on disk; undefined if it is missing or damaged. */
   readonly version: number | undefined;
-  /** Missing files, and damage to the manifest or to files that it does not list, such as the tail. */
+  /** Missing files, and damage to the manifest or to unlisted files such as the tail. */
   readonly faults: FileFaults;
   /** Warnings that the directory was copied while the backup was running. */
   readonly warnings: readonly string[];
@@ -85,7 +85,7 @@ async function load(directory: string, { trustsFiles = false }: FindOptions): Pr
     if (names.has(MANIFEST)) throw fault;
     return undefined;
   }
-  // Format 1 prescribed an order for copying, so its manifest is never ahead of the files.
+  // Format 1 required copying in a fixed order, so its manifest is never newer than the files.
   const isOriginal = stored !== undefined &&
     (stored.tikvBackup === 1 || (!trustsFiles && stored.directoryId === await directoryIdOf(directory)));
   const listing = new Listing(directory, { names, source, isOriginal });
@@ -157,7 +157,8 @@ class Listing {
       snapshots[0]?.ts ?? 0n as Timestamp,
     );
     const snapshotTs = snapshots.at(-1)?.ts;
-    // In a copy, the tail may be older than the segments, or follow one that was sealed too late to be copied.
+    // In a copy, the tail may be older than the sealed segments, or follow a segment that was sealed after
+    // the copy listed the directory.
     const tail = found.find(({ name, fromTs, toTs }) =>
       name === TAIL && toTs >= sealedTs &&
       (this.#options.isOriginal || fromTs <= sealedTs || fromTs <= (snapshotTs ?? fromTs))
@@ -220,7 +221,10 @@ function snapshotOf({ file, header }: SegmentScan): SnapshotFile[] {
   return [{ ...file, entries: parts.reduce((sum, { entries }) => sum + entries, 0), ts, parts, isChecked }];
 }
 
-/** A sealed segment covers its named interval even if damaged; the tail, only its intact checkpoints. */
+/**
+ * A sealed segment covers the interval in its file name, even if damaged. The tail covers only up to its last
+ * intact checkpoint.
+ */
 function logOf({ file, header, checkpoint }: SegmentScan): LogFile[] {
   if (header?.type !== "log") return [];
   const { fromTs } = header;

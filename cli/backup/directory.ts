@@ -54,7 +54,7 @@ export class BackupDirectory implements Backup {
       await writeManifestFile(this);
       this.#hasFormat1 = false;
     });
-    // The caller gets the error.
+    // The caller receives the error through the returned promise.
     this.#saving = saved.catch(() => {});
     return saved;
   }
@@ -87,7 +87,10 @@ export class BackupDirectory implements Backup {
     }
   }
 
-  /** Format 1 files are not rewritten and do not describe themselves, so keep a copy of their manifest. */
+  /**
+   * Keeps a copy of the format 1 manifest: format 1 files are not rewritten, and have no header with their
+   * metadata.
+   */
   async #upgrade(): Promise<void> {
     await this.remove(({ type }) => type === "format 1");
     await writeDurably(

@@ -130,7 +130,7 @@ async function openSegment(backup: Backup, file: BackupFile | LogFile): Promise<
   } catch (error) {
     await reader?.close();
     if (file.name !== TAIL) throw error;
-    // A running backup may have sealed it.
+    // A running backup may have sealed and renamed the tail.
     const name = (await readdir(backup.directory)).find((name) => name.startsWith(`log-${fromTs}-`));
     if (name === undefined) throw error;
     return await openSegment(backup, { ...file, name });
@@ -145,7 +145,7 @@ async function* readFormat1(
 ): AsyncGenerator<Uint8Array, void, undefined> {
   const path = join(directory, file.name);
   const { size } = await stat(path).catch((cause) => Promise.reject(FileFault.of(path, cause)));
-  // The last log can have changes that no checkpoint covers.
+  // The last log can be longer than recorded: it may have changes after its last checkpoint.
   const isLast = file.name === manifest.logs.findLast(({ name }) => isFormat1(name))?.name;
   if (size < file.bytes || (size > file.bytes && !isLast)) throw sizeFault(path, size, file);
   const hash = createHash("sha256");

@@ -5,7 +5,7 @@ import { showTimestamp } from "../args/duration.ts";
 import { showRange } from "../args/options.ts";
 import type { Gap, Manifest, Notes } from "./manifest.ts";
 
-/** Merges notes. If a gap was recorded twice, the longer record wins. */
+/** Merges gap and omission records. If a gap was recorded twice, the record that ends later wins. */
 export function mergeNotes(all: readonly Notes[]): Notes {
   const gaps = new Map<string, Gap>();
   for (const gap of all.flatMap((notes) => notes.gaps)) {
@@ -32,7 +32,7 @@ export function showGap(gap: Gap, { snapshots }: Pick<Manifest, "snapshots">): s
     (detail === undefined ? "" : ` (${detail})`);
 }
 
-/** The caveat for a restore time that no later snapshot has confirmed. */
+/** The warning for a restore timestamp that has not been verified against a later snapshot. */
 export const UNCONFIRMED =
   "a restore may not reflect a range deletion by another client, an ingestion or a late commit";
 

@@ -106,7 +106,7 @@ export async function verifyBackup(line: CommandLine, print: Print): Promise<num
     if (manifest.gaps.some(({ fromTs, toTs }) => fromTs <= hole.fromTs && hole.fromTs < toTs)) continue;
     faults.push(`The log has a gap from ${showWindows([hole])}: files are missing`);
   }
-  // A recorded gap is no longer a fault once a later snapshot has closed it.
+  // A recorded gap counts as a fault only until a later snapshot exists.
   faults.push(...showOpenGaps(manifest));
   const isValid = faults.length === 0 && windows.length > 0;
   if (line.isJson) {

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Admits one writer to a backup directory. Each contender creates a lock file, then checks for other lock
+// An exclusive write lock on a backup directory. Each process creates a lock file, then checks for other lock
 // files. The holder touches its file every second as a heartbeat, because a process ID is meaningless across
 // hosts, containers and reboots.
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Changes are appended to the tail. Renaming seals it as an immutable segment, which needs no disk space.
+// Changes are appended to the tail file. Sealing renames it to an immutable segment, which works even on a
+// full disk.
 
 import { truncate } from "node:fs/promises";
 import { join } from "node:path";
@@ -26,7 +27,7 @@ interface Tail {
   readonly fromTs: Timestamp;
   readonly openedAt: number;
   entries: number;
-  /** The notes last written to the file. */
+  /** The gaps and omissions last written to the file. */
   notes: Notes;
 }
 
@@ -55,7 +56,8 @@ export class BackupLogWriter {
   async checkpoint(toTs: Timestamp): Promise<void> {
     const tail = await this.#flush();
     const { manifest } = this.#backup;
-    // Write the notes before the checkpoint, so that no copy of the file covers a gap without recording it.
+    // Write the gap records before the checkpoint, so that a copy of the file never has a checkpoint past an
+    // unrecorded gap.
     if (manifest.gaps !== tail.notes.gaps || manifest.omitted !== tail.notes.omitted) {
       await tail.writer.append("notes", jsonPayload(recentNotes(manifest)));
       tail.notes = manifest;
@@ -68,8 +70,8 @@ export class BackupLogWriter {
   }
 
   /**
-   * Drops what follows the last checkpoint, and starts a new tail there or, after a gap, at `restartTs`. The old one
-   * is sealed if it has changes, so idle times and idle runs create no files.
+   * Discards changes after the last checkpoint, and starts a new tail at that checkpoint or, after a gap, at
+   * `restartTs`. An old tail without changes is not sealed, so an idle backup creates no files.
    */
   async rotate(restartTs?: Timestamp): Promise<void> {
     await this.close();
@@ -113,7 +115,7 @@ export class BackupLogWriter {
     return ts;
   }
 
-  /** A segment ends at each snapshot, so that the snapshot needs no older file. */
+  /** A segment ends at each snapshot, so that a restore from the snapshot needs no earlier segment. */
   #isSnapshot(ts: Timestamp): boolean {
     const { snapshots, pendingTs } = this.#backup.manifest;
     return ts === pendingTs || snapshots.some((snapshot) => snapshot.ts === ts);

@@ -19,7 +19,7 @@ export interface SnapshotFile extends BackupFile {
   readonly ts: Timestamp;
   /** The data files, in key order. Empty in format 1, where the snapshot file holds the entries. */
   readonly parts: readonly BackupFile[];
-  /** It was compared with the previous snapshot and the log, and no unexplained difference was found. */
+  /** The snapshot was verified against the previous snapshot plus the replayed log. */
   readonly isChecked: boolean;
 }
 
@@ -39,7 +39,10 @@ export interface Gap {
   readonly detail?: string | undefined;
 }
 
-/** A kind of key that belongs to the backed-up data but is outside its range. */
+/**
+ * A kind of auxiliary key, such as an index entry, that belongs to the backed-up data but is outside its
+ * range.
+ */
 export type Omission = "index" | "expiry" | "queue";
 
 /** The known gaps and omissions of a backup. */

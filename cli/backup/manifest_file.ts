@@ -95,7 +95,8 @@ function fromFormat1(
     keyspace: keyspace ?? undefined,
     range: { start: parseHex(startHex), end: parseHex(endHex) },
     prefix: parseHex(prefixHex),
-    // Format 1 lists every file, and GC was its only cause of gaps.
+    // Format 1 records no gaps. It lists every file and only GC could cause a gap, so derive them from the
+    // log coverage.
     gaps: holesOf({ ...stored, ...files }).map((hole): Gap => ({ ...hole, cause: "gc" })),
     omitted: [],
   };

@@ -5,9 +5,9 @@ import type { Timestamp } from "../../mod.ts";
 
 /** An index of the other files. */
 export const MANIFEST = "manifest.json";
-/** The last manifest of a directory that began in format 1, whose files do not describe themselves. */
+/** The saved manifest of a directory upgraded from format 1, whose files have no metadata header. */
 export const FORMAT_1_MANIFEST = "manifest-1.json";
-/** The open end of the log: the only data file that changes. */
+/** The active log segment: the only mutable data file. */
 export const TAIL = "tail.tikvseg";
 
 /** The parsed name of an immutable data file. */

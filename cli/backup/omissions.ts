@@ -8,14 +8,17 @@ import { toBytes } from "../../src/bytes/utf8.ts";
 import { showRange } from "../args/options.ts";
 import type { Omission } from "./manifest.ts";
 
-/** The ranges where the default layouts store such companion keys, except those inside `range`. */
+/**
+ * Returns the ranges where the default layouts store auxiliary keys (indexes, expiry entries, queues), except
+ * those inside `range`.
+ */
 export function companionsOf(range: KeyRange): (readonly [Omission, KeyRange])[] {
   return (Object.keys(KINDS) as Omission[])
     .map((kind) => [kind, companionOf(kind, range)] as const)
     .filter(([, companion]) => !covers(range, companion));
 }
 
-/** Returns the kinds of companion keys that exist in the cluster for a range. */
+/** Returns the kinds of auxiliary keys that exist in the cluster for a range. */
 export async function findOmissions(
   client: Client,
   range: KeyRange,

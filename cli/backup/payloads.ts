@@ -46,7 +46,10 @@ export function tooNew(path: string, version: number): InputError {
   );
 }
 
-/** Every file repeats the gaps of the last two snapshot intervals, so that losing a file does not lose one. */
+/**
+ * Returns the gaps of the last two snapshot intervals. Every file repeats them, so that a gap record survives
+ * the loss of a file.
+ */
 export function recentNotes({ gaps, omitted, snapshots }: Manifest): Notes {
   const sinceTs = snapshots.at(-2)?.ts ?? 0n;
   return { gaps: gaps.filter(({ toTs }) => toTs > sinceTs), omitted };

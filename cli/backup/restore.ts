@@ -38,7 +38,7 @@ import { parseUntil, restorePoint, verifiedChain } from "./restore_point.ts";
 import { RestoredState } from "./restored_state.ts";
 import { type Chain, unconfirmedOf } from "./windows.ts";
 
-/** Selects the files for `--until`, and returns the work that restores them. */
+/** Selects the backup files for `--until`, and returns a function that runs the restore. */
 export async function restore(line: CommandLine): Promise<ClientWork> {
   const directory = directoryOf(line);
   const until = parseUntil(textOf(line, "until"));
@@ -98,7 +98,10 @@ export async function restore(line: CommandLine): Promise<ClientWork> {
     });
 }
 
-/** A forgotten `--keyspace` must not select DEFAULT, whose data `--replace` would delete. */
+/**
+ * Requires `--keyspace` for a backup of a non-default keyspace; otherwise `--replace` would delete the data
+ * in DEFAULT.
+ */
 async function assertKeyspaceChosen(line: CommandLine, { keyspace = "DEFAULT" }: Manifest): Promise<void> {
   const target = await connectOptionsOf(line);
   if (keyspace === "DEFAULT" || target.keyspace !== undefined || target.apiVersion !== 2) return;
@@ -110,7 +113,7 @@ async function assertKeyspaceChosen(line: CommandLine, { keyspace = "DEFAULT" }:
 interface Mapping {
   readonly source: KeyRange;
   readonly target: KeyRange;
-  /** Maps a key of the backup to the target's. */
+  /** Maps a backup key to its target key. */
   rename(key: Uint8Array): Uint8Array;
 }
 
@@ -154,7 +157,10 @@ async function assertEmpty({ client, line, target, signal }: Omit<RunOptions, "c
 class RestoreRun {
   readonly #options: RunOptions;
   readonly #state: RestoredState;
-  /** Companion keys that are not restored: missing from the backup, or outside the restored range. */
+  /**
+   * The kinds of auxiliary keys (such as indexes) that are not restored: missing from the backup, or out of
+   * range.
+   */
   readonly #omitted: Set<Omission>;
   #entries: number | undefined;
 
@@ -180,7 +186,7 @@ class RestoreRun {
     for (const kind of stale) warn(showOmission(kind, { range: target, what: "restored" }));
     for (const kind of this.#omitted) {
       const text = showOmission(kind, { range: source, what: "restored" });
-      // Only a note: companion keys would not apply under another prefix.
+      // Informational only: index keys are not valid under a different prefix.
       if (isMoved) console.error(`(${printable(text)})`);
       else if (!stale.includes(kind)) warn(text);
     }
@@ -203,7 +209,7 @@ class RestoreRun {
     this.#state.close();
   }
 
-  /** One pass over the entries that the target must have. */
+  /** Iterates over the expected entries of the target. */
   async *#expected(step: string): ComparedPages {
     const { rename, signal } = this.#options;
     const status = new Status();
@@ -225,7 +231,7 @@ class RestoreRun {
     return heldScan(client, target, { signal });
   }
 
-  /** Validates the keys, which another prefix or keyspace can make invalid. Returns the number of entries. */
+  /** Validates the rewritten keys, which may be empty or too long. Returns the entry count. */
   async #checkKeys(): Promise<number> {
     const limits = await limitsOf(this.#options.line);
     let entries = 0;
@@ -277,7 +283,10 @@ class RestoreRun {
     }
   }
 
-  /** Yields the missing writes as copies, because a sparse batch of views would retain many pages. */
+  /**
+   * Yields the writes that bring the target to the restored state. Keys and values are copied, because
+   * subarrays would retain their whole pages.
+   */
   async *#differences(): AsyncGenerator<readonly KeyWrite[], void, undefined> {
     const { line } = this.#options;
     for await (const pairs of joinEntries(this.#expected("restored"), this.#actual())) {

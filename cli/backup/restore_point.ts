@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Resolves `--until` to a timestamp and selects the files that restore it.
+// Resolves `--until` to a timestamp and selects the files needed to restore to it.
 
 import { physicalMsOf, type Timestamp, timestampOf } from "../../mod.ts";
 import { UsageError } from "../args/arguments.ts";
@@ -21,7 +21,7 @@ import {
   windowsOf,
 } from "./windows.ts";
 
-/** A timestamp that the listing of a backup covers. */
+/** A restorable timestamp of a backup. Its files have not been verified yet. */
 export interface RestorePoint {
   readonly backup: Backup;
   readonly ts: Timestamp;
@@ -72,8 +72,8 @@ export function restorePoint(
 }
 
 /**
- * Verifies the files of a restore. Falling back to an older snapshot requires `skipsDamaged`, because no
- * snapshot may have confirmed its log.
+ * Verifies the files of a restore. Falling back to an older snapshot requires `skipsDamaged`, because the log
+ * after it may be unverified.
  */
 export async function verifiedChain(
   { backup, ts }: RestorePoint,
@@ -123,7 +123,10 @@ export function parseUntil(text: string | undefined): Until {
   return ms;
 }
 
-/** Resolves `--until`. A wall-clock time includes its whole millisecond, up to the end of its window. */
+/**
+ * Resolves `--until`. A wall-clock time maps to the last timestamp of its millisecond, or to the end of a
+ * restorable window that ends in that millisecond.
+ */
 function timestampFor(until: Until, manifest: Manifest): Timestamp {
   if (typeof until === "bigint") return until;
   // Do not fall back to the end of an earlier window: that would hide a gap.

@@ -121,7 +121,7 @@ export class ChangeSorter {
     for (const { key, value } of entries) {
       const before = this.#buffer.get(key);
       this.#bytes += value.length + (before === undefined ? ENTRY_BYTES + 2 * key.length : -before.length);
-      // Copy: a view would retain its whole file chunk.
+      // Copy the value: a subarray would retain the whole file chunk.
       this.#buffer.set(key, copyBytes(value));
       if (this.#bytes >= this.#maxBytes) await this.#spill();
     }
@@ -156,7 +156,7 @@ export class ChangeSorter {
   }
 }
 
-/** Merges streams; of entries with the same key, that of the later stream wins. */
+/** Merges sorted streams. For duplicate keys, the later stream wins. */
 async function* merged(streams: readonly ComparedPages[]): ComparedPages {
   if (streams.length <= 1) return yield* streams[0] ?? [];
   const half = streams.length >>> 1;

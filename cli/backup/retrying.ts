@@ -4,7 +4,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { TikvError } from "../../mod.ts";
 import { warn } from "../terminal/log.ts";
 
-/** Retries idempotent work through cluster outages, like the change feed. */
+/** Retries an idempotent operation during cluster outages, as the change feed does. */
 export async function retrying<T>(
   work: () => Promise<T>,
   { what, signal }: { readonly what: string; readonly signal: AbortSignal },

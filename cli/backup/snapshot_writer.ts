@@ -37,7 +37,6 @@ interface OpenPart {
   entries: number;
 }
 
-/** Writes the pending snapshot. */
 export class SnapshotWriter {
   readonly parts: BackupFile[] = [];
   readonly #options: SnapshotWriterOptions;
@@ -178,7 +177,7 @@ export class SnapshotWriter {
 export interface SnapshotCheck {
   /** The whole range was compared and is equal. */
   readonly isChecked: boolean;
-  /** The difference found, and the timestamp of the snapshot that the log was replayed from. */
+  /** The mismatch, and the timestamp of the base snapshot. */
   readonly mismatch?: Pick<Gap, "fromTs" | "detail"> | undefined;
 }
 
@@ -193,7 +192,7 @@ export async function checkSnapshot(
 ): Promise<SnapshotCheck> {
   const gapsSince = (fromTs: Timestamp): Gap[] =>
     gapsAfter(backup.manifest, fromTs).filter((gap) => gap.fromTs < ts);
-  // A gap that is confined to a range leaves the other keys comparable.
+  // If a gap affects only a key range, the keys outside it can still be compared.
   const isComparable = (fromTs: Timestamp): boolean =>
     gapsSince(fromTs).every(({ range }) => range !== undefined);
   const previous = backup.manifest.snapshots.at(-1);

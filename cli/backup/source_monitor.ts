@@ -38,18 +38,22 @@ export class SourceMonitor {
 
   /**
    * Call after reading the source up to `readTs`, and before that data becomes restorable. A range deletion
-   * registers in PD before it starts, so one that this call misses cannot have affected the data.
+   * registers in PD before it starts, so a deletion that is not registered yet cannot have affected that
+   * data.
    */
   sync(readTs: Timestamp, signal: AbortSignal): Promise<void> {
     const synced = this.#syncing.then(() =>
       retrying(() => this.#sync(readTs, signal), { what: "the backup", signal })
     );
-    // The caller gets the error.
+    // The caller receives the error through the returned promise.
     this.#syncing = synced.catch(() => {});
     return synced;
   }
 
-  /** Records a gap in the directory and in PD. Either is enough, so that a full disk does not lose it. */
+  /**
+   * Records a gap in the directory and in PD. Either record is sufficient, so the gap is not lost if the disk
+   * is full.
+   */
   async record(gap: Gap, signal: AbortSignal): Promise<void> {
     await this.#save([gap]).catch(async (error) => {
       await this.#put({ heldMs: this.#heldMs });
@@ -116,7 +120,8 @@ export class SourceMonitor {
       missed.push({ ...gap, cause: "unknown" });
     }
     if ((found?.checkpointTs ?? 0n) <= checkpointTs) return missed;
-    // PD has a later checkpoint than this directory, so a deletion relied on a log that is missing here.
+    // PD has a later checkpoint than this directory, so the log up to those gaps is missing here. Extend them
+    // back to this directory's checkpoint.
     const later = [...gaps, ...missed].filter(({ fromTs }) => fromTs > checkpointTs);
     return [...missed, ...later.map((gap) => ({ ...gap, fromTs: checkpointTs }))];
   }

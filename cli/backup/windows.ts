@@ -48,25 +48,26 @@ export function windowsOf(files: Files): Window[] {
   return windows;
 }
 
-/** The times after the first snapshot that no file covers, although later ones were logged. */
+/** Returns the gaps in log coverage between the first snapshot and the checkpoint. */
 export function holesOf(
   { snapshots, logs, checkpointTs }: Omit<Files, "gaps"> & Pick<Manifest, "checkpointTs">,
 ): Window[] {
   const windows = windowsOf({ snapshots, logs, gaps: [] });
-  // A new snapshot is ahead of the log until the log catches up.
+  // A new snapshot can be later than the checkpoint until the log catches up; that is not a gap.
   return windows.flatMap(({ toTs: fromTs }, at) =>
     fromTs >= checkpointTs ? [] : [{ fromTs, toTs: windows[at + 1]?.fromTs ?? checkpointTs }]
   );
 }
 
-/** The intervals that no matching snapshot has confirmed. They may lack writes that bypassed the log. */
+/** Returns the intervals not yet verified against a snapshot. They may lack writes that bypassed the log. */
 export function unconfirmedOf(
   { snapshots, gaps }: Omit<Files, "logs">,
   windows: readonly Window[],
 ): Window[] {
   const confirmed = snapshots.flatMap(({ ts: toTs, isChecked }, at): Window[] => {
     const previousTs = snapshots[at - 1]?.ts ?? toTs;
-    // With a gap in between, the snapshot was compared with one that this copy lacks.
+    // If there is a gap since the previous listed snapshot, this one was verified against a snapshot that is
+    // missing from the directory. Only its own timestamp then counts as verified.
     const hasGap = gapsAfter({ gaps }, previousTs).some(({ fromTs }) => fromTs < toTs);
     return isChecked ? [{ fromTs: hasGap ? toTs : previousTs, toTs }] : [];
   });
@@ -87,7 +88,7 @@ export function latestTs({ snapshots, checkpointTs }: Manifest): Timestamp {
   return snapshotTs > checkpointTs ? snapshotTs : checkpointTs;
 }
 
-/** The files that restore a timestamp; undefined if it is in no window. */
+/** Returns the files needed to restore to `ts`, or undefined if `ts` is not restorable. */
 export function chainTo(files: Files, ts: Timestamp): Chain | undefined {
   const snapshot = files.snapshots.findLast((file) => file.ts <= ts);
   const logs = snapshot?.ts === ts ? [] : files.logs.filter(({ fromTs }) => fromTs < ts);
@@ -99,7 +100,10 @@ export function filesOfChain({ snapshot, logs }: Chain): BackupFile[] {
   return [...dataFilesOf(snapshot), ...logs];
 }
 
-/** Also includes the file that lists the snapshot's parts, which a copy or a rebuilt manifest needs. */
+/**
+ * Like `filesOfChain()`, plus the file that lists the snapshot's parts, which is needed to rebuild the
+ * manifest.
+ */
 export function allFilesOfChain({ snapshot, logs }: Chain): BackupFile[] {
   return filesOf({ snapshots: [snapshot], logs });
 }

@@ -25,7 +25,7 @@ export async function connectFor(
   return await connect(pdAddressesOf(line), { ...await connectOptionsOf(line), dataMode: mode, tracer });
 }
 
-/** A command that validates its input before it connects. */
+/** Creates a command that validates its input before it connects. */
 export function prepared(
   prepare: (line: CommandLine) => ClientWork | Promise<ClientWork>,
   mode?: "txn",
@@ -41,7 +41,7 @@ export function prepared(
   };
 }
 
-/** A transactional command that passes the data mode check first. */
+/** Creates a transactional command that runs the data mode check after it connects. */
 export function checked(
   prepare: (line: CommandLine) => ClientWork | Promise<ClientWork>,
   action: "subscribe" | "txn-write",

@@ -163,7 +163,8 @@ async function checkRawKeys(
   if (await new DataProbe(client).hasTransactions({ ...QUICK, start: keys[0] })) {
     found = "has transactional data";
   } else if (hazard !== undefined) {
-    // A backup or copy of a range that is still empty is visible only by its GC barrier.
+    // If the range of a backup or copy is still empty, only its GC barrier reveals that a change feed is
+    // running.
     const feed = (await client.pd.safePoints.state()).barriers.find(({ name, ttlMs }) =>
       ttlMs > 0 && FEED_BARRIER_NAME.test(name)
     );

@@ -10,7 +10,7 @@ import type { PdRegion } from "../../src/pd/mod.ts";
 /** Transactions append a timestamp of this size to their keys. */
 export const TIMESTAMP_BYTES = 8;
 
-/** The regions to probe: the first `regions` of the cluster, and as many from `start`. */
+/** The regions to probe: the first `regions` of the cluster, and the same number starting at `start`. */
 export interface Sample {
   readonly start: Uint8Array | undefined;
   readonly regions: number;
@@ -60,7 +60,8 @@ export class DataProbe {
 
   /** Whether a raw range contains records of transactions, including old versions. */
   async hasMvccKeys(range: KeyRange, columnFamily: string): Promise<boolean> {
-    // A long value has a write record or a lock, so a cluster with only raw data is not scanned.
+    // Every value in the default CF has a write or lock record. Without such records there is no
+    // transactional data, so skip the scan.
     const firsts = await this.#firstKeys(range);
     if (!firsts.some(({ key, family }) => isMvccKey(key, family))) return false;
     for await (const keys of this.#client.raw.columnFamily(columnFamily).scanKeys(range).pages()) {
@@ -96,7 +97,9 @@ export class DataProbe {
   }
 }
 
-/** The default column family also holds the long values of transactions; runs of them are skipped. */
+/**
+ * Returns the first raw key of the default CF, skipping the long values that transactions also store there.
+ */
 async function rawKeyIn(raw: Raw, range: KeyRange, pages: number): Promise<Uint8Array | undefined> {
   let { start } = range;
   for (let page = 0; page < pages; page++) {
@@ -104,8 +107,8 @@ async function rawKeyIn(raw: Raw, range: KeyRange, pages: number): Promise<Uint8
     const found = keys.find((key) => !isMvccKey(key));
     const last = keys[PAGE_KEYS - 1];
     if (found !== undefined || last === undefined) return found;
-    // Early skips cannot pass a key that is short enough to crash a store; later ones widen to cover the
-    // range.
+    // Skip all keys with the same prefix. The prefix starts at 7 bytes, so that no key short enough to crash
+    // a store is skipped, and shrinks on later pages to cover the range.
     start = prefixEnd(last.subarray(0, Math.max(1, TIMESTAMP_BYTES - 1 - (page >> 2))));
     if (!contains(range, start) || start.length === 0) return undefined;
   }

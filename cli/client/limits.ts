@@ -17,7 +17,8 @@ export async function limitsOf(line: CommandLine): Promise<SizeLimits> {
   const mode = line.values.txn === true || TXN_COMMANDS.has(line.command) ? "txn" : "raw";
   const { apiVersion, maxEntryBytes } = settings;
   const format = mode === "txn" ? mode : apiVersion;
-  // Only `load` keeps a safety margin: an export must stay importable.
+  // Only `load` reserves a margin for the Raft header. An import or restore must accept every entry that a
+  // store has accepted.
   const marginBytes = line.command === "load" ? HEADER_MARGIN_BYTES : 0;
   return {
     keyBytes: maxKeyLength(settings, mode),
@@ -39,5 +40,5 @@ export function sizeErrorOf(
 
 /** An upper bound on what IDs, epochs and a keyspace prefix add to the smallest Raft entry. */
 const HEADER_MARGIN_BYTES = 64;
-/** These write transactional data without `--txn`. */
+/** Commands that write transactional data without `--txn`. */
 const TXN_COMMANDS: ReadonlySet<string> = new Set(["txn import", "restore"]);

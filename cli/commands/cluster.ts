@@ -66,7 +66,7 @@ export async function tso(pd: Pd, line: CommandLine, print: Print): Promise<void
   else await print(`${timestamp}  (${time}, logical ${logical}, ${ms.toFixed(1)} ms)`);
 }
 
-/** About one screen. */
+/** About one terminal screen of rows. */
 const HOT_REGION_LIMIT = 20;
 
 /** `tikv regions --top`: prints the hot regions, sorted by bytes per second. */

@@ -163,7 +163,8 @@ class Copy {
       await this.#assertFollowable(interrupt);
       await this.#prepareTarget(interrupt);
     }
-    // Every run of a resumable copy takes over the same barrier, however the previous one ended.
+    // The name is deterministic, so that a resumed copy reuses the barrier of the previous run, even after a
+    // crash.
     const resumable = this.#path === undefined ? {} : {
       name: `tikv-copy-${crc64(utf8Encode(what)).toString(16)}`,
       ttlMs: keepMs < MIN_KEEP_MS ? undefined : keepMs,
@@ -250,7 +251,8 @@ class Copy {
       if (event.kind === "transaction") count++;
       if (event.kind === "transaction" && bytes < BATCH_BYTES) continue;
       await commitWrites(target, Array.from(pending, ([key, value]) => ({ key, value })));
-      // Another transaction may have the same timestamp.
+      // Another transaction may have the same commit timestamp, so only a resolved event completes
+      // `event.ts`.
       const doneTs = (event.kind === "resolved" ? event.ts : event.ts - 1n) as Timestamp;
       this.#state = { ...state, cursor: event.cursor, doneTs };
       pending = new KeyMap();
@@ -373,7 +375,9 @@ async function writeCopyState(path: string, state: CopyState): Promise<void> {
 
 const BATCH_BYTES = 1 << 20;
 const SAVE_MS = 2_000;
-/** A rejected subscription fails immediately; the first event of a large range may take longer than this. */
+/**
+ * The timeout of the trial feed. A rejected subscription fails immediately, so a timeout counts as success.
+ */
 const PROBE_MS = 5_000;
 const KEEP_MS = 3_600_000;
 /** The limits of a barrier's TTL. */

@@ -19,7 +19,7 @@ import { heldScan } from "../transfer/held_scan.ts";
 
 /**
  * Prints a range, stopping if the output pipe closes. Throws if the range has only data of the other mode,
- * because an empty dump would pass for a backup.
+ * because an empty dump could be mistaken for a valid backup.
  */
 export async function dump(client: Client, line: CommandLine, print: Print): Promise<0> {
   const limit = numberOf(line, "limit");

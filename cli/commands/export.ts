@@ -224,7 +224,7 @@ export interface ExportJob {
   readonly info: ExportManifest;
 }
 
-/** Hashes what was exported so far; throws if it no longer matches the checkpoint. */
+/** Hashes the exported part of the file. Throws if the hash differs from the checkpoint's. */
 async function verifiedHash({ path, info: { fileBytes, sha256 } }: ExportJob): Promise<Hash> {
   const hash = createHash("sha256");
   if (fileBytes === 0) return hash;

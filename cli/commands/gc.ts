@@ -142,7 +142,7 @@ export async function globalBarriersOf({ pd }: Pick<Client, "pd">): Promise<read
     const { barriers, expiredBarriers = [] } = await pd.safePoints.states();
     return [...barriers, ...expiredBarriers];
   } catch (error) {
-    // PD before version 9 has none.
+    // PD before v9 has no global GC barriers.
     if (TikvError.is(error) && error.kind === "unsupported") return [];
     throw error;
   }

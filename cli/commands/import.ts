@@ -25,7 +25,7 @@ import { compareEntries, showDifferences } from "../transfer/compare.ts";
 import { heldScan } from "../transfer/held_scan.ts";
 import { commitPages } from "../transfer/txn_write.ts";
 
-/** Checks the file, and returns the work that writes it. */
+/** Validates the file, and returns a function that runs the import. */
 export async function importFrom(line: CommandLine): Promise<ClientWork> {
   const path = exportPathOf(line);
   // Fail on a missing PD address before reading a large file.
@@ -146,7 +146,8 @@ async function write(client: Client, file: ImportFile, range: RangeInput): Promi
     });
   } catch (error) {
     const state = `${written} of ${info.entries} entries are written`;
-    // Without skipped rows, a rerun would reject the entries that this one left.
+    // `--skip-rows 0` requires an empty range, but this run may have written some entries, so suggest
+    // `--replace`.
     const advice = `resume with ${written === 0 ? "--replace" : `--skip-rows ${written}`}`;
     if (error instanceof InterruptedError) {
       throw new InterruptedError(`stopped: ${state}; ${advice}`, error.exitCode);

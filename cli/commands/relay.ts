@@ -20,7 +20,7 @@ import type { Print } from "../terminal/output.ts";
 
 /** Relays until SIGINT or SIGTERM. */
 export async function relay(line: CommandLine, print: Print): Promise<number> {
-  // An option would be visible in the process list.
+  // Read from the environment, because a command-line option would be visible in the process list.
   const token = process.env["TIKV_RELAY_TOKEN"];
   if (!isRelayToken(token)) {
     throw new UsageError(
@@ -110,7 +110,7 @@ export class RelayRoutes {
    */
   async route(address: string): Promise<DialTarget | undefined> {
     const { addressMap, warn } = this.#options;
-    // A load that is already running may predate a new store.
+    // A refresh that is already in flight may miss a new store, so wait for it and refresh again if needed.
     if (!this.#allowed.has(address)) await this.#loading;
     if (!this.#allowed.has(address)) await this.refresh();
     else if (this.#clock.now() - this.#loadedAt > MAX_AGE_MS && this.#loading === undefined) {

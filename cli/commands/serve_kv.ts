@@ -12,7 +12,7 @@ import { collectOnSchedule, gcScheduleOf } from "./gc.ts";
 
 /** Serves until SIGINT or SIGTERM. */
 export function serveKvCommand(line: CommandLine): ClientWork {
-  // An option would be visible in the process list.
+  // Read from the environment, because a command-line option would be visible in the process list.
   const accessToken = process.env["DENO_KV_ACCESS_TOKEN"];
   if (accessToken === undefined) {
     throw new UsageError(

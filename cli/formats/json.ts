@@ -126,8 +126,8 @@ function parse(source: string, at: number): Readonly<Record<string, unknown>> {
 
 /**
  * Finds the end of the object at `open`; undefined if more input is needed. On invalid JSON it stops early,
- * at a line break in a string or at a bracket that follows a value. Otherwise one missing bracket would make
- * the rest of the file one row.
+ * at a line break in a string or at a bracket that follows a value. Otherwise a missing bracket would turn
+ * the rest of the file into one row.
  */
 function endOfObject(text: string, open: number): number | undefined {
   const { length } = text;

@@ -26,7 +26,7 @@ export class NonDataFilter {
   /** Properties shared by the first cell of every row so far. */
   #isNumeric = true;
   #isUnspaced = true;
-  /** A row that is suspect only if it is the last of its part of the file. */
+  /** A warning that is reported only if its row is the last of a table, as a total or footer would be. */
   #pending: LineNote | undefined;
 
   constructor(layout: TableLayout, onNote: (note: LineNote) => void) {
@@ -41,7 +41,7 @@ export class NonDataFilter {
   keeps(position: TextPosition, cells: readonly string[]): boolean {
     const isAfterGap = position.line > this.#nextLine;
     this.#nextLine = position.line + 1;
-    // Long rows are data, and are not copied.
+    // A row with a long cell is always data, so skip normalizing it.
     const isShort = cells.every((cell) => cell.length <= MAX_CELL);
     const plain = isShort ? normalized(cells) : undefined;
     const skipped = plain && this.#certain(plain, cells, position);
@@ -100,7 +100,7 @@ export class NonDataFilter {
     const text = cells.join(this.#layout.separator);
     if (text === "") return "blank";
     if (this.#titles.size > 0 && this.#titles.has(cells.join("\n"))) return "a repeated title";
-    // A line with too few cells cannot be a row, so weaker evidence is enough.
+    // A line with too few cells cannot be a data row, so looser patterns are safe.
     const isTooNarrow = original.length < this.#layout.names.length;
     if (isRule(cells) && (isTooNarrow ? LONG_RULE.test(text) : this.#isFullRule(cells))) {
       if (this.#rows > 0 || this.#layout.isPadded !== true) return "a separator line";

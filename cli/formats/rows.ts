@@ -36,7 +36,7 @@ export interface FileRow {
   expiresAtMs(): number | undefined;
   /** Whether it has the columns and the layout that `dump` or `txn export` writes. */
   hasOwnColumns(): boolean;
-  /** The whole row as JSON; a table row throws rather than build a text far above `maxBytes`. */
+  /** Returns the whole row as JSON. A table row throws early if the result would exceed `maxBytes`. */
   toJson(maxBytes?: number): string;
 }
 
@@ -60,7 +60,7 @@ export async function* rowsOf(
       const filter = hints.onNote && new NonDataFilter(form, hints.onNote);
       const parser = csvParser({ ...form, skipsBom: filter !== undefined });
       for await (const records of recordsOf(text, parser, positionIn(start, form.dataAt))) {
-        // Spreadsheets export formerly used rows as bare separators.
+        // Spreadsheets export cleared rows as lines with only separators.
         yield records.filter(({ position, record }) =>
           (hints.keepsEmptyRows === true || record.some((cell) => cell !== "")) &&
           (filter?.keeps(position, record) ?? true)
@@ -297,7 +297,7 @@ class TableRow implements FileRow {
   }
 }
 
-/** A lower bound that counts control characters, most of which JSON writes as `\u00NN`. */
+/** A lower bound on the length of a cell in JSON, which escapes most control characters as `\u00NN`. */
 function leastJsonLength(cell: string): number {
   let { length } = cell;
   for (let at = 0; at < cell.length; at++) {

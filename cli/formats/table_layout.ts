@@ -77,7 +77,7 @@ export function detectLayout(start: string, isWhole: boolean, hints: TableHints)
       { line: first?.line ?? 1, column: 1 },
     );
   }
-  // A title is narrower than its table. A line with exactly the wanted names is not a title.
+  // A title line has fewer cells than its table. A line with exactly the required column names is the header.
   const isExact = names.length > 1 && names.length === columns.length;
   const lower = isExact
     ? []
@@ -85,7 +85,8 @@ export function detectLayout(start: string, isWhole: boolean, hints: TableHints)
   const headerLike = lower.filter(({ cells }) =>
     columns.every((name) => cells.includes(name)) && cells.every(isNameLike)
   );
-  // A line such as "Sorted by,id" starts with its label, and is directly above the table or set apart from it.
+  // The match may be a caption such as "Sorted by,id". A caption starts with a label, and the real header
+  // follows it directly or after a blank line.
   const mayBeLabel = !columns.includes(names[0] ?? "") &&
     (names.length <= 2 || /(?::| by)$/i.test(names[0] ?? ""));
   const otherHeader = header.above.find(({ cells }) => withoutEmptyEnd(cells).length >= names.length) ??
@@ -120,7 +121,7 @@ export function detectLayout(start: string, isWhole: boolean, hints: TableHints)
   };
 }
 
-/** The index of a column: by its name, else by the only one that differs in case and outer spaces. */
+/** Returns the index of a column by exact name, or else ignoring case and surrounding spaces. */
 export function columnOf(names: readonly string[], name: string): number | undefined {
   const exact = names.indexOf(name);
   if (exact >= 0) return exact;
@@ -135,9 +136,9 @@ interface Candidate {
 }
 
 interface LooseRow extends CsvRow {
-  /** It parses only if a space after a separator is skipped. */
+  /** The row parses only if a space after each separator is skipped. */
   readonly hasSpaces?: true;
-  /** Why it is not valid CSV, which a title need not be. */
+  /** The parse error, if the row is not valid CSV. A title line may be invalid. */
   readonly fault?: ParseError;
 }
 
@@ -188,7 +189,8 @@ function headless(
     rows.filter(({ fault }) => fault === undefined).map(({ cells }) => cells.length);
   const splitting = candidates.filter((one) => widths(one).some((width) => width > 1));
   const even = splitting.filter((one) => new Set(widths(one)).size === 1);
-  // With a separator that gives uneven rows, reading reports the first row that does not fit.
+  // If no separator gives rows of equal width, use one that splits them; the parser then reports the first
+  // mismatched row.
   const [only = widestOf(candidates), other] = even.length > 0 ? even : splitting;
   const position = { line: only.rows[0]?.line ?? 1, column: 1 };
   if (other !== undefined) {

@@ -12,7 +12,7 @@ export function spillDirectory(): string | undefined {
     accessSync(tmpdir(), constants.W_OK);
     return tmpdir();
   } catch {
-    // The feed works without one, and warns if a backlog would have needed it.
+    // The feed works without a spill directory, and logs a warning if it needs to spill.
     return undefined;
   }
 }

@@ -17,7 +17,7 @@ export async function commitWrites(client: Client, writes: readonly KeyWrite[]):
   if (writes.length === 0) return;
   const mebibytes = writes.reduce((sum, { key, value }) => sum + key.length + (value?.length ?? 0), 0) /
     2 ** 20;
-  // The timeout of the client is meant for ordinary batches.
+  // The client's default timeout is too short for a very large batch.
   const timeoutMs = mebibytes > 16 ? Math.ceil(mebibytes) * 10_000 : undefined;
   await client.transaction((txn) => {
     for (const { key, value } of writes) {
@@ -28,7 +28,10 @@ export async function commitWrites(client: Client, writes: readonly KeyWrite[]):
   }, { timeoutMs, maxEntryBytes: Infinity, maxTotalBytes: Infinity, maxKeys: Infinity });
 }
 
-/** Commits writes to distinct keys in parallel transactions, and yields how many each round has written. */
+/**
+ * Commits writes to distinct keys in rounds of parallel transactions, and yields the write count of each
+ * round.
+ */
 export async function* commitPages(
   client: Client,
   pages: AsyncIterable<readonly KeyWrite[]>,
@@ -67,8 +70,8 @@ async function* roundsOf(
   for await (const page of pages) {
     for (const entry of page) {
       if (toSkip-- > 0) continue;
-      // Write a large value alone, so that it commits with 1PC. Otherwise its lock also needs room for the
-      // primary key.
+      // Write a large value in a separate transaction, so that it commits with 1PC. With 2PC, its Raft entry
+      // must also fit a lock with the primary key.
       if (chunk.length > 0 && (entry.value?.length ?? 0) >= CHUNK_BYTES) {
         chunks.push(chunk);
         chunk = [];

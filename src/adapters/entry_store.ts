@@ -107,8 +107,8 @@ export class EntryStore<T> {
   }
 
   /**
-   * Writes entries atomically, together with whatever `also` writes. Returns the commit timestamp, unless the
-   * response to the commit was lost.
+   * Writes entries in one transaction with the writes of `extraWrites`. Returns the commit timestamp, or
+   * undefined if the commit response was lost.
    */
   async set(
     entries: readonly NewEntry<T>[],

@@ -145,7 +145,7 @@ export function defineSessionStore<P extends SessionPackage>({ Store }: P): Sess
 
     async #get(sid: string): Promise<StoredSession | null> {
       if (this.#seen.size >= MAX_SEEN) this.#seen.clear();
-      // Registered before the read, so that a write that overtakes the read invalidates it.
+      // Add the cache entry before the read, so that a concurrent write invalidates it.
       const seen = this.#seen.get(sid) ?? { atMs: 0, lifetime: undefined };
       this.#seen.set(sid, seen);
       const found = await this.#sessions.getEntry(sid);
@@ -190,7 +190,7 @@ export function defineSessionStore<P extends SessionPackage>({ Store }: P): Sess
     }
 
     #callBack<T>(work: Promise<T>, callback: NodeCallback<T> | undefined): void {
-      // An exception in the callback is the caller's, and must not become a store error.
+      // Call back in a microtask, so that an exception in the callback is not reported as a store error.
       work.then((result) => microtask(() => callback?.(null, result)), (error) => {
         if (typeof callback === "function") microtask(() => callback(error));
         else {internalsOf(this.#sessions.client).warn(

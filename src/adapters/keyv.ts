@@ -78,11 +78,12 @@ export function createKeyvStore(client: Client, options: StoreOptions = {}): Key
 }
 
 /**
- * Keyv normally prefixes keys with the namespace. Keyv 5 with `useKeyPrefix: false` passes bare keys, which
- * are stored under the namespace and `BARE`. Earlier releases stored them unchanged; such legacy entries
- * belong to no namespace, so each namespace reads them until its first `clear()`, which stores a marker.
+ * Keyv normally prefixes keys with the namespace. Keyv 5 with `useKeyPrefix: false` passes unprefixed keys,
+ * which are stored under the namespace and `BARE`. Earlier releases stored them unchanged. Such legacy
+ * entries have no namespace, so every namespace falls back to them until its first `clear()` stores a marker.
  *
- * There is no `hasMany()` on purpose: with it Keyv 6 would stop prefixing keys, and could no longer share a store.
+ * `hasMany()` is omitted on purpose: if it existed, Keyv 6 would stop prefixing keys, and instances could no
+ * longer share a store.
  */
 class KeyvAdapter implements KeyvStore {
   namespace: string | undefined;
@@ -92,14 +93,14 @@ class KeyvAdapter implements KeyvStore {
   /** The key prefixes of Keyv instances that attached before the last one. */
   readonly #earlier = new Set<string>();
   #version: 5 | 6 | undefined;
-  /** Undefined until the first key. */
+  /** Whether Keyv has passed unprefixed keys; undefined until the first key. */
   #hasBareKeys: boolean | undefined;
 
   constructor(store: EntryStore<MarkedValue<unknown>>) {
     this.#store = store;
   }
 
-  /** Only Keyv 6 reads this, before it attaches. */
+  /** Detects Keyv 6, the only version that reads this property, which it does before it attaches. */
   get capabilities(): undefined {
     this.#version = 6;
     return undefined;
@@ -141,7 +142,7 @@ class KeyvAdapter implements KeyvStore {
         value: { value, isLegacy: false },
         ttlMs: ttl ?? undefined,
       })),
-      // A legacy entry would reappear when its replacement expires.
+      // Delete legacy entries, which would otherwise reappear when the new ones expire.
       (txn) => this.#deleteLegacy(txn, location),
     );
     return entries.map(() => true);
@@ -153,7 +154,7 @@ class KeyvAdapter implements KeyvStore {
 
   async deleteMany(keys: string[]): Promise<boolean> {
     const results = await this.#delete(keys);
-    // The declared type has to satisfy Keyv 5.
+    // Keyv 6 expects an array, but the declared type must be Keyv 5's boolean.
     if (this.#version === 6) return results as unknown as boolean;
     return this.#version === 5 ? !results.includes(false) : results.includes(true);
   }
@@ -234,7 +235,7 @@ class KeyvAdapter implements KeyvStore {
     if (!this.#isShared()) return;
     const message = "Keyv instances with different namespaces share this store, so clear() is ambiguous: " +
       "call createKeyvStore() once for each";
-    // By default Keyv 5 only emits an event, which is easy to miss.
+    // Also log it: by default Keyv 5 turns the error into an event, which is easy to miss.
     internalsOf(this.#store.client).warn(message);
     throw new TikvError("misuse", message);
   }

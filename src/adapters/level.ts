@@ -332,8 +332,8 @@ function valueOf(stored: Uint8Array | undefined): Uint8Array | undefined {
 }
 
 /**
- * Committed with each page, so a migration resumes after a crash and several processes can run it
- * concurrently.
+ * Migration progress. It is committed with each page, so a migration resumes after a crash and several
+ * processes can run it concurrently.
  */
 interface IteratorProgress {
   readonly after?: Uint8Array | undefined;

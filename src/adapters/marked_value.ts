@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-// Keyv and the rate limiter fall back to the keys that earlier releases used while they ignored an option. Other
-// instances still own such keys, so new values carry a mark that excludes them from the fallback.
+// Earlier releases of the Keyv and rate limiter adapters ignored a prefix option, so reads fall back to the
+// keys that those releases used. Instances without the option still write such keys, so new values carry a
+// marker that excludes them from the fallback.
 //
-// The mark is CBOR's "shareable" tag, which every release reads and none wrote on a primitive. Objects stay unmarked,
-// because the tag would renumber their references.
+// The marker is CBOR's "shareable" tag: every release can decode it, and no earlier one wrote it on a
+// primitive. Objects stay unmarked, because the tag would renumber their shared references.
 
 import { startsWith } from "../bytes/compare.ts";
 import { concatBytes } from "../bytes/concat.ts";
@@ -17,7 +18,7 @@ export interface MarkedValue<T> {
   readonly isLegacy: boolean;
 }
 
-/** Structured values with the mark. */
+/** A structured codec that adds the marker. */
 export function markedValues<T>(): Codec<MarkedValue<T>> {
   const plain = structured<T>();
   return {

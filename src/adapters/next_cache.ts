@@ -96,7 +96,7 @@ export function createNextCacheHandler(client: Client, options: NextCacheOptions
     const nowMs = systemClock.wallNow();
     return states.map((state) => tagStateAt(state as TagState | undefined, nowMs));
   };
-  // Next.js responds to a rejection with an error page, whereas it renders the page after a miss.
+  // Treat a failed read as a miss: Next.js then renders the page, whereas a rejection produces an error page.
   const asMiss = (error: unknown): undefined => {
     if (!TikvError.is(error)) throw error;
     internalsOf(client).warn("A read of the Next.js cache failed and is treated as a miss", error);

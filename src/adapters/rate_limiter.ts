@@ -136,7 +136,8 @@ export function defineRateLimiter<P extends RateLimiterPackage>(
         const before = forceExpire ? undefined : await this.#read(txn, key);
         const expiresAtMs = before?.expiresAtMs ?? (durationMs > 0 ? counts.nowMs + durationMs : Infinity);
         const sum = (before?.value.value ?? 0) + added;
-        // A window that an earlier release started may also belong to limiters with a prefix.
+        // A counter created by an earlier release stays legacy, because limiters with a `prefix` may still
+        // fall back to it.
         const counter = { value: sum, isLegacy: before?.value.isLegacy ?? false };
         if (forceExpire) {
           counts.put(key, counter, { expiresAtMs });

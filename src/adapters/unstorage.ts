@@ -195,7 +195,7 @@ class KeyWatch {
     if (commitTs <= this.#feedTs) return;
     const reported = this.#reported.get(key) ?? [];
     if (reported.at(-1) !== commitTs) reported.push(commitTs);
-    // Bounded while the feed is down; the cost is a duplicate event.
+    // Bound the memory while the feed is down. A dropped record only causes a duplicate event.
     if (reported.length > MAX_REPORTED) reported.length = 0;
     if (this.#reported.size < MAX_REPORTED) this.#reported.set(key, reported);
     this.#deliver(event, key);
@@ -247,7 +247,8 @@ class KeyWatch {
     for (const change of changes) {
       const key = DECODER.decode(change.key);
       if (this.#reported.get(key)?.includes(ts) === true) continue;
-      // Later local writes are reported again after this one, so the last event of a key is always its current state.
+      // Drop the records of later local writes, so that the feed reports them again after this change. The
+      // last event of a key then matches its current state.
       this.#reported.delete(key);
       this.#deliver(change.value === undefined ? "remove" : "update", key);
     }

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// The write queue that all adapters of a client share, so that two limiters on one key do not conflict either.
+// The write queue shared by all adapters of a client, so that their writes to the same key are serialized
+// instead of conflicting.
 
 import type { Client } from "../client/client.ts";
 import { internalsOf } from "../client/internals.ts";

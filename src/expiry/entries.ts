@@ -85,11 +85,12 @@ export async function readLatest<K extends KeyCodec<unknown>, V extends Codec<un
     throw coding.decodeError(error, { key: entryKey, value: stored });
   }
   const { value, expiresAtMs } = entry;
-  // The wall clock may lag PD's, and the estimate does not advance while the machine is suspended.
+  // Use the later of two clocks: the wall clock may lag PD's, and the cluster time estimate stops while the
+  // machine is suspended.
   const estimateMs = Math.max(systemClock.wallNow(), internalsOf(client).clusterTimeMs() ?? Infinity);
   if (expiresAtMs !== Infinity && expiresAtMs <= estimateMs) {
     const now = await client.snapshot(options);
-    // It may have been replaced between the read and its expiry.
+    // The entry may have been overwritten after the read and before it expired, so read it again.
     if (expiresAtMs <= physicalMsOf(now.ts)) {
       const found = await new ExpiringEntries(now, now.ts, layout).read(entryKey, options);
       return found && { ...found, value: coding.decodeValue(found.value, entryKey) };
@@ -168,7 +169,8 @@ export class ExpiringWrites<K extends KeyCodec<unknown>, V extends Codec<unknown
   #write(entryKey: Uint8Array, entry: ExpiringValue, previousMs: number = Infinity): void {
     const dueMs = dueMsOf(entry.expiresAtMs);
     const isMoved = dueMs !== dueMsOf(previousMs);
-    // Either put may exceed a limit. A spare index key is harmless, but an entry without one is never swept.
+    // Write the index key first, since either put may throw on a size limit. An orphaned index key is
+    // harmless, but an entry without one is never swept.
     if (isMoved && dueMs !== Infinity) this.#index.put(indexKeyOf(entryKey, dueMs), MARK);
     this.#entries.put(entryKey, encodeExpiring(entry));
     if (!isMoved) return;

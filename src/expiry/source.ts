@@ -32,7 +32,8 @@ import type { ExpiringViews } from "./types.ts";
 /** Byte-level reads of the entries that are unexpired at a timestamp. */
 export class ExpiringSource implements ByteSource {
   readonly names: ReadNames = NAMES;
-  // Without `turn`, results are decoded in one slice: a reader does not expose its client's clock.
+  // This clock omits `Clock.turn`, so decoding never yields to the event loop. The client's clock is not
+  // reachable from a reader.
   readonly clock: Clock = UNPACED;
   readonly scanOptions = EXPIRING_SCAN;
   readonly #entries: ReaderLike;
@@ -58,7 +59,7 @@ export class ExpiringSource implements ByteSource {
     options: CallOptions | undefined,
   ): Promise<ExpiringValue | undefined> {
     const stored = await this.#entries.get(key, options);
-    // Some stores return an empty value for a missing key, and no entry is empty.
+    // Some stores return an empty value for a missing key. A real entry always has a header.
     if (stored === undefined || stored.length === 0) return undefined;
     const found = this.#decode(key, stored);
     return found.expiresAtMs > this.nowMs ? found : undefined;
@@ -194,7 +195,7 @@ async function dueKeys(index: ReaderLike, { range, nowMs, options }: ExpiryQuery
   return due;
 }
 
-/** Reading this many values is cheaper than reading the index. */
+/** Up to this many keys, reading their values is cheaper than scanning the index. */
 const FEW_KEYS = 8;
 const PAGE_KEYS = 256;
 

@@ -28,7 +28,7 @@ export async function sweep(
   return await new IndexSweep(layout, client, options).run();
 }
 
-/** How far a shard is known to be empty. */
+/** The expiry time up to which a shard is known to be empty. */
 interface Watermark {
   readonly emptyUpToMs: number;
   /** When the shard was last scanned from its start. */
@@ -118,7 +118,8 @@ export class IndexSweep {
       return await this.#client.transaction(async (txn) => {
         const root = txn.sub(this.#within, BYTES);
         const index = root.sub(this.#layout.indexPrefix);
-        // Read again, or sweepers would keep conflicting over keys that one of them has already removed.
+        // Rescan in this transaction: deleting keys that another sweeper has already removed would cause
+        // needless write conflicts.
         const left = await index.scanKeys({ start, end: keyAfter(last) }).toArray();
         for (const key of left) index.delete(key);
         return await this.#removeExpired(root.sub(this.#layout.prefix), left.map(entryKeyOf));
@@ -144,10 +145,10 @@ export class IndexSweep {
   async #removeExpired(entries: Transaction, keys: readonly Uint8Array[]): Promise<number> {
     const nowMs = physicalMsOf(entries.readTs);
     let removed = 0;
-    // Values are transferred too, and may be large.
+    // Use small batches, because BatchGet also returns the values, which may be large.
     for (let at = 0; at < keys.length; at += BATCH_GET_KEYS) {
       for (const [entryKey, value] of await entries.batchGet(keys.slice(at, at + BATCH_GET_KEYS))) {
-        // An entry whose TTL was extended has another index key.
+        // The TTL was extended, so this index key is stale and the entry has a newer one.
         if (this.#expiryOf(value) > nowMs) continue;
         entries.delete(entryKey);
         removed++;
@@ -175,7 +176,10 @@ const PAGE_KEYS = 256;
 const BATCH_GET_KEYS = 32;
 /** A TTL counts from the start of its transaction, so an index key can be committed after it is due. */
 const COMMIT_LAG_MS = 30_000;
-/** Finds keys that appeared below a watermark: imports, long transactions, past expiry times of other processes. */
+/**
+ * A full scan finds index keys written below a watermark: by imports, by long transactions, or by other
+ * processes with an expiry time in the past.
+ */
 const FULL_SCAN_EVERY_MS = 3_600_000;
 
 /** Sweeps periodically until the sweeper or its client is closed. */

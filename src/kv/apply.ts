@@ -33,12 +33,13 @@ export interface QueuedWrite {
   readonly write: AtomicWrite;
   readonly bytes: number;
   /**
-   * Set after the first attempt, the only one that may leave the checks to prewrite. Retries read the keys.
+   * Set after the first attempt. Only that attempt defers existence checks to prewrite; retries read the
+   * keys.
    */
   hasTriedInsert: boolean;
 }
 
-/** The stamp of an applied write, the error of an invalid one, or neither if a check failed. */
+/** The versionstamp of an applied write, the error of an invalid one, or neither if a check failed. */
 export interface AppliedWrite {
   readonly stamp?: Timestamp | undefined;
   readonly error?: unknown;
@@ -64,8 +65,8 @@ export async function applyWrites(
   first.hasTriedInsert = true;
   const needed = batch.flatMap(({ write }) => [...write.checks, ...write.mutations.filter(isCalculation)]);
   const read = new KeyMap(needed.map(({ key }) => [key, store.storedKey(key)]));
-  // Every write needs its own versionstamp. These lie between the start and the commit timestamp, so the stamps of a
-  // key keep increasing. The client fetches them from PD in one batch.
+  // Each write needs a distinct versionstamp. All are between startTs and commitTs, so the versionstamps of a
+  // key increase monotonically. The client fetches them in one TSO batch.
   const [found, later] = await Promise.all([
     isInsert || read.size === 0 ? [] : entries.batchGet(read.keys()),
     Promise.all(others.map(timestamp)),
@@ -94,7 +95,7 @@ export async function applyWrites(
     if (row === undefined) entries.delete(key);
     else entries.put(key, row, expiry);
   }
-  // Without these locks, snapshot isolation would allow write skew.
+  // Lock the keys that were only read; otherwise snapshot isolation would allow write skew.
   const onlyRead = [...read].filter(([key]) => !changes.has(key)).map(([, stored]) => stored);
   if (onlyRead.length > 0 && txn.keyCount > 0) await txn.lock(onlyRead);
   return outcomes;

@@ -51,7 +51,7 @@ export async function* statesOf(
       );
       if (read === undefined || signal.aborted) return;
       const { state, ttlMs } = read;
-      // The feed reports an expired entry only when it is swept.
+      // The feed reports an expired entry only when it is swept, so also wake up at the expiry time.
       const expiresAt = clock.now() + ttlMs;
       if (last === undefined || state.some((row, i) => row?.stamp !== last?.[i]?.stamp)) {
         last = state;

@@ -173,8 +173,9 @@ function selectionOf(selector: SelectorFields): Selection {
 }
 
 /**
- * Deno's cursor: the key without the common prefix, in base64url. Earlier releases issued the whole key, and such
- * cursors stay valid. So the whole key is used where the short form could be mistaken for one, or would be empty.
+ * Returns a cursor in Deno's format: the key without the common prefix, in base64url. Cursors of earlier
+ * releases hold the full key and must stay valid. The full key is therefore also used if the suffix is empty
+ * or is itself a valid key of the range.
  */
 export function cursorOf(selection: Selection, key: Uint8Array): string {
   const suffix = key.subarray(selection.common.length);

@@ -30,13 +30,13 @@ export class LocalState {
       client.isClosed ? await draining.transaction(({ startTs }) => startTs) : (await client.snapshot()).ts;
     this.writes = new WriteQueue(client, {
       draining,
-      // A key that fails an insert may hold an expired entry, so the next attempt reads it.
+      // An insert can fail with `key-exists` on an expired entry, so retry; the next attempt reads the key.
       retriesOn: (error) => kindOf(error) === "key-exists",
       apply: (txn, batch) => applyWrites(txn, batch, timestamp),
       bytesOf: ({ bytes }) => bytes,
       isNoOp: ({ stamp }) => stamp === undefined,
-      // Never pessimistic: such a transaction can overwrite one that started later, and versionstamps would
-      // decrease.
+      // Must be optimistic: a pessimistic transaction can overwrite a write with a later startTs, which would
+      // make the key's versionstamp decrease.
       transaction: { mode: "optimistic", maxAttempts: Infinity },
     });
   }

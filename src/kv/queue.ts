@@ -33,13 +33,13 @@ interface Stored {
   readonly keysIfUndelivered: readonly Uint8Array[];
   /** The remaining backoff intervals. */
   readonly backoffMs: readonly number[];
-  /** A message that is due and still leased has an expired lease. */
+  /** Set while a listener holds the message. If such a message is due, its lease has expired. */
   readonly isLeased?: boolean | undefined;
 }
 
 /** A message leased by this process. */
 export interface Lease {
-  /** Its key, or the candidates after an undetermined renewal. */
+  /** The message's key; after a renewal, both the old and the new key, in case the commit is undetermined. */
   keys: MessageKey[];
   /** The message as it was before this lease. */
   readonly message: Stored;
@@ -96,7 +96,10 @@ export class MessageQueue {
     }
   }
 
-  /** Leases up to `limit` messages that became due at or after `fromMs`, and looks `aheadMs` into the future. */
+  /**
+   * Leases up to `limit` messages that became due at or after `fromMs`, and finds the next due time within
+   * `lookaheadMs`.
+   */
   async poll(
     { fromMs, aheadMs, limit }: { readonly fromMs: number; readonly aheadMs: number; readonly limit: number },
   ): Promise<Poll> {
@@ -124,7 +127,8 @@ export class MessageQueue {
     } catch (error) {
       if (poll === undefined || !TikvError.is(error) || error.kind !== "undetermined") throw error;
       if (await queryOutcome(error) === "rolled-back") throw error;
-      // A duplicate is allowed. Dropping the leases would use up an attempt without a delivery.
+      // The commit may have succeeded, so deliver the messages; delivery is at least once. Dropping the
+      // leases would count as a failed attempt without a delivery.
       return poll;
     }
   }

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 // The loop behind `listenQueue()`.
 //
-// Delivered messages leave MVCC tombstones, so a poll starts at a floor below which the queue was seen empty. A
-// message is keyed by the start of its transaction and may commit below that floor. Local writes and the change feed
-// lower the floor for it; without a feed, periodic rescans do.
+// Delivered messages leave MVCC tombstones, so each poll starts at a low watermark, below which the queue was
+// empty. A message's key derives from its startTs, so it may commit below the watermark. Local writes and the
+// change feed then lower the watermark; without a feed, periodic rescans do.
 
 import type { Clock } from "../async/time/clock.ts";
 import { type ClientInternals, internalsOf } from "../client/internals.ts";
@@ -27,7 +27,10 @@ export class QueueListener {
   readonly #settling = new Set<Promise<void>>();
   readonly #rescans = RESCANS.map((rescan) => ({ ...rescan, lastAt: -Infinity }));
   #floorMs = 0;
-  /** Compared with the feed's time as well, because PD's clock can jump ahead of a local timer. */
+  /**
+   * The due time of the next message. Also compared with change feed timestamps, because PD's clock can jump
+   * ahead of a local timer.
+   */
   #nextDueMs = Infinity;
   #lastFeedEventAt = -Infinity;
   #lastMessageAt: number;
@@ -62,7 +65,7 @@ export class QueueListener {
   async #follow(): Promise<void> {
     try {
       for await (const { atMs, dueMs } of this.#store.queue.events(this.#signal)) {
-        // One full scan covers what was committed before the feed began.
+        // One full scan picks up the messages committed before the feed started.
         if (this.#lastFeedEventAt === -Infinity) this.#pollFrom(0);
         else if (dueMs < Infinity || atMs >= this.#nextDueMs) this.#pollFrom(dueMs);
         this.#lastFeedEventAt = this.#clock.now();
@@ -115,7 +118,7 @@ export class QueueListener {
       rescan.lastAt = this.#clock.now();
       fromMs = Math.max(fromMs - rescan.backMs, 0);
     }
-    // A local write during the poll lowers it again.
+    // Reset the watermark; a local write during the poll lowers it again.
     this.#floorMs = Infinity;
     const range = { fromMs, aheadMs, limit: MAX_RUNNING - this.#deliveries.size };
     const poll = await retrying(this.#task("Polling a KV queue"), () => this.#store.queue.poll(range));
@@ -168,13 +171,16 @@ export class QueueListener {
 
 const MAX_RUNNING = 100;
 const POLL_MS = 250;
-/** The wait when another listener has locked all due messages. */
+/** The backoff when another listener has locked all due messages. */
 const LOCKED_MS = 25;
 /** How long after a message the queue is still polled. */
 const ACTIVE_MS = 5_000;
 const FEED_STALL_MS = 10_000;
 const GRACE_MS = 1_000;
-/** Nearly every transaction commits within this time. */
+/** The watermark trails each poll by this much, because nearly every transaction commits within this time. */
 const OVERLAP_MS = 1_000;
-/** The first covers three times the default timeout of a write; the second covers any timeout. */
+/**
+ * Rescan schedules: look back 60 s (3x the default write timeout) every 5 s, and scan everything every 10
+ * min.
+ */
 const RESCANS = [{ everyMs: 5_000, backMs: 60_000 }, { everyMs: 600_000, backMs: Infinity }];

@@ -60,7 +60,7 @@ export function unpackU64(data: Uint8Array): bigint {
   return new DataView(data.buffer, data.byteOffset, 8).getBigUint64(0, true);
 }
 
-/** Formats a versionstamp as 20 hex digits, which sort in stamp order. */
+/** Formats a versionstamp as 20 hex digits, which sort in timestamp order. */
 export function stampText(stamp: bigint): string {
   return hex(stampBytes(stamp)) + "0000";
 }

@@ -30,7 +30,7 @@ export class KvStore {
   readonly entries: KvEntries;
   readonly queue: MessageQueue;
   readonly local: LocalState;
-  /** The topic of its messages, and the prefix of the topics of its keys. */
+  /** The notification topic of the queue. Also the prefix of each key's topic. */
   readonly queueTopic: string;
   readonly #prefix: Uint8Array;
 
@@ -94,7 +94,8 @@ export class KvStore {
    */
   async write(write: AtomicWrite): Promise<Timestamp | undefined> {
     const bytes = checkWrite(write);
-    // All stamped keys under one prefix share a topic, which sorts among them.
+    // The versionstamp suffix is not known yet, so use its type code (02): the topic then sorts next to the
+    // final key.
     const written = write.mutations.map((each) =>
       this.topicOf(each.key) + (each.type === "set" && each.isStamped === true ? "02" : "")
     );
@@ -151,5 +152,5 @@ function isPoint({ start, end }: ReadRange): boolean {
   return end.length === start.length + 1 && end[start.length] === 0 && startsWith(end, start);
 }
 
-/** Skipping expired entries must not take a request for each. */
+/** The minimum page size, so that a small `limit` does not cost one request per expired entry. */
 const SCAN_BATCH = 100;

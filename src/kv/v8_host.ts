@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Web platform objects, which V8 leaves to its host. Deno stores one as a plain record with a `type`.
+// Serializes web platform objects (V8 host objects). Deno stores each as a plain record with a `type`.
 
 import { runtimeModule } from "../async/runtime.ts";
 import { TikvError } from "../errors.ts";

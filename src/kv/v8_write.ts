@@ -42,7 +42,7 @@ class V8Writer {
         }
         bytes.set(new Uint8Array(contents), at);
       });
-      // The commit reports a failure; without a commit it does not matter.
+      // Avoid an unhandled rejection: `commit()` reports the failure, but may never be called.
       read.catch(() => {});
       blobReads.push(read);
     }
@@ -241,7 +241,7 @@ class V8Writer {
   }
 }
 
-/** The tag identifies built-ins of other realms; the prototype identifies subclasses that have their own tag. */
+/** Like `instanceof`, but also matches built-ins from other realms by their `toStringTag`. */
 function is<T>(value: unknown, { prototype }: { readonly prototype: T }, tag: string): value is T {
   return Object.prototype.isPrototypeOf.call(prototype, value as object) ||
     Object.prototype.toString.call(value) === `[object ${tag}]`;

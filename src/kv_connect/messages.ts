@@ -37,7 +37,7 @@ export function readAtomicWrite(bytes: Uint8Array): AtomicWrite & { readonly mes
   };
 }
 
-/** Encodes an `AtomicWriteOutput`. An undefined stamp reports a failed check. */
+/** Encodes an `AtomicWriteOutput`. An undefined versionstamp reports a failed check. */
 export function writeAtomicWriteOutput(stamp: bigint | undefined): Uint8Array {
   return encode(
     wire.AtomicWriteOutputSchema,

@@ -45,7 +45,10 @@ export function runQuery<T>(
   });
 }
 
-/** Repeats the reads without the callback. Returns a new timestamp at which they still hold, if they do. */
+/**
+ * Validates the read set without rerunning the callback. Returns the new timestamp if it is unchanged,
+ * otherwise undefined.
+ */
 export async function revalidate(
   reads: Reads,
   call: { readonly client: Client; readonly signal: AbortSignal },
@@ -158,7 +161,7 @@ class GuardedSource implements ByteSource {
   };
 }
 
-/** The read set of one run, indexed to decide whether a committed row contradicts it. */
+/** The read set of one run, indexed to check whether a committed change invalidates it. */
 export class Dependencies {
   readonly reads: Reads;
   readonly #ts: bigint;
@@ -181,7 +184,8 @@ export class Dependencies {
       };
       this.#ranges.add({ ...range, isChangedBy });
     }
-    // A row without an old value may have had an empty one, so every delete counts.
+    // The feed does not distinguish an empty old value from a missing one, so treat every delete as changing
+    // the count.
     const changesCount: RowCheck = ({ value, oldValue }) => value === undefined || oldValue === undefined;
     for (const { range } of reads.counts) this.#ranges.add({ ...range, isChangedBy: changesCount });
   }
@@ -196,7 +200,7 @@ export class Dependencies {
 
 type RowCheck = (row: RowChange) => boolean;
 
-/** A read without a value has observed only whether the key exists. */
+/** Whether a change invalidates a read. A read without a value depends only on whether the key exists. */
 function differs(
   row: RowChange,
   read: { readonly exists: boolean; readonly value: Uint8Array | undefined },

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-// The feed reports every commit after its start at least once, in any order. A result is current as long as
-// no such row contradicts its read set. Where rows may have been missed or could not be checked, the reads
-// are repeated.
+// The feed reports every commit after its startTs at least once, in any order. A result stays current until a
+// change invalidates its read set. If changes may have been missed or dropped, the read set is validated
+// against the cluster.
 
 import { onAborted } from "../async/sync/abort.ts";
 import type { Clock } from "../async/time/clock.ts";
@@ -104,7 +104,8 @@ export class SharedQuery<T> {
     try {
       if (reader.startTs > this.#newestTs) this.#newestTs = reader.startTs;
       this.#requestValidation();
-      // The events repeat the rows. Reading them frees the buffer and advances the GC barrier.
+      // `onCommit` has already handled these rows. Draining the events frees the buffer and advances the GC
+      // barrier.
       for (;;) if (await reader.nextOrStall() === undefined) this.#requestValidation();
     } finally {
       await reader.close();
@@ -163,7 +164,8 @@ export class SharedQuery<T> {
     this.#result = withJson({ value, ts });
     for (const subscriber of this.#subscribers) subscriber.wake();
     for (const row of rows) this.#onRow(row);
-    // A store can choose a commit timestamp that PD has yet to allocate.
+    // With async commit or 1PC, a commitTs can be ahead of PD's TSO, so this snapshot may miss a commit that
+    // was already reported.
     if (ts < newestTs) this.#requestValidation();
   }
 

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// An entry's key starts with the latest timestamp at which it can commit (see `versionstampWrites()`). Up to a
-// snapshot's own timestamp the log is therefore complete and final.
+// An entry's key starts with the maximum commit timestamp of its transaction (see `stampWrites()`). No entry
+// with a position up to a snapshot's timestamp can therefore commit after that snapshot.
 
 import { Pause } from "../async/time/pause.ts";
 import { concatBytes } from "../bytes/concat.ts";
@@ -109,7 +109,7 @@ async function readPage<V extends Codec<unknown>>(
 ): Promise<{ readonly rows: Entry[]; readonly trimmed: string }> {
   const view = (await client.snapshot({ signal, timeoutMs })).sub(prefix);
   const trimmed = await readTrimmed(view);
-  // Starting at the mark skips the tombstones of trimmed entries.
+  // Start at the trim marker, to skip the MVCC tombstones of trimmed entries.
   const range = rangeOf(after !== undefined && after > trimmed ? after : trimmed, lastPositionAt(view.ts));
   return { rows: await view.scan(range, { limit }).toArray(), trimmed };
 }

@@ -25,7 +25,7 @@ import {
 import { positionOf, rangeOf, readTrimmed } from "./reader.ts";
 import type { LogWriter } from "./types.ts";
 
-/** Binds one definition to transactions, and checks the stored log once per client and prefix. */
+/** Creates per-transaction writers for one log, and validates its header once per client and prefix. */
 export class LogWriters<V extends Codec<unknown>> {
   readonly #layout: LogLayout<V>;
   /** Keyed by the client's settings and the log's prefix. */
@@ -76,13 +76,14 @@ export class LogWriters<V extends Codec<unknown>> {
       openLog((txn as Transaction).sub(root), this.#layout.windowMs);
     await runSeparately?.(open).catch((cause: unknown) => {
       if (kindOf(cause) !== "undetermined") throw cause;
-      // The appending transaction has sent nothing, so its own outcome is certain.
+      // Only the header write is undetermined. The appending transaction has not prewritten, so it is safe to
+      // retry.
       throw new TxnAbortedError("Cannot append to the log: its header was not confirmed", { startTs, cause });
     });
   }
 }
 
-/** Throws unless new entries will follow all stored ones. Writes the header if it is missing. */
+/** Validates the log's header, or creates it. Throws if new entries would sort before existing ones. */
 async function openLog(view: Transaction, windowMs: number): Promise<void> {
   const newest = lastPositionAt(view.readTs + timestampOf(BigInt(windowMs), 0n));
   const [header, trimmed, [ahead]] = await Promise.all([
@@ -90,7 +91,7 @@ async function openLog(view: Transaction, windowMs: number): Promise<void> {
     readTrimmed(view),
     view.scanKeys(rangeOf(newest, LAST_POSITION), { reverse: true, limit: 1 }).toArray(),
   ]);
-  // Writers with different windows would not lose entries, but could order an effect before its cause.
+  // Writers with different windows would not lose entries, but could violate causal order.
   const storedMs = header === undefined ? windowMs : decodeHeader(header);
   if (storedMs !== windowMs) {
     throw new TikvError(
@@ -99,7 +100,7 @@ async function openLog(view: Transaction, windowMs: number): Promise<void> {
         "To change the window, stop all writers and delete the log's header",
     );
   }
-  // A reader that resumes from such a position would skip the new entries.
+  // If the last position is ahead of new entries, a reader resuming from it would skip them.
   const last = ahead === undefined ? trimmed : positionOf(ahead);
   if (last > newest) {
     const aheadMs = physicalMsOf(timestampAt(last)) - physicalMsOf(timestampAt(newest));

@@ -112,7 +112,10 @@ export function createPlan<I, O>(
   };
 }
 
-/** A command that a program has built from the public properties keeps the guards of its RPC, but not its codec. */
+/**
+ * Returns the descriptor of a command, which may be a user's modified copy. A copy keeps the RPC's safety
+ * checks, but a custom `encode` or `decode` disables the built-in fast path.
+ */
 function descriptorOf<I, O>(given: Command<I, O>): Descriptor<I, O> {
   const known = COMMANDS[given.name] as unknown as Descriptor<I, O>;
   const command: Descriptor<I, O> = { ...known, ...given };
@@ -315,5 +318,5 @@ function createRpc(): RpcCommands {
   return Object.freeze(Object.fromEntries(entries)) as RpcCommands;
 }
 
-// The same as for raw batches. For other sizes, the caller splits the keys.
+// The batch size of RawBatchGet. For smaller batches, the caller splits the keys.
 const KEYS_PER_REQUEST = 512;

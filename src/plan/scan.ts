@@ -84,7 +84,7 @@ export function pageCallsWithin({ routing, settings }: Session, operation: Opera
   };
 }
 
-/** A page that is a step of an enclosing call, which does the tracking, tracing and events. */
+/** Loads a page within an enclosing operation, which handles tracking, tracing and events. */
 export function stepOf(operation: Operation): PageCall {
   const skip = (): undefined => {};
   return {
@@ -162,7 +162,7 @@ class PageReader<E extends PageEntry> implements Pages<E> {
 
   async return(): Promise<IteratorResult<readonly E[], void>> {
     this.#isClosed = true;
-    // Its error goes to the caller of `next()`.
+    // A failed read is reported to the caller of `next()`.
     await this.#reading?.catch(() => {});
     return { done: true, value: undefined };
   }
@@ -176,7 +176,7 @@ class PageReader<E extends PageEntry> implements Pages<E> {
       let isClosedEarly = false;
       this.#isReading = true;
       try {
-        // Begin first, so that a rejected page has its operation in the error context.
+        // Create the operation before admission, so that an admission error has it in its context.
         const operation = call.begin();
         call.enter();
         const inSpan = call.span();
@@ -307,7 +307,10 @@ class PageSize {
     return this.#keys;
   }
 
-  /** Retains no entry: V8 may pretenure what refers to this object, and then only a full GC would free the page. */
+  /**
+   * Updates the limit from the size of a page. It must not retain the entries: V8 may pretenure this object,
+   * and then only a full GC would free the page.
+   */
   record(entries: readonly PageEntry[]): void {
     if (this.#isFixed || entries.length === 0) return;
     let bytes = 0;

@@ -86,7 +86,7 @@ export function checkScanOptions(
 export interface ScanRequest extends CheckedScan {
   /** For errors and spans, such as `"raw.scan"`. */
   readonly name: string;
-  /** With `after` and `cursor` already applied. */
+  /** The range, with `after` and `cursor` already applied. */
   readonly range: KeyRange;
   /** Values are not needed, and may come back empty. */
   readonly isKeysOnly: boolean;

@@ -104,8 +104,8 @@ export class ScanResult<T> implements AsyncIterable<T> {
   }
 
   /**
-   * Returns the very promise that `run` tracks, so that a transaction can mark it as handled if it is never
-   * awaited.
+   * Returns the tracked promise itself, not a derived one, so that a transaction can suppress its unhandled
+   * rejection.
    */
   #run<R>(work: () => Promise<R>): Promise<R> {
     const withFrames = async (): Promise<R> => {

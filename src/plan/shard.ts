@@ -79,7 +79,8 @@ export async function shardRange(
   for (const region of found) {
     const { end } = region;
     if (compareEnds(end, range.end) >= 0) return [...shards, { region, range: { start, end: range.end } }];
-    // Not from the region's own start: after a merge, it overlaps a stale region before it.
+    // Start at the previous shard's end, not at `region.start`: after a merge, the region can overlap a stale
+    // predecessor.
     shards.push({ region, range: { start, end } });
     start = end;
   }

@@ -37,7 +37,10 @@ export interface Pages<E = Entry> {
 /** Starts one pass over the range of a scan, of at most `limit` entries. */
 export type ScanPass = (limit: number, timing: PageTiming) => Pages;
 
-/** A value, bare or in a record with metadata, so that a source need not copy its maps. */
+/**
+ * A value, or a record that holds it with metadata. Accepting both lets a source return its maps without
+ * copying.
+ */
 export type Found = Uint8Array | { readonly value: Uint8Array };
 
 /** The name of each read method in errors, events and spans. */
@@ -50,7 +53,10 @@ export type ReadNames = Readonly<Record<"get" | "has" | "batchGet" | "scan" | "s
 export interface ByteSource {
   readonly names: ReadNames;
   readonly clock: Clock;
-  /** The schema of its scans, if not `SCAN_OPTIONS`. Every option in it arrives in the request. */
+  /**
+   * The schema of the source's scan options; defaults to `SCAN_OPTIONS`. The parsed options are passed in the
+   * `ScanRequest`.
+   */
   readonly scanOptions?: Pick<typeof SCAN_OPTIONS, "read">;
   get(key: Uint8Array, name: string, options: CallOptions | undefined): Promise<Found | undefined>;
   /** Returns a new map, in the order of the keys. The source decides whether to encode them in time slices. */
@@ -170,7 +176,7 @@ export class TypedReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
       readPage: async () => {
         if (limit === Infinity) throw new TypeError('Cannot read one page: expected a scan with a "limit"');
         const entries: Entry[] = [];
-        // One more entry shows whether there is another page.
+        // Read one extra entry to detect whether there is another page.
         for await (const page of pass(limit + 1, "on-demand")) entries.push(...page);
         const last = entries.length > limit ? entries[limit - 1] : undefined;
         const cursor = last && encodeCursor(scope, this.#coding.stripPrefix(last.key));
@@ -183,7 +189,7 @@ export class TypedReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
     return this.#source.track === undefined ? work() : this.#source.track(name, work);
   }
 
-  // Not a member: the package's declarations are generated per file, which rules out computed names.
+  // Not declared as a class member: isolated declarations do not support computed names.
   static {
     Object.defineProperty(this.prototype, PREFIX, {
       get(this: TypedReader<KeyCodec<unknown>, Codec<unknown>>): Uint8Array {

@@ -73,8 +73,8 @@ export class ViewEncoder<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
     const text = this.#coding.textOf(value);
     if (text === undefined) return this.entry(key, value, ttl);
     const encoded = this.briefKey(key);
-    // A UTF-16 code unit takes at most 3 bytes, and a fourth covers TiKV's overhead. Larger values are
-    // encoded and measured.
+    // A UTF-16 code unit encodes to at most 3 bytes; the factor 4 leaves room for TiKV's overhead. Strings
+    // above this bound are encoded now to check their exact size.
     const isSmall = encoded.length + text.length * 4 <= this.#scope.session.settings.maxEntryBytes;
     return isSmall ? { key: encoded, value: text, ttl } : this.entry(key, value, ttl);
   }
@@ -86,5 +86,8 @@ function isPair<K, V>(entry: PutEntry<K, V>): entry is Extract<PutEntry<K, V>, r
 
 const ENTRY_NAMES: ReadonlySet<string> = new Set(["key", "value", "ttlSeconds"]);
 
-/** V8 does not pretenure a spread copy. */
+/**
+ * A template for entries. V8 does not pretenure objects created by spreading, so they stay in the young
+ * generation.
+ */
 const EMPTY_ENTRY: PointEntry = { key: EMPTY, value: EMPTY, ttl: 0n };

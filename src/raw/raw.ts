@@ -185,7 +185,8 @@ class AtomicView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends 
     await runCall(this.#scope, "raw.put", {
       options,
       work: async (operation) => {
-        // A put is idempotent, so it is repeated after a lost response. Any later failure stays undetermined.
+        // A put is idempotent, so retry it after a lost response. If a retry fails, the first attempt may
+        // still have been applied, so throw `undetermined`.
         let lost: unknown;
         for (let attempts = 0; attempts < MAX_PUT_ATTEMPTS; attempts++) {
           try {
@@ -213,7 +214,7 @@ class AtomicView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends 
     const encoded = new ViewEncoder(this.#scope, coding).key(key);
     const changeBytes = async (current: Uint8Array | undefined): Promise<Uint8Array | undefined> => {
       const changed = change(current === undefined ? undefined : coding.decodeValue(current, encoded));
-      // No await before bytes are copied: a concurrent callback may fill the same buffer.
+      // Copy a `Uint8Array` result without awaiting first: a concurrent callback may reuse the same buffer.
       const value = ArrayBuffer.isView(changed) ? changed as Changed<V> : await changed;
       return value === undefined ? undefined : coding.encodeValue(value);
     };

@@ -193,7 +193,7 @@ class Diagnosis {
     }
   }
 
-  /** Late GC only wastes space, so its findings are warnings. */
+  /** Delayed GC only wastes space, so its findings are warnings. */
   async #checkGc(seeds: readonly string[]): Promise<void> {
     const client = await connect([...seeds], this.#options);
     try {
@@ -210,7 +210,10 @@ class Diagnosis {
     if (await this.#probe(`store ${id} (${state}, ${version})`, address)) this.#reachableStores.push(store);
   }
 
-  /** A store can serve reads while it rejects writes. */
+  /**
+   * Checks disk space and store state. The test read does not cover them: a store can serve reads while it
+   * rejects writes.
+   */
   async #checkHealth(pd: Pd): Promise<void> {
     const rows = await Promise.all(this.#reachableStores.map(async (known) => {
       const [store = known, stateName, reserveBytes] = await Promise.all([

@@ -8,7 +8,7 @@ import { type ConnectOptions, TikvError } from "../../../mod.ts";
 import type { Pd, PdStore, PdStoreReport } from "../../../src/pd/mod.ts";
 import { hostPortOf } from "./probe.ts";
 
-/** A report row. A good one with advice is a warning. */
+/** A report row. A passing row with advice is shown as a warning. */
 export interface StoreFinding {
   readonly what: string;
   readonly says: string;
@@ -21,7 +21,7 @@ export interface StoreFinding {
 export interface StoreDetails {
   /** The `state_name` of PD's HTTP API, such as `Disconnected`. */
   readonly stateName?: string | undefined;
-  /** Its `storage.reserve-space`; undefined if its status port cannot be read. */
+  /** The store's `storage.reserve-space`; undefined if its status port cannot be read. */
   readonly reserveBytes?: number | undefined;
 }
 
@@ -78,7 +78,10 @@ function gibibytes(bytes: number): string {
 }
 
 const DEFAULT_RESERVE_BYTES = 5 * 2 ** 30;
-/** PD's defaults: it moves no replica to a store with less free space, and may evict leaders from a slower one. */
+/**
+ * PD's defaults: it schedules no replicas to a store with a lower free-space ratio, and may evict leaders
+ * from a store with a higher slow score.
+ */
 const LOW_SPACE_SHARE = 0.2;
 const SLOW_SCORE = 80;
 const FREE_SPACE = "add capacity, or run tikv delete and then tikv gc, which work on an almost full disk";

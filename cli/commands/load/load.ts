@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // `tikv load`: writes the rows of a file. A file is read twice, and fully validated before the first write.
-// Of a stream, only the start is validated in advance; if a later row is invalid, the error reports what was
+// Only the start of a stream is validated in advance; if a later row is invalid, the error reports what was
 // written and how to resume.
 
 import process from "node:process";
@@ -83,7 +83,7 @@ class LoadRun {
     this.#line = line;
     this.#source = source;
     this.#mapper = new RowMapper(plan);
-    // Any key can occur in an export.
+    // An export has only data rows, even if one looks like a header or footer.
     const isAllData = plan.origin === "export" || line.values["all-rows"] === true;
     const onNote = isAllData ? undefined : this.#notes.add.bind(this.#notes);
     this.#hints = { ...hintsOf(line, plan), columns: this.#mapper.columns, onNote };
@@ -140,7 +140,8 @@ class LoadRun {
     let hasTtl: boolean | undefined;
     let checkedKey: Uint8Array | undefined;
     await this.#eachEntry({ verb: "loaded", shouldStop: () => signal.aborted }, async ([key, value], row) => {
-      // A stream can have its first hazardous key after the part that was validated.
+      // In a stream, the first unsafe raw key may appear after the validated part, so repeat the check when
+      // it does.
       const keyToCheck = this.#check.hazardousKey ?? checkedKey ?? key;
       if (keyToCheck !== checkedKey) {
         checkedKey = keyToCheck;
@@ -249,7 +250,7 @@ export interface LoadedEntry extends StoredEntry {
   readonly expiresAtMs: number | undefined;
 }
 
-/** Writes entries in batches and in order, so that the last one of a key wins. */
+/** Writes entries in sequential batches, so that the last entry of a duplicate key wins. */
 export class LoadWriter {
   readonly #store: DataStore;
   readonly #skippedRows: number;
@@ -274,8 +275,8 @@ export class LoadWriter {
 
   async add(entry: LoadedEntry, position: TextPosition): Promise<void> {
     if (this.#toSkip-- > 0) return;
-    // Write a large value alone, so that it commits with 1PC. Otherwise its lock also needs room for the
-    // primary key.
+    // Write a large value in a separate transaction, so that it commits with 1PC. With 2PC, its Raft entry
+    // must also fit a lock with the primary key.
     if (entry.value.length >= CHUNK_BYTES) await this.flush();
     this.#chunk.push(entry);
     this.#bytes += entry.key.length + entry.value.length;

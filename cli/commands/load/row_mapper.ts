@@ -114,14 +114,17 @@ function partsOf(template: string): (string | Uint8Array)[] {
     .filter((part) => part.length > 0);
 }
 
-/** How unmarked text is decoded. */
+/** The decoding of text that has no encoding field. */
 export type Decoding = "text" | "escaped";
 
 /** The encoding options of the command line. */
 export interface EncodingOptions {
   readonly keys?: NamedEncoding | undefined;
   readonly values?: NamedEncoding | undefined;
-  /** The command that wrote the file; `other` if there are column or format options, unlike for a dump. */
+  /**
+   * The command that wrote the file. `other` if column or format options were given, which a dump does not
+   * need.
+   */
   readonly origin?: "dump" | "export" | "other" | undefined;
 }
 
@@ -134,7 +137,7 @@ export class EscapeDetector {
   readonly #isNamed: boolean;
   /** The first backslash that starts no escape. */
   #literal: TextPosition | undefined;
-  /** The first `\xNN` that this program would write. */
+  /** The first `\xNN` that `dump` or `txn export` could have written. */
   #bytes: TextPosition | undefined;
   /** The first other escape, such as `\\`. */
   #doubled: TextPosition | undefined;
@@ -196,7 +199,9 @@ export class EscapeDetector {
     return this.likely;
   }
 
-  /** Set if the file looks like a dump, and `--keys` or `--values` decodes it differently. */
+  /**
+   * An error message if the file looks like a dump, but `--keys` or `--values` would decode it differently.
+   */
   get contradiction(): string | undefined {
     const { keys, values, origin } = this.#options;
     if (this.#isTable || !this.#looksLikeDump || this.#literal !== undefined || origin !== undefined) {

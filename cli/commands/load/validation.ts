@@ -10,7 +10,7 @@ import { table } from "../../terminal/output.ts";
 import type { EscapeDetector, RowMapper } from "./row_mapper.ts";
 
 const MAX_TRACKED_KEYS = 5_000_000;
-/** Fewer for a dump, where a duplicate is only a warning. */
+/** A lower limit for dumps, where a duplicate key is only a warning. */
 const MAX_TRACKED_DUMP_KEYS = 100_000;
 const SHOWN_ROWS = 5;
 const SHOWN_CHARACTERS = 60;
@@ -139,7 +139,7 @@ export class SeenKeys {
     return this.#count === this.#capacity;
   }
 
-  /** Remembers a key; returns the line of its first occurrence if it is a duplicate. */
+  /** Adds a key. If it is a duplicate, returns the line of its first occurrence. */
   add(key: Uint8Array, line: number): number | undefined {
     let low = this.#seeds[0] as number;
     let high = this.#seeds[1] as number;
