@@ -86,7 +86,7 @@ export class Deadline {
     this.throwIfExpired(action);
   }
 
-  /** The error for an operation that timed out while doing `what`. */
+  /** The error for an operation that timed out during `action`. */
   timeoutError(action: string, cause?: unknown): TimeoutError {
     const elapsedMs = Math.round(this.elapsedMs());
     return new TimeoutError(`Timed out after ${elapsedMs} ms trying to ${action}`, {

@@ -67,7 +67,7 @@ export class SharedDeadlines {
   readonly #deadlineTimer: DeadlineTimer;
   readonly #waiters = new WaitQueue<DeadlineWaiter>();
 
-  /** `what` names the action in timeout errors. */
+  /** `action` describes the wait in timeout errors. */
   constructor(clock: Clock, action: string) {
     this.#action = action;
     this.#deadlineTimer = new DeadlineTimer(clock, (now) => this.#expire(now));

@@ -127,7 +127,7 @@ export class PackedRange implements KeyRange {
     return this.#compare(this.#startOffset, this.#endOffset, key);
   }
 
-  /** Returns the common prefix length of the start key and `key`, given that it is at least `known`. */
+  /** Returns the common prefix length of the start key and `key`, given that it is at least `knownLength`. */
   commonPrefixLength(key: Uint8Array, knownLength: number): number {
     const buffer = this.#buffer;
     const from = this.#startOffset;

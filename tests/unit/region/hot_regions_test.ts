@@ -24,7 +24,7 @@ function contextOf(store: CachedStore): PeerContext {
   };
 }
 
-describe("HotRegions", () => {
+describe("RecentRegions", () => {
   it("caches the latest context per store of a region", () => {
     const [cache, one] = [new RecentRegions(), region()];
     const [first, second] = [new CachedStore(1n), new CachedStore(2n)];

@@ -106,7 +106,7 @@ test("large values are included in a batch without copying", () => {
   assert.deepEqual(alone, expected);
 });
 
-test("wholeMessage() prepends the Context to the body", () => {
+test("encodeUnaryRequest() prepends the Context to the body", () => {
   const requests = arbitraryMessage(kvrpc.RawGetRequestSchema);
   fc.assert(fc.property(requests, (message) => {
     const { context, ...body } = message as kvrpc.RawGetRequest;
