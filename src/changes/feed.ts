@@ -44,7 +44,7 @@ import {
   RAW_KEYS,
 } from "./feed_error.ts";
 import { type FeedHub, hubOf } from "./feed_hub.ts";
-import { type FeedDependencies, feedOperation } from "./feed_parts.ts";
+import { type FeedDependencies, feedOperation } from "./feed_dependencies.ts";
 import { Frontier, type KeySpan } from "./frontier.ts";
 import type { RowChange } from "./row_matcher.ts";
 

@@ -8,7 +8,7 @@ import * as COMMANDS from "../rpc/commands/descriptors.ts";
 import { keyErrorOf } from "../txn/locks/key_error.ts";
 import { memoryDefault } from "../async/runtime.ts";
 import { AlignedTimers } from "./aligned_timers.ts";
-import { type FeedDependencies, feedOperation } from "./feed_parts.ts";
+import { type FeedDependencies, feedOperation } from "./feed_dependencies.ts";
 import { RegionFeed, type RegionSubscription, type Subscriber } from "./region_feed.ts";
 import type { MemoryQuota } from "./row_matcher.ts";
 

@@ -15,7 +15,7 @@ import { CursorFormat, type Position } from "./cursor.ts";
 import { ChangeFeed } from "./feed.ts";
 import { historyLostError, RAW_KEYS } from "./feed_error.ts";
 import { hubOf, type SnapshotReason } from "./feed_hub.ts";
-import type { FeedDependencies } from "./feed_parts.ts";
+import type { FeedDependencies } from "./feed_dependencies.ts";
 import type { ItemSource } from "./lazy_iterator.ts";
 import type { RowChange } from "./row_matcher.ts";
 import { SpillFile } from "./spilled_changes.ts";

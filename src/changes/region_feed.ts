@@ -15,7 +15,7 @@ import type { CachedStore } from "../region/cache/store.ts";
 import { MAX_TS, timestampOf } from "../types.ts";
 import type { AlignedTimers } from "./aligned_timers.ts";
 import { failureOf, failureOfStatus, type FeedFailure, messageOf, RAW_KEYS } from "./feed_error.ts";
-import { type FeedDependencies, feedOperation } from "./feed_parts.ts";
+import { type FeedDependencies, feedOperation } from "./feed_dependencies.ts";
 import { RangeIndex } from "./range_index.ts";
 import { type MemoryQuota, type RowChange, RowMatcher } from "./row_matcher.ts";
 import { Op } from "../../gen/kvrpcpb_pb.ts";

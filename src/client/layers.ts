@@ -11,7 +11,7 @@ import type { TxnLayers } from "../admin/txn_layers.ts";
 import { loadModule } from "../async/time/clock.ts";
 import type { Deadline } from "../async/time/deadline.ts";
 import { EMPTY } from "../bytes/concat.ts";
-import type { FeedDependencies } from "../changes/feed_parts.ts";
+import type { FeedDependencies } from "../changes/feed_dependencies.ts";
 import { gcStepsOf, type PdGcState } from "../pd/api/gc.ts";
 import { PdMeta } from "../pd/metadata/meta.ts";
 import { createPd, type Pd } from "../pd/client.ts";

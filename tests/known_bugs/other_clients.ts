@@ -24,7 +24,7 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
     effect: "The locks of a crashed client never expire",
     from: "pingcap/tidb#24384, tikv/client-c#73",
     patches: [{
-      file: "src/txn/locks/lock_resolution.ts",
+      file: "src/txn/locks/resolve_pass.ts",
       text: "currentTs: isUnconditional ? MAX_TS : now,",
       replacement: "currentTs: 0n,",
     }],

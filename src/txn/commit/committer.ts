@@ -45,7 +45,7 @@ import { startInBackground } from "../background.ts";
 import { type SendKeys, sendKeys, sendPrimary } from "../key_requests.ts";
 import { idempotentSender } from "../locks/lock_calls.ts";
 import { writeErrorOf } from "../locks/write_error.ts";
-import { CLEANUP_TIMEOUT_MS, pessimisticRollbackInBackground } from "../pessimistic/lock_releases.ts";
+import { CLEANUP_TIMEOUT_MS, pessimisticRollbackInBackground } from "../pessimistic/pessimistic_rollback.ts";
 import type { Pipeline } from "../pipelined/pipeline.ts";
 import { prewriteAll, queryOnePcCommitTs } from "./prewrite.ts";
 import type { CommitPath, CommitRun } from "./run.ts";

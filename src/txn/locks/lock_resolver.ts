@@ -51,11 +51,11 @@ import {
   ResolvePass,
   type ResolverDependencies,
   type ResolveResult,
-} from "./lock_resolution.ts";
+} from "./resolve_pass.ts";
 import { isFinal, type TxnOutcome, TxnStatusCache } from "./txn_status.ts";
 import { hex } from "../../bytes/hex.ts";
 
-export type { ResolveOptions, ResolveResult } from "./lock_resolution.ts";
+export type { ResolveOptions, ResolveResult } from "./resolve_pass.ts";
 
 /** The resolver's view of the GC safe point. */
 export interface GcSafePoint {

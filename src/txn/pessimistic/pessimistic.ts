@@ -37,7 +37,7 @@ import { TikvError } from "../../errors.ts";
 import type { TxnIdentity } from "../identity.ts";
 import { StatementLocks } from "./fair_locking.ts";
 import type { Heartbeat } from "../heartbeat.ts";
-import { AbandonedLockRequests, type LocksOutcome } from "./lock_releases.ts";
+import { AbandonedLockRequests, type LocksOutcome } from "./pessimistic_rollback.ts";
 import { lockInOrder, MAX_ORDERED_KEYS } from "./ordered_locks.ts";
 import {
   type LockAttemptOptions,

@@ -22,7 +22,7 @@ import { runShards, shardRange } from "../../plan/shard.ts";
 import { SCAN_OPTIONS } from "../../plan/scan_options.ts";
 import type { Entry, Timestamp } from "../../types.ts";
 import type { TxnIdentity } from "../identity.ts";
-import type { LockWaitLimit } from "../locks/lock_resolution.ts";
+import type { LockWaitLimit } from "../locks/resolve_pass.ts";
 import type { SnapshotSource } from "../transaction/source.ts";
 import { readConflictError } from "./conflict.ts";
 import { yieldToQueue } from "./range_queue.ts";

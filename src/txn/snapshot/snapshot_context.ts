@@ -10,7 +10,7 @@ import { MAX_TS, type Timestamp } from "../../types.ts";
 import { keyErrorOf } from "../locks/key_error.ts";
 import type { LockClock } from "../locks/lock_clock.ts";
 import type { LockResolver } from "../locks/lock_resolver.ts";
-import type { LockWaitLimit } from "../locks/lock_resolution.ts";
+import type { LockWaitLimit } from "../locks/resolve_pass.ts";
 import type { ReadDetails } from "./read_details.ts";
 import type { RoutedRequest } from "./read_route.ts";
 import type { SafePoint } from "./safe_point.ts";
