@@ -2,7 +2,7 @@
 
 import type { ClientEvent } from "../../mod.ts";
 import { systemClock } from "../../src/async/time/clock.ts";
-import { throttleMessages } from "../../src/async/time/once_per.ts";
+import { throttleMessages } from "../../src/async/time/throttle_messages.ts";
 import { printable } from "../formats/encoding.ts";
 
 /** Prints a warning to standard error. */

@@ -16,7 +16,7 @@ import { gcStepsOf, type PdGcState } from "../pd/api/gc.ts";
 import { PdMeta } from "../pd/metadata/meta.ts";
 import { createPd, type Pd } from "../pd/client.ts";
 import type { PdService } from "../pd/service.ts";
-import { createGroupsController } from "../pd/resource_control/resource_budgets.ts";
+import { createGroupsController } from "../pd/resource_control/resource_groups_controller.ts";
 import { budgetedSender } from "../plan/resource_group.ts";
 import { createHttp2Transport, type TransportMaker } from "../rpc/http2/transport.ts";
 import type { Transport } from "../rpc/transport.ts";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { systemClock } from "../async/time/clock.ts";
-import { throttleMessages } from "../async/time/once_per.ts";
+import { throttleMessages } from "../async/time/throttle_messages.ts";
 import type { Client } from "../client/client.ts";
 import { internalsOf } from "../client/internals.ts";
 import { DEFAULT_PREFIX } from "../kv/kv.ts";

@@ -38,7 +38,7 @@ import type { PdRegion, PdStore } from "./metadata/region.ts";
 import {
   createGroupsController,
   type ResourceGroupsController,
-} from "./resource_control/resource_budgets.ts";
+} from "./resource_control/resource_groups_controller.ts";
 import { groupCallsOf, PdResourceGroups } from "./api/resource_groups.ts";
 import { loadClusterInfo, type PdClusterInfo } from "./microservices/service_mode.ts";
 import type { SnapshotBound } from "./api/safe_points.ts";

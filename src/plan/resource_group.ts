@@ -14,7 +14,7 @@ import {
   sumOfCosts,
   wireConsumption,
 } from "../pd/resource_control/request_units.ts";
-import type { ResourceGroupsController } from "../pd/resource_control/resource_budgets.ts";
+import type { ResourceGroupsController } from "../pd/resource_control/resource_groups_controller.ts";
 import type { Version2Weights } from "../config/client_options.ts";
 import { noObserver, type Observer } from "../observe/events.ts";
 import type { Region } from "../region/cache/region.ts";

@@ -4,7 +4,7 @@
 import { createHash, timingSafeEqual } from "node:crypto";
 import net, { type AddressInfo, type Socket } from "node:net";
 import { type Clock, systemClock } from "../async/time/clock.ts";
-import { throttleMessages } from "../async/time/once_per.ts";
+import { throttleMessages } from "../async/time/throttle_messages.ts";
 import type { DialTarget } from "../config/client_options.ts";
 import { RELAY_CLOSE, RELAY_PROTOCOL, TOKEN_PREFIX } from "../rpc/edge/relay_protocol.ts";
 import { toConnectionLost } from "../rpc/http2/connection_lost.ts";

@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { systemClock } from "../../src/async/time/clock.ts";
 import { Deadline } from "../../src/async/time/deadline.ts";
-import { loadSessionManagerFactory } from "../../src/rpc/connect_node/session_keeper.ts";
+import { loadSessionManagerFactory } from "../../src/rpc/connect_node/session_manager.ts";
 import { createStreamTransport } from "../../src/rpc/edge/transport.ts";
 import { GRPC, RpcError } from "../../src/rpc/grpc_status.ts";
 import {

@@ -31,7 +31,7 @@ import { type Clock, microtask, type Timer } from "../../async/time/clock.ts";
 import { type BackoffKind, nextWaitMs } from "../../async/operation/backoff.ts";
 import { Deadline } from "../../async/time/deadline.ts";
 import type { Operation } from "../../async/operation/operation.ts";
-import { SharedDeadlines } from "../../async/time/deadline_watch.ts";
+import { SharedDeadlines } from "../../async/time/deadline_timer.ts";
 import { type QueueEntry, WaitQueue } from "../../async/sync/wait_queue.ts";
 import { TikvError } from "../../errors.ts";
 import { attributesOfServer } from "../../observe/tracer.ts";

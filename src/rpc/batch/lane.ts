@@ -5,7 +5,7 @@ import { ProtoWriter } from "../../bytes/writer.ts";
 import type { TikvError } from "../../errors.ts";
 import { errorOfStatus, GRPC, type RpcError } from "../grpc_status.ts";
 import type { Metadata, Transport, WireStatus } from "../transport.ts";
-import { DeadlineTimer } from "../../async/time/deadline_watch.ts";
+import { DeadlineTimer } from "../../async/time/deadline_timer.ts";
 import { BatchEntry, type EntryOwner, EntryQueue, type EntryRequest } from "./entry.ts";
 import { BATCH_COMMANDS_PATH, BatchStream, type BatchStreamOwner, type InFlight } from "./stream.ts";
 import { BatchWait, type BatchWaitSettings } from "./wait.ts";

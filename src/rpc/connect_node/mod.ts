@@ -24,7 +24,7 @@
 
 import { createHttp2Transport, type Http2TransportOptions } from "../http2/transport.ts";
 import type { Transport } from "../transport.ts";
-import { loadSessionManagerFactory } from "./session_keeper.ts";
+import { loadSessionManagerFactory } from "./session_manager.ts";
 
 export type { Http2TransportOptions } from "../http2/transport.ts";
 export type { Transport } from "../transport.ts";

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Deadline } from "../../../src/async/time/deadline.ts";
-import { SharedDeadlines } from "../../../src/async/time/deadline_watch.ts";
+import { SharedDeadlines } from "../../../src/async/time/deadline_timer.ts";
 import { kindOf } from "../../../src/errors.ts";
 import { ManualClock } from "../../../src/testing/mod.ts";
 

@@ -12,7 +12,7 @@ import {
   type ResourceGroupCalls,
 } from "../api/resource_groups.ts";
 import type { ServiceNodes } from "../microservices/service_nodes.ts";
-import { GroupController, PERIOD_MS, type TokenRequest } from "./group_budget.ts";
+import { GroupController, PERIOD_MS, type TokenRequest } from "./group_controller.ts";
 import { DEFAULT_WEIGHTS, type UnitWeights, weightsOf, wireConsumption } from "./request_units.ts";
 import type { PdService } from "../service.ts";
 

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Clock, Timer } from "../../../src/async/time/clock.ts";
-import { DeadlineTimer } from "../../../src/async/time/deadline_watch.ts";
+import { DeadlineTimer } from "../../../src/async/time/deadline_timer.ts";
 import { ManualClock } from "../../../src/testing/mod.ts";
 
 test("a paused watch reuses its timer, which keeps the process alive only while watching", async () => {
