@@ -70,7 +70,6 @@ export async function pruneBackup(line: CommandLine, print: Print): Promise<numb
   });
 }
 
-/** Rewrites the manifest from the files. */
 export async function rebuildBackup(line: CommandLine, print: Print): Promise<number> {
   const { directory } = await readBackup(directoryOf(line));
   return await withLock({ line, print }, async (lock) => {

@@ -14,7 +14,6 @@ export interface BackupFile {
   readonly entries: number;
 }
 
-/** All entries at one timestamp. */
 export interface SnapshotFile extends BackupFile {
   readonly ts: Timestamp;
   /** The data files, in key order. Empty in format 1, where the snapshot file holds the entries. */

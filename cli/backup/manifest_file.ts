@@ -12,7 +12,6 @@ import { FORMAT_VERSION, parseStored, storedText, tooNew } from "./payloads.ts";
 import { FileFault, temporaryPath } from "./segment.ts";
 import { holesOf } from "./windows.ts";
 
-/** A manifest read from disk. */
 export interface StoredManifest extends Manifest {
   readonly tikvBackup: number;
   /** The {@linkcode directoryIdOf} of the directory that it was written in. */

@@ -10,7 +10,6 @@ export const FORMAT_1_MANIFEST = "manifest-1.json";
 /** The active log segment: the only mutable data file. */
 export const TAIL = "tail.tikvseg";
 
-/** The parsed name of an immutable data file. */
 export interface DataName {
   readonly type: "log" | "snapshot" | "part" | "format 1";
   /** The snapshot timestamp, or the exclusive start of a log segment. */
@@ -29,7 +28,6 @@ export function snapshotName(ts: Timestamp): string {
   return `snapshot-${ts}.tikvseg`;
 }
 
-/** The name of a data file of a snapshot. */
 export function partName(ts: Timestamp, index: number): string {
   return `snapshot-${ts}-${String(index).padStart(6, "0")}.tikvseg`;
 }

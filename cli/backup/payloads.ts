@@ -39,7 +39,6 @@ export async function readHeader(reader: SegmentReader): Promise<Header> {
   return header;
 }
 
-/** The error for a file with a newer format version. */
 export function tooNew(path: string, version: number): InputError {
   return new InputError(
     `"${path}" has format version ${version}, and this release reads up to version ${FORMAT_VERSION}: upgrade it`,
@@ -75,7 +74,6 @@ export function checkpointOf(payload: Uint8Array): Timestamp {
   return viewOf(payload).getBigUint64(0) as Timestamp;
 }
 
-/** Encodes and compresses entries. */
 export function entriesPayload(entries: readonly Entry[]): Uint8Array {
   const block = encodeBinary(entries);
   const head = new Uint8Array(8);

@@ -168,7 +168,6 @@ export class SnapshotWriter {
     await this.#options.onProgress();
   }
 
-  /** The path of the next part. */
   get #path(): string {
     return join(this.#options.backup.directory, partName(this.#ts, this.parts.length));
   }

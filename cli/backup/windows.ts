@@ -25,7 +25,6 @@ export interface Chain extends Window {
   readonly logs: readonly LogFile[];
 }
 
-/** Damage to a file. */
 export interface Fault {
   readonly message: string;
   /** A log is intact up to this checkpoint. */

@@ -13,7 +13,6 @@ export type ClientWork = (client: Client, print: Print) => Promise<number>;
 /** Runs a command and returns its exit code. */
 export type Run = (line: CommandLine, print: Print) => Promise<number>;
 
-/** The exit code of a failure. */
 export const FAILED = 3;
 
 /** Connects with the command line's options. `--txn` selects the mode unless one is given. */

@@ -21,7 +21,6 @@ import { InputError } from "../formats/input.ts";
 import { warn } from "../terminal/log.ts";
 import { DataProbe, isMvccKey, QUICK, THOROUGH, TIMESTAMP_BYTES } from "./data_probe.ts";
 
-/** The kind of access that a command needs. */
 export type DataAccess =
   /** Opens a change feed. */
   | { readonly action: "subscribe"; readonly range?: RangeInput | undefined }

@@ -383,5 +383,4 @@ const KEEP_MS = 3_600_000;
 /** The limits of a barrier's TTL. */
 const MIN_KEEP_MS = 1_000;
 const MAX_KEEP_MS = 2 ** 31 - 1;
-/** The exit code of a failed comparison. */
 const EXIT_DIFFERENT = 1;

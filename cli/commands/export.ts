@@ -217,7 +217,6 @@ async function sizeOf(path: string): Promise<number | undefined> {
 const SAVE_BYTES = 64_000_000;
 const SAVE_MS = 10_000;
 
-/** An export and its last checkpoint. */
 export interface ExportJob {
   readonly line: CommandLine;
   readonly path: string;
@@ -244,7 +243,6 @@ export class ExportFile {
   #savedAt = performance.now();
   checkpoint: ExportManifest;
   info: ExportManifest;
-  /** Whether a checkpoint exists on disk. */
   hasCheckpoint: boolean;
 
   private constructor(job: ExportJob, handle: FileHandle, hash: Hash) {
@@ -287,7 +285,6 @@ export class ExportFile {
     if (isDue) await this.save();
   }
 
-  /** Marks the export as complete. */
   async finish(): Promise<void> {
     await this.#begin();
     this.info = { ...this.info, next: undefined };

@@ -58,7 +58,6 @@ export function importKv(line: CommandLine): ClientWork {
   };
 }
 
-/** An encoded Deno KV entry. */
 export interface SourceEntry {
   readonly key: Uint8Array;
   readonly value: KvData;

@@ -12,7 +12,6 @@ import { json, type Print } from "../terminal/output.ts";
 
 /** The number of regions per ScatterRegion request. */
 const SCATTER_BATCH = 256;
-/** The maximum number of SplitRegions attempts for a key. */
 const SPLIT_ATTEMPTS = 3;
 
 /** Splits regions at the given keys, or divides a range by its data distribution. */

@@ -12,7 +12,6 @@ import { readIfExists, replaceFile } from "../transfer/files.ts";
 import type { ExportFormat } from "./export_format.ts";
 import { InputError } from "./input.ts";
 
-/** The source cluster and keyspace. */
 export interface ClusterScope {
   readonly clusterId: bigint;
   /** Undefined on API V1. */
@@ -23,7 +22,6 @@ export interface ExportManifest extends ClusterScope {
   readonly format: ExportFormat;
   readonly range: KeyRange;
   readonly ts: Timestamp;
-  /** The name of the GC barrier. */
   readonly barrier: string;
   readonly entries: number;
   /** Equal to the result of `client.ranges.checksum()`. */

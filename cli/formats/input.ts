@@ -36,7 +36,6 @@ export class InputError extends Error {
   }
 }
 
-/** A file or stream. */
 export interface InputSource {
   /** The name used in messages. */
   readonly name: string;

@@ -3,7 +3,6 @@
 
 import { isBatchFull, MAX_COLUMNS, MAX_STRING_BYTES, ParseError, type RecordParser } from "./records.ts";
 
-/** A parsed object with its source text. */
 export interface JsonObject {
   /** The original text, in which no number is rounded. */
   readonly source: string;
@@ -250,7 +249,6 @@ function skip(text: string, from: number): number {
   return at;
 }
 
-/** Whether a character is JSON whitespace. */
 function isSpace(code: number): boolean {
   return code === 0x20 || code === 0x0a || code === 0x0d || code === 0x09;
 }

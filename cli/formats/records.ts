@@ -15,7 +15,6 @@ export class ParseError extends Error {
   }
 }
 
-/** A record and its offset in the text. */
 export interface ParsedRecord<T> {
   readonly offset: number;
   readonly record: T;
@@ -29,7 +28,6 @@ export interface ParsedRecord<T> {
  */
 export type RecordParser<T> = (text: string, isLast: boolean, records: ParsedRecord<T>[]) => number;
 
-/** A record and its position. */
 export interface Located<T> {
   readonly position: TextPosition;
   readonly record: T;

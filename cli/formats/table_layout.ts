@@ -6,7 +6,6 @@ import { quoted } from "./encoding.ts";
 import { InputError } from "./input.ts";
 import { locateError, ParseError, positionIn } from "./records.ts";
 
-/** Options that constrain the detection. */
 export interface TableHints {
   readonly columns: readonly string[];
   readonly separator?: string | undefined;

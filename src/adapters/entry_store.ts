@@ -175,7 +175,6 @@ export class EntryStore<T> {
   }
 }
 
-/** Validates the common options and applies the default prefix. */
 export function storeOptions(options: StoreOptions, defaultPrefix: string): StoreOptions {
   const { prefix, sweepEveryMs } = STORE.read("the options of the store", options);
   return { prefix: prefix ?? defaultPrefix, sweepEveryMs };

@@ -50,7 +50,6 @@ export function internalRegistry(core: PdCore): BackupRegistry {
   );
 }
 
-/** The registered backups of a cluster. */
 export class BackupRegistry {
   readonly #storage: PdStorage;
 

@@ -313,7 +313,6 @@ const MAX_SEGMENTS = 1_024;
 
 /** A sanity limit: a store leads tens of thousands of regions. */
 const MAX_REGIONS = 2 ** 17;
-/** Regions per PD request. */
 const PAGE_REGIONS = 256;
 /** client-go's limit for a split (`maxSplitRegionsBackoff`). */
 const STEP_TIMEOUT_MS = 120_000;

@@ -13,7 +13,6 @@ import { STALE } from "../region/stale.ts";
 import * as COMMANDS from "../rpc/commands/descriptors.ts";
 import type { RegionId } from "../types.ts";
 
-/** The regions of one data mode. */
 export interface SplitRouting {
   readonly meta: PdMeta;
   readonly regions: RegionCache;

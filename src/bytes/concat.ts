@@ -9,7 +9,6 @@ export const EMPTY: Uint8Array = new Uint8Array(0);
  */
 export const HAS_CHEAP_ARRAYS: boolean = "Bun" in globalThis;
 
-/** Concatenates the parts into a new array. */
 export function concatBytes(...parts: readonly Uint8Array[]): Uint8Array {
   return joinBytes(parts);
 }

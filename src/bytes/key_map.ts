@@ -276,7 +276,6 @@ export class TypedKeyMap<V, K, A = K> implements ReadonlyKeyMap<V, K, A> {
     return this;
   }
 
-  /** Removes the key and returns whether it was present. */
   delete(key: A): boolean {
     return this.#map.delete(this.#coding.encode(key));
   }

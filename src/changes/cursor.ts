@@ -23,7 +23,6 @@ export interface FeedCursorScope {
   readonly ranges: readonly KeyRange[];
 }
 
-/** Encodes and decodes the cursors of one feed. */
 export class CursorFormat {
   readonly #scope: string;
 

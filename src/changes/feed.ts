@@ -58,7 +58,6 @@ export interface FeedOptions extends BufferOptions {
   readonly canPoll: boolean;
   /** Receives each committed row as it arrives: before it is resolved, in any order, and at least once. */
   readonly onCommit?: ((row: RowChange) => void) | undefined;
-  /** Reads the current GC safe point. */
   readonly safePoint: (operation: Operation) => Promise<Timestamp>;
 }
 
@@ -108,7 +107,6 @@ export class ChangeFeed {
     else this.#resume();
   }
 
-  /** Whether an item is ready. */
   get hasMore(): boolean {
     return this.#buffer.hasReady;
   }

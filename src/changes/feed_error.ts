@@ -10,7 +10,6 @@ import { requirement } from "../rpc/server_version.ts";
 import type { WireStatus } from "../rpc/transport.ts";
 import type { Timestamp } from "../types.ts";
 
-/** Why a subscription ended. */
 export type FeedFailure =
   /** NotLeader, with the new leader if the store reports it. */
   | {

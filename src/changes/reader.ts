@@ -180,7 +180,6 @@ export class ChangeReader implements ItemSource<ReaderEvent> {
     if (signal?.aborted) this.#onAbort();
   }
 
-  /** Whether an event is ready. */
   get hasMore(): boolean {
     return this.#feed.hasMore;
   }

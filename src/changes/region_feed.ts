@@ -45,7 +45,6 @@ export interface Subscriber {
   onFailure(failure: FeedFailure): void;
 }
 
-/** A subscriber's handle on its region. */
 export interface RegionSubscription {
   cancel(): void;
   /** Clears locks that block the resolved timestamp, in the background. Rate-limited per region. */

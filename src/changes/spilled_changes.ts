@@ -8,7 +8,6 @@ import { runtimeModule } from "../async/runtime.ts";
 import { TikvError } from "../errors.ts";
 import { messageOf } from "./feed_error.ts";
 
-/** The next unread record of a run. */
 interface SortedRun {
   readonly file: SpillFile;
   readonly position: number;

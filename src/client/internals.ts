@@ -9,7 +9,6 @@ import type { WriteQueueClient } from "../txn/write_queue.ts";
 import { physicalMsOf } from "../types.ts";
 import type { CoreLayers } from "./core_layers.ts";
 
-/** A client's logger and clocks. */
 export interface ClientInternals {
   readonly environment: Environment;
   /** Runs transactions during a graceful `close()`, for writes that were accepted before it. */

@@ -11,7 +11,6 @@ export const CALL_NAMES: ReadonlySet<string> = new Set(["signal", "timeoutMs"]);
 // The most option names to list in an error message.
 const FEW_NAMES = 8;
 
-/** Inclusive bounds of a number. */
 export interface NumberRule {
   readonly min: number;
   readonly max: number;

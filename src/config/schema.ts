@@ -181,7 +181,6 @@ export function integer(min: number, max: number = Number.MAX_SAFE_INTEGER): Fie
   return custom((name, value) => checkNumber(name, value, rule));
 }
 
-/** One of some strings. */
 export function oneOf<const T extends string>(...values: T[]): Field<T, T> {
   return lookup(Object.fromEntries(values.map((value) => [value, value])) as Record<T, T>);
 }

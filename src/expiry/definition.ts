@@ -42,7 +42,6 @@ export function defineExpiring<K extends KeyCodec<unknown>, V extends Codec<unkn
   return new DefinedExpiring(layoutOf(options));
 }
 
-/** Validates a definition and returns its layout. */
 export function layoutOf<K extends KeyCodec<unknown>, V extends Codec<unknown>>(
   options: ExpiringOptions<K, V>,
 ): ExpiringLayout<K, V> {

@@ -26,7 +26,6 @@ import {
 import { ExpiringSource } from "./source.ts";
 import type { ExpiringReader, ExpiringWriter, ExpiryOptions, NewestClient } from "./types.ts";
 
-/** A read-only view of expiring entries. */
 export class ExpiringEntries<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends TypedReader<K, V>
   implements ExpiringReader<K, V> {
   protected readonly layout: ExpiringLayout<K, V>;

@@ -7,7 +7,6 @@ import type { Codec, KeyCodec } from "../codec/codec.ts";
 import type { Coding } from "../codec/coding.ts";
 import { TikvError } from "../errors.ts";
 
-/** A definition's prefixes and codecs. */
 export interface ExpiringLayout<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   readonly prefix: Uint8Array;
   readonly indexPrefix: Uint8Array;
@@ -17,7 +16,6 @@ export interface ExpiringLayout<K extends KeyCodec<unknown>, V extends Codec<unk
   readonly backdatedAtMs: Map<number, number>;
 }
 
-/** A value with its expiry time. */
 export interface ExpiringValue<T = Uint8Array> {
   readonly value: T;
   /** In Unix milliseconds; `Infinity` without a TTL. */

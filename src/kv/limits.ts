@@ -3,7 +3,6 @@
 
 import type { AtomicWrite, ReadRange } from "./request.ts";
 
-/** Rejects a read that is too large. */
 export function checkRead(ranges: readonly ReadRange[]): void {
   atMost(ranges.length, MAX_RANGES, "Too many ranges");
   let entries = 0;
@@ -37,12 +36,10 @@ export function checkWrite({ checks, mutations, enqueues }: AtomicWrite): number
   return atMost(total, MAX_WRITE_BYTES, "Total mutation size too large", " bytes");
 }
 
-/** Rejects a value that is too large. */
 export function checkValueSize(bytes: number): number {
   return atMost(bytes, MAX_VALUE_BYTES, "Value too large", " bytes");
 }
 
-/** Rejects a watch of too many keys. */
 export function checkWatch(keys: readonly Uint8Array[]): void {
   atMost(keys.length, MAX_WATCHED_KEYS, "Too many keys");
   keys.forEach(checkReadKey);

@@ -134,7 +134,6 @@ function describe(value: unknown): string {
   return typeof value === "string" ? `"${value}"` : typeof value === "number" ? String(value) : nameOf(value);
 }
 
-/** The range of a selector. */
 interface Selection {
   readonly start: Uint8Array;
   readonly end: Uint8Array;
@@ -153,7 +152,6 @@ function checkSelector(selector: KvListSelector): void {
   );
 }
 
-/** The range of a checked selector. */
 function selectionOf(selector: SelectorFields): Selection {
   if (selector.prefix === undefined) {
     const [start, end] = [packKey(selector.start as KvKey), packKey(selector.end as KvKey)];

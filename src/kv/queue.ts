@@ -16,7 +16,6 @@ import { physicalMsOf, type Timestamp } from "../types.ts";
 import type { Message } from "./request.ts";
 import { ENCODING, type KvEntries } from "./row.ts";
 
-/** The database that a queue belongs to. */
 export interface QueueOwner {
   readonly client: Client;
   readonly entries: KvEntries;

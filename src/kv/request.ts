@@ -3,14 +3,12 @@
 
 import type { ExpiryOptions } from "../expiry/types.ts";
 
-/** An encoded value. */
 export interface KvData {
   /** One of `ENCODING`. */
   readonly encoding: number;
   readonly data: Uint8Array;
 }
 
-/** A stored value with its versionstamp. */
 export interface KvRow extends KvData {
   /** A timestamp taken during the writing transaction. */
   readonly stamp: bigint;
@@ -39,7 +37,6 @@ export interface KeyedRow {
   readonly row: KvRow;
 }
 
-/** A precondition of an atomic write. */
 export interface Check {
   readonly key: Uint8Array;
   /** The expected 10-byte versionstamp; undefined if the key must not exist. */

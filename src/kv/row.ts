@@ -19,7 +19,6 @@ export type { KvData, KvRow };
 
 export type KvEntries = Expiring<PrefixKeyCodec<Uint8Array>, Codec<KvRow>>;
 
-/** The stored form of a row. */
 export const ROW: Codec<KvRow> = {
   encode: ({ encoding, data, stamp }) => concatBytes(Uint8Array.of(encoding), stampBytes(stamp), data),
   decode: (bytes) => {

@@ -24,7 +24,6 @@ export interface KvView {
   get(keys: readonly Uint8Array[]): Promise<(KvRow | undefined)[]>;
 }
 
-/** The entries of a KV database. */
 export class KvStore {
   readonly client: Client;
   readonly entries: KvEntries;

@@ -9,7 +9,6 @@ import * as schema from "../config/schema.ts";
 import { TikvError } from "../errors.ts";
 import type { Entry, Timestamp } from "../types.ts";
 
-/** A validated definition. */
 export interface LogLayout<V extends Codec<unknown>> {
   /** Holds the log's prefix and value codec. */
   readonly coding: Coding<ByteKeys, V>;

@@ -39,7 +39,6 @@ export interface LogPageRequest extends CallOptions {
   readonly limit: number;
 }
 
-/** Returns the next entries. */
 export async function readLog<V extends Codec<unknown>>(
   log: StoredLog<V>,
   request: LogPageRequest,

@@ -92,7 +92,6 @@ abstract class Family<S> {
   protected abstract samples(name: string, labels: readonly string[], state: S): string[];
 }
 
-/** A counter or a gauge. */
 export class NumberFamily extends Family<{ value: number }> {
   constructor(kind: "counter" | "gauge", options: FamilyOptions) {
     super(kind, options);

@@ -36,7 +36,6 @@ export interface CallEnvironment {
   readonly spanFor?: ((name: string) => InSpan | undefined) | undefined;
 }
 
-/** The name and options of a public call. */
 export interface OperationStart {
   /** Such as `"raw.get"`. */
   readonly name: string;
@@ -286,7 +285,6 @@ export function narrowDefaults(outer: CallOptions, { timeoutMs, signal }: CallOp
   };
 }
 
-/** Combines two optional signals. */
 export function anySignal(a: AbortSignal | undefined, b: AbortSignal | undefined): AbortSignal | undefined {
   const ownA = nativeSignal(a);
   const ownB = nativeSignal(b);

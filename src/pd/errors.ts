@@ -343,7 +343,6 @@ export function withPdKind(error: unknown): unknown {
   });
 }
 
-/** Whether PD lacks the RPC. */
 export function isUnimplemented(error: unknown): boolean {
   return error instanceof RpcError && error.origin === "peer" && error.code === GRPC.UNIMPLEMENTED;
 }

@@ -19,7 +19,6 @@ import { Tso } from "./tso/tso.ts";
 import type { Operation } from "../async/operation/operation.ts";
 import type { ApiKeyCodec } from "../codec/keyspace.ts";
 
-/** The dependencies of a PD client. */
 export interface PdCoreOptions {
   readonly endpoints: PdAddresses;
   readonly settings: PdSettings;

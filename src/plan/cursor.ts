@@ -6,7 +6,6 @@ import { crc64 } from "../bytes/crc64.ts";
 import type { KeyRange } from "../bytes/key_range.ts";
 import { nameOf } from "../bytes/utf8.ts";
 
-/** The scan that a cursor is valid for. */
 export interface CursorScope {
   /** The full range of the scan, not the remainder. */
   readonly range: KeyRange;

@@ -32,10 +32,8 @@ export interface PartialPage<E> {
   readonly lastKey: Uint8Array | undefined;
 }
 
-/** The context for loading a scan's pages. */
 export interface PageCalls {
   readonly regions: RegionSource;
-  /** Target page size. */
   readonly pageBytes: number;
   /** Cancels the scan, including the request in flight. */
   readonly signal: AbortSignal | undefined;

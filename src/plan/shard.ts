@@ -30,7 +30,6 @@ export interface RegionSource {
   ): Promise<readonly { readonly region: Region; readonly indexes: readonly number[] }[]>;
 }
 
-/** The items of one request to one region. */
 export interface ItemsShard<T> {
   readonly region: Region;
   readonly items: readonly T[];

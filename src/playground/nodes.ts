@@ -159,7 +159,6 @@ function nthPort(first: number | undefined, index: number): number {
   return first === undefined || first === 0 ? 0 : first + index;
 }
 
-/** The network settings shared by all nodes. */
 export interface NodeEnvironment {
   readonly network: MemoryNetwork;
   readonly clock: Clock;

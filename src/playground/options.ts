@@ -230,7 +230,6 @@ const REPORTED = {
 const MAX_SERVERS = 20;
 const MAX_STORES = 1_000;
 
-/** The options with defaults applied. */
 export interface PlaygroundPlan {
   readonly dataDir: string | undefined;
   readonly onStorageError: ((error: Error) => void) | undefined;
@@ -257,7 +256,6 @@ export interface PlaygroundPlan {
   readonly storeVersion: string;
 }
 
-/** Validates the options and applies the defaults. */
 export function planOf(options: PlaygroundOptions): PlaygroundPlan {
   checkNames("the options of the playground", options, OPTION_NAMES);
   const { dataMode: mode = options.mode, pdMembers = 1, keyspaces = [], ports, limits = {} } = options;

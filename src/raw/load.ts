@@ -19,7 +19,6 @@ export interface LoadOptions extends PutOptions {
   readonly onProgress?: ((progress: LoadProgress) => void) | undefined;
 }
 
-/** An encoded entry. */
 interface Sized {
   readonly key: Uint8Array;
   readonly value: { readonly length: number };

@@ -78,7 +78,6 @@ export interface PluginRequest {
   readonly dataOf: (ranges: readonly KeyRange[]) => Uint8Array;
 }
 
-/** A plugin's response for one region. */
 export interface PluginReply {
   readonly ranges: readonly KeyRange[];
   readonly data: Uint8Array;

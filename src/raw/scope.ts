@@ -35,7 +35,6 @@ export interface ViewOptions extends CallOptions {
   readonly resourceGroup?: string | undefined;
 }
 
-/** The immutable settings of one view. */
 export interface RawScope {
   readonly session: Session;
   readonly defaults: CallOptions;
@@ -51,7 +50,6 @@ export function rootScope(session: Session, defaults: CallOptions): RawScope {
   return { session, defaults, columnFamily: undefined, isAtomic: false, ttl: 0n };
 }
 
-/** Returns a scope with the given defaults overridden. */
 export function narrowScope(scope: RawScope, options: ViewOptions): RawScope {
   const { columnFamily, resourceGroup } = VIEW.read("the options of a view", options);
   return {

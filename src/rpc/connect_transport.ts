@@ -19,7 +19,6 @@ import type { Endpoint, Metadata, Transport, WireOptions, WireStatus, WireStream
 export interface ConnectTransportOptions {
   /** Measures the `timeoutMs` of a call. */
   readonly clock: Clock;
-  /** Maximum size of a received message. */
   readonly maxMessageBytes?: number | undefined;
   /**
    * Maximum unread bytes per stream. `Transport` has no receive backpressure, so a reader that lags further

@@ -7,7 +7,6 @@ import type { Gzip } from "./grpc_gzip.ts";
 
 export const FRAME_HEADER_BYTES = 5;
 
-/** Flag bit of a compressed message. */
 const COMPRESSED = 1;
 
 /**

@@ -22,7 +22,6 @@ export interface TunnelOptions {
   readonly onFailure: (reason: string) => void;
 }
 
-/** The server of a tunnel. */
 export interface Upstream {
   readonly target: DialTarget;
   readonly material: PemMaterial | undefined;
@@ -50,7 +49,6 @@ export class Tunnel {
     client.once("close", () => this.#release());
   }
 
-  /** Connects to the server. */
   open({ target, material, protocol }: Upstream): void {
     if (this.#isClosed) return;
     const client = this.#client;

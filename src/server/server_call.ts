@@ -10,7 +10,6 @@ import { GRPC } from "../rpc/grpc_status.ts";
 import type { ServerCall, ServerHandlers, ServerStatus, Service } from "../rpc/server.ts";
 import type { Metadata } from "../rpc/transport.ts";
 
-/** The options shared by all calls of a listener. */
 export interface ServePlan {
   readonly service: Service;
   readonly localAddress: string;

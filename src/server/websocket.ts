@@ -8,7 +8,6 @@ import { concatBytes } from "../bytes/concat.ts";
 /** Frame opcodes (RFC 6455 5.2). */
 export const OPCODE = { CONTINUATION: 0, BINARY: 2, CLOSE: 8, PING: 9, PONG: 10 } as const;
 
-/** A client's opening handshake. */
 export interface Upgrade {
   readonly query: URLSearchParams;
   readonly subprotocols: readonly string[];
@@ -63,7 +62,6 @@ export interface FramePart {
   readonly payload: Uint8Array;
 }
 
-/** Decodes the frames of a client. */
 export class WebSocketReader {
   /** An incomplete frame header or control frame. */
   #pending: Uint8Array = new Uint8Array(0);

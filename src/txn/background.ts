@@ -4,7 +4,6 @@ import { Deadline } from "../async/time/deadline.ts";
 import { Operation } from "../async/operation/operation.ts";
 import { type BackgroundTask, invokeCallback, type TxnIdentity } from "./identity.ts";
 
-/** The kind and timeout of a background task. */
 export interface BackgroundWork {
   readonly kind: BackgroundTask["kind"];
   readonly budgetMs: number;

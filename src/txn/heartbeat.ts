@@ -28,7 +28,6 @@ export interface KeepAliveOptions {
   readonly isBlocked?: (() => boolean) | undefined;
 }
 
-/** Options for pipelined transactions. */
 export interface HeartbeatOptions {
   /**
    * The maximum age of the transaction, in milliseconds.

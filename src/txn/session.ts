@@ -9,7 +9,6 @@ import type { KeyQueue } from "./contention/key_queue.ts";
 import type { Latches } from "./commit/latches.ts";
 import type { CommitLimits } from "./commit/limits.ts";
 
-/** A timestamp oracle (TSO). */
 export interface Oracle {
   /** Returns a timestamp greater than all allocated before the call. */
   timestamp(operation: Operation): Promise<Timestamp>;

@@ -264,7 +264,6 @@ export class LoadWriter {
   written = 0;
   /** Rows that were skipped because their TTL had expired. */
   expired = 0;
-  /** Whether a write has begun. */
   hasStarted = false;
 
   constructor(store: DataStore, skippedRows: number) {
@@ -313,7 +312,6 @@ export class LoadWriter {
   }
 }
 
-/** Reads the column and encoding options. */
 export async function mappingOf(line: CommandLine, maxEntryBytes: number): Promise<RowMapping> {
   const columns = {
     keyColumn: textOf(line, "key-column"),
@@ -344,7 +342,6 @@ async function originOf({ operands: [path = ""] }: CommandLine): Promise<"export
   return info === undefined ? undefined : "export";
 }
 
-/** Reads the parser options. */
 function hintsOf(line: CommandLine, { origin }: RowMapping): Omit<FileHints, "columns"> {
   const format = formatOf(line);
   const given = textOf(line, "separator");

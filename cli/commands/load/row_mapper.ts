@@ -7,7 +7,6 @@ import { hexDigit, type NamedEncoding, parseBytes, type TextEncoding } from "../
 import { InputError, type TextPosition } from "../../formats/input.ts";
 import type { FileRow } from "../../formats/rows.ts";
 
-/** The column mapping and encodings of a load. */
 export interface RowMapping extends EncodingOptions {
   readonly keyColumn?: string | undefined;
   /** A key with column placeholders, such as `user/{id}`. */
@@ -19,7 +18,6 @@ export interface RowMapping extends EncodingOptions {
   readonly maxEntryBytes: number;
 }
 
-/** Converts rows to entries. */
 export class RowMapper {
   readonly #plan: RowMapping;
   readonly #keyParts: readonly (string | Uint8Array)[];
@@ -117,7 +115,6 @@ function partsOf(template: string): (string | Uint8Array)[] {
 /** The decoding of text that has no encoding field. */
 export type Decoding = "text" | "escaped";
 
-/** The encoding options of the command line. */
 export interface EncodingOptions {
   readonly keys?: NamedEncoding | undefined;
   readonly values?: NamedEncoding | undefined;

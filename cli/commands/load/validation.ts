@@ -24,7 +24,6 @@ export class RowValidator {
   #seen: SeenKeys | undefined;
   #allowsDuplicates = false;
   #duplicates = 0;
-  /** Rows validated so far. */
   rows = 0;
   /** The first row with a TTL. */
   firstTtl: TextPosition | undefined;

@@ -10,7 +10,6 @@ import type { Pd } from "../../pd/client.ts";
 import { physicalMsOf, type Timestamp } from "../../types.ts";
 import type { GcKeep, GcOptions, GcResult } from "./collect.ts";
 
-/** The part of a client that a schedule uses. */
 export interface GcClient {
   readonly pd: Pd;
   gc(upTo: GcKeep, options: GcOptions): Promise<GcResult>;
@@ -20,7 +19,6 @@ export interface GcClient {
 export interface GcSchedule extends GcKeep {
   readonly everyMs: number;
   readonly waitMs?: number | undefined;
-  /** The delay before the first run. */
   readonly delayMs: number;
   readonly environment: Environment;
   readonly signal: AbortSignal;

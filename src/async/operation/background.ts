@@ -27,7 +27,6 @@ export class Background {
     return this.#controller.signal;
   }
 
-  /** Number of running tasks. */
   get size(): number {
     return this.#size;
   }

@@ -54,7 +54,6 @@ export const BACKOFF_KINDS: Readonly<Record<BackoffName, BackoffKind>> = {
   isWitness: kind(1_000, 10_000, "equal", "region-unavailable"),
 };
 
-/** A backoff that is about to start. */
 export interface BackoffWait {
   readonly reason: BackoffName;
   /** 1 for the first backoff with this reason. */

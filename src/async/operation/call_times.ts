@@ -16,7 +16,6 @@ export interface RequestTimes {
   readonly address: string;
   readonly storeId?: bigint | undefined;
   readonly regionId?: bigint | undefined;
-  /** Total latency. */
   readonly durationMs: number;
   /** Time queued before the write to the connection. */
   readonly queueMs?: number | undefined;

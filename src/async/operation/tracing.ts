@@ -28,7 +28,6 @@ export interface FinishedSpan {
   readonly parts?: readonly FinishedSpan[] | undefined;
 }
 
-/** The options and work of a new span. */
 export interface SpanOptions<T> {
   /**
    * Whether this is a public call. Other spans are recorded only inside one, so background work is not

@@ -27,7 +27,6 @@ export class Semaphore {
     this.#available = permits;
   }
 
-  /** Number of available permits. */
   get free(): number {
     return this.#available;
   }
@@ -36,7 +35,6 @@ export class Semaphore {
     return this.#waiters.size;
   }
 
-  /** Returns a permit if one is available. */
   tryAcquire(): Permit | undefined {
     if (this.#available < 1) return undefined;
     this.#available--;

@@ -16,7 +16,6 @@ export class WaitQueue<Waiter extends QueueEntry> {
   #waiters: Waiter[] = [];
   #doneCount = 0;
 
-  /** Number of pending waiters. */
   get size(): number {
     return this.#waiters.length - this.#doneCount;
   }

@@ -137,7 +137,6 @@ function onCollected(object: object, callback: () => void): Timer {
 
 export const systemRandom: Random = { next: () => Math.random() };
 
-/** The default environment of a client. */
 export const systemEnvironment: Environment = { clock: systemClock, random: systemRandom };
 
 /** Resolves in the next event loop turn, after all pending microtasks. */

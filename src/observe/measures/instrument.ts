@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // Metric definitions shared by both exporters: Prometheus with client-go's names, and OpenTelemetry.
 
-/** The definition of one metric. */
 export interface InstrumentSpec {
   /** A summary has only a count and a sum. */
   readonly kind: "counter" | "gauge" | "histogram" | "summary";
@@ -11,7 +10,6 @@ export interface InstrumentSpec {
   readonly prefix?: string | undefined;
   readonly help: string;
   readonly labels: readonly string[];
-  /** The bucket bounds of a histogram. */
   readonly bounds?: readonly number[] | undefined;
   /** The OpenTelemetry name; absent if another instrument's attributes cover the metric. */
   readonly otel?: string | undefined;

@@ -7,7 +7,6 @@ export function txnType(operation: string): string | undefined {
   return owner === "txn" || owner === "snapshot" ? TXN_TYPES[name] : undefined;
 }
 
-/** The label of a raw call. */
 export function rawType(operation: string): string | undefined {
   const [owner, name = ""] = operation.split(".");
   return owner === "raw" ? RAW_TYPES[name] ?? snake(name) : undefined;

@@ -3,7 +3,6 @@
 import type { ClientEvent } from "../events.ts";
 import { doubling, type InstrumentMaker } from "./instrument.ts";
 
-/** TSO metrics. */
 export function timestampMeasures(make: InstrumentMaker): (event: ClientEvent) => void {
   const waits = make({
     kind: "histogram",

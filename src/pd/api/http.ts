@@ -99,7 +99,6 @@ export class HttpCalls {
     this.#keys = keys;
   }
 
-  /** Sends a request with an optional JSON body. */
   send(method: string, target: string, call: PdOperationCall, body?: unknown): Promise<unknown> {
     const bytes = body === undefined ? undefined : new TextEncoder().encode(formatBigJson(body));
     return this.#link.http({ method, target, body: bytes }, { ...call, isWrite: method !== "GET" });

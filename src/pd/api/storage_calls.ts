@@ -52,7 +52,6 @@ export interface StorageRange {
   readonly rangeEnd: Uint8Array;
 }
 
-/** The MetaStorage RPCs. */
 export class StorageCalls {
   readonly #link: PdLink;
 

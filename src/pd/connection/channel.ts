@@ -43,7 +43,6 @@ export interface PdUnaryOptions {
   readonly metadata?: Metadata | undefined;
 }
 
-/** The per-call arguments of a Connect transport. */
 interface ConnectCall {
   readonly signal: AbortSignal | undefined;
   readonly timeoutMs: number | undefined;

@@ -37,7 +37,6 @@ export interface Membership {
   readonly followers: readonly MemberUrl[];
 }
 
-/** The response or error of one seed. */
 export interface SeedResult {
   readonly address: string;
   readonly clusterId?: bigint | undefined;

@@ -11,7 +11,6 @@ import type { PdCall, PdLink } from "../connection/link.ts";
 import type { ServiceNodes } from "../microservices/service_nodes.ts";
 import { type PdRegion, type PdStore, readRegion, readStore, withStoreStats } from "./region.ts";
 
-/** Options of a region or store lookup. */
 export interface PdMetaCall extends PdCall {
   readonly needBuckets?: boolean | undefined;
   /** Queries only the members at these addresses. */

@@ -32,7 +32,6 @@ interface BudgetWaiter {
 
 export interface GroupControllerOptions {
   readonly clock: Clock;
-  /** Called when the bucket runs low. */
   readonly onLow: () => void;
 }
 

@@ -34,7 +34,6 @@ export interface RequestSize {
   readonly hasZone: boolean;
 }
 
-/** The cost inputs from a response. */
 export interface ResponseSize {
   readonly readBytes: number;
   /** The store's processing time. */
@@ -83,7 +82,6 @@ export function zeroConsumption(): Consumption {
   };
 }
 
-/** Returns the cost charged before a request is sent. */
 export function costOfRequest(
   weights: UnitWeights,
   { isWrite, writtenBytes, replicas, hasZone }: RequestSize,
@@ -163,7 +161,6 @@ const WEIGHT_FIELDS = {
   cpuMs: "read-cpu-ms-cost",
 } satisfies Record<keyof UnitWeights, string>;
 
-/** PD's default coefficients. */
 export const DEFAULT_WEIGHTS: UnitWeights = {
   read: 1 / 8,
   readBatch: 1 / 2,

@@ -275,6 +275,5 @@ export class ResourceGroupsController {
  */
 const EXEMPT_SOURCE = "internal_others";
 const TICK_MS = 1_000;
-/** The minimum interval between token requests. */
 const MIN_REQUEST_INTERVAL_MS = 100;
 const RELOAD_MS = 30_000;

@@ -11,7 +11,6 @@ import * as compact from "../../../gen/compact.ts";
 import { firstMatching } from "../connection/members.ts";
 import { serverAddress } from "../connection/address.ts";
 
-/** The target of a TSO stream. */
 export interface TsoRoute extends PdRoute {
   /** Request header fields for the TSO microservice; absent for PD. */
   readonly service?: { readonly keyspaceId: number; readonly groupId: number } | undefined;

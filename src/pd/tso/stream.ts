@@ -194,7 +194,6 @@ export interface ServiceTsoRequest {
   readonly count: number;
 }
 
-/** A TSO response from PD or the TSO microservice. */
 export interface TsoReply {
   readonly clusterId: bigint;
   /** The keyspace group; 0 from PD. */

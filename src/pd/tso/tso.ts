@@ -417,7 +417,6 @@ function closedError(): TikvError {
   return new TikvError("closed", "Cannot get a timestamp: the client is closed");
 }
 
-/** A batch that has received its response. */
 export interface CompletedBatch {
   readonly address: string;
   readonly sentAt: number;

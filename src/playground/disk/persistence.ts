@@ -219,7 +219,6 @@ const IDENTITY: RecordCodec<Identity> = struct<Identity>({
   replicas: UINT,
 });
 
-/** Resolves the options for a new directory. */
 function newPlan(options: PlaygroundOptions): PlaygroundPlan {
   // Not the playground's RNG: directories that share a seed must not share an ID.
   const clusterId = options.clusterId ?? (7n << 60n) + BigInt(Math.floor(systemRandom.next() * 2 ** 53));

@@ -26,7 +26,6 @@ import {
   VALUE,
 } from "./codecs.ts";
 
-/** The scalar state of a cluster. */
 export interface Counters {
   /** No timestamp with a later physical part has been allocated. */
   readonly physicalMs: bigint;

@@ -8,7 +8,6 @@ import { ProtoWriter } from "../../bytes/writer.ts";
 import type { ChangeListener } from "../watched_map.ts";
 import type { RecordCodec } from "./codecs.ts";
 
-/** The rows of a table in memory. */
 export interface Rows<K, V> {
   entries(): Iterable<readonly [K, V]>;
   /** Applies an operation of the log; undefined deletes the row. */

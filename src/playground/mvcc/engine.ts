@@ -16,7 +16,6 @@ import { oldestLock } from "./read.ts";
 
 export interface MvccEngineOptions {
   readonly clock: Clock;
-  /** Allocates a timestamp from the TSO. */
   readonly nextTs: () => bigint;
   /** See `LockManagerOptions.detector`. */
   readonly detector: () => string | undefined;
@@ -97,7 +96,6 @@ export class MvccEngine {
     return this.#storeOf(storeId).statuses;
   }
 
-  /** Allocates a timestamp from the TSO. */
   nextTs(): bigint {
     return this.#nextTs();
   }

@@ -103,7 +103,6 @@ export class LockManager {
     return entries;
   }
 
-  /** The number of waiting requests. */
   get size(): number {
     let size = 0;
     for (const queues of this.#stores.values()) {
@@ -255,7 +254,6 @@ export type ResumeOutcome =
   | { readonly kind: "locked"; readonly result: LockResult }
   | { readonly kind: "blocked"; readonly lock: LockInfoInit };
 
-/** A pessimistic lock request that waits for a key. */
 export interface WaitRequest {
   readonly storeId: bigint;
   readonly target: LockKey;

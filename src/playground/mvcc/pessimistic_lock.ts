@@ -22,7 +22,6 @@ import {
 } from "./records.ts";
 import { checkDataConstraint, lastChangeAfter, latestPut, valueOf } from "./versions.ts";
 
-/** The parameters shared by all keys of a request. */
 export interface LockParameters {
   readonly primary: Uint8Array;
   readonly startTs: bigint;

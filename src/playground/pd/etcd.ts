@@ -14,7 +14,6 @@ import type { Cluster } from "../state/cluster.ts";
 const LENGTH_DELIMITED = 2;
 const VARINT = 0;
 
-/** The initial buffer size of a message. */
 const MESSAGE_BYTES = 256;
 
 type Handler = (cluster: Cluster, request: Uint8Array) => Uint8Array;

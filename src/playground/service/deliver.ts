@@ -11,7 +11,6 @@ import type { Cluster } from "../state/cluster.ts";
 import { stringErrorResponse } from "./error_response.ts";
 import { statusOf } from "./table.ts";
 
-/** The destination of a call's response. */
 export interface ResponseSink {
   reply(message: Message): void;
   /** Sends an undecodable message. */

@@ -25,14 +25,12 @@ export class GrpcStatusError extends Error {
   }
 }
 
-/** The response side of a stream. */
 export interface ReplyStream<O> {
   readonly call: ServerCall;
   send(reply: O): void;
   end(status?: ServerStatus): void;
 }
 
-/** The request side of a stream. */
 export interface RequestSink<I> {
   onRequest(request: I): void;
   onEnd?(): void;

@@ -11,7 +11,6 @@ export interface OracleTimestamp {
 /** The number of logical timestamps per millisecond; on overflow the physical part advances. */
 const LOGICAL_LIMIT = 1n << 18n;
 
-/** The timestamp oracle (TSO). */
 export class TsoAllocator {
   readonly #clock: Clock;
   #offsetMs = 0n;

@@ -16,7 +16,6 @@ import { utf8Encode } from "../../bytes/utf8.ts";
 import { NULL_KEYSPACE } from "./gc_states.ts";
 import type { MetaStorage } from "./meta_storage.ts";
 
-/** The group that exists in every keyspace. */
 export const DEFAULT_GROUP = "default";
 
 /** A resource manager error. PD distinguishes these only by message. */

@@ -168,7 +168,6 @@ function compare(a: string, b: string): number {
   return a < b ? -1 : Number(a > b);
 }
 
-/** PD's default schedulers. */
 const SCHEDULERS = [
   "balance-hot-region-scheduler",
   "balance-leader-scheduler",

@@ -6,7 +6,6 @@ import { RaftStoreError } from "../errors.ts";
 import { StorageError } from "../state/api_version.ts";
 import type { Cluster } from "../state/cluster.ts";
 
-/** The store on which a command runs. */
 export interface StoreScope {
   readonly cluster: Cluster;
   readonly storeId: bigint;

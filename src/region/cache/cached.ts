@@ -42,7 +42,6 @@ export class CachedRegions {
     return this.#isClosed;
   }
 
-  /** Estimated memory use. */
   get sizeBytes(): number {
     return this.#lru.sizeBytes;
   }

@@ -10,7 +10,6 @@ import type { SenderOptions } from "../request.ts";
 import { v1Codec } from "../../codec/keyspace.ts";
 import { readRegion } from "../../pd/metadata/region.ts";
 
-/** A region error and the attempt that received it. */
 export interface FailedAttempt {
   readonly region: Region;
   readonly operation: Operation;

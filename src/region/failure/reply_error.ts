@@ -5,7 +5,6 @@ import * as compact from "../../../gen/compact.ts";
 import type { Error as RegionError } from "../../../gen/errorpb_pb.ts";
 import type { Descriptor } from "../../rpc/commands/descriptor.ts";
 
-/** The response fields that can carry an error. */
 interface ErrorFields {
   readonly regionError?: RegionError | undefined;
   readonly error?: string | KeyErrorText | undefined;

@@ -103,7 +103,6 @@ export const SELECTOR_TRANSITIONS = {
   "exhausted": [],
 } as const satisfies Record<SelectorState, readonly SelectorState[]>;
 
-/** The destination of an attempt. */
 export interface ReplicaTarget {
   readonly state: Exclude<SelectorState, "exhausted">;
   readonly replica: Replica;

@@ -11,7 +11,6 @@ import { BATCH_COMMANDS_PATH, BatchStream, type BatchStreamOwner, type InFlight 
 import { BatchWait, type BatchWaitSettings } from "./wait.ts";
 import { type BatchResponses, messageSize } from "./wire.ts";
 
-/** Limits of the batch streams to one store. */
 export interface LaneLimits {
   /** Number of streams, each on a separate connection. */
   readonly lanes: number;
@@ -21,7 +20,6 @@ export interface LaneLimits {
   readonly maxInFlight: number;
   /** Maximum queue size; further commands are rejected with `overloaded`. */
   readonly maxQueuedBytes: number;
-  /** Maximum size of one response. */
   readonly maxMessageBytes: number;
   /** If absent, a small batch never waits for more commands. */
   readonly wait?: BatchWaitSettings | undefined;

@@ -340,7 +340,6 @@ class AbandonedCommands {
     return this.#inFlightUntil.size;
   }
 
-  /** Number of commands without a response. */
   get total(): number {
     return this.#inFlightUntil.size + this.#expiredIds.size;
   }

@@ -70,7 +70,6 @@ export class BatchWait {
     return true;
   }
 
-  /** Records the size of a sent batch. */
   noteBatch(commands: number): void {
     this.#avgBatchSize += WEIGHT * (commands - this.#avgBatchSize);
   }

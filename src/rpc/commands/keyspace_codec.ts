@@ -5,7 +5,6 @@ import type { ApiKeyCodec, ApiVersionName } from "../../codec/keyspace.ts";
 import { decodeRegionError } from "./keyspace_fields.ts";
 import type { Descriptor } from "./descriptor.ts";
 
-/** The API version fields of the request context. */
 export interface ApiContext {
   /** `kvrpcpb.APIVersion`. */
   readonly apiVersion: number;

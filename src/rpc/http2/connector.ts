@@ -9,7 +9,6 @@ import type { HttpReply, HttpRequest, Metadata } from "../transport.ts";
 import type { ConnectionLost } from "./connection_lost.ts";
 import type { PemMaterial, TlsSource } from "./tls.ts";
 
-/** Opens the connections of a transport. */
 export interface Connector {
   /** Starts an HTTP/2 connection. The listener is never called synchronously. */
   dial(config: DialConfig, listener: DialListener): PendingDial;
@@ -92,7 +91,6 @@ export interface Http2Streams {
   readonly isDestroyedSoon?: boolean | undefined;
 }
 
-/** A received header block. */
 export type ResponseHeaders = HeaderFields & {
   readonly ":status"?: number | undefined;
   readonly "content-type"?: string | undefined;

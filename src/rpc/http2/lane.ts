@@ -8,7 +8,6 @@ import { ConnectionLost } from "./connection_lost.ts";
 import type { SessionConfig, SessionOwner } from "./session.ts";
 import { Http2ClientSession } from "./session.ts";
 
-/** A call that is waiting for a session. */
 export interface LaneWaiter {
   /** Called when the call is queued. `start()` or `reject()` follows later. */
   waits?(): void;

@@ -29,10 +29,8 @@ export interface PemMaterial extends TransportTlsMaterial {
   readonly key?: string;
 }
 
-/** Returns the material for a new connection. */
 export type TlsSource = () => PemMaterial | Promise<PemMaterial>;
 
-/** TLS settings for all connections. */
 export interface TransportTlsOptions extends TransportTlsMaterial {
   /**
    * Called for each new connection. The fields it returns override those above, so renewed certificates,

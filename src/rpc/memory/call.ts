@@ -342,7 +342,6 @@ class Pipe<T> {
     this.#deliver = deliver;
   }
 
-  /** Number of undelivered items. */
   get length(): number {
     return this.#queue.length - this.#head;
   }
@@ -361,7 +360,6 @@ class Pipe<T> {
     this.#schedule();
   }
 
-  /** Drops all undelivered items. */
   clear(): void {
     this.#queue = [];
     this.#arrivalTimes = [];

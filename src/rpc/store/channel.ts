@@ -48,7 +48,6 @@ export interface ChannelRequest {
   readonly purpose?: RequestPurpose | undefined;
 }
 
-/** Counters for one store's channel. */
 export interface ChannelStats {
   readonly address: string;
   readonly streams: number;

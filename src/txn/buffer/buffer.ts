@@ -89,7 +89,6 @@ export class WriteBuffer implements BufferView {
       (this.#hasValues ? this.#versionstampedBytes : 0);
   }
 
-  /** The number of open stages. */
   get depth(): number {
     return this.#log.depth;
   }

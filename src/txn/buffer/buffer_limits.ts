@@ -7,7 +7,6 @@ import { maxValueLength } from "../../plan/size_limits.ts";
 export interface BufferLimits {
   /** The size of one key plus its value. */
   readonly maxEntryBytes?: number | undefined;
-  /** The total size of all keys and values. */
   readonly maxTotalBytes?: number | undefined;
   /** The number of keys, including lock-only keys and tombstones. */
   readonly maxKeys?: number | undefined;

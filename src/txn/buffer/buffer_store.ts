@@ -148,7 +148,6 @@ function firstAfter(index: KeyIndex, key: Uint8Array): IndexPosition {
     : position;
 }
 
-/** The buffered mutation of a key. */
 export type PendingWrite =
   | { readonly kind: "value"; readonly value: Uint8Array }
   | { readonly kind: "tombstone" }

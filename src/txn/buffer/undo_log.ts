@@ -43,7 +43,6 @@ export class UndoLog {
     this.#restore = restore;
   }
 
-  /** The number of open stages. */
   get depth(): number {
     return this.#depth;
   }

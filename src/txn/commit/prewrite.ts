@@ -350,7 +350,6 @@ export function lockTtlMs(sizeBytes: number, elapsedMs: number): number {
   return Math.min(MAX_TTL_MS, Math.max(DEFAULT_TTL_MS, ttlMs)) + elapsedMs;
 }
 
-/** The mutations of one prewrite request. */
 export interface PrewriteBatch {
   readonly region: Region;
   readonly mutations: readonly CommitMutation[];

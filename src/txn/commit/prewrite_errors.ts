@@ -7,7 +7,6 @@ import { conflictWithLock, writeErrorOf } from "../locks/write_error.ts";
 import type { CommitMutation, CommitRun } from "./run.ts";
 import { expandSharedLock } from "../locks/lock.ts";
 
-/** The classified key errors of one prewrite response. */
 export interface PrewriteErrors {
   /** Aborts the commit. */
   readonly failure: TikvError | undefined;

@@ -39,7 +39,6 @@ export interface CommitVersionstamp {
   readonly deadlineTs: Timestamp;
 }
 
-/** The inputs of a commit. */
 export interface CommitterOptions {
   readonly txn: TxnIdentity;
   /** Sorted by key; not empty. */
@@ -91,7 +90,6 @@ export interface CommitterOptions {
 export class CommitRun {
   readonly options: CommitterOptions;
   readonly limits: CommitLimits;
-  /** The total size of keys and values. */
   readonly sizeBytes: number;
   /**
    * The prewrite's for_update_ts. It must be nonzero for a constraint check, even if no lock is held. That
@@ -199,7 +197,6 @@ export class CommitRun {
   }
 }
 
-/** The mutation of one key in a prewrite. */
 export interface CommitMutation {
   readonly op: "put" | "insert" | "delete" | "lock" | "shared-lock" | "check-not-exists";
   readonly key: Uint8Array;

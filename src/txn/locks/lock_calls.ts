@@ -22,7 +22,6 @@ import { keyErrorOf } from "./key_error.ts";
 import { isPessimisticLock } from "./lock.ts";
 import { type PrimaryStatus, primaryStatusOf } from "./txn_status.ts";
 
-/** The parameters of CheckTxnStatus. */
 export interface StatusQuery {
   readonly primary: Uint8Array;
   readonly startTs: bigint;

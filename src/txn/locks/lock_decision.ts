@@ -108,7 +108,6 @@ export function readActionOf(status: TxnStatus, readTs: bigint): ReadAction {
   }
 }
 
-/** The scope of a ResolveLock request. */
 export type ResolveMode = "keys" | "region" | "nothing";
 
 /** Small transactions are resolved by key; large ones by region, which makes TiKV scan its locks. */

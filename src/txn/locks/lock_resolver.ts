@@ -79,7 +79,6 @@ export interface LockCaller extends Pick<ResolveOptions, "releasesRegion" | "res
   readonly startTs: bigint;
 }
 
-/** A transaction whose outcome is queried. */
 export interface OutcomeQuery {
   readonly startTs: bigint;
   readonly primary: Uint8Array;

@@ -160,7 +160,6 @@ export function isFinal(status: PrimaryStatus): status is FinalStatus {
   return status.state === "committed" || status.state === "rolled-back";
 }
 
-/** Converts an outcome to its public form. */
 export function toWriteOutcome(outcome: TxnOutcome): WriteOutcome {
   return outcome.state === "committed"
     ? withJson({ state: "committed", commitTs: outcome.commitTs as Timestamp })

@@ -481,7 +481,6 @@ export class PessimisticLocks {
   }
 }
 
-/** A pessimistic lock that the transaction holds. */
 export interface HeldLock {
   /** Undefined if existence was not requested. */
   readonly exists: boolean | undefined;

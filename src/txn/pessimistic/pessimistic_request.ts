@@ -104,7 +104,6 @@ export interface LockCall extends Pick<LockCallOptions, "onBlocked" | "owners"> 
   readonly onAbandon: (targets: readonly LockTarget[], response: Promise<PessimisticLockReply>) => void;
 }
 
-/** The keys of one request. */
 export interface LockBatch {
   readonly region: Region;
   readonly targets: readonly LockTarget[];

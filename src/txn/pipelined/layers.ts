@@ -54,7 +54,6 @@ export class PageLayer implements Layer {
     }
   }
 
-  /** Cancels the scan. */
   async close(): Promise<void> {
     await this.#pages.return();
   }

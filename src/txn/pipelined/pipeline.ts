@@ -87,7 +87,6 @@ export class Pipeline {
     return this.hasFlushed || this.#deps.buffer.writeCount > 0;
   }
 
-  /** The number of flushes started. */
   get generation(): bigint {
     return this.#generation;
   }

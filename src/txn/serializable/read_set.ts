@@ -18,7 +18,6 @@ export interface KeyRead {
   readonly ts: bigint;
 }
 
-/** One page of a scan. */
 export interface RangeRead {
   readonly scan: Pick<ScanRequest, "range" | "isKeysOnly" | "reverse" | "limit">;
   /** The part of the scan's range that contained exactly `rows`. */
@@ -300,7 +299,6 @@ export class PackedRows {
     return this.#bytes.length + this.#endOffsets.byteLength;
   }
 
-  /** Returns the entries as views of the buffer. */
   unpack(): Entry[] {
     const field = (index: number): Uint8Array =>
       this.#bytes.subarray(this.#endOffsets[index - 1] ?? 0, this.#endOffsets[index]);

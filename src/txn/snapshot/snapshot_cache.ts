@@ -5,7 +5,6 @@ import { copyBytes, copyInto, HAS_CHEAP_ARRAYS } from "../../bytes/concat.ts";
 import { KeyMap, type ReadonlyKeyMap, setNew } from "../../bytes/key_map.ts";
 import { pooledArray } from "../../bytes/pool.ts";
 
-/** A value with its commit timestamp. */
 export interface Versioned {
   readonly value: Uint8Array;
   /** 0 unless requested. */

@@ -198,7 +198,6 @@ export interface StatementRunOptions {
   readonly log: ReadLog | undefined;
 }
 
-/** The reason to retry a statement. */
 export interface StatementConflict {
   readonly error: TikvError;
   /** Whether the key is now locked, so that the retry cannot conflict on it and needs no backoff. */

@@ -73,7 +73,6 @@ export type TransactionState =
 /** The tag of a state. */
 export type TransactionStateName = TransactionState["name"];
 
-/** The allowed state transitions. */
 export const TRANSACTION_TRANSITIONS = {
   "active": ["committing", "rolling-back"],
   "committing": ["committed", "undetermined", "rolling-back"],

@@ -93,7 +93,6 @@ function contradictionError(
   );
 }
 
-/** A read-modify-write of one key. */
 export interface KeyUpdate {
   readonly key: Uint8Array;
   /** Reads the value as of the call; later buffered writes take precedence. */
