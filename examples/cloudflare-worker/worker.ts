@@ -13,7 +13,9 @@ import {
 } from "@tikv/client/edge";
 
 interface Env {
-  readonly PD_ADDRESS: string;
+  readonly TIKV_PD_ADDRS?: string;
+  /** @deprecated Use `TIKV_PD_ADDRS`. */
+  readonly PD_ADDRESS?: string;
   /** If set, connections go through `tikv relay`. */
   readonly RELAY_URL?: string;
   readonly RELAY_TOKEN: string;
@@ -27,11 +29,16 @@ interface Context {
   waitUntil(work: Promise<unknown>): void;
 }
 
+/** Global, so that each client reuses the cluster metadata of earlier ones. It holds no connections. */
+let transport: ReturnType<typeof streamTransport> | undefined;
+
 function connectTo(env: Env): Promise<TxnClient> {
-  const dial = env.RELAY_URL
-    ? webSocketDialer(env.RELAY_URL, { token: env.RELAY_TOKEN })
-    : cloudflareDialer(connectSocket);
-  return connectTxn(env.PD_ADDRESS, { transport: streamTransport(dial) });
+  transport ??= streamTransport(
+    env.RELAY_URL
+      ? webSocketDialer(env.RELAY_URL, { token: env.RELAY_TOKEN })
+      : cloudflareDialer(connectSocket),
+  );
+  return connectTxn(env.TIKV_PD_ADDRS ?? env.PD_ADDRESS ?? [], { transport });
 }
 
 async function count(client: TxnClient, request: Request): Promise<Response> {

@@ -20,9 +20,9 @@ import { namedSender } from "../plan/resource_group.ts";
 import { createStoreTargets } from "../plan/store_targets.ts";
 import { RegionCache } from "../region/cache/regions.ts";
 import { startRefresh } from "../region/cache/refresher.ts";
-import { RegionLoader } from "../region/cache/loader.ts";
+import { RegionLoader, type SharedRegions } from "../region/cache/loader.ts";
 import { RegionSender } from "../region/send.ts";
-import { StoreCache } from "../region/cache/stores.ts";
+import { type SharedStores, StoreCache } from "../region/cache/stores.ts";
 import { type ApiCodec, type ApiOf, createApiCodec } from "../rpc/commands/keyspace_codec.ts";
 import { openTransport } from "../rpc/http2/settings_transport.ts";
 import { HEALTH_FEEDBACK } from "../rpc/capabilities.ts";
@@ -31,7 +31,10 @@ import * as COMMANDS from "../rpc/commands/descriptors.ts";
 import { StoreClient } from "../rpc/store/client.ts";
 import type { Liveness } from "../rpc/store/probe.ts";
 import type { TransportMaker } from "../rpc/http2/transport.ts";
+import type { CachingTransport } from "../rpc/metadata_cache.ts";
 import type { Transport } from "../rpc/transport.ts";
+import type { SharedServiceMode } from "../pd/microservices/service_mode.ts";
+import type { SharedSafePoint } from "../txn/snapshot/safe_point.ts";
 import type { Settings } from "../config/settings.ts";
 import { keysOf, type KeyspaceIdentity, storeApis } from "./keys.ts";
 import { type DataMode, ModeGuard } from "./mode_guard.ts";
@@ -91,6 +94,7 @@ export async function assembleCore(options: CoreOptions, deadline: Deadline): Pr
   const pdOptions = { endpoints, running, settings, transport, prefetchKeyspace, onClose: close };
   const pd = await openPdCore(pdOptions, deadline);
   try {
+    pd.mode.share(sharedOf(transport, pd));
     // Prefetch the service mode, which the keyspace's first timestamp needs.
     if (prefetchKeyspace !== undefined) pd.mode.keepFresh(0);
     const keyspace = await lookUpKeyspace(settings, pd, deadline);
@@ -99,6 +103,21 @@ export async function assembleCore(options: CoreOptions, deadline: Deadline): Pr
     await pd.close();
     throw error;
   }
+}
+
+type SharedMetadata = SharedServiceMode & SharedStores & SharedRegions & SharedSafePoint;
+
+/** Returns the record that the transport's clients share for this cluster, or for one key encoding in it. */
+function sharedOf(
+  { metadataCache }: CachingTransport,
+  { link, settings }: PdCore,
+  scope = "",
+): SharedMetadata {
+  const { clusterId, leader } = link.members.current;
+  return metadataCache?.get<SharedMetadata>(
+    `${clusterId} ${leader.url} ${scope}`,
+    settings.environment.clock,
+  ) ?? {};
 }
 
 async function lookUpKeyspace(
@@ -132,7 +151,7 @@ interface StoreLayers {
 
 /** The options of a client once its transport is open and its keyspace is loaded. */
 interface OpenedOptions extends CoreOptions {
-  readonly transport: Transport;
+  readonly transport: CachingTransport;
   readonly running: InFlightCalls;
   readonly keyspace: KeyspaceIdentity | undefined;
 }
@@ -167,8 +186,15 @@ function storeLayersOf(
     environment: idleness?.environment ?? environment,
     settings,
     observe,
-    probe: (address, until) => client.probe(address, until),
-    closeAddress: (address) => client.closeAddress(address),
+    // A store has failed or moved, so later clients must not start with the same routes.
+    probe: (address, until) => {
+      transport.metadataCache?.clear();
+      return client.probe(address, until);
+    },
+    closeAddress: (address) => {
+      transport.metadataCache?.clear();
+      client.closeAddress(address);
+    },
     loadScore: async (store, deadline) => {
       if (!supports(store.version, HEALTH_FEEDBACK)) return 1;
       const operation = new Operation("stores.slowness", { deadline, environment, observer: observe });
@@ -212,15 +238,17 @@ function layersOf(core: PdCore, options: OpenedOptions): CoreLayers {
   const limiter = new BurstLimiter(settings.environment.clock);
   const common = { settings, closing: closing.signal, running, limiter };
 
+  const sharedOfTxn = (): SharedMetadata =>
+    sharedOf(transport, core, `${settings.apiVersion} ${keyspace?.id}`);
   let isCold = prefetches;
   const use = (mode: DataMode): void => {
     guard.use(mode);
     if (!isCold) return;
     isCold = false;
     runDetached(() => {
-      stores.prefetch();
+      stores.prefetch(sharedOf(transport, core));
       // A raw call looks up its region immediately, but a transaction has no key until its timestamp arrives.
-      if (mode === "txn") txn?.routing.regions.prefetch(closing.signal);
+      if (mode === "txn") txn?.routing.regions.prefetch(closing.signal, sharedOfTxn());
     });
   };
 
@@ -260,6 +288,7 @@ function layersOf(core: PdCore, options: OpenedOptions): CoreLayers {
       stores: safeTsStoresOf(pd, storeTargets),
       targets: storeTargets,
       onUse: () => use("txn"),
+      shared: sharedOfTxn(),
     });
     return { layers, routing, pd: txnPd };
   };

@@ -49,14 +49,20 @@ async function call<T>(worker: RunningWorker, path: string, method: string = "GE
   return JSON.parse(text);
 }
 
-for (const [way, compatibilityDate] of [["directly", BARE], ["through the relay", CURRENT]] as const) {
+for (
+  const [way, compatibilityDate, variable] of [["directly", BARE, "TIKV_PD_ADDRS"], [
+    "through the relay",
+    CURRENT,
+    "PD_ADDRESS",
+  ]] as const
+) {
   test(`the Worker example counts ${way} with ${CONCURRENCY} concurrent requests and a store restart`, async () => {
     await using cluster = await openCluster();
     await using relay = way === "directly"
       ? undefined
       : await startRelay("--pd", cluster.address, "--drain-ms", "0");
     await using worker = await startWorker(await bundle("examples/cloudflare-worker/worker.ts"), {
-      variables: { PD_ADDRESS: cluster.address, RELAY_URL: relay?.url ?? "", RELAY_TOKEN },
+      variables: { [variable]: cluster.address, RELAY_URL: relay?.url ?? "", RELAY_TOKEN },
       compatibilityDate,
       durableObject: "Counters",
     });

@@ -17,6 +17,11 @@ export interface ServiceModeInfo {
   readonly tsoAddresses: readonly string[];
 }
 
+/** The last response, which the clients of one cluster may share. */
+export interface SharedServiceMode {
+  mode?: ServiceModeInfo & { readonly loadedAt: number };
+}
+
 /**
  * Caches whether PD runs in microservice mode, which can change at runtime. Refreshed on use only, so an idle
  * client sends no requests.
@@ -24,22 +29,27 @@ export interface ServiceModeInfo {
 export class ServiceModeCache {
   readonly #link: PdLink;
   readonly #flights = new SingleFlight<"mode", ServiceModeInfo>();
-  #current: ServiceModeInfo | undefined;
+  #shared: SharedServiceMode = {};
   #requestedAt = -Infinity;
-  #loadedAt = -Infinity;
 
   constructor(link: PdLink) {
     this.#link = link;
   }
 
+  /** Uses a record that other clients also update. Must precede the first refresh. */
+  share(shared: SharedServiceMode): void {
+    this.#shared = shared;
+    this.#requestedAt = shared.mode?.loadedAt ?? -Infinity;
+  }
+
   /** The last known mode; undefined before the first response. */
   get current(): ServiceModeInfo | undefined {
-    return this.#current;
+    return this.#shared.mode;
   }
 
   /** Time since the last response. */
   get ageMs(): number {
-    return this.#link.environment.clock.now() - this.#loadedAt;
+    return this.#link.environment.clock.now() - (this.#shared.mode?.loadedAt ?? -Infinity);
   }
 
   /** Refreshes in the background if the last request is older than `maxAgeMs`. */
@@ -63,9 +73,10 @@ export class ServiceModeCache {
 
   async #load(deadline: Deadline): Promise<ServiceModeInfo> {
     const { serviceModes: [mode], tsoUrls } = await loadClusterInfo(this.#link, { deadline });
-    this.#loadedAt = this.#link.environment.clock.now();
+    const loadedAt = this.#link.environment.clock.now();
     const tsoAddresses = tsoUrls.flatMap((url) => serverAddress(url, this.#link.options.isTls) ?? []);
-    return this.#current = { isSeparate: mode === "api", tsoAddresses };
+    this.#shared.mode = { isSeparate: mode === "api", tsoAddresses, loadedAt };
+    return this.#shared.mode;
   }
 }
 

@@ -28,6 +28,11 @@ export interface RegionLoadOptions {
   readonly why?: string | undefined;
 }
 
+/** The first page of regions, if this or another client has loaded it. */
+export interface SharedRegions {
+  regions?: readonly RegionMeta[];
+}
+
 export interface LoadedRanges {
   readonly regions: readonly Region[];
   /** The regions cover the ranges without gaps, or the response reached the limit. */
@@ -85,14 +90,15 @@ export class RegionLoader {
     }
   }
 
-  /** Loads the first `limit` regions of sorted, disjoint ranges. */
+  /** Loads the first `limit` regions of sorted, disjoint ranges, unless `shared` has them. */
   async byRanges(
     ranges: readonly KeyRange[],
     limit: number,
-    options: RegionLoadOptions,
+    options: RegionLoadOptions & { readonly shared?: SharedRegions | undefined },
   ): Promise<LoadedRanges> {
+    const { shared = {} } = options;
     const scan = { limit, needBuckets: true, containAllKeyRange: true };
-    const metas = await this.#observedLoad(
+    const metas = shared.regions ??= await this.#observedLoad(
       "ranges",
       options,
       (metaOptions) => this.#options.meta.batchScanRegions(ranges, scan, metaOptions),

@@ -11,7 +11,7 @@ import type { Observer } from "../../observe/events.ts";
 import { CachedRegions, type CachedRegionsOptions } from "./cached.ts";
 import { type BucketsMeta, isPermanentMetaError } from "./meta.ts";
 import type { InvalidReason, PeerContext, Region } from "./region.ts";
-import type { RegionLoader, RegionLoadOptions } from "./loader.ts";
+import type { RegionLoader, RegionLoadOptions, SharedRegions } from "./loader.ts";
 
 export interface RegionCacheOptions extends CachedRegionsOptions {
   readonly loader: RegionLoader;
@@ -131,8 +131,8 @@ export class RegionCache {
   }
 
   /** Starts loading the first page of regions, before any key is known. Lookups wait for it. */
-  prefetch(signal: AbortSignal): void {
-    const options = { signal, leaderOnly: false, why: "missing" };
+  prefetch(signal: AbortSignal, shared?: SharedRegions): void {
+    const options = { signal, leaderOnly: false, why: "missing", shared };
     this.#prefetching = this.#loader.byRanges([{ start: EMPTY, end: EMPTY }], SCAN_LIMIT, options)
       .then(({ regions }) => regions.forEach((region) => this.#cached.insert(region)))
       // The next lookup reports the error if it persists.

@@ -30,6 +30,11 @@ export interface StoreCacheOptions {
   readonly closeAddress: (address: string) => void;
 }
 
+/** The store list, if this or another client has loaded it. */
+export interface SharedStores {
+  stores?: readonly StoreMeta[];
+}
+
 /**
  * Caches store addresses and liveness. Stores are resolved on first use and refreshed periodically. An
  * unreachable store is health-checked until it recovers.
@@ -103,9 +108,13 @@ export class StoreCache {
    * Starts loading all stores, so that the first region lookup needs no extra round trip to resolve its
    * stores.
    */
-  prefetch(): void {
+  prefetch(shared?: SharedStores): void {
+    if (shared?.stores !== undefined) return this.#applyAll(shared.stores);
     // The next lookup reports the error if it persists.
-    this.#background.start("list the stores", (signal) => this.#list(this.#deadline(signal)).catch(() => {}));
+    this.#background.start(
+      "list the stores",
+      (signal) => this.#list(this.#deadline(signal), shared).catch(() => {}),
+    );
   }
 
   /** Reloads a store in the background, after a response suggested that its metadata changed. */
@@ -224,8 +233,8 @@ export class StoreCache {
     return this.#options.environment.clock.now();
   }
 
-  #list(deadline: Deadline): Promise<void> {
-    const run = async (signal: AbortSignal): Promise<void> => void await this.#loadAllStores(signal);
+  #list(deadline: Deadline, shared?: SharedStores): Promise<void> {
+    const run = async (signal: AbortSignal): Promise<void> => void await this.#loadAllStores(signal, shared);
     return this.#listing.run("stores", { deadline, what: "look up the stores", run });
   }
 
@@ -355,12 +364,16 @@ export class StoreCache {
   }
 
   /** Loads all stores except tombstones, and returns their IDs. */
-  async #loadAllStores(signal: AbortSignal): Promise<ReadonlySet<bigint>> {
-    const metas = await this.#options.meta.stores({ deadline: this.#deadline(signal) });
+  async #loadAllStores(signal: AbortSignal, shared: SharedStores = {}): Promise<ReadonlySet<bigint>> {
+    const metas = shared.stores = await this.#options.meta.stores({ deadline: this.#deadline(signal) });
+    this.#applyAll(metas);
+    return new Set(metas.map(({ id }) => id));
+  }
+
+  #applyAll(metas: readonly StoreMeta[]): void {
     for (const meta of metas) {
       if (meta.address !== "" || meta.state === "tombstone") this.#apply(meta.id, meta);
     }
-    return new Set(metas.map(({ id }) => id));
   }
 
   // Uses one GetAllStores, then GetStore for each cached store that it omits.

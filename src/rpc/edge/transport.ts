@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { createTransportOver, type Http2Transport, type Http2TransportOptions } from "../http2/transport.ts";
+import { MetadataCache } from "../metadata_cache.ts";
 import type { Transport } from "../transport.ts";
 import { type Channel, type Dialer, openChannel } from "./dialer.ts";
 import { exchangeOverStreams } from "./http1.ts";
@@ -16,7 +17,8 @@ import { ProtocolViolation } from "./frames.ts";
 
 /**
  * Returns a value for the `transport` option of `connect()` that speaks HTTP/2 on the dialer's streams. It holds
- * no connections, so it can be created at module scope and used for any number of clients.
+ * no connections, so it can be created at module scope and used for any number of clients. They share store, region and
+ * GC safe point metadata for up to 10 seconds, which saves a new client most of its PD requests.
  *
  * Timeouts, keepalive, errors and undetermined writes behave as with the default transport. TLS is the dialer's
  * responsibility.
@@ -25,7 +27,8 @@ export function streamTransport(dial: Dialer): (options?: Http2TransportOptions)
   if (typeof dial !== "function") {
     throw new TypeError("Cannot create the transport: expected a dial function");
   }
-  return (options = {}) => createStreamTransport(dial, options);
+  const metadataCache = new MetadataCache();
+  return (options = {}) => Object.assign(createStreamTransport(dial, options), { metadataCache });
 }
 
 export function createStreamTransport(dial: Dialer, options: Http2TransportOptions): Http2Transport {

@@ -1,0 +1,161 @@
+// SPDX-License-Identifier: Apache-2.0
+// The metadata that the clients of one `streamTransport()` share.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type Client, connect, type ConnectOptions } from "../../mod.ts";
+import { systemClock, systemRandom } from "../../src/async/time/clock.ts";
+import { Playground } from "../../src/playground/mod.ts";
+import { streamTransport } from "../../src/rpc/edge/mod.ts";
+import { MetadataCache } from "../../src/rpc/metadata_cache.ts";
+import { ManualClock } from "../../src/testing/manual_clock.ts";
+import { socketDialer } from "../helpers/transports.ts";
+
+async function put(cluster: Playground, value: string, keyspace?: string): Promise<void> {
+  await using client = await connect(cluster, { keyspace });
+  await client.transaction((txn) => txn.put("key", value));
+}
+
+/** Clients of one transport. Their timers run, but their caches age only through `skip()`. */
+interface SharedTransport {
+  open(pd: readonly string[], options?: ConnectOptions): Promise<Client>;
+  skip(ms: number): void;
+  /** Reads with a new client, and returns the value and the PD methods that it called, except `Tso`. */
+  read(pd: readonly string[], options?: ConnectOptions): Promise<{ value: string; methods: string[] }>;
+}
+
+function sharedTransport(): SharedTransport {
+  let now = 0;
+  const clock = { ...systemClock, now: () => now, wallNow: () => now };
+  const shared = { transport: streamTransport(socketDialer), environment: { clock, random: systemRandom } };
+  const open = (pd: readonly string[], options?: ConnectOptions) => connect(pd, { ...shared, ...options });
+  return {
+    open,
+    skip: (ms: number) => now += ms,
+    read: async (pd, options) => {
+      const methods = new Set<string>();
+      const client = await open(pd, {
+        ...options,
+        observe: (event) => void (event.type === "rpc" && event.peer === "pd" && methods.add(event.method)),
+      });
+      const value = await client.transaction((txn) => txn.get("key")).finally(() => client.close());
+      methods.delete("Tso");
+      return { value: new TextDecoder().decode(value), methods: [...methods].sort() };
+    },
+  };
+}
+
+const TXN = { dataMode: "txn", ports: {} } as const;
+const COLD = {
+  value: "1",
+  methods: ["BatchScanRegions", "GetAllStores", "GetClusterInfo", "GetGCState", "GetMembers"],
+};
+const WARM = { value: "1", methods: ["GetMembers"] };
+
+test("later clients of a transport load only the PD members, until the metadata is 10 seconds old", async () => {
+  await using cluster = await Playground.start(TXN);
+  await put(cluster, "1");
+  const { read, skip } = sharedTransport();
+  assert.deepEqual(await read(cluster.pdAddresses), COLD);
+  skip(9_999);
+  assert.deepEqual(await read(cluster.pdAddresses), WARM);
+  skip(1);
+  assert.deepEqual(await read(cluster.pdAddresses), COLD);
+  assert.deepEqual(await sharedTransport().read(cluster.pdAddresses), COLD);
+});
+
+test("a client with shared regions reads after a split and a leader transfer", async () => {
+  await using cluster = await Playground.start({ ...TXN, stores: 3 });
+  await put(cluster, "1");
+  const { read } = sharedTransport();
+  await read(cluster.pdAddresses);
+  await cluster.split("k");
+  await cluster.moveLeader("key");
+  await put(cluster, "2");
+  const { value, methods } = await read(cluster.pdAddresses);
+  assert.equal(value, "2");
+  assert.ok(!methods.includes("BatchScanRegions"), "the client started with the stale regions");
+});
+
+for (const change of ["readdressStore", "stopStore"] as const) {
+  test(`after ${change}(), one client recovers from the shared routes and the next reloads them`, async () => {
+    await using cluster = await Playground.start({ ...TXN, stores: 3 });
+    await put(cluster, "1");
+    const { read, open } = sharedTransport();
+    await read(cluster.pdAddresses);
+    await using admin = await open(cluster.pdAddresses);
+    await cluster[change]((await admin.pd.region("key"))?.leader?.storeId ?? assert.fail("no leader"));
+    const { value, methods } = await read(cluster.pdAddresses);
+    assert.equal(value, "1");
+    assert.ok(!methods.includes("GetAllStores"), "the client started with the stale stores");
+    assert.deepEqual(await read(cluster.pdAddresses), COLD);
+  });
+}
+
+test("after a PD failover, a client loads the metadata from the new leader", async () => {
+  await using cluster = await Playground.start({ ...TXN, pdMembers: 3 });
+  await put(cluster, "1");
+  const { read } = sharedTransport();
+  await read(cluster.pdAddresses);
+  const former = cluster.pdLeader ?? assert.fail("no leader");
+  await cluster.movePdLeader();
+  await cluster.stopPd(former);
+  assert.deepEqual(await read(cluster.pdAddresses), COLD);
+  assert.deepEqual(await read(cluster.pdAddresses), WARM);
+});
+
+test("another cluster at the same PD address shares nothing with the first", async () => {
+  const { read } = sharedTransport();
+  await using first = await Playground.start({ ...TXN, clusterId: 1n });
+  await put(first, "old");
+  const { pdAddresses } = first;
+  await read(pdAddresses);
+  await first.close();
+  const pdPort = Number(pdAddresses[0]?.split(":").at(-1));
+  await using second = await Playground.start({ ...TXN, clusterId: 2n, ports: { pdPort } });
+  await put(second, "1");
+  assert.deepEqual(await read(pdAddresses), COLD);
+});
+
+test("keyspaces share stores but not regions, and a disabled one is rejected immediately", async () => {
+  await using cluster = await Playground.start({ ...TXN, apiVersion: "v2" });
+  const { read, open } = sharedTransport();
+  for (const keyspace of ["a", "b"]) {
+    await cluster.createKeyspace(keyspace);
+    await put(cluster, keyspace, keyspace);
+  }
+  await read(cluster.pdAddresses, { keyspace: "a" });
+  const always = ["GetClusterInfo", "GetMembers", "LoadKeyspace"];
+  assert.deepEqual(await read(cluster.pdAddresses, { keyspace: "a" }), { value: "a", methods: always });
+  assert.deepEqual(await read(cluster.pdAddresses, { keyspace: "b" }), {
+    value: "b",
+    methods: ["BatchScanRegions", "GetGCState", ...always].sort(),
+  });
+  await using admin = await open(cluster.pdAddresses, { keyspace: "b" });
+  await admin.pd.keyspaces.setState((await admin.pd.keyspaces.getEnabled("a")).id, "disabled");
+  await assert.rejects(read(cluster.pdAddresses, { keyspace: "a" }), { kind: "keyspace-not-found" });
+});
+
+test("a client rejects a snapshot below the safe point that another client loaded", async () => {
+  await using cluster = await Playground.start(TXN);
+  await put(cluster, "1");
+  await using admin = await connect(cluster);
+  const ts = await admin.pd.timestamp();
+  await admin.gc(await admin.pd.timestamp(), { waitMs: 0 });
+  const { read, open } = sharedTransport();
+  await read(cluster.pdAddresses);
+  cluster.calls.clear();
+  await using client = await open(cluster.pdAddresses);
+  await assert.rejects(async () => await (await client.snapshot({ ts })).get("key"), {
+    kind: "snapshot-too-old",
+  });
+  assert.equal(cluster.calls.get("GetGCState"), 0);
+});
+
+test("the cache keeps the latest 32 records, each for one clock", () => {
+  const [cache, clock] = [new MetadataCache(), new ManualClock()];
+  const records = Array.from({ length: 33 }, (_, index) => cache.get(`${index}`, clock));
+  assert.equal(cache.get("1", clock), records[1]);
+  assert.notEqual(cache.get("0", clock), records[0]);
+  assert.notEqual(cache.get("32", new ManualClock()), records[32]);
+});
