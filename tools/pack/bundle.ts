@@ -25,6 +25,22 @@ function declarations(sources: readonly string[]): Plugin {
 }
 
 /**
+ * Marks the enums of `descriptor.proto` as pure. TypeScript compiles an enum to a call with side effects, so a
+ * user's bundler would keep all of them (4 KB) once their module is part of a shared chunk.
+ */
+const PURE_ENUMS: Plugin = {
+  name: "pure-enums",
+  transform: {
+    filter: { id: /descriptor_pb\.js$/ },
+    handler: (code) =>
+      code.replace(
+        /^export var (\w+);\n\(function \(\1\) \{$(.*?)^\}\)\(\1 \|\| \(\1 = \{\}\)\);/gms,
+        "export var $1 = /* @__PURE__ */ (function ($1) {$2return $1;\n})({});",
+      ),
+  },
+};
+
+/**
  * Bundles the entry points with their dependencies, because module resolution dominates Node's import time.
  * Code shared by entry points goes into shared chunks, so that each class exists once.
  */
@@ -42,7 +58,7 @@ async function bundle(): Promise<RolldownOptions & { output: object }> {
     tsconfig: false,
     treeshake: { moduleSideEffects: false },
     transform: { target: "es2022" },
-    plugins: [declarations(sources.map(([, source]) => source))],
+    plugins: [PURE_ENUMS, declarations(sources.map(([, source]) => source))],
     output: {
       dir: "dist",
       cleanDir: true,
