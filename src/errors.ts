@@ -230,7 +230,7 @@ export class UndeterminedError extends TikvError<"undetermined"> {
   /**
    * Checks the primary key to determine whether the transaction committed. An uncommitted transaction is
    * rolled back, so the result is final even if the lost request is still in flight. The result is `unknown`
-   * for raw writes and for transactions that GC has passed.
+   * for raw writes and for transactions older than the GC safe point.
    *
    * Costs one round trip (two for async commit), plus one to PD if the transaction did not commit. Fails with
    * `timeout` after `timeoutMs`, which defaults to the client's. Safe to call again.
@@ -548,7 +548,7 @@ function withAlias(context: ErrorContext): ErrorContext {
 
 // Defines a non-enumerable field, so that logging the error does not leak user keys.
 function hide<T extends object, N extends keyof T>(error: T, name: N, value: T[N]): void {
-  // The original may be part of a write buffer, or a key that a retry still needs.
+  // Copy the bytes: the original may be part of a write buffer, or a key that a retry still needs.
   const own = value instanceof Uint8Array ? copyBytes(value) : value;
   Object.defineProperty(error, name, { value: own, enumerable: false });
 }

@@ -4,8 +4,8 @@
 export const EMPTY: Uint8Array = new Uint8Array(0);
 
 /**
- * JavaScriptCore stores short arrays inline, so a view costs twice as much as a new array. In V8 it costs a
- * tenth.
+ * Whether allocating a short array is cheaper than creating a view. JavaScriptCore stores short arrays
+ * inline, so a view costs twice as much as an allocation; in V8 a view costs a tenth as much.
  */
 export const HAS_CHEAP_ARRAYS: boolean = "Bun" in globalThis;
 
@@ -28,7 +28,7 @@ export function joinBytes(parts: readonly Uint8Array[]): Uint8Array {
 
 /** Copies into a plain `Uint8Array`. `slice()` would share memory with a Node `Buffer`. */
 export function copyBytes(bytes: Uint8Array): Uint8Array {
-  // The constructor does not zero the memory first.
+  // Faster than allocating and calling `set()`, which would zero the memory first.
   return new Uint8Array(bytes);
 }
 

@@ -3,8 +3,8 @@
 /**
  * The CRC-64/XZ checksum (polynomial ECMA-182, reflected), which TiKV's `RawChecksum` uses.
  *
- * `seed` continues an earlier one: `crc64(b, crc64(a))` is the checksum of `a` followed by `b`.
- * The checksum of a range is the XOR of that of each key followed by its value.
+ * `seed` is a previous checksum to extend: `crc64(b, crc64(a))` equals the checksum of `a` followed by `b`. A
+ * range's checksum is the XOR of crc64(key + value) over its entries.
  *
  * @see the `tikv_util` crate of TiKV, `checksum.rs`, and the `crc64fast` crate
  */

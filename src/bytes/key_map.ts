@@ -166,10 +166,10 @@ export class KeyMap<V> implements ReadonlyKeyMap<V> {
     return "KeyMap";
   }
 
-  /** The key must be absent. */
+  /** Appends an entry. The key must not be in the map. */
   #append(key: Uint8Array, value: V): void {
     const { keys, size } = this.#entries.table;
-    // Removed keys leave holes.
+    // Removed keys leave holes; compact once they are the majority.
     if (keys.length > MIN_HOLES && keys.length > size * 2) this.#entries = this.#entries.move();
     this.#entries.table.add(key);
     this.#entries.values.push(value);

@@ -37,7 +37,10 @@ export interface BoundsInput<B = KeyInput> {
 /** A range given as a prefix or as bounds. `{}` means every key. */
 export type RangeInput = PrefixInput | BoundsInput;
 
-/** V8 does not pretenure a spread copy. */
+/**
+ * Ranges are created by spreading this object, because V8 may pretenure a plain literal but never a spread
+ * copy.
+ */
 const WHOLE: KeyRange = { start: EMPTY, end: EMPTY };
 
 export const ALL_KEYS: KeyRange = Object.freeze({ start: EMPTY, end: EMPTY });

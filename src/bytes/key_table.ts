@@ -15,11 +15,14 @@ export class KeyTable {
   /** Keys by index; undefined if removed. */
   readonly keys: (Uint8Array | undefined)[];
   size = 0;
-  /** Open addressing, with pairs of index + 1 (0 if free) and hash. Not allocated for up to `FEW_KEYS`. */
+  /**
+   * Open-addressing slots, each a pair of index + 1 (0 if free) and hash. Allocated only above
+   * `LINEAR_SEARCH_MAX_KEYS` keys.
+   */
   #slots: Int32Array | undefined;
   /** Replaces `#slots` after too many collisions (hash flooding). */
   #fallback: Map<string, number> | undefined;
-  /** The index after the last one found. */
+  /** The index after the most recent hit, which the next lookup tries first. */
   #next = 0;
 
   /** Creates an empty table, or a copy of `other`. */
@@ -101,7 +104,7 @@ export class KeyTable {
     return -1;
   }
 
-  /** A string must be ASCII. */
+  /** Compares the key at `index` with the search key, which must be ASCII if it is a string. */
   #isEqual(index: number, sought: Uint8Array | string): boolean {
     const key = this.keys[index];
     if (key === undefined || key.length !== sought.length) return false;
@@ -190,7 +193,7 @@ function isAscii(text: string): boolean {
 }
 
 function textOf(key: Uint8Array): string {
-  // Two to four times as fast as the decoder in V8, and half as fast in JavaScriptCore.
+  // `fromCharCode` is two to four times as fast as `TextDecoder` in V8, and half as fast in JavaScriptCore.
   return key.length <= SHORT_KEY_BYTES
     ? Reflect.apply(String.fromCharCode, undefined, key)
     : LATIN1.decode(key);

@@ -9,7 +9,10 @@ export function toOwnBytes(input: KeyInput): Uint8Array {
   return typeof input === "string" ? toBytes(input) : copyBytes(toBytes(input));
 }
 
-/** Replaces an empty array, which may be the shared `EMPTY`: a transfer would detach that for every client. */
+/**
+ * Returns a new array for an empty one, which may be the shared `EMPTY`. If the caller transferred `EMPTY`,
+ * it would be detached for every client.
+ */
 export function unshareEmpty(bytes: Uint8Array): Uint8Array {
   return bytes.length === 0 ? new Uint8Array(0) : bytes;
 }

@@ -129,13 +129,13 @@ export class ProtoReader {
     const end = at + length;
     if (length > MAX_SHARED_BYTES || HAS_CHEAP_ARRAYS) return this.#copy(at, length);
     if (end > this.#blockEnd || at < this.#blockStart) {
-      // The last field has nothing to share a block with, and so stays transferable.
+      // No later field can share a block with the last one, so copy it; the copy is also transferable.
       if (end >= this.#shareEnd) return this.#copy(at, length);
       this.#blockStart = at;
       this.#blockEnd = Math.min(at + BLOCK_BYTES, this.#shareEnd);
       this.#block = pinBlock(this.#buf.slice(at, this.#blockEnd).buffer as ArrayBuffer);
     }
-    // Half the cost of a subarray().
+    // The constructor costs half as much as subarray().
     return new Uint8Array(this.#block, at - this.#blockStart, length);
   }
 
@@ -202,7 +202,8 @@ export class ProtoReader {
     return low;
   }
 
-  // Reads the full length so that the bounds check rejects it; truncated to 32 bits, it could fit.
+  // Reads a length prefix. All 64 bits are read, because an oversized length that was truncated to 32 bits
+  // could pass the bounds check.
   #size(): number {
     const byte = this.#buf[this.pos];
     if (byte === undefined || byte >= 0x80) return this.varintNumber();
@@ -282,6 +283,6 @@ const EMPTY_BLOCK = new ArrayBuffer(0);
 const TWO_32 = 0x1_0000_0000;
 const MAX_EXACT_HIGH = 0x1f_ffff; // the upper half of 2^53 - 1
 
-// Never read across calls: each use writes it first.
+// Scratch space that holds no state between calls.
 const SCRATCH = new DataView(new ArrayBuffer(8));
 const DECODER = new TextDecoder("utf-8", { ignoreBOM: true });

@@ -226,5 +226,5 @@ const SLACK = 64; // for the tags and lengths that follow a large value
 const MAX_SAFE = BigInt(Number.MAX_SAFE_INTEGER);
 const MAX_UINT64 = 0xffff_ffff_ffff_ffffn;
 
-// Never read across calls: each use writes it first.
+// Scratch space that holds no state between calls.
 const SCRATCH = new DataView(new ArrayBuffer(8));

@@ -217,9 +217,9 @@ export interface Client extends AsyncDisposable {
   ): AsyncIterable<WatchedState<ValueOut<V>>>;
 
   /**
-   * Protects a timestamp from garbage collection until the hold is released, for long reports and exports.
-   * The GC barrier in PD is renewed automatically and expires if the process crashes. A timestamp older than
-   * the safe point is a `snapshot-too-old` error.
+   * Protects a timestamp from garbage collection until the returned handle is released, for long reports and
+   * exports. The GC barrier in PD is renewed automatically and expires if the process crashes. A timestamp
+   * older than the safe point is a `snapshot-too-old` error.
    *
    * @example Protect a long-running read from GC
    * ```ts
@@ -262,9 +262,9 @@ export interface Client extends AsyncDisposable {
   keyHistory(key: KeyInput, options?: CallOptions): Promise<KeyHistory>;
 
   /**
-   * Runs MVCC garbage collection; to run it regularly, set the client option `gcSchedule`. PD grants the safe point,
-   * or an earlier one if a barrier holds history. Transactions that started before it are aborted, even running
-   * ones, and the stores then remove old versions in the background.
+   * Runs MVCC garbage collection; to run it regularly, set the client option `gcSchedule`. PD grants the safe
+   * point, or an earlier one if a GC barrier blocks it. Transactions that started before it are aborted, even
+   * running ones, and the stores then remove old versions in the background.
    *
    * A timestamp in the future or before the current safe point is a `RangeError` and changes nothing; `{
    * keepMs }` is always valid. A failed call can be repeated. A run takes at least 100 seconds, so that all

@@ -45,7 +45,7 @@ function clientWithGc(layers: ClientLayers): Client {
   const { gcSchedule: gc, environment, observe } = layers.session.settings;
   if (gc === undefined) return new ConnectedClient(layers, {});
   const stop = new AbortController();
-  // A graceful close waits for running calls, and a run takes minutes.
+  // Stop GC first: a graceful close waits for running calls, and a GC run takes minutes.
   const close = (timeoutMs?: number): Promise<void> => {
     stop.abort();
     return layers.close(timeoutMs);

@@ -75,7 +75,7 @@ export async function connectWith<P>(
   const limits = isEmbedded ? limitsInProcess(own) : {};
   const settings = resolve({ ...own, ...limits, keyspace, apiVersion, dataMode, environment });
   const deadline = Deadline.after(settings.environment.clock, settings.connectTimeoutMs, signal);
-  // A cluster in this process has no round trips to save.
+  // Prefetching only saves network round trips, so skip it for an in-process cluster.
   const prefetches = target.transport === undefined;
   const open = () => assemble({ endpoints: target.endpoints, settings, transport, prefetches }, deadline);
   const inSpan = settings.tracer?.nested && spanFor({ settings }, "connect");

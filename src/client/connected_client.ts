@@ -91,7 +91,7 @@ export class ConnectedClient extends ConnectedTxnClient implements Client {
 
   plan<I, O>(command: Command<I, O>, body: Partial<I>): PlanStart<I, O> {
     const { storeTargets: stores } = this.#layers;
-    // `createPlan()` rejects an invalid command.
+    // `command` may be invalid here; `createPlan()` validates it.
     const keys: Command<I, O>["keys"] = command?.keys;
     return createPlan({ session: this.#sessionOf(keys), stores, defaults: this.#defaults }, command, body);
   }

@@ -45,7 +45,10 @@ import { createTxnLayers, type SafeTsStores, type TxnCoreLayers } from "../admin
 export interface CoreLayers {
   /** The session for raw data. */
   readonly session: Session;
-  /** A session for mode-independent calls, such as health checks, with the keys of the mode in use. */
+  /**
+   * A session for mode-independent calls, such as health checks. It uses the key encoding of the current data
+   * mode.
+   */
   readonly anySession: () => Session;
   readonly clusterId: bigint;
   /** The region cache of the mode in use. */
@@ -79,7 +82,7 @@ export interface CoreOptions {
   /** The client closes only a transport that it created from a factory. */
   readonly transport: Transport | TransportMaker;
   readonly throttleOf?: (pd: PdService, settings: Settings) => Throttle | undefined;
-  /** Loads metadata before it is needed, to save the first call round trips. */
+  /** Whether to prefetch metadata, which saves round trips on the first call. */
   readonly prefetches?: boolean | undefined;
 }
 
@@ -247,7 +250,8 @@ function layersOf(core: PdCore, options: OpenedOptions): CoreLayers {
     isCold = false;
     runDetached(() => {
       stores.prefetch(sharedOf(transport, core));
-      // A raw call looks up its region immediately, but a transaction has no key until its timestamp arrives.
+      // Prefetch regions only for transactions, which wait for a timestamp first. A raw call looks up its
+      // region immediately.
       if (mode === "txn") txn?.routing.regions.prefetch(closing.signal, sharedOfTxn());
     });
   };
@@ -294,7 +298,7 @@ function layersOf(core: PdCore, options: OpenedOptions): CoreLayers {
   };
   const ofMode = (mode: DataMode | undefined): ModeLayers => mode === "txn" ? txn ??= openTxn() : ofRaw;
 
-  // Scheduled work keeps the client awake.
+  // Disable idle suspension, which would stop the timers of the region refresh and the GC schedule.
   if (settings.regionsRefreshMs > 0 || settings.gcSchedule !== undefined) idleness?.hold();
   if (settings.regionsRefreshMs > 0) {
     const { regionsRefreshMs: intervalMs } = settings;

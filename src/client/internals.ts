@@ -23,7 +23,7 @@ export interface ClientInternals {
   assertInScope?(): void;
 }
 
-/** Registered globally, because after a hot reload the client belongs to another copy of this module. */
+/** A global symbol, because after a hot reload the client may come from another copy of this module. */
 export const INTERNALS: unique symbol = Symbol.for("@tikv/client/internals");
 
 export function createInternals(layers: CoreLayers, feeds: ClientInternals["feeds"]): ClientInternals {
@@ -46,7 +46,10 @@ export function createInternals(layers: CoreLayers, feeds: ClientInternals["feed
   };
 }
 
-/** Returns the internals of a client. A user's wrapper gets the system clock and no logger. */
+/**
+ * Returns the internals of a client. For a user-defined wrapper, which has none, falls back to the system
+ * clock and no logger.
+ */
 export function internalsOf(client: object): ClientInternals {
   return (client as { readonly [INTERNALS]?: ClientInternals })[INTERNALS] ?? OF_WRAPPER;
 }

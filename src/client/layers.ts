@@ -32,9 +32,9 @@ import { createRaw } from "../raw/raw.ts";
 import { openSnapshot } from "../txn/snapshot/snapshot.ts";
 
 export interface ClientLayers extends CoreLayers {
-  /** The public PD client, with the keys of the mode in use. */
+  /** The public PD client, with the key encoding of the current data mode. */
   readonly pd: () => Pd;
-  /** The backups that a range deletion must respect. */
+  /** The registry of backups, which range deletions check first. */
   readonly backups: () => BackupRegistry;
   /** The transaction layers, created on first use. */
   readonly txn: () => TxnLayers;
@@ -135,7 +135,10 @@ function spaceOf(core: CoreLayers, state: PdGcState): GcSpace {
   }, state);
 }
 
-/** Guards keys sent to PD: the client must be configured for this mode, have used only it, or find only raw data. */
+/**
+ * Throws unless keys sent to PD can safely be encoded for `mode`: the client is configured for it or has used
+ * only it, or the mode is unknown and the cluster has only raw data.
+ */
 async function assertMode(core: CoreLayers, mode: DataMode, operation: Operation): Promise<void> {
   const { guard: { known, hasUsedBoth }, session: raw } = core;
   if (known === mode || raw.settings.apiVersion === "v1ttl") return;
@@ -154,7 +157,7 @@ async function assertMode(core: CoreLayers, mode: DataMode, operation: Operation
 
 async function hasOnlyRawData({ session: raw, txn }: CoreLayers, { deadline }: Operation): Promise<boolean> {
   const options = () => ({ timeoutMs: Math.max(1, deadline.remainingMs()), signal: deadline.signal });
-  // These reads must not count as the client's first use.
+  // These probe reads must not fix the client's data mode.
   const probing = <S extends Session>(session: S): S => ({ ...admittedSession(session), onUse: undefined });
   const layers = txn();
   let isTxnRejected = false;

@@ -55,5 +55,8 @@ export class Shutdown {
   }
 }
 
-/** The remaining time is for background rollbacks and secondary commits. */
+/**
+ * The fraction of the close timeout spent draining calls. The rest is for background rollbacks and secondary
+ * commits.
+ */
 const DRAIN_FRACTION = 0.75;

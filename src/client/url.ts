@@ -30,7 +30,8 @@ export function splitTikvUrl(text: string): TikvUrl {
   }
   checkNames("the options in the address of PD", options, NAMES);
   const { disableGC } = options;
-  // Other clients' storage paths have it. It is ignored: only the option `gcSchedule` schedules GC here.
+  // `disableGC` is accepted for compatibility with TiDB's storage paths, but ignored: only `gcSchedule`
+  // enables GC.
   if (disableGC !== undefined && disableGC !== "true" && disableGC !== "false") {
     throw new RangeError(`Cannot use "${disableGC}" as "disableGC": expected "true" or "false"`);
   }

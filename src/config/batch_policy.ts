@@ -2,7 +2,10 @@
 
 import * as schema from "./schema.ts";
 
-/** A `batchPolicy` with its own parameters, like client-go's `custom`. Its `t` is `maxBatchWaitMs`. */
+/**
+ * A `batchPolicy` with explicit parameters, like client-go's `custom` policy. client-go's parameter `t` is
+ * the `maxBatchWaitMs` option.
+ */
 export interface CustomBatchPolicy {
   /**
    * The condition for waiting (`v`). `"interval"`: the average time between requests, in units of
@@ -29,7 +32,8 @@ export interface CustomBatchPolicy {
    */
   readonly maxInterval?: number | undefined;
   /**
-   * Ends a wait at the average size of recent batches, rounded up from this fraction on (`q`).
+   * If set, a batch stops waiting once it reaches the moving average of recent batch sizes. The average is
+   * rounded up if its fractional part is at least this value (client-go's `q`).
    *
    * @default {undefined} a wait ends at `batchWaitSize`
    */
@@ -38,7 +42,7 @@ export interface CustomBatchPolicy {
 
 type BatchPolicy = "none" | "overload" | "adaptive" | "always" | CustomBatchPolicy;
 
-/** The schema of the option. */
+/** Validates the `batchPolicy` option: a preset name or a {@linkcode CustomBatchPolicy}. */
 export const batchPolicy: schema.Field<BatchPolicy, BatchPolicy> = schema.custom((name, value) =>
   typeof value === "object" && value !== null ? CUSTOM.check(name, value) : NAMED.check(name, value)
 );

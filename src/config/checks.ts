@@ -79,7 +79,7 @@ export function checkNumber(name: string, value: unknown, rule: NumberRule): num
     throw new TypeError(`Cannot use ${nameOf(value)} as "${name}": expected a number`);
   }
   const isWhole = rule.isWhole === true;
-  // Written so that NaN fails it.
+  // The condition is negated so that NaN is rejected.
   if (!(value >= rule.min && value <= rule.max) || (isWhole && !Number.isInteger(value))) {
     const kind = isWhole ? "a whole number" : "a number";
     const range = rule.max === Infinity || rule.max === Number.MAX_SAFE_INTEGER
@@ -204,5 +204,5 @@ export function assertValidTs(name: string, ts: bigint): void {
   throw new RangeError(`Cannot use ${ts} as "${name}": expected a timestamp of the cluster`);
 }
 
-/** Values from here on are not TSO timestamps; stores treat them as sentinels. */
+/** Values at or above this are not TSO timestamps; stores treat them as sentinels. */
 export const FIRST_RESERVED_TS = 0x7fff_ffff_ffff_ffffn;

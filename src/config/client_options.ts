@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// The options of a client. A new option is a documented field of `ClientOptions` and a row of `CLIENT` below;
-// every layer then finds it in `Settings`.
+// Client options. To add one, add a documented field to `ClientOptions` and to the `CLIENT` schema below; it
+// is then available to every layer in `Settings`.
 
 import type { Transport as ConnectTransport } from "@connectrpc/connect";
 import { type Environment, systemEnvironment } from "../async/time/clock.ts";
@@ -394,7 +394,8 @@ export interface ClientOptions {
    */
   readonly maxKeyBytes?: number | undefined;
   /**
-   * Maximum size of a key plus its value, checked before sending. From 8 MiB on, TiKV's overhead counts too.
+   * Maximum size of a key plus its value, checked before sending. If the limit is 8 MiB or more, TiKV's
+   * per-entry overhead counts toward it.
    *
    * @default {8388608} `raftstore.raft-entry-max-size` of TiKV
    */
@@ -429,8 +430,9 @@ export interface ClientOptions {
    */
   readonly asyncCommitWindowMs?: number | undefined;
   /**
-   * Age up to which heartbeats keep a transaction's locks alive, at most a day. After that, other transactions
-   * can roll it back, and its next lock call fails with `txn-aborted`. Pipelined transactions always have a day.
+   * Age up to which heartbeats keep a transaction's locks alive, at most a day. After that, other
+   * transactions can roll it back, and its next lock call fails with `txn-aborted`. For pipelined
+   * transactions the limit is always a day.
    *
    * @default {3600000} `MaxTxnTTL` of client-go
    */
@@ -443,8 +445,9 @@ export interface ClientOptions {
    */
   readonly lockBackoffMs?: number | undefined;
   /**
-   * Transaction size, in keys per region, from which encountering one abandoned lock resolves all of that
-   * transaction's locks in the region, by a lock scan. Below it, only the encountered locks are resolved.
+   * Threshold for lite lock resolution, in keys per region. For an abandoned transaction of at least this
+   * size, all its locks in the region are resolved by a lock scan. For a smaller one, only the encountered
+   * locks are resolved.
    *
    * @default {512} `resolve-lock-lite-threshold`
    */
@@ -508,7 +511,7 @@ export interface ClientOptions {
   readonly gcSchedule?: GcScheduleOptions | undefined;
   /** @deprecated Use `gcSchedule`. */
   readonly gc?: GcScheduleOptions | undefined;
-  /** Wrap each attempt of each request to a store. */
+  /** Middleware that wraps each attempt of each store request. */
   readonly interceptors?: readonly Interceptor[] | undefined;
   /**
    * An OpenTelemetry-compatible tracer. Each call (such as `txn.get`) and scan page is a span; a
@@ -707,7 +710,7 @@ export const CLIENT: schema.Of<CurrentOptions, Converted> = schema.object<Curren
   gcSchedule: GC.nested(),
   interceptors: schema.custom(checkInterceptors).default([]),
   tracer: schema.methods("startSpan"),
-  // `requestTracerOf()` checks it, as it does each result of a function.
+  // Validated by `requestTracerOf()`, which also validates each result if the option is a function.
   requestTrace: schema.any(),
   meter: schema.methods("createHistogram", "createCounter"),
   slowCallMs: schema.duration.default(Infinity),

@@ -37,12 +37,15 @@ type Completed<T> = string extends T ? T
   : [T] extends [number | boolean | string | undefined] ? Exclude<T, undefined>
   : T;
 
-/** The rows of a schema that turns the options `O` into `S`. */
+/** The field definitions of a schema that converts the options `O` to `S`. */
 export type Fields<O, S> = {
   readonly [N in keyof O & keyof S]: Field<Exclude<O[N], undefined>, S[N], S[N]>;
 };
 
-/** One option: `check` turns an `In` into an `Out` or throws, and an absent option becomes `Absent`. */
+/**
+ * The definition of one option. `check` converts an `In` to an `Out` or throws; an omitted option has the
+ * value `absent`.
+ */
 export class Field<in In, out Out, out Absent = undefined> {
   readonly check: (name: string, value: In) => Out;
   readonly absent: Absent;
@@ -59,12 +62,12 @@ export class Field<in In, out Out, out Absent = undefined> {
     return new Field(this.check, value);
   }
 
-  /** Passes an absent option to the check too, which rejects it. */
+  /** Makes the option required: `undefined` is passed to the check, which rejects it. */
   required(): Field<In, Out, never> {
     return new Field(this.check, undefined as never, true);
   }
 
-  /** Treats `null` as absent. Only for released options that accept it. */
+  /** Treats `null` as omitted. Only for backward compatibility with options that already accepted `null`. */
   orNull(): Field<In, Out | Absent, Absent> {
     return new Field((name, value) => value === null ? this.absent : this.check(name, value), this.absent);
   }
@@ -75,7 +78,7 @@ export class Field<in In, out Out, out Absent = undefined> {
   }
 }
 
-/** Validates options of the type `O` and completes them to `S`. */
+/** Validates options of type `O` and applies defaults, producing `S`. */
 export class Schema<O, S> {
   readonly fields: Fields<O, S>;
   readonly names: ReadonlySet<string>;
@@ -96,11 +99,14 @@ export class Schema<O, S> {
     this.#hasRequired = rows.some(([, field]) => field.isRequired);
   }
 
-  /** Returns a new object with every option. Errors call the object `what`, and its options `prefix + name`. */
+  /**
+   * Validates the options and returns a copy with defaults applied. Error messages refer to the object as
+   * `description`, and to each option as `prefix + name`.
+   */
   read(what: string, options: O, prefix = ""): S {
     const given = options as Record<string, unknown>;
     checkNames(what, given, this.names);
-    // Only the given options cost time, unless the object may inherit some.
+    // Fast path: visit only the object's own properties, unless it may inherit options or some are required.
     const isSparse = !this.#hasRequired && Object.getPrototypeOf(given) === Object.prototype;
     const checked = { ...this.#defaults };
     for (const name of isSparse ? Object.getOwnPropertyNames(given) : this.names) {
@@ -117,12 +123,12 @@ export class Schema<O, S> {
     return checked as S;
   }
 
-  /** As `read()`, for the last parameter of a call. */
+  /** Like `read()`, for the options argument of an API call. */
   ofCall(options: O): S {
     return this.read("the options of the call", options);
   }
 
-  /** Returns some rows, for a type that picks these options. */
+  /** Returns a subset of the field definitions, for reuse in another schema. */
   pick<N extends keyof O & keyof S>(...names: N[]): Pick<Fields<O, S>, N> {
     return Object.fromEntries(names.map((name) => [name, this.fields[name]])) as never;
   }
@@ -141,7 +147,7 @@ export function object<O, Changed = unknown>(
   return new Schema(fields, aliases);
 }
 
-/** Declares the schema of a call's options, given the rows besides `signal` and `timeoutMs`. */
+/** Declares the schema of a call's options; `signal` and `timeoutMs` are added to the fields. */
 export function call<O extends CallOptions, Changed = unknown>(
   fields: Fields<Omit<O, keyof CallOptions>, Checked<O, Call & Changed>>,
   aliases?: Aliases,
@@ -152,7 +158,7 @@ export function call<O extends CallOptions, Changed = unknown>(
 /** The type of an exported schema. */
 export type Of<O, Changed = unknown> = Schema<O, Checked<O, Changed>>;
 
-/** An option with its own check, which must not trust the type of the value. */
+/** An option with a custom check, which must also validate the runtime type. */
 export function custom<In, Out>(check: (name: string, value: In) => Out): Field<In, Out> {
   return new Field(check, undefined);
 }
@@ -165,7 +171,7 @@ export function asGiven<T>(check: (name: string, value: T) => unknown): Field<T,
   });
 }
 
-/** An option that the code which uses it checks. */
+/** An option that is not validated here, but where it is used. */
 export function any<T>(): Field<T, T> {
   return custom((_, value) => value);
 }
@@ -185,7 +191,7 @@ export function oneOf<const T extends string>(...values: T[]): Field<T, T> {
   return lookup(Object.fromEntries(values.map((value) => [value, value])) as Record<T, T>);
 }
 
-/** One of a table's names, converted to its value. */
+/** A key of `table`, converted to the corresponding value. */
 export function lookup<T extends Readonly<Record<string, unknown>>>(
   table: T,
 ): Field<keyof T & string, T[keyof T]> {
@@ -236,8 +242,8 @@ export const duration: Field<number, number> = custom(checkTimeout);
 /** An `AbortSignal`. */
 export const signal: Field<AbortSignal, AbortSignal> = asGiven((_, value) => checkSignal(value));
 
-/** The options that every call has, checked. */
+/** The validated form of the options common to all calls. */
 export type Call = { readonly [N in keyof Required<CallOptions>]: CallOptions[N] };
 
-/** The rows of the options that every call has. */
+/** The field definitions of the options common to all calls. */
 export const CALL: Fields<CallOptions, Call> = { signal, timeoutMs: duration };

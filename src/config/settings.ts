@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Combines the options of a client that depend on each other. Single options are in `client_options.ts`.
+// Resolves interdependent client options. Individual options are validated in `client_options.ts`.
 
 import { DialTimes } from "../observe/dial_times.ts";
 import type { Observer } from "../observe/events.ts";
@@ -40,7 +40,10 @@ export function checkOptions(options: ClientOptions): CheckedClientOptions {
   return CLIENT.read("the options", options);
 }
 
-/** Combines options that are already checked. Only clients that accept `meter` pass `metering`, which is large. */
+/**
+ * Combines validated options into settings. `metering` is injected so that its code stays out of the
+ * `connectTxn()` bundle.
+ */
 export function settingsOf(
   { zone, logger, meter, tracer, requestTrace, ...checked }: CheckedClientOptions,
   metering?: typeof meteringObserver,

@@ -67,11 +67,11 @@ export type ClientEvent =
     readonly keyBytes?: number | undefined;
     /** The value size of a `RawPut`. */
     readonly valueBytes?: number | undefined;
-    /** Of `KvGet` and `KvBatchGet`: the keys returned. */
+    /** For `KvGet` and `KvBatchGet`: the number of keys returned. */
     readonly readKeys?: number | undefined;
-    /** Of `KvGet` and `KvBatchGet`: the bytes that the store read. */
+    /** For `KvGet` and `KvBatchGet`: the bytes that the store read. */
     readonly readBytes?: number | undefined;
-    /** Of `KvGet` and `KvBatchGet`: the time that the store spent reading. */
+    /** For `KvGet` and `KvBatchGet`: the time that the store spent reading. */
     readonly readMs?: number | undefined;
   }
   | {
@@ -153,7 +153,7 @@ export type ClientEvent =
     readonly keys: number;
     /** Total size of keys and values. */
     readonly sizeBytes: number;
-    /** Regions that it wrote to; 0 if it failed earlier. */
+    /** Number of regions written; 0 if the commit failed before they were determined. */
     readonly regions: number;
     /** The number of keys asserted to exist, and asserted not to exist. */
     readonly asserted: readonly [exist: number, notExist: number];
@@ -182,7 +182,10 @@ export type ClientEvent =
     readonly keys: number;
     /** The number of keys locked with a conflict: written after the for-update timestamp. */
     readonly conflicts: number;
-    /** Keys whose locks a rerun statement kept from its previous run, without a request. Not part of `keys`. */
+    /**
+     * Keys whose locks a retried statement reused from its previous attempt, without a request. Not included
+     * in `keys`.
+     */
     readonly reused?: number | undefined;
   }
   | {
@@ -244,7 +247,7 @@ export type ClientEvent =
     readonly address: string;
     /** `none` means that the store has no safe timestamp. */
     readonly result: "newer" | "same" | "none" | "failed";
-    /** Its lag behind the local clock. */
+    /** How far the safe timestamp lags behind the local clock. */
     readonly lagMs?: number | undefined;
   }
   | {
@@ -405,8 +408,8 @@ export type ClientEvent =
 export type Observer = (event: ClientEvent) => void;
 
 /**
- * Marks an observer that only aggregates. Its `rpc` events lack `toJSON()`, which costs more to attach than
- * the aggregation does.
+ * Marks an observer that only aggregates metrics. The `rpc` events it receives lack `toJSON()`, because
+ * attaching it would cost more than the aggregation.
  */
 export const ONLY_COUNTS: unique symbol = Symbol.for("@tikv/client/onlyCounts");
 

@@ -24,9 +24,9 @@ export interface CallEnvironment {
   readonly closing?: AbortSignal | undefined;
   readonly running?: InFlightCalls | undefined;
   readonly limiter?: BurstLimiter | undefined;
-  /** Its calls belong to work that was already admitted, so they may run while the client drains. */
+  /** Whether calls belong to work that was already admitted, and so may run while the client drains. */
   readonly isAdmitted?: boolean | undefined;
-  /** Its calls are steps of another call, and emit no `call` or `slow-call` event. */
+  /** Whether calls are steps of another call, and so emit no `call` or `slow-call` event. */
   readonly isInternal?: boolean | undefined;
   /** Called for every operation; throws if the client's data mode forbids it. */
   readonly onUse?: (() => void) | undefined;
@@ -89,8 +89,8 @@ async function runTraced<T>(
 }
 
 /**
- * The steps of one call. They are synchronous, so that a caller with an async function of its own, such as
- * the page reader of a scan, needs no second one.
+ * The lifecycle steps of one call. They are synchronous, so that a caller that is already async, such as a
+ * scan's page reader, avoids the cost of a second async function.
  */
 export class PublicCall {
   readonly #client: CallEnvironment;
@@ -241,8 +241,8 @@ export async function observeCall<T>(
 }
 
 /**
- * Describes a call without the client's default timeout. Closing the client aborts it, even while it waits on
- * something other than an RPC.
+ * Returns the start options of a long-running call, which has no default timeout. Closing the client aborts
+ * the call, even while it waits on something other than an RPC.
  */
 export function startOfLongCall(
   { closing }: Pick<CallEnvironment, "closing">,

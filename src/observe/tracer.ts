@@ -148,8 +148,8 @@ export class GuardedTracer implements Tracing {
 
   /**
    * Returns the start time of a span. All times derive from the monotonic clock, so that a child never starts
-   * before its parent. Wall time is truncated to milliseconds, so the largest offset seen is the most
-   * accurate, unless the clock was set back.
+   * before its parent. Wall time is truncated to milliseconds, so the largest wall-to-monotonic offset
+   * observed is the most accurate, unless the clock was set back.
    */
   #startTime(): number {
     const now = this.#clock.now();

@@ -26,7 +26,7 @@ export class Persistence {
   /** The options, merged with the ones stored in the directory. */
   readonly plan: PlaygroundPlan;
   readonly #directory: DataDirectory;
-  /** The records after the identity. */
+  /** The log records that follow the identity record. */
   readonly #records: Iterable<Uint8Array>;
   readonly #pending = new ProtoWriter(PENDING_CHUNK_BYTES);
   #tables: readonly DiskTable[] = [];
@@ -102,7 +102,7 @@ export class Persistence {
   /** Wraps a service so that pending changes are logged before each message it sends. */
   guard(service: Service): Service {
     return (call) => {
-      // Clients do not retry this code on PD, so the caller sees the cause instead of a timeout.
+      // Clients do not retry UNKNOWN from PD, so the caller gets the storage error instead of a timeout.
       const rejection = this.#rejection(GRPC.UNKNOWN);
       if (rejection === undefined) return service(this.#guardCall(call));
       call.end(rejection);
@@ -137,7 +137,8 @@ export class Persistence {
     const polls = DATA_PATH.test(call.path) ? this.#dataPolls : this.#allPolls;
     const commit = (): ServerStatus | undefined => {
       this.#commit(polls);
-      // The request was executed and may be in the log: this code makes a write undetermined.
+      // The request was executed and may be in the log. Clients treat a write that fails with INTERNAL as
+      // undetermined.
       return this.#rejection(GRPC.INTERNAL);
     };
     return {
@@ -204,7 +205,7 @@ export class Persistence {
 function directoryError(action: "open" | "write to", dataDir: string | undefined, cause: unknown): Error {
   const reason = cause instanceof Error ? cause.message : String(cause);
   const message = `Cannot ${action} the data directory ${JSON.stringify(dataDir)}: ${reason}`;
-  // Only while opening does a RangeError mean an invalid option.
+  // A RangeError indicates an invalid option only while the directory is being opened.
   if (action === "open" && cause instanceof RangeError) return new RangeError(message);
   return new Error(message, { cause });
 }
@@ -220,7 +221,8 @@ const IDENTITY: RecordCodec<Identity> = struct<Identity>({
 });
 
 function newPlan(options: PlaygroundOptions): PlaygroundPlan {
-  // Not the playground's RNG: directories that share a seed must not share an ID.
+  // Use the system RNG, not the seeded one: directories created with the same seed must get different cluster
+  // IDs.
   const clusterId = options.clusterId ?? (7n << 60n) + BigInt(Math.floor(systemRandom.next() * 2 ** 53));
   return planOf({ ...options, clusterId });
 }
