@@ -52,17 +52,17 @@ export interface RequestOptions {
   /** Whether some of the request's keys were already sent, for example before a region split. */
   readonly isRetry?: boolean | undefined;
   /** Receives responses that arrive after their attempt was abandoned. */
-  readonly late?: LateResponseHandler | undefined;
+  readonly lateHandler?: LateResponseHandler | undefined;
 }
 
 /** Observes the outcome of abandoned attempts, which TiKV keeps executing after the client stops waiting. */
 export interface LateResponseHandler {
   /** How long to wait for a response, measured from sending the attempt. */
-  readonly withinMs: number;
+  readonly timeoutMs: number;
   /**
    * Called for each abandoned attempt with its undecoded response, a promise that rejects if none arrives.
    */
-  readonly take: (response: Promise<unknown>) => void;
+  readonly onResponse: (response: Promise<unknown>) => void;
 }
 
 /** A request to one region, across all its attempts. */
@@ -171,13 +171,15 @@ export function attempt<I, O>(
   operation.attempts++;
   const address = peer.store.address;
   const targetStore = proxy === undefined ? peer.store : proxy.store;
-  const { late } = request.options;
+  const { lateHandler } = request.options;
   const args = { context, body, plain: request.body };
   const attemptDeadline = attemptTimesOutFirst
     ? new Deadline(clock, now + timeoutMs, deadline.signal, deadline.startedAt)
     : deadline;
   const response = options.client.call(targetStore, command, args, {
-    deadline: late === undefined ? attemptDeadline : new Deadline(clock, now + late.withinMs, undefined, now),
+    deadline: lateHandler === undefined
+      ? attemptDeadline
+      : new Deadline(clock, now + lateHandler.timeoutMs, undefined, now),
     signal: deadline.signal,
     operation: operation.name,
     attempt: operation.attempts,
@@ -194,11 +196,11 @@ export function attempt<I, O>(
     records: request.records,
     onSent: span === undefined ? undefined : () => span.mark("sent"),
   });
-  if (late === undefined) return response;
+  if (lateHandler === undefined) return response;
   return raceDeadline(response, {
     deadline: attemptDeadline,
     what: `call ${command.name} at ${address}`,
-    late,
+    lateHandler,
   });
 }
 
@@ -206,13 +208,13 @@ function encodeBody<I, O>({ command, body }: RegionRequest<I, O>): EncodedMessag
   return command.quirks.encodeInChunks?.(body) ?? command.encode(body);
 }
 
-/** Waits for the response until the deadline. On failure, passes the pending response to `late`. */
+/** Waits for the response until the deadline. On failure, passes the pending response to `lateHandler`. */
 function raceDeadline<O>(
   response: Promise<O>,
-  { deadline, what, late }: {
+  { deadline, what, lateHandler }: {
     readonly deadline: Deadline;
     readonly what: string;
-    readonly late: LateResponseHandler;
+    readonly lateHandler: LateResponseHandler;
   },
 ): Promise<O> {
   return new Promise((resolve, reject) => {
@@ -220,7 +222,7 @@ function raceDeadline<O>(
     const abandon = (reason: unknown): void => {
       if (isDone) return;
       isDone = true;
-      late.take(response);
+      lateHandler.onResponse(response);
       reject(reason);
     };
     const stop = deadline.onExpired(what, abandon);

@@ -227,17 +227,17 @@ async function lockUntilDone(
   operation: Operation,
 ): Promise<LockBatch[] | undefined> {
   const { session, context } = call.txn;
-  const late: LateResponseHandler = {
+  const lateHandler: LateResponseHandler = {
     // A lock granted to the request expires after this time, and other transactions can then resolve it.
-    withinMs: MANAGED_LOCK_TTL_MS,
-    take: (response) => call.onAbandon(batch.targets, response as Promise<PessimisticLockReply>),
+    timeoutMs: MANAGED_LOCK_TTL_MS,
+    onResponse: (response) => call.onAbandon(batch.targets, response as Promise<PessimisticLockReply>),
   };
   // PessimisticLock is idempotent: a retry finds the transaction's own lock.
   const sender = idempotentSender(session.routing.sender);
   for (;;) {
     operation.deadline.throwIfExpired("lock keys");
     const body = lockBody(call, batch, waitMsOf(call, operation));
-    const options = { context, isRetry: batch.isRetry, late };
+    const options = { context, isRetry: batch.isRetry, lateHandler };
     const request = sender.request(COMMANDS.KvPessimisticLock, body, options);
     const attempts = operation.attempts;
     let reply: PessimisticLockReply | typeof STALE;

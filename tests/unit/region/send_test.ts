@@ -148,12 +148,15 @@ describe("RegionSender.send()", () => {
     assert.deepEqual(fixture.net.calls, []);
   });
 
-  it("late.take() receives lost responses and those still pending at the caller's deadline", async () => {
+  it("lateHandler receives lost responses and those still pending at the caller's deadline", async () => {
     await using fixture = new RegionFixture();
     const taken: Promise<unknown>[] = [];
-    const late = { withinMs: 9_000, take: (response: Promise<unknown>) => void taken.push(response) };
+    const lateHandler = {
+      timeoutMs: 9_000,
+      onResponse: (response: Promise<unknown>) => void taken.push(response),
+    };
     const slow = () => new Promise((resolve) => fixture.clock.timer(800, () => resolve(OK)));
-    const { result } = await send(fixture, [failure("connection"), slow], PUT, 500, { late });
+    const { result } = await send(fixture, [failure("connection"), slow], PUT, 500, { lateHandler });
     assert.equal(TikvError.is(result) && result.kind, "undetermined");
     const [lost, response] = taken;
     assert.equal(taken.length, 2);
@@ -167,7 +170,7 @@ describe("RegionSender.send()", () => {
     assert.ok(last !== undefined && (last.context.maxExecutionDurationMs ?? 0n) <= 500n);
     assert.ok(last.options.deadline.at >= 9_000);
 
-    const { result: quick } = await send(fixture, [], PUT, 500, { late });
+    const { result: quick } = await send(fixture, [], PUT, 500, { lateHandler });
     assert.deepEqual([quick, taken.length], [OK, 2]);
   });
 });
