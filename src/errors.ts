@@ -169,11 +169,11 @@ export function kindOf(error: unknown): ErrorKind | "other" {
 
 function jsonOf(error: TikvError, depth: number): Record<string, unknown> {
   const { name, message, cause } = error;
-  const facts = { name, message, ...jsonFieldsOf(error) };
-  if (cause === undefined || depth === 0) return facts;
-  if (cause instanceof TikvError) return { ...facts, cause: jsonOf(cause, depth - 1) };
+  const fields = { name, message, ...jsonFieldsOf(error) };
+  if (cause === undefined || depth === 0) return fields;
+  if (cause instanceof TikvError) return { ...fields, cause: jsonOf(cause, depth - 1) };
   const isError = cause instanceof Error;
-  return { ...facts, cause: isError ? { name: cause.name, message: cause.message } : String(cause) };
+  return { ...fields, cause: isError ? { name: cause.name, message: cause.message } : String(cause) };
 }
 
 // The depth limit for a chain of causes, which may be cyclic.
@@ -318,9 +318,9 @@ export class WriteConflictError extends TikvError<"write-conflict"> {
     this.conflictTs = options.conflictTs;
     this.conflictCommitTs = options.conflictCommitTs;
     this.reason = options.reason;
-    hide(this, "key", options.key);
+    defineNonEnumerable(this, "key", options.key);
     const { range } = options;
-    hide(this, "range", range && { start: copyBytes(range.start), end: copyBytes(range.end) });
+    defineNonEnumerable(this, "range", range && { start: copyBytes(range.start), end: copyBytes(range.end) });
   }
 }
 
@@ -369,9 +369,9 @@ export class DeadlockError extends TikvError<"deadlock"> {
     this.name = "DeadlockError";
     this.lockTs = options.lockTs;
     this.deadlockKeyHash = options.deadlockKeyHash;
-    hide(this, "key", options.key);
-    hide(this, "deadlockKey", options.deadlockKey);
-    hide(this, "waitChain", options.waitChain);
+    defineNonEnumerable(this, "key", options.key);
+    defineNonEnumerable(this, "deadlockKey", options.deadlockKey);
+    defineNonEnumerable(this, "waitChain", options.waitChain);
   }
 }
 
@@ -394,8 +394,8 @@ export class KeyExistsError extends TikvError<"key-exists"> {
   constructor(message: string, options: KeyExistsErrorOptions) {
     super("key-exists", message, options);
     this.name = "KeyExistsError";
-    hide(this, "key", options.key);
-    hide(this, "value", options.value);
+    defineNonEnumerable(this, "key", options.key);
+    defineNonEnumerable(this, "value", options.value);
   }
 }
 
@@ -419,7 +419,7 @@ export class LockWaitTimeoutError extends TikvError<"lock-wait-timeout"> {
     super("lock-wait-timeout", message, options);
     this.name = "LockWaitTimeoutError";
     this.lockTs = options.lockTs;
-    hide(this, "key", options.key);
+    defineNonEnumerable(this, "key", options.key);
   }
 }
 
@@ -458,7 +458,7 @@ export class AssertionFailedError extends TikvError<"assertion-failed"> {
     this.assertion = options.assertion;
     this.existingStartTs = options.existingStartTs;
     this.existingCommitTs = options.existingCommitTs;
-    hide(this, "key", options.key);
+    defineNonEnumerable(this, "key", options.key);
   }
 }
 
@@ -505,7 +505,7 @@ export class SnapshotTooOldError extends TikvError<"snapshot-too-old"> {
   }
 }
 
-interface DataErrors {
+interface ErrorClassByKind {
   "timeout": TimeoutError;
   "undetermined": UndeterminedError;
   "write-conflict": WriteConflictError;
@@ -519,7 +519,7 @@ interface DataErrors {
 
 /** Every error of the library, so that a `switch` over `kind` narrows to the data of that kind. */
 export type AnyTikvError = {
-  [K in ErrorKind]: K extends keyof DataErrors ? DataErrors[K] : TikvError<K>;
+  [K in ErrorKind]: K extends keyof ErrorClassByKind ? ErrorClassByKind[K] : TikvError<K>;
 }[ErrorKind];
 
 /**
@@ -547,8 +547,8 @@ function withAlias(context: ErrorContext): ErrorContext {
 }
 
 // Defines a non-enumerable field, so that logging the error does not leak user keys.
-function hide<T extends object, N extends keyof T>(error: T, name: N, value: T[N]): void {
+function defineNonEnumerable<T extends object, N extends keyof T>(error: T, name: N, value: T[N]): void {
   // Copy the bytes: the original may be part of a write buffer, or a key that a retry still needs.
-  const own = value instanceof Uint8Array ? copyBytes(value) : value;
-  Object.defineProperty(error, name, { value: own, enumerable: false });
+  const copy = value instanceof Uint8Array ? copyBytes(value) : value;
+  Object.defineProperty(error, name, { value: copy, enumerable: false });
 }

@@ -3,15 +3,16 @@
 
 /** Parses JSON, returning unsafe integers as bigints. */
 export function parseBigJson(text: string): unknown {
-  const marked = text.replace(TOKEN, (token) => {
-    const isWhole = token.length > SAFE_DIGITS && WHOLE.test(token);
-    return isWhole && !Number.isSafeInteger(Number(token)) ? `"\\u0000n${token}"` : token;
+  const withPlaceholders = text.replace(TOKEN, (token) => {
+    const isLongInteger = token.length > SAFE_DIGITS && INTEGER.test(token);
+    return isLongInteger && !Number.isSafeInteger(Number(token)) ? `"\\u0000n${token}"` : token;
   });
   // Most responses have no unsafe integer, and a reviver doubles the cost.
-  if (marked.length === text.length) return JSON.parse(text);
+  if (withPlaceholders.length === text.length) return JSON.parse(text);
   return JSON.parse(
-    marked,
-    (_, value) => typeof value === "string" && MARKED.test(value) ? BigInt(value.slice(2)) : value,
+    withPlaceholders,
+    (_, value) =>
+      typeof value === "string" && BIGINT_PLACEHOLDER.test(value) ? BigInt(value.slice(2)) : value,
   );
 }
 
@@ -27,8 +28,8 @@ export function formatBigJson(value: unknown): string {
 
 /** A string or a number. Strings match first, so that digits inside them are skipped. */
 const TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d+(?:\.\d+)?(?:[eE][-+]?\d+)?/g;
-const WHOLE = /^-?\d+$/;
+const INTEGER = /^-?\d+$/;
 /** Integers of up to this many digits are always safe. */
 const SAFE_DIGITS = 15;
 /** A bigint's placeholder. The NUL prefix avoids collisions with real strings. */
-const MARKED = /^\0n-?\d+$/;
+const BIGINT_PLACEHOLDER = /^\0n-?\d+$/;

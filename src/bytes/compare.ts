@@ -16,17 +16,17 @@ export function compareBytes(a: Uint8Array, b: Uint8Array): number {
 }
 
 /** Returns the lower bound of `key` in items sorted by key. */
-export function countBefore(items: readonly Keyed[], key: Uint8Array): number {
+export function countBefore(items: readonly KeyedItem[], key: Uint8Array): number {
   let [low, high] = [0, items.length];
   while (low < high) {
     const middle = (low + high) >>> 1;
-    if (compareBytes((items[middle] as Keyed).key, key) < 0) low = middle + 1;
+    if (compareBytes((items[middle] as KeyedItem).key, key) < 0) low = middle + 1;
     else high = middle;
   }
   return low;
 }
 
-type Keyed = { readonly key: Uint8Array };
+type KeyedItem = { readonly key: Uint8Array };
 
 /** Returns whether two byte strings have the same content. */
 export function equalBytes(a: Uint8Array, b: Uint8Array): boolean {

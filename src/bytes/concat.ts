@@ -17,13 +17,13 @@ export function concatBytes(...parts: readonly Uint8Array[]): Uint8Array {
 export function joinBytes(parts: readonly Uint8Array[]): Uint8Array {
   let length = 0;
   for (const part of parts) length += part.length;
-  const whole = new Uint8Array(length);
-  let at = 0;
+  const result = new Uint8Array(length);
+  let offset = 0;
   for (const part of parts) {
-    whole.set(part, at);
-    at += part.length;
+    result.set(part, offset);
+    offset += part.length;
   }
-  return whole;
+  return result;
 }
 
 /** Copies into a plain `Uint8Array`. `slice()` would share memory with a Node `Buffer`. */
@@ -33,10 +33,10 @@ export function copyBytes(bytes: Uint8Array): Uint8Array {
 }
 
 /** Copies `bytes` into `target` at an offset. For short inputs, a loop is faster than `set()`. */
-export function copyInto(target: Uint8Array, at: number, bytes: Uint8Array): void {
+export function copyInto(target: Uint8Array, offset: number, bytes: Uint8Array): void {
   const length = bytes.length;
-  if (length > MAX_LOOP_BYTES) target.set(bytes, at);
-  else for (let i = 0; i < length; i++) target[at + i] = bytes[i] as number;
+  if (length > MAX_LOOP_BYTES) target.set(bytes, offset);
+  else for (let i = 0; i < length; i++) target[offset + i] = bytes[i] as number;
 }
 
 const MAX_LOOP_BYTES = 32;

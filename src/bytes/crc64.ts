@@ -14,8 +14,8 @@ export function crc64(bytes: Uint8Array, seed: bigint = 0n): bigint {
   let high = ~Number((seed >> 32n) & 0xffffffffn);
   for (let i = 0; i < bytes.length; i++) {
     const slot = (low ^ (bytes[i] as number)) & 0xff;
-    low = ((low >>> 8) | (high << 24)) ^ (LOW[slot] as number);
-    high = (high >>> 8) ^ (HIGH[slot] as number);
+    low = ((low >>> 8) | (high << 24)) ^ (TABLE_LOW[slot] as number);
+    high = (high >>> 8) ^ (TABLE_HIGH[slot] as number);
   }
   return (BigInt(~high >>> 0) << 32n) | BigInt(~low >>> 0);
 }
@@ -23,21 +23,21 @@ export function crc64(bytes: Uint8Array, seed: bigint = 0n): bigint {
 const POLYNOMIAL_LOW = 0xd7870f42;
 const POLYNOMIAL_HIGH = 0xc96c5795;
 
-const LOW = new Int32Array(256);
-const HIGH = new Int32Array(256);
+const TABLE_LOW = new Int32Array(256);
+const TABLE_HIGH = new Int32Array(256);
 
 for (let slot = 0; slot < 256; slot++) {
   let low = slot;
   let high = 0;
   for (let bit = 0; bit < 8; bit++) {
-    const odd = (low & 1) === 1;
+    const isOdd = (low & 1) === 1;
     low = (low >>> 1) | (high << 31);
     high >>>= 1;
-    if (odd) {
+    if (isOdd) {
       low ^= POLYNOMIAL_LOW;
       high ^= POLYNOMIAL_HIGH;
     }
   }
-  LOW[slot] = low;
-  HIGH[slot] = high;
+  TABLE_LOW[slot] = low;
+  TABLE_HIGH[slot] = high;
 }

@@ -5,9 +5,9 @@ import { hex } from "./hex.ts";
 
 /** Converts each field with {@linkcode jsonFormOf}, omitting undefined ones. */
 export function jsonFieldsOf(fields: object): Record<string, unknown> {
-  const form: Record<string, unknown> = {};
-  for (const [name, value] of Object.entries(fields)) if (value !== undefined) form[name] = jsonFormOf(value);
-  return form;
+  const json: Record<string, unknown> = {};
+  for (const [name, value] of Object.entries(fields)) if (value !== undefined) json[name] = jsonFormOf(value);
+  return json;
 }
 
 /** Converts a value to a JSON-compatible one. */
@@ -26,7 +26,7 @@ export function jsonFormOf(value: unknown): unknown {
  * Adds a non-enumerable `toJSON()`, which comparison, cloning and printing ignore (except printing in Bun).
  */
 export function withJson<T extends object>(result: T): T {
-  return Object.defineProperty(result, "toJSON", { value: ownJsonForm });
+  return Object.defineProperty(result, "toJSON", { value: toJsonMethod });
 }
 
 /**
@@ -35,17 +35,17 @@ export function withJson<T extends object>(result: T): T {
 export function withJsonWithin<T>(result: T): T {
   if (typeof result !== "object" || result === null) return result;
   if (!Array.isArray(result) && Object.getPrototypeOf(result) !== Object.prototype) return result;
-  const parts = Object.values(result);
-  for (const part of parts) withJsonWithin(part);
-  return parts.some(hasNoJson) ? withJson(result) : result;
+  const children = Object.values(result);
+  for (const child of children) withJsonWithin(child);
+  return children.some(needsJsonConversion) ? withJson(result) : result;
 }
 
 /** Whether `JSON.stringify()` would throw for the value or lose its content. */
-function hasNoJson(value: unknown): boolean {
+function needsJsonConversion(value: unknown): boolean {
   return typeof value === "bigint" || value instanceof Uint8Array || value instanceof Map ||
     value instanceof Error;
 }
 
-function ownJsonForm(this: object): unknown {
+function toJsonMethod(this: object): unknown {
   return Array.isArray(this) ? this.map(jsonFormOf) : jsonFieldsOf(this);
 }

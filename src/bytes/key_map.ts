@@ -170,7 +170,7 @@ export class KeyMap<V> implements ReadonlyKeyMap<V> {
   #append(key: Uint8Array, value: V): void {
     const { keys, size } = this.#entries.table;
     // Removed keys leave holes; compact once they are the majority.
-    if (keys.length > MIN_HOLES && keys.length > size * 2) this.#entries = this.#entries.move();
+    if (keys.length > MIN_COMPACTION_LENGTH && keys.length > size * 2) this.#entries = this.#entries.move();
     this.#entries.table.add(key);
     this.#entries.values.push(value);
   }
@@ -199,13 +199,13 @@ class Entries<V> {
 
   /** Copies the live entries to new storage. */
   move(): Entries<V> {
-    const to = this.movedTo = new Entries<V>();
+    const target = this.movedTo = new Entries<V>();
     for (const [index, key] of this.table.keys.entries()) {
       if (key === undefined) continue;
-      to.table.add(key);
-      to.values.push(this.values[index]);
+      target.table.add(key);
+      target.values.push(this.values[index]);
     }
-    return to;
+    return target;
   }
 }
 
@@ -229,11 +229,11 @@ class Cursor<V> {
   /** Advances to the next entry. Returns false at the end. */
   next(): boolean {
     this.#index++;
-    for (let to = this.#entries.movedTo; to !== undefined; to = this.#entries.movedTo) {
+    for (let target = this.#entries.movedTo; target !== undefined; target = this.#entries.movedTo) {
       // After compaction, the position is the number of visited entries that were still live.
-      const passed = this.#entries.table.keys.slice(0, this.#index);
-      this.#index = passed.reduce((count, key) => key === undefined ? count : count + 1, 0);
-      this.#entries = to;
+      const visitedKeys = this.#entries.table.keys.slice(0, this.#index);
+      this.#index = visitedKeys.reduce((count, key) => key === undefined ? count : count + 1, 0);
+      this.#entries = target;
     }
     const { keys } = this.#entries.table;
     while (this.#index < keys.length && keys[this.#index] === undefined) this.#index++;
@@ -375,4 +375,4 @@ export class KeySet implements Iterable<Uint8Array> {
 }
 
 /** Storage longer than this is compacted once more than half of it is holes. */
-const MIN_HOLES = 32;
+const MIN_COMPACTION_LENGTH = 32;

@@ -41,7 +41,7 @@ export type RangeInput = PrefixInput | BoundsInput;
  * Ranges are created by spreading this object, because V8 may pretenure a plain literal but never a spread
  * copy.
  */
-const WHOLE: KeyRange = { start: EMPTY, end: EMPTY };
+const RANGE_TEMPLATE: KeyRange = { start: EMPTY, end: EMPTY };
 
 export const ALL_KEYS: KeyRange = Object.freeze({ start: EMPTY, end: EMPTY });
 
@@ -96,7 +96,7 @@ export function orderedRange(start: Uint8Array, end: Uint8Array): KeyRange {
       `Cannot use the range: start is after end: ${bounds}; "reverse" does not swap the bounds`,
     );
   }
-  return { ...WHOLE, start, end };
+  return { ...RANGE_TEMPLATE, start, end };
 }
 
 export function copyRange({ start, end }: KeyRange): KeyRange {
@@ -175,8 +175,8 @@ export function isEmptyRange(range: KeyRange): boolean {
 export function intersect(a: KeyRange, b: KeyRange): KeyRange | undefined {
   const start = compareBytes(a.start, b.start) >= 0 ? a.start : b.start;
   const end = compareEnds(a.end, b.end) <= 0 ? a.end : b.end;
-  const both = { ...WHOLE, start, end };
-  return isEmptyRange(both) ? undefined : both;
+  const intersection = { ...RANGE_TEMPLATE, start, end };
+  return isEmptyRange(intersection) ? undefined : intersection;
 }
 
 /** Returns whether every key of `inner` is in `outer`. */

@@ -23,7 +23,7 @@ export class KeyTable {
   /** Replaces `#slots` after too many collisions (hash flooding). */
   #fallback: Map<string, number> | undefined;
   /** The index after the most recent hit, which the next lookup tries first. */
-  #next = 0;
+  #nextIndexHint = 0;
 
   /** Creates an empty table, or a copy of `other`. */
   constructor(other?: KeyTable) {
@@ -36,28 +36,28 @@ export class KeyTable {
 
   /** Returns the key's index, or -1. A string is looked up as UTF-8. */
   find(key: KeyInput): number {
-    const next = this.#next;
+    const next = this.#nextIndexHint;
     // Bulk lookups usually follow insertion order, since TiKV responds in request order.
     const isNext = key instanceof Uint8Array && this.#isEqual(next, key);
     const index = isNext ? next : this.#seek(key);
-    if (index >= 0) this.#next = index + 1 === this.keys.length ? 0 : index + 1;
+    if (index >= 0) this.#nextIndexHint = index + 1 === this.keys.length ? 0 : index + 1;
     return index;
   }
 
   #seek(key: KeyInput): number {
-    if (this.#slots === undefined) return this.#findAmongFew(key);
-    if (typeof key !== "string") return this.#findBy(hashOf(toBytes(key)), key);
+    if (this.#slots === undefined) return this.#findWithoutSlots(key);
+    if (typeof key !== "string") return this.#findByHash(hashOf(toBytes(key)), key);
     let hash = FNV_OFFSET_BASIS;
-    let codes = 0;
+    let codeBits = 0;
     for (let i = 0; i < key.length; i++) {
       const code = key.charCodeAt(i);
-      codes |= code;
+      codeBits |= code;
       hash = Math.imul(hash ^ code, FNV_PRIME);
     }
     // For ASCII, character codes equal UTF-8 bytes.
-    if (codes <= 0x7f) return this.#findBy(mixed(hash), key);
+    if (codeBits <= 0x7f) return this.#findByHash(mixHash(hash), key);
     const bytes = utf8Encode(key);
-    return this.#findBy(hashOf(bytes), bytes);
+    return this.#findByHash(hashOf(bytes), bytes);
   }
 
   /** Appends a key, which must be absent, and returns its index. */
@@ -65,8 +65,9 @@ export class KeyTable {
     const index = this.keys.push(key) - 1;
     this.size++;
     if (this.#fallback !== undefined) this.#fallback.set(contentOf(key), index);
-    else if (this.#slots !== undefined && this.keys.length <= this.#slots.length >> 2) this.#place(index);
-    else if (this.keys.length > FEW_KEYS) this.#grow();
+    else if (this.#slots !== undefined && this.keys.length <= this.#slots.length >> 2) {
+      this.#insertSlot(index);
+    } else if (this.keys.length > LINEAR_SEARCH_MAX_KEYS) this.#grow();
     return index;
   }
 
@@ -79,41 +80,43 @@ export class KeyTable {
     this.size--;
   }
 
-  #findBy(hash: number, key: Uint8Array | string): number {
+  #findByHash(hash: number, key: Uint8Array | string): number {
     const slots = this.#slots as Int32Array;
     const last = slots.length - 2;
-    let at = (hash << 1) & last;
-    for (let steps = 0; steps <= MAX_PROBES; steps++) {
-      const index = slots[at] as number;
+    let slot = (hash << 1) & last;
+    for (let probes = 0; probes <= MAX_PROBES; probes++) {
+      const index = slots[slot] as number;
       if (index === 0) return -1;
-      if (slots[at + 1] === hash && this.#isEqual(index - 1, key)) return index - 1;
-      at = (at + 2) & last;
+      if (slots[slot + 1] === hash && this.#isEqual(index - 1, key)) return index - 1;
+      slot = (slot + 2) & last;
     }
     return -1;
   }
 
-  #findAmongFew(key: KeyInput): number {
-    const sought = typeof key === "string" && isAscii(key) ? key : toBytes(key);
-    if (this.#fallback !== undefined) return this.#fallback.get(contentOf(sought)) ?? -1;
+  #findWithoutSlots(key: KeyInput): number {
+    const searchKey = typeof key === "string" && isAscii(key) ? key : toBytes(key);
+    if (this.#fallback !== undefined) return this.#fallback.get(contentOf(searchKey)) ?? -1;
     // Most keys differ in their last byte.
-    const last = sought.length - 1;
-    const tail = typeof sought === "string" ? sought.charCodeAt(last) : sought[last];
+    const last = searchKey.length - 1;
+    const lastByte = typeof searchKey === "string" ? searchKey.charCodeAt(last) : searchKey[last];
     for (let index = 0; index < this.keys.length; index++) {
-      if ((last < 0 || this.keys[index]?.[last] === tail) && this.#isEqual(index, sought)) return index;
+      if ((last < 0 || this.keys[index]?.[last] === lastByte) && this.#isEqual(index, searchKey)) {
+        return index;
+      }
     }
     return -1;
   }
 
   /** Compares the key at `index` with the search key, which must be ASCII if it is a string. */
-  #isEqual(index: number, sought: Uint8Array | string): boolean {
+  #isEqual(index: number, searchKey: Uint8Array | string): boolean {
     const key = this.keys[index];
-    if (key === undefined || key.length !== sought.length) return false;
-    if (typeof sought !== "string") return equalBytes(key, sought);
-    for (let i = key.length - 1; i >= 0; i--) if (key[i] !== sought.charCodeAt(i)) return false;
+    if (key === undefined || key.length !== searchKey.length) return false;
+    if (typeof searchKey !== "string") return equalBytes(key, searchKey);
+    for (let i = key.length - 1; i >= 0; i--) if (key[i] !== searchKey.charCodeAt(i)) return false;
     return true;
   }
 
-  #place(index: number): void {
+  #insertSlot(index: number): void {
     const slots = this.#slots as Int32Array;
     const hash = hashOf(this.keys[index] as Uint8Array);
     if (!put(slots, index + 1, hash)) this.#useFallback();
@@ -121,44 +124,44 @@ export class KeyTable {
 
   /** Preallocates slots for `count` keys to avoid rehashing. */
   reserve(count: number): void {
-    if (count <= FEW_KEYS || this.#slots !== undefined || this.#fallback !== undefined) return;
+    if (count <= LINEAR_SEARCH_MAX_KEYS || this.#slots !== undefined || this.#fallback !== undefined) return;
     this.#grow(2 ** Math.ceil(Math.log2(count)));
   }
 
   /** Keeps the load factor at or below 0.5. */
-  #grow(room = FEW_KEYS * 2): void {
-    const before = this.#slots;
-    const slots = this.#slots = new Int32Array(before === undefined ? room * 4 : before.length * 2);
-    if (before !== undefined) {
-      for (let from = 0; from < before.length; from += 2) {
-        const index = before[from] as number;
-        if (index !== 0 && !put(slots, index, before[from + 1] as number)) return this.#useFallback();
+  #grow(capacity = LINEAR_SEARCH_MAX_KEYS * 2): void {
+    const oldSlots = this.#slots;
+    const slots = this.#slots = new Int32Array(oldSlots === undefined ? capacity * 4 : oldSlots.length * 2);
+    if (oldSlots !== undefined) {
+      for (let from = 0; from < oldSlots.length; from += 2) {
+        const index = oldSlots[from] as number;
+        if (index !== 0 && !put(slots, index, oldSlots[from + 1] as number)) return this.#useFallback();
       }
-      return this.#place(this.keys.length - 1);
+      return this.#insertSlot(this.keys.length - 1);
     }
     for (let index = 0; index < this.keys.length && this.#slots !== undefined; index++) {
-      if (this.keys[index] !== undefined) this.#place(index);
+      if (this.keys[index] !== undefined) this.#insertSlot(index);
     }
   }
 
   /** Falls back to a built-in `Map`, whose hash function an attacker cannot target. */
   #useFallback(): void {
     this.#slots = undefined;
-    const flooded = this.#fallback = new Map<string, number>();
-    this.keys.forEach((key, index) => key !== undefined && flooded.set(contentOf(key), index));
+    const fallback = this.#fallback = new Map<string, number>();
+    this.keys.forEach((key, index) => key !== undefined && fallback.set(contentOf(key), index));
   }
 }
 
 /** Inserts by linear probing. Returns false after `MAX_PROBES` steps. */
 function put(slots: Int32Array, index: number, hash: number): boolean {
   const last = slots.length - 2;
-  let at = (hash << 1) & last;
-  for (let steps = 0; slots[at] !== 0; steps++) {
-    if (steps === MAX_PROBES) return false;
-    at = (at + 2) & last;
+  let slot = (hash << 1) & last;
+  for (let probes = 0; slots[slot] !== 0; probes++) {
+    if (probes === MAX_PROBES) return false;
+    slot = (slot + 2) & last;
   }
-  slots[at] = index;
-  slots[at + 1] = hash;
+  slots[slot] = index;
+  slots[slot + 1] = hash;
   return true;
 }
 
@@ -166,11 +169,11 @@ function put(slots: Int32Array, index: number, hash: number): boolean {
 function hashOf(key: Uint8Array): number {
   let hash = FNV_OFFSET_BASIS;
   for (let i = 0; i < key.length; i++) hash = Math.imul(hash ^ (key[i] as number), FNV_PRIME);
-  return mixed(hash);
+  return mixHash(hash);
 }
 
 /** Mixes the high bits into the low bits, which select the slot. */
-function mixed(hash: number): number {
+function mixHash(hash: number): number {
   return hash ^ (hash >>> 15);
 }
 
@@ -181,8 +184,8 @@ function mixed(hash: number): number {
  * string needs no conversion.
  */
 export function contentOf(key: KeyInput): string {
-  if (typeof key === "string") return isAscii(key) ? key : textOf(utf8Encode(key));
-  return textOf(toBytes(key));
+  if (typeof key === "string") return isAscii(key) ? key : toLatin1(utf8Encode(key));
+  return toLatin1(toBytes(key));
 }
 
 function isAscii(text: string): boolean {
@@ -192,7 +195,7 @@ function isAscii(text: string): boolean {
   return true;
 }
 
-function textOf(key: Uint8Array): string {
+function toLatin1(key: Uint8Array): string {
   // `fromCharCode` is two to four times as fast as `TextDecoder` in V8, and half as fast in JavaScriptCore.
   return key.length <= SHORT_KEY_BYTES
     ? Reflect.apply(String.fromCharCode, undefined, key)
@@ -206,6 +209,6 @@ const FNV_OFFSET_BASIS = 0x811c9dc5;
 const FNV_PRIME = 0x01000193;
 
 /** Up to this size, a linear search is as fast and needs no slots. */
-const FEW_KEYS = 16;
+const LINEAR_SEARCH_MAX_KEYS = 16;
 /** Far longer than any probe sequence expected at load factor 0.5, even with a million keys. */
 const MAX_PROBES = 256;

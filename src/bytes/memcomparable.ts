@@ -12,15 +12,15 @@ import { TikvError } from "../errors.ts";
  */
 export function encodeBytes(key: Uint8Array): Uint8Array {
   const fullGroups = key.length >>> 3;
-  const encoded = new Uint8Array((fullGroups + 1) * GROUP);
-  let from = 0;
-  let to = 0;
+  const encoded = new Uint8Array((fullGroups + 1) * ENCODED_GROUP_BYTES);
+  let readPos = 0;
+  let writePos = 0;
   for (let group = 0; group < fullGroups; group++) {
-    for (let i = 0; i < DATA; i++) encoded[to++] = key[from++] as number;
-    encoded[to++] = MARKER;
+    for (let i = 0; i < GROUP_DATA_BYTES; i++) encoded[writePos++] = key[readPos++] as number;
+    encoded[writePos++] = MARKER;
   }
-  while (from < key.length) encoded[to++] = key[from++] as number;
-  encoded[encoded.length - 1] = MARKER - DATA + (key.length & 7);
+  while (readPos < key.length) encoded[writePos++] = key[readPos++] as number;
+  encoded[encoded.length - 1] = MARKER - GROUP_DATA_BYTES + (key.length & 7);
   return encoded;
 }
 
@@ -29,35 +29,38 @@ export function encodeBytes(key: Uint8Array): Uint8Array {
  * marker below 0xf7 or trailing bytes.
  */
 export function decodeBytes(encoded: Uint8Array): Uint8Array {
-  const groups = encoded.length / GROUP;
+  const groups = encoded.length / ENCODED_GROUP_BYTES;
   if (groups === 0 || !Number.isInteger(groups)) {
-    throw malformed(encoded, `${encoded.length} bytes, expected a positive multiple of ${GROUP}`);
+    throw malformed(
+      encoded,
+      `${encoded.length} bytes, expected a positive multiple of ${ENCODED_GROUP_BYTES}`,
+    );
   }
   const marker = encoded[encoded.length - 1] as number;
-  if (marker < MARKER - DATA || marker === MARKER) {
+  if (marker < MARKER - GROUP_DATA_BYTES || marker === MARKER) {
     throw malformed(encoded, `last marker 0x${marker.toString(16)}, expected 0xf7 to 0xfe`);
   }
-  const length = groups * DATA - (MARKER - marker);
+  const length = groups * GROUP_DATA_BYTES - (MARKER - marker);
   const key = new Uint8Array(length);
-  let from = 0;
-  for (let to = 0; to < groups * DATA; from++) {
-    const byte = encoded[from] as number;
-    if (from % GROUP === DATA) {
+  let readPos = 0;
+  for (let writePos = 0; writePos < groups * GROUP_DATA_BYTES; readPos++) {
+    const byte = encoded[readPos] as number;
+    if (readPos % ENCODED_GROUP_BYTES === GROUP_DATA_BYTES) {
       if (byte !== MARKER) throw malformed(encoded, `marker 0x${byte.toString(16)} before the last group`);
-    } else if (to < length) {
-      key[to++] = byte;
+    } else if (writePos < length) {
+      key[writePos++] = byte;
     } else {
       if (byte !== 0) throw malformed(encoded, `padding byte 0x${byte.toString(16)}, expected 0x00`);
-      to++;
+      writePos++;
     }
   }
   return key;
 }
 
-function malformed(encoded: Uint8Array, what: string): TikvError {
-  return new TikvError("codec", `Cannot decode a memcomparable key of ${encoded.length} bytes: ${what}`);
+function malformed(encoded: Uint8Array, detail: string): TikvError {
+  return new TikvError("codec", `Cannot decode a memcomparable key of ${encoded.length} bytes: ${detail}`);
 }
 
-const DATA = 8;
-const GROUP = DATA + 1;
+const GROUP_DATA_BYTES = 8;
+const ENCODED_GROUP_BYTES = GROUP_DATA_BYTES + 1;
 const MARKER = 0xff;

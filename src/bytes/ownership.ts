@@ -33,11 +33,11 @@ export function copyTree<T>(tree: T): T {
  * silently empty the others. Does nothing in a runtime without that facility.
  */
 export function pinBlock(block: ArrayBuffer): ArrayBuffer {
-  (pin ??= findPin())(block);
+  (pin ??= loadMarkUntransferable())(block);
   return block;
 }
 
-function findPin(): (block: ArrayBuffer) => void {
+function loadMarkUntransferable(): (block: ArrayBuffer) => void {
   try {
     const { markAsUntransferable } = globalThis.process.getBuiltinModule("node:worker_threads");
     markAsUntransferable(new ArrayBuffer(0));

@@ -10,18 +10,18 @@ import { concatBytes, copyBytes, copyInto, HAS_CHEAP_ARRAYS } from "./concat.ts"
  * an array per key would dominate the cost of handling it (1 µs in Deno).
  */
 export function pooledBytes(prefix: Uint8Array, text: string): Uint8Array | undefined {
-  const from = prefix.length;
-  const length = from + text.length;
+  const prefixLength = prefix.length;
+  const length = prefixLength + text.length;
   if (length > MAX_TEXT_BYTES) return undefined;
   const start = reserve(length);
-  for (let i = 0; i < from; i++) block[start + i] = prefix[i] as number;
+  for (let i = 0; i < prefixLength; i++) block[start + i] = prefix[i] as number;
   for (let i = 0; i < text.length; i++) {
     const code = text.charCodeAt(i);
     if (code > 0x7f) return undefined;
-    block[start + from + i] = code;
+    block[start + prefixLength + i] = code;
   }
-  used += length;
-  return new Uint8Array(memory, start, length);
+  usedBytes += length;
+  return new Uint8Array(blockBuffer, start, length);
 }
 
 /** Copies a prefix and bytes into a pooled block, or into a new array if they are long or that is cheaper. */
@@ -32,26 +32,26 @@ export function pooledCopy(prefix: Uint8Array, bytes: Uint8Array): Uint8Array {
   const start = reserve(length);
   copyInto(block, start, prefix);
   copyInto(block, start + prefix.length, bytes);
-  used += length;
-  return new Uint8Array(memory, start, length);
+  usedBytes += length;
+  return new Uint8Array(blockBuffer, start, length);
 }
 
 /** Allocates `length` bytes from a pooled block, or a new array if that is too long. */
 export function pooledArray(length: number): Uint8Array {
   if (length > MAX_ARRAY_BYTES) return new Uint8Array(length);
   const start = reserve(length);
-  used += length;
-  return new Uint8Array(memory, start, length);
+  usedBytes += length;
+  return new Uint8Array(blockBuffer, start, length);
 }
 
 /** Returns the offset of `length` free bytes in the block. */
 function reserve(length: number): number {
-  if (used + length >= block.length) {
-    memory = new ArrayBuffer(BLOCK_BYTES);
-    block = new Uint8Array(memory);
-    used = 0;
+  if (usedBytes + length >= block.length) {
+    blockBuffer = new ArrayBuffer(BLOCK_BYTES);
+    block = new Uint8Array(blockBuffer);
+    usedBytes = 0;
   }
-  return used;
+  return usedBytes;
 }
 
 const BLOCK_BYTES = 8 * 1024;
@@ -59,6 +59,6 @@ const MAX_ARRAY_BYTES = 4 * 1024;
 const MAX_COPY_BYTES = 2 * 1024;
 const MAX_TEXT_BYTES = 256;
 // Cached because `block.buffer` is a call into the engine.
-let memory = new ArrayBuffer(0);
-let block = new Uint8Array(memory);
-let used = 0;
+let blockBuffer = new ArrayBuffer(0);
+let block = new Uint8Array(blockBuffer);
+let usedBytes = 0;

@@ -94,22 +94,22 @@ export class ProtoReader {
   }
 
   double(): number {
-    const at = this.#take(8, "a double");
-    return this.#view().getFloat64(at, true);
+    const offset = this.#consume(8, "a double");
+    return this.#view().getFloat64(offset, true);
   }
 
   /** Reads a `bytes` field as a view into the buffer. Copy it to use it after the buffer is reused. */
   bytes(): Uint8Array {
-    const length = this.#size();
-    const at = this.#take(length, "a bytes field");
-    return this.#buf.subarray(at, at + length);
+    const length = this.#readLength();
+    const offset = this.#consume(length, "a bytes field");
+    return this.#buf.subarray(offset, offset + length);
   }
 
   /** Reads a `bytes` field into a new array. */
   ownBytes(): Uint8Array {
-    const length = this.#size();
+    const length = this.#readLength();
     if (length === 0) return EMPTY;
-    return this.#copy(this.#take(length, "a bytes field"), length);
+    return this.#copy(this.#consume(length, "a bytes field"), length);
   }
 
   /** Starts a new block for the {@linkcode ProtoReader.sharedBytes} calls of the current message. */
@@ -123,20 +123,20 @@ export class ProtoReader {
    * field would dominate decoding time, and a retained field holds at most one block.
    */
   sharedBytes(): Uint8Array {
-    const length = this.#size();
+    const length = this.#readLength();
     if (length === 0) return EMPTY;
-    const at = this.#take(length, "a bytes field");
-    const end = at + length;
-    if (length > MAX_SHARED_BYTES || HAS_CHEAP_ARRAYS) return this.#copy(at, length);
-    if (end > this.#blockEnd || at < this.#blockStart) {
+    const offset = this.#consume(length, "a bytes field");
+    const end = offset + length;
+    if (length > MAX_SHARED_BYTES || HAS_CHEAP_ARRAYS) return this.#copy(offset, length);
+    if (end > this.#blockEnd || offset < this.#blockStart) {
       // No later field can share a block with the last one, so copy it; the copy is also transferable.
-      if (end >= this.#shareEnd) return this.#copy(at, length);
-      this.#blockStart = at;
-      this.#blockEnd = Math.min(at + BLOCK_BYTES, this.#shareEnd);
-      this.#block = pinBlock(this.#buf.slice(at, this.#blockEnd).buffer as ArrayBuffer);
+      if (end >= this.#shareEnd) return this.#copy(offset, length);
+      this.#blockStart = offset;
+      this.#blockEnd = Math.min(offset + BLOCK_BYTES, this.#shareEnd);
+      this.#block = pinBlock(this.#buf.slice(offset, this.#blockEnd).buffer as ArrayBuffer);
     }
     // The constructor costs half as much as subarray().
-    return new Uint8Array(this.#block, at - this.#blockStart, length);
+    return new Uint8Array(this.#block, offset - this.#blockStart, length);
   }
 
   /** Reads a `string` field. Malformed UTF-8 is replaced, since server strings are only diagnostic. */
@@ -146,17 +146,17 @@ export class ProtoReader {
 
   /** Narrows `end` to a nested message. Returns the outer `end`, to pass to {@linkcode ProtoReader.leave}. */
   enter(): number {
-    const outer = this.end;
-    const length = this.#size();
-    if (length > outer - this.pos) throw truncated(`a message of ${length} bytes`, outer);
+    const outerEnd = this.end;
+    const length = this.#readLength();
+    if (length > outerEnd - this.pos) throw truncated(`a message of ${length} bytes`, outerEnd);
     this.end = this.pos + length;
-    return outer;
+    return outerEnd;
   }
 
   /** Skips the rest of a nested message and restores the outer `end`. */
-  leave(outer: number): void {
+  leave(outerEnd: number): void {
     this.pos = this.end;
-    this.end = outer;
+    this.end = outerEnd;
   }
 
   /** Skips a field's value, given its tag or wire type. */
@@ -164,11 +164,11 @@ export class ProtoReader {
     this.#skip(tag, 0);
   }
 
-  #copy(at: number, length: number): Uint8Array {
+  #copy(offset: number, length: number): Uint8Array {
     const buf = this.#buf;
-    if (length > SHORT) return buf.slice(at, at + length);
+    if (length > MAX_LOOP_BYTES) return buf.slice(offset, offset + length);
     const copy = new Uint8Array(length);
-    for (let i = 0; i < length; i++) copy[i] = buf[at + i] as number;
+    for (let i = 0; i < length; i++) copy[i] = buf[offset + i] as number;
     return copy;
   }
 
@@ -204,7 +204,7 @@ export class ProtoReader {
 
   // Reads a length prefix. All 64 bits are read, because an oversized length that was truncated to 32 bits
   // could pass the bounds check.
-  #size(): number {
+  #readLength(): number {
     const byte = this.#buf[this.pos];
     if (byte === undefined || byte >= 0x80) return this.varintNumber();
     // If this passes `end`, the caller's bounds check fails.
@@ -212,11 +212,11 @@ export class ProtoReader {
     return byte;
   }
 
-  #take(length: number, what: string): number {
-    const at = this.pos;
-    if (length > this.end - at) throw truncated(`${what} of ${length} bytes`, this.end);
-    this.pos = at + length;
-    return at;
+  #consume(length: number, description: string): number {
+    const offset = this.pos;
+    if (length > this.end - offset) throw truncated(`${description} of ${length} bytes`, this.end);
+    this.pos = offset + length;
+    return offset;
   }
 
   #view(): DataView {
@@ -230,26 +230,26 @@ export class ProtoReader {
         this.#varintHalves();
         return;
       case WIRE_FIXED64:
-        this.#take(8, "a fixed64");
+        this.#consume(8, "a fixed64");
         return;
       case WIRE_BYTES:
-        this.#take(this.#size(), "a field");
+        this.#consume(this.#readLength(), "a field");
         return;
       case WIRE_FIXED32:
-        this.#take(4, "a fixed32");
+        this.#consume(4, "a fixed32");
         return;
       case WIRE_GROUP_START:
         if (depth >= MAX_DEPTH) throw malformed(`groups are nested deeper than ${MAX_DEPTH}`);
         for (;;) {
-          const inner = this.tag();
-          if ((inner & 7) === WIRE_GROUP_END) {
+          const innerTag = this.tag();
+          if ((innerTag & 7) === WIRE_GROUP_END) {
             // A bare wire type (tag < 8) has no field number to compare.
-            if (tag >= 8 && inner >>> 3 !== tag >>> 3) {
-              throw malformed(`a group ends as field ${inner >>> 3}`);
+            if (tag >= 8 && innerTag >>> 3 !== tag >>> 3) {
+              throw malformed(`a group ends as field ${innerTag >>> 3}`);
             }
             return;
           }
-          this.#skip(inner, depth + 1);
+          this.#skip(innerTag, depth + 1);
         }
       default:
         throw malformed(`wire type ${tag & 7} at byte ${this.pos}`);
@@ -257,12 +257,12 @@ export class ProtoReader {
   }
 }
 
-function truncated(what: string, end: number): TikvError {
-  return malformed(`${what} does not end before byte ${end}`);
+function truncated(description: string, end: number): TikvError {
+  return malformed(`${description} does not end before byte ${end}`);
 }
 
-function malformed(what: string): TikvError {
-  return new TikvError("protocol", `Cannot read the message: ${what}`);
+function malformed(description: string): TikvError {
+  return new TikvError("protocol", `Cannot read the message: ${description}`);
 }
 
 const WIRE_VARINT = 0;
@@ -273,7 +273,7 @@ const WIRE_GROUP_END = 4;
 const WIRE_FIXED32 = 5;
 
 // Up to this length, a loop is faster than `slice()`.
-const SHORT = 48;
+const MAX_LOOP_BYTES = 48;
 
 const MAX_DEPTH = 100;
 const BLOCK_BYTES = 8 * 1024;

@@ -8,8 +8,8 @@ import { hex } from "./hex.ts";
 export function shortKey(key: Uint8Array, reveal: boolean): string {
   const unit = key.length === 1 ? "byte" : "bytes";
   if (!reveal) return `<redacted> (${key.length} ${unit})`;
-  if (key.length <= SHOWN_BYTES) return key.length === 0 ? "(empty)" : hex(key);
-  return `${hex(key.subarray(0, SHOWN_BYTES))}... (${key.length} ${unit})`;
+  if (key.length <= MAX_REVEALED_BYTES) return key.length === 0 ? "(empty)" : hex(key);
+  return `${hex(key.subarray(0, MAX_REVEALED_BYTES))}... (${key.length} ${unit})`;
 }
 
 export function keyExistsMessage(key: Uint8Array, reveal: boolean): string {
@@ -28,4 +28,4 @@ export function ifRevealed<T>(value: T, reveal: boolean | undefined): T | undefi
   return reveal === true ? value : undefined;
 }
 
-const SHOWN_BYTES = 32;
+const MAX_REVEALED_BYTES = 32;

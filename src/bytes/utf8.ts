@@ -8,7 +8,7 @@ export type KeyInput = Uint8Array | string;
 /** Encodes a string as UTF-8. Throws a `TypeError` for a lone surrogate, which would not round-trip. */
 export function utf8Encode(text: string): Uint8Array {
   const length = text.length;
-  if (length <= SHORT) {
+  if (length <= MAX_LOOP_LENGTH) {
     const bytes = new Uint8Array(length);
     let i = 0;
     for (; i < length; i++) {
@@ -78,7 +78,7 @@ export function nameOf(value: unknown): string {
 }
 
 // Up to this length, a loop is faster than `TextEncoder`.
-const SHORT = 48;
+const MAX_LOOP_LENGTH = 48;
 
 const ENCODER = new TextEncoder();
 const DECODER = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });

@@ -12,7 +12,7 @@ import { utf8Encode } from "./utf8.ts";
  */
 export class ProtoWriter {
   readonly #chunkBytes: number;
-  #memory: ArrayBuffer;
+  #chunk: ArrayBuffer;
   #buf: Uint8Array;
   #view: DataView | undefined;
   // The current message is [#start, #pos) of the chunk.
@@ -22,8 +22,8 @@ export class ProtoWriter {
   /** `chunkBytes` is the minimum chunk size. */
   constructor(chunkBytes: number = 16 * 1024) {
     this.#chunkBytes = chunkBytes;
-    this.#memory = new ArrayBuffer(chunkBytes);
-    this.#buf = new Uint8Array(this.#memory);
+    this.#chunk = new ArrayBuffer(chunkBytes);
+    this.#buf = new Uint8Array(this.#chunk);
   }
 
   /** Bytes written since the last `finish()` or `reset()`. */
@@ -37,7 +37,7 @@ export class ProtoWriter {
 
   /** Writes an integer from 0 to 2^53 - 1; otherwise throws a `RangeError`. */
   varint(value: number): this {
-    this.#reserve(MAX_VARINT);
+    this.#reserve(MAX_VARINT_BYTES);
     const buf = this.#buf;
     let pos = this.#pos;
     if (value >>> 0 !== value) {
@@ -64,7 +64,7 @@ export class ProtoWriter {
     }
     if (value <= MAX_SAFE) return this.varint(Number(value));
     SCRATCH.setBigUint64(0, value, true);
-    return this.#halves(SCRATCH.getUint32(0, true), SCRATCH.getUint32(4, true));
+    return this.#varintHalves(SCRATCH.getUint32(0, true), SCRATCH.getUint32(4, true));
   }
 
   /** Negative values take 10 bytes. */
@@ -80,7 +80,7 @@ export class ProtoWriter {
     if ((value | 0) !== value) {
       throw new RangeError(`Cannot write ${value} as an int32: expected an integer from -2^31 to 2^31 - 1`);
     }
-    return value >= 0 ? this.varint(value) : this.#halves(value >>> 0, 0xffff_ffff);
+    return value >= 0 ? this.varint(value) : this.#varintHalves(value >>> 0, 0xffff_ffff);
   }
 
   bool(value: boolean): this {
@@ -130,39 +130,39 @@ export class ProtoWriter {
    * size, `join()` moves the nested message.
    */
   fork(expectedBytes = 0): number {
-    const room = varintSize(expectedBytes);
-    this.#reserve(room);
-    this.#pos += room;
+    const reservedBytes = varintSize(expectedBytes);
+    this.#reserve(reservedBytes);
+    this.#pos += reservedBytes;
     // The mark is relative to the message start, because the chunk may be replaced before join().
-    return (this.#pos - this.#start) * 16 + room;
+    return (this.#pos - this.#start) * 16 + reservedBytes;
   }
 
   /** Ends the nested message started at `mark` and writes its length prefix. */
   join(mark: number): this {
-    const room = mark % 16;
-    const offset = (mark - room) / 16;
+    const reservedBytes = mark % 16;
+    const offset = (mark - reservedBytes) / 16;
     const length = this.length - offset;
     const size = varintSize(length);
-    if (size !== room) {
-      this.#reserve(MAX_VARINT);
-      const from = this.#start + offset;
-      this.#buf.copyWithin(from + size - room, from, this.#pos);
-      this.#pos += size - room;
+    if (size !== reservedBytes) {
+      this.#reserve(MAX_VARINT_BYTES);
+      const bodyStart = this.#start + offset;
+      this.#buf.copyWithin(bodyStart + size - reservedBytes, bodyStart, this.#pos);
+      this.#pos += size - reservedBytes;
     }
     const buf = this.#buf;
-    let at = this.#start + offset - room;
-    let rest = length;
-    while (rest > 0x7f) {
-      buf[at++] = (rest & 0x7f) | 0x80;
-      rest >>>= 7;
+    let prefixPos = this.#start + offset - reservedBytes;
+    let remainingBits = length;
+    while (remainingBits > 0x7f) {
+      buf[prefixPos++] = (remainingBits & 0x7f) | 0x80;
+      remainingBits >>>= 7;
     }
-    buf[at] = rest;
+    buf[prefixPos] = remainingBits;
     return this;
   }
 
   /** Returns the message as a view that is never overwritten, and starts the next one. */
   finish(): Uint8Array {
-    const message = new Uint8Array(this.#memory, this.#start, this.length);
+    const message = new Uint8Array(this.#chunk, this.#start, this.length);
     this.#start = this.#pos;
     return message;
   }
@@ -178,8 +178,8 @@ export class ProtoWriter {
     this.#pos = this.#start;
   }
 
-  #halves(low: number, high: number): this {
-    this.#reserve(MAX_VARINT);
+  #varintHalves(low: number, high: number): this {
+    this.#reserve(MAX_VARINT_BYTES);
     const buf = this.#buf;
     let pos = this.#pos;
     while (high !== 0) {
@@ -197,8 +197,8 @@ export class ProtoWriter {
 
   #grow(bytes: number): void {
     const length = this.length;
-    this.#memory = new ArrayBuffer(Math.max(this.#chunkBytes, 2 * length, length + bytes + SLACK));
-    const next = new Uint8Array(this.#memory);
+    this.#chunk = new ArrayBuffer(Math.max(this.#chunkBytes, 2 * length, length + bytes + HEADROOM_BYTES));
+    const next = new Uint8Array(this.#chunk);
     next.set(this.#buf.subarray(this.#start, this.#pos));
     this.#buf = next;
     this.#view = undefined;
@@ -207,7 +207,7 @@ export class ProtoWriter {
   }
 
   #dataView(): DataView {
-    return this.#view ??= new DataView(this.#memory);
+    return this.#view ??= new DataView(this.#chunk);
   }
 }
 
@@ -221,8 +221,8 @@ export function varintSize(value: number): number {
   return size;
 }
 
-const MAX_VARINT = 10;
-const SLACK = 64; // for the tags and lengths that follow a large value
+const MAX_VARINT_BYTES = 10;
+const HEADROOM_BYTES = 64; // for the tags and lengths that follow a large value
 const MAX_SAFE = BigInt(Number.MAX_SAFE_INTEGER);
 const MAX_UINT64 = 0xffff_ffff_ffff_ffffn;
 

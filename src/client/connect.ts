@@ -44,18 +44,20 @@ export async function connect(
 function clientWithGc(layers: ClientLayers): Client {
   const { gcSchedule: gc, environment, observe } = layers.session.settings;
   if (gc === undefined) return new ConnectedClient(layers, {});
-  const stop = new AbortController();
+  const gcAbort = new AbortController();
   // Stop GC first: a graceful close waits for running calls, and a GC run takes minutes.
   const close = (timeoutMs?: number): Promise<void> => {
-    stop.abort();
+    gcAbort.abort();
     return layers.close(timeoutMs);
   };
   const client = new ConnectedClient({ ...layers, close }, {});
   // Add jitter, so that processes deployed together do not run GC together.
-  const delayMs = environment.random.next() * Math.min(gc.everyMs, FIRST_RUN_MS);
+  const delayMs = environment.random.next() * Math.min(gc.everyMs, MAX_FIRST_GC_DELAY_MS);
   const warn = (message: string, cause?: unknown): void => void observe({ type: "warning", message, cause });
-  void runDetached(() => runGcSchedule(client, { ...gc, delayMs, environment, warn, signal: stop.signal }));
+  void runDetached(() =>
+    runGcSchedule(client, { ...gc, delayMs, environment, warn, signal: gcAbort.signal })
+  );
   return client;
 }
 
-const FIRST_RUN_MS = 60_000;
+const MAX_FIRST_GC_DELAY_MS = 60_000;

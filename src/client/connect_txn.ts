@@ -32,21 +32,21 @@ export async function connectTxn(
   options: TxnConnectOptions = {},
 ): Promise<TxnClient> {
   const layers = await connectWith(pd, options, {
-    resolve: (given) => {
-      const checked = checkOptions(given);
-      const name = FULL_ONLY.find((one) => checked[one]);
+    resolve: (userOptions) => {
+      const checked = checkOptions(userOptions);
+      const name = FULL_CLIENT_OPTIONS.find((option) => checked[option]);
       if (name === undefined && checked.dataMode !== "raw") {
         return settingsOf({ ...checked, dataMode: "txn" });
       }
-      const what = name === undefined ? '"dataMode" "raw"' : `"${name}"`;
-      throw new TypeError(`Cannot use ${what} with connectTxn(): use connect()`);
+      const unsupportedOption = name === undefined ? '"dataMode" "raw"' : `"${name}"`;
+      throw new TypeError(`Cannot use ${unsupportedOption} with connectTxn(): use connect()`);
     },
-    assemble: ({ transport, ...rest }, deadline) => {
-      if (transport !== undefined) return assembleCore({ ...rest, transport }, deadline);
+    assemble: ({ transport, ...coreOptions }, deadline) => {
+      if (transport !== undefined) return assembleCore({ ...coreOptions, transport }, deadline);
       throw new TypeError('connectTxn() needs the option "transport", such as streamTransport(dialer)');
     },
   });
   return new ConnectedTxnClient(layers, {});
 }
 
-const FULL_ONLY = ["meter", "resourceControl", "gcSchedule"] as const;
+const FULL_CLIENT_OPTIONS = ["meter", "resourceControl", "gcSchedule"] as const;

@@ -14,7 +14,7 @@ import type { TransportMaker } from "../rpc/http2/transport.ts";
 import type { Transport } from "../rpc/transport.ts";
 import type { ApiVersionInput } from "../types.ts";
 import type { AssembleOptions } from "./layers.ts";
-import { oneKeyspace, splitTikvUrl } from "./url.ts";
+import { splitTikvUrl, uniqueKeyspace } from "./url.ts";
 
 /** Options of `connect()`. */
 export interface ConnectOptions extends ClientOptions {
@@ -48,7 +48,7 @@ export interface EmbeddedCluster {
 }
 
 /** The steps that differ between `connect()` and `connectTxn()`. */
-interface ClientKind<P> {
+interface ClientFactory<P> {
   readonly resolve: (options: ClientOptions) => Settings;
   readonly assemble: (options: AssembleOptions, deadline: Deadline) => Promise<P>;
 }
@@ -57,23 +57,23 @@ interface ClientKind<P> {
 export async function connectWith<P>(
   pd: string | readonly string[] | EmbeddedCluster,
   options: ConnectOptions,
-  { resolve, assemble }: ClientKind<P>,
+  { resolve, assemble }: ClientFactory<P>,
 ): Promise<P> {
   // An iterable, such as a `Map`, would be read as empty options.
   if (typeof options !== "object" || options === null || Symbol.iterator in options) {
     throw new TypeError(`Cannot use ${nameOf(options)} as the options: expected an object`);
   }
   const target = targetOf(pd);
-  const { signal, transport = target.transport, ...own } = options;
+  const { signal, transport = target.transport, ...clientOptions } = options;
   checkSignal(signal);
   checkTransport(transport);
   // Only undefined selects a default; a null keyspace is an error.
-  const { keyspace = target.keyspace, environment = target.environment } = own;
-  const { mode = target.mode, dataMode = mode } = own;
-  const { apiVersion = own.keyspace === undefined ? target.apiVersion : undefined } = own;
-  const isEmbedded = target.environment?.clock === systemClock && own.environment === undefined;
-  const limits = isEmbedded ? limitsInProcess(own) : {};
-  const settings = resolve({ ...own, ...limits, keyspace, apiVersion, dataMode, environment });
+  const { keyspace = target.keyspace, environment = target.environment } = clientOptions;
+  const { mode = target.mode, dataMode = mode } = clientOptions;
+  const { apiVersion = clientOptions.keyspace === undefined ? target.apiVersion : undefined } = clientOptions;
+  const isEmbedded = target.environment?.clock === systemClock && clientOptions.environment === undefined;
+  const timeouts = isEmbedded ? embeddedTimeouts(clientOptions) : {};
+  const settings = resolve({ ...clientOptions, ...timeouts, keyspace, apiVersion, dataMode, environment });
   const deadline = Deadline.after(settings.environment.clock, settings.connectTimeoutMs, signal);
   // Prefetching only saves network round trips, so skip it for an in-process cluster.
   const prefetches = target.transport === undefined;
@@ -93,23 +93,23 @@ interface ConnectTarget {
 
 function targetOf(pd: string | readonly string[] | EmbeddedCluster): ConnectTarget {
   if (typeof pd === "object" && pd !== null && "connectOptions" in pd) {
-    const { pd: endpoints, ...own } = pd.connectOptions();
-    return { mode: undefined, ...own, endpoints, keyspace: undefined };
+    const { pd: endpoints, ...clientOptions } = pd.connectOptions();
+    return { mode: undefined, ...clientOptions, endpoints, keyspace: undefined };
   }
-  const texts: readonly unknown[] = typeof pd === "string" ? [pd] : pd;
-  if (!Array.isArray(texts)) {
+  const addresses: readonly unknown[] = typeof pd === "string" ? [pd] : pd;
+  if (!Array.isArray(addresses)) {
     throw new TypeError(
       `Cannot connect to ${nameOf(pd)}: expected an address of PD, an array of them, or a cluster`,
     );
   }
   let keyspace: string | undefined;
-  const endpoints = texts.map((text: unknown) => {
+  const endpoints = addresses.map((text: unknown) => {
     if (typeof text !== "string") {
       throw new TypeError(`Cannot connect to ${nameOf(text)}: expected an address of PD`);
     }
-    const split = splitTikvUrl(text);
-    keyspace = oneKeyspace([keyspace, split.keyspace]);
-    return split.endpoints;
+    const parsedUrl = splitTikvUrl(text);
+    keyspace = uniqueKeyspace([keyspace, parsedUrl.keyspace]);
+    return parsedUrl.endpoints;
   });
   return {
     endpoints,
@@ -122,7 +122,7 @@ function targetOf(pd: string | readonly string[] | EmbeddedCluster): ConnectTarg
 }
 
 /** The default timeouts for an {@linkcode EmbeddedCluster}. */
-function limitsInProcess(
+function embeddedTimeouts(
   { timeoutMs = 4_000, attemptTimeoutMs = 1_000, pdTimeoutMs = 1_000, closeTimeoutMs = 1_000 }:
     ConnectOptions,
 ): ConnectOptions {

@@ -72,7 +72,7 @@ export class ConnectedClient extends ConnectedTxnClient implements Client {
     const context = {
       load: () => this.#startFeeds("txn"),
       guard: this.#layers.running,
-      snapshot: (of: SnapshotOptions) => this.snapshot(of),
+      snapshot: (snapshotOptions: SnapshotOptions) => this.snapshot(snapshotOptions),
     };
     return createWatch(context, target, options);
   }

@@ -36,7 +36,7 @@ import type { Transport } from "../rpc/transport.ts";
 import type { SharedServiceMode } from "../pd/microservices/service_mode.ts";
 import type { SharedSafePoint } from "../txn/snapshot/safe_point.ts";
 import type { Settings } from "../config/settings.ts";
-import { keysOf, type KeyspaceIdentity, storeApis } from "./keys.ts";
+import { keysOf, type KeyspaceIdentity, storeCodecSelector } from "./keys.ts";
 import { type DataMode, ModeGuard } from "./mode_guard.ts";
 import { Shutdown } from "./shutdown.ts";
 import { createTxnLayers, type SafeTsStores, type TxnCoreLayers } from "../admin/txn_layers.ts";
@@ -153,14 +153,14 @@ interface StoreLayers {
 }
 
 /** The options of a client once its transport is open and its keyspace is loaded. */
-interface OpenedOptions extends CoreOptions {
+interface ConnectedOptions extends CoreOptions {
   readonly transport: CachingTransport;
   readonly running: InFlightCalls;
   readonly keyspace: KeyspaceIdentity | undefined;
 }
 
 function storeLayersOf(
-  { settings, transport, running: { idleness } }: OpenedOptions,
+  { settings, transport, running: { idleness } }: ConnectedOptions,
   { pd, apiOf }: { readonly pd: PdService; readonly apiOf: ApiOf },
 ): StoreLayers {
   const { environment, observe } = settings;
@@ -190,9 +190,9 @@ function storeLayersOf(
     settings,
     observe,
     // A store has failed or moved, so later clients must not start with the same routes.
-    probe: (address, until) => {
+    probe: (address, probeDeadline) => {
       transport.metadataCache?.clear();
-      return client.probe(address, until);
+      return client.probe(address, probeDeadline);
     },
     closeAddress: (address) => {
       transport.metadataCache?.clear();
@@ -212,8 +212,8 @@ function storeLayersOf(
 function safeTsStoresOf({ meta }: PdService, targets: StoreTargets): SafeTsStores {
   return {
     stores: async ({ deadline }) => {
-      const all = await meta.stores({ deadline });
-      return all.filter(({ state, address }) => state !== "tombstone" && address !== "");
+      const allStores = await meta.stores({ deadline });
+      return allStores.filter(({ state, address }) => state !== "tombstone" && address !== "");
     },
     load: async (store, operation) => {
       const request = { command: COMMANDS.GetStoreSafeTS, body: {} };
@@ -222,7 +222,7 @@ function safeTsStoresOf({ meta }: PdService, targets: StoreTargets): SafeTsStore
   };
 }
 
-function layersOf(core: PdCore, options: OpenedOptions): CoreLayers {
+function layersOf(core: PdCore, options: ConnectedOptions): CoreLayers {
   const { settings, running, transport, keyspace, prefetches, throttleOf } = options;
   const { environment, observe } = settings;
   const keys = keysOf(settings, keyspace, "raw");
@@ -234,20 +234,20 @@ function layersOf(core: PdCore, options: OpenedOptions): CoreLayers {
   const guard = new ModeGuard(settings.dataMode, keyspace !== undefined);
   const { client, stores, targets: storeTargets } = storeLayersOf(options, {
     pd,
-    apiOf: storeApis(api, keyspace, guard),
+    apiOf: storeCodecSelector(api, keyspace, guard),
   });
 
   const closing = new AbortController();
   const limiter = new BurstLimiter(settings.environment.clock);
-  const common = { settings, closing: closing.signal, running, limiter };
+  const sessionBase = { settings, closing: closing.signal, running, limiter };
 
   const sharedOfTxn = (): SharedMetadata =>
     sharedOf(transport, core, `${settings.apiVersion} ${keyspace?.id}`);
-  let isCold = prefetches;
+  let needsPrefetch = prefetches;
   const use = (mode: DataMode): void => {
     guard.use(mode);
-    if (!isCold) return;
-    isCold = false;
+    if (!needsPrefetch) return;
+    needsPrefetch = false;
     runDetached(() => {
       stores.prefetch(sharedOf(transport, core));
       // Prefetch regions only for transactions, which wait for a timestamp first. A raw call looks up its
@@ -269,15 +269,17 @@ function layersOf(core: PdCore, options: OpenedOptions): CoreLayers {
       settings: cacheSettings,
       observe,
     });
-    const ofRegions = new RegionSender({ client, regions, stores, loader, api, settings, clusterId });
+    const regionSender = new RegionSender({ client, regions, stores, loader, api, settings, clusterId });
     const { resourceGroup } = settings;
-    const budgeted = throttle?.wrap(ofRegions) ?? ofRegions;
-    const sender = resourceGroup === undefined ? budgeted : namedSender(budgeted, resourceGroup);
+    const throttledSender = throttle?.wrap(regionSender) ?? regionSender;
+    const sender = resourceGroup === undefined
+      ? throttledSender
+      : namedSender(throttledSender, resourceGroup);
     return { regions, sender, concurrency: settings.regionConcurrency };
   };
 
-  const ofRaw: ModeLayers = { pd, routing: routingOf(api, pd.meta) };
-  const session: Session = { routing: ofRaw.routing, ...common, onUse: () => use("raw") };
+  const rawLayers: ModeLayers = { pd, routing: routingOf(api, pd.meta) };
+  const session: Session = { routing: rawLayers.routing, ...sessionBase, onUse: () => use("raw") };
 
   let txn: ModeLayers & { readonly layers: TxnCoreLayers } | undefined;
   const openTxn = (): NonNullable<typeof txn> => {
@@ -286,7 +288,7 @@ function layersOf(core: PdCore, options: OpenedOptions): CoreLayers {
     const txnPd = new PdService(core, txnKeys);
     const routing = routingOf(txnApi, txnPd.meta);
     const layers = createTxnLayers({
-      ...common,
+      ...sessionBase,
       pd: txnPd,
       routing,
       stores: safeTsStoresOf(pd, storeTargets),
@@ -296,13 +298,13 @@ function layersOf(core: PdCore, options: OpenedOptions): CoreLayers {
     });
     return { layers, routing, pd: txnPd };
   };
-  const ofMode = (mode: DataMode | undefined): ModeLayers => mode === "txn" ? txn ??= openTxn() : ofRaw;
+  const ofMode = (mode: DataMode | undefined): ModeLayers => mode === "txn" ? txn ??= openTxn() : rawLayers;
 
   // Disable idle suspension, which would stop the timers of the region refresh and the GC schedule.
   if (settings.regionsRefreshMs > 0 || settings.gcSchedule !== undefined) idleness?.hold();
   if (settings.regionsRefreshMs > 0) {
     const { regionsRefreshMs: intervalMs } = settings;
-    const caches = () => [ofRaw, txn].flatMap((one) => one?.routing.regions ?? []);
+    const caches = () => [rawLayers, txn].flatMap((modeLayers) => modeLayers?.routing.regions ?? []);
     startRefresh({ environment, observe, intervalMs, closing: closing.signal, caches });
   }
 
@@ -316,7 +318,7 @@ function layersOf(core: PdCore, options: OpenedOptions): CoreLayers {
       throttle?.close(closing.signal.reason);
       await txn?.layers.finish(deadline);
       client.close();
-      ofRaw.routing.regions.close();
+      rawLayers.routing.regions.close();
       txn?.routing.regions.close();
       await stores.close();
       await core.close();
@@ -324,10 +326,10 @@ function layersOf(core: PdCore, options: OpenedOptions): CoreLayers {
   });
   return {
     session,
-    anySession: () => ({ routing: ofMode(guard.mode).routing, ...common }),
+    anySession: () => ({ routing: ofMode(guard.mode).routing, ...sessionBase }),
     clusterId,
     regions: () => ofMode(guard.mode).routing.regions,
-    probe: (address, until) => client.probe(address, until),
+    probe: (address, probeDeadline) => client.probe(address, probeDeadline),
     txn: () => (txn ??= openTxn()).layers,
     storeTargets,
     keyspace,
@@ -335,7 +337,7 @@ function layersOf(core: PdCore, options: OpenedOptions): CoreLayers {
     transport,
     stores,
     ofMode,
-    routingOf: (other, meta) => routingOf(createApiCodec(other), meta),
+    routingOf: (keyCodec, meta) => routingOf(createApiCodec(keyCodec), meta),
     running,
     close: (timeoutMs = settings.closeTimeoutMs) => shutdown.close(timeoutMs),
   };

@@ -77,17 +77,17 @@ export async function checkHealth(
   const pd = layers.pd();
   return await runOperation(session, { name: "health", options, defaults }, async ({ deadline }) => {
     const { storeLivenessTimeoutMs, pdTimeoutMs } = session.settings;
-    const ofPd = {
+    const pdOptions = {
       timeoutMs: Math.max(1, Math.min(deadline.remainingMs(), pdTimeoutMs)),
       signal: deadline.signal,
     };
-    const [members, stores] = await Promise.allSettled([pd.members(ofPd), pd.stores(ofPd)]);
+    const [members, stores] = await Promise.allSettled([pd.members(pdOptions), pd.stores(pdOptions)]);
     // An abort or a closed client is not a cluster failure.
     if (deadline.isAborted) throw deadline.signal?.reason;
     if (session.closing.aborted) throw session.closing.reason;
-    const list = stores.status === "fulfilled" ? stores.value : [];
-    const known = members.status === "fulfilled" ? members.value : [];
-    const health = await Promise.all(list.map(async ({ id, address, state }) => ({
+    const storeList = stores.status === "fulfilled" ? stores.value : [];
+    const memberList = members.status === "fulfilled" ? members.value : [];
+    const health = await Promise.all(storeList.map(async ({ id, address, state }) => ({
       id,
       address,
       state,
@@ -96,8 +96,8 @@ export async function checkHealth(
     return withJsonWithin({
       pd: {
         isReachable: members.status === "fulfilled",
-        leader: known.find((member) => member.isLeader)?.name,
-        members: known.length,
+        leader: memberList.find((member) => member.isLeader)?.name,
+        members: memberList.length,
         error: members.status === "rejected" ? members.reason : undefined,
       },
       stores: health,
@@ -112,11 +112,11 @@ export async function isServing(
   layers: ClientLayers,
   { options, defaults }: HealthCall<CallOptions>,
 ): Promise<boolean> {
-  const call = { timeoutMs: PROBE_MS, ...options };
+  const call = { timeoutMs: READINESS_TIMEOUT_MS, ...options };
   try {
     const { pd, stores } = await checkHealth(layers, { options: call, defaults });
-    const serving = stores.filter(({ liveness }) => liveness !== "unreachable");
-    return pd.isReachable && serving.length * 2 > stores.length;
+    const reachableStores = stores.filter(({ liveness }) => liveness !== "unreachable");
+    return pd.isReachable && reachableStores.length * 2 > stores.length;
   } catch (error) {
     // A closed client or a timeout counts as unhealthy.
     if (TikvError.is(error) && options?.signal?.aborted !== true) return false;
@@ -129,8 +129,8 @@ export async function loadRegions(
   layers: CoreLayers,
   { options, defaults }: HealthCall<WarmUpOptions>,
 ): Promise<WarmUp> {
-  const { ranges: given } = WARM_UP.ofCall(options === undefined ? {} : options);
-  const ranges = Array.from(given ?? [{}], (range) => toRange(range));
+  const { ranges: rangeInputs } = WARM_UP_SCHEMA.ofCall(options === undefined ? {} : options);
+  const ranges = Array.from(rangeInputs ?? [{}], (range) => toRange(range));
   const { probe } = layers;
   const session = layers.anySession();
   const regions = layers.regions();
@@ -157,5 +157,5 @@ export async function loadRegions(
 }
 
 // Below the default probe timeout of Kubernetes, one second.
-const PROBE_MS = 800;
-const WARM_UP = schema.call<WarmUpOptions>({ ranges: schema.any() });
+const READINESS_TIMEOUT_MS = 800;
+const WARM_UP_SCHEMA = schema.call<WarmUpOptions>({ ranges: schema.any() });

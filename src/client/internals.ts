@@ -51,10 +51,10 @@ export function createInternals(layers: CoreLayers, feeds: ClientInternals["feed
  * clock and no logger.
  */
 export function internalsOf(client: object): ClientInternals {
-  return (client as { readonly [INTERNALS]?: ClientInternals })[INTERNALS] ?? OF_WRAPPER;
+  return (client as { readonly [INTERNALS]?: ClientInternals })[INTERNALS] ?? FALLBACK_INTERNALS;
 }
 
-const OF_WRAPPER: ClientInternals = {
+const FALLBACK_INTERNALS: ClientInternals = {
   environment: systemEnvironment,
   warn: () => {},
   clusterTimeMs: () => systemEnvironment.clock.wallNow(),

@@ -27,30 +27,30 @@ export function keysOf(
 }
 
 /** Selects the key codec for store-level requests, which do not name a data mode. */
-export function storeApis(
+export function storeCodecSelector(
   raw: ApiCodec,
   keyspace: KeyspaceIdentity | undefined,
   guard: ModeGuard,
 ): ApiOf {
   if (keyspace === undefined) {
-    const destroying: ApiCodec = {
+    const destroyRangeCodec: ApiCodec = {
       ...raw,
       encodeRequest: (command, body) => {
-        if (guard.known === "raw") assertPlainBounds(body as BodyOf<"UnsafeDestroyRange">);
+        if (guard.known === "raw") assertShortRawBounds(body as BodyOf<"UnsafeDestroyRange">);
         return raw.encodeRequest(command, body);
       },
     };
     // Without keyspaces, both modes encode request keys alike.
-    return ({ quirks }) => quirks.destroysRange ? destroying : raw;
+    return ({ quirks }) => quirks.destroysRange ? destroyRangeCodec : raw;
   }
   const txn = createApiCodec(v2Codec("txn", keyspace.id), keyspace.name);
   return ({ name, quirks }) => {
     if (!quirks.destroysRange) return txn;
     if (guard.known !== undefined) return guard.known === "txn" ? txn : raw;
-    const used = guard.hasUsedBoth ? "raw data and transactions" : "neither raw data nor transactions";
+    const usedModes = guard.hasUsedBoth ? "raw data and transactions" : "neither raw data nor transactions";
     throw new TikvError(
       "misuse",
-      `Unknown data mode for ${name}: this client has used ${used}; connect with "dataMode" set to "raw" or "txn"`,
+      `Unknown data mode for ${name}: this client has used ${usedModes}; connect with "dataMode" set to "raw" or "txn"`,
     );
   };
 }
@@ -60,7 +60,7 @@ export function storeApis(
  * marker after every 8 bytes. API V1 stores raw keys unencoded, so longer bounds would delete keys outside
  * the range and miss keys inside it.
  */
-function assertPlainBounds({ startKey = EMPTY, endKey = EMPTY }: BodyOf<"UnsafeDestroyRange">): void {
+function assertShortRawBounds({ startKey = EMPTY, endKey = EMPTY }: BodyOf<"UnsafeDestroyRange">): void {
   if (Math.max(startKey.length, endKey.length) < 8) return;
   throw new TikvError(
     "unsupported",

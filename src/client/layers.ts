@@ -57,13 +57,13 @@ export async function assemble(options: AssembleOptions, deadline: Deadline): Pr
   const core = await assembleCore({ ...options, transport, throttleOf }, deadline);
   let layers: TxnLayers | undefined;
   const txn = (): TxnLayers => layers ??= { ...withGc(core), pipelining: PIPELINING };
-  const pds: Partial<Record<DataMode, Pd>> = {};
+  const pdClients: Partial<Record<DataMode, Pd>> = {};
   return {
     ...core,
     txn,
     pd: () => {
       const mode = core.guard.mode === "txn" ? "txn" : "raw";
-      return pds[mode] ??= pdOf(core, mode);
+      return pdClients[mode] ??= pdOf(core, mode);
     },
     backups: () => internalRegistry(core.ofMode("txn").pd.core),
     feeds: feedsOf(core),
@@ -75,10 +75,11 @@ export async function assemble(options: AssembleOptions, deadline: Deadline): Pr
 function throttleOf(pd: PdService, settings: CoreOptions["settings"]): Throttle | undefined {
   const { resourceControl: version2, observe, labels } = settings;
   if (version2 === false) return undefined;
-  const budgets = createGroupsController(pd);
+  const groupControllers = createGroupsController(pd);
   return {
-    wrap: (sender) => budgetedSender(sender, budgets, { observe, zone: labels.get("zone"), version2 }),
-    close: (reason) => budgets.close(reason),
+    wrap: (sender) =>
+      budgetedSender(sender, groupControllers, { observe, zone: labels.get("zone"), version2 }),
+    close: (reason) => groupControllers.close(reason),
   };
 }
 
@@ -96,8 +97,8 @@ function pdOf(core: CoreLayers, mode: DataMode): Pd {
   const { pd, routing } = core.ofMode(mode);
   return createPd(pd, {
     checkMode: ({ operation }) => assertMode(core, mode, operation),
-    splitOnStores: (at, operation) =>
-      splitOnStores({ ...routing, meta: pd.meta, isRawKv: mode === "raw" }, at, operation),
+    splitOnStores: (splitKeys, operation) =>
+      splitOnStores({ ...routing, meta: pd.meta, isRawKv: mode === "raw" }, splitKeys, operation),
   });
 }
 
@@ -129,8 +130,12 @@ function spaceOf(core: CoreLayers, state: PdGcState): GcSpace {
     hasKeyspace: core.keyspace !== undefined,
     own: { routing, locks },
     open: (keys) => {
-      const to = core.routingOf(keys, new PdMeta(link, keys, support));
-      return { routing: to, locks: locksOf(to), close: () => to.regions.close() };
+      const keyspaceRouting = core.routingOf(keys, new PdMeta(link, keys, support));
+      return {
+        routing: keyspaceRouting,
+        locks: locksOf(keyspaceRouting),
+        close: () => keyspaceRouting.regions.close(),
+      };
     },
   }, state);
 }
@@ -158,11 +163,14 @@ async function assertMode(core: CoreLayers, mode: DataMode, operation: Operation
 async function hasOnlyRawData({ session: raw, txn }: CoreLayers, { deadline }: Operation): Promise<boolean> {
   const options = () => ({ timeoutMs: Math.max(1, deadline.remainingMs()), signal: deadline.signal });
   // These probe reads must not fix the client's data mode.
-  const probing = <S extends Session>(session: S): S => ({ ...admittedSession(session), onUse: undefined });
+  const probeSession = <S extends Session>(session: S): S => ({
+    ...admittedSession(session),
+    onUse: undefined,
+  });
   const layers = txn();
   let isTxnRejected = false;
   try {
-    const snapshot = await openSnapshot({ ...layers, session: probing(layers.session) }, {}, {
+    const snapshot = await openSnapshot({ ...layers, session: probeSession(layers.session) }, {}, {
       defaults: options(),
       timestamp: (operation) => layers.session.oracle.timestamp(operation),
     });
@@ -174,6 +182,6 @@ async function hasOnlyRawData({ session: raw, txn }: CoreLayers, { deadline }: O
     // Stores with `storage.enable-ttl` serve raw data only. With a wrong API version the raw scan fails too.
     isTxnRejected = true;
   }
-  const rawKeys = await createRaw(probing(raw), options()).scanKeys({}, { limit: 1 }).toArray();
+  const rawKeys = await createRaw(probeSession(raw), options()).scanKeys({}, { limit: 1 }).toArray();
   return isTxnRejected || rawKeys.length > 0;
 }

@@ -9,10 +9,10 @@ export type DataMode = "raw" | "txn";
  * keys and create region boundaries that the other cannot decode.
  */
 export class ModeGuard {
-  readonly #fixed: DataMode | undefined;
+  readonly #configuredMode: DataMode | undefined;
   readonly #allowsBoth: boolean;
   readonly #hasSeparateKeys: boolean;
-  #first: DataMode | undefined;
+  #firstMode: DataMode | undefined;
   #hasUsedBoth = false;
 
   /**
@@ -20,19 +20,19 @@ export class ModeGuard {
    * @param hasSeparateKeys whether the modes have disjoint key spaces, as in API V2
    */
   constructor(mode: DataMode | "mixed" | undefined, hasSeparateKeys: boolean) {
-    this.#fixed = mode === "mixed" ? undefined : mode;
+    this.#configuredMode = mode === "mixed" ? undefined : mode;
     this.#hasSeparateKeys = hasSeparateKeys;
     this.#allowsBoth = mode === "mixed" || (hasSeparateKeys && mode === undefined);
   }
 
   /** The mode whose key encoding PD calls use. */
   get mode(): DataMode {
-    return this.#fixed ?? this.#first ?? "raw";
+    return this.#configuredMode ?? this.#firstMode ?? "raw";
   }
 
   /** The only mode in use; undefined before the first use, and if both are used. */
   get known(): DataMode | undefined {
-    return this.#hasUsedBoth ? undefined : this.#fixed ?? this.#first;
+    return this.#hasUsedBoth ? undefined : this.#configuredMode ?? this.#firstMode;
   }
 
   get hasUsedBoth(): boolean {
@@ -41,21 +41,21 @@ export class ModeGuard {
 
   /** Records the use of a mode, or throws if it is not allowed. */
   use(mode: DataMode): void {
-    const first = this.#fixed ?? (this.#first ??= mode);
-    if (first === mode) return;
+    const currentMode = this.#configuredMode ?? (this.#firstMode ??= mode);
+    if (currentMode === mode) return;
     if (this.#allowsBoth) {
       this.#hasUsedBoth = true;
       return;
     }
-    const reason = this.#fixed === undefined
-      ? `it has used ${NAMES[first]} before, and in API V1 both would share their keys`
-      : `it was connected with "dataMode" "${first}"`;
-    const remedy = this.#hasSeparateKeys ? 'omit "dataMode"' : "run the cluster with API V2";
+    const reason = this.#configuredMode === undefined
+      ? `it has used ${MODE_LABELS[currentMode]} before, and in API V1 both would share their keys`
+      : `it was connected with "dataMode" "${currentMode}"`;
+    const hint = this.#hasSeparateKeys ? 'omit "dataMode"' : "run the cluster with API V2";
     throw new TikvError(
       "unsupported",
-      `Cannot use ${NAMES[mode]} with this client: ${reason}; to use both, ${remedy}`,
+      `Cannot use ${MODE_LABELS[mode]} with this client: ${reason}; to use both, ${hint}`,
     );
   }
 }
 
-const NAMES: Readonly<Record<DataMode, string>> = { raw: "raw data", txn: "transactions" };
+const MODE_LABELS: Readonly<Record<DataMode, string>> = { raw: "raw data", txn: "transactions" };

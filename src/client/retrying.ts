@@ -20,22 +20,22 @@ export async function retrying<T>(
   step: () => Promise<T>,
 ): Promise<T | undefined> {
   const { warn, environment: { clock, random } } = internalsOf(client);
-  for (let waitMs = FIRST_WAIT_MS;; waitMs = Math.min(waitMs * 2, MAX_WAIT_MS)) {
+  for (let backoffMs = BASE_BACKOFF_MS;; backoffMs = Math.min(backoffMs * 2, MAX_BACKOFF_MS)) {
     try {
       return await step();
     } catch (error) {
       if (signal.aborted) return undefined;
-      if (PERMANENT.has(kindOf(error))) throw error;
+      if (PERMANENT_ERRORS.has(kindOf(error))) throw error;
       warn(`${name} failed and will be retried`, error);
     }
-    await new Pause(clock).wait(waitMs * (0.5 + random.next() / 2), signal);
+    await new Pause(clock).wait(backoffMs * (0.5 + random.next() / 2), signal);
     if (signal.aborted) return undefined;
   }
 }
 
-const FIRST_WAIT_MS = 100;
-const MAX_WAIT_MS = 5_000;
-const PERMANENT: ReadonlySet<ErrorKind | "other"> = new Set(
+const BASE_BACKOFF_MS = 100;
+const MAX_BACKOFF_MS = 5_000;
+const PERMANENT_ERRORS: ReadonlySet<ErrorKind | "other"> = new Set(
   [
     "other",
     "closed",

@@ -28,7 +28,7 @@ export interface TxnClient
 export class ConnectedTxnClient implements TxnClient {
   readonly #layers: CoreLayers;
   readonly #defaults: CallOptions;
-  #transactionsOfView: Transactions | undefined;
+  #cachedTransactions: Transactions | undefined;
 
   constructor(layers: CoreLayers, defaults: CallOptions, feeds?: ClientInternals["feeds"]) {
     this.#layers = layers;
@@ -67,11 +67,11 @@ export class ConnectedTxnClient implements TxnClient {
   }
 
   async close(options: CloseOptions = {}): Promise<void> {
-    await this.#layers.close(CLOSE.read("the options of the close", options).timeoutMs);
+    await this.#layers.close(CLOSE_SCHEMA.read("the options of the close", options).timeoutMs);
   }
 
   #transactions(): Transactions {
-    return this.#transactionsOfView ??= new Transactions(this.#layers.txn(), this.#defaults);
+    return this.#cachedTransactions ??= new Transactions(this.#layers.txn(), this.#defaults);
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -88,4 +88,6 @@ export function defaultsOfView(defaults: CallOptions, options: CallOptions): Cal
   return narrowDefaults(defaults, options);
 }
 
-const CLOSE = schema.object<CloseOptions, { timeoutMs: number | undefined }>({ timeoutMs: schema.number(0) });
+const CLOSE_SCHEMA = schema.object<CloseOptions, { timeoutMs: number | undefined }>({
+  timeoutMs: schema.number(0),
+});

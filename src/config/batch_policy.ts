@@ -44,11 +44,13 @@ type BatchPolicy = "none" | "overload" | "adaptive" | "always" | CustomBatchPoli
 
 /** Validates the `batchPolicy` option: a preset name or a {@linkcode CustomBatchPolicy}. */
 export const batchPolicy: schema.Field<BatchPolicy, BatchPolicy> = schema.custom((name, value) =>
-  typeof value === "object" && value !== null ? CUSTOM.check(name, value) : NAMED.check(name, value)
+  typeof value === "object" && value !== null
+    ? CUSTOM_SCHEMA.check(name, value)
+    : PRESET_SCHEMA.check(name, value)
 );
 
-const NAMED = schema.oneOf("none", "overload", "adaptive", "always");
-const CUSTOM = schema.object<CustomBatchPolicy, CustomBatchPolicy>({
+const PRESET_SCHEMA = schema.oneOf("none", "overload", "adaptive", "always");
+const CUSTOM_SCHEMA = schema.object<CustomBatchPolicy, CustomBatchPolicy>({
   strategy: schema.oneOf("interval", "probability").required(),
   threshold: schema.number(0),
   weight: schema.number(0.001, 1),

@@ -9,7 +9,7 @@ import type { ApiVersionInput, CallOptions } from "../types.ts";
 export const CALL_NAMES: ReadonlySet<string> = new Set(["signal", "timeoutMs"]);
 
 // The most option names to list in an error message.
-const FEW_NAMES = 8;
+const MAX_LISTED_NAMES = 8;
 
 export interface NumberRule {
   readonly min: number;
@@ -24,26 +24,26 @@ export function namesOf<T extends object>(names: { readonly [N in keyof T]-?: tr
 }
 
 /** Rejects unknown fields, and suggests the closest known name. */
-export function checkNames(what: string, options: object, known: ReadonlySet<string>): void {
+export function checkNames(description: string, options: object, knownNames: ReadonlySet<string>): void {
   if (options === null || typeof options !== "object" || Array.isArray(options)) {
-    throw new TypeError(`Cannot use ${nameOf(options)} as ${what}: expected an object`);
+    throw new TypeError(`Cannot use ${nameOf(options)} as ${description}: expected an object`);
   }
   for (const name of Object.keys(options)) {
-    if (known.has(name)) continue;
-    const nearest = nearestName(name, known);
-    const names = Array.from(known, (one) => `"${one}"`).join(", ");
-    const all = known.size <= FEW_NAMES ? `, expected ${names}` : "";
-    const hint = nearest === undefined ? all : `, did you mean "${nearest}"`;
-    throw new TypeError(`Cannot use ${what}: unknown option "${name}"${hint}`);
+    if (knownNames.has(name)) continue;
+    const nearest = nearestName(name, knownNames);
+    const names = Array.from(knownNames, (knownName) => `"${knownName}"`).join(", ");
+    const expectedHint = knownNames.size <= MAX_LISTED_NAMES ? `, expected ${names}` : "";
+    const hint = nearest === undefined ? expectedHint : `, did you mean "${nearest}"`;
+    throw new TypeError(`Cannot use ${description}: unknown option "${name}"${hint}`);
   }
 }
 
 /** Rejects unknown call options. By default only `signal` and `timeoutMs` are known. */
 export function checkCallOptions(
   options: object | undefined,
-  known: ReadonlySet<string> = CALL_NAMES,
+  knownNames: ReadonlySet<string> = CALL_NAMES,
 ): void {
-  if (options !== undefined) checkNames("the options of the call", options, known);
+  if (options !== undefined) checkNames("the options of the call", options, knownNames);
 }
 
 /** Validates `signal` and `timeoutMs` eagerly, for calls that start later. */
@@ -58,8 +58,8 @@ export function checkOneOf<T>(name: string, value: string, table: Readonly<Recor
     throw new TypeError(`Cannot use ${nameOf(value)} as "${name}": expected a string`);
   }
   if (!Object.hasOwn(table, value)) {
-    const wanted = Object.keys(table).map((key) => `"${key}"`).join(", ");
-    throw new RangeError(`Cannot use "${value}" as "${name}": expected one of ${wanted}`);
+    const expected = Object.keys(table).map((key) => `"${key}"`).join(", ");
+    throw new RangeError(`Cannot use "${value}" as "${name}": expected one of ${expected}`);
   }
   return table[value] as T;
 }
@@ -67,11 +67,15 @@ export function checkOneOf<T>(name: string, value: string, table: Readonly<Recor
 /** Normalizes the API version; the default is V1. */
 export function checkApiVersion(value: unknown): "v1" | "v1ttl" | "v2" {
   if (value === undefined) return "v1";
-  const isNamed = typeof value === "string" || typeof value === "number";
-  if (isNamed && Object.hasOwn(API_VERSIONS, value)) return API_VERSIONS[value as ApiVersionInput];
-  const shown = typeof value === "string" ? `"${value}"` : isNamed ? String(value) : nameOf(value);
-  const message = `Cannot use ${shown} as "apiVersion": expected 1, "v1ttl" or 2`;
-  throw isNamed ? new RangeError(message) : new TypeError(message);
+  const isStringOrNumber = typeof value === "string" || typeof value === "number";
+  if (isStringOrNumber && Object.hasOwn(API_VERSIONS, value)) return API_VERSIONS[value as ApiVersionInput];
+  const displayValue = typeof value === "string"
+    ? `"${value}"`
+    : isStringOrNumber
+    ? String(value)
+    : nameOf(value);
+  const message = `Cannot use ${displayValue} as "apiVersion": expected 1, "v1ttl" or 2`;
+  throw isStringOrNumber ? new RangeError(message) : new TypeError(message);
 }
 
 export function checkNumber(name: string, value: unknown, rule: NumberRule): number {
@@ -154,9 +158,9 @@ export function checkSignal(value: unknown): void {
 export function checkMethods(name: string, value: unknown, methods: readonly string[]): void {
   if (value === undefined) return;
   for (const method of methods) {
-    const has = typeof value === "object" && value !== null && method in value &&
+    const hasMethod = typeof value === "object" && value !== null && method in value &&
       typeof (value as Record<string, unknown>)[method] === "function";
-    if (!has) {
+    if (!hasMethod) {
       const hint = typeof value === "function" ? "; did you mean to call it?" : "";
       throw new TypeError(
         `Cannot use ${nameOf(value)} as "${name}": expected an object with a method "${method}"${hint}`,
@@ -166,10 +170,10 @@ export function checkMethods(name: string, value: unknown, methods: readonly str
 }
 
 /** Returns the closest known name, if it is close enough to be a typo. */
-export function nearestName(name: string, known: ReadonlySet<string>): string | undefined {
+export function nearestName(name: string, knownNames: ReadonlySet<string>): string | undefined {
   let best: string | undefined;
   let bestDistance = Math.max(2, Math.floor(name.length / 3)) + 1;
-  for (const candidate of known) {
+  for (const candidate of knownNames) {
     const distance = editDistance(name.toLowerCase(), candidate.toLowerCase());
     if (distance < bestDistance) {
       best = candidate;
@@ -185,8 +189,8 @@ function editDistance(a: string, b: string): number {
   for (let i = 1; i <= a.length; i++) {
     const row = [i];
     for (let j = 1; j <= b.length; j++) {
-      const change = (previous[j - 1] ?? 0) + (a[i - 1] === b[j - 1] ? 0 : 1);
-      row.push(Math.min(change, (previous[j] ?? 0) + 1, (row[j - 1] ?? 0) + 1));
+      const substitutionCost = (previous[j - 1] ?? 0) + (a[i - 1] === b[j - 1] ? 0 : 1);
+      row.push(Math.min(substitutionCost, (previous[j] ?? 0) + 1, (row[j - 1] ?? 0) + 1));
     }
     previous = row;
   }

@@ -578,7 +578,7 @@ export const RENAMED_OPTIONS = {
 export type CurrentOptions<O = ClientOptions> = Omit<O, keyof typeof RENAMED_OPTIONS>;
 
 /** The options whose checked type differs from what {@linkcode schema.Checked} derives. */
-interface Converted {
+interface ConvertedOptions {
   apiVersion: "v1" | "v1ttl" | "v2" | undefined;
   dataMode: ClientOptions["dataMode"];
   batchPolicy: NonNullable<ClientOptions["batchPolicy"]>;
@@ -593,7 +593,7 @@ interface Converted {
 }
 
 /** Individually validated {@linkcode ClientOptions} with defaults applied. */
-export type CheckedClientOptions = schema.Checked<CurrentOptions, Converted>;
+export type CheckedClientOptions = schema.Checked<CurrentOptions, ConvertedOptions>;
 
 const pem = schema.asGiven<string | Uint8Array>((name, value) => {
   if (typeof value === "string" || asBytes(value) !== undefined) return;
@@ -609,7 +609,7 @@ export const TLS: schema.Of<TlsOptions> = schema.object<TlsOptions>({
   reload: schema.callback(),
 });
 
-const BREAKER = schema.object<PdCircuitBreakerOptions>({
+const BREAKER_SCHEMA = schema.object<PdCircuitBreakerOptions>({
   errorPercent: schema.number(1, 100).required(),
   windowMs: schema.duration.default(30_000),
   minCallsPerSecond: schema.number(0).default(10),
@@ -617,7 +617,7 @@ const BREAKER = schema.object<PdCircuitBreakerOptions>({
   probes: schema.integer(1).default(1),
 });
 
-const GC = schema.object<GcScheduleOptions, { waitMs: number | undefined }>({
+const GC_SCHEDULE_SCHEMA = schema.object<GcScheduleOptions, { waitMs: number | undefined }>({
   keepMs: schema.number(0, Number.MAX_SAFE_INTEGER).required(),
   everyMs: schema.number(1_000, 20 * 86_400_000).default(600_000),
   waitMs: schema.number(0, 2 ** 31 - 1),
@@ -626,7 +626,7 @@ const GC = schema.object<GcScheduleOptions, { waitMs: number | undefined }>({
 const weight = schema.number(0, Number.MAX_VALUE);
 
 // The defaults are those of client-go at b75f6efa.
-const WEIGHTS = schema.object<Partial<Version2Weights>>({
+const RU_WEIGHTS_SCHEMA = schema.object<Partial<Version2Weights>>({
   scale: weight.default(2.1),
   write: weight.default(0.09642181),
   writeByte: weight.default(0.000061),
@@ -638,12 +638,15 @@ const WEIGHTS = schema.object<Partial<Version2Weights>>({
   answerByte: weight.default(0.00000087),
 });
 
-const RESOURCE_CONTROL = schema.object<ResourceControlOptions, { version2: Version2Weights }>({
-  version2: WEIGHTS.nested().default(WEIGHTS.read("the weights", {})),
+const RESOURCE_CONTROL_SCHEMA = schema.object<ResourceControlOptions, { version2: Version2Weights }>({
+  version2: RU_WEIGHTS_SCHEMA.nested().default(RU_WEIGHTS_SCHEMA.read("the weights", {})),
 }).nested();
 
 /** The schema of {@linkcode ClientOptions}, in the order of the interface. */
-export const CLIENT: schema.Of<CurrentOptions, Converted> = schema.object<CurrentOptions, Converted>({
+export const CLIENT: schema.Of<CurrentOptions, ConvertedOptions> = schema.object<
+  CurrentOptions,
+  ConvertedOptions
+>({
   apiVersion: schema.custom((_, value) => checkApiVersion(value)),
   keyspace: schema.text.map(notEmpty('a name, or none for "DEFAULT"')),
   dataMode: schema.custom((name, mode: "raw" | "txn" | "mixed") => {
@@ -666,7 +669,7 @@ export const CLIENT: schema.Of<CurrentOptions, Converted> = schema.object<Curren
   tsoBatchWaitMs: schema.number(0, 10).default(0),
   tsoFollowerProxy: schema.boolean.default(false),
   pdTimeoutMs: schema.duration.default(3_000),
-  pdCircuitBreaker: BREAKER.nested(),
+  pdCircuitBreaker: BREAKER_SCHEMA.nested(),
   tls: schema.custom(checkTls),
   addressMap: schema.custom(checkAddressMap).default(new Map()),
   resolveAddress: schema.callback(),
@@ -707,7 +710,7 @@ export const CLIENT: schema.Of<CurrentOptions, Converted> = schema.object<Curren
   localLatches: schema.integer(0, 2 ** 20).default(0),
   resourceGroup: schema.text,
   resourceControl: schema.custom(checkResourceControl).default(false),
-  gcSchedule: GC.nested(),
+  gcSchedule: GC_SCHEDULE_SCHEMA.nested(),
   interceptors: schema.custom(checkInterceptors).default([]),
   tracer: schema.methods("startSpan"),
   // Validated by `requestTracerOf()`, which also validates each result if the option is a function.
@@ -764,8 +767,8 @@ function checkResourceControl(
   name: string,
   value: boolean | ResourceControlOptions,
 ): false | Version2Weights {
-  if (typeof value === "object" && value !== null) return RESOURCE_CONTROL.check(name, value).version2;
-  return checkBoolean(name, value) && RESOURCE_CONTROL.check(name, {}).version2;
+  if (typeof value === "object" && value !== null) return RESOURCE_CONTROL_SCHEMA.check(name, value).version2;
+  return checkBoolean(name, value) && RESOURCE_CONTROL_SCHEMA.check(name, {}).version2;
 }
 
 function checkInterceptors(name: string, interceptors: readonly Interceptor[]): readonly Interceptor[] {

@@ -28,12 +28,12 @@ import {
  */
 export type Checked<O, Changed = unknown> =
   & Readonly<Changed>
-  & { readonly [N in Exclude<keyof O, keyof Changed>]: Completed<O[N]> };
+  & { readonly [N in Exclude<keyof O, keyof Changed>]: WithDefault<O[N]> };
 
 /** The current name of each deprecated option. If both are given, the current one takes precedence. */
 export type Aliases = Readonly<Record<string, string>>;
 
-type Completed<T> = string extends T ? T
+type WithDefault<T> = string extends T ? T
   : [T] extends [number | boolean | string | undefined] ? Exclude<T, undefined>
   : T;
 
@@ -82,42 +82,44 @@ export class Field<in In, out Out, out Absent = undefined> {
 export class Schema<O, S> {
   readonly fields: Fields<O, S>;
   readonly names: ReadonlySet<string>;
-  readonly #rows: ReadonlyMap<string, Field<unknown, unknown, unknown>>;
+  readonly #fieldsByName: ReadonlyMap<string, Field<unknown, unknown, unknown>>;
   readonly #defaults: Readonly<Record<string, unknown>>;
   readonly #hasRequired: boolean;
   readonly #aliases: Aliases;
 
   constructor(fields: Fields<O, S>, aliases: Aliases = {}) {
-    const rows = Object.entries(fields) as [string, Field<unknown, unknown, unknown>][];
+    const fieldEntries = Object.entries(fields) as [string, Field<unknown, unknown, unknown>][];
     this.fields = fields;
     this.names = new Set(
-      Object.keys(fields).concat(Object.keys(aliases).filter((old) => `${aliases[old]}` in fields)),
+      Object.keys(fields).concat(Object.keys(aliases).filter((alias) => `${aliases[alias]}` in fields)),
     );
     this.#aliases = aliases;
-    this.#rows = new Map(rows);
-    this.#defaults = Object.fromEntries(rows.map(([name, field]) => [name, field.absent]));
-    this.#hasRequired = rows.some(([, field]) => field.isRequired);
+    this.#fieldsByName = new Map(fieldEntries);
+    this.#defaults = Object.fromEntries(fieldEntries.map(([name, field]) => [name, field.absent]));
+    this.#hasRequired = fieldEntries.some(([, field]) => field.isRequired);
   }
 
   /**
    * Validates the options and returns a copy with defaults applied. Error messages refer to the object as
    * `description`, and to each option as `prefix + name`.
    */
-  read(what: string, options: O, prefix = ""): S {
-    const given = options as Record<string, unknown>;
-    checkNames(what, given, this.names);
+  read(description: string, options: O, prefix = ""): S {
+    const input = options as Record<string, unknown>;
+    checkNames(description, input, this.names);
     // Fast path: visit only the object's own properties, unless it may inherit options or some are required.
-    const isSparse = !this.#hasRequired && Object.getPrototypeOf(given) === Object.prototype;
+    const isSparse = !this.#hasRequired && Object.getPrototypeOf(input) === Object.prototype;
     const checked = { ...this.#defaults };
-    for (const name of isSparse ? Object.getOwnPropertyNames(given) : this.names) {
-      const field = this.#rows.get(name);
-      const value = given[name];
+    for (const name of isSparse ? Object.getOwnPropertyNames(input) : this.names) {
+      const field = this.#fieldsByName.get(name);
+      const value = input[name];
       if (field !== undefined) {
         if (value !== undefined || field.isRequired) checked[name] = field.check(prefix + name, value);
       } else if (value !== undefined) {
-        const current = this.#aliases[name] ?? name;
-        const row = given[current] === undefined ? this.#rows.get(current) : undefined;
-        if (row !== undefined) checked[current] = row.check(prefix + name, value);
+        const currentName = this.#aliases[name] ?? name;
+        const aliasedField = input[currentName] === undefined
+          ? this.#fieldsByName.get(currentName)
+          : undefined;
+        if (aliasedField !== undefined) checked[currentName] = aliasedField.check(prefix + name, value);
       }
     }
     return checked as S;

@@ -33,9 +33,11 @@ export function resolveSettings(options: ClientOptions = {}): Settings {
 
 /** Validates each option individually, and applies its default. */
 export function checkOptions(options: ClientOptions): CheckedClientOptions {
-  const loose = Object.keys(options ?? {}).find((name) => TLS.names.has(name));
-  if (loose !== undefined) {
-    throw new TypeError(`Cannot use the options: unknown option "${loose}", did you mean "tls.${loose}"`);
+  const misplacedTlsOption = Object.keys(options ?? {}).find((name) => TLS.names.has(name));
+  if (misplacedTlsOption !== undefined) {
+    throw new TypeError(
+      `Cannot use the options: unknown option "${misplacedTlsOption}", did you mean "tls.${misplacedTlsOption}"`,
+    );
   }
   return CLIENT.read("the options", options);
 }
@@ -85,7 +87,7 @@ function apiOf(
 
 function withZone(labels: Settings["labels"], zone: string | undefined): Settings["labels"] {
   if (zone === undefined) return labels;
-  const other = labels.get("zone");
-  if (other === undefined || other === zone) return new Map([...labels, ["zone", zone]]);
-  throw new TypeError(`Cannot use "${zone}" as "zone": "labels" has "${other}", expected one of them`);
+  const labelZone = labels.get("zone");
+  if (labelZone === undefined || labelZone === zone) return new Map([...labels, ["zone", zone]]);
+  throw new TypeError(`Cannot use "${zone}" as "zone": "labels" has "${labelZone}", expected one of them`);
 }

@@ -12,8 +12,8 @@ type Kind = "counter" | "gauge" | "histogram" | "summary";
 
 /** A node in a trie of label values, which is cheaper to look up than a concatenated key. */
 interface TrieNode<S> {
-  readonly branches: Map<string, TrieNode<S>>;
-  readonly from: { readonly parent: TrieNode<S>; readonly value: string } | undefined;
+  readonly children: Map<string, TrieNode<S>>;
+  readonly parentEdge: { readonly parent: TrieNode<S>; readonly value: string } | undefined;
   series: { readonly values: readonly string[]; readonly state: S } | undefined;
 }
 
@@ -21,7 +21,7 @@ interface TrieNode<S> {
 abstract class Family<S> {
   readonly #kind: Kind;
   readonly #options: FamilyOptions;
-  readonly #root: TrieNode<S> = { branches: new Map(), from: undefined, series: undefined };
+  readonly #root: TrieNode<S> = { children: new Map(), parentEdge: undefined, series: undefined };
   /** The nodes that hold a series, in creation order. */
   readonly #leaves = new Set<TrieNode<S>>();
 
@@ -31,21 +31,21 @@ abstract class Family<S> {
   }
 
   /** Deletes every series in which the label has this value. */
-  forget(label: string, value: string): void {
+  deleteByLabel(label: string, value: string): void {
     const at = this.#options.labels.indexOf(label);
     if (at < 0) return;
     for (const end of this.#leaves) if (end.series?.values[at] === value) this.#prune(end);
   }
 
   /** Renders the family; empty if it has no series. */
-  lines(common: readonly string[]): string[] {
+  lines(commonLabels: readonly string[]): string[] {
     if (this.#leaves.size === 0) return [];
     const { name, help, labels } = this.#options;
     const lines = [`# HELP ${name} ${help}`, `# TYPE ${name} ${this.#kind}`];
     for (const { series } of this.#leaves) {
       if (series === undefined) continue;
-      const own = series.values.map((value, index) => labelText(labels[index] ?? "", value));
-      lines.push(...this.samples(name, [...common, ...own], series.state));
+      const seriesLabels = series.values.map((value, index) => formatLabel(labels[index] ?? "", value));
+      lines.push(...this.samples(name, [...commonLabels, ...seriesLabels], series.state));
     }
     return lines;
   }
@@ -53,23 +53,23 @@ abstract class Family<S> {
   protected series(values: readonly string[]): S {
     const end = this.#nodeOf(values);
     if (end.series !== undefined) return end.series.state;
-    end.series = { values, state: this.start() };
+    end.series = { values, state: this.initialState() };
     this.#leaves.add(end);
     return end.series.state;
   }
 
-  protected end(values: readonly string[]): void {
+  protected deleteSeries(values: readonly string[]): void {
     this.#prune(this.#nodeOf(values));
   }
 
   #nodeOf(values: readonly string[]): TrieNode<S> {
     let at = this.#root;
     for (const value of values) {
-      let next = at.branches.get(value);
+      let next = at.children.get(value);
       if (next === undefined) {
-        at.branches.set(
+        at.children.set(
           value,
-          next = { branches: new Map(), from: { parent: at, value }, series: undefined },
+          next = { children: new Map(), parentEdge: { parent: at, value }, series: undefined },
         );
       }
       at = next;
@@ -81,14 +81,14 @@ abstract class Family<S> {
   #prune(end: TrieNode<S>): void {
     end.series = undefined;
     this.#leaves.delete(end);
-    for (let at = end; at.from !== undefined && at.series === undefined && at.branches.size === 0;) {
-      const { parent, value } = at.from;
-      parent.branches.delete(value);
+    for (let at = end; at.parentEdge !== undefined && at.series === undefined && at.children.size === 0;) {
+      const { parent, value } = at.parentEdge;
+      parent.children.delete(value);
       at = parent;
     }
   }
 
-  protected abstract start(): S;
+  protected abstract initialState(): S;
   protected abstract samples(name: string, labels: readonly string[], state: S): string[];
 }
 
@@ -103,11 +103,11 @@ export class NumberFamily extends Family<{ value: number }> {
 
   /** `NaN` deletes the series. */
   set(value: number, ...values: readonly string[]): void {
-    if (Number.isNaN(value)) this.end(values);
+    if (Number.isNaN(value)) this.deleteSeries(values);
     else this.series(values).value = value;
   }
 
-  protected start(): { value: number } {
+  protected initialState(): { value: number } {
     return { value: 0 };
   }
 
@@ -127,7 +127,7 @@ export class SummaryFamily extends Family<{ count: number; sum: number }> {
     state.sum += value;
   }
 
-  protected start(): { count: number; sum: number } {
+  protected initialState(): { count: number; sum: number } {
     return { count: 0, sum: 0 };
   }
 
@@ -140,13 +140,13 @@ export class SummaryFamily extends Family<{ count: number; sum: number }> {
   }
 }
 
-interface Distribution {
+interface HistogramState {
   /** Non-cumulative counts per bucket; the last is the overflow bucket. */
   readonly counts: number[];
   sum: number;
 }
 
-export class HistogramFamily extends Family<Distribution> {
+export class HistogramFamily extends Family<HistogramState> {
   readonly #bounds: readonly number[];
 
   constructor(options: FamilyOptions & { readonly bounds: readonly number[] }) {
@@ -162,16 +162,16 @@ export class HistogramFamily extends Family<Distribution> {
     state.sum += value;
   }
 
-  protected start(): Distribution {
+  protected initialState(): HistogramState {
     return { counts: Array.from({ length: this.#bounds.length + 1 }, () => 0), sum: 0 };
   }
 
-  protected samples(name: string, labels: readonly string[], { counts, sum }: Distribution): string[] {
+  protected samples(name: string, labels: readonly string[], { counts, sum }: HistogramState): string[] {
     let total = 0;
     const lines = counts.map((count, index) => {
       total += count;
       const bound = this.#bounds[index];
-      const le = labelText("le", bound === undefined ? "+Inf" : String(bound));
+      const le = formatLabel("le", bound === undefined ? "+Inf" : String(bound));
       return sample(`${name}_bucket`, [...labels, le], total);
     });
     return [...lines, sample(`${name}_sum`, labels, sum), sample(`${name}_count`, labels, total)];
@@ -179,7 +179,7 @@ export class HistogramFamily extends Family<Distribution> {
 }
 
 /** Formats a label pair, escaping its value. */
-export function labelText(name: string, value: string): string {
+export function formatLabel(name: string, value: string): string {
   const escaped = value.replaceAll("\\", "\\\\").replaceAll('"', '\\"').replaceAll("\n", "\\n");
   return `${name}="${escaped}"`;
 }

@@ -2,9 +2,9 @@
 
 import { type ClientEvent, type Observer, ONLY_COUNTS } from "../observe/events.ts";
 import type { Instrument, InstrumentSpec } from "../observe/measures/instrument.ts";
-import { measuringObserver } from "../observe/measures/measure.ts";
+import { metricsObserver } from "../observe/measures/measure.ts";
 import { checkNames, entriesOf, namesOf } from "../config/checks.ts";
-import { type FamilyOptions, HistogramFamily, labelText, NumberFamily, SummaryFamily } from "./families.ts";
+import { type FamilyOptions, formatLabel, HistogramFamily, NumberFamily, SummaryFamily } from "./families.ts";
 
 /** Options of {@linkcode createMetrics}. */
 export interface MetricsOptions {
@@ -53,14 +53,14 @@ export interface Metrics {
 export function createMetrics(options: MetricsOptions = {}): Metrics {
   checkNames("the options of the metrics", options, OPTION_NAMES);
   const { prefix = "tikv_client_go_" } = options;
-  if (typeof prefix !== "string" || !NAME.test(`${prefix}x`)) {
+  if (typeof prefix !== "string" || !NAME_PATTERN.test(`${prefix}x`)) {
     throw new RangeError(
       `Invalid metric prefix ${JSON.stringify(prefix)}: expected letters, digits and "_"`,
     );
   }
   const families = new ClientFamilies(prefix);
-  const common = entriesOf("labels", options.labels ?? {}).map(([name, value]) => {
-    if (!NAME.test(name) || name.startsWith("__")) {
+  const commonLabels = entriesOf("labels", options.labels ?? {}).map(([name, value]) => {
+    if (!NAME_PATTERN.test(name) || name.startsWith("__")) {
       throw new RangeError(`Cannot use ${JSON.stringify(name)} as a label: expected letters, digits and "_"`);
     }
     if (families.labels.has(name)) {
@@ -68,12 +68,12 @@ export function createMetrics(options: MetricsOptions = {}): Metrics {
         `Label "${name}" is reserved by the client's metrics: use another name, such as "app_${name}"`,
       );
     }
-    return labelText(name, String(value));
+    return formatLabel(name, String(value));
   });
   return {
-    observe: Object.assign((event: ClientEvent) => families.take(event), { [ONLY_COUNTS]: true }),
+    observe: Object.assign((event: ClientEvent) => families.record(event), { [ONLY_COUNTS]: true }),
     contentType: "text/plain; version=0.0.4; charset=utf-8",
-    text: () => families.lines(common).join("\n") + "\n",
+    text: () => families.lines(commonLabels).join("\n") + "\n",
   };
 }
 
@@ -86,46 +86,50 @@ class ClientFamilies {
   readonly #prefix: string;
   readonly #measure: Observer;
   /** Addresses of the stores that were removed or moved since the last scrape. */
-  readonly #removed = new Set<string>();
+  readonly #removedAddresses = new Set<string>();
 
   constructor(prefix: string) {
     this.#prefix = prefix;
-    this.#measure = measuringObserver((spec) => this.#make(spec));
+    this.#measure = metricsObserver((spec) => this.#createInstrument(spec));
   }
 
-  take(event: ClientEvent): void {
+  record(event: ClientEvent): void {
     this.#measure(event);
     if (event.type !== "store") return;
     // The address is unused now, so its series would never change again.
-    if (event.state === "removed") this.#forget(event.address);
-    if (event.state === "moved" && event.previousAddress !== undefined) this.#forget(event.previousAddress);
-  }
-
-  lines(common: readonly string[]): string[] {
-    // Requests that were still in flight may have recreated their series.
-    for (const address of this.#removed) this.#forget(address);
-    this.#removed.clear();
-    return [...this.#families.values()].flatMap((family) => family.lines(common));
-  }
-
-  #forget(address: string): void {
-    this.#removed.add(address);
-    for (const family of this.#families.values()) {
-      for (const label of STORE_LABELS) family.forget(label, address);
+    if (event.state === "removed") this.#deleteStoreSeries(event.address);
+    if (event.state === "moved" && event.previousAddress !== undefined) {
+      this.#deleteStoreSeries(event.previousAddress);
     }
   }
 
-  #make(spec: InstrumentSpec): Instrument {
-    const { prefix = this.#prefix, name: ownName, help, labels, kind } = spec;
-    if (ownName === undefined) return () => {};
+  lines(commonLabels: readonly string[]): string[] {
+    // Requests that were still in flight may have recreated their series.
+    for (const address of this.#removedAddresses) this.#deleteStoreSeries(address);
+    this.#removedAddresses.clear();
+    return [...this.#families.values()].flatMap((family) => family.lines(commonLabels));
+  }
+
+  #deleteStoreSeries(address: string): void {
+    this.#removedAddresses.add(address);
+    for (const family of this.#families.values()) {
+      for (const label of STORE_LABELS) family.deleteByLabel(label, address);
+    }
+  }
+
+  #createInstrument(spec: InstrumentSpec): Instrument {
+    const { prefix = this.#prefix, name: baseName, help, labels, kind } = spec;
+    if (baseName === undefined) return () => {};
     for (const label of labels) this.labels.add(label);
-    const name = prefix + ownName;
+    const name = prefix + baseName;
     const family = this.#families.get(name) ?? familyOf(spec, { name, help, labels });
     this.#families.set(name, family);
-    if (!(family instanceof NumberFamily)) return (value, ...own) => family.observe(value, ...own);
+    if (!(family instanceof NumberFamily)) {
+      return (value, ...labelValues) => family.observe(value, ...labelValues);
+    }
     return kind === "gauge"
-      ? (value, ...own) => family.set(value, ...own)
-      : (value, ...own) => family.add(value, ...own);
+      ? (value, ...labelValues) => family.set(value, ...labelValues)
+      : (value, ...labelValues) => family.add(value, ...labelValues);
   }
 }
 
@@ -139,5 +143,5 @@ function familyOf({ kind, bounds = [] }: InstrumentSpec, options: FamilyOptions)
 /** The labels whose value is a store address. */
 const STORE_LABELS = ["store", "target", "address", "store_ip", "from_store", "to_store", "scope"] as const;
 
-const NAME = /^[a-zA-Z_][a-zA-Z0-9_]*$/;
+const NAME_PATTERN = /^[a-zA-Z_][a-zA-Z0-9_]*$/;
 const OPTION_NAMES: ReadonlySet<string> = namesOf<MetricsOptions>({ prefix: true, labels: true });

@@ -31,7 +31,7 @@ export class DialTimes {
   }
 
   /** Returns how much of the interval was spent connecting to the address. */
-  within(address: string, from: number, to: number): number {
+  dialMs(address: string, from: number, to: number): number {
     const dial = this.#dials.get(address);
     return dial === undefined ? 0 : Math.max(0, Math.min(to, dial.endedAt) - Math.max(from, dial.startedAt));
   }

@@ -33,7 +33,7 @@ export interface CallEnvironment {
   /** The timings of the enclosing call. */
   readonly times?: CallTimes | undefined;
   /** Overrides {@linkcode spanFor}. */
-  readonly spanFor?: ((name: string) => InSpan | undefined) | undefined;
+  readonly spanFor?: ((name: string) => SpanWrapper | undefined) | undefined;
 }
 
 export interface OperationStart {
@@ -44,7 +44,7 @@ export interface OperationStart {
   readonly defaults: CallOptions;
 }
 
-export type InSpan = <T>(work: () => Promise<T>) => Promise<T>;
+export type SpanWrapper = <T>(work: () => Promise<T>) => Promise<T>;
 
 export function runOperation<T>(
   client: CallEnvironment,
@@ -130,7 +130,7 @@ export class PublicCall {
   }
 
   /** Returns the span wrapper of the call, if it is traced. */
-  span(): InSpan | undefined {
+  span(): SpanWrapper | undefined {
     const client = this.#client;
     return client.spanFor === undefined ? spanFor(client, this.#name) : client.spanFor(this.#name);
   }
@@ -257,7 +257,10 @@ export function startOfLongCall(
 }
 
 /** Returns the span wrapper of a call; undefined without a tracer or a diagnostics channel subscriber. */
-export function spanFor({ settings }: Pick<CallEnvironment, "settings">, name: string): InSpan | undefined {
+export function spanFor(
+  { settings }: Pick<CallEnvironment, "settings">,
+  name: string,
+): SpanWrapper | undefined {
   const { tracer, keyspace } = settings;
   const channel = name === "transaction" ? TRACING_CHANNELS.transaction : TRACING_CHANNELS.command;
   if (!channel.isActive) return tracer === undefined ? undefined : spanOf(tracer, name, keyspace);
@@ -268,7 +271,7 @@ export function spanFor({ settings }: Pick<CallEnvironment, "settings">, name: s
 }
 
 /** Returns a wrapper that runs work in the root span of a call. */
-export function spanOf(tracer: Tracing, name: string, keyspace: string | undefined): InSpan {
+export function spanOf(tracer: Tracing, name: string, keyspace: string | undefined): SpanWrapper {
   // OpenTelemetry's database conventions. Keys and values never appear.
   const attributes: Record<string, string> = { "db.system.name": "tikv", "db.operation.name": name };
   if (keyspace !== undefined) attributes["db.namespace"] = keyspace;
@@ -286,7 +289,9 @@ export function narrowDefaults(outer: CallOptions, { timeoutMs, signal }: CallOp
 }
 
 export function anySignal(a: AbortSignal | undefined, b: AbortSignal | undefined): AbortSignal | undefined {
-  const ownA = nativeSignal(a);
-  const ownB = nativeSignal(b);
-  return ownA === undefined || ownB === undefined ? ownA ?? ownB : AbortSignal.any([ownA, ownB]);
+  const nativeA = nativeSignal(a);
+  const nativeB = nativeSignal(b);
+  return nativeA === undefined || nativeB === undefined
+    ? nativeA ?? nativeB
+    : AbortSignal.any([nativeA, nativeB]);
 }

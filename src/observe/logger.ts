@@ -25,7 +25,7 @@ export interface LoggerLike {
 type Level = "debug" | "info" | "warn";
 
 /** The log level of each event; `undefined` for per-request events, which would flood the log. */
-const LEVEL_OF = {
+const LOG_LEVELS = {
   "call": undefined,
   "retry": "debug",
   "rpc": undefined,
@@ -69,7 +69,7 @@ const LEVEL_OF = {
 export function loggingObserver(logger: LoggerLike): Observer {
   const argumentsOf = formatOf(logger as LoggerLike & Record<string, unknown>);
   return (event) => {
-    const level: Level | undefined = LEVEL_OF[event.type];
+    const level: Level | undefined = LOG_LEVELS[event.type];
     if (level === undefined) return;
     const message = `tikv: ${messageOf(event)}`;
     // pino and bunyan take the details first, despite the declared type.
@@ -127,9 +127,11 @@ const STORE_STATES = {
   removed: "was removed from",
 };
 
-type Format = (message: string, event: ClientEvent) => readonly unknown[];
+type LogFormatter = (message: string, event: ClientEvent) => readonly unknown[];
 
-function formatOf({ child, bindings, fields, handlers, setup, getChild }: Record<string, unknown>): Format {
+function formatOf(
+  { child, bindings, fields, handlers, setup, getChild }: Record<string, unknown>,
+): LogFormatter {
   if (typeof getChild === "function") {
     // LogTape messages are templates: escape the braces, and print all details with `{*}`.
     return (message, event) => [`${message.replace(/[{}]/g, "$&$&")} {*}`, detailsOf(event)];

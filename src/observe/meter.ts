@@ -2,9 +2,9 @@
 // The subset of OpenTelemetry's metrics API that is used, typed structurally to avoid a dependency.
 
 import type { Observer } from "./events.ts";
-import { CALL_SECONDS } from "./measures/calls.ts";
+import { CALL_DURATION_BUCKETS } from "./measures/calls.ts";
 import type { Instrument, InstrumentSpec } from "./measures/instrument.ts";
-import { measuringObserver } from "./measures/measure.ts";
+import { metricsObserver } from "./measures/measure.ts";
 import type { SpanValue } from "./tracer.ts";
 
 /** Options of an OpenTelemetry instrument. */
@@ -38,16 +38,19 @@ export interface MeterLike {
  * `tikv.client.`.
  */
 export function meteringObserver(meter: MeterLike, namespace: string | undefined): Observer {
-  const seconds = (name: string, description: string): ReturnType<MeterLike["createHistogram"]> =>
+  const durationHistogram = (name: string, description: string): ReturnType<MeterLike["createHistogram"]> =>
     meter.createHistogram(name, {
       description,
       unit: "s",
-      advice: { explicitBucketBoundaries: [...CALL_SECONDS] },
+      advice: { explicitBucketBoundaries: [...CALL_DURATION_BUCKETS] },
     });
-  const calls = seconds("db.client.operation.duration", "Duration of database client operations.");
-  const requests = seconds("tikv.client.request.duration", "Duration of requests to stores and PD.");
-  const waits = seconds("tikv.client.backoff.duration", "Backoff time before retries.");
-  const loads = seconds("tikv.client.region.load.duration", "Duration of region lookups.");
+  const calls = durationHistogram("db.client.operation.duration", "Duration of database client operations.");
+  const requests = durationHistogram(
+    "tikv.client.request.duration",
+    "Duration of requests to stores and PD.",
+  );
+  const backoffDuration = durationHistogram("tikv.client.backoff.duration", "Backoff time before retries.");
+  const loads = durationHistogram("tikv.client.region.load.duration", "Duration of region lookups.");
   const errors = meter.createCounter("tikv.client.region.errors", {
     description: "Region errors returned by stores.",
     unit: "{error}",
@@ -56,14 +59,14 @@ export function meteringObserver(meter: MeterLike, namespace: string | undefined
     description: "Locks of other transactions encountered.",
     unit: "{lock}",
   });
-  const common: Record<string, SpanValue> = { "db.system.name": "tikv" };
-  if (namespace !== undefined) common["db.namespace"] = namespace;
-  const measureRest = measuringObserver((spec) => instrumentOf(meter, spec, common));
+  const commonAttributes: Record<string, SpanValue> = { "db.system.name": "tikv" };
+  if (namespace !== undefined) commonAttributes["db.namespace"] = namespace;
+  const recordSharedMetrics = metricsObserver((spec) => instrumentOf(meter, spec, commonAttributes));
   return (event) => {
-    measureRest(event);
+    recordSharedMetrics(event);
     switch (event.type) {
       case "call": {
-        const attributes = { ...common, "db.operation.name": event.operation };
+        const attributes = { ...commonAttributes, "db.operation.name": event.operation };
         return calls.record(
           event.durationMs / 1_000,
           event.error === undefined ? attributes : { ...attributes, "error.type": event.error },
@@ -71,7 +74,7 @@ export function meteringObserver(meter: MeterLike, namespace: string | undefined
       }
       case "rpc": {
         const attributes: Record<string, SpanValue> = {
-          ...common,
+          ...commonAttributes,
           "rpc.method": event.method,
           "server.address": event.address,
         };
@@ -81,14 +84,20 @@ export function meteringObserver(meter: MeterLike, namespace: string | undefined
         return requests.record(event.durationMs / 1_000, attributes);
       }
       case "retry":
-        if (event.waitMs > 0) waits.record(event.waitMs / 1_000, { ...common, "tikv.reason": event.reason });
+        if (event.waitMs > 0) {
+          backoffDuration.record(event.waitMs / 1_000, { ...commonAttributes, "tikv.reason": event.reason });
+        }
         return;
       case "region-load":
-        return loads.record(event.durationMs / 1_000, common);
+        return loads.record(event.durationMs / 1_000, commonAttributes);
       case "region-error":
-        return errors.add(1, { ...common, "tikv.reason": event.reason, "server.address": event.address });
+        return errors.add(1, {
+          ...commonAttributes,
+          "tikv.reason": event.reason,
+          "server.address": event.address,
+        });
       case "lock":
-        return locks.add(event.locks, { ...common, "tikv.action": event.action });
+        return locks.add(event.locks, { ...commonAttributes, "tikv.action": event.action });
     }
   };
 }
@@ -97,11 +106,11 @@ export function meteringObserver(meter: MeterLike, namespace: string | undefined
 function instrumentOf(
   meter: MeterLike,
   { kind, otel, help: description, unit, labels, bounds }: InstrumentSpec,
-  common: Record<string, SpanValue>,
+  commonAttributes: Record<string, SpanValue>,
 ): Instrument {
   if (otel === undefined) return () => {};
   const attributesOf = (values: readonly string[]): Record<string, SpanValue> => {
-    const attributes = { ...common };
+    const attributes = { ...commonAttributes };
     values.forEach((value, index) => {
       const label = labels[index] ?? "";
       attributes[ATTRIBUTES[label] ?? `tikv.${label}`] = value;

@@ -33,15 +33,15 @@ export function observerOf(
   if (observe !== undefined) listeners.push({ name: "observe", emit: observe });
   // Error contexts include connection times even without a sink.
   if (listeners.length === 0) return dials === undefined ? noObserver : (event) => dials.record(event);
-  const isWritten = observe !== undefined && !(ONLY_COUNTS in observe);
-  const reported = new Set<string>();
+  const needsToJson = observe !== undefined && !(ONLY_COUNTS in observe);
+  const reportedErrors = new Set<string>();
   const onError = (listener: ObserverEntry, event: ClientEvent, cause: unknown): void => {
     const message = `Ignored an error from "${listener.name}" on an event of type "${event.type}"`;
-    if (reported.has(message)) return;
-    reported.add(message);
+    if (reportedErrors.has(message)) return;
+    reportedErrors.add(message);
     const warning: ClientEvent = withJson({ type: "warning", message, cause });
-    const others = listeners.filter((other) => other !== listener);
-    for (const other of others.length > 0 ? others : listeners) {
+    const otherListeners = listeners.filter((other) => other !== listener);
+    for (const other of otherListeners.length > 0 ? otherListeners : listeners) {
       // The warning failed too, so use the console as a last resort. This is the library's only direct
       // output.
       // deno-lint-ignore style/no-runtime
@@ -50,7 +50,7 @@ export function observerOf(
   };
   return (event) => {
     // Skip `toJSON()` where it is not needed: `call` events have no bigints, and `rpc` events are not logged.
-    if (event.type === "rpc" ? isWritten : event.type !== "call") withJson(event);
+    if (event.type === "rpc" ? needsToJson : event.type !== "call") withJson(event);
     dials?.record(event);
     for (const listener of listeners) emitTo(listener, event, onError);
   };

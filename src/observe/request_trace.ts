@@ -34,21 +34,21 @@ export interface RequestTraceFields {
 }
 
 /** Returns a request's trace fields, given the trace ID of the active span. */
-export type RequestTracer = (active: string | undefined) => RequestTraceFields | undefined;
+export type RequestTracer = (activeTraceId: string | undefined) => RequestTraceFields | undefined;
 
 /** Converts the option. A function is called for each request. */
 export function requestTracerOf(
-  given: RequestTrace | (() => RequestTrace | undefined) | undefined,
+  option: RequestTrace | (() => RequestTrace | undefined) | undefined,
   observe: Observer,
 ): RequestTracer {
-  if (typeof given !== "function") {
-    const fixed = given === undefined ? undefined : fieldsOf(given);
-    return (active) => withActive(fixed, active);
+  if (typeof option !== "function") {
+    const staticFields = option === undefined ? undefined : fieldsOf(option);
+    return (activeTraceId) => withActiveTraceId(staticFields, activeTraceId);
   }
-  return (active) => {
+  return (activeTraceId) => {
     try {
-      const trace = given();
-      return withActive(trace === undefined ? undefined : fieldsOf(trace), active);
+      const trace = option();
+      return withActiveTraceId(trace === undefined ? undefined : fieldsOf(trace), activeTraceId);
     } catch (cause) {
       // Tracing must not fail the request.
       observe({ type: "warning", message: 'Ignored an error from "requestTrace"', cause });
@@ -57,13 +57,13 @@ export function requestTracerOf(
   };
 }
 
-function withActive(
+function withActiveTraceId(
   fields: RequestTraceFields | undefined,
-  active: string | undefined,
+  activeTraceId: string | undefined,
 ): RequestTraceFields | undefined {
-  if (fields?.traceId !== undefined || active === undefined) return fields;
-  const { traceControlFlags } = fields ?? BY_DEFAULT;
-  return { traceId: parseHex(active), traceControlFlags };
+  if (fields?.traceId !== undefined || activeTraceId === undefined) return fields;
+  const { traceControlFlags } = fields ?? DEFAULT_FIELDS;
+  return { traceId: parseHex(activeTraceId), traceControlFlags };
 }
 
 function fieldsOf(trace: RequestTrace): RequestTraceFields {
@@ -75,8 +75,8 @@ function fieldsOf(trace: RequestTrace): RequestTraceFields {
   if (!Array.isArray(log)) {
     throw new TypeError(`Cannot use ${nameOf(log)} as "requestTrace.log": expected an array`);
   }
-  const bits = log.map((what) => checkOneOf("requestTrace.log", what, LOG_BITS));
-  return { traceId: idOf(id), traceControlFlags: bits.reduce((all, bit) => all | bit, 0n) };
+  const bits = log.map((category) => checkOneOf("requestTrace.log", category, LOG_BITS));
+  return { traceId: idOf(id), traceControlFlags: bits.reduce((flags, bit) => flags | bit, 0n) };
 }
 
 function idOf(id: unknown): Uint8Array | undefined {
@@ -93,4 +93,4 @@ const LOG_BITS = { immediately: 1n, requests: 2n, writes: 4n, reads: 8n } as con
   bigint
 >;
 const NAMES: ReadonlySet<string> = namesOf<RequestTrace>({ id: true, log: true });
-const BY_DEFAULT = fieldsOf({});
+const DEFAULT_FIELDS = fieldsOf({});

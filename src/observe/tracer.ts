@@ -92,7 +92,7 @@ export class GuardedTracer implements Tracing {
     }
     return isInCall === undefined || isInCall.getStore() === true
       ? this.#run(name, options)
-      : this.#during(undefined, options.work);
+      : this.#runInSpan(undefined, options.work);
   }
 
   #run<T>(name: string, { isClient = false, attributes = {}, work }: SpanOptions<T>): Promise<T> {
@@ -105,15 +105,15 @@ export class GuardedTracer implements Tracing {
     this.guarded(() => {
       const tracer = this.#tracer;
       if (typeof tracer.startActiveSpan !== "function") {
-        result = this.#during(tracer.startSpan(name, options), work);
+        result = this.#runInSpan(tracer.startSpan(name, options), work);
         return;
       }
       tracer.startActiveSpan(name, options, (span) => {
-        result ??= this.#during(span, work);
+        result ??= this.#runInSpan(span, work);
       });
     });
     // Run the work even if the tracer threw or never called back.
-    return result ?? this.#during(undefined, work);
+    return result ?? this.#runInSpan(undefined, work);
   }
 
   /** Adds a finished span as a child of the active one. */
@@ -158,7 +158,7 @@ export class GuardedTracer implements Tracing {
     return this.wallTimeAt(now);
   }
 
-  async #during<T>(span: SpanLike | undefined, work: SpanOptions<T>["work"]): Promise<T> {
+  async #runInSpan<T>(span: SpanLike | undefined, work: SpanOptions<T>["work"]): Promise<T> {
     try {
       return await work(new RunningSpan(span, this));
     } catch (error) {
@@ -191,7 +191,9 @@ class RunningSpan implements ActiveSpan {
   get traceId(): string | undefined {
     const traceId = this.#tracer.guarded(() => this.#span?.spanContext?.().traceId);
     // OpenTelemetry uses all zeros for an invalid trace ID.
-    return traceId !== undefined && TRACE_ID.test(traceId) && traceId !== NO_TRACE ? traceId : undefined;
+    return traceId !== undefined && TRACE_ID.test(traceId) && traceId !== INVALID_TRACE_ID
+      ? traceId
+      : undefined;
   }
 
   describe(attributes: SpanAttributes): void {
@@ -219,4 +221,4 @@ export function attributesOfServer(address: string): SpanAttributes {
 
 const MAX_DRIFT_MS = 2;
 const TRACE_ID = /^[0-9a-f]{32}$/;
-const NO_TRACE = "0".repeat(32);
+const INVALID_TRACE_ID = "0".repeat(32);

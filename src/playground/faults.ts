@@ -141,7 +141,7 @@ class ActiveFault implements FaultRule {
   readonly #key: Uint8Array | undefined;
   readonly #methods: ReadonlySet<string> | undefined;
   readonly #detach: () => void;
-  #seen = 0;
+  #matchCount = 0;
   #hits = 0;
   #isActive = true;
 
@@ -181,8 +181,8 @@ class ActiveFault implements FaultRule {
     if (regionId !== undefined && regionId !== target.regionId) return false;
     const key = this.#key;
     if (key !== undefined && !target.keys.some((other) => isSameKey(key, other))) return false;
-    this.#seen++;
-    if (this.#seen <= skip) return false;
+    this.#matchCount++;
+    if (this.#matchCount <= skip) return false;
     if (probability < 1 && random.next() >= probability) return false;
     this.#hits++;
     if (this.#hits >= times) this.remove();
@@ -193,8 +193,8 @@ class ActiveFault implements FaultRule {
 /** The length of the API V2 key prefix: the mode byte and the keyspace ID. */
 const KEYSPACE_PREFIX_BYTES = 4;
 
-function isSameKey(wanted: Uint8Array, seen: Uint8Array): boolean {
-  return equalBytes(wanted, seen) || equalBytes(wanted, seen.subarray(KEYSPACE_PREFIX_BYTES));
+function isSameKey(ruleKey: Uint8Array, requestKey: Uint8Array): boolean {
+  return equalBytes(ruleKey, requestKey) || equalBytes(ruleKey, requestKey.subarray(KEYSPACE_PREFIX_BYTES));
 }
 
 const MATCH_NAMES = namesOf<FaultMatch>({

@@ -29,12 +29,12 @@ export const EXPLAINED: readonly Explained[] = [
   {
     why: "probe chains are shorter than the limit and end with a free slot",
     file: "src/bytes/key_table.ts",
-    code: "for (let steps = 0; steps <= MAX_PROBES; steps++) {",
+    code: "for (let probes = 0; probes <= MAX_PROBES; probes++) {",
   },
   {
     why: "only a hint for the next lookup: a miss falls back to a normal lookup",
     file: "src/bytes/key_table.ts",
-    code: "if (index >= 0) this.#next = index + 1 === this.keys.length ? 0 : index + 1;",
+    code: "if (index >= 0) this.#nextIndexHint = index + 1 === this.keys.length ? 0 : index + 1;",
   },
   {
     why: "performance only: without the map, keys are compared linearly",
@@ -184,8 +184,8 @@ export const EXPLAINED: readonly Explained[] = [
   {
     why: "only moves the key count at which the hash table is built",
     file: "src/bytes/key_table.ts",
-    code: "else if (this.keys.length > FEW_KEYS) this.#grow();",
-    change: "this.keys.length > FEW_KEYS → this.keys.length >= FEW_KEYS",
+    code: "else if (this.keys.length > LINEAR_SEARCH_MAX_KEYS) this.#grow();",
+    change: "this.keys.length > LINEAR_SEARCH_MAX_KEYS → this.keys.length >= LINEAR_SEARCH_MAX_KEYS",
   },
   {
     why: "an unlinked region only keeps a stale pointer",

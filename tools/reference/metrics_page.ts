@@ -2,7 +2,7 @@
 // Renders the metrics reference from the instruments that the client registers.
 
 import type { InstrumentSpec } from "../../src/observe/measures/instrument.ts";
-import { measuringObserver } from "../../src/observe/measures/measure.ts";
+import { metricsObserver } from "../../src/observe/measures/measure.ts";
 import { meteringObserver } from "../../src/observe/meter.ts";
 
 /** Returns the Markdown for all Prometheus and OpenTelemetry metrics. */
@@ -20,7 +20,7 @@ export function metricsPage(): string {
 
 function prometheusMetrics(): Map<string, string> {
   const metrics = new Map<string, string>();
-  measuringObserver(({ prefix = "tikv_client_go_", name, kind, help, labels }: InstrumentSpec) => {
+  metricsObserver(({ prefix = "tikv_client_go_", name, kind, help, labels }: InstrumentSpec) => {
     const labelList = labels.length === 0 ? "" : ` Labels: \`${labels.join("`, `")}\`.`;
     if (name !== undefined && !metrics.has(prefix + name)) {
       metrics.set(prefix + name, `(${kind}): ${help}${labelList}`);

@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { ClientEvent } from "../events.ts";
-import { doubling, type InstrumentMaker } from "./instrument.ts";
+import { type InstrumentFactory, powerOfTwoBuckets } from "./instrument.ts";
 
 /** Resource group metrics, named as in PD's Go client. */
-export function groupMeasures(make: InstrumentMaker): (event: ClientEvent) => void {
+export function resourceGroupMetrics(createInstrument: InstrumentFactory): (event: ClientEvent) => void {
   const prefix = "resource_manager_client_";
-  const units = make({
+  const requestUnits = createInstrument({
     kind: "counter",
     prefix,
     name: "request_ru_total",
@@ -15,17 +15,17 @@ export function groupMeasures(make: InstrumentMaker): (event: ClientEvent) => vo
     otel: "tikv.client.units",
     unit: "{unit}",
   });
-  const waits = make({
+  const waitDuration = createInstrument({
     kind: "histogram",
     prefix,
     name: "request_success",
     help: "Seconds spent waiting for request units.",
     labels: ["resource_group"],
-    bounds: WAIT_SECONDS,
+    bounds: WAIT_DURATION_BUCKETS,
     otel: "tikv.client.units.wait.duration",
     unit: "s",
   });
-  const rejections = make({
+  const rejections = createInstrument({
     kind: "counter",
     prefix,
     name: "request_fail",
@@ -34,28 +34,28 @@ export function groupMeasures(make: InstrumentMaker): (event: ClientEvent) => vo
     otel: "tikv.client.units.refusals",
     unit: "{request}",
   });
-  const tokenTimes = make({
+  const tokenRequestDuration = createInstrument({
     kind: "histogram",
     prefix,
     name: "token_request_duration",
     help: "Duration of token requests to PD.",
     labels: ["type"],
-    bounds: doubling(0.001, 13),
+    bounds: powerOfTwoBuckets(0.001, 13),
   });
   return (event) => {
     if (event.type === "rpc" && event.method === "AcquireTokenBuckets") {
-      tokenTimes(event.durationMs / 1_000, event.isError ? "fail" : "success");
+      tokenRequestDuration(event.durationMs / 1_000, event.isError ? "fail" : "success");
     }
     if (event.type !== "units") return;
     const { group, source = "", read, write, waitMs } = event;
     if (event.isRefused === true) return rejections(1, group, "throttled");
-    if (read > 0) units(read, group, source, "rru", "consume");
-    if (write > 0) units(write, group, source, "wru", "consume");
-    waits(waitMs / 1_000, group);
+    if (read > 0) requestUnits(read, group, source, "rru", "consume");
+    if (write > 0) requestUnits(write, group, source, "wru", "consume");
+    waitDuration(waitMs / 1_000, group);
   };
 }
 
-const WAIT_SECONDS: readonly number[] = [
+const WAIT_DURATION_BUCKETS: readonly number[] = [
   ...[0.0005, 0.005, 0.01, 0.05, 0.1, 0.5, 1, 5, 10, 20, 25, 30],
   ...[60, 600, 1_800, 3_600],
 ];

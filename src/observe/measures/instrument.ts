@@ -20,13 +20,13 @@ export interface InstrumentSpec {
 /** Records a value with its label values. A counter adds the value; `NaN` deletes a gauge's series. */
 export type Instrument = (value: number, ...labels: readonly string[]) => void;
 
-export type InstrumentMaker = (spec: InstrumentSpec) => Instrument;
+export type InstrumentFactory = (spec: InstrumentSpec) => Instrument;
 
 /** Exponential buckets with a factor of 2. */
-export function doubling(first: number, count: number): readonly number[] {
-  return growing(first, 2, count);
+export function powerOfTwoBuckets(first: number, count: number): readonly number[] {
+  return exponentialBuckets(first, 2, count);
 }
 
-export function growing(first: number, factor: number, count: number): readonly number[] {
+export function exponentialBuckets(first: number, factor: number, count: number): readonly number[] {
   return Array.from({ length: count }, (_, index) => first * factor ** index);
 }

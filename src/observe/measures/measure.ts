@@ -1,20 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { ClientEvent, Observer } from "../events.ts";
-import { callMeasures, transactionMeasures } from "./calls.ts";
-import { groupMeasures } from "./groups.ts";
-import type { InstrumentMaker } from "./instrument.ts";
-import { regionMeasures } from "./regions.ts";
-import { requestMeasures } from "./requests.ts";
-import { connectionMeasures, storeMeasures } from "./stores.ts";
-import { timestampMeasures } from "./timestamps.ts";
+import { callMetrics, transactionMetrics } from "./calls.ts";
+import { resourceGroupMetrics } from "./groups.ts";
+import type { InstrumentFactory } from "./instrument.ts";
+import { regionMetrics } from "./regions.ts";
+import { requestMetrics } from "./requests.ts";
+import { connectionMetrics, storeMetrics } from "./stores.ts";
+import { tsoMetrics } from "./timestamps.ts";
 
 /** Returns an observer that records all metrics with an exporter's instruments. */
-export function measuringObserver(make: InstrumentMaker): Observer {
-  const calls = callMeasures(make);
-  const transactions = transactionMeasures(make);
-  const requests = requestMeasures(make);
-  const destroyFailures = make({
+export function metricsObserver(createInstrument: InstrumentFactory): Observer {
+  const calls = callMetrics(createInstrument);
+  const transactions = transactionMetrics(createInstrument);
+  const requests = requestMetrics(createInstrument);
+  const destroyFailures = createInstrument({
     kind: "counter",
     name: "gc_unsafe_destroy_range_failures",
     help: "Failures of `ranges.unsafeDestroy()`: listing the stores, or on one store.",
@@ -22,9 +22,10 @@ export function measuringObserver(make: InstrumentMaker): Observer {
     otel: "tikv.client.range.destroy.failures",
     unit: "{failure}",
   });
-  const others = [groupMeasures, storeMeasures, connectionMeasures, regionMeasures, timestampMeasures].map((
-    of,
-  ) => of(make));
+  const otherRecorders = [resourceGroupMetrics, storeMetrics, connectionMetrics, regionMetrics, tsoMetrics]
+    .map((
+      createRecorder,
+    ) => createRecorder(createInstrument));
   return (event: ClientEvent) => {
     if (event.type === "call" || event.type === "retry") return calls(event);
     if (event.type === "rpc") requests(event);
@@ -32,6 +33,6 @@ export function measuringObserver(make: InstrumentMaker): Observer {
       destroyFailures(1, event.storeId === undefined ? "get_stores" : "send");
     }
     transactions(event);
-    for (const take of others) take(event);
+    for (const record of otherRecorders) record(event);
   };
 }

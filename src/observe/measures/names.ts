@@ -3,13 +3,13 @@
 
 /** The label of a transaction or snapshot call; undefined if client-go does not measure it. */
 export function txnType(operation: string): string | undefined {
-  const [owner, name = ""] = operation.split(".");
-  return owner === "txn" || owner === "snapshot" ? TXN_TYPES[name] : undefined;
+  const [apiName, name = ""] = operation.split(".");
+  return apiName === "txn" || apiName === "snapshot" ? TXN_TYPES[name] : undefined;
 }
 
 export function rawType(operation: string): string | undefined {
-  const [owner, name = ""] = operation.split(".");
-  return owner === "raw" ? RAW_TYPES[name] ?? snake(name) : undefined;
+  const [apiName, name = ""] = operation.split(".");
+  return apiName === "raw" ? RAW_TYPES[name] ?? toSnakeCase(name) : undefined;
 }
 
 /** The label of a store RPC, without the `Kv` prefix. */
@@ -29,10 +29,10 @@ export function backoffType(reason: string): string {
 
 /** The label of a region error, from its field in `errorpb.Error`. */
 export function regionErrorType(field: string): string {
-  return field === "isWitness" ? "peer_is_witness" : snake(field);
+  return field === "isWitness" ? "peer_is_witness" : toSnakeCase(field);
 }
 
-function snake(name: string): string {
+function toSnakeCase(name: string): string {
   return name.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
 }
 

@@ -2,45 +2,45 @@
 // Metrics of requests to stores and PD.
 
 import type { EventOf } from "../events.ts";
-import { doubling, type InstrumentMaker } from "./instrument.ts";
+import { type InstrumentFactory, powerOfTwoBuckets } from "./instrument.ts";
 import { commandType, requestErrorType } from "./names.ts";
 
-export function requestMeasures(make: InstrumentMaker): (event: EventOf<"rpc">) => void {
-  const ofStores = storeRequestMeasures(make);
-  const ofPd = pdRequestMeasures(make);
-  return (event) => event.peer === "pd" ? ofPd(event) : ofStores(event);
+export function requestMetrics(createInstrument: InstrumentFactory): (event: EventOf<"rpc">) => void {
+  const recordStoreRequest = storeRequestMetrics(createInstrument);
+  const recordPdRequest = pdRequestMetrics(createInstrument);
+  return (event) => event.peer === "pd" ? recordPdRequest(event) : recordStoreRequest(event);
 }
 
-function storeRequestMeasures(make: InstrumentMaker): (event: EventOf<"rpc">) => void {
-  const requests = make({
+function storeRequestMetrics(createInstrument: InstrumentFactory): (event: EventOf<"rpc">) => void {
+  const requests = createInstrument({
     kind: "histogram",
     name: "request_seconds",
     help: "Duration of requests to stores.",
     labels: ["type", "store", "stale_read", "scope"],
-    bounds: doubling(0.0005, 24),
+    bounds: powerOfTwoBuckets(0.0005, 24),
   });
-  const bySource = make({
+  const durationBySource = createInstrument({
     kind: "summary",
     name: "source_request_seconds",
     help: "Duration of store requests by request source.",
     labels: ["type", "store", "stale_read", "scope", "source"],
   });
-  const network = make({
+  const networkLatency = createInstrument({
     kind: "histogram",
     name: "rpc_net_latency_seconds",
     help: "Request latency excluding server time.",
     labels: ["store", "scope"],
-    bounds: doubling(0.0001, 20),
+    bounds: powerOfTwoBuckets(0.0001, 20),
     otel: "tikv.client.network.duration",
     unit: "s",
   });
-  const errors = make({
+  const errors = createInstrument({
     kind: "counter",
     name: "rpc_err_total",
     help: "Store requests without a response.",
     labels: ["type", "store"],
   });
-  const stages = make({
+  const stages = createInstrument({
     kind: "summary",
     name: "batch_request_stage_duration_seconds",
     help: "Request latency by stage: queue, response and total.",
@@ -48,7 +48,7 @@ function storeRequestMeasures(make: InstrumentMaker): (event: EventOf<"rpc">) =>
     otel: "tikv.client.request.stage.duration",
     unit: "s",
   });
-  const forwards = make({
+  const forwards = createInstrument({
     kind: "counter",
     name: "forward_request_counter",
     help: "Requests forwarded through another store.",
@@ -56,40 +56,42 @@ function storeRequestMeasures(make: InstrumentMaker): (event: EventOf<"rpc">) =>
     otel: "tikv.client.request.forwards",
     unit: "{request}",
   });
-  const heartbeats = make({
+  const heartbeats = createInstrument({
     kind: "histogram",
     name: "txn_heart_beat",
     help: "Duration of transaction heartbeats.",
     labels: ["type"],
-    bounds: doubling(0.001, 20),
+    bounds: powerOfTwoBuckets(0.001, 20),
   });
-  const feedback = make({
+  const feedback = createInstrument({
     kind: "counter",
     name: "health_feedback_ops_counter",
     help: "Health feedback requests.",
     labels: ["scope", "type"],
   });
-  const putSizes = make({
+  const putSizes = createInstrument({
     kind: "histogram",
     name: "rawkv_kv_size_bytes",
     help: "Key and value sizes of raw puts.",
     labels: ["type"],
-    bounds: doubling(1, 30),
+    bounds: powerOfTwoBuckets(1, 30),
     otel: "tikv.client.raw.size",
     unit: "By",
   });
-  const traffic = trafficMeasures(make);
-  const reads = readMeasures(make);
+  const traffic = trafficMetrics(createInstrument);
+  const reads = readSliMetrics(createInstrument);
   return (event) => {
     const { method, address, durationMs, isError, queueMs = 0, storeMs, source, forwardedTo } = event;
     const seconds = durationMs / 1_000;
     const type = commandType(method);
-    const stale = String(event.isStaleRead === true);
+    const staleReadLabel = String(event.isStaleRead === true);
     const scope = scopeOf(source);
-    requests(seconds, type, address, stale, scope);
-    if (source !== undefined && source !== "") bySource(seconds, type, address, stale, scope, source);
+    requests(seconds, type, address, staleReadLabel, scope);
+    if (source !== undefined && source !== "") {
+      durationBySource(seconds, type, address, staleReadLabel, scope, source);
+    }
     if (storeMs !== undefined) {
-      network(Math.max(0, durationMs - storeMs) / 1_000, address, String(scope === "internal"));
+      networkLatency(Math.max(0, durationMs - storeMs) / 1_000, address, String(scope === "internal"));
     }
     const result = resultOf(event);
     const isSent = queueMs < durationMs || !isError;
@@ -108,25 +110,25 @@ function storeRequestMeasures(make: InstrumentMaker): (event: EventOf<"rpc">) =>
 }
 
 /** client-go's service level indicators for reads (`ObserveReadSLI`). */
-function readMeasures(make: InstrumentMaker): (event: EventOf<"rpc">) => void {
-  const durations = make({
+function readSliMetrics(createInstrument: InstrumentFactory): (event: EventOf<"rpc">) => void {
+  const durations = createInstrument({
     kind: "histogram",
     prefix: "tikv_sli_",
     name: "tikv_small_read_duration",
     help: "Server-side seconds of transactional gets and batch gets of up to 20 keys and less than 1 MiB.",
     labels: [],
-    bounds: doubling(0.0005, 28),
+    bounds: powerOfTwoBuckets(0.0005, 28),
     otel: "tikv.client.read.small.duration",
     unit: "s",
   });
-  const throughputs = make({
+  const throughputs = createInstrument({
     kind: "histogram",
     prefix: "tikv_sli_",
     name: "tikv_read_throughput",
     help: "Server-side bytes per second of larger transactional gets and batch gets.",
     labels: [],
     // client-go's 13 bounds end at 4 MiB/s, below most reads.
-    bounds: doubling(1024, 23),
+    bounds: powerOfTwoBuckets(1024, 23),
     otel: "tikv.client.read.throughput",
     unit: "By/s",
   });
@@ -138,8 +140,8 @@ function readMeasures(make: InstrumentMaker): (event: EventOf<"rpc">) => void {
 }
 
 /** Traffic by zone, recorded only if the client has a zone. */
-function trafficMeasures(make: InstrumentMaker): (event: EventOf<"rpc">) => void {
-  const reads = make({
+function trafficMetrics(createInstrument: InstrumentFactory): (event: EventOf<"rpc">) => void {
+  const reads = createInstrument({
     kind: "summary",
     name: "read_request_bytes",
     help: "Request and response bytes of reads.",
@@ -147,7 +149,7 @@ function trafficMeasures(make: InstrumentMaker): (event: EventOf<"rpc">) => void
     otel: "tikv.client.read.size",
     unit: "By",
   });
-  const staleReads = make({
+  const staleReads = createInstrument({
     kind: "counter",
     name: "stale_read_req_counter",
     help: "Stale read requests.",
@@ -155,7 +157,7 @@ function trafficMeasures(make: InstrumentMaker): (event: EventOf<"rpc">) => void
     otel: "tikv.client.stale_read.requests",
     unit: "{request}",
   });
-  const staleBytes = make({
+  const staleBytes = createInstrument({
     kind: "counter",
     name: "stale_read_bytes",
     help: "Bytes of stale reads.",
@@ -174,24 +176,24 @@ function trafficMeasures(make: InstrumentMaker): (event: EventOf<"rpc">) => void
   };
 }
 
-function pdRequestMeasures(make: InstrumentMaker): (event: EventOf<"rpc">) => void {
-  const requests = make({
+function pdRequestMetrics(createInstrument: InstrumentFactory): (event: EventOf<"rpc">) => void {
+  const requests = createInstrument({
     kind: "histogram",
     prefix: "pd_client_request_",
     name: "handle_requests_duration_seconds",
     help: "Duration of requests to PD.",
     labels: ["type"],
-    bounds: doubling(0.0005, 13),
+    bounds: powerOfTwoBuckets(0.0005, 13),
   });
-  const failed = make({
+  const failedDuration = createInstrument({
     kind: "histogram",
     prefix: "pd_client_cmd_",
     name: "handle_failed_cmds_duration_seconds",
     help: "Duration of failed PD requests.",
     labels: ["type"],
-    bounds: doubling(0.0005, 13),
+    bounds: powerOfTwoBuckets(0.0005, 13),
   });
-  const safePoints = make({
+  const safePoints = createInstrument({
     kind: "counter",
     name: "load_safepoint_total",
     help: "GC safe point queries.",
@@ -199,8 +201,8 @@ function pdRequestMeasures(make: InstrumentMaker): (event: EventOf<"rpc">) => vo
   });
   return ({ method, durationMs, isError }) => {
     requests(durationMs / 1_000, method);
-    if (isError) failed(durationMs / 1_000, method);
-    const kind = SAFE_POINT_CALLS[method];
+    if (isError) failedDuration(durationMs / 1_000, method);
+    const kind = SAFE_POINT_LABEL_SUFFIXES[method];
     if (kind !== undefined) safePoints(1, `${isError ? "fail" : "ok"}${kind}`);
   };
 }
@@ -217,7 +219,7 @@ function resultOf({ isError, error }: EventOf<"rpc">): string {
 }
 
 /** The label suffix that distinguishes the legacy RPC. */
-const SAFE_POINT_CALLS: Readonly<Record<string, string>> = {
+const SAFE_POINT_LABEL_SUFFIXES: Readonly<Record<string, string>> = {
   "GetGCState": "",
   "GetGCSafePoint": "_compatible",
 };

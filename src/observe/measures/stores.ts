@@ -2,52 +2,52 @@
 // Metrics of stores, connections and batches.
 
 import type { ClientEvent, EventOf } from "../events.ts";
-import { doubling, type InstrumentMaker } from "./instrument.ts";
+import { type InstrumentFactory, powerOfTwoBuckets } from "./instrument.ts";
 
-export function storeMeasures(make: InstrumentMaker): (event: ClientEvent) => void {
-  const liveness = make({
+export function storeMetrics(createInstrument: InstrumentFactory): (event: ClientEvent) => void {
+  const liveness = createInstrument({
     kind: "gauge",
     name: "store_liveness_state",
     help: "Store liveness: 0 if reachable, 1 if not.",
     labels: ["store"],
     otel: "tikv.client.store.state",
   });
-  const measuredSlowScore = make({
+  const measuredSlowScore = createInstrument({
     kind: "gauge",
     name: "store_slow_score",
     help: "Slow score measured by the client, from 1 to 100.",
     labels: ["store"],
     otel: "tikv.client.store.slowness",
   });
-  const reportedSlowScore = make({
+  const reportedSlowScore = createInstrument({
     kind: "gauge",
     name: "feedback_slow_score",
     help: "Slow score reported by the store, from 1 to 100.",
     labels: ["store"],
     otel: "tikv.client.store.reported_slowness",
   });
-  const probeTimes = make({
+  const probeDuration = createInstrument({
     kind: "histogram",
     name: "kv_status_api_duration",
     help: "Duration of store health checks.",
     labels: ["store"],
-    bounds: doubling(0.0005, 20),
+    bounds: powerOfTwoBuckets(0.0005, 20),
     otel: "tikv.client.store.probe.duration",
     unit: "s",
   });
-  const probes = make({
+  const probes = createInstrument({
     kind: "counter",
     name: "kv_status_api_count",
     help: "Store health checks.",
     labels: ["result"],
   });
-  const safeTs = make({
+  const safeTs = createInstrument({
     kind: "counter",
     name: "safets_update_counter",
     help: "Safe timestamp queries.",
     labels: ["result", "store"],
   });
-  const safeTsLag = make({
+  const safeTsLag = createInstrument({
     kind: "gauge",
     name: "min_safets_gap_seconds",
     help: "Safe timestamp lag of a store.",
@@ -56,25 +56,25 @@ export function storeMeasures(make: InstrumentMaker): (event: ClientEvent) => vo
     unit: "s",
   });
   // No event reports a store as initially reachable, so use its first response.
-  const known = new Set<string>();
+  const knownAddresses = new Set<string>();
   return (event) => {
     switch (event.type) {
       case "rpc":
-        if (event.peer === "pd" || event.isError || known.has(event.address)) return;
-        known.add(event.address);
+        if (event.peer === "pd" || event.isError || knownAddresses.has(event.address)) return;
+        knownAddresses.add(event.address);
         return liveness(0, event.address);
       case "store":
         if (event.state === "reachable" || event.state === "unreachable") {
-          known.add(event.address);
+          knownAddresses.add(event.address);
           return liveness(event.state === "reachable" ? 0 : 1, event.address);
         }
-        known.delete(event.previousAddress ?? event.address);
+        knownAddresses.delete(event.previousAddress ?? event.address);
         return;
       case "store-slowness":
         measuredSlowScore(event.measured, event.address);
         return reportedSlowScore(event.reported, event.address);
       case "probe":
-        probeTimes(event.durationMs / 1_000, event.address);
+        probeDuration(event.durationMs / 1_000, event.address);
         return probes(1, event.isReachable ? "ok" : "err");
       case "safe-ts":
         safeTs(1, SAFE_TS_RESULTS[event.result], event.address);
@@ -83,50 +83,50 @@ export function storeMeasures(make: InstrumentMaker): (event: ClientEvent) => vo
   };
 }
 
-export function connectionMeasures(make: InstrumentMaker): (event: ClientEvent) => void {
-  const batchSizes = make({
+export function connectionMetrics(createInstrument: InstrumentFactory): (event: ClientEvent) => void {
+  const batchSizes = createInstrument({
     kind: "histogram",
     name: "batch_requests",
     help: "Commands per batch.",
     labels: ["target"],
-    bounds: doubling(1, 11),
+    bounds: powerOfTwoBuckets(1, 11),
     otel: "tikv.client.batch.size",
     unit: "{command}",
   });
-  const pending = make({
+  const pendingCommands = createInstrument({
     kind: "histogram",
     name: "batch_pending_requests",
     help: "Commands queued because of the in-flight limit.",
     labels: ["target"],
-    bounds: doubling(1, 11),
+    bounds: powerOfTwoBuckets(1, 11),
     otel: "tikv.client.batch.pending",
     unit: "{command}",
   });
-  const overloads = make({
+  const overloads = createInstrument({
     kind: "counter",
     name: "batch_wait_overload",
     help: "Batches that left commands queued.",
     labels: [],
   });
-  const sent = make({
+  const sentCommands = createInstrument({
     kind: "counter",
     name: "batch_stream_tracked_request_count",
     help: "Commands that were sent in batches.",
     labels: ["target"],
   });
-  const retired = make({
+  const retiredCommands = createInstrument({
     kind: "counter",
     name: "batch_stream_retired_request_count",
     help: "Batched commands that are no longer pending.",
     labels: ["target"],
   });
-  const completed = make({
+  const completedResponses = createInstrument({
     kind: "counter",
     name: "batch_stream_completed_response_count",
     help: "Responses to batched commands.",
     labels: ["target"],
   });
-  const late = make({
+  const lateResponses = createInstrument({
     kind: "counter",
     name: "batch_stream_outdated_response_count",
     help: "Responses to abandoned commands.",
@@ -134,7 +134,7 @@ export function connectionMeasures(make: InstrumentMaker): (event: ClientEvent) 
     otel: "tikv.client.batch.late_answers",
     unit: "{answer}",
   });
-  const failures = make({
+  const failures = createInstrument({
     kind: "counter",
     name: "connection_transient_failure_count",
     help: "Lost connections and failed connection attempts.",
@@ -142,25 +142,25 @@ export function connectionMeasures(make: InstrumentMaker): (event: ClientEvent) 
     otel: "tikv.client.connection.failures",
     unit: "{connection}",
   });
-  const dials = make({
+  const dials = createInstrument({
     kind: "histogram",
     name: "batch_client_wait_connection_establish",
     help: "Time to establish a connection.",
     labels: [],
-    bounds: doubling(0.001, 28),
+    bounds: powerOfTwoBuckets(0.001, 28),
     otel: "db.client.connection.create_time",
     unit: "s",
   });
-  const outages = make({
+  const outages = createInstrument({
     kind: "histogram",
     name: "batch_client_unavailable_seconds",
     help: "Time from connection loss to reconnection.",
     labels: [],
-    bounds: doubling(0.001, 28),
+    bounds: powerOfTwoBuckets(0.001, 28),
     otel: "tikv.client.connection.outage.duration",
     unit: "s",
   });
-  const blocked = make({
+  const blockedBatches = createInstrument({
     kind: "counter",
     name: "batch_client_no_available_connection_total",
     help: "Times that queued commands found no stream with capacity.",
@@ -168,14 +168,14 @@ export function connectionMeasures(make: InstrumentMaker): (event: ClientEvent) 
     otel: "tikv.client.batch.blocked",
     unit: "{batch}",
   });
-  const resets = make({
+  const resets = createInstrument({
     kind: "histogram",
     name: "batch_client_reset",
     help: "Time to close the connections of idle stores.",
     labels: [],
-    bounds: doubling(0.001, 28),
+    bounds: powerOfTwoBuckets(0.001, 28),
   });
-  const states = make({
+  const states = createInstrument({
     kind: "gauge",
     name: "grpc_connection_state",
     help: "1 for a connection's current state.",
@@ -187,29 +187,29 @@ export function connectionMeasures(make: InstrumentMaker): (event: ClientEvent) 
     if (event.durationMs !== undefined) dials(event.durationMs / 1_000);
     if (event.outageMs !== undefined) outages(event.outageMs / 1_000);
     if (connection === undefined) return;
-    for (const [one, name] of Object.entries(GRPC_STATES)) {
+    for (const [candidateState, name] of Object.entries(GRPC_STATES)) {
       // Delete the series of past states, so that closed connections leave none.
-      states(one === state && state !== "closed" ? 1 : NaN, String(connection), address, name);
+      states(candidateState === state && state !== "closed" ? 1 : NaN, String(connection), address, name);
     }
   };
   return (event) => {
     switch (event.type) {
       case "batch":
         batchSizes(event.commands, event.address);
-        pending(event.waiting, event.address);
-        sent(event.commands, event.address);
+        pendingCommands(event.waiting, event.address);
+        sentCommands(event.commands, event.address);
         if (event.waiting > 0) overloads(1);
         return;
       case "batch-blocked":
-        return blocked(1);
+        return blockedBatches(1);
       case "idle-close":
         return resets(event.durationMs / 1_000);
       case "late-answer":
-        return late(1, event.address);
+        return lateResponses(1, event.address);
       case "rpc":
         if (event.isBatched !== true) return;
-        retired(1, event.address);
-        if (!event.isError) completed(1, event.address);
+        retiredCommands(1, event.address);
+        if (!event.isError) completedResponses(1, event.address);
         return;
       case "connection":
         return onConnection(event);

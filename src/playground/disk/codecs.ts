@@ -34,7 +34,7 @@ export const BYTES: RecordCodec<Uint8Array> = {
 export const VALUE: RecordCodec<Uint8Array> = { ...BYTES, read: (reader) => reader.bytes() };
 
 /** The key of a table that has one row. */
-export const NOTHING: RecordCodec<null> = { write: () => {}, read: () => null };
+export const UNIT_KEY: RecordCodec<null> = { write: () => {}, read: () => null };
 
 /** JSON text. Strings use it too, because it can represent lone surrogates. */
 export function json<T>(): RecordCodec<T> {
@@ -45,7 +45,7 @@ export function json<T>(): RecordCodec<T> {
 }
 
 /** A member of a union of strings, as its index among the names. */
-export function choice<T extends string>(indexes: Readonly<Record<T, number>>): RecordCodec<T> {
+export function enumCodec<T extends string>(indexes: Readonly<Record<T, number>>): RecordCodec<T> {
   const names = new Map(Object.entries<number>(indexes).map(([name, index]) => [index, name as T]));
   return {
     write: (writer, value) => writer.varint(indexes[value]),
@@ -76,7 +76,7 @@ export function list<T>(codec: RecordCodec<T>): RecordCodec<readonly T[]> {
     },
     read: (reader) => {
       const values: T[] = [];
-      for (let left = reader.varint32(); left > 0; left--) values.push(codec.read(reader));
+      for (let remaining = reader.varint32(); remaining > 0; remaining--) values.push(codec.read(reader));
       return values;
     },
   };
@@ -98,7 +98,7 @@ export function struct<T>(fields: { readonly [Name in keyof T]-?: RecordCodec<T[
 }
 
 /** Stores a value as another type. */
-export function converted<T, Stored>(
+export function mapCodec<T, Stored>(
   codec: RecordCodec<Stored>,
   { encode, decode }: { readonly encode: (value: T) => Stored; readonly decode: (stored: Stored) => T },
 ): RecordCodec<T> {

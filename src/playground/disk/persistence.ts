@@ -11,7 +11,7 @@ import type { ServerCall, ServerStatus, Service } from "../../rpc/server.ts";
 import { DataDirectory } from "../../server/data_directory.ts";
 import { planOf, type PlaygroundOptions, type PlaygroundPlan } from "../options.ts";
 import type { Cluster } from "../state/cluster.ts";
-import { choice, type RecordCodec, struct, U64, UINT } from "./codecs.ts";
+import { enumCodec, type RecordCodec, struct, U64, UINT } from "./codecs.ts";
 import type { StoredStore } from "./rows.ts";
 import { StoredCluster } from "./stored_cluster.ts";
 import type { DiskLog, DiskTable } from "./table.ts";
@@ -42,9 +42,9 @@ export class Persistence {
       return;
     }
     const records = this.#records = directory.wal.read();
-    const { value: first } = records.next();
-    if (first === undefined) throw new Error("the log has no records");
-    this.plan = resumedPlan(options, IDENTITY.read(new ProtoReader(first)));
+    const { value: identityRecord } = records.next();
+    if (identityRecord === undefined) throw new Error("the log has no records");
+    this.plan = resumedPlan(options, IDENTITY.read(new ProtoReader(identityRecord)));
   }
 
   /** Locks the directory and reads its identity. */
@@ -70,9 +70,9 @@ export class Persistence {
     } catch (error) {
       throw directoryError("open", this.plan.dataDir, error);
     }
-    const log: DiskLog = (write) => this.#attempt(() => write(this.#pending));
+    const log: DiskLog = (write) => this.#tryWrite(() => write(this.#pending));
     const follow = (tables: readonly DiskTable[]): (() => void)[] =>
-      tables.flatMap((one) => one.follow(log) ?? []);
+      tables.flatMap((table) => table.startLogging(log) ?? []);
     this.#dataPolls = follow(stored.dataTables);
     this.#allPolls = [...this.#dataPolls, ...follow(stored.pdTables)];
     stored.expireLeases();
@@ -82,7 +82,7 @@ export class Persistence {
 
   /** Starts serving. No file is modified earlier, so a failed startup leaves the directory unchanged. */
   start(): void {
-    this.#attempt(() => {
+    this.#tryWrite(() => {
       this.#directory.claim();
       if (!this.#directory.isNew) return this.#append(this.#allPolls);
       for (const poll of this.#allPolls) poll();
@@ -113,22 +113,22 @@ export class Persistence {
   /** Flushes the log and releases the directory. Rejects if a write to the log has failed. */
   async close(): Promise<void> {
     this.#commit(this.#allPolls);
-    if (this.#phase.kind === "open") this.#attempt(() => this.#directory.wal.sync());
-    const last = this.#phase;
+    if (this.#phase.kind === "open") this.#tryWrite(() => this.#directory.wal.sync());
+    const finalPhase = this.#phase;
     this.#phase = { kind: "closed" };
     await this.#directory.close();
-    if (last.kind === "failed") throw last.error;
+    if (finalPhase.kind === "failed") throw finalPhase.error;
   }
 
   #replay(): void {
-    const byId = new Map(this.#tables.map((one) => [one.id, one]));
+    const byId = new Map(this.#tables.map((table) => [table.id, table]));
     for (const record of this.#records) {
       const reader = new ProtoReader(record);
       while (reader.pos < reader.end) {
         const tag = reader.varint32();
-        const found = byId.get(tag >> 1);
-        if (found === undefined) throw new Error(`the log refers to the unknown table ${tag >> 1}`);
-        found.replay(reader, (tag & 1) === 1 ? "put" : "delete");
+        const targetTable = byId.get(tag >> 1);
+        if (targetTable === undefined) throw new Error(`the log refers to the unknown table ${tag >> 1}`);
+        targetTable.replay(reader, (tag & 1) === 1 ? "put" : "delete");
       }
     }
   }
@@ -167,7 +167,7 @@ export class Persistence {
   }
 
   #commit(polls: readonly (() => void)[]): void {
-    if (this.#phase.kind === "open") this.#attempt(() => this.#append(polls));
+    if (this.#phase.kind === "open") this.#tryWrite(() => this.#append(polls));
   }
 
   #append(polls: readonly (() => void)[]): void {
@@ -182,14 +182,16 @@ export class Persistence {
     const writer = new ProtoWriter(2 * SNAPSHOT_RECORD_BYTES);
     IDENTITY.write(writer, this.plan);
     yield writer.finish();
-    for (const one of this.#tables) {
-      for (const _ of one.snapshot(writer)) if (writer.length >= SNAPSHOT_RECORD_BYTES) yield writer.finish();
+    for (const table of this.#tables) {
+      for (const _ of table.snapshot(writer)) {
+        if (writer.length >= SNAPSHOT_RECORD_BYTES) yield writer.finish();
+      }
     }
     if (writer.length > 0) yield writer.finish();
   }
 
   /** Runs one write to the log. The first failure disables the playground permanently. */
-  #attempt(step: () => void): void {
+  #tryWrite(step: () => void): void {
     const { kind } = this.#phase;
     if (kind === "failed" || kind === "closed") return;
     try {
@@ -215,7 +217,7 @@ export type Identity = Pick<PlaygroundPlan, "clusterId" | "apiVersion" | "stores
 
 const IDENTITY: RecordCodec<Identity> = struct<Identity>({
   clusterId: U64,
-  apiVersion: choice({ v1: 0, v1ttl: 1, v2: 2 }),
+  apiVersion: enumCodec({ v1: 0, v1ttl: 1, v2: 2 }),
   stores: UINT,
   replicas: UINT,
 });

@@ -14,10 +14,10 @@ import type { Peer, Region } from "../state/regions.ts";
 import {
   BOOL,
   BYTES,
-  choice,
-  converted,
+  enumCodec,
   json,
   list,
+  mapCodec,
   optional,
   type RecordCodec,
   struct,
@@ -47,22 +47,22 @@ export interface BarrierKey {
 export const COUNTERS: RecordCodec<Counters> = struct<Counters>({
   physicalMs: U64,
   lastId: U64,
-  mode: optional(choice({ raw: 0, txn: 1 })),
+  mode: optional(enumCodec({ raw: 0, txn: 1 })),
   externalTimestamp: U64,
   metaRevision: U64,
   oldestMetaRevision: U64,
 });
 
-const LAST_CHANGE: RecordCodec<LastChange> = converted(
+const LAST_CHANGE: RecordCodec<LastChange> = mapCodec(
   optional(struct<{ ts: bigint; versions: bigint }>({ ts: U64, versions: U64 })),
   {
     encode: (change: LastChange) => change.kind === "exists" ? change : undefined,
-    decode: (found) => found === undefined ? { kind: "not-exists" } : { kind: "exists", ...found },
+    decode: (stored) => stored === undefined ? { kind: "not-exists" } : { kind: "exists", ...stored },
   },
 );
 
 const LOCK: RecordCodec<Lock> = struct<Lock>({
-  kind: choice({ put: 0, delete: 1, lock: 2, pessimistic: 3 }),
+  kind: enumCodec({ put: 0, delete: 1, lock: 2, pessimistic: 3 }),
   primary: BYTES,
   startTs: U64,
   ttlMs: U64,
@@ -89,14 +89,17 @@ export const LOCK_RECORD: RecordCodec<LockRecord> = {
   },
   read: (reader) =>
     reader.bool()
-      ? { isShrinkOnly: reader.bool(), locks: new Map(LOCKS.read(reader).map((one) => [one.startTs, one])) }
+      ? {
+        isShrinkOnly: reader.bool(),
+        locks: new Map(LOCKS.read(reader).map((lock) => [lock.startTs, lock])),
+      }
       : LOCK.read(reader),
 };
 
 export const VERSION_KEY: RecordCodec<VersionKey> = struct<VersionKey>({ key: BYTES, ts: U64 });
 
 export const WRITE: RecordCodec<Write> = struct<Write>({
-  kind: choice({ put: 0, delete: 1, lock: 2, rollback: 3 }),
+  kind: enumCodec({ put: 0, delete: 1, lock: 2, rollback: 3 }),
   startTs: U64,
   shortValue: optional(VALUE),
   hasOverlappedRollback: BOOL,
@@ -120,7 +123,7 @@ export const RAW_CHANGE: RecordCodec<RawChange> = struct<RawChange>({
 const PEER: RecordCodec<Peer> = struct<Peer>({
   id: U64,
   storeId: U64,
-  role: choice({ voter: 0, learner: 1 }),
+  role: enumCodec({ voter: 0, learner: 1 }),
 });
 
 export const REGION: RecordCodec<Region> = struct<Region>({
@@ -162,8 +165,8 @@ export const META_EVENT: RecordCodec<MetaEvent> = struct<MetaEvent>({
 });
 
 export const STORE: RecordCodec<StoredStore> = struct<StoredStore>({
-  nodeState: choice({ serving: 0, removing: 1, removed: 2 }),
-  labels: converted(json<[string, string][]>(), {
+  nodeState: enumCodec({ serving: 0, removing: 1, removed: 2 }),
+  labels: mapCodec(json<[string, string][]>(), {
     encode: (labels: ReadonlyMap<string, string>) => [...labels],
     decode: (entries): ReadonlyMap<string, string> => new Map(entries),
   }),

@@ -11,7 +11,7 @@ import type { GcBarrier } from "../state/gc_states.ts";
 import type { ColumnFamily, StoredRaw } from "../state/raw_engine.ts";
 import type { SavedScheduling } from "../state/scheduling.ts";
 import type { WatchedMap } from "../watched_map.ts";
-import { BYTES, json, NOTHING, U64, UINT, VALUE } from "./codecs.ts";
+import { BYTES, json, U64, UINT, UNIT_KEY, VALUE } from "./codecs.ts";
 import type { BarrierKey, Counters, StoredStore } from "./rows.ts";
 import * as rows from "./rows.ts";
 import { type DiskTable, type Rows, table } from "./table.ts";
@@ -25,8 +25,8 @@ export class StoredCluster {
   readonly stores: Map<bigint, StoredStore> = new Map();
   readonly #cluster: Cluster;
   /** Earlier releases stored the keys of the etcd API separately from PD's meta storage. */
-  readonly #oldEtcd = new SortedMap<Uint8Array>();
-  #restored: Counters | undefined;
+  readonly #legacyEtcd = new SortedMap<Uint8Array>();
+  #restoredCounters: Counters | undefined;
   #physicalMs = 0n;
 
   constructor(cluster: Cluster) {
@@ -34,9 +34,9 @@ export class StoredCluster {
     const { mvcc, meta, gc, scheduling } = cluster;
     const { cfs } = mvcc;
     this.dataTables = [
-      table(1, [NOTHING, rows.COUNTERS], {
+      table(1, [UNIT_KEY, rows.COUNTERS], {
         entries: () => [[null, this.#counters()]],
-        restore: (_, counters) => this.#restored = counters,
+        restore: (_, counters) => this.#restoredCounters = counters,
       }),
       table(2, [BYTES, rows.LOCK_RECORD], sortedRows(cfs.locks)),
       table(3, [rows.VERSION_KEY, rows.WRITE], {
@@ -59,7 +59,7 @@ export class StoredCluster {
       table(12, [UINT, rows.KEYSPACE], watchedRows(cluster.keyspaces.all)),
       table(13, [BYTES, rows.META_ENTRY], sortedRows(meta.entries)),
       table(14, [UINT, rows.META_EVENT], watchedRows(meta.history)),
-      table(15, [BYTES, BYTES], sortedRows(this.#oldEtcd)),
+      table(15, [BYTES, BYTES], sortedRows(this.#legacyEtcd)),
     ];
     this.pdTables = [
       table(16, [U64, rows.STORE], { entries: () => cluster.stores, restore: restoreInto(this.stores) }),
@@ -72,7 +72,7 @@ export class StoredCluster {
         restore: ({ keyspaceId, id }, barrier) =>
           restoreInto(gc.barriersOf(keyspaceId ?? "global"))(id, barrier && { id, ...barrier }),
       }),
-      table(19, [NOTHING, json<SavedScheduling>()], {
+      table(19, [UNIT_KEY, json<SavedScheduling>()], {
         entries: () => [[null, scheduling.saved()]],
         restore: (_, saved) => saved && scheduling.restore(saved),
       }),
@@ -81,12 +81,12 @@ export class StoredCluster {
 
   /** Rebuilds derived state after the log has been replayed. */
   finishReplay(): void {
-    if (this.#restored === undefined) throw new Error("the log has no counters");
+    if (this.#restoredCounters === undefined) throw new Error("the log has no counters");
     const { regions, meta } = this.#cluster;
     regions.reindex();
-    meta.resume(this.#restored.metaRevision, this.#restored.oldestMetaRevision);
-    this.#cluster.resume(this.#restored);
-    this.#physicalMs = this.#restored.physicalMs;
+    meta.resume(this.#restoredCounters.metaRevision, this.#restoredCounters.oldestMetaRevision);
+    this.#cluster.resume(this.#restoredCounters);
+    this.#physicalMs = this.#restoredCounters.physicalMs;
   }
 
   /** Removes the registrations of the previous run's microservices, as their expired leases would. */
@@ -99,9 +99,9 @@ export class StoredCluster {
   /** Moves the etcd keys of an earlier release into meta storage; existing keys win. */
   migrateEtcd(): void {
     const { meta } = this.#cluster;
-    const entries = [...this.#oldEtcd.ascending(ALL_KEYS)];
+    const entries = [...this.#legacyEtcd.ascending(ALL_KEYS)];
     meta.write(entries.filter(({ key }) => meta.get(key) === undefined));
-    for (const { key } of entries) this.#oldEtcd.delete(key);
+    for (const { key } of entries) this.#legacyEtcd.delete(key);
   }
 
   #counters(): Counters {
@@ -137,11 +137,11 @@ function watchedRows<K, V>(map: WatchedMap<K, V>): Rows<K, V> {
 
 /** Snapshots omit expired entries. */
 function rawRows({ raw }: Cluster, family: ColumnFamily): Rows<Uint8Array, StoredRaw> {
-  const all = sortedRows(raw.families[family]);
+  const allRows = sortedRows(raw.families[family]);
   return {
-    ...all,
+    ...allRows,
     *entries(): Iterable<readonly [Uint8Array, StoredRaw]> {
-      for (const row of all.entries()) {
+      for (const row of allRows.entries()) {
         if (row[1].expiresAt === undefined || raw.get(family, row[0]) !== undefined) yield row;
       }
     },

@@ -27,7 +27,7 @@ export interface DiskTable {
   /** Writes a put for every row, and yields after each. */
   snapshot(writer: ProtoWriter): Iterable<void>;
   /** Starts logging changes. For a polled table, returns the function that finds and logs them. */
-  follow(log: DiskLog): (() => void) | undefined;
+  startLogging(log: DiskLog): (() => void) | undefined;
 }
 
 /** Defines a table. Its ID is part of the format. */
@@ -47,7 +47,7 @@ export function table<K, V>(
     *snapshot(writer): Iterable<void> {
       for (const [key, value] of rows.entries()) yield write(writer, key, value);
     },
-    follow: (log) => {
+    startLogging: (log) => {
       const listener: ChangeListener<K, V> = (key, value) => log((writer) => write(writer, key, value));
       if (rows.watch === undefined) return poller(rows, [keys, values], listener);
       rows.watch(listener);
@@ -70,14 +70,14 @@ function poller<K, V>(
       values.write(writer, value);
       return [name, { key, value, bytes: writer.finish() }];
     }));
-  let before = encode();
+  let previousRows = encode();
   return () => {
-    const now = encode();
-    for (const [name, { key }] of before) if (!now.has(name)) listener(key, undefined);
-    for (const [name, { key, value, bytes }] of now) {
-      const old = before.get(name)?.bytes;
-      if (old === undefined || !equalBytes(old, bytes)) listener(key, value);
+    const currentRows = encode();
+    for (const [name, { key }] of previousRows) if (!currentRows.has(name)) listener(key, undefined);
+    for (const [name, { key, value, bytes }] of currentRows) {
+      const previousBytes = previousRows.get(name)?.bytes;
+      if (previousBytes === undefined || !equalBytes(previousBytes, bytes)) listener(key, value);
     }
-    before = now;
+    previousRows = currentRows;
   };
 }

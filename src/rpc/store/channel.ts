@@ -428,7 +428,7 @@ function recordAttempt(end: FinishedAttempt, recorders: Recorders): void {
   const now = recorders.clock.now();
   const event = eventOf(end, { now, zone: recorders.zone });
   purpose?.records?.push(new AttemptRecord(event, isError ? undefined : outcome as MeasuredReply));
-  purpose?.times?.addRequest({ ...event, connectMs: recorders.dials?.within(address, startedAt, now) });
+  purpose?.times?.addRequest({ ...event, connectMs: recorders.dials?.dialMs(address, startedAt, now) });
   recorders.observer?.(event);
 }
 
