@@ -7,7 +7,15 @@ import { helpText } from "./args/help.ts";
 import { backup, pruneBackup, rebuildBackup } from "./backup/backup.ts";
 import { backupStatus, listBackup, verifyBackup } from "./backup/inspect.ts";
 import { restore } from "./backup/restore.ts";
-import { checked, connectFor, FAILED, prepared, type Run, withClient, withPd } from "./client/connect.ts";
+import {
+  connectFor,
+  FAILED,
+  type Run,
+  withClient,
+  withDataModeCheck,
+  withPd,
+  withPreparation,
+} from "./client/connect.ts";
 import { changes } from "./commands/changes.ts";
 import { regions, stores, tso } from "./commands/cluster.ts";
 import { copy } from "./commands/copy.ts";
@@ -27,21 +35,21 @@ import { scatter, split } from "./commands/split.ts";
 import { top } from "./commands/top.ts";
 import { trace } from "./commands/trace/trace.ts";
 
-const RANGE = {
+const RANGE_OPTIONS = {
   "prefix KEY": "Keys with this prefix",
   "start KEY": "Start of the range (inclusive)",
   "end KEY": "End of the range (exclusive)",
 } as const;
 const TXN = { "txn": "Use transactional data instead of raw data" } as const;
 const CF = { "cf NAME": "Column family (raw data, API V1)" } as const;
-const READ = { ...TXN, ...CF, "ts TIMESTAMP": "Read timestamp (with --txn; default: now)" } as const;
+const READ_OPTIONS = { ...TXN, ...CF, "ts TIMESTAMP": "Read timestamp (with --txn; default: now)" } as const;
 const TTL = { "ttl SECONDS": "TTL (raw data)" } as const;
-const SCAN = {
-  ...RANGE,
+const SCAN_OPTIONS = {
+  ...RANGE_OPTIONS,
   "limit N": "Maximum number of entries (default: 100)",
   "reverse": "Descending key order",
 } as const;
-const MIXED = { "allow-mixed": "Skip the check for data of the other mode (API V1)" } as const;
+const ALLOW_MIXED_OPTION = { "allow-mixed": "Skip the check for data of the other mode (API V1)" } as const;
 const KV_PREFIX = { "prefix KEY": "Key prefix of the KV database (default: kv/)" } as const;
 
 const runLoad: Run = (line, print) => load(line, () => connectFor(line), print);
@@ -52,12 +60,12 @@ const runHelp: Run = ({ operands }, print) => print(helpText(COMMANDS, operands)
 const runCompletion: Run = ({ operands }, print) =>
   print(completionScript(COMMANDS, operands[0])).then(() => 0);
 
-const DECLARED = {
+const COMMAND_DEFINITIONS = {
   "get": {
     summary: "Print the values of keys",
     details: "Exits with 1 if a key does not exist.",
     operands: "KEY…",
-    options: READ,
+    options: READ_OPTIONS,
     examples: ["get user/1", "get --txn user/1 user/2 --json"],
     run: withClient(get),
   },
@@ -65,7 +73,7 @@ const DECLARED = {
     summary: "Write a value",
     details: "A VALUE of - is read from standard input. Arguments after -- are never options.",
     operands: "KEY VALUE",
-    options: { ...TTL, ...TXN, ...CF, ...MIXED },
+    options: { ...TTL, ...TXN, ...CF, ...ALLOW_MIXED_OPTION },
     examples: ["put user/1 Ada", "put session/1 ada --ttl 600", "put flags -- --verbose"],
     isWrite: true,
     run: withClient(put),
@@ -74,21 +82,27 @@ const DECLARED = {
     summary: "Delete keys or a range",
     details: "Deleting a range is not atomic.",
     operands: "[KEY…]",
-    options: { ...RANGE, "yes": "Confirm that EVERY key in the range is deleted", ...TXN, ...CF, ...MIXED },
+    options: {
+      ...RANGE_OPTIONS,
+      "yes": "Confirm that EVERY key in the range is deleted",
+      ...TXN,
+      ...CF,
+      ...ALLOW_MIXED_OPTION,
+    },
     examples: ["delete user/1", "delete --prefix session/ --yes"],
     isWrite: true,
     run: withClient(remove),
   },
   "scan": {
     summary: "List the entries of a range",
-    options: { ...SCAN, "keys-only": "Omit values", ...READ },
+    options: { ...SCAN_OPTIONS, "keys-only": "Omit values", ...READ_OPTIONS },
     examples: ["scan --prefix user/", "scan --txn --start a --end m --limit 10"],
     run: withClient(scan),
   },
   "count": {
     summary: "Count the keys of a range",
     details: "The stores count without sending the entries. The default timeout is 10 minutes.",
-    options: { ...RANGE, ...READ },
+    options: { ...RANGE_OPTIONS, ...READ_OPTIONS },
     examples: ["count --prefix user/", "count --txn --start a --end m"],
     run: withClient(count),
   },
@@ -108,7 +122,7 @@ const DECLARED = {
       "absent": "Write only if the key does not exist",
       ...TTL,
       ...CF,
-      ...MIXED,
+      ...ALLOW_MIXED_OPTION,
     },
     examples: ["cas leader node-1 --absent", "cas leader node-2 --expect node-1"],
     isWrite: true,
@@ -118,10 +132,10 @@ const DECLARED = {
     summary: "Print a range as JSON Lines",
     details: "With --txn it reads one snapshot under a GC barrier. A raw dump is not a snapshot.",
     options: {
-      ...RANGE,
+      ...RANGE_OPTIONS,
       "limit N": "Maximum number of entries",
       "no-ttl": "Omit TTLs, which saves one request per key",
-      ...READ,
+      ...READ_OPTIONS,
     },
     examples: ["dump --prefix user/ > users.jsonl"],
     run: withClient(dump),
@@ -148,7 +162,7 @@ const DECLARED = {
       "dry-run": "Validate and preview without connecting",
       ...TXN,
       ...CF,
-      ...MIXED,
+      ...ALLOW_MIXED_OPTION,
     },
     examples: ["load users.jsonl", "load people.csv --key-template 'person/{id}' --dry-run"],
     isWrite: true,
@@ -159,7 +173,7 @@ const DECLARED = {
     details: "Also writes the manifest FILE.info, which txn import requires.",
     operands: "FILE",
     options: {
-      ...RANGE,
+      ...RANGE_OPTIONS,
       "ts TIMESTAMP": "Snapshot timestamp (default: now)",
       "format json|csv|binary": "File format (default: by extension .jsonl, .csv or .tikv)",
       "resume": "Resume an interrupted export at its timestamp",
@@ -167,7 +181,7 @@ const DECLARED = {
     },
     examples: ["txn export orders.tikv --prefix order/", "txn export orders.tikv --resume"],
     isWrite: true,
-    run: prepared(exportTo, "txn"),
+    run: withPreparation(exportTo, "txn"),
   },
   "txn import": {
     summary: "Restore an export and verify it",
@@ -175,11 +189,11 @@ const DECLARED = {
     options: {
       "replace": "OVERWRITE existing keys that are in the file; other keys are kept",
       "skip-rows N": "Resume after N entries; the remaining ones overwrite existing keys",
-      ...MIXED,
+      ...ALLOW_MIXED_OPTION,
     },
     examples: ["txn import orders.tikv"],
     isWrite: true,
-    run: checked(importFrom, "txn-write"),
+    run: withDataModeCheck(importFrom, "txn-write"),
   },
   "backup": {
     summary: "Back up a transactional range continuously to a directory",
@@ -187,18 +201,18 @@ const DECLARED = {
       "Writes snapshots and a log of every commit until it is stopped. The same command resumes; the range can then be omitted.",
     operands: "DIR",
     options: {
-      ...RANGE,
+      ...RANGE_OPTIONS,
       "once": "Exit when the backup has reached the present",
       "deadline DURATION": "With --once: fail after this long (default: after 1h without progress)",
       "retain DURATION": "DELETE files that are not needed to restore this far back (default: keep all)",
       "snapshot-every DURATION": "Interval between snapshots (default: 1d)",
       "snapshot": "Take a snapshot now, also to continue after a gap or a damaged file",
       "hold-gc DURATION": "Hold back GC this long after the last progress (default: 1d; 0s releases it)",
-      ...MIXED,
+      ...ALLOW_MIXED_OPTION,
     },
     examples: ["backup orders.backup --prefix order/ --retain 7d", "backup orders.backup --once"],
     isWrite: true,
-    run: checked(backup, "subscribe"),
+    run: withDataModeCheck(backup, "subscribe"),
   },
   "backup list": {
     summary: "Show the restorable windows and the gaps of a backup",
@@ -253,32 +267,32 @@ const DECLARED = {
     operands: "DIR",
     options: {
       "until TIME": "ISO 8601 time with zone, age such as 10m, timestamp, or latest (required)",
-      ...RANGE,
+      ...RANGE_OPTIONS,
       "to-prefix KEY": "Write under this prefix in place of the restored one",
       "resume": "Continue an interrupted restore",
       "dry-run": "Count what would be added, changed and deleted, without writing",
       "ignore-gaps": "Restore a time in a gap from the incomplete log; the result may be WRONG",
       "skip-damaged": "Start from an older snapshot if the newest is missing or damaged",
       "replace": "OVERWRITE and DELETE keys of the target range until it equals the backup",
-      ...MIXED,
+      ...ALLOW_MIXED_OPTION,
     },
     examples: [
       "restore orders.backup --until 2026-01-31T14:05:00Z",
       "restore orders.backup --until 10m --to-prefix drill/",
     ],
     isWrite: true,
-    run: checked(restore, "txn-write"),
+    run: withDataModeCheck(restore, "txn-write"),
   },
   "changes": {
     summary: "Stream committed transactions as JSON Lines",
     options: {
-      ...RANGE,
+      ...RANGE_OPTIONS,
       "since POSITION": "A cursor, a timestamp or an age such as 30m (default: now)",
       "limit N": "Exit after N transactions",
-      ...MIXED,
+      ...ALLOW_MIXED_OPTION,
     },
     examples: ["changes --prefix order/ --since 1h"],
-    run: checked(changes, "subscribe"),
+    run: withDataModeCheck(changes, "subscribe"),
   },
   "copy": {
     summary: "Replicate a transactional range to another cluster or keyspace",
@@ -286,38 +300,38 @@ const DECLARED = {
       "Copies a snapshot, catches up, compares every entry, then follows the source. Exits with 1 on a difference.",
     options: {
       "to HOST:PORT": "PD of the target, or tikv://HOST:PORT?keyspaceName=NAME (required)",
-      ...RANGE,
+      ...RANGE_OPTIONS,
       "state FILE": "Checkpoint file; the same command resumes from it",
       "once": "Exit after the comparison",
       "keep DURATION": "With --state, hold back GC this long after exit (default: 1h; 0s releases it)",
       "replace": "DELETE every key of the range in the target before a new copy",
-      ...MIXED,
+      ...ALLOW_MIXED_OPTION,
     },
     examples: ["copy --prefix order/ --to 127.0.0.1:2380 --state order.copy"],
     isWrite: true,
-    run: prepared(copy, "txn"),
+    run: withPreparation(copy, "txn"),
   },
   "locks list": {
     summary: "List transaction locks; short form: locks",
-    options: { ...RANGE, "limit N": "Maximum number of locks (default: 100)" },
+    options: { ...RANGE_OPTIONS, "limit N": "Maximum number of locks (default: 100)" },
     examples: ["locks --prefix seat/"],
-    run: prepared(locks, "txn"),
+    run: withPreparation(locks, "txn"),
   },
   "locks explain": {
     summary: "Show which transaction holds a lock, and its status",
     operands: "KEY…",
     options: {},
     examples: ["locks explain seat/12"],
-    run: prepared(locks, "txn"),
+    run: withPreparation(locks, "txn"),
   },
   "locks resolve": {
     summary: "Resolve the locks of finished and expired transactions",
     details: "Live transactions keep their locks; the exit code is then 1.",
-    options: RANGE,
+    options: RANGE_OPTIONS,
     examples: ["locks resolve --prefix seat/"],
     isWrite: true,
     ignores: ["limit", "ts"],
-    run: prepared(locks, "txn"),
+    run: withPreparation(locks, "txn"),
   },
   "mvcc": {
     summary: "Show the MVCC versions and the lock of keys",
@@ -337,12 +351,12 @@ const DECLARED = {
     },
     examples: ["gc", "gc --keep 24h", "gc --keep 24h --every 10m"],
     isWrite: true,
-    run: prepared(gc, "txn"),
+    run: withPreparation(gc, "txn"),
   },
   "regions": {
     summary: "List regions",
     options: {
-      ...RANGE,
+      ...RANGE_OPTIONS,
       "limit N": "Maximum number of regions (default: 100, or 20 with --top)",
       "top": "List the regions with the most traffic",
       ...TXN,
@@ -356,24 +370,24 @@ const DECLARED = {
       "On API V1, pass --txn if the cluster is for transactions: they cannot read a region split at a raw key.",
     operands: "[KEY…]",
     options: {
-      ...RANGE,
+      ...RANGE_OPTIONS,
       "regions N": "Divide the range into N regions (with --txn)",
       "region-mb N": "Divide the range into regions of about N MB (with --txn)",
       ...TXN,
-      ...MIXED,
+      ...ALLOW_MIXED_OPTION,
     },
     examples: ["split --txn job/3 job/6", "split --txn --prefix job/ --regions 8"],
     isWrite: true,
     ignores: ["ts"],
-    run: prepared(split),
+    run: withPreparation(split),
   },
   "scatter": {
     summary: "Distribute the regions of a range across stores",
-    options: { ...RANGE, ...TXN },
+    options: { ...RANGE_OPTIONS, ...TXN },
     examples: ["scatter --txn --prefix job/"],
     isWrite: true,
     ignores: ["ts"],
-    run: prepared(scatter),
+    run: withPreparation(scatter),
   },
   "serve-kv": {
     summary: "Serve a KV database to Deno.openKv()",
@@ -384,11 +398,11 @@ const DECLARED = {
       ...KV_PREFIX,
       "gc-keep DURATION": "Run scheduled GC, which DELETES the cluster's MVCC history older than this",
       "gc-every DURATION": "Interval of scheduled GC (default: 10m)",
-      ...MIXED,
+      ...ALLOW_MIXED_OPTION,
     },
     examples: ["serve-kv --port 4512", "serve-kv --gc-keep 1h"],
     isWrite: true,
-    run: checked(serveKvCommand, "subscribe"),
+    run: withDataModeCheck(serveKvCommand, "subscribe"),
   },
   "relay": {
     summary: "Relay WebSocket connections from edge runtimes to the cluster",
@@ -411,11 +425,11 @@ const DECLARED = {
     options: {
       ...KV_PREFIX,
       "replace": "OVERWRITE existing keys that are in the source; other keys are kept",
-      ...MIXED,
+      ...ALLOW_MIXED_OPTION,
     },
     examples: ["import-kv kv.sqlite3"],
     isWrite: true,
-    run: checked(importKv, "txn-write"),
+    run: withDataModeCheck(importKv, "txn-write"),
   },
   "stores": { summary: "List stores", options: {}, examples: ["stores"], run: withPd(stores) },
   "top": {
@@ -429,13 +443,13 @@ const DECLARED = {
   "trace get": {
     summary: "Break down the latency of a point read",
     operands: "KEY…",
-    options: READ,
+    options: READ_OPTIONS,
     examples: ["trace get user/1"],
     run: runTrace,
   },
   "trace scan": {
     summary: "Break down the latency of a scan",
-    options: { ...SCAN, ...READ },
+    options: { ...SCAN_OPTIONS, ...READ_OPTIONS },
     examples: ["trace scan --txn --prefix user/ --limit 10"],
     run: runTrace,
   },
@@ -498,9 +512,11 @@ const DECLARED = {
 } as const satisfies CliCommands;
 
 /** Every command, in the order of the help. */
-export const COMMANDS: CliCommands = DECLARED;
+export const COMMANDS: CliCommands = COMMAND_DEFINITIONS;
 
 type NameIn<Syntax> = Syntax extends `${infer Name} ${string}` ? Name : Syntax;
 type NamesIn<Options> = Options extends unknown ? NameIn<keyof Options> : never;
 
-export type OptionName = NamesIn<typeof GLOBAL_OPTIONS | (typeof DECLARED)[keyof typeof DECLARED]["options"]>;
+export type OptionName = NamesIn<
+  typeof GLOBAL_OPTIONS | (typeof COMMAND_DEFINITIONS)[keyof typeof COMMAND_DEFINITIONS]["options"]
+>;

@@ -23,11 +23,11 @@ const OUTPUT_CLOSED = 141;
 export async function main(args: readonly string[], print: Print = printToConsole): Promise<number> {
   let command = args.includes("playground") ? "playground " : "";
   try {
-    const line = parseCommandLine(args);
-    if (line.values.version === true) return await print(`tikv ${VERSION}`).then(() => 0);
-    command = `${line.command} `;
-    for (const name of line.ignored) console.error(`(${line.command} ignores --${name})`);
-    return await line.run(line, print);
+    const commandLine = parseCommandLine(args);
+    if (commandLine.values.version === true) return await print(`tikv ${VERSION}`).then(() => 0);
+    command = `${commandLine.command} `;
+    for (const name of commandLine.ignored) console.error(`(${commandLine.command} ignores --${name})`);
+    return await commandLine.run(commandLine, print);
   } catch (error) {
     if (error instanceof OutputClosedError) return OUTPUT_CLOSED;
     // Escape control characters: messages quote file contents, keys and server responses.

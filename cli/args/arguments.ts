@@ -27,26 +27,26 @@ export function parseArguments(
 ): Arguments {
   const words: string[] = [];
   const options: Record<string, string | true | string[]> = {};
-  let isEnded = false;
-  const rest = args.values();
-  for (const word of rest) {
+  let isAfterDoubleDash = false;
+  const remainingArgs = args.values();
+  for (const word of remainingArgs) {
     assertValidUtf8(word);
-    if (isEnded || !word.startsWith("-") || word === "-" || isNumber(word)) words.push(word);
-    else if (word === "--") isEnded = words.length > 0;
+    if (isAfterDoubleDash || !word.startsWith("-") || word === "-" || isNumber(word)) words.push(word);
+    else if (word === "--") isAfterDoubleDash = words.length > 0;
     else if (word === "-h") options["help"] = true;
     else {
-      const [, name = "", inline] = /^--([^=]+)(?:=([^]*))?$/.exec(word) ?? [];
+      const [, name = "", inlineValue] = /^--([^=]+)(?:=([^]*))?$/.exec(word) ?? [];
       const type = Object.hasOwn(types, name) ? types[name] : undefined;
       if (type === undefined) throw unknownOption(word, name, types);
       if (type === "flag") {
-        if (inline !== undefined) throw new UsageError(`--${name} takes no value, got "${inline}"`);
+        if (inlineValue !== undefined) throw new UsageError(`--${name} takes no value, got "${inlineValue}"`);
         options[name] = true;
         continue;
       }
-      const value = inline ?? valueAfter(name, rest.next().value);
+      const value = inlineValue ?? valueAfter(name, remainingArgs.next().value);
       assertValidUtf8(value);
-      const before = options[name];
-      options[name] = type === "text" ? value : [...(Array.isArray(before) ? before : []), value];
+      const previous = options[name];
+      options[name] = type === "text" ? value : [...(Array.isArray(previous) ? previous : []), value];
     }
   }
   return { words, options };
@@ -62,10 +62,10 @@ function valueAfter(name: string, word: string | undefined): string {
 
 function unknownOption(word: string, name: string, types: Readonly<Record<string, OptionType>>): UsageError {
   const hint = name === "" ? "" : suggestion(name, Object.keys(types), "--");
-  const asValue = "to use it as a value, write -- in front of it";
+  const escapeHint = "to use it as a value, write -- in front of it";
   return new UsageError(
     `unknown option "${name === "" ? word : `--${name}`}"${
-      hint === "" ? `: ${asValue}` : `${hint} Or ${asValue}`
+      hint === "" ? `: ${escapeHint}` : `${hint} Or ${escapeHint}`
     }`,
   );
 }
@@ -84,7 +84,7 @@ function assertValidUtf8(word: string): void {
 }
 
 /** Returns `, did you mean …?` if a known name is similar, or an empty string. */
-export function suggestion(name: string, known: readonly string[], prefix = ""): string {
-  const near = nearestName(name, new Set(known));
-  return near === undefined ? "" : `, did you mean "${prefix}${near}"?`;
+export function suggestion(name: string, knownNames: readonly string[], prefix = ""): string {
+  const nearest = nearestName(name, new Set(knownNames));
+  return nearest === undefined ? "" : `, did you mean "${prefix}${nearest}"?`;
 }

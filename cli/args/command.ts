@@ -59,15 +59,15 @@ export interface Option {
 }
 
 /** Parses the syntax of declared options. */
-export function optionsIn(options: Options): Option[] {
+export function parseOptionSpecs(options: Options): Option[] {
   return Object.keys(options).map((syntax) => {
     const [name = "", value] = syntax.split(" ");
     const type = value === undefined ? "flag" : value.endsWith("…") ? "list" : "text";
-    return { name, type, choices: choicesIn(value) };
+    return { name, type, choices: parseChoices(value) };
   });
 }
 
 /** The alternatives of a placeholder such as `hex|utf8`. */
-export function choicesIn(placeholder: string = ""): string[] {
+export function parseChoices(placeholder: string = ""): string[] {
   return /^[a-z\d|]+$/.test(placeholder) ? placeholder.split("|") : [];
 }

@@ -2,13 +2,13 @@
 // Shell completion. The scripts are static, so pressing Tab starts no JavaScript runtime.
 
 import { UsageError } from "./arguments.ts";
-import { choicesIn, type CliCommands, GLOBAL_OPTIONS, type Option, optionsIn } from "./command.ts";
+import { type CliCommands, GLOBAL_OPTIONS, type Option, parseChoices, parseOptionSpecs } from "./command.ts";
 
 export function completionScript(commands: CliCommands, shell: string | undefined): string {
-  const contexts = contextsOf(commands);
-  if (shell === "bash") return bash(contexts);
-  if (shell === "zsh") return `autoload -U +X bashcompinit && bashcompinit\n${bash(contexts)}`;
-  if (shell === "fish") return fish(contexts);
+  const scopes = completionScopes(commands);
+  if (shell === "bash") return bashScript(scopes);
+  if (shell === "zsh") return `autoload -U +X bashcompinit && bashcompinit\n${bashScript(scopes)}`;
+  if (shell === "fish") return fishScript(scopes);
   throw new UsageError(`unsupported shell "${shell}": expected bash, zsh or fish`);
 }
 
@@ -19,38 +19,41 @@ interface CompletionScope {
   readonly options: readonly Option[];
 }
 
-function contextsOf(commands: CliCommands): CompletionScope[] {
+function completionScopes(commands: CliCommands): CompletionScope[] {
   const names = Object.keys(commands);
-  const firsts = [...new Set(names.map((name) => name.replace(/ .*/, "")))];
+  const topLevelCommands = [...new Set(names.map((name) => name.replace(/ .*/, "")))];
   return [
-    { path: "tikv", words: firsts, options: optionsIn(GLOBAL_OPTIONS) },
-    ...Array.from(new Set([...firsts, ...names]), (name) => {
+    { path: "tikv", words: topLevelCommands, options: parseOptionSpecs(GLOBAL_OPTIONS) },
+    ...Array.from(new Set([...topLevelCommands, ...names]), (name) => {
       const command = commands[name] ?? commands[`${name} list`];
-      const subcommands = names.filter((one) => one.startsWith(`${name} `)).map((one) =>
-        one.slice(name.length + 1)
+      const subcommands = names.filter((fullName) => fullName.startsWith(`${name} `)).map((fullName) =>
+        fullName.slice(name.length + 1)
       );
       return {
         path: `tikv ${name}`,
-        words: name === "help" ? firsts : [...subcommands, ...choicesIn(command?.operands)],
-        options: optionsIn({ ...command?.options, ...command?.isLocal ? { help: "" } : GLOBAL_OPTIONS }),
+        words: name === "help" ? topLevelCommands : [...subcommands, ...parseChoices(command?.operands)],
+        options: parseOptionSpecs({
+          ...command?.options,
+          ...command?.isLocal ? { help: "" } : GLOBAL_OPTIONS,
+        }),
       };
     }),
   ];
 }
 
-function valuedOptions(contexts: readonly CompletionScope[]): string[] {
+function optionsWithValue(scopes: readonly CompletionScope[]): string[] {
   return [
     ...new Set(
-      contexts.flatMap(({ options }) => options).filter(({ type }) => type !== "flag").map(({ name }) =>
+      scopes.flatMap(({ options }) => options).filter(({ type }) => type !== "flag").map(({ name }) =>
         `--${name}`
       ),
     ),
   ];
 }
 
-function bash(contexts: readonly CompletionScope[]): string {
-  const valued = valuedOptions(contexts).join("|");
-  const branches = contexts.flatMap(({ path, words, options }) => [
+function bashScript(scopes: readonly CompletionScope[]): string {
+  const valueOptionPattern = optionsWithValue(scopes).join("|");
+  const branches = scopes.flatMap(({ path, words, options }) => [
     `"${path}:") offers="${words.join(" ")}" ;;`,
     `"${path}:-") offers="${options.map(({ name }) => `--${name}`).join(" ")}" ;;`,
     ...options.filter(({ choices }) => choices.length > 0).map(({ name, choices }) =>
@@ -63,8 +66,8 @@ function bash(contexts: readonly CompletionScope[]): string {
     word="\${COMP_WORDS[i]}"
     if [[ $word == "=" ]]; then continue; fi
     if [[ -n $pending ]]; then pending=; continue; fi
-    case "$word" in ${valued}) pending="$word" ;; esac
-    case "$scope $word" in ${contexts.map(({ path }) => `"${path}"`).join("|")}) scope="$scope $word" ;; esac
+    case "$word" in ${valueOptionPattern}) pending="$word" ;; esac
+    case "$scope $word" in ${scopes.map(({ path }) => `"${path}"`).join("|")}) scope="$scope $word" ;; esac
   done
   if [[ -z $pending && $typed == -* ]]; then pending=-; fi
   case "$scope:$pending" in
@@ -75,8 +78,8 @@ function bash(contexts: readonly CompletionScope[]): string {
 complete -o default -F _tikv tikv`;
 }
 
-function fish(contexts: readonly CompletionScope[]): string {
-  const rules = contexts.flatMap(({ path, words, options }) =>
+function fishScript(scopes: readonly CompletionScope[]): string {
+  const rules = scopes.flatMap(({ path, words, options }) =>
     [
       ...words.length === 0 ? [] : [`-f -a "${words.join(" ")}"`],
       ...options.map(({ name, type, choices }) =>
@@ -88,8 +91,8 @@ function fish(contexts: readonly CompletionScope[]): string {
   set -l scope tikv
   set -l previous ""
   for word in (commandline -opc)
-    if not contains -- $previous ${valuedOptions(contexts).join(" ")}
-      and contains -- "$scope $word" ${contexts.map(({ path }) => `"${path}"`).join(" ")}
+    if not contains -- $previous ${optionsWithValue(scopes).join(" ")}
+      and contains -- "$scope $word" ${scopes.map(({ path }) => `"${path}"`).join(" ")}
       set scope "$scope $word"
     end
     set previous $word

@@ -20,7 +20,7 @@ export function durationOf(line: CommandLine, name: OptionName): number | undefi
 /** Parses a duration such as `90s` to milliseconds; undefined if invalid. */
 export function parseDuration(text: string): number | undefined {
   const [, count, unit = ""] = /^(\d+(?:\.\d+)?)(ms|s|m|h|d)$/.exec(text) ?? [];
-  const unitMs = UNITS.find(([known]) => known === unit)?.[1];
+  const unitMs = UNITS.find(([unitName]) => unitName === unit)?.[1];
   return count === undefined || unitMs === undefined ? undefined : Number(count) * unitMs;
 }
 

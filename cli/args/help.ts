@@ -15,13 +15,18 @@ export const EXIT_CODES: Readonly<Record<number, string>> = {
 
 /** The help of the command, or group of subcommands, that `words` begin with; otherwise the overview. */
 export function helpText(commands: CliCommands, [first, second]: readonly string[]): string {
-  const all = Object.entries(commands);
-  const exact = all.filter(([name]) => name === `${first} ${second}`);
-  const chosen = exact.length > 0 ? exact : all.filter(([name]) => name.split(" ")[0] === first);
-  if (chosen.length > 0) return chosen.map(([name, command]) => commandHelp(name, command)).join("\n\n");
+  const allCommands = Object.entries(commands);
+  const exactMatches = allCommands.filter(([name]) => name === `${first} ${second}`);
+  const matches = exactMatches.length > 0
+    ? exactMatches
+    : allCommands.filter(([name]) => name.split(" ")[0] === first);
+  if (matches.length > 0) return matches.map(([name, command]) => commandHelp(name, command)).join("\n\n");
   return [
     "Usage: tikv COMMAND [OPTIONS]",
-    section("Commands", all.map(([name, { operands = "", summary }]) => [`${name} ${operands}`, summary])),
+    section(
+      "Commands",
+      allCommands.map(([name, { operands = "", summary }]) => [`${name} ${operands}`, summary]),
+    ),
     optionSection("Global options", GLOBAL_OPTIONS),
     section("Exit codes", Object.entries(EXIT_CODES)),
     "Data commands use raw data unless --txn is given. Run tikv COMMAND --help for options and examples.",

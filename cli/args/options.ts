@@ -69,15 +69,15 @@ function targetOf(line: CommandLine): TikvUrl {
 }
 
 /** `connect()` options with a normalized API version. */
-export interface LineConnectOptions extends ConnectOptions {
+export interface CliConnectOptions extends ConnectOptions {
   readonly apiVersion?: ApiVersion | undefined;
 }
 
-export async function connectOptionsOf(line: CommandLine): Promise<LineConnectOptions> {
+export async function connectOptionsOf(line: CommandLine): Promise<CliConnectOptions> {
   const [ca, cert, key] = [textOf(line, "tls-ca"), textOf(line, "tls-cert"), textOf(line, "tls-key")];
   const serverName = textOf(line, "server-name");
   const hasTls = ca !== undefined || cert !== undefined || key !== undefined || serverName !== undefined;
-  const map = (line.values["address-map"] as string[] | undefined)?.map(addressPair);
+  const addressPairs = (line.values["address-map"] as string[] | undefined)?.map(parseAddressPair);
   return {
     apiVersion: apiVersionOf(line),
     keyspace: textOf(line, "keyspace") ?? targetOf(line).keyspace,
@@ -86,17 +86,17 @@ export async function connectOptionsOf(line: CommandLine): Promise<LineConnectOp
     revealKeys: true,
     tls: hasTls ? { ...await loadTlsFiles({ ca, cert, key }), serverName } : undefined,
     observe: runsUntilStopped(line) ? createConnectionLog() : undefined,
-    addressMap: map === undefined ? undefined : Object.fromEntries(map),
+    addressMap: addressPairs === undefined ? undefined : Object.fromEntries(addressPairs),
   };
 }
 
 /** Whether the options select plain API V1, where raw and transactional data share the column families. */
-export function isApiV1({ apiVersion = 1, keyspace }: LineConnectOptions): boolean {
+export function isApiV1({ apiVersion = 1, keyspace }: CliConnectOptions): boolean {
   return apiVersion === 1 && keyspace === undefined;
 }
 
 /** The keyspace that the options select; undefined unless they select API V2. */
-export function keyspaceOf({ apiVersion, keyspace }: LineConnectOptions): string | undefined {
+export function keyspaceOf({ apiVersion, keyspace }: CliConnectOptions): string | undefined {
   return keyspace ?? (apiVersion === 2 ? "DEFAULT" : undefined);
 }
 
@@ -105,7 +105,7 @@ function runsUntilStopped({ command, values }: CommandLine): boolean {
     (command === "gc" && values.every !== undefined);
 }
 
-function addressPair(text: string): [advertised: string, dialled: string] {
+function parseAddressPair(text: string): [advertised: string, dialled: string] {
   const at = text.indexOf("=");
   if (at > 0 && at < text.length - 1) return [text.slice(0, at), text.slice(at + 1)];
   throw new UsageError(
@@ -164,20 +164,20 @@ export type TlsPaths = Readonly<Record<"ca" | "cert" | "key", string | undefined
  * so the last valid set stays in use while they are missing or mismatched.
  */
 async function loadTlsFiles(paths: TlsPaths): Promise<TransportTlsOptions> {
-  const first = await readFiles(paths);
-  const renewable = { ...paths };
+  const initialFiles = await readFiles(paths);
+  const reloadablePaths = { ...paths };
   for (const name of TLS_FILES) {
     const path = paths[name];
     // A pipe, such as `<(vault read …)`, can be read only once.
     if (path !== undefined && !(await stat(path).catch(() => undefined))?.isFile()) {
-      renewable[name] = undefined;
+      reloadablePaths[name] = undefined;
     }
   }
   const warn = createWarningLog();
-  let current = first;
+  let current = initialFiles;
   const reload = async (): Promise<TransportTlsMaterial> => {
     try {
-      const next = { ...first, ...await readFiles(renewable) };
+      const next = { ...initialFiles, ...await readFiles(reloadablePaths) };
       if (TLS_FILES.some((name) => next[name] !== current[name])) readTlsMaterial(next);
       current = next;
     } catch (error) {
@@ -186,21 +186,21 @@ async function loadTlsFiles(paths: TlsPaths): Promise<TransportTlsOptions> {
     return current;
   };
   try {
-    readTlsMaterial(first);
+    readTlsMaterial(initialFiles);
   } catch {
     // Omit `reload`, so that `connect()` reports the invalid certificates immediately.
-    return first;
+    return initialFiles;
   }
-  return { ...first, reload };
+  return { ...initialFiles, reload };
 }
 
 async function readFiles(paths: TlsPaths): Promise<Partial<Record<keyof TlsPaths, string>>> {
-  const texts: Partial<Record<keyof TlsPaths, string>> = {};
+  const contents: Partial<Record<keyof TlsPaths, string>> = {};
   for (const name of TLS_FILES) {
     const path = paths[name];
-    if (path !== undefined) texts[name] = await readOptionFile(`tls-${name}`, path);
+    if (path !== undefined) contents[name] = await readOptionFile(`tls-${name}`, path);
   }
-  return texts;
+  return contents;
 }
 
 /** Reads the file that an option names, or throws a {@linkcode UsageError}. */

@@ -5,7 +5,7 @@ import type { Run } from "../client/connect.ts";
 import { COMMANDS } from "../commands.ts";
 import { ENCODINGS, quoted, type TextEncoding } from "../formats/encoding.ts";
 import { type Arguments, parseArguments, suggestion, UsageError } from "./arguments.ts";
-import { type CliCommand, GLOBAL_OPTIONS, optionsIn } from "./command.ts";
+import { type CliCommand, GLOBAL_OPTIONS, parseOptionSpecs } from "./command.ts";
 import { type CommandLine, numberOf } from "./options.ts";
 
 /** Parses and validates the arguments, or throws a {@linkcode UsageError}. */
@@ -18,7 +18,7 @@ export function parseCommandLine(args: readonly string[]): CommandLine & { reado
   if (name === "playground" && !isPlayground) {
     throw new UsageError("playground must be the first argument: tikv playground --stores 3");
   }
-  const line = {
+  const commandLine = {
     command: name,
     operands: isHelp ? words : words.slice(name.split(" ").length),
     values: options as CommandLine["values"],
@@ -30,10 +30,10 @@ export function parseCommandLine(args: readonly string[]): CommandLine & { reado
   };
   // Validate numbers before connecting.
   for (const number of ["timeout-ms", "ttl", "limit", "skip-rows", "wait-ms"] as const) {
-    numberOf(line, number);
+    numberOf(commandLine, number);
   }
-  assertOperands(line, command);
-  return line;
+  assertOperands(commandLine, command);
+  return commandLine;
 }
 
 /**
@@ -42,32 +42,38 @@ export function parseCommandLine(args: readonly string[]): CommandLine & { reado
  */
 function tokenize(args: readonly string[], isPlayground: boolean): Arguments {
   const options = Object.entries(COMMANDS).filter(([name]) => (name === "playground") === isPlayground)
-    .flatMap(([, command]) => optionsIn(command.options))
-    .concat(optionsIn(isPlayground ? { help: "" } : GLOBAL_OPTIONS));
+    .flatMap(([, command]) => parseOptionSpecs(command.options))
+    .concat(parseOptionSpecs(isPlayground ? { help: "" } : GLOBAL_OPTIONS));
   return parseArguments(args, Object.fromEntries(options.map(({ name, type }) => [name, type])));
 }
 
 function commandOf([first = "", second]: readonly string[]): [name: string, command: CliCommand] {
   const group = Object.entries(COMMANDS).filter(([name]) => name.split(" ")[0] === first);
-  const named = (wanted: string): [string, CliCommand] | undefined => group.find(([name]) => name === wanted);
-  const found = named(`${first} ${second}`) ?? named(first) ?? named(`${first} ${second ?? "list"}`);
-  if (found !== undefined) return found;
+  const findByName = (commandName: string): [string, CliCommand] | undefined =>
+    group.find(([name]) => name === commandName);
+  const match = findByName(`${first} ${second}`) ?? findByName(first) ??
+    findByName(`${first} ${second ?? "list"}`);
+  if (match !== undefined) return match;
   if (group.length === 0) {
     const names = Object.keys(COMMANDS).map((name) => name.replace(/ .*/, ""));
     throw new UsageError(`unknown command ${quoted(first)}${suggestion(first, names)}`);
   }
-  const forms = group.map(([name, { operands = "" }]) => `${name.slice(first.length)} ${operands}`.trim());
-  throw new UsageError(`${first} takes ${forms.join(" or ")}`);
+  const usages = group.map(([name, { operands = "" }]) => `${name.slice(first.length)} ${operands}`.trim());
+  throw new UsageError(`${first} takes ${usages.join(" or ")}`);
 }
 
 function ignoredOptions(
   name: string,
   { options, isWrite, ignores = [] }: CliCommand,
-  given: readonly string[],
+  provided: readonly string[],
 ): string[] {
   // Wrapper scripts pass --txn, --yes and --cf to every command.
-  const known = ["txn", "yes", ...optionsIn({ ...GLOBAL_OPTIONS, ...options }).map((option) => option.name)];
-  const ignored = given.filter((option) => !known.includes(option));
+  const acceptedNames = [
+    "txn",
+    "yes",
+    ...parseOptionSpecs({ ...GLOBAL_OPTIONS, ...options }).map((option) => option.name),
+  ];
+  const ignored = provided.filter((option) => !acceptedNames.includes(option));
   const rejected = isWrite && ignored.find((option) => option !== "cf" && !ignores.includes(option));
   if (rejected === undefined) return ignored;
   throw new UsageError(
@@ -75,19 +81,24 @@ function ignoredOptions(
   );
 }
 
-function assertOperands({ command, operands: given }: CommandLine, { operands, options }: CliCommand): void {
+function assertOperands(
+  { command, operands: provided }: CommandLine,
+  { operands, options }: CliCommand,
+): void {
   const declared = operands?.split(" ") ?? [];
-  if (given.length < declared.filter((word) => !word.startsWith("[")).length) {
+  if (provided.length < declared.filter((word) => !word.startsWith("[")).length) {
     throw new UsageError(`${command} needs ${operands}`);
   }
-  if (given.length <= declared.length || operands?.includes("…")) return;
+  if (provided.length <= declared.length || operands?.includes("…")) return;
   const advice = declared.includes("VALUE")
     ? ": quote a value that contains spaces"
     : "start KEY" in options
     ? ": a range is given with --prefix, or --start and --end"
     : "";
   throw new UsageError(
-    `${command} takes ${operands ?? "no arguments"}, got ${given.slice(0, 4).map(quoted).join(" ")}${advice}`,
+    `${command} takes ${operands ?? "no arguments"}, got ${
+      provided.slice(0, 4).map(quoted).join(" ")
+    }${advice}`,
   );
 }
 
@@ -96,7 +107,7 @@ function encodingOf(
   value: string | boolean | readonly string[] | undefined,
 ): TextEncoding | undefined {
   if (value === undefined) return undefined;
-  const found = ENCODINGS.find((encoding) => encoding === value);
-  if (found === undefined) throw new UsageError(`--${name} is "${value}", expected ${ENCODINGS.join(", ")}`);
-  return found;
+  const match = ENCODINGS.find((encoding) => encoding === value);
+  if (match === undefined) throw new UsageError(`--${name} is "${value}", expected ${ENCODINGS.join(", ")}`);
+  return match;
 }

@@ -44,13 +44,13 @@ export function backup(line: CommandLine): ClientWork {
   return async (client, print) => {
     await prepareDirectory(directory);
     return await withLock({ line, print, deadlineMs }, async (lock, signal) => {
-      const found = await findBackup(directory);
-      const manifest = await manifestFor(client, { line, signal, found: found?.manifest });
-      const lostEnd = found?.faults.get(TAIL);
-      if (lostEnd !== undefined) warn(`${lostEnd.message}; fetching those changes again`);
-      const backup = new BackupDirectory({ directory, manifest, version: found?.version }, lock);
+      const existing = await findBackup(directory);
+      const manifest = await manifestFor(client, { line, signal, existing: existing?.manifest });
+      const tailFault = existing?.faults.get(TAIL);
+      if (tailFault !== undefined) warn(`${tailFault.message}; fetching those changes again`);
+      const backup = new BackupDirectory({ directory, manifest, version: existing?.version }, lock);
       // Save the manifest first, so that a crash cannot leave a GC barrier whose name no later run can find.
-      if (found === undefined) await backup.save();
+      if (existing === undefined) await backup.save();
       await new BackupRun(client, { ...settings, backup, signal }).run();
       return backup;
     });
@@ -110,18 +110,18 @@ function withLock(
 /** Returns the existing manifest or a new one. Throws if it is for another cluster or range. */
 async function manifestFor(
   client: Client,
-  { line, signal, found }: { line: CommandLine; signal: AbortSignal; found: Manifest | undefined },
+  { line, signal, existing }: { line: CommandLine; signal: AbortSignal; existing: Manifest | undefined },
 ): Promise<Manifest> {
   const scope = await scopeOf(client, line);
   const input = rangeOf(line);
-  const range = toRange(input ?? found?.range ?? {});
-  if (found === undefined) {
+  const range = toRange(input ?? existing?.range ?? {});
+  if (existing === undefined) {
     // Reject a range that the change feed does not support before storing anything in the directory or PD.
     await (await openFeed(client, range, { signal })).close();
     await assertTransactionalRange(client, line, range);
     const prefix = input !== undefined && isPrefixInput(input) ? toBytes(input.prefix) : EMPTY;
     const barrier = `tikv-backup-${randomBytes(8).toString("hex")}`;
-    const empty = { snapshots: [], logs: [], gaps: [], omitted: [] };
+    const emptyLists = { snapshots: [], logs: [], gaps: [], omitted: [] };
     return {
       ...scope,
       range,
@@ -129,14 +129,14 @@ async function manifestFor(
       barrier,
       checkpointTs: 0n as Timestamp,
       pendingTs: undefined,
-      ...empty,
+      ...emptyLists,
     };
   }
-  const isSame = found.clusterId === scope.clusterId && found.keyspace === scope.keyspace &&
-    covers(found.range, range) && covers(range, found.range);
-  if (isSame) return found;
+  const isSameSource = existing.clusterId === scope.clusterId && existing.keyspace === scope.keyspace &&
+    covers(existing.range, range) && covers(range, existing.range);
+  if (isSameSource) return existing;
   throw new InputError(
-    `"${line.operands[0]}" is a backup of ${showRange(found.range)} in ${showScope(found)}, ` +
+    `"${line.operands[0]}" is a backup of ${showRange(existing.range)} in ${showScope(existing)}, ` +
       `not of ${showRange(range)} in ${showScope(scope)}: use another directory`,
   );
 }

@@ -12,17 +12,17 @@ import { showDuration, showTimestamp } from "../args/duration.ts";
 import { InputError } from "../formats/input.ts";
 import { InterruptedError } from "../terminal/interrupt.ts";
 import { warn } from "../terminal/log.ts";
-import { Status } from "../terminal/progress.ts";
+import { StatusLine } from "../terminal/progress.ts";
 import { spillDirectory } from "../transfer/files.ts";
 import { BackupBarrier } from "./barrier.ts";
 import type { BackupDirectory } from "./directory.ts";
-import { faultsOf, sizeFaultsOf } from "./files.ts";
+import { checkFileSizes, verifyFiles } from "./files.ts";
 import { gapsAfter, mergeNotes } from "./gaps.ts";
 import { BackupLogWriter } from "./log_writer.ts";
 import type { Gap } from "./manifest.ts";
 import { findOmissions, showOmission } from "./omissions.ts";
 import { Retention } from "./retention.ts";
-import { retrying } from "./retrying.ts";
+import { withRetry } from "./retrying.ts";
 import { checkSnapshot, SnapshotWriter } from "./snapshot_writer.ts";
 import { SourceMonitor } from "./source_monitor.ts";
 import { allFilesOfChain, chainTo, latestTs } from "./windows.ts";
@@ -56,9 +56,9 @@ export class BackupRun {
   readonly #barrier: BackupBarrier;
   readonly #sourceMonitor: SourceMonitor;
   readonly #retention: Retention;
-  readonly #status = new Status();
+  readonly #status = new StatusLine();
   /** Aborted when the log or the background task fails. */
-  readonly #failed = new AbortController();
+  readonly #abortController = new AbortController();
   readonly #signal: AbortSignal;
   /** The background task: a snapshot or retention. */
   #task: Promise<void> | undefined;
@@ -66,10 +66,10 @@ export class BackupRun {
   /** The scan of the pending snapshot is complete, so its timestamp no longer needs GC protection. */
   #isScanned = false;
   /** With `--once`: the run is complete when the log reaches this timestamp and no snapshot is needed. */
-  #goalTs: Timestamp | undefined;
-  #neededTs = 0n;
-  #stall: ReturnType<typeof setTimeout> | undefined;
-  #changes = 0;
+  #targetTs: Timestamp | undefined;
+  #barrierTs = 0n;
+  #stallTimer: ReturnType<typeof setTimeout> | undefined;
+  #changeCount = 0;
   #omissionCheck = { changes: 0, at: -Infinity };
   #filesCheckedAt = performance.now();
 
@@ -83,11 +83,14 @@ export class BackupRun {
     this.#client = client;
     this.#backup = backup;
     this.#settings = settings;
-    this.#signal = AbortSignal.any([signal, this.#failed.signal]);
+    this.#signal = AbortSignal.any([signal, this.#abortController.signal]);
     this.#wantsSnapshot = settings.wantsSnapshot;
     this.#log = new BackupLogWriter(backup);
-    this.#barrier = new BackupBarrier(client, { name: backup.manifest.barrier, holdMs: settings.holdMs });
-    this.#sourceMonitor = new SourceMonitor(client, { backup, heldMs: this.#barrier.ttlMs });
+    this.#barrier = new BackupBarrier(client, {
+      name: backup.manifest.barrier,
+      barrierTtlMs: settings.holdMs,
+    });
+    this.#sourceMonitor = new SourceMonitor(client, { backup, barrierTtlMs: this.#barrier.ttlMs });
     this.#retention = new Retention(backup, settings.retainMs);
   }
 
@@ -103,7 +106,7 @@ export class BackupRun {
       await this.#log.rotate();
       await this.#retention.apply(this.#signal);
     } catch (error) {
-      this.#failed.abort(error);
+      this.#abortController.abort(error);
       await this.#task;
       // If sealing fails, the next run seals the tail. Still save the manifest: its checkpoint lets that run
       // detect a truncated tail.
@@ -130,7 +133,7 @@ export class BackupRun {
     const chain = chainTo(backup.manifest, latestTs(backup.manifest));
     const faults = chain === undefined
       ? [{ message: "The log has a gap after the latest snapshot" }]
-      : [...(await faultsOf(backup, allFilesOfChain(chain), { untilTs: chain.toTs, signal })).values()];
+      : [...(await verifyFiles(backup, allFilesOfChain(chain), { untilTs: chain.toTs, signal })).values()];
     if (faults.length === 0) return;
     const advice = "Pass --snapshot to continue from a new snapshot";
     throw new InputError([...faults.map(({ message }) => message), advice].join("\n"));
@@ -143,7 +146,7 @@ export class BackupRun {
     await this.#sourceMonitor.sync(fromTs, signal);
     if (fromTs > 0n && await this.#isReadable(fromTs)) {
       await this.#log.rotate();
-      this.#neededTs = this.#oldestNeededTs;
+      this.#barrierTs = this.#oldestNeededTs;
       return;
     }
     if (snapshots.length > 0 && !this.#settings.wantsSnapshot) {
@@ -155,7 +158,7 @@ export class BackupRun {
       );
     }
     const ts = await this.#now();
-    await this.#barrier.advance(this.#neededTs = ts);
+    await this.#barrier.advance(this.#barrierTs = ts);
     await this.#sourceMonitor.sync(ts, signal);
     if (snapshots.length > 0) await this.#sourceMonitor.record({ cause: "gc", fromTs, toTs: ts }, signal);
     backup.set({ pendingTs: ts });
@@ -176,7 +179,7 @@ export class BackupRun {
   async #follow(): Promise<void> {
     const { omitted, range } = this.#backup.manifest;
     for (const kind of omitted) warn(showOmission(kind, { range, what: "backed up" }));
-    if (this.#settings.isOnce) this.#goalTs = await this.#now();
+    if (this.#settings.isOnce) this.#targetTs = await this.#now();
     for (;;) {
       await this.#schedule();
       const reader = await openFeed(this.#client, range, {
@@ -184,7 +187,7 @@ export class BackupRun {
         signal: this.#signal,
         splitsTransactions: true,
         hasOwnBarrier: true,
-        maxBufferedBytes: BUFFERED_BYTES,
+        maxBufferedBytes: MAX_BUFFERED_BYTES,
         spillDirectory: spillDirectory() ?? this.#backup.directory,
       });
       try {
@@ -192,7 +195,7 @@ export class BackupRun {
       } catch (error) {
         if (!(error instanceof OutOfOrderError)) throw error;
         const detail = `commit timestamp ${error.commitTs}`;
-        await this.#record({ cause: "late-commit", fromTs: error.commitTs - 1n as Timestamp, detail });
+        await this.#recordGap({ cause: "late-commit", fromTs: error.commitTs - 1n as Timestamp, detail });
         await this.#log.rotate();
       } finally {
         await reader.close();
@@ -208,10 +211,11 @@ export class BackupRun {
       // More rows of this commit timestamp may follow.
       const completeTs = (kind === "resolved" ? ts : ts - 1n) as Timestamp;
       for (
-        let cutTs;
-        (cutTs = this.#nextCutTs) !== undefined && cutTs <= completeTs && cutTs >= appendedTs;
+        let rotationTs;
+        (rotationTs = this.#nextRotationTs) !== undefined && rotationTs <= completeTs &&
+        rotationTs >= appendedTs;
       ) {
-        await this.#checkpoint(cutTs);
+        await this.#checkpoint(rotationTs);
       }
       const isDue = performance.now() - savedAt >= CHECKPOINT_MS;
       if (isDue && completeTs >= appendedTs && completeTs > backup.manifest.checkpointTs) {
@@ -223,30 +227,30 @@ export class BackupRun {
       }
       await this.#log.append(ts, rows);
       appendedTs = ts;
-      this.#changes += rows.length;
+      this.#changeCount += rows.length;
       // The background task reports its own progress.
       if (this.#task !== undefined) continue;
       this.#status.show(() =>
-        `logged: ${this.#changes} changes, up to ${showTimestamp(backup.manifest.checkpointTs)}`
+        `logged: ${this.#changeCount} changes, up to ${showTimestamp(backup.manifest.checkpointTs)}`
       );
     }
   }
 
   /** The next snapshot timestamp at which the log must end a segment. */
-  get #nextCutTs(): Timestamp | undefined {
+  get #nextRotationTs(): Timestamp | undefined {
     const { snapshots, pendingTs, checkpointTs } = this.#backup.manifest;
     return [snapshots.at(-1)?.ts, pendingTs].find((ts) => ts !== undefined && ts > checkpointTs);
   }
 
   async #checkpoint(ts: Timestamp): Promise<void> {
     const { changes, at } = this.#omissionCheck;
-    if (this.#changes > changes && performance.now() - at >= CHECK_MS) {
-      this.#omissionCheck = { changes: this.#changes, at: performance.now() };
+    if (this.#changeCount > changes && performance.now() - at >= FILE_CHECK_INTERVAL_MS) {
+      this.#omissionCheck = { changes: this.#changeCount, at: performance.now() };
       await this.#checkOmissions();
     }
     await this.#sourceMonitor.sync(ts, this.#signal);
     await this.#log.checkpoint(ts);
-    if (this.#oldestNeededTs > this.#neededTs) await this.#recordProgress();
+    if (this.#oldestNeededTs > this.#barrierTs) await this.#recordProgress();
   }
 
   get #oldestNeededTs(): Timestamp {
@@ -256,39 +260,42 @@ export class BackupRun {
 
   #recordProgress(): Promise<void> {
     this.#resetStall();
-    return this.#barrier.advance(this.#neededTs = this.#oldestNeededTs);
+    return this.#barrier.advance(this.#barrierTs = this.#oldestNeededTs);
   }
 
   #resetStall(): void {
     if (!this.#settings.isOnce) return;
-    clearTimeout(this.#stall);
-    const message = `The backup has made no progress for ${showDuration(STALL_MS)}`;
-    this.#stall = setTimeout(() => this.#failed.abort(new Error(message)), STALL_MS);
+    clearTimeout(this.#stallTimer);
+    const message = `The backup has made no progress for ${showDuration(STALL_TIMEOUT_MS)}`;
+    this.#stallTimer = setTimeout(() => this.#abortController.abort(new Error(message)), STALL_TIMEOUT_MS);
   }
 
   async #checkOmissions(): Promise<void> {
     const { range } = this.#backup.manifest;
-    const options = { signal: this.#signal, timeoutMs: OMISSIONS_MS };
-    const found = await findOmissions(this.#client, range, options).catch((error) => {
+    const options = { signal: this.#signal, timeoutMs: OMISSION_CHECK_TIMEOUT_MS };
+    const omissions = await findOmissions(this.#client, range, options).catch((error) => {
       if (!TikvError.is(error)) throw error;
       warn(`could not check for indexes outside the range: ${error.message}`);
       return [];
     });
     const { manifest } = this.#backup;
-    const added = found.filter((kind) => !manifest.omitted.includes(kind));
-    if (added.length === 0) return;
-    for (const kind of added) warn(showOmission(kind, { range, what: "backed up" }));
-    await this.#backup.save({ omitted: mergeNotes([manifest, { gaps: [], omitted: added }]).omitted });
+    const newOmissions = omissions.filter((kind) => !manifest.omitted.includes(kind));
+    if (newOmissions.length === 0) return;
+    for (const kind of newOmissions) warn(showOmission(kind, { range, what: "backed up" }));
+    await this.#backup.save({ omitted: mergeNotes([manifest, { gaps: [], omitted: newOmissions }]).omitted });
   }
 
   /**
    * Requests a new snapshot if an immutable file was lost. `BackupLogWriter` detects the loss of the tail.
    */
   async #checkFiles(): Promise<void> {
-    if (this.#task !== undefined || performance.now() - this.#filesCheckedAt < CHECK_MS) return;
+    if (this.#task !== undefined || performance.now() - this.#filesCheckedAt < FILE_CHECK_INTERVAL_MS) return;
     const chain = chainTo(this.#backup.manifest, latestTs(this.#backup.manifest));
     for (
-      const { message } of await sizeFaultsOf(this.#backup, chain === undefined ? [] : allFilesOfChain(chain))
+      const { message } of await checkFileSizes(
+        this.#backup,
+        chain === undefined ? [] : allFilesOfChain(chain),
+      )
     ) {
       warn(`${message}: taking a new snapshot`);
       this.#wantsSnapshot = true;
@@ -308,30 +315,33 @@ export class BackupRun {
     const { snapshots, checkpointTs } = this.#backup.manifest;
     const ts = snapshots.at(-1)?.ts ?? checkpointTs;
     // With --once, take at most one periodic snapshot.
-    if (this.#goalTs !== undefined && ts >= this.#goalTs) return false;
+    if (this.#targetTs !== undefined && ts >= this.#targetTs) return false;
     return physicalMsOf(checkpointTs) - physicalMsOf(ts) >= this.#settings.snapshotEveryMs;
   }
 
   /** Starts the next task. The log must not advance concurrently: a segment must end at each snapshot. */
   async #schedule(): Promise<void> {
     if (this.#task !== undefined) return;
-    if (this.#retention.isDue) return this.#start(this.#retention.apply(this.#signal));
+    if (this.#retention.isDue) return this.#startTask(this.#retention.apply(this.#signal));
     if (this.#sourceMonitor.isDeleting || !(this.#needsSnapshot || this.#isSnapshotDue)) return;
     // Never snapshot a past timestamp: a range deletion may have erased its history.
     const ts = this.#backup.manifest.pendingTs ?? await this.#now();
     this.#isScanned = false;
     await this.#backup.save({ pendingTs: ts });
-    this.#start(this.#snapshot(ts));
+    this.#startTask(this.#snapshot(ts));
   }
 
-  #start(task: Promise<void>): void {
-    this.#task = task.then(() => void (this.#task = undefined), (error) => this.#failed.abort(error));
+  #startTask(task: Promise<void>): void {
+    this.#task = task.then(
+      () => void (this.#task = undefined),
+      (error) => this.#abortController.abort(error),
+    );
   }
 
   async #isComplete(): Promise<boolean> {
     const hasCaughtUp = (): boolean => {
       const { manifest } = this.#backup;
-      return this.#goalTs !== undefined && manifest.checkpointTs >= this.#goalTs &&
+      return this.#targetTs !== undefined && manifest.checkpointTs >= this.#targetTs &&
         manifest.checkpointTs >= (manifest.pendingTs ?? latestTs(manifest));
     };
     // Wait briefly for the background task, so that the run can finish before the next resolved timestamp.
@@ -353,15 +363,15 @@ export class BackupRun {
     const [backup, signal] = [this.#backup, this.#signal];
     const isInGap = (): boolean =>
       this.#sourceMonitor.isDeleting || gapsAfter(backup.manifest, ts).length > 0;
-    const partMs = Math.min(this.#barrier.ttlMs / 3, PART_MS);
-    const context = {
+    const partMs = Math.min(this.#barrier.ttlMs / 3, MAX_PART_DURATION_MS);
+    const writerOptions = {
       client: this.#client,
       backup,
       signal,
       partMs,
       onProgress: () => this.#recordProgress(),
     };
-    const writer = new SnapshotWriter(context, ts);
+    const writer = new SnapshotWriter(writerOptions, ts);
     if (isInGap()) return await this.#discardSnapshot();
     try {
       await writer.writeParts();
@@ -380,7 +390,7 @@ export class BackupRun {
     });
     if (mismatch !== undefined) {
       // The write that bypassed the log may have happened during the scan, so discard the snapshot too.
-      await this.#record({ cause: "mismatch", ...mismatch });
+      await this.#recordGap({ cause: "mismatch", ...mismatch });
       return await this.#discardSnapshot();
     }
     await writer.commit({ isChecked });
@@ -394,7 +404,7 @@ export class BackupRun {
   }
 
   /** Records a gap that lasts until now, even if the run is being stopped. */
-  async #record(gap: Omit<Gap, "toTs">): Promise<void> {
+  async #recordGap(gap: Omit<Gap, "toTs">): Promise<void> {
     const { pendingTs = 0n } = this.#backup.manifest;
     const endTs = latestTs(this.#backup.manifest);
     const toTs = await this.#client.pd.timestamp().catch(() =>
@@ -405,23 +415,23 @@ export class BackupRun {
 
   #now(): Promise<Timestamp> {
     const signal = this.#signal;
-    return retrying(() => this.#client.pd.timestamp({ signal }), { what: "the backup", signal });
+    return withRetry(() => this.#client.pd.timestamp({ signal }), { what: "the backup", signal });
   }
 
   async #shutDown(hasLog: boolean): Promise<string> {
-    clearTimeout(this.#stall);
+    clearTimeout(this.#stallTimer);
     this.#status.end();
     await this.#log.close();
-    if (hasLog) await this.#sourceMonitor.close({ isReleased: this.#barrier.isReleased });
-    return await this.#barrier.handOver();
+    if (hasLog) await this.#sourceMonitor.close({ releaseOnExit: this.#barrier.releaseOnExit });
+    return await this.#barrier.detachOrRelease();
   }
 }
 
 /** Shorter than the resolved-ts interval, so that every resolved timestamp is checkpointed. */
 const CHECKPOINT_MS = 500;
 const POLL_MS = 20;
-const CHECK_MS = 10_000;
-const OMISSIONS_MS = 5_000;
-const PART_MS = 300_000;
-const STALL_MS = 3_600_000;
-const BUFFERED_BYTES = 16 * 1024 * 1024;
+const FILE_CHECK_INTERVAL_MS = 10_000;
+const OMISSION_CHECK_TIMEOUT_MS = 5_000;
+const MAX_PART_DURATION_MS = 300_000;
+const STALL_TIMEOUT_MS = 3_600_000;
+const MAX_BUFFERED_BYTES = 16 * 1024 * 1024;

@@ -13,49 +13,52 @@ export class BackupBarrier {
   readonly ttlMs: number;
   readonly #client: Client;
   readonly #name: string;
-  readonly isReleased: boolean;
+  readonly releaseOnExit: boolean;
   #progress: { readonly ts: Timestamp; readonly at: number } | undefined;
   #isSaved = false;
-  #dueAt = 0;
-  #writing: Promise<void> = Promise.resolve();
+  #nextRenewalAt = 0;
+  #pendingWrite: Promise<void> = Promise.resolve();
 
   /** If `barrierTtlMs` is below a second, the barrier is released on exit. */
-  constructor(client: Client, { name, holdMs }: { readonly name: string; readonly holdMs: number }) {
+  constructor(
+    client: Client,
+    { name, barrierTtlMs }: { readonly name: string; readonly barrierTtlMs: number },
+  ) {
     this.#client = client;
     this.#name = name;
-    this.isReleased = holdMs < MIN_TTL_MS;
-    this.ttlMs = this.isReleased ? LAST_RUN_TTL_MS : holdMs;
+    this.releaseOnExit = barrierTtlMs < MIN_TTL_MS;
+    this.ttlMs = this.releaseOnExit ? RELEASE_ON_EXIT_TTL_MS : barrierTtlMs;
   }
 
   /** Records progress and the oldest timestamp that the backup still needs. */
   async advance(ts: Timestamp): Promise<void> {
     const at = performance.now();
     [this.#progress, this.#isSaved] = [{ ts, at }, false];
-    if (at < this.#dueAt) return;
-    const intervalMs = Math.min(this.ttlMs / 3, RENEW_MS);
-    this.#dueAt = at + intervalMs;
+    if (at < this.#nextRenewalAt) return;
+    const intervalMs = Math.min(this.ttlMs / 3, RENEW_INTERVAL_MS);
+    this.#nextRenewalAt = at + intervalMs;
     await this.#write().catch((error) => {
       if (!TikvError.is(error)) throw error;
-      this.#dueAt = at + intervalMs / 10;
+      this.#nextRenewalAt = at + intervalMs / 10;
       warn(`the GC barrier could not be renewed: ${error.message}`);
     });
   }
 
   /** Leaves the barrier for the next run, or releases it. Returns a message on how to resume. */
-  async handOver(): Promise<string> {
-    const unprotected = "rerun the command to resume before GC passes the end of the log";
+  async detachOrRelease(): Promise<string> {
+    const resumeHint = "rerun the command to resume before GC passes the end of the log";
     try {
-      if (this.isReleased) {
+      if (this.releaseOnExit) {
         await (await this.#client.holdHistory({ name: this.#name, ttlMs: MIN_TTL_MS })).release();
-        return unprotected;
+        return resumeHint;
       }
       if (this.#remainingMs < MIN_TTL_MS / 2) {
-        return `${unprotected}: without progress, the GC barrier is not renewed`;
+        return `${resumeHint}: without progress, the GC barrier is not renewed`;
       }
       if (!this.#isSaved) await this.#write();
     } catch (error) {
       if (!TikvError.is(error)) throw error;
-      return `${unprotected}: the GC barrier could not be updated`;
+      return `${resumeHint}: the GC barrier could not be updated`;
     }
     return `rerun the command to resume within ${showDuration(this.ttlMs)} of the last checkpoint; ` +
       "GC is held back until then, or until a run with --hold-gc 0s";
@@ -75,10 +78,10 @@ export class BackupBarrier {
       await (await this.#client.holdHistory({ name: this.#name, ts: progress?.ts, ttlMs })).detach();
       this.#isSaved = progress === this.#progress;
     };
-    return this.#writing = this.#writing.then(write, write);
+    return this.#pendingWrite = this.#pendingWrite.then(write, write);
   }
 }
 
 const MIN_TTL_MS = 1_000;
-const LAST_RUN_TTL_MS = 300_000;
-const RENEW_MS = 60_000;
+const RELEASE_ON_EXIT_TTL_MS = 300_000;
+const RENEW_INTERVAL_MS = 60_000;

@@ -22,14 +22,14 @@ import { directoryIdOf, readManifestFile, type StoredManifest } from "./manifest
 import { FORMAT_1_MANIFEST, MANIFEST, parseName, TAIL } from "./names.ts";
 import { FileFault } from "./segment.ts";
 import { scanSegment, type SegmentScan } from "./segment_scan.ts";
-import type { Fault, FileFaults } from "./windows.ts";
+import type { Corruption, CorruptionsByFile } from "./windows.ts";
 
 /** A backup, with the faults and warnings found while listing its directory. */
 export interface Catalog extends Backup {
   /** The format version of the manifest on disk; undefined if it is missing or damaged. */
   readonly version: number | undefined;
   /** Missing files, and damage to the manifest or to unlisted files such as the tail. */
-  readonly faults: FileFaults;
+  readonly faults: CorruptionsByFile;
   /** Warnings that the directory was copied while the backup was running. */
   readonly warnings: readonly string[];
 }
@@ -56,7 +56,7 @@ interface FindOptions {
 
 /** Undefined if the directory has no backup. */
 export async function findBackup(directory: string, options: FindOptions = {}): Promise<Catalog | undefined> {
-  for (let attempt = 1; attempt < ATTEMPTS; attempt++) {
+  for (let attempt = 1; attempt < MAX_LOAD_ATTEMPTS; attempt++) {
     // A running backup may create, rename or delete a file between two of the reads.
     const catalog = await load(directory, options).catch((error) => {
       if (!(error instanceof FileFault)) throw error;
@@ -69,14 +69,14 @@ export async function findBackup(directory: string, options: FindOptions = {}): 
 
 async function load(directory: string, { trustsFiles = false }: FindOptions): Promise<Catalog | undefined> {
   // Read in this order, so that the listing has every segment that precedes the manifest or the tail.
-  const [stored, fault] = await manifestIn(join(directory, MANIFEST));
+  const [stored, fault] = await tryReadManifest(join(directory, MANIFEST));
   const tail = await scanSegment(join(directory, TAIL));
-  const names = await namesIn(directory);
-  const index = stored ?? (await manifestIn(join(directory, FORMAT_1_MANIFEST)))[0];
-  const listed = new Set(index && filesOf(index).map(({ name }) => name));
+  const names = await listFileNames(directory);
+  const index = stored ?? (await tryReadManifest(join(directory, FORMAT_1_MANIFEST)))[0];
+  const listedNames = new Set(index && filesOf(index).map(({ name }) => name));
   const scans: SegmentScan[] = [];
   for (const name of names) {
-    const type = listed.has(name) ? undefined : parseName(name)?.type;
+    const type = listedNames.has(name) ? undefined : parseName(name)?.type;
     if (type === "log" || type === "snapshot") scans.push(await scanSegment(join(directory, name)));
   }
   if (names.has(TAIL)) scans.push(tail);
@@ -99,7 +99,7 @@ async function load(directory: string, { trustsFiles = false }: FindOptions): Pr
   return { directory, manifest, version: stored?.tikvBackup, faults, warnings };
 }
 
-async function manifestIn(path: string): Promise<[StoredManifest, undefined] | [undefined, FileFault]> {
+async function tryReadManifest(path: string): Promise<[StoredManifest, undefined] | [undefined, FileFault]> {
   try {
     return [await readManifestFile(path), undefined];
   } catch (error) {
@@ -108,7 +108,7 @@ async function manifestIn(path: string): Promise<[StoredManifest, undefined] | [
   }
 }
 
-async function namesIn(directory: string): Promise<ReadonlySet<string>> {
+async function listFileNames(directory: string): Promise<ReadonlySet<string>> {
   try {
     return new Set((await readdir(directory)).sort());
   } catch (cause) {
@@ -128,7 +128,7 @@ interface ListingOptions {
 
 /** Reconciles a manifest with the files. */
 class Listing {
-  readonly faults = new Map<string, Fault>();
+  readonly faults = new Map<string, Corruption>();
   readonly warnings: string[] = [];
   readonly #directory: string;
   readonly #options: ListingOptions;
@@ -144,11 +144,13 @@ class Listing {
     },
   ): Manifest {
     const { clusterId, keyspace, range, prefix, barrier } = this.#options.source;
-    const own = scans.filter((scan) => this.#isOwn(scan));
-    const found = own.flatMap(logOf);
-    const { snapshots, logs } = this.#present({
-      snapshots: [...index?.snapshots ?? [], ...own.flatMap(snapshotOf)].sort((a, b) => Number(a.ts - b.ts)),
-      logs: [...index?.logs ?? [], ...found.filter(({ name }) => name !== TAIL)].sort((a, b) =>
+    const ownScans = scans.filter((scan) => this.#belongsToBackup(scan));
+    const scannedLogs = ownScans.flatMap(logOf);
+    const { snapshots, logs } = this.#filterPresent({
+      snapshots: [...index?.snapshots ?? [], ...ownScans.flatMap(snapshotOf)].sort((a, b) =>
+        Number(a.ts - b.ts)
+      ),
+      logs: [...index?.logs ?? [], ...scannedLogs.filter(({ name }) => name !== TAIL)].sort((a, b) =>
         Number(a.fromTs - b.fromTs)
       ),
     });
@@ -159,7 +161,7 @@ class Listing {
     const snapshotTs = snapshots.at(-1)?.ts;
     // In a copy, the tail may be older than the sealed segments, or follow a segment that was sealed after
     // the copy listed the directory.
-    const tail = found.find(({ name, fromTs, toTs }) =>
+    const tail = scannedLogs.find(({ name, fromTs, toTs }) =>
       name === TAIL && toTs >= sealedTs &&
       (this.#options.isOriginal || fromTs <= sealedTs || fromTs <= (snapshotTs ?? fromTs))
     );
@@ -168,7 +170,10 @@ class Listing {
     // Format 1 has no tail, and its checkpoint can be past the logs.
     const checkpointTs = stored?.tikvBackup === 1 ? reachedTs : endTs;
     if (checkpointTs < reachedTs && snapshotTs !== undefined) this.#reportShortLog({ endTs, reachedTs });
-    const notes = mergeNotes([...index === undefined ? [] : [index], ...own.flatMap((scan) => scan.notes)]);
+    const notes = mergeNotes([
+      ...index === undefined ? [] : [index],
+      ...ownScans.flatMap((scan) => scan.notes),
+    ]);
     const pendingTs = stored?.pendingTs;
     return {
       ...{ clusterId, keyspace, range, prefix, barrier, checkpointTs, snapshots },
@@ -179,38 +184,42 @@ class Listing {
     };
   }
 
-  #isOwn({ header, file: { name }, fault, checkpoint }: SegmentScan): boolean {
-    const isOwn = header?.barrier === this.#options.source.barrier;
+  #belongsToBackup({ header, file: { name }, fault, checkpoint }: SegmentScan): boolean {
+    const isSameBackup = header?.barrier === this.#options.source.barrier;
     const path = join(this.#directory, name);
     const { message } = fault ?? new FileFault(path, "belongs to another backup");
-    if (fault !== undefined || !isOwn) this.faults.set(name, { message, intactTs: checkpoint?.ts });
-    return isOwn;
+    if (fault !== undefined || !isSameBackup) this.faults.set(name, { message, intactTs: checkpoint?.ts });
+    return isSameBackup;
   }
 
   /** A missing file is a fault in the original directory; in a copy it only shortens the window. */
-  #present(all: Pick<Manifest, "snapshots" | "logs">): Pick<Manifest, "snapshots" | "logs"> {
+  #filterPresent(files: Pick<Manifest, "snapshots" | "logs">): Pick<Manifest, "snapshots" | "logs"> {
     const { names, isOriginal } = this.#options;
-    const missing = filesOf(all).map(({ name }) => name).filter((name) => !names.has(name));
+    const missing = filesOf(files).map(({ name }) => name).filter((name) => !names.has(name));
     if (isOriginal) {
       for (const name of missing) {
         this.faults.set(name, new FileFault(join(this.#directory, name), "is missing"));
       }
-      return all;
+      return files;
     }
     if (missing.length > 0) {
-      this.warnings.push(`${missing.length} listed files are missing, such as ${missing.at(-1)}: ${COPIED}`);
+      this.warnings.push(
+        `${missing.length} listed files are missing, such as ${missing.at(-1)}: ${INCOMPLETE_COPY_HINT}`,
+      );
     }
     return {
-      snapshots: all.snapshots.filter((file) => [file, ...file.parts].every(({ name }) => names.has(name))),
-      logs: all.logs.filter(({ name }) => names.has(name)),
+      snapshots: files.snapshots.filter((file) => [file, ...file.parts].every(({ name }) => names.has(name))),
+      logs: files.logs.filter(({ name }) => names.has(name)),
     };
   }
 
   #reportShortLog({ endTs, reachedTs }: Record<"endTs" | "reachedTs", Timestamp>): void {
-    const short = `the log ends at ${showTimestamp(endTs)}, but had reached ${showTimestamp(reachedTs)}`;
-    if (!this.#options.isOriginal) return void this.warnings.push(`${short}: ${COPIED}`);
+    const description = `the log ends at ${showTimestamp(endTs)}, but had reached ${
+      showTimestamp(reachedTs)
+    }`;
+    if (!this.#options.isOriginal) return void this.warnings.push(`${description}: ${INCOMPLETE_COPY_HINT}`);
     if (this.faults.has(TAIL)) return;
-    const { message } = new FileFault(join(this.#directory, TAIL), `is missing or truncated: ${short}`);
+    const { message } = new FileFault(join(this.#directory, TAIL), `is missing or truncated: ${description}`);
     this.faults.set(TAIL, { message, intactTs: endTs });
   }
 }
@@ -233,5 +242,5 @@ function logOf({ file, header, checkpoint }: SegmentScan): LogFile[] {
   return [{ ...file, sha256: "", entries, fromTs, toTs }];
 }
 
-const ATTEMPTS = 3;
-const COPIED = "this copy was made while the backup ran, or is incomplete";
+const MAX_LOAD_ATTEMPTS = 3;
+const INCOMPLETE_COPY_HINT = "this copy was made while the backup ran, or is incomplete";

@@ -8,17 +8,24 @@ import { type Catalog, findBackup } from "./catalog.ts";
 import type { DirectoryLock } from "./lock.ts";
 import { type Backup, filesOf, type Manifest } from "./manifest.ts";
 import { writeDurably, writeManifestFile } from "./manifest_file.ts";
-import { type DataName, FORMAT_1_MANIFEST, isFormat1, MANIFEST, parseName, snapshotName } from "./names.ts";
+import {
+  FORMAT_1_MANIFEST,
+  isFormat1,
+  MANIFEST,
+  type ParsedFileName,
+  parseName,
+  snapshotName,
+} from "./names.ts";
 
 /** Creates the directory if needed. Throws if it is neither empty nor a backup. */
 export async function prepareDirectory(directory: string): Promise<void> {
   if (await findBackup(directory) !== undefined) return;
   await mkdir(directory, { recursive: true, mode: 0o700 });
-  const other = (await readdir(directory)).find((name) =>
+  const foreignFile = (await readdir(directory)).find((name) =>
     !name.startsWith(".") && name !== "lost+found" && !name.startsWith(MANIFEST)
   );
-  if (other === undefined) return;
-  throw new InputError(`"${directory}" contains "${other}" but no ${MANIFEST}: use an empty directory`);
+  if (foreignFile === undefined) return;
+  throw new InputError(`"${directory}" contains "${foreignFile}" but no ${MANIFEST}: use an empty directory`);
 }
 
 /** Holds the manifest of a backup and serializes its writes. */
@@ -28,7 +35,7 @@ export class BackupDirectory implements Backup {
   /** Ahead of the manifest on disk until the next {@linkcode save}. */
   manifest: Manifest;
   #hasFormat1: boolean;
-  #saving: Promise<unknown> = Promise.resolve();
+  #pendingSave: Promise<unknown> = Promise.resolve();
 
   constructor(
     { directory, manifest, version }: Pick<Catalog, keyof Backup | "version">,
@@ -48,26 +55,26 @@ export class BackupDirectory implements Backup {
   /** Applies a change in memory immediately, and resolves once it is durable. */
   save(change: Partial<Manifest> = {}): Promise<void> {
     this.set(change);
-    const saved = this.#saving.then(async () => {
+    const savePromise = this.#pendingSave.then(async () => {
       await this.lock.assertHeld();
       if (this.#hasFormat1) await this.#upgrade();
       await writeManifestFile(this);
       this.#hasFormat1 = false;
     });
     // The caller receives the error through the returned promise.
-    this.#saving = saved.catch(() => {});
-    return saved;
+    this.#pendingSave = savePromise.catch(() => {});
+    return savePromise;
   }
 
   /** Deletes the selected data files, except those of the manifest and of the pending snapshot. */
-  async remove(selects: (file: DataName, names: ReadonlySet<string>) => boolean): Promise<void> {
+  async remove(shouldDelete: (file: ParsedFileName, names: ReadonlySet<string>) => boolean): Promise<void> {
     await this.lock.assertHeld();
     const names = new Set((await readdir(this.directory)).sort());
-    const kept = new Set(filesOf(this.manifest).map(({ name }) => name));
+    const referencedNames = new Set(filesOf(this.manifest).map(({ name }) => name));
     for (const name of names) {
-      const file = kept.has(name) ? undefined : parseName(name);
+      const file = referencedNames.has(name) ? undefined : parseName(name);
       if (file === undefined || (file.type === "part" && file.ts === this.manifest.pendingTs)) continue;
-      if (selects(file, names)) await this.#remove(name);
+      if (shouldDelete(file, names)) await this.#remove(name);
     }
     if (!this.#hasFormat1 && ![...names].some((name) => parseName(name) && isFormat1(name))) {
       await this.#remove(FORMAT_1_MANIFEST);

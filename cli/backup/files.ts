@@ -7,13 +7,20 @@ import { readdir, stat } from "node:fs/promises";
 import { join } from "node:path";
 import type { Timestamp } from "../../mod.ts";
 import { decodeBinary } from "../formats/export_format.ts";
-import { megabytes, Status } from "../terminal/progress.ts";
-import type { ComparedPages } from "../transfer/compare.ts";
+import { megabytes, StatusLine } from "../terminal/progress.ts";
+import type { SortedPages } from "../transfer/compare.ts";
 import { type Backup, type BackupFile, bytesOf, type LogFile } from "./manifest.ts";
 import { isFormat1, TAIL } from "./names.ts";
 import { checkpointOf, decodeEntries, readHeader } from "./payloads.ts";
 import { FileFault, type SegmentFrame, SegmentReader } from "./segment.ts";
-import { type Chain, chainTo, type Fault, type FileFaults, filesOfChain, intactPart } from "./windows.ts";
+import {
+  type Chain,
+  chainTo,
+  type Corruption,
+  type CorruptionsByFile,
+  filesOfChain,
+  withoutCorruptFiles,
+} from "./windows.ts";
 
 export interface FileReadOptions {
   /** Stop reading a log at this timestamp, so that later damage does not matter. */
@@ -26,7 +33,7 @@ export async function* readEntries(
   backup: Backup,
   files: readonly BackupFile[],
   options: FileReadOptions = {},
-): ComparedPages {
+): SortedPages {
   for (const file of files) {
     if (isFormat1(file.name)) {
       yield* decodeBinary(readFormat1(backup, file, options));
@@ -39,22 +46,26 @@ export async function* readEntries(
 }
 
 /** Verifies the files and returns the faults by file name. */
-export async function faultsOf(
+export async function verifyFiles(
   backup: Backup,
   files: readonly BackupFile[],
   options: FileReadOptions = {},
-): Promise<Map<string, Fault>> {
-  const faults = new Map<string, Fault>();
-  const status = new Status();
+): Promise<Map<string, Corruption>> {
+  const faults = new Map<string, Corruption>();
+  const status = new StatusLine();
   const total = megabytes(bytesOf(files));
   let bytes = 0;
   try {
     for (const file of files) {
       let intactTs: Timestamp | undefined;
       try {
-        for await (const piece of (isFormat1(file.name) ? readFormat1 : readFrames)(backup, file, options)) {
-          if ("kind" in piece && piece.kind === "checkpoint") intactTs = checkpointOf(piece.payload);
-          bytes += ("kind" in piece ? piece.payload : piece).length;
+        for await (
+          const frameOrChunk of (isFormat1(file.name) ? readFormat1 : readFrames)(backup, file, options)
+        ) {
+          if ("kind" in frameOrChunk && frameOrChunk.kind === "checkpoint") {
+            intactTs = checkpointOf(frameOrChunk.payload);
+          }
+          bytes += ("kind" in frameOrChunk ? frameOrChunk.payload : frameOrChunk).length;
           status.show(() => `verified: ${megabytes(bytes)} of ${total}`);
         }
       } catch (error) {
@@ -69,7 +80,7 @@ export async function faultsOf(
 }
 
 /** Finds immutable files that are missing or truncated, using only `stat`. */
-export async function sizeFaultsOf(
+export async function checkFileSizes(
   { directory }: Backup,
   files: readonly BackupFile[],
 ): Promise<FileFault[]> {
@@ -169,19 +180,19 @@ function sizeFault(path: string, size: number, { bytes }: BackupFile): FileFault
 }
 
 /** Finds a verified chain for `ts`, falling back to older snapshots. Also returns the faults found. */
-export async function intactChain(
+export async function findIntactChain(
   backup: Backup,
   ts: Timestamp,
   { signal }: { readonly signal: AbortSignal },
-): Promise<{ readonly chain: Chain | undefined; readonly faults: FileFaults }> {
-  const faults = new Map<string, Fault>();
+): Promise<{ readonly chain: Chain | undefined; readonly faults: CorruptionsByFile }> {
+  const faults = new Map<string, Corruption>();
   for (;;) {
-    const chain = chainTo(intactPart(backup.manifest, faults), ts);
+    const chain = chainTo(withoutCorruptFiles(backup.manifest, faults), ts);
     if (chain === undefined) return { chain, faults };
-    const found = await faultsOf(backup, filesOfChain(chain), { untilTs: ts, signal });
-    if (found.size === 0) return { chain, faults };
+    const newFaults = await verifyFiles(backup, filesOfChain(chain), { untilTs: ts, signal });
+    if (newFaults.size === 0) return { chain, faults };
     // A log that fails verification twice is dropped entirely.
-    for (const [name, fault] of found) {
+    for (const [name, fault] of newFaults) {
       faults.set(name, faults.has(name) ? { message: fault.message } : fault);
     }
   }

@@ -6,15 +6,15 @@ import { showRange } from "../args/options.ts";
 import type { Gap, Manifest, Notes } from "./manifest.ts";
 
 /** Merges gap and omission records. If a gap was recorded twice, the record that ends later wins. */
-export function mergeNotes(all: readonly Notes[]): Notes {
+export function mergeNotes(records: readonly Notes[]): Notes {
   const gaps = new Map<string, Gap>();
-  for (const gap of all.flatMap((notes) => notes.gaps)) {
+  for (const gap of records.flatMap((notes) => notes.gaps)) {
     const key = `${gap.cause} ${gap.fromTs} ${gap.range && showRange(gap.range)}`;
     if (gap.toTs > (gaps.get(key)?.toTs ?? 0n)) gaps.set(key, gap);
   }
   return {
     gaps: [...gaps.values()].sort((a, b) => Number(a.toTs - b.toTs)),
-    omitted: [...new Set(all.flatMap((notes) => notes.omitted))].sort(),
+    omitted: [...new Set(records.flatMap((notes) => notes.omitted))].sort(),
   };
 }
 
@@ -25,15 +25,15 @@ export function gapsAfter({ gaps }: Pick<Notes, "gaps">, snapshotTs: bigint): Ga
 
 /** Formats the unrestorable interval of a gap and its cause. */
 export function showGap(gap: Gap, { snapshots }: Pick<Manifest, "snapshots">): string {
-  const next = snapshots.find(({ ts }) => ts >= gap.toTs);
-  const end = next === undefined ? "until the next snapshot" : `to ${showTimestamp(next.ts)}`;
+  const nextSnapshot = snapshots.find(({ ts }) => ts >= gap.toTs);
+  const end = nextSnapshot === undefined ? "until the next snapshot" : `to ${showTimestamp(nextSnapshot.ts)}`;
   const detail = gap.detail ?? (gap.range && showRange(gap.range));
   return `The log has a gap from ${showTimestamp(gap.fromTs)} ${end}: ${CAUSES[gap.cause] ?? gap.cause}` +
     (detail === undefined ? "" : ` (${detail})`);
 }
 
 /** The warning for a restore timestamp that has not been verified against a later snapshot. */
-export const UNCONFIRMED =
+export const UNVERIFIED_WARNING =
   "a restore may not reflect a range deletion by another client, an ingestion or a late commit";
 
 const CAUSES = {

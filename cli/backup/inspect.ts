@@ -10,34 +10,45 @@ import { warn } from "../terminal/log.ts";
 import { json, type Print, table } from "../terminal/output.ts";
 import { megabytes } from "../terminal/progress.ts";
 import { type Catalog, directoryOf, readBackup } from "./catalog.ts";
-import { faultsOf, sizeFaultsOf } from "./files.ts";
-import { gapsAfter, showGap, UNCONFIRMED } from "./gaps.ts";
+import { checkFileSizes, verifyFiles } from "./files.ts";
+import { gapsAfter, showGap, UNVERIFIED_WARNING } from "./gaps.ts";
 import { type BackupFile, bytesOf, filesOf, type Manifest } from "./manifest.ts";
 import { TAIL } from "./names.ts";
 import { showOmission } from "./omissions.ts";
 import {
   chainTo,
+  coverageGapsOf,
   filesOfChain,
-  holesOf,
-  intactPart,
   latestTs,
   showWindows,
-  unconfirmedOf,
+  unverifiedWindows,
   type Window,
   windowsOf,
+  withoutCorruptFiles,
 } from "./windows.ts";
 
 /** Prints the restorable windows and the gaps, without reading the files that the manifest lists. */
 export async function listBackup(line: CommandLine, print: Print): Promise<number> {
-  const { manifest, faults } = await open(line);
+  const { manifest, faults } = await openCatalog(line);
   const { clusterId, keyspace, range, barrier, pendingTs, snapshots, logs, omitted } = manifest;
-  const windows = windowsOf(intactPart(manifest, faults));
-  const unconfirmed = unconfirmedOf(manifest, windows);
+  const windows = windowsOf(withoutCorruptFiles(manifest, faults));
+  const unverified = unverifiedWindows(manifest, windows);
   for (const { message } of faults.values()) warn(message);
   if (line.isJson) {
-    const gaps = gapsIn(manifest);
+    const gaps = gapsToJson(manifest);
     await print(
-      json({ clusterId, keyspace, barrier, windows, unconfirmed, gaps, omitted, pendingTs, snapshots, logs }),
+      json({
+        clusterId,
+        keyspace,
+        barrier,
+        windows,
+        unconfirmed: unverified,
+        gaps,
+        omitted,
+        pendingTs,
+        snapshots,
+        logs,
+      }),
     );
     return 0;
   }
@@ -48,17 +59,19 @@ export async function listBackup(line: CommandLine, print: Print): Promise<numbe
     `Snapshots: ${snapshots.length} (${size(filesOf({ snapshots, logs: [] }))}); ` +
       `logs: ${logs.length} (${size(logs)})${pending}`,
   );
-  const checked = snapshots.findLast(({ isChecked }) => isChecked);
+  const lastVerified = snapshots.findLast(({ isChecked }) => isChecked);
   await print(
-    `Last snapshot that matched the log: ${checked === undefined ? "none" : showTimestamp(checked.ts)}\n`,
+    `Last snapshot that matched the log: ${
+      lastVerified === undefined ? "none" : showTimestamp(lastVerified.ts)
+    }\n`,
   );
   const rows = windows.map(({ fromTs, toTs }) => [showTimestamp(fromTs), showTimestamp(toTs), fromTs, toTs]);
   await print(
     rows.length === 0
-      ? NOTHING
+      ? NOTHING_RESTORABLE_MESSAGE
       : table(["restorable from", "until", "first timestamp", "last timestamp"], rows),
   );
-  if (unconfirmed.length > 0) await print(showUnconfirmed(unconfirmed));
+  if (unverified.length > 0) await print(showUnverified(unverified));
   for (const note of notesOf(manifest)) await print(printable(note));
   return 0;
 }
@@ -66,15 +79,19 @@ export async function listBackup(line: CommandLine, print: Print): Promise<numbe
 /** Prints the age of the last restorable time. Exits with 1 if there is none, or it exceeds `--max-lag`. */
 export async function backupStatus(line: CommandLine, print: Print): Promise<number> {
   const maxLagMs = durationOf(line, "max-lag") ?? Infinity;
-  const backup = await open(line);
+  const backup = await openCatalog(line);
   const { manifest } = backup;
   const chain = chainTo(manifest, latestTs(manifest));
-  const lost = chain === undefined ? [] : await sizeFaultsOf(backup, filesOfChain(chain));
-  const toTs = windowsOf(intactPart(manifest, backup.faults)).at(-1)?.toTs;
+  const sizeFaults = chain === undefined ? [] : await checkFileSizes(backup, filesOfChain(chain));
+  const toTs = windowsOf(withoutCorruptFiles(manifest, backup.faults)).at(-1)?.toTs;
   const lagMs = toTs === undefined ? undefined : Math.max(0, Date.now() - physicalMsOf(toTs));
   const problems = [
-    ...[...lost, backup.faults.get(TAIL)].flatMap((fault) => fault?.message ?? []),
-    ...lagMs === undefined ? [NOTHING] : lagMs > maxLagMs ? ["The lag exceeds --max-lag"] : [],
+    ...[...sizeFaults, backup.faults.get(TAIL)].flatMap((fault) => fault?.message ?? []),
+    ...lagMs === undefined
+      ? [NOTHING_RESTORABLE_MESSAGE]
+      : lagMs > maxLagMs
+      ? ["The lag exceeds --max-lag"]
+      : [],
   ];
   const lagSeconds = lagMs === undefined ? null : Math.round(lagMs / 100) / 10;
   const gaps = showOpenGaps(manifest);
@@ -92,17 +109,17 @@ export async function backupStatus(line: CommandLine, print: Print): Promise<num
 
 /** Reads every file. Exits with 1 if one is missing or damaged, or the end of the backup is not restorable. */
 export async function verifyBackup(line: CommandLine, print: Print): Promise<number> {
-  const before = await open(line);
-  const { manifest } = before;
+  const catalog = await openCatalog(line);
+  const { manifest } = catalog;
   const files = filesOf(manifest);
-  const read = await faultsOf(before, files);
+  const readFaults = await verifyFiles(catalog, files);
   // A running backup may have deleted files for retention during the verification.
-  const names = new Set(filesOf((await readBackup(before.directory)).manifest).map(({ name }) => name));
-  const found = new Map([...[...read].filter(([name]) => names.has(name)), ...before.faults]);
-  const faults = [...found.values()].map(({ message }) => message);
-  const windows = windowsOf(intactPart(manifest, new Map([...read, ...found])));
-  const unconfirmed = unconfirmedOf(manifest, windows);
-  for (const hole of holesOf(manifest)) {
+  const names = new Set(filesOf((await readBackup(catalog.directory)).manifest).map(({ name }) => name));
+  const faultsByFile = new Map([...[...readFaults].filter(([name]) => names.has(name)), ...catalog.faults]);
+  const faults = [...faultsByFile.values()].map(({ message }) => message);
+  const windows = windowsOf(withoutCorruptFiles(manifest, new Map([...readFaults, ...faultsByFile])));
+  const unverified = unverifiedWindows(manifest, windows);
+  for (const hole of coverageGapsOf(manifest)) {
     if (manifest.gaps.some(({ fromTs, toTs }) => fromTs <= hole.fromTs && hole.fromTs < toTs)) continue;
     faults.push(`The log has a gap from ${showWindows([hole])}: files are missing`);
   }
@@ -110,7 +127,7 @@ export async function verifyBackup(line: CommandLine, print: Print): Promise<num
   faults.push(...showOpenGaps(manifest));
   const isValid = faults.length === 0 && windows.length > 0;
   if (line.isJson) {
-    const [gaps, { omitted }] = [gapsIn(manifest), manifest];
+    const [gaps, { omitted }] = [gapsToJson(manifest), manifest];
     await print(
       json({
         isValid,
@@ -118,22 +135,22 @@ export async function verifyBackup(line: CommandLine, print: Print): Promise<num
         bytes: bytesOf(files),
         faults,
         windows,
-        unconfirmed,
+        unconfirmed: unverified,
         gaps,
         omitted,
       }),
     );
   } else {
     for (const text of new Set([...faults, ...notesOf(manifest)])) await print(printable(text));
-    const intact = files.filter(({ name }) => !read.has(name) && !found.has(name));
-    await print(`${intact.length} of ${files.length} files verified, ${megabytes(bytesOf(files))}`);
-    if (unconfirmed.length > 0) await print(showUnconfirmed(unconfirmed));
-    await print(windows.length === 0 ? NOTHING : `restorable: ${showWindows(windows)}`);
+    const intactFiles = files.filter(({ name }) => !readFaults.has(name) && !faultsByFile.has(name));
+    await print(`${intactFiles.length} of ${files.length} files verified, ${megabytes(bytesOf(files))}`);
+    if (unverified.length > 0) await print(showUnverified(unverified));
+    await print(windows.length === 0 ? NOTHING_RESTORABLE_MESSAGE : `restorable: ${showWindows(windows)}`);
   }
   return isValid ? 0 : 1;
 }
 
-async function open(line: CommandLine): Promise<Catalog> {
+async function openCatalog(line: CommandLine): Promise<Catalog> {
   const catalog = await readBackup(directoryOf(line));
   for (const warning of catalog.warnings) warn(warning);
   return catalog;
@@ -143,15 +160,15 @@ function showOpenGaps(manifest: Manifest): string[] {
   return gapsAfter(manifest, manifest.snapshots.at(-1)?.ts ?? 0n).map((gap) => showGap(gap, manifest));
 }
 
-function gapsIn(manifest: Manifest): object[] {
+function gapsToJson(manifest: Manifest): object[] {
   return manifest.gaps.map((gap) => {
     const { cause, fromTs, toTs } = gap;
     return { cause, fromTs, toTs, message: showGap(gap, manifest) };
   });
 }
 
-function showUnconfirmed(windows: readonly Window[]): string {
-  return `Not confirmed by a later snapshot: ${showWindows(windows)} (${UNCONFIRMED})`;
+function showUnverified(windows: readonly Window[]): string {
+  return `Not confirmed by a later snapshot: ${showWindows(windows)} (${UNVERIFIED_WARNING})`;
 }
 
 function notesOf(manifest: Manifest): string[] {
@@ -162,4 +179,4 @@ function notesOf(manifest: Manifest): string[] {
   ];
 }
 
-const NOTHING = "Nothing is restorable: the backup has no complete, intact snapshot";
+const NOTHING_RESTORABLE_MESSAGE = "Nothing is restorable: the backup has no complete, intact snapshot";

@@ -22,13 +22,15 @@ export class DirectoryLock {
 
   /** Throws an {@linkcode InputError} if another process is alive and holds the lock. */
   static async acquire(directory: string, signal: AbortSignal): Promise<DirectoryLock> {
-    const own = `.lock-${process.pid}-${randomBytes(4).toString("hex")}-${encodeURIComponent(hostname())}`;
-    await writeFile(join(directory, own), "");
-    const lock = new DirectoryLock(join(directory, own));
+    const lockName = `.lock-${process.pid}-${randomBytes(4).toString("hex")}-${
+      encodeURIComponent(hostname())
+    }`;
+    await writeFile(join(directory, lockName), "");
+    const lock = new DirectoryLock(join(directory, lockName));
     try {
       for (const name of await readdir(directory)) {
         const [, pid, host] = /^\.lock-(\d+)-[\da-f]+-(.*)$/.exec(name) ?? [];
-        if (pid === undefined || name === own) continue;
+        if (pid === undefined || name === lockName) continue;
         const hasExited = host === encodeURIComponent(hostname()) && !processExists(Number(pid));
         if (!hasExited && await hasHeartbeat(join(directory, name), signal)) {
           throw new InputError(`"${directory}" is in use by another tikv backup: process ${pid} on ${host}`);
@@ -69,15 +71,15 @@ function processExists(pid: number): boolean {
 
 /** Polls for an mtime change. The local clock is not compared, since the holder's may differ. */
 async function hasHeartbeat(path: string, signal: AbortSignal): Promise<boolean> {
-  const touchedAt = (): Promise<number | undefined> =>
+  const readMtime = (): Promise<number | undefined> =>
     stat(path).then(({ mtimeMs }) => mtimeMs, () => undefined);
-  const first = await touchedAt();
+  const initialMtime = await readMtime();
   for (let waitedMs = 0; waitedMs < STALE_MS; waitedMs += POLL_MS) {
     await delay(POLL_MS);
     signal.throwIfAborted();
-    const last = await touchedAt();
-    if (last === undefined) return false;
-    if (last !== first) return true;
+    const currentMtime = await readMtime();
+    if (currentMtime === undefined) return false;
+    if (currentMtime !== initialMtime) return true;
   }
   return false;
 }

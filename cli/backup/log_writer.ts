@@ -66,7 +66,7 @@ export class BackupLogWriter {
     await tail.writer.sync();
     this.#publish(tail, toTs);
     const isFull = tail.writer.bytes >= SEGMENT_BYTES || performance.now() - tail.openedAt >= SEGMENT_MS;
-    if (isFull || this.#isSnapshot(toTs)) await this.rotate();
+    if (isFull || this.#isSnapshotTs(toTs)) await this.rotate();
   }
 
   /**
@@ -107,7 +107,7 @@ export class BackupLogWriter {
     }
     const { ts, ...content } = checkpoint;
     this.#backup.set({ checkpointTs: ts });
-    if (content.entries === 0 && !isForced && !this.#isSnapshot(ts)) return fromTs;
+    if (content.entries === 0 && !isForced && !this.#isSnapshotTs(ts)) return fromTs;
     const log = { name: logName(fromTs, ts), ...content, fromTs, toTs: ts };
     await truncate(path, log.bytes);
     await renameDurably(path, join(directory, log.name));
@@ -116,7 +116,7 @@ export class BackupLogWriter {
   }
 
   /** A segment ends at each snapshot, so that a restore from the snapshot needs no earlier segment. */
-  #isSnapshot(ts: Timestamp): boolean {
+  #isSnapshotTs(ts: Timestamp): boolean {
     const { snapshots, pendingTs } = this.#backup.manifest;
     return ts === pendingTs || snapshots.some((snapshot) => snapshot.ts === ts);
   }
@@ -126,8 +126,8 @@ export class BackupLogWriter {
   }
 
   #replaceTail(log: LogFile): void {
-    const others = this.#backup.manifest.logs.filter(({ name }) => name !== TAIL && name !== log.name);
-    this.#backup.set({ logs: [...others, log], checkpointTs: log.toTs });
+    const sealedLogs = this.#backup.manifest.logs.filter(({ name }) => name !== TAIL && name !== log.name);
+    this.#backup.set({ logs: [...sealedLogs, log], checkpointTs: log.toTs });
   }
 
   async #flush(): Promise<Tail> {

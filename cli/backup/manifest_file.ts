@@ -8,9 +8,9 @@ import { parseHex } from "../../src/bytes/hex.ts";
 import { replaceFile } from "../transfer/files.ts";
 import { type Backup, filesOf, type Gap, type Manifest } from "./manifest.ts";
 import { MANIFEST, parseName, TAIL } from "./names.ts";
-import { FORMAT_VERSION, parseStored, storedText, tooNew } from "./payloads.ts";
+import { FORMAT_VERSION, parseStored, toStoredJson, unsupportedVersionError } from "./payloads.ts";
 import { FileFault, temporaryPath } from "./segment.ts";
-import { holesOf } from "./windows.ts";
+import { coverageGapsOf } from "./windows.ts";
 
 export interface StoredManifest extends Manifest {
   readonly tikvBackup: number;
@@ -29,7 +29,7 @@ export async function readManifestFile(path: string): Promise<StoredManifest> {
     if (sha256 !== digestOf(text)) {
       throw new TypeError("SHA-256 mismatch");
     }
-    if (stored.tikvBackup > FORMAT_VERSION) throw tooNew(path, stored.tikvBackup);
+    if (stored.tikvBackup > FORMAT_VERSION) throw unsupportedVersionError(path, stored.tikvBackup);
     const manifest = stored.tikvBackup === 1 ? fromFormat1(stored) : parseStored<StoredManifest>(text);
     for (const { name } of filesOf(manifest)) {
       if (parseName(name) === undefined) throw new TypeError(`invalid file name "${name}"`);
@@ -43,15 +43,15 @@ export async function readManifestFile(path: string): Promise<StoredManifest> {
 
 export async function writeManifestFile({ directory, manifest }: Backup): Promise<void> {
   const { clusterId, keyspace, range, prefix, barrier, checkpointTs, pendingTs, gaps, omitted } = manifest;
-  const text = storedText({
+  const text = toStoredJson({
     tikvBackup: FORMAT_VERSION,
     directoryId: await directoryIdOf(directory),
     ...{ clusterId, keyspace, range, prefix, barrier, checkpointTs, pendingTs, gaps, omitted },
     snapshots: manifest.snapshots,
     logs: manifest.logs.filter(({ name }) => name !== TAIL),
   });
-  const signed = JSON.stringify({ ...JSON.parse(text), sha256: digestOf(text) }, undefined, 2);
-  await writeDurably(join(directory, MANIFEST), `${signed}\n`);
+  const textWithChecksum = JSON.stringify({ ...JSON.parse(text), sha256: digestOf(text) }, undefined, 2);
+  await writeDurably(join(directory, MANIFEST), `${textWithChecksum}\n`);
 }
 
 /** Writes a file of the backup directory atomically and durably. */
@@ -70,7 +70,7 @@ function digestOf(text: string): string {
   return createHash("sha256").update(text).digest("hex");
 }
 
-interface Format1 {
+interface ManifestV1 {
   readonly cluster: string;
   readonly keyspace: string | null;
   readonly startHex: string;
@@ -80,9 +80,11 @@ interface Format1 {
 }
 
 function fromFormat1(
-  { cluster, keyspace, startHex, endHex, prefixHex, pendingTs, ...rest }: Format1,
+  { cluster, keyspace, startHex, endHex, prefixHex, pendingTs, ...otherFields }: ManifestV1,
 ): StoredManifest {
-  const stored = parseStored<StoredManifest>(JSON.stringify({ ...rest, pendingTs: pendingTs ?? undefined }));
+  const stored = parseStored<StoredManifest>(
+    JSON.stringify({ ...otherFields, pendingTs: pendingTs ?? undefined }),
+  );
   const files = {
     snapshots: stored.snapshots.map((file) => ({ ...file, parts: [], isChecked: false })),
     logs: stored.logs,
@@ -96,7 +98,7 @@ function fromFormat1(
     prefix: parseHex(prefixHex),
     // Format 1 records no gaps. It lists every file and only GC could cause a gap, so derive them from the
     // log coverage.
-    gaps: holesOf({ ...stored, ...files }).map((hole): Gap => ({ ...hole, cause: "gc" })),
+    gaps: coverageGapsOf({ ...stored, ...files }).map((hole): Gap => ({ ...hole, cause: "gc" })),
     omitted: [],
   };
 }

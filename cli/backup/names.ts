@@ -10,7 +10,7 @@ export const FORMAT_1_MANIFEST = "manifest-1.json";
 /** The active log segment: the only mutable data file. */
 export const TAIL = "tail.tikvseg";
 
-export interface DataName {
+export interface ParsedFileName {
   readonly type: "log" | "snapshot" | "part" | "format 1";
   /** The snapshot timestamp, or the exclusive start of a log segment. */
   readonly ts: Timestamp;
@@ -33,7 +33,7 @@ export function partName(ts: Timestamp, index: number): string {
 }
 
 /** Undefined for the tail, the manifests and foreign files. */
-export function parseName(name: string): DataName | undefined {
+export function parseName(name: string): ParsedFileName | undefined {
   for (const [type, pattern] of PATTERNS) {
     const [, ts, toTs = ts] = pattern.exec(name) ?? [];
     if (ts === undefined || toTs === undefined) continue;
@@ -46,7 +46,7 @@ export function isFormat1(name: string): boolean {
   return !name.endsWith(".tikvseg");
 }
 
-const PATTERNS: readonly (readonly [DataName["type"], RegExp])[] = [
+const PATTERNS: readonly (readonly [ParsedFileName["type"], RegExp])[] = [
   ["log", /^log-(\d+)-(\d+)\.tikvseg$/],
   ["snapshot", /^snapshot-(\d+)\.tikvseg$/],
   ["part", /^snapshot-(\d+)-\d+\.tikvseg$/],

@@ -12,10 +12,10 @@ import type { Omission } from "./manifest.ts";
  * Returns the ranges where the default layouts store auxiliary keys (indexes, expiry entries, queues), except
  * those inside `range`.
  */
-export function companionsOf(range: KeyRange): (readonly [Omission, KeyRange])[] {
+export function auxiliaryRangesOf(range: KeyRange): (readonly [Omission, KeyRange])[] {
   return (Object.keys(KINDS) as Omission[])
-    .map((kind) => [kind, companionOf(kind, range)] as const)
-    .filter(([, companion]) => !covers(range, companion));
+    .map((kind) => [kind, auxiliaryRangeOf(kind, range)] as const)
+    .filter(([, auxiliaryRange]) => !covers(range, auxiliaryRange));
 }
 
 /** Returns the kinds of auxiliary keys that exist in the cluster for a range. */
@@ -24,12 +24,12 @@ export async function findOmissions(
   range: KeyRange,
   options: CallOptions,
 ): Promise<Omission[]> {
-  const found: Omission[] = [];
-  for (const [kind, companion] of companionsOf(range)) {
+  const omissions: Omission[] = [];
+  for (const [kind, auxiliaryRange] of auxiliaryRangesOf(range)) {
     const snapshot = await client.snapshot(options);
-    for await (const _ of snapshot.scanKeys(companion, { ...options, limit: 1 })) found.push(kind);
+    for await (const _ of snapshot.scanKeys(auxiliaryRange, { ...options, limit: 1 })) omissions.push(kind);
   }
-  return found;
+  return omissions;
 }
 
 /** For example `the collection indexes under prefix "index/a/" are not backed up: …`. */
@@ -38,10 +38,10 @@ export function showOmission(
   { range, what }: { readonly range: KeyRange; readonly what: "backed up" | "restored" },
 ): string {
   const { name, effect } = KINDS[kind];
-  return `the ${name} under ${showRange(companionOf(kind, range))} are not ${what}: ${effect}`;
+  return `the ${name} under ${showRange(auxiliaryRangeOf(kind, range))} are not ${what}: ${effect}`;
 }
 
-function companionOf(kind: Omission, range: KeyRange): KeyRange {
+function auxiliaryRangeOf(kind: Omission, range: KeyRange): KeyRange {
   return underPrefix(toBytes(`${kind}/`), range);
 }
 

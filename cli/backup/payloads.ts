@@ -12,7 +12,7 @@ import type { BackupFile, BackupSource, Manifest, Notes } from "./manifest.ts";
 import type { SegmentReader } from "./segment.ts";
 
 /** The type of a segment, with its type-specific header fields. */
-export type Content =
+export type SegmentContent =
   | { readonly type: "log"; readonly fromTs: Timestamp }
   | { readonly type: "part"; readonly ts: Timestamp; readonly index: number }
   | {
@@ -23,9 +23,9 @@ export type Content =
   };
 
 /** The first frame of a segment. */
-export type Header = BackupSource & Notes & Content;
+export type Header = BackupSource & Notes & SegmentContent;
 
-export function headerPayload(manifest: Manifest, content: Content): Uint8Array {
+export function headerPayload(manifest: Manifest, content: SegmentContent): Uint8Array {
   const { clusterId, keyspace, range, prefix, barrier } = manifest;
   const source = { clusterId, keyspace, range, prefix, barrier };
   return jsonPayload({ tikvBackup: FORMAT_VERSION, ...content, ...source, ...recentNotes(manifest) });
@@ -35,11 +35,11 @@ export async function readHeader(reader: SegmentReader): Promise<Header> {
   const frame = await reader.next();
   if (frame?.kind !== "header") throw reader.damage("it has no header");
   const header = parseJson<Header & { readonly tikvBackup: number }>(frame.payload);
-  if (header.tikvBackup > FORMAT_VERSION) throw tooNew(reader.path, header.tikvBackup);
+  if (header.tikvBackup > FORMAT_VERSION) throw unsupportedVersionError(reader.path, header.tikvBackup);
   return header;
 }
 
-export function tooNew(path: string, version: number): InputError {
+export function unsupportedVersionError(path: string, version: number): InputError {
   return new InputError(
     `"${path}" has format version ${version}, and this release reads up to version ${FORMAT_VERSION}: upgrade it`,
   );
@@ -56,7 +56,7 @@ export function recentNotes({ gaps, omitted, snapshots }: Manifest): Notes {
 
 /** Encodes a header, notes or the end of a part. */
 export function jsonPayload(value: object): Uint8Array {
-  return utf8Encode(storedText(value));
+  return utf8Encode(toStoredJson(value));
 }
 
 /** The inverse of {@linkcode jsonPayload}. */
@@ -79,11 +79,11 @@ export function entriesPayload(entries: readonly Entry[]): Uint8Array {
   const head = new Uint8Array(8);
   viewOf(head).setUint32(0, entries.length);
   viewOf(head).setUint32(4, block.length);
-  return concatBytes(head, deflateRawSync(block, { level: LEVEL }));
+  return concatBytes(head, deflateRawSync(block, { level: COMPRESSION_LEVEL }));
 }
 
 /** The number of entries, without decompressing them. */
-export function countOf(payload: Uint8Array): number {
+export function entryCountOf(payload: Uint8Array): number {
   return viewOf(payload).getUint32(0);
 }
 
@@ -94,8 +94,8 @@ export function decodeEntries(payload: Uint8Array): Entry[] {
   // Views of a `Buffer` are much slower to create.
   const block = new Uint8Array(inflated.buffer, inflated.byteOffset, inflated.length);
   const entries: Entry[] = [];
-  let [at, used] = [0, 0];
-  let [key, keys] = [EMPTY, EMPTY];
+  let [at, slabOffset] = [0, 0];
+  let [key, keySlab] = [EMPTY, EMPTY];
   const varint = (): number => {
     for (let number = 0, scale = 1;; scale *= 0x80) {
       const byte = block[at++] ?? 0;
@@ -104,13 +104,15 @@ export function decodeEntries(payload: Uint8Array): Entry[] {
     }
   };
   while (at < block.length) {
-    const shared = varint();
-    const length = shared + varint();
-    if (used + length > keys.length) [keys, used] = [new Uint8Array(Math.max(length, KEY_SLAB_BYTES)), 0];
-    for (let index = 0; index < length; index++) {
-      keys[used + index] = (index < shared ? key[index] : block[at++]) ?? 0;
+    const sharedPrefixLength = varint();
+    const length = sharedPrefixLength + varint();
+    if (slabOffset + length > keySlab.length) {
+      [keySlab, slabOffset] = [new Uint8Array(Math.max(length, KEY_SLAB_BYTES)), 0];
     }
-    key = keys.subarray(used, used += length);
+    for (let index = 0; index < length; index++) {
+      keySlab[slabOffset + index] = (index < sharedPrefixLength ? key[index] : block[at++]) ?? 0;
+    }
+    key = keySlab.subarray(slabOffset, slabOffset += length);
     const valueBytes = varint();
     entries.push({ key, value: block.subarray(at, at += valueBytes) });
   }
@@ -127,7 +129,9 @@ export const BLOCK_BYTES: number = 1 << 18;
 /** Encodes a log value: the 8-byte commit timestamp, then 1 and the value for a put, or 0 for a delete. */
 export function logRecord(commitTs: bigint, value: Uint8Array | undefined): Uint8Array {
   const record = new Uint8Array(RECORD_HEADER_BYTES + (value?.length ?? 0));
-  for (let at = 7, rest = commitTs; at >= 0; at--, rest >>= 8n) record[at] = Number(rest & 0xffn);
+  for (let at = 7, remainingBits = commitTs; at >= 0; at--, remainingBits >>= 8n) {
+    record[at] = Number(remainingBits & 0xffn);
+  }
   if (value === undefined) return record;
   record[8] = 1;
   record.set(value, RECORD_HEADER_BYTES);
@@ -147,7 +151,7 @@ export function logValueOf(record: Uint8Array): Uint8Array | undefined {
 export const FORMAT_VERSION = 2;
 
 /** Compact format 2 JSON: timestamps and the cluster ID are decimal strings, and keys are hex. */
-export function storedText(value: object): string {
+export function toStoredJson(value: object): string {
   return JSON.stringify(value, function (this: Record<string, unknown>, name, converted: unknown): unknown {
     // Read the original field, because `Buffer.toJSON()` has already run.
     const field = this[name];
@@ -165,5 +169,5 @@ export function parseStored<T>(text: string): T {
 
 const RECORD_HEADER_BYTES = 9;
 
-const LEVEL = 4;
+const COMPRESSION_LEVEL = 4;
 const KEY_SLAB_BYTES = 1 << 15;

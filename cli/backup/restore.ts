@@ -26,17 +26,17 @@ import { InputError } from "../formats/input.ts";
 import { InterruptedError, withShutdown } from "../terminal/interrupt.ts";
 import { warn } from "../terminal/log.ts";
 import { json } from "../terminal/output.ts";
-import { Status } from "../terminal/progress.ts";
-import { type ComparedPages, compareEntries, joinEntries, showDifferences } from "../transfer/compare.ts";
-import { heldScan } from "../transfer/held_scan.ts";
+import { StatusLine } from "../terminal/progress.ts";
+import { compareEntries, joinEntries, showDifferences, type SortedPages } from "../transfer/compare.ts";
+import { scanWithGcBarrier } from "../transfer/held_scan.ts";
 import { commitPages, type KeyWrite } from "../transfer/txn_write.ts";
 import { directoryOf, readBackup } from "./catalog.ts";
-import { UNCONFIRMED } from "./gaps.ts";
+import { UNVERIFIED_WARNING } from "./gaps.ts";
 import type { Backup, Manifest, Omission } from "./manifest.ts";
-import { companionsOf, findOmissions, showOmission } from "./omissions.ts";
-import { parseUntil, restorePoint, verifiedChain } from "./restore_point.ts";
+import { auxiliaryRangesOf, findOmissions, showOmission } from "./omissions.ts";
+import { parseUntil, restorePoint, verifyChain } from "./restore_point.ts";
 import { RestoredState } from "./restored_state.ts";
-import { type Chain, unconfirmedOf } from "./windows.ts";
+import { type Chain, unverifiedWindows } from "./windows.ts";
 
 /** Selects the backup files for `--until`, and returns a function that runs the restore. */
 export async function restore(line: CommandLine): Promise<ClientWork> {
@@ -62,15 +62,16 @@ export async function restore(line: CommandLine): Promise<ClientWork> {
   const job = { line, backup: point.backup, ...mappingOf(line, catalog.manifest) };
   const [skipsDamaged, isDryRun] = [line.values["skip-damaged"] === true, line.values["dry-run"] === true];
   const time = `${showTimestamp(point.ts)} (${point.ts})`;
-  const isConfirmed = unconfirmedOf(catalog.manifest, [{ fromTs: point.ts, toTs: point.ts }]).length === 0;
+  const isConfirmed =
+    unverifiedWindows(catalog.manifest, [{ fromTs: point.ts, toTs: point.ts }]).length === 0;
   return (client, print) =>
     withShutdown(async (signal) => {
       const options = { ...job, client, signal };
       if (!isReplace && !isResume && !isDryRun) await assertEmpty(options);
-      const run = new RestoreRun({ ...options, chain: await verifiedChain(point, { skipsDamaged, signal }) });
+      const run = new RestoreRun({ ...options, chain: await verifyChain(point, { skipsDamaged, signal }) });
       try {
         const state = { timestamp: point.ts, ...await run.prepare() };
-        if (!isConfirmed) console.error(`(no later snapshot has confirmed this time: ${UNCONFIRMED})`);
+        if (!isConfirmed) console.error(`(no later snapshot has confirmed this time: ${UNVERIFIED_WARNING})`);
         if (isDryRun) {
           const counts = await run.preview();
           const text = `dry run: ${state.entries} entries at ${time}: ${counts.added} would be added, ` +
@@ -110,14 +111,14 @@ async function assertKeyspaceChosen(line: CommandLine, { keyspace = "DEFAULT" }:
   );
 }
 
-interface Mapping {
+interface KeyMapping {
   readonly source: KeyRange;
   readonly target: KeyRange;
   /** Maps a backup key to its target key. */
   rename(key: Uint8Array): Uint8Array;
 }
 
-function mappingOf(line: CommandLine, manifest: Manifest): Mapping {
+function mappingOf(line: CommandLine, manifest: Manifest): KeyMapping {
   const input = rangeOf(line);
   const source = toRange(input ?? manifest.range);
   if (isEmptyRange(source) || !covers(manifest.range, source)) {
@@ -127,15 +128,16 @@ function mappingOf(line: CommandLine, manifest: Manifest): Mapping {
   if (text === undefined) return { source, target: source, rename: (key) => key };
   const from = input !== undefined && isPrefixInput(input) ? toBytes(input.prefix) : manifest.prefix;
   const to = parseBytes(text, line.keys);
-  const rest = (key: Uint8Array): Uint8Array => startsWith(key, from) ? key.subarray(from.length) : EMPTY;
+  const stripPrefix = (key: Uint8Array): Uint8Array =>
+    startsWith(key, from) ? key.subarray(from.length) : EMPTY;
   return {
     source,
-    target: underPrefix(to, { start: rest(source.start), end: rest(source.end) }),
-    rename: (key) => concatBytes(to, rest(key)),
+    target: underPrefix(to, { start: stripPrefix(source.start), end: stripPrefix(source.end) }),
+    rename: (key) => concatBytes(to, stripPrefix(key)),
   };
 }
 
-interface RunOptions extends Mapping {
+interface RunOptions extends KeyMapping {
   readonly client: Client;
   readonly line: CommandLine;
   readonly backup: Backup;
@@ -162,13 +164,15 @@ class RestoreRun {
    * range.
    */
   readonly #omitted: Set<Omission>;
-  #entries: number | undefined;
+  #entryCount: number | undefined;
 
   constructor(options: RunOptions) {
     const { backup, chain, source: range, signal } = options;
-    const companions = companionsOf(range);
+    const auxiliaryRanges = auxiliaryRangesOf(range);
     const onSkipped = (key: Uint8Array): void => {
-      for (const [kind, companion] of companions) if (contains(companion, key)) this.#omitted.add(kind);
+      for (const [kind, auxiliaryRange] of auxiliaryRanges) {
+        if (contains(auxiliaryRange, key)) this.#omitted.add(kind);
+      }
     };
     this.#options = options;
     this.#omitted = new Set(backup.manifest.omitted);
@@ -179,16 +183,16 @@ class RestoreRun {
   async prepare(): Promise<{ readonly entries: number; readonly omitted: readonly Omission[] }> {
     const { client, source, target, signal } = this.#options;
     await this.#state.load();
-    const entries = this.#entries = await this.#checkKeys();
-    const isMoved = !equalBytes(source.start, target.start);
+    const entries = this.#entryCount = await this.#checkKeys();
+    const hasNewPrefix = !equalBytes(source.start, target.start);
     // Indexes that exist in the target will be stale after the restore.
-    const stale = await findOmissions(client, target, { signal });
-    for (const kind of stale) warn(showOmission(kind, { range: target, what: "restored" }));
+    const staleKinds = await findOmissions(client, target, { signal });
+    for (const kind of staleKinds) warn(showOmission(kind, { range: target, what: "restored" }));
     for (const kind of this.#omitted) {
       const text = showOmission(kind, { range: source, what: "restored" });
       // Informational only: index keys are not valid under a different prefix.
-      if (isMoved) console.error(`(${printable(text)})`);
-      else if (!stale.includes(kind)) warn(text);
+      if (hasNewPrefix) console.error(`(${printable(text)})`);
+      else if (!staleKinds.includes(kind)) warn(text);
     }
     return { entries, omitted: [...this.#omitted] };
   }
@@ -196,10 +200,10 @@ class RestoreRun {
   /** Counts the changes that `--replace` would make. */
   async preview(): Promise<Record<"added" | "changed" | "deleted", number>> {
     const { values: { replace, resume } } = this.#options.line;
-    const differences = await compareEntries(this.#expected("inspected"), this.#actual());
+    const differences = await compareEntries(this.#expectedPages("inspected"), this.#actualPages());
     const count = (kind: "missing" | "changed" | "extra"): number => differences.get(kind)?.count ?? 0;
     const [added, changed, deleted] = [count("missing"), count("changed"), count("extra")];
-    if (replace !== true && (changed + deleted > 0 || (resume !== true && added !== this.#entries))) {
+    if (replace !== true && (changed + deleted > 0 || (resume !== true && added !== this.#entryCount))) {
       console.error("(the target range has data, so this restore needs --replace)");
     }
     return { added, changed, deleted };
@@ -210,32 +214,34 @@ class RestoreRun {
   }
 
   /** Iterates over the expected entries of the target. */
-  async *#expected(step: string): ComparedPages {
+  async *#expectedPages(step: string): SortedPages {
     const { rename, signal } = this.#options;
-    const status = new Status();
+    const status = new StatusLine();
     let count = 0;
     try {
       for await (const page of this.#state.pages()) {
         signal.throwIfAborted();
         yield page.map(({ key, value }): Entry => ({ key: rename(key), value }));
         count += page.length;
-        status.show(`${step}: ${count}${this.#entries === undefined ? "" : ` of ${this.#entries}`} entries`);
+        status.show(
+          `${step}: ${count}${this.#entryCount === undefined ? "" : ` of ${this.#entryCount}`} entries`,
+        );
       }
     } finally {
       status.end();
     }
   }
 
-  #actual(): ComparedPages {
+  #actualPages(): SortedPages {
     const { client, target, signal } = this.#options;
-    return heldScan(client, target, { signal });
+    return scanWithGcBarrier(client, target, { signal });
   }
 
   /** Validates the rewritten keys, which may be empty or too long. Returns the entry count. */
   async #checkKeys(): Promise<number> {
     const limits = await limitsOf(this.#options.line);
     let entries = 0;
-    for await (const page of this.#expected("checked")) {
+    for await (const page of this.#expectedPages("checked")) {
       for (const { key } of page) {
         const fault = key.length === 0 ? "a key would be empty" : sizeErrorOf([key, EMPTY], limits);
         if (fault === undefined) continue;
@@ -248,7 +254,7 @@ class RestoreRun {
 
   /** Throws unless the target is a subset of the restored state, so that resuming only adds entries. */
   async #assertPartial(): Promise<void> {
-    const differences = await compareEntries(this.#expected("inspected"), this.#actual());
+    const differences = await compareEntries(this.#expectedPages("inspected"), this.#actualPages());
     differences.delete("missing");
     if (differences.size === 0) return;
     throw new InputError(
@@ -265,15 +271,15 @@ class RestoreRun {
     if (line.values.resume === true) await this.#assertPartial();
     const resume = `resume with --until ${toTs} ${line.values.replace === true ? "--replace" : "--resume"}`;
     console.error(
-      `(restoring ${this.#entries} entries of ${showTimestamp(toTs)}; if interrupted, ${resume})`,
+      `(restoring ${this.#entryCount} entries of ${showTimestamp(toTs)}; if interrupted, ${resume})`,
     );
     let writes = 0;
     try {
-      for await (const count of commitPages(client, this.#differences(), { signal })) writes += count;
-      const differences = await compareEntries(this.#expected("compared"), this.#actual());
+      for await (const count of commitPages(client, this.#diffWrites(), { signal })) writes += count;
+      const differences = await compareEntries(this.#expectedPages("compared"), this.#actualPages());
       if (differences.size === 0) return writes;
       throw new Error(
-        `The target differs from the backup: ${showDifferences(differences)}; ${FOREIGN_WRITE}`,
+        `The target differs from the backup: ${showDifferences(differences)}; ${CONCURRENT_WRITE_MESSAGE}`,
       );
     } catch (error) {
       const state = `the target is partly restored; ${resume}`;
@@ -287,19 +293,21 @@ class RestoreRun {
    * Yields the writes that bring the target to the restored state. Keys and values are copied, because
    * subarrays would retain their whole pages.
    */
-  async *#differences(): AsyncGenerator<readonly KeyWrite[], void, undefined> {
+  async *#diffWrites(): AsyncGenerator<readonly KeyWrite[], void, undefined> {
     const { line } = this.#options;
-    for await (const pairs of joinEntries(this.#expected("restored"), this.#actual())) {
-      yield pairs.flatMap(([wanted, found]): KeyWrite[] => {
-        if (wanted !== undefined && found !== undefined && equalBytes(wanted.value, found.value)) return [];
-        if (found !== undefined && line.values.replace !== true) {
-          throw new Error(`The target has ${showBytes(found.key, line.keys)}: ${FOREIGN_WRITE}`);
+    for await (const pairs of joinEntries(this.#expectedPages("restored"), this.#actualPages())) {
+      yield pairs.flatMap(([expected, actual]): KeyWrite[] => {
+        if (expected !== undefined && actual !== undefined && equalBytes(expected.value, actual.value)) {
+          return [];
         }
-        if (wanted === undefined) return [{ key: copyBytes(found.key), value: undefined }];
-        return [{ key: copyBytes(wanted.key), value: copyBytes(wanted.value) }];
+        if (actual !== undefined && line.values.replace !== true) {
+          throw new Error(`The target has ${showBytes(actual.key, line.keys)}: ${CONCURRENT_WRITE_MESSAGE}`);
+        }
+        if (expected === undefined) return [{ key: copyBytes(actual.key), value: undefined }];
+        return [{ key: copyBytes(expected.key), value: copyBytes(expected.value) }];
       });
     }
   }
 }
 
-const FOREIGN_WRITE = "another client wrote to the range during the restore";
+const CONCURRENT_WRITE_MESSAGE = "another client wrote to the range during the restore";

@@ -7,18 +7,18 @@ import { parseDuration, showTimestamp } from "../args/duration.ts";
 import { InputError } from "../formats/input.ts";
 import { warn } from "../terminal/log.ts";
 import type { Catalog } from "./catalog.ts";
-import { intactChain } from "./files.ts";
+import { findIntactChain } from "./files.ts";
 import { gapsAfter, showGap } from "./gaps.ts";
 import type { Backup, Manifest } from "./manifest.ts";
 import { MANIFEST, TAIL } from "./names.ts";
 import {
   type Chain,
   chainTo,
-  type FileFaults,
-  intactPart,
+  type CorruptionsByFile,
   latestTs,
   showWindows,
   windowsOf,
+  withoutCorruptFiles,
 } from "./windows.ts";
 
 /** A restorable timestamp of a backup. Its files have not been verified yet. */
@@ -30,7 +30,7 @@ export interface RestorePoint {
 /** Throws unless the backup covers `until`. With `ignoresGaps`, an incomplete log is only a warning. */
 export function restorePoint(
   catalog: Catalog,
-  until: Until,
+  until: RestoreTarget,
   { ignoresGaps }: { readonly ignoresGaps: boolean },
 ): RestorePoint {
   const { directory, manifest, faults } = catalog;
@@ -43,31 +43,33 @@ export function restorePoint(
     );
   }
   const ts = timestampFor(until, manifest);
-  const rest = showFallback(catalog, { ts, faults });
+  const fallbackHint = showFallback(catalog, { ts, faults });
   // If the tail is damaged, "latest" would silently restore an older state.
-  if (until === "latest" && faults.has(TAIL)) throw new InputError([...messages, rest].join("\n"));
+  if (until === "latest" && faults.has(TAIL)) throw new InputError([...messages, fallbackHint].join("\n"));
 
-  const unchecked = { ...manifest, gaps: [] };
+  const manifestWithoutGaps = { ...manifest, gaps: [] };
   const gaps = gapsAfter(manifest, manifest.snapshots.findLast((file) => file.ts <= ts)?.ts ?? ts);
   const causes = gaps.filter(({ fromTs }) => fromTs < ts).map((gap) => showGap(gap, manifest));
   if (chainTo(manifest, ts) !== undefined) {
     for (const gap of until === "latest" ? gaps : []) warn(showGap(gap, manifest));
     return { backup: catalog, ts };
   }
-  const hasFiles = chainTo(unchecked, ts) !== undefined;
+  const hasFiles = chainTo(manifestWithoutGaps, ts) !== undefined;
   if (hasFiles && ignoresGaps) {
     for (const cause of causes) warn(`${cause}; the restored state may never have existed`);
-    return { backup: { directory, manifest: unchecked }, ts };
+    return { backup: { directory, manifest: manifestWithoutGaps }, ts };
   }
-  const isInside = ts >= (manifest.snapshots[0]?.ts ?? ts) && ts <= latestTs(manifest);
+  const isWithinBackup = ts >= (manifest.snapshots[0]?.ts ?? ts) && ts <= latestTs(manifest);
   throw new InputError([
-    `${showTimestamp(ts)} is ${isInside ? "in a gap of" : "outside"} the backup, which covers ${
-      showWindows(windowsOf(intactPart(manifest, faults)))
+    `${showTimestamp(ts)} is ${isWithinBackup ? "in a gap of" : "outside"} the backup, which covers ${
+      showWindows(windowsOf(withoutCorruptFiles(manifest, faults)))
     }`,
-    ...isInside && causes.length === 0 && messages.length === 0 ? ["Files of the log are missing"] : [],
-    ...isInside ? causes : [],
+    ...isWithinBackup && causes.length === 0 && messages.length === 0 ? ["Files of the log are missing"] : [],
+    ...isWithinBackup ? causes : [],
     ...messages,
-    ...isInside ? [hasFiles ? `${rest}, or --ignore-gaps to restore what the incomplete log has` : rest] : [],
+    ...isWithinBackup
+      ? [hasFiles ? `${fallbackHint}, or --ignore-gaps to restore what the incomplete log has` : fallbackHint]
+      : [],
   ].join("\n"));
 }
 
@@ -75,11 +77,11 @@ export function restorePoint(
  * Verifies the files of a restore. Falling back to an older snapshot requires `skipsDamaged`, because the log
  * after it may be unverified.
  */
-export async function verifiedChain(
+export async function verifyChain(
   { backup, ts }: RestorePoint,
   { skipsDamaged, signal }: { readonly skipsDamaged: boolean; readonly signal: AbortSignal },
 ): Promise<Chain> {
-  const { chain, faults } = await intactChain(backup, ts, { signal });
+  const { chain, faults } = await findIntactChain(backup, ts, { signal });
   const messages = [...faults.values()].map(({ message }) => message);
   if (chain === undefined) {
     throw new InputError([...messages, showFallback(backup, { ts, faults })].join("\n"));
@@ -97,19 +99,19 @@ export async function verifiedChain(
 /** Suggests the last restorable time before `ts`, given the faults and gaps. */
 function showFallback(
   { manifest }: Backup,
-  { ts, faults }: { readonly ts: Timestamp; readonly faults: FileFaults },
+  { ts, faults }: { readonly ts: Timestamp; readonly faults: CorruptionsByFile },
 ): string {
-  const toTs = windowsOf(intactPart(manifest, faults)).findLast(({ fromTs }) => fromTs <= ts)?.toTs;
+  const toTs = windowsOf(withoutCorruptFiles(manifest, faults)).findLast(({ fromTs }) => fromTs <= ts)?.toTs;
   if (toTs === undefined) return "Nothing is written";
   return `Nothing is written; pass --until ${toTs} to restore ${showTimestamp(toTs)}`;
 }
 
 /** An exact timestamp, Unix milliseconds, or the end of the backup. */
-export type Until = Timestamp | number | "latest";
+export type RestoreTarget = Timestamp | number | "latest";
 
 /** Parses a timestamp, an ISO 8601 time, an age, or `latest`. */
-export function parseUntil(text: string | undefined): Until {
-  if (text === undefined) throw new UsageError(`restore needs --until: ${FORMS}`);
+export function parseUntil(text: string | undefined): RestoreTarget {
+  if (text === undefined) throw new UsageError(`restore needs --until: ${UNTIL_FORMATS}`);
   if (text === "latest") return text;
   if (/^\d{15,19}$/.test(text)) return BigInt(text) as Timestamp;
   const ageMs = parseDuration(text);
@@ -118,7 +120,7 @@ export function parseUntil(text: string | undefined): Until {
   const ms = Date.parse(`${date}T${time}${hours === undefined ? "Z" : `${hours}:${minutes}`}`);
   // `Date.parse` rolls 30 February over into March.
   if (Number.isNaN(ms) || new Date(`${date}T00:00Z`).toISOString().slice(0, 10) !== date) {
-    throw new UsageError(`--until is "${text}", expected ${FORMS}`);
+    throw new UsageError(`--until is "${text}", expected ${UNTIL_FORMATS}`);
   }
   return ms;
 }
@@ -127,16 +129,16 @@ export function parseUntil(text: string | undefined): Until {
  * Resolves `--until`. A wall-clock time maps to the last timestamp of its millisecond, or to the end of a
  * restorable window that ends in that millisecond.
  */
-function timestampFor(until: Until, manifest: Manifest): Timestamp {
+function timestampFor(until: RestoreTarget, manifest: Manifest): Timestamp {
   if (typeof until === "bigint") return until;
   // Do not fall back to the end of an earlier window: that would hide a gap.
   if (until === "latest") return latestTs(manifest);
-  const ends = windowsOf(manifest).map(({ toTs }) => toTs);
-  return ends.findLast((ts) => physicalMsOf(ts) === until) ??
+  const windowEnds = windowsOf(manifest).map(({ toTs }) => toTs);
+  return windowEnds.findLast((ts) => physicalMsOf(ts) === until) ??
     timestampOf(BigInt(Math.max(0, until)), MAX_LOGICAL);
 }
 
-const FORMS =
+const UNTIL_FORMATS =
   "a time with its zone such as 2026-01-31T14:05:00Z, an age such as 10m, a TSO timestamp, or latest";
 const ISO_TIME = /^(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d(?::\d\d(?:\.\d+)?)?) ?(?:Z|UTC|([+-]\d\d):?(\d\d)?)$/;
 const MAX_LOGICAL = 2n ** 18n - 1n;

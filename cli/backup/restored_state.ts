@@ -7,8 +7,8 @@ import { copyBytes } from "../../src/bytes/concat.ts";
 import { contains, covers, type KeyRange } from "../../src/bytes/key_range.ts";
 import { SpillFile } from "../../src/changes/spilled_changes.ts";
 import { decodeBinary, encodeBinary } from "../formats/export_format.ts";
-import { Status } from "../terminal/progress.ts";
-import { type ComparedPages, joinEntries } from "../transfer/compare.ts";
+import { StatusLine } from "../terminal/progress.ts";
+import { joinEntries, type SortedPages } from "../transfer/compare.ts";
 import { spillDirectory } from "../transfer/files.ts";
 import { readEntries } from "./files.ts";
 import { type Backup, dataFilesOf } from "./manifest.ts";
@@ -39,12 +39,12 @@ export class RestoredState {
   /** Sorts the logs by key. Call it once, before {@linkcode pages}. */
   async load(): Promise<void> {
     const { chain: { logs, fromTs, toTs }, signal } = this.#options;
-    const status = new Status();
+    const status = new StatusLine();
     const total = logs.reduce((sum, { entries }) => sum + entries, 0);
     let count = 0;
     try {
       for await (const page of readEntries(this.#backup, logs, { untilTs: toTs, signal })) {
-        const changes = this.#inRange(page.filter(({ value }) => {
+        const changes = this.#filterRange(page.filter(({ value }) => {
           const ts = commitTsOf(value);
           return ts > fromTs && ts <= toTs;
         }));
@@ -59,7 +59,7 @@ export class RestoredState {
   }
 
   /** The entries in key order. It can be called repeatedly. */
-  async *pages(): ComparedPages {
+  async *pages(): SortedPages {
     if (!this.#hasChanges) return yield* this.#snapshot();
     for await (const pairs of joinEntries(this.#changes.sorted(), this.#snapshot())) {
       const page: Entry[] = [];
@@ -79,14 +79,14 @@ export class RestoredState {
     this.#changes.close();
   }
 
-  async *#snapshot(): ComparedPages {
+  async *#snapshot(): SortedPages {
     const { chain: { snapshot }, signal } = this.#options;
     for await (const page of readEntries(this.#backup, dataFilesOf(snapshot), { signal })) {
-      yield this.#inRange(page);
+      yield this.#filterRange(page);
     }
   }
 
-  #inRange(page: readonly Entry[]): readonly Entry[] {
+  #filterRange(page: readonly Entry[]): readonly Entry[] {
     const { range, onSkipped } = this.#options;
     if (covers(range, this.#backup.manifest.range)) return page;
     return page.filter(({ key }) => {
@@ -97,7 +97,7 @@ export class RestoredState {
   }
 }
 
-interface RestoredRun {
+interface SortedRun {
   readonly file: SpillFile;
   /** The number of merge passes that produced the run. */
   readonly level: number;
@@ -108,7 +108,7 @@ export class ChangeSorter {
   readonly #directory: string;
   readonly #maxBytes: number;
   /** Oldest first; levels never ascend. */
-  readonly #runs: RestoredRun[] = [];
+  readonly #runs: SortedRun[] = [];
   #buffer = new KeyMap<Uint8Array>();
   #bytes = 0;
 
@@ -119,8 +119,9 @@ export class ChangeSorter {
 
   async add(entries: readonly Entry[]): Promise<void> {
     for (const { key, value } of entries) {
-      const before = this.#buffer.get(key);
-      this.#bytes += value.length + (before === undefined ? ENTRY_BYTES + 2 * key.length : -before.length);
+      const previous = this.#buffer.get(key);
+      this.#bytes += value.length +
+        (previous === undefined ? ENTRY_OVERHEAD_BYTES + 2 * key.length : -previous.length);
       // Copy the value: a subarray would retain the whole file chunk.
       this.#buffer.set(key, copyBytes(value));
       if (this.#bytes >= this.#maxBytes) await this.#spill();
@@ -128,8 +129,8 @@ export class ChangeSorter {
   }
 
   /** The entries in key order. It can be called repeatedly. */
-  sorted(): ComparedPages {
-    return merged([...this.#runs.map(readRun), pagesOf(this.#buffer)]);
+  sorted(): SortedPages {
+    return mergeSorted([...this.#runs.map(readRun), pagesOf(this.#buffer)]);
   }
 
   close(): void {
@@ -142,14 +143,14 @@ export class ChangeSorter {
     for (let level = 0; this.#runs.at(-FAN_IN)?.level === level; level++) {
       const runs = this.#runs.splice(-FAN_IN);
       try {
-        await this.#write(merged(runs.map(readRun)), level + 1);
+        await this.#write(mergeSorted(runs.map(readRun)), level + 1);
       } finally {
         for (const { file } of runs) file.close();
       }
     }
   }
 
-  async #write(pages: ComparedPages, level: number): Promise<void> {
+  async #write(pages: SortedPages, level: number): Promise<void> {
     const file = new SpillFile(this.#directory, systemRandom);
     this.#runs.push({ file, level });
     for await (const page of pages) file.append(encodeBinary(page));
@@ -157,21 +158,23 @@ export class ChangeSorter {
 }
 
 /** Merges sorted streams. For duplicate keys, the later stream wins. */
-async function* merged(streams: readonly ComparedPages[]): ComparedPages {
+async function* mergeSorted(streams: readonly SortedPages[]): SortedPages {
   if (streams.length <= 1) return yield* streams[0] ?? [];
   const half = streams.length >>> 1;
-  for await (const pairs of joinEntries(merged(streams.slice(0, half)), merged(streams.slice(half)))) {
+  for await (
+    const pairs of joinEntries(mergeSorted(streams.slice(0, half)), mergeSorted(streams.slice(half)))
+  ) {
     yield pairs.map(([older, newer]) => older === undefined ? newer : newer ?? older);
   }
 }
 
-async function* pagesOf(buffer: KeyMap<Uint8Array>): ComparedPages {
+async function* pagesOf(buffer: KeyMap<Uint8Array>): SortedPages {
   const entries = Array.from(buffer, ([key, value]) => ({ key, value }));
   entries.sort((a, b) => compareBytes(a.key, b.key));
   for (let at = 0; at < entries.length; at += PAGE_ENTRIES) yield entries.slice(at, at + PAGE_ENTRIES);
 }
 
-function readRun({ file }: RestoredRun): ComparedPages {
+function readRun({ file }: SortedRun): SortedPages {
   return decodeBinary(async function* (): AsyncGenerator<Uint8Array, void, undefined> {
     for (let at = 0; at < file.size; at += CHUNK_BYTES) {
       yield file.read(at, Math.min(CHUNK_BYTES, file.size - at));
@@ -181,7 +184,7 @@ function readRun({ file }: RestoredRun): ComparedPages {
 
 const BUFFER_BYTES = 24 * 1024 * 1024;
 /** The heap overhead of a buffered entry. */
-const ENTRY_BYTES = 500;
+const ENTRY_OVERHEAD_BYTES = 500;
 const FAN_IN = 8;
 const PAGE_ENTRIES = 1_024;
 const CHUNK_BYTES = 1 << 15;

@@ -3,7 +3,7 @@
 import { physicalMsOf } from "../../mod.ts";
 import { warn } from "../terminal/log.ts";
 import type { BackupDirectory } from "./directory.ts";
-import { faultsOf } from "./files.ts";
+import { verifyFiles } from "./files.ts";
 import { gapsAfter } from "./gaps.ts";
 import { filesOf, type SnapshotFile } from "./manifest.ts";
 import { TAIL } from "./names.ts";
@@ -21,13 +21,13 @@ export class Retention {
   }
 
   get isDue(): boolean {
-    return this.#oldestKept() !== undefined;
+    return this.#oldestRetainedSnapshot() !== undefined;
   }
 
   /** Needs neither the cluster nor free disk space. */
   async apply(signal: AbortSignal): Promise<void> {
-    for (let oldest; (oldest = this.#oldestKept()) !== undefined;) {
-      const faults = await faultsOf(this.#backup, filesOf({ snapshots: [oldest], logs: [] }), { signal });
+    for (let oldest; (oldest = this.#oldestRetainedSnapshot()) !== undefined;) {
+      const faults = await verifyFiles(this.#backup, filesOf({ snapshots: [oldest], logs: [] }), { signal });
       if (faults.size === 0) return await this.#deleteBefore(oldest);
       for (const { message } of faults.values()) warn(`${message}; the previous snapshot is kept`);
       this.damaged.add(oldest.ts);
@@ -35,7 +35,7 @@ export class Retention {
   }
 
   /** The newest snapshot that covers the retention period; undefined if no older file can be deleted. */
-  #oldestKept(): SnapshotFile | undefined {
+  #oldestRetainedSnapshot(): SnapshotFile | undefined {
     const { manifest } = this.#backup;
     const { snapshots, logs: [log], checkpointTs } = manifest;
     const oldest = snapshots.findLast(({ ts }) =>
@@ -50,12 +50,12 @@ export class Retention {
   async #deleteBefore({ ts }: SnapshotFile): Promise<void> {
     const backup = this.#backup;
     const { snapshots, logs } = backup.manifest;
-    const kept = {
+    const retainedFiles = {
       snapshots: snapshots.filter((snapshot) => snapshot.ts >= ts),
       logs: logs.filter(({ name, toTs }) => toTs > ts || name === TAIL),
     };
     // On a full disk the manifest can be written only after the deletion.
-    const isSaved = await backup.save(kept).then(() => true, () => false);
+    const isSaved = await backup.save(retainedFiles).then(() => true, () => false);
     await backup.remove((file) => file.type === "log" ? file.toTs <= ts : file.ts < ts);
     if (!isSaved) await backup.save();
   }

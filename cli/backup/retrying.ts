@@ -5,7 +5,7 @@ import { TikvError } from "../../mod.ts";
 import { warn } from "../terminal/log.ts";
 
 /** Retries an idempotent operation during cluster outages, as the change feed does. */
-export async function retrying<T>(
+export async function withRetry<T>(
   work: () => Promise<T>,
   { what, signal }: { readonly what: string; readonly signal: AbortSignal },
 ): Promise<T> {

@@ -75,8 +75,11 @@ export class SegmentWriter {
   /** Syncs the file. Throws if it was deleted, replaced or resized by another process. */
   async sync(): Promise<void> {
     await this.#handle.datasync();
-    const [own, found] = await Promise.all([this.#handle.stat(), stat(this.#path).catch(() => undefined)]);
-    if (found?.ino === own.ino && found.size === this.bytes) return;
+    const [handleStat, pathStat] = await Promise.all([
+      this.#handle.stat(),
+      stat(this.#path).catch(() => undefined),
+    ]);
+    if (pathStat?.ino === handleStat.ino && pathStat.size === this.bytes) return;
     throw new Error(`"${this.#path}" was deleted or modified while the backup was writing it`);
   }
 
@@ -152,7 +155,7 @@ export class SegmentReader {
     if (!equalBytes(checksum, frame.subarray(end))) {
       throw this.damage(`SHA-256 mismatch at byte ${this.offset}`);
     }
-    const kind = NAMES.get(head[8]);
+    const kind = KIND_BY_CODE.get(head[8]);
     if (kind === undefined) throw this.damage(`unknown frame type at byte ${this.offset}`);
     this.#hash.update(checksum);
     this.offset += frame.length;
@@ -171,15 +174,17 @@ export class SegmentReader {
   async #read(offset: number, length: number): Promise<Uint8Array> {
     if (offset + length > this.#chunkOffset + this.#chunk.length) {
       const chunk = new Uint8Array(Math.min(Math.max(length, CHUNK_BYTES), this.size - offset));
-      let done = 0;
+      let filledBytes = 0;
       try {
-        for (let count = -1; done < chunk.length && count !== 0; done += count) {
-          count = (await this.#handle.read(chunk, done, chunk.length - done, offset + done)).bytesRead;
+        for (let count = -1; filledBytes < chunk.length && count !== 0; filledBytes += count) {
+          count =
+            (await this.#handle.read(chunk, filledBytes, chunk.length - filledBytes, offset + filledBytes))
+              .bytesRead;
         }
       } catch (cause) {
         throw FileFault.of(this.path, cause);
       }
-      [this.#chunk, this.#chunkOffset] = [chunk.subarray(0, done), offset];
+      [this.#chunk, this.#chunkOffset] = [chunk.subarray(0, filledBytes), offset];
     }
     return this.#chunk.subarray(offset - this.#chunkOffset, offset - this.#chunkOffset + length);
   }
@@ -193,7 +198,7 @@ export function temporaryPath(path: string): string {
 const MAGIC = utf8Encode("TIKVBKUP");
 /** The letters H, E, N, C and Z. */
 const KINDS = { header: 0x48, entries: 0x45, notes: 0x4e, checkpoint: 0x43, end: 0x5a } as const;
-const NAMES: ReadonlyMap<number | undefined, SegmentFrame["kind"]> = new Map(
+const KIND_BY_CODE: ReadonlyMap<number | undefined, SegmentFrame["kind"]> = new Map(
   (Object.keys(KINDS) as SegmentFrame["kind"][]).map((kind) => [KINDS[kind], kind]),
 );
 const HEAD_BYTES = 9;

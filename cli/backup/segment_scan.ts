@@ -3,7 +3,7 @@
 import { basename } from "node:path";
 import type { Timestamp } from "../../mod.ts";
 import type { BackupFile, Notes } from "./manifest.ts";
-import { checkpointOf, countOf, type Header, parseJson, readHeader } from "./payloads.ts";
+import { checkpointOf, entryCountOf, type Header, parseJson, readHeader } from "./payloads.ts";
 import { FileFault, SegmentReader } from "./segment.ts";
 
 /** The metadata read from the intact prefix of a segment. */
@@ -32,7 +32,7 @@ export async function scanSegment(path: string): Promise<SegmentScan> {
     notes.push(header = await readHeader(reader));
     for (let frame; (frame = await reader.next()) !== undefined;) {
       const { kind, payload } = frame;
-      if (kind === "entries") entries += countOf(payload);
+      if (kind === "entries") entries += entryCountOf(payload);
       else if (kind === "notes") notes.push(parseJson(payload));
       else if (kind === "end") end = parseJson(payload);
       else if (kind === "checkpoint") {

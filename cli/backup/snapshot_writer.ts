@@ -7,17 +7,17 @@ import type { Client, Entry, Timestamp } from "../../mod.ts";
 import { contains, keyAfter } from "../../src/bytes/key_range.ts";
 import { InterruptedError } from "../terminal/interrupt.ts";
 import { warn } from "../terminal/log.ts";
-import { megabytes, Status } from "../terminal/progress.ts";
-import { type ComparedPages, compareEntries, showDifferences } from "../transfer/compare.ts";
+import { megabytes, StatusLine } from "../terminal/progress.ts";
+import { compareEntries, showDifferences, type SortedPages } from "../transfer/compare.ts";
 import { chunksOf } from "../transfer/txn_write.ts";
 import type { BackupDirectory } from "./directory.ts";
-import { intactChain, readEntries } from "./files.ts";
+import { findIntactChain, readEntries } from "./files.ts";
 import { gapsAfter } from "./gaps.ts";
 import { type Backup, type BackupFile, bytesOf, type Gap, type SnapshotFile } from "./manifest.ts";
 import { partName, snapshotName } from "./names.ts";
 import { BLOCK_BYTES, entriesPayload, headerPayload, jsonPayload } from "./payloads.ts";
 import { RestoredState } from "./restored_state.ts";
-import { retrying } from "./retrying.ts";
+import { withRetry } from "./retrying.ts";
 import { SegmentWriter } from "./segment.ts";
 import { scanSegment } from "./segment_scan.ts";
 
@@ -45,10 +45,10 @@ export class SnapshotWriter {
   #start: Uint8Array | undefined;
   #part: OpenPart | undefined;
 
-  constructor(context: SnapshotWriterOptions, ts: Timestamp) {
-    this.#options = context;
+  constructor(options: SnapshotWriterOptions, ts: Timestamp) {
+    this.#options = options;
     this.#ts = ts;
-    this.#start = context.backup.manifest.range.start;
+    this.#start = options.backup.manifest.range.start;
   }
 
   /** Writes the parts that are missing. Throws `snapshot-too-old` if GC has passed the snapshot. */
@@ -56,7 +56,7 @@ export class SnapshotWriter {
     const { signal } = this.#options;
     await this.#resume();
     try {
-      await retrying(() => this.#scan(), { what: "the snapshot", signal });
+      await withRetry(() => this.#scan(), { what: "the snapshot", signal });
     } catch (error) {
       // If this fails too, the next run resumes after the previous part.
       if (signal.reason instanceof InterruptedError && this.#part) await this.#finishPart().catch(() => {});
@@ -108,10 +108,10 @@ export class SnapshotWriter {
     if (this.#start === undefined) return;
     const { client, backup, signal } = this.#options;
     const snapshot = await client.snapshot({ ts: this.#ts, cacheBytes: 0 });
-    const status = new Status();
+    const status = new StatusLine();
     try {
-      const rest = { start: this.#start, end: backup.manifest.range.end };
-      for await (const page of snapshot.scan(rest, { signal }).pages()) {
+      const remainingRange = { start: this.#start, end: backup.manifest.range.end };
+      for await (const page of snapshot.scan(remainingRange, { signal }).pages()) {
         for (const block of chunksOf(page, BLOCK_BYTES)) await this.#append(block);
         status.show(() => {
           const { entries = 0, writer } = this.#part ?? {};
@@ -201,26 +201,26 @@ export async function checkSnapshot(
     signal.throwIfAborted();
   }
   const files = { directory: backup.directory, manifest: { ...backup.manifest, gaps: [] } };
-  const { chain, faults } = await intactChain(files, ts, { signal });
+  const { chain, faults } = await findIntactChain(files, ts, { signal });
   for (const { message } of faults.values()) warn(message);
   if (chain === undefined || !isComparable(chain.fromTs)) return { isChecked: false };
 
-  const excluded = gapsSince(chain.fromTs).flatMap(({ range }) => range ?? []);
-  async function* comparable(pages: ComparedPages): ComparedPages {
+  const excludedRanges = gapsSince(chain.fromTs).flatMap(({ range }) => range ?? []);
+  async function* filterComparable(pages: SortedPages): SortedPages {
     for await (const page of pages) {
       onProgress();
-      yield page.filter(({ key }) => !excluded.some((range) => contains(range, key)));
+      yield page.filter(({ key }) => !excludedRanges.some((range) => contains(range, key)));
     }
   }
   const state = new RestoredState(files, { chain, range: backup.manifest.range, signal });
   try {
     await state.load();
     const differences = await compareEntries(
-      comparable(state.pages()),
-      comparable(readEntries(backup, parts, { signal })),
+      filterComparable(state.pages()),
+      filterComparable(readEntries(backup, parts, { signal })),
     );
-    if (differences.size === 0) return { isChecked: excluded.length === 0 };
-    const detail = `in the snapshot: ${showDifferences(differences)}`.slice(0, DETAIL_LENGTH);
+    if (differences.size === 0) return { isChecked: excludedRanges.length === 0 };
+    const detail = `in the snapshot: ${showDifferences(differences)}`.slice(0, MAX_DETAIL_LENGTH);
     return { isChecked: false, mismatch: { fromTs: chain.fromTs, detail } };
   } finally {
     state.close();
@@ -228,6 +228,6 @@ export async function checkSnapshot(
 }
 
 const POLL_MS = 25;
-const DETAIL_LENGTH = 300;
+const MAX_DETAIL_LENGTH = 300;
 
 const PART_BYTES = 64_000_000;

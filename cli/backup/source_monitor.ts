@@ -8,30 +8,30 @@ import type { BackupDirectory } from "./directory.ts";
 import { mergeNotes, showGap } from "./gaps.ts";
 import { filesOf, type Gap } from "./manifest.ts";
 import { isFormat1 } from "./names.ts";
-import { retrying } from "./retrying.ts";
+import { withRetry } from "./retrying.ts";
 
 /** Detects range deletions, and a source cluster or backup directory reverted to an earlier state. */
 export class SourceMonitor {
   readonly #client: Client;
   readonly #backup: BackupDirectory;
   readonly #registry: BackupRegistry;
-  readonly #heldMs: number;
+  readonly #barrierTtlMs: number;
   /** PD has acknowledged at least this `seenTs`; 0 before the backup is registered. */
   #seenTs: Timestamp;
   /** The latest gap registered in PD, which retention may have dropped from the directory. */
   #knownGap: BackupRegistration["gap"];
-  #syncing: Promise<unknown> = Promise.resolve();
+  #pendingSync: Promise<unknown> = Promise.resolve();
   /** A range deletion was running at the last {@linkcode sync}. */
   isDeleting = false;
 
   constructor(
     client: Client,
-    { backup, heldMs }: { readonly backup: BackupDirectory; readonly heldMs: number },
+    { backup, barrierTtlMs }: { readonly backup: BackupDirectory; readonly barrierTtlMs: number },
   ) {
     this.#client = client;
     this.#backup = backup;
     this.#registry = new BackupRegistry(client.pd.storage);
-    this.#heldMs = heldMs;
+    this.#barrierTtlMs = barrierTtlMs;
     const isRegistered = filesOf(backup.manifest).some(({ name }) => !isFormat1(name));
     this.#seenTs = isRegistered ? backup.manifest.checkpointTs : 0n as Timestamp;
   }
@@ -42,12 +42,12 @@ export class SourceMonitor {
    * data.
    */
   sync(readTs: Timestamp, signal: AbortSignal): Promise<void> {
-    const synced = this.#syncing.then(() =>
-      retrying(() => this.#sync(readTs, signal), { what: "the backup", signal })
+    const syncPromise = this.#pendingSync.then(() =>
+      withRetry(() => this.#sync(readTs, signal), { what: "the backup", signal })
     );
     // The caller receives the error through the returned promise.
-    this.#syncing = synced.catch(() => {});
-    return synced;
+    this.#pendingSync = syncPromise.catch(() => {});
+    return syncPromise;
   }
 
   /**
@@ -55,37 +55,46 @@ export class SourceMonitor {
    * is full.
    */
   async record(gap: Gap, signal: AbortSignal): Promise<void> {
-    await this.#save([gap]).catch(async (error) => {
-      await this.#put({ heldMs: this.#heldMs });
+    await this.#saveGaps([gap]).catch(async (error) => {
+      await this.#putRegistration({ barrierTtlMs: this.#barrierTtlMs });
       throw error;
     });
     await this.sync(this.#seenTs, signal);
   }
 
   /** Publishes the last checkpoint. A failure is safe: range deletions then see an older checkpoint. */
-  async close({ isReleased }: { readonly isReleased: boolean }): Promise<void> {
-    await this.#syncing;
+  async close({ releaseOnExit }: { readonly releaseOnExit: boolean }): Promise<void> {
+    await this.#pendingSync;
     const timeout = new AbortController();
     const timer = setTimeout(() => timeout.abort(), CLOSE_TIMEOUT_MS);
-    await this.#sync(this.#seenTs, timeout.signal, isReleased ? 0 : this.#heldMs).catch(() => {});
+    await this.#sync(this.#seenTs, timeout.signal, releaseOnExit ? 0 : this.#barrierTtlMs).catch(() => {});
     clearTimeout(timer);
   }
 
-  async #sync(readTs: Timestamp, signal: AbortSignal, heldMs: number = this.#heldMs): Promise<void> {
+  async #sync(
+    readTs: Timestamp,
+    signal: AbortSignal,
+    barrierTtlMs: number = this.#barrierTtlMs,
+  ): Promise<void> {
     const { barrier: name } = this.#backup.manifest;
-    const [found, deletions, nowTs] = await Promise.all([
+    const [current, deletions, nowTs] = await Promise.all([
       this.#registry.get(name, { signal }),
       this.#registry.deletions(name, { signal }),
       this.#client.pd.timestamp({ signal }),
     ]);
-    this.#knownGap = found?.gap;
-    await this.#save([...this.#reverted(found, nowTs), ...this.#missed(found, { deletions, nowTs })]);
+    this.#knownGap = current?.gap;
+    await this.#saveGaps([
+      ...this.#detectRevert(current, nowTs),
+      ...this.#findMissedGaps(current, { deletions, nowTs }),
+    ]);
     this.isDeleting = deletions.some(({ untilTs }) => untilTs > nowTs);
-    const seenTs = [readTs, found?.seenTs ?? readTs, this.#seenTs].reduce((a, b) => a > b ? a : b);
-    const replaced = await this.#put({ seenTs, heldMs, signal });
+    const seenTs = [readTs, current?.seenTs ?? readTs, this.#seenTs].reduce((a, b) => a > b ? a : b);
+    const previousRegistration = await this.#putRegistration({ seenTs, barrierTtlMs, signal });
     // The cluster may also have been replaced between the two calls.
-    if ((replaced?.seenTs ?? 0n) < (found?.seenTs ?? 0n)) {
-      await this.#save(this.#reverted(replaced, await this.#client.pd.timestamp({ signal })));
+    if ((previousRegistration?.seenTs ?? 0n) < (current?.seenTs ?? 0n)) {
+      await this.#saveGaps(
+        this.#detectRevert(previousRegistration, await this.#client.pd.timestamp({ signal })),
+      );
     }
     this.#seenTs = seenTs;
     for (const deletion of deletions) {
@@ -93,60 +102,64 @@ export class SourceMonitor {
     }
   }
 
-  #reverted(found: BackupRegistration | undefined, nowTs: Timestamp): Gap[] {
-    if ((found?.seenTs ?? 0n) >= this.#seenTs) return [];
+  #detectRevert(current: BackupRegistration | undefined, nowTs: Timestamp): Gap[] {
+    if ((current?.seenTs ?? 0n) >= this.#seenTs) return [];
     const { checkpointTs: fromTs } = this.#backup.manifest;
     return [{ cause: "source-reverted", fromTs, toTs: nowTs > fromTs ? nowTs : fromTs + 1n as Timestamp }];
   }
 
   /** Gaps from range deletions, and gaps that PD has but this (older) copy of the directory lacks. */
-  #missed(
-    found: BackupRegistration | undefined,
+  #findMissedGaps(
+    current: BackupRegistration | undefined,
     { deletions, nowTs }: { readonly deletions: readonly Deletion[]; readonly nowTs: Timestamp },
   ): Gap[] {
     const { gaps, checkpointTs, snapshots } = this.#backup.manifest;
-    const missed = deletions.flatMap(({ range, fromTs, untilTs }): Gap[] => {
+    const missedGaps = deletions.flatMap(({ range, fromTs, untilTs }): Gap[] => {
       const gap = { cause: "range-deletion", fromTs, range } as const;
       if (untilTs <= nowTs) return [{ ...gap, toTs: untilTs }];
       // The gap is extended when the deletion ends. No snapshot completes until then.
-      const isKnown = gaps.some((known) => known.cause === gap.cause && known.fromTs === fromTs);
+      const isKnown = gaps.some((knownGap) => knownGap.cause === gap.cause && knownGap.fromTs === fromTs);
       return isKnown && this.isDeleting ? [] : [{ ...gap, toTs: nowTs }];
     });
-    const { gap } = found ?? {};
+    const { gap } = current ?? {};
     if (
       gap !== undefined && gap.toTs > (snapshots.at(-1)?.ts ?? 0n) &&
       !gaps.some(({ toTs }) => toTs >= gap.toTs)
     ) {
-      missed.push({ ...gap, cause: "unknown" });
+      missedGaps.push({ ...gap, cause: "unknown" });
     }
-    if ((found?.checkpointTs ?? 0n) <= checkpointTs) return missed;
+    if ((current?.checkpointTs ?? 0n) <= checkpointTs) return missedGaps;
     // PD has a later checkpoint than this directory, so the log up to those gaps is missing here. Extend them
     // back to this directory's checkpoint.
-    const later = [...gaps, ...missed].filter(({ fromTs }) => fromTs > checkpointTs);
-    return [...missed, ...later.map((gap) => ({ ...gap, fromTs: checkpointTs }))];
+    const laterGaps = [...gaps, ...missedGaps].filter(({ fromTs }) => fromTs > checkpointTs);
+    return [...missedGaps, ...laterGaps.map((gap) => ({ ...gap, fromTs: checkpointTs }))];
   }
 
-  async #save(found: readonly Gap[]): Promise<void> {
+  async #saveGaps(current: readonly Gap[]): Promise<void> {
     const { manifest } = this.#backup;
-    const { gaps } = mergeNotes([manifest, { gaps: found, omitted: [] }]);
-    const added = gaps.filter((gap) => found.includes(gap));
-    if (added.length === 0) return;
-    for (const gap of added) {
+    const { gaps } = mergeNotes([manifest, { gaps: current, omitted: [] }]);
+    const newGaps = gaps.filter((gap) => current.includes(gap));
+    if (newGaps.length === 0) return;
+    for (const gap of newGaps) {
       if (manifest.gaps.some(({ cause, fromTs }) => cause === gap.cause && fromTs === gap.fromTs)) continue;
       warn(showGap(gap, manifest));
     }
     await this.#backup.save({ gaps });
   }
 
-  #put(
-    { seenTs = this.#seenTs, heldMs, signal }: { seenTs?: Timestamp; heldMs: number; signal?: AbortSignal },
+  #putRegistration(
+    { seenTs = this.#seenTs, barrierTtlMs, signal }: {
+      seenTs?: Timestamp;
+      barrierTtlMs: number;
+      signal?: AbortSignal;
+    },
   ): Promise<BackupRegistration | undefined> {
     const { barrier: name, keyspace, range, checkpointTs, gaps } = this.#backup.manifest;
     const last = gaps.at(-1);
     const gap = last === undefined || last.toTs < (this.#knownGap?.toTs ?? 0n)
       ? this.#knownGap
       : { fromTs: last.fromTs, toTs: last.toTs };
-    const heldUntilTs = seenTs + timestampOf(Math.ceil(heldMs)) as Timestamp;
+    const heldUntilTs = seenTs + timestampOf(Math.ceil(barrierTtlMs)) as Timestamp;
     return this.#registry.put({ name, keyspace, range, checkpointTs, seenTs, heldUntilTs, gap }, { signal });
   }
 }

@@ -25,14 +25,14 @@ export interface Chain extends Window {
   readonly logs: readonly LogFile[];
 }
 
-export interface Fault {
+export interface Corruption {
   readonly message: string;
   /** A log is intact up to this checkpoint. */
   readonly intactTs?: Timestamp | undefined;
 }
 
 /** Faults by file name. */
-export type FileFaults = ReadonlyMap<string, Fault>;
+export type CorruptionsByFile = ReadonlyMap<string, Corruption>;
 
 type Files = Pick<Manifest, "snapshots" | "logs" | "gaps">;
 
@@ -48,7 +48,7 @@ export function windowsOf(files: Files): Window[] {
 }
 
 /** Returns the gaps in log coverage between the first snapshot and the checkpoint. */
-export function holesOf(
+export function coverageGapsOf(
   { snapshots, logs, checkpointTs }: Omit<Files, "gaps"> & Pick<Manifest, "checkpointTs">,
 ): Window[] {
   const windows = windowsOf({ snapshots, logs, gaps: [] });
@@ -59,11 +59,11 @@ export function holesOf(
 }
 
 /** Returns the intervals not yet verified against a snapshot. They may lack writes that bypassed the log. */
-export function unconfirmedOf(
+export function unverifiedWindows(
   { snapshots, gaps }: Omit<Files, "logs">,
   windows: readonly Window[],
 ): Window[] {
-  const confirmed = snapshots.flatMap(({ ts: toTs, isChecked }, at): Window[] => {
+  const verified = snapshots.flatMap(({ ts: toTs, isChecked }, at): Window[] => {
     const previousTs = snapshots[at - 1]?.ts ?? toTs;
     // If there is a gap since the previous listed snapshot, this one was verified against a snapshot that is
     // missing from the directory. Only its own timestamp then counts as verified.
@@ -71,13 +71,13 @@ export function unconfirmedOf(
     return isChecked ? [{ fromTs: hasGap ? toTs : previousTs, toTs }] : [];
   });
   return windows.flatMap(({ fromTs, toTs }) => {
-    const rest: Window[] = [];
-    for (const part of confirmed) {
-      if (part.toTs < fromTs || part.fromTs > toTs) continue;
-      if (part.fromTs > fromTs) rest.push({ fromTs, toTs: part.fromTs - 1n as Timestamp });
-      fromTs = part.toTs + 1n as Timestamp;
+    const unverified: Window[] = [];
+    for (const interval of verified) {
+      if (interval.toTs < fromTs || interval.fromTs > toTs) continue;
+      if (interval.fromTs > fromTs) unverified.push({ fromTs, toTs: interval.fromTs - 1n as Timestamp });
+      fromTs = interval.toTs + 1n as Timestamp;
     }
-    return fromTs <= toTs ? [...rest, { fromTs, toTs }] : rest;
+    return fromTs <= toTs ? [...unverified, { fromTs, toTs }] : unverified;
   });
 }
 
@@ -108,12 +108,14 @@ export function allFilesOfChain({ snapshot, logs }: Chain): BackupFile[] {
 }
 
 /** Drops faulty snapshots, and truncates each faulty log at its last intact checkpoint. */
-export function intactPart<T extends Files>(files: T, faults: FileFaults): T {
+export function withoutCorruptFiles<T extends Files>(files: T, corruptions: CorruptionsByFile): T {
   return {
     ...files,
-    snapshots: files.snapshots.filter((file) => dataFilesOf(file).every(({ name }) => !faults.has(name))),
+    snapshots: files.snapshots.filter((file) =>
+      dataFilesOf(file).every(({ name }) => !corruptions.has(name))
+    ),
     logs: files.logs.flatMap((log) => {
-      const toTs = faults.has(log.name) ? faults.get(log.name)?.intactTs : log.toTs;
+      const toTs = corruptions.has(log.name) ? corruptions.get(log.name)?.intactTs : log.toTs;
       return toTs === undefined ? [] : [{ ...log, toTs }];
     }),
   };

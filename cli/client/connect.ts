@@ -25,7 +25,7 @@ export async function connectFor(
 }
 
 /** Creates a command that validates its input before it connects. */
-export function prepared(
+export function withPreparation(
   prepare: (line: CommandLine) => ClientWork | Promise<ClientWork>,
   mode?: "txn",
 ): Run {
@@ -41,11 +41,11 @@ export function prepared(
 }
 
 /** Creates a transactional command that runs the data mode check after it connects. */
-export function checked(
+export function withDataModeCheck(
   prepare: (line: CommandLine) => ClientWork | Promise<ClientWork>,
   action: "subscribe" | "txn-write",
 ): Run {
-  return prepared(async (line) => {
+  return withPreparation(async (line) => {
     const work = await prepare(line);
     return async (client, print) => {
       await checkDataMode(line, { action, range: rangeOf(line) });
@@ -58,7 +58,7 @@ export function withClient(
   command: (client: Client, line: CommandLine, print: Print) => Promise<number>,
   mode?: "txn",
 ): Run {
-  return prepared((line) => (client, print) => command(client, line, print), mode);
+  return withPreparation((line) => (client, print) => command(client, line, print), mode);
 }
 
 export function withPd(command: (pd: Pd, line: CommandLine, print: Print) => Promise<void>): Run {

@@ -19,7 +19,7 @@ import {
 import { quoted, showBytes } from "../formats/encoding.ts";
 import { InputError } from "../formats/input.ts";
 import { warn } from "../terminal/log.ts";
-import { DataProbe, isMvccKey, QUICK, THOROUGH, TIMESTAMP_BYTES } from "./data_probe.ts";
+import { DataProbe, isMvccKey, QUICK_SAMPLE, THOROUGH_SAMPLE, TIMESTAMP_BYTES } from "./data_probe.ts";
 
 export type DataAccess =
   /** Opens a change feed. */
@@ -43,13 +43,13 @@ export async function checkDataMode(line: CommandLine, access: DataAccess): Prom
   const isRequired = isDestructive || access.action === "subscribe";
   const timeoutMs = isRequired
     ? options.timeoutMs
-    : Math.min(numberOf(line, "timeout-ms") ?? Infinity, PROBE_MS);
+    : Math.min(numberOf(line, "timeout-ms") ?? Infinity, PROBE_TIMEOUT_MS);
   const client = await connect(pdAddressesOf(line), { ...options, dataMode: "raw", timeoutMs });
   try {
     await check(client, line, access);
   } catch (error) {
     // The stores have another API version; the command's own request will report that.
-    if (isUnreadable(error)) return;
+    if (isModeUnsupported(error)) return;
     if (isRequired || !TikvError.is(error)) throw error;
     warn(`could not check for data of the other mode: ${error.message}`);
   } finally {
@@ -58,7 +58,7 @@ export async function checkDataMode(line: CommandLine, access: DataAccess): Prom
 }
 
 /** The access of a command that writes these keys, as raw data or, with `--txn`, in transactions. */
-export function writeOf(
+export function writeAccessOf(
   line: CommandLine,
   action: "raw-put" | "raw-delete",
   keys: readonly Uint8Array[],
@@ -78,11 +78,11 @@ export function isHazardousKey(key: Uint8Array): boolean {
  */
 export function valueHazardOf(line: CommandLine, value: Uint8Array): string | undefined {
   const columnFamily = textOf(line, "cf") ?? "default";
-  const first = String.fromCharCode(value[0] ?? 0);
-  if (line.values["allow-mixed"] === true || RECORD_TYPES.get(columnFamily)?.includes(first) !== true) {
+  const typeByte = String.fromCharCode(value[0] ?? 0);
+  if (line.values["allow-mixed"] === true || RECORD_TYPES.get(columnFamily)?.includes(typeByte) !== true) {
     return undefined;
   }
-  return `in the ${columnFamily} column family, a value that starts with "${first}" is parsed as a transaction's ` +
+  return `in the ${columnFamily} column family, a value that starts with "${typeByte}" is parsed as a transaction's ` +
     "record and can crash the store: omit --cf, or pass --allow-mixed to accept the risk";
 }
 
@@ -110,15 +110,15 @@ async function check(client: Client, line: CommandLine, access: DataAccess): Pro
   switch (access.action) {
     case "subscribe":
     case "txn-write": {
-      const size = access.action === "subscribe" ? THOROUGH : QUICK;
-      const key = await probe.rawKey({ ...size, start: toRange(access.range ?? {}).start });
+      const sampleSize = access.action === "subscribe" ? THOROUGH_SAMPLE : QUICK_SAMPLE;
+      const key = await probe.rawKey({ ...sampleSize, start: toRange(access.range ?? {}).start });
       if (key === undefined) return;
-      const found = `this API V1 cluster has raw data, such as the key ${quoted(showBytes(key, "typed"))}`;
+      const evidence = `this API V1 cluster has raw data, such as the key ${quoted(showBytes(key, "typed"))}`;
       if (access.action === "txn-write") {
-        return warn(`${found}, and ${line.command} is transactional; ${MIXED_MODE_WARNING}`);
+        return warn(`${evidence}, and ${line.command} is transactional; ${MIXED_MODE_WARNING}`);
       }
       throw new InputError(
-        `${line.command} is refused: ${found}, and a raw write can crash a store that serves a change feed; ` +
+        `${line.command} is refused: ${evidence}, and a raw write can crash a store that serves a change feed; ` +
           "delete the raw data, use API V2, or pass --allow-mixed if nothing writes raw data any more",
       );
     }
@@ -127,13 +127,15 @@ async function check(client: Client, line: CommandLine, access: DataAccess): Pro
       return await checkRawKeys(client, line, access);
     case "raw-delete-range": {
       const advice = await otherModeHint(line, access.range) ??
-        await hiddenTransactions(probe, line, access.range);
+        await mvccVersionsHint(probe, line, access.range);
       if (advice !== undefined) throw new UsageError(`nothing is deleted: ${advice}`);
       return;
     }
     case "raw-split":
       // Transactions cannot read a region that begins or ends at a raw key.
-      if (await otherModeHint(line, {}) || await probe.hasTransactions({ ...THOROUGH, start: undefined })) {
+      if (
+        await otherModeHint(line, {}) || await probe.hasTransactions({ ...THOROUGH_SAMPLE, start: undefined })
+      ) {
         throw new InputError("Nothing is split: the range has transactional data: pass --txn");
       }
   }
@@ -143,7 +145,7 @@ async function check(client: Client, line: CommandLine, access: DataAccess): Pro
  * Finds transactional data that a snapshot scan misses: old versions, regions with raw boundaries, and keys
  * whose encoded form is in the range.
  */
-async function hiddenTransactions(
+async function mvccVersionsHint(
   probe: DataProbe,
   line: CommandLine,
   range: RangeInput,
@@ -158,26 +160,28 @@ async function checkRawKeys(
   { action, keys }: Extract<DataAccess, { readonly keys: unknown }>,
 ): Promise<void> {
   const hazard = hazardOf(keys, { isPut: action === "raw-put", columnFamily: textOf(line, "cf") });
-  let found: string | undefined;
-  if (await new DataProbe(client).hasTransactions({ ...QUICK, start: keys[0] })) {
-    found = "has transactional data";
+  let evidence: string | undefined;
+  if (await new DataProbe(client).hasTransactions({ ...QUICK_SAMPLE, start: keys[0] })) {
+    evidence = "has transactional data";
   } else if (hazard !== undefined) {
     // If the range of a backup or copy is still empty, only its GC barrier reveals that a change feed is
     // running.
-    const feed = (await client.pd.safePoints.state()).barriers.find(({ name, ttlMs }) =>
+    const feedBarrier = (await client.pd.safePoints.state()).barriers.find(({ name, ttlMs }) =>
       ttlMs > 0 && FEED_BARRIER_NAME.test(name)
     );
-    if (feed !== undefined) found = `is followed by a change feed (GC barrier ${quoted(feed.name)})`;
+    if (feedBarrier !== undefined) {
+      evidence = `is followed by a change feed (GC barrier ${quoted(feedBarrier.name)})`;
+    }
   }
-  if (found === undefined) return;
+  if (evidence === undefined) return;
   const advice = line.command === "cas" ? "use a transaction" : "pass --txn";
   if (hazard === undefined) {
     return warn(
-      `this API V1 cluster ${found}, and ${line.command} changes raw data: ${advice}; ${MIXED_MODE_WARNING}`,
+      `this API V1 cluster ${evidence}, and ${line.command} changes raw data: ${advice}; ${MIXED_MODE_WARNING}`,
     );
   }
   throw new InputError(
-    `${line.command} is refused: this API V1 cluster ${found}, and ${hazard}; ` +
+    `${line.command} is refused: this API V1 cluster ${evidence}, and ${hazard}; ` +
       `${advice}, or pass --allow-mixed to accept the risk`,
   );
 }
@@ -191,9 +195,9 @@ function hazardOf(
     return `a raw write to the ${columnFamily} column family can corrupt transactions or crash a store`;
   }
   if (keys.some((key) => isMvccKey(key))) return "the raw key may hold the value of a transaction";
-  const short = isPut ? keys.find(isHazardousKey) : undefined;
-  return short &&
-    `a raw key shorter than ${TIMESTAMP_BYTES} bytes, such as ${quoted(showBytes(short, "typed"))}, ` +
+  const shortKey = isPut ? keys.find(isHazardousKey) : undefined;
+  return shortKey &&
+    `a raw key shorter than ${TIMESTAMP_BYTES} bytes, such as ${quoted(showBytes(shortKey, "typed"))}, ` +
       "crashes a store that serves a change feed";
 }
 
@@ -217,7 +221,7 @@ export async function otherModeHint(
     try {
       if (isTxn) {
         // A raw scan returns the deleted long values of transactions until GC removes them.
-        const keys = await client.raw.scanKeys(range, { limit: RAW_KEYS }).toArray();
+        const keys = await client.raw.scanKeys(range, { limit: RAW_SAMPLE_SIZE }).toArray();
         if (!areMvccKeys(keys.map((key) => ({ key })))) {
           return "the range has raw data: omit --txn";
         }
@@ -230,7 +234,7 @@ export async function otherModeHint(
     }
   } catch (error) {
     // API V1TTL has no transactions, and regions split at raw keys cannot be read transactionally.
-    if (!isUnreadable(error)) throw error;
+    if (!isModeUnsupported(error)) throw error;
   }
   return undefined;
 }
@@ -249,15 +253,20 @@ export function areMvccKeys(entries: readonly Pick<Entry, "key">[]): boolean {
 }
 
 /** Whether an error means that the stores do not serve this mode in the range. */
-export function isUnreadable(error: unknown): boolean {
-  return TikvError.is(error) && UNREADABLE.has(error.kind);
+export function isModeUnsupported(error: unknown): boolean {
+  return TikvError.is(error) && UNSUPPORTED_MODE_KINDS.has(error.kind);
 }
 
-const UNREADABLE: ReadonlySet<TikvError["kind"]> = new Set(["unsupported", "mixed-mode", "codec", "server"]);
-const RAW_KEYS = 64;
+const UNSUPPORTED_MODE_KINDS: ReadonlySet<TikvError["kind"]> = new Set([
+  "unsupported",
+  "mixed-mode",
+  "codec",
+  "server",
+]);
+const RAW_SAMPLE_SIZE = 64;
 
 const MIXED_MODE_WARNING = "the modes can corrupt each other (--allow-mixed skips this check)";
 /** The type bytes that start the write and lock records of transactions. */
 const RECORD_TYPES: ReadonlyMap<string, string> = new Map([["write", "PDLR"], ["lock", "PDLSH"]]);
-const PROBE_MS = 5_000;
+const PROBE_TIMEOUT_MS = 5_000;
 const FEED_BARRIER_NAME = /^(?:tikv-backup-|tikv-copy-|ticdc)/;

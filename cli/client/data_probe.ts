@@ -19,9 +19,9 @@ export interface Sample {
 }
 
 /** A sample that is cheap enough for every write. */
-export const QUICK: Omit<Sample, "start"> = { regions: 16, pages: 2 };
+export const QUICK_SAMPLE: Omit<Sample, "start"> = { regions: 16, pages: 2 };
 /** A larger sample, for long-running commands. */
-export const THOROUGH: Omit<Sample, "start"> = { regions: 256, pages: 64 };
+export const THOROUGH_SAMPLE: Omit<Sample, "start"> = { regions: 256, pages: 64 };
 
 /** Whether a key in this column family is MVCC-encoded. */
 export function isMvccKey(key: Uint8Array, columnFamily: string = "default"): boolean {
@@ -40,8 +40,9 @@ export class DataProbe {
 
   /** Returns a raw key, if the sample has one. */
   async rawKey(sample: Sample): Promise<Uint8Array | undefined> {
-    for await (const { range } of this.#windows(sample)) {
-      const key = await rawKeyIn(this.#client.raw, range, sample.pages) ?? await this.#foreignKey(range);
+    for await (const { range } of this.#sampleRanges(sample)) {
+      const key = await findRawKey(this.#client.raw, range, sample.pages) ??
+        await this.#rawKeyInTxnCfs(range);
       if (key !== undefined) return key;
     }
     return undefined;
@@ -49,11 +50,13 @@ export class DataProbe {
 
   /** Whether the sample has a committed key or a lock. */
   async hasTransactions(sample: Sample): Promise<boolean> {
-    for await (const { range, regions } of this.#windows(sample)) {
+    for await (const { range, regions } of this.#sampleRanges(sample)) {
       // A transactional read can panic on a raw value that it parses as a lock or a write record.
-      if (await this.#foreignKey(range) !== undefined) continue;
-      const found = await Promise.allSettled(regions.map((one) => this.#client.pd.hasTransactionalKeys(one)));
-      if (found.some((one) => one.status === "fulfilled" && one.value === true)) return true;
+      if (await this.#rawKeyInTxnCfs(range) !== undefined) continue;
+      const result = await Promise.allSettled(
+        regions.map((item) => this.#client.pd.hasTransactionalKeys(item)),
+      );
+      if (result.some((item) => item.status === "fulfilled" && item.value === true)) return true;
     }
     return false;
   }
@@ -62,8 +65,8 @@ export class DataProbe {
   async hasMvccKeys(range: KeyRange, columnFamily: string): Promise<boolean> {
     // Every value in the default CF has a write or lock record. Without such records there is no
     // transactional data, so skip the scan.
-    const firsts = await this.#firstKeys(range);
-    if (!firsts.some(({ key, family }) => isMvccKey(key, family))) return false;
+    const firstKeys = await this.#firstKeys(range);
+    if (!firstKeys.some(({ key, family }) => isMvccKey(key, family))) return false;
     for await (const keys of this.#client.raw.columnFamily(columnFamily).scanKeys(range).pages()) {
       if (keys.some((key) => isMvccKey(key, columnFamily))) return true;
     }
@@ -71,19 +74,19 @@ export class DataProbe {
   }
 
   /** Returns a raw key from the write or lock column family, if the first key of either is raw. */
-  async #foreignKey(range: KeyRange): Promise<Uint8Array | undefined> {
+  async #rawKeyInTxnCfs(range: KeyRange): Promise<Uint8Array | undefined> {
     return (await this.#firstKeys(range)).find(({ key, family }) => !isMvccKey(key, family))?.key;
   }
 
   async #firstKeys(range: KeyRange): Promise<{ readonly key: Uint8Array; readonly family: string }[]> {
-    const found = await Promise.all(["write", "lock"].map(async (family) => {
+    const result = await Promise.all(["write", "lock"].map(async (family) => {
       const keys = await this.#client.raw.columnFamily(family).scanKeys(range, { limit: 1 }).toArray();
       return keys.map((key) => ({ key, family }));
     }));
-    return found.flat();
+    return result.flat();
   }
 
-  async *#windows(sample: Sample): AsyncGenerator<{ range: KeyRange; regions: PdRegion[] }, void> {
+  async *#sampleRanges(sample: Sample): AsyncGenerator<{ range: KeyRange; regions: PdRegion[] }, void> {
     // The memcomparable encoding leaves the first 8 bytes of a key unchanged.
     for (const start of sample.start?.length ? [sample.start.subarray(0, 8), EMPTY] : [EMPTY]) {
       const regions: PdRegion[] = [];
@@ -100,13 +103,13 @@ export class DataProbe {
 /**
  * Returns the first raw key of the default CF, skipping the long values that transactions also store there.
  */
-async function rawKeyIn(raw: Raw, range: KeyRange, pages: number): Promise<Uint8Array | undefined> {
+async function findRawKey(raw: Raw, range: KeyRange, pages: number): Promise<Uint8Array | undefined> {
   let { start } = range;
   for (let page = 0; page < pages; page++) {
     const keys = await raw.scanKeys({ start, end: range.end }, { limit: PAGE_KEYS }).toArray();
-    const found = keys.find((key) => !isMvccKey(key));
+    const result = keys.find((key) => !isMvccKey(key));
     const last = keys[PAGE_KEYS - 1];
-    if (found !== undefined || last === undefined) return found;
+    if (result !== undefined || last === undefined) return result;
     // Skip all keys with the same prefix. The prefix starts at 7 bytes, so that no key short enough to crash
     // a store is skipped, and shrinks on later pages to cover the range.
     start = prefixEnd(last.subarray(0, Math.max(1, TIMESTAMP_BYTES - 1 - (page >> 2))));

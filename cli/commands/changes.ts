@@ -19,15 +19,15 @@ export function changes(line: CommandLine): ClientWork {
     await withInterrupt(async (signal) => {
       const options = {
         signal,
-        since: typeof since === "number" ? await ago(client, since) : since,
+        since: typeof since === "number" ? await timestampBefore(client, since) : since,
         spillDirectory: spillDirectory(),
       };
       let count = 0;
       for await (const event of client.changes(rangeOf(line), options)) {
         if (event.kind !== "transaction") continue;
         const { ts, startTs, cursor } = event;
-        const changed = event.changes.map((change) => changeOf(change, line));
-        await print(json({ ts, startTs, cursor, changes: changed }));
+        const changeRecords = event.changes.map((change) => changeToJson(change, line));
+        await print(json({ ts, startTs, cursor, changes: changeRecords }));
         if (++count >= limit) return;
       }
     });
@@ -46,12 +46,12 @@ function sinceOf(line: CommandLine): string | Timestamp | number | undefined {
   throw new UsageError(`--since is "${text}", want a cursor, a timestamp, or a time such as 90s or 30m`);
 }
 
-async function ago(client: Client, ms: number): Promise<Timestamp> {
+async function timestampBefore(client: Client, ms: number): Promise<Timestamp> {
   const now = await client.pd.timestamp();
   return timestampOf((now >> 18n) - BigInt(Math.ceil(ms)), 0n);
 }
 
-interface ShownChange {
+interface ChangeJson {
   readonly key: string;
   readonly value: string | null;
   readonly oldValue: string | null;
@@ -60,14 +60,14 @@ interface ShownChange {
   readonly oldValueEncoding?: string | undefined;
 }
 
-function changeOf(
+function changeToJson(
   { key, value, oldValue }: {
     readonly key: Uint8Array;
     readonly value: Uint8Array | undefined;
     readonly oldValue: Uint8Array | undefined;
   },
   { keys, valuesAs }: Encodings,
-): ShownChange {
+): ChangeJson {
   const [keyText, keyEncoding] = encodeField(key, keys);
   const [valueText, valueEncoding] = value === undefined ? [null] : encodeField(value, valuesAs);
   const [oldText, oldValueEncoding] = oldValue === undefined ? [null] : encodeField(oldValue, valuesAs);

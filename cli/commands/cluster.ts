@@ -14,20 +14,20 @@ const REGION_LIMIT = 100;
 export async function regions(pd: Pd, line: CommandLine, print: Print): Promise<void> {
   if (line.values.top === true) return await hotRegions(pd, line, print);
   const limit = numberOf(line, "limit") ?? REGION_LIMIT;
-  const found = [];
+  const results = [];
   for await (const region of pd.regions(rangeOf(line) ?? {})) {
-    found.push(region);
-    if (found.length >= limit) break;
+    results.push(region);
+    if (results.length >= limit) break;
   }
   if (line.isJson) {
-    for (const region of found) {
+    for (const region of results) {
       await print(
         json({ ...region, start: showBytes(region.start, line.keys), end: showBytes(region.end, line.keys) }),
       );
     }
     return;
   }
-  const rows = found.map((region) => [
+  const rows = results.map((region) => [
     region.id,
     showBytes(region.start, line.keys),
     region.end.length === 0 ? "(end)" : showBytes(region.end, line.keys),
@@ -36,16 +36,16 @@ export async function regions(pd: Pd, line: CommandLine, print: Print): Promise<
     region.peers.map((peer) => `${peer.storeId}${peer.role === "voter" ? "" : `(${peer.role})`}`).join(" "),
   ]);
   await print(table(["region", "start", "end", "epoch", "leader", "stores"], rows));
-  if (found.length >= limit) console.error(`(stopped at ${limit} regions: see --limit)`);
+  if (results.length >= limit) console.error(`(stopped at ${limit} regions: see --limit)`);
 }
 
 export async function stores(pd: Pd, line: CommandLine, print: Print): Promise<void> {
-  const found = await pd.stores();
+  const results = await pd.stores();
   if (line.isJson) {
-    for (const store of found) await print(json({ ...store, labels: Object.fromEntries(store.labels) }));
+    for (const store of results) await print(json({ ...store, labels: Object.fromEntries(store.labels) }));
     return;
   }
-  const rows = found.map((store) => [
+  const rows = results.map((store) => [
     store.id,
     store.address,
     store.state,
@@ -56,9 +56,9 @@ export async function stores(pd: Pd, line: CommandLine, print: Print): Promise<v
 }
 
 export async function tso(pd: Pd, line: CommandLine, print: Print): Promise<void> {
-  const started = performance.now();
+  const startedAt = performance.now();
   const timestamp = await pd.timestamp();
-  const ms = performance.now() - started;
+  const ms = performance.now() - startedAt;
   const physicalMs = physicalMsOf(timestamp);
   const time = new Date(physicalMs).toISOString();
   const logical = logicalOf(timestamp);
@@ -73,23 +73,23 @@ const HOT_REGION_LIMIT = 20;
 export async function hotRegions(pd: Pd, line: CommandLine, print: Print): Promise<void> {
   const limit = numberOf(line, "limit") ?? HOT_REGION_LIMIT;
   const range = toRange(rangeOf(line) ?? {});
-  const found: { readonly region: PdRegion; readonly traffic: Traffic }[] = [];
+  const results: { readonly region: PdRegion; readonly traffic: Traffic }[] = [];
   for (const traffic of mergeTraffic(await pd.hotRegions("read"), await pd.hotRegions("write"))) {
-    if (found.length >= limit) break;
+    if (results.length >= limit) break;
     // The region may have been merged since the report, or belong to another keyspace.
     const region = await pd.regionById(traffic.regionId as RegionId);
-    if (region !== undefined && intersect(region, range) !== undefined) found.push({ region, traffic });
+    if (region !== undefined && intersect(region, range) !== undefined) results.push({ region, traffic });
   }
   if (line.isJson) {
-    for (const { region: { start, end }, traffic } of found) {
+    for (const { region: { start, end }, traffic } of results) {
       await print(json({ ...traffic, start: showBytes(start, line.keys), end: showBytes(end, line.keys) }));
     }
     return;
   }
-  if (found.length === 0) {
+  if (results.length === 0) {
     return console.error("(no region has much traffic; stores report it once a minute)");
   }
-  const rows = found.map(({ region: { id, start, end }, traffic }) => [
+  const rows = results.map(({ region: { id, start, end }, traffic }) => [
     id,
     showBytes(start, line.keys),
     end.length === 0 ? "(end)" : showBytes(end, line.keys),
@@ -110,22 +110,24 @@ interface Traffic {
 }
 
 function mergeTraffic(read: readonly PdHotRegion[], written: readonly PdHotRegion[]): Traffic[] {
-  const all = new Map<bigint, Traffic>();
+  const trafficByRegion = new Map<bigint, Traffic>();
   for (const [kind, regions] of [["read", read], ["written", written]] as const) {
     for (const { regionId, storeId, bytesPerSecond, queriesPerSecond } of regions) {
-      const before = all.get(regionId);
-      all.set(regionId, {
+      const previous = trafficByRegion.get(regionId);
+      trafficByRegion.set(regionId, {
         regionId,
         storeId,
-        readBytesPerSecond: kind === "read" ? bytesPerSecond : before?.readBytesPerSecond ?? 0,
+        readBytesPerSecond: kind === "read" ? bytesPerSecond : previous?.readBytesPerSecond ?? 0,
         writtenBytesPerSecond: kind === "written" ? bytesPerSecond : 0,
-        queriesPerSecond: queriesPerSecond + (before?.queriesPerSecond ?? 0),
+        queriesPerSecond: queriesPerSecond + (previous?.queriesPerSecond ?? 0),
       });
     }
   }
   const bytesOf = ({ readBytesPerSecond, writtenBytesPerSecond }: Traffic): number =>
     readBytesPerSecond + writtenBytesPerSecond;
-  return [...all.values()].sort((a, b) => bytesOf(b) - bytesOf(a) || b.queriesPerSecond - a.queriesPerSecond);
+  return [...trafficByRegion.values()].sort((a, b) =>
+    bytesOf(b) - bytesOf(a) || b.queriesPerSecond - a.queriesPerSecond
+  );
 }
 
 function kilobytes(bytes: number): string {

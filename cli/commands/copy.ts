@@ -27,10 +27,10 @@ import { addToChecksum } from "../formats/export_manifest.ts";
 import { InputError } from "../formats/input.ts";
 import { InterruptedError, withShutdown } from "../terminal/interrupt.ts";
 import { json, type Print } from "../terminal/output.ts";
-import { Status } from "../terminal/progress.ts";
-import { type ComparedPages, compareEntries, showDifferences } from "../transfer/compare.ts";
+import { StatusLine } from "../terminal/progress.ts";
+import { compareEntries, showDifferences, type SortedPages } from "../transfer/compare.ts";
 import { readIfExists, replaceFile, spillDirectory } from "../transfer/files.ts";
-import { heldScan } from "../transfer/held_scan.ts";
+import { scanWithGcBarrier } from "../transfer/held_scan.ts";
 import { chunksOf, commitWrites } from "../transfer/txn_write.ts";
 
 /** Copies a snapshot, catches up, compares both sides, then follows the source unless `--once`. */
@@ -39,22 +39,22 @@ export function copy(line: CommandLine): ClientWork {
   if (to === undefined) {
     throw new UsageError("copy needs --to HOST:PORT, the PD address of the target");
   }
-  const keepMs = durationOf(line, "keep") ?? KEEP_MS;
-  if (keepMs > MAX_KEEP_MS) throw new UsageError("--keep is limited to 24d");
+  const keepMs = durationOf(line, "keep") ?? DEFAULT_BARRIER_TTL_MS;
+  if (keepMs > MAX_BARRIER_TTL_MS) throw new UsageError("--keep is limited to 24d");
   return async (source, print) => {
     const target = await connect(to, { ...await targetOptionsOf(line, to), dataMode: "txn" });
     try {
       const range = toRange(rangeOf(line) ?? {});
       const bounds = [range.start, range.end].map((key) => showBytes(key, "escaped")).join('" to "');
-      const [from, into] = [clusterLabelOf(source), clusterLabelOf(target)];
-      if (from === into) {
+      const [sourceLabel, targetLabel] = [clusterLabelOf(source), clusterLabelOf(target)];
+      if (sourceLabel === targetLabel) {
         throw new InputError(
-          `source and target are the same, cluster ${from}: nothing is copied ` +
+          `source and target are the same, cluster ${sourceLabel}: nothing is copied ` +
             "(of two playgrounds, start one with --cluster-id 2)",
         );
       }
-      const what = `"${bounds}" from cluster ${from} to ${into}`;
-      return await new Copy({ line, source, target, range, what, keepMs, print }).run();
+      const what = `"${bounds}" from cluster ${sourceLabel} to ${targetLabel}`;
+      return await new CopyJob({ line, source, target, range, what, keepMs, print }).run();
     } finally {
       await target.close();
     }
@@ -90,12 +90,12 @@ interface CopyOptions {
   readonly print: Print;
 }
 
-class Copy {
+class CopyJob {
   readonly #options: CopyOptions;
-  readonly #status = new Status();
+  readonly #status = new StatusLine();
   readonly #path: string | undefined;
   #state: CopyState | undefined;
-  #history: HeldHistory | undefined;
+  #gcBarrier: HeldHistory | undefined;
   #savedAt = 0;
 
   constructor(options: CopyOptions) {
@@ -142,15 +142,15 @@ class Copy {
       return "there is no checkpoint to resume from (see --state)";
     }
     await this.#save(true);
-    const unprotected = "rerun the command to resume before GC passes its checkpoint";
+    const resumeHint = "rerun the command to resume before GC passes its checkpoint";
     // Closing the client releases the barrier.
-    if (keepMs < MIN_KEEP_MS || this.#history === undefined) return unprotected;
-    return await this.#history.detach().then(
+    if (keepMs < MIN_BARRIER_TTL_MS || this.#gcBarrier === undefined) return resumeHint;
+    return await this.#gcBarrier.detach().then(
       () =>
         `rerun the command to resume within ${
           showDuration(keepMs)
         }; GC is held back until then, or until a run with --keep 0s`,
-      () => `${unprotected}: the GC barrier could not be renewed`,
+      () => `${resumeHint}: the GC barrier could not be renewed`,
     );
   }
 
@@ -160,27 +160,30 @@ class Copy {
     await checkDataMode(line, { action: "subscribe", range });
     await checkDataMode(await targetLineOf(line), { action: "txn-write", range });
     if (this.#state === undefined) {
-      await this.#assertFollowable(interrupt);
+      await this.#assertFeedSupported(interrupt);
       await this.#prepareTarget(interrupt);
     }
     // The name is deterministic, so that a resumed copy reuses the barrier of the previous run, even after a
     // crash.
-    const resumable = this.#path === undefined ? {} : {
+    const barrierOptions = this.#path === undefined ? {} : {
       name: `tikv-copy-${crc64(utf8Encode(what)).toString(16)}`,
-      ttlMs: keepMs < MIN_KEEP_MS ? undefined : keepMs,
+      ttlMs: keepMs < MIN_BARRIER_TTL_MS ? undefined : keepMs,
     };
-    this.#history = await source.holdHistory({ ...resumable, ts: this.#state?.doneTs ?? this.#state?.ts });
-    this.#state ??= { what, ts: this.#history.ts, next: range.start, cursor: undefined, doneTs: undefined };
+    this.#gcBarrier = await source.holdHistory({
+      ...barrierOptions,
+      ts: this.#state?.doneTs ?? this.#state?.ts,
+    });
+    this.#state ??= { what, ts: this.#gcBarrier.ts, next: range.start, cursor: undefined, doneTs: undefined };
     await this.#save(true);
-    const signal = AbortSignal.any([interrupt, this.#history.signal]);
+    const signal = AbortSignal.any([interrupt, this.#gcBarrier.signal]);
     if (this.#state.next !== undefined) await this.#copySnapshot(signal);
     return await this.#follow(signal);
   }
 
   /** Opens a trial feed, so that an unsupported range or TiKV version fails before any write. */
-  async #assertFollowable(signal: AbortSignal): Promise<void> {
+  async #assertFeedSupported(signal: AbortSignal): Promise<void> {
     const { source, range } = this.#options;
-    const timeout = AbortSignal.timeout(PROBE_MS);
+    const timeout = AbortSignal.timeout(PROBE_TIMEOUT_MS);
     try {
       for await (const _ of source.changes(range, { signal: AbortSignal.any([signal, timeout]) })) return;
     } catch (error) {
@@ -200,9 +203,9 @@ class Copy {
     });
     for await (const keys of snapshot.scanKeys(range, { signal }).pages()) {
       if (line.values.replace !== true) {
-        const seen = showBytes(keys[0] ?? new Uint8Array(), "typed");
+        const exampleKey = showBytes(keys[0] ?? new Uint8Array(), "typed");
         throw new InputError(
-          `the target range contains keys, such as ${seen}: pass --replace to delete them`,
+          `the target range contains keys, such as ${exampleKey}: pass --replace to delete them`,
         );
       }
       await target.transaction((txn) => keys.forEach((key) => txn.delete(key)));
@@ -215,8 +218,8 @@ class Copy {
     if (state === undefined) return;
     const snapshot = await source.snapshot({ ts: state.ts, cacheBytes: 0 });
     let entries = 0;
-    const rest = { start: state.next ?? range.start, end: range.end };
-    for await (const page of snapshot.scan(rest, { signal }).pages()) {
+    const remainingRange = { start: state.next ?? range.start, end: range.end };
+    for await (const page of snapshot.scan(remainingRange, { signal }).pages()) {
       for (const chunk of chunksOf(page, BATCH_BYTES)) {
         await commitWrites(target, chunk);
         entries += chunk.length;
@@ -235,9 +238,9 @@ class Copy {
     const { source, target, range, line } = this.#options;
     const state = this.#state;
     if (state === undefined) return 0;
-    const goalTs = await source.pd.timestamp();
+    const catchUpTs = await source.pd.timestamp();
     let isCompared = false;
-    let pending = new KeyMap<Uint8Array | undefined>();
+    let pendingWrites = new KeyMap<Uint8Array | undefined>();
     let bytes = 0;
     let count = 0;
     const since = state.cursor ?? state.ts;
@@ -245,21 +248,21 @@ class Copy {
       for (const { key, value } of event.changes) {
         // The target may have unrelated data outside the range, which the comparison does not cover.
         if (!contains(range, key)) continue;
-        pending.set(key, value);
+        pendingWrites.set(key, value);
         bytes += key.length + (value?.length ?? 0);
       }
       if (event.kind === "transaction") count++;
       if (event.kind === "transaction" && bytes < BATCH_BYTES) continue;
-      await commitWrites(target, Array.from(pending, ([key, value]) => ({ key, value })));
+      await commitWrites(target, Array.from(pendingWrites, ([key, value]) => ({ key, value })));
       // Another transaction may have the same commit timestamp, so only a resolved event completes
       // `event.ts`.
       const doneTs = (event.kind === "resolved" ? event.ts : event.ts - 1n) as Timestamp;
       this.#state = { ...state, cursor: event.cursor, doneTs };
-      pending = new KeyMap();
+      pendingWrites = new KeyMap();
       bytes = 0;
       await this.#save(false);
       this.#status.show(`follows: ${count} transactions, up to ${showTimestamp(event.ts)}`);
-      if (isCompared || event.kind !== "resolved" || event.ts < goalTs) continue;
+      if (isCompared || event.kind !== "resolved" || event.ts < catchUpTs) continue;
       isCompared = true;
       const isEqual = await this.#compare(event.ts, signal);
       if (line.values.once === true || !isEqual) return isEqual ? 0 : EXIT_DIFFERENT;
@@ -272,8 +275,8 @@ class Copy {
     const { source, target, range, line, print } = this.#options;
     const [sourceTotals, targetTotals] = [{ entries: 0, checksum: 0n }, { entries: 0, checksum: 0n }];
     const differences = await compareEntries(
-      withTotals(heldScan(source, range, { ts, signal }), sourceTotals),
-      withTotals(heldScan(target, range, { signal }), targetTotals),
+      withTotals(scanWithGcBarrier(source, range, { ts, signal }), sourceTotals),
+      withTotals(scanWithGcBarrier(target, range, { signal }), targetTotals),
     );
     const isEqual = differences.size === 0;
     this.#status.end();
@@ -291,22 +294,22 @@ class Copy {
     return isEqual;
   }
 
-  async #save(isUrgent: boolean): Promise<void> {
+  async #save(isForced: boolean): Promise<void> {
     const now = performance.now();
     if (this.#state === undefined) return;
-    if (!isUrgent && now - this.#savedAt < SAVE_MS) return;
+    if (!isForced && now - this.#savedAt < CHECKPOINT_INTERVAL_MS) return;
     this.#savedAt = now;
     if (this.#path !== undefined) await writeCopyState(this.#path, this.#state);
     // Advance the barrier only after saving: after a crash, the next run resumes from the file.
-    this.#history?.advance(this.#state.doneTs ?? this.#state.ts);
+    this.#gcBarrier?.advance(this.#state.doneTs ?? this.#state.ts);
   }
 }
 
 /** Passes pages through, adding them to the totals that are reported. */
-async function* withTotals(pages: ComparedPages, sum: { entries: number; checksum: bigint }): ComparedPages {
+async function* withTotals(pages: SortedPages, totals: { entries: number; checksum: bigint }): SortedPages {
   for await (const page of pages) {
-    sum.entries += page.length;
-    sum.checksum = addToChecksum(sum.checksum, page);
+    totals.entries += page.length;
+    totals.checksum = addToChecksum(totals.checksum, page);
     yield page;
   }
 }
@@ -374,13 +377,13 @@ async function writeCopyState(path: string, state: CopyState): Promise<void> {
 }
 
 const BATCH_BYTES = 1 << 20;
-const SAVE_MS = 2_000;
+const CHECKPOINT_INTERVAL_MS = 2_000;
 /**
  * The timeout of the trial feed. A rejected subscription fails immediately, so a timeout counts as success.
  */
-const PROBE_MS = 5_000;
-const KEEP_MS = 3_600_000;
+const PROBE_TIMEOUT_MS = 5_000;
+const DEFAULT_BARRIER_TTL_MS = 3_600_000;
 /** The limits of a barrier's TTL. */
-const MIN_KEEP_MS = 1_000;
-const MAX_KEEP_MS = 2 ** 31 - 1;
+const MIN_BARRIER_TTL_MS = 1_000;
+const MAX_BARRIER_TTL_MS = 2 ** 31 - 1;
 const EXIT_DIFFERENT = 1;

@@ -7,7 +7,7 @@ import { joinBytes } from "../../src/bytes/concat.ts";
 import { keyAfter } from "../../src/bytes/key_range.ts";
 import { UsageError } from "../args/arguments.ts";
 import { type CommandLine, numberOf, rangeOf, textOf } from "../args/options.ts";
-import { assertSafeValue, checkDataMode, otherModeHint, writeOf } from "../client/data_mode.ts";
+import { assertSafeValue, checkDataMode, otherModeHint, writeAccessOf } from "../client/data_mode.ts";
 import { rawOf, storeOf } from "../client/data_store.ts";
 import { limitsOf } from "../client/limits.ts";
 import {
@@ -35,7 +35,7 @@ function ttlOf(line: CommandLine): PutOptions {
   return { ttlSeconds: numberOf(line, "ttl") };
 }
 
-async function stdin(line: CommandLine): Promise<Uint8Array> {
+async function readStdin(line: CommandLine): Promise<Uint8Array> {
   const { entryBytes } = await limitsOf(line);
   const chunks: Uint8Array[] = [];
   let bytes = 0;
@@ -50,7 +50,7 @@ async function stdin(line: CommandLine): Promise<Uint8Array> {
 }
 
 /** Formats a value for JSON output. A value that is not UTF-8 is escaped and marked as such. */
-function valueInJson(
+function valueToJson(
   value: Uint8Array | undefined,
   encoding: TextEncoding,
 ): { readonly text: string | null; readonly encoding?: "escaped" } {
@@ -62,8 +62,8 @@ function valueInJson(
 /** Formats a single value: text verbatim, even multi-line, unless it has terminal control characters. */
 function showValue(value: Uint8Array, encoding: TextEncoding): string {
   // A pipe gets `--values utf8` unchanged.
-  const isGuarded = encoding === "text" || (encoding === "utf8" && process.stdout.isTTY === true);
-  if (!isGuarded) return showBytes(value, encoding);
+  const shouldEscape = encoding === "text" || (encoding === "utf8" && process.stdout.isTTY === true);
+  if (!shouldEscape) return showBytes(value, encoding);
   const text = tryDecodeUtf8(value);
   if (text !== undefined && !/[^\P{Cc}\t\n\r]|\r(?!\n)/u.test(text)) return text;
   console.error("(not plain text: \\xNN stands for a byte; see --values)");
@@ -72,32 +72,32 @@ function showValue(value: Uint8Array, encoding: TextEncoding): string {
 
 export async function get(client: Client, line: CommandLine, print: Print): Promise<ExitCode> {
   const keys = line.operands.map((text) => keyOf(line, text));
-  const found = await storeOf(client, line).batchGet(keys);
+  const values = await storeOf(client, line).batchGet(keys);
   for (const key of keys) {
-    const value = found.get(key);
+    const value = values.get(key);
     if (line.isJson) {
-      const { text, encoding } = valueInJson(value, line.valuesAs);
+      const { text, encoding } = valueToJson(value, line.valuesAs);
       await print(json({ key: showBytes(key, line.keys), value: text, valueEncoding: encoding }));
     } else if (keys.length === 1) {
       if (value === undefined) console.error("not found");
       else await print(showValue(value, line.valuesAs));
     } else {
-      const shown = value === undefined ? "(not found)" : showInLine(value, line.valuesAs);
-      await print(`${printable(showBytes(key, line.keys))}\t${printable(shown)}`);
+      const formatted = value === undefined ? "(not found)" : showInLine(value, line.valuesAs);
+      await print(`${printable(showBytes(key, line.keys))}\t${printable(formatted)}`);
     }
   }
-  const missing = keys.find((key) => found.get(key) === undefined);
-  if (missing === undefined) return 0;
-  await hintOtherMode(line, { start: missing, end: keyAfter(missing) });
+  const missingKey = keys.find((key) => values.get(key) === undefined);
+  if (missingKey === undefined) return 0;
+  await hintOtherMode(line, { start: missingKey, end: keyAfter(missingKey) });
   return 1;
 }
 
 export async function put(client: Client, line: CommandLine): Promise<ExitCode> {
   const [keyText, valueText = ""] = line.operands;
-  const value = valueText === "-" ? await stdin(line) : parseBytes(valueText, line.valuesAs);
+  const value = valueText === "-" ? await readStdin(line) : parseBytes(valueText, line.valuesAs);
   const [store, key] = [storeOf(client, line), keyOf(line, keyText)];
   assertSafeValue(line, value);
-  await checkDataMode(line, writeOf(line, "raw-put", [key]));
+  await checkDataMode(line, writeAccessOf(line, "raw-put", [key]));
   await store.batchPut([[key, value]], ttlOf(line));
   return 0;
 }
@@ -109,7 +109,7 @@ export async function remove(client: Client, line: CommandLine): Promise<ExitCod
   if (range === undefined) {
     if (!hasKeys) throw new UsageError("delete needs a KEY, --prefix, or --start and --end");
     const keys = line.operands.map((text) => keyOf(line, text));
-    await checkDataMode(line, writeOf(line, "raw-delete", keys));
+    await checkDataMode(line, writeAccessOf(line, "raw-delete", keys));
     await storeOf(client, line).batchDelete(keys);
     return 0;
   }
@@ -139,15 +139,15 @@ export async function scan(client: Client, line: CommandLine, print: Print): Pro
   if (line.isJson) {
     const lines = rows.map(([key, value]) => {
       if (isKeysOnly) return json({ key });
-      const { text, encoding } = valueInJson(value, line.valuesAs);
+      const { text, encoding } = valueToJson(value, line.valuesAs);
       return json({ key, value: text, valueEncoding: encoding });
     });
     if (lines.length > 0) await print(lines.join("\n"));
   } else if (isKeysOnly) {
     if (rows.length > 0) await print(rows.map(([key]) => printable(key)).join("\n"));
   } else {
-    const shown = rows.map(([key, value]) => [key, value && showInLine(value, line.valuesAs)]);
-    await print(table(["key", "value"], shown));
+    const formatted = rows.map(([key, value]) => [key, value && showInLine(value, line.valuesAs)]);
+    await print(table(["key", "value"], formatted));
   }
   if (rows.length === 0) await hintOtherMode(line, range);
   if (rows.length === limit && !line.isJson) console.error(`(stopped at ${limit} rows: see --limit)`);
@@ -198,11 +198,11 @@ export async function cas(client: Client, line: CommandLine, print: Print): Prom
   await checkDataMode(line, { action: "raw-put", keys: [key] });
   const { swapped, previous } = await rawOf(client, line).atomic().compareAndSwap(key, swap);
   if (line.isJson) {
-    const { text, encoding } = valueInJson(previous, line.valuesAs);
+    const { text, encoding } = valueToJson(previous, line.valuesAs);
     await print(json({ swapped, previous: text, previousEncoding: encoding }));
   } else {
-    const shown = previous === undefined ? "(no value)" : showInLine(previous, line.valuesAs);
-    await print(`${swapped ? "swapped" : "not swapped"}, before: ${printable(shown)}`);
+    const formatted = previous === undefined ? "(no value)" : showInLine(previous, line.valuesAs);
+    await print(`${swapped ? "swapped" : "not swapped"}, before: ${printable(formatted)}`);
   }
   return swapped ? 0 : 1;
 }

@@ -15,7 +15,7 @@ import { areMvccKeys, otherModeHint } from "../client/data_mode.ts";
 import { rawOf, storeOf, supportsTtl, timestampOf } from "../client/data_store.ts";
 import { type DumpLine, dumpLine, type Encodings } from "../formats/export_format.ts";
 import { json, type Print } from "../terminal/output.ts";
-import { heldScan } from "../transfer/held_scan.ts";
+import { scanWithGcBarrier } from "../transfer/held_scan.ts";
 
 /**
  * Prints a range, stopping if the output pipe closes. Throws if the range has only data of the other mode,
@@ -26,7 +26,7 @@ export async function dump(client: Client, line: CommandLine, print: Print): Pro
   const range = rangeOf(line) ?? {};
   const store = storeOf(client, line);
   const pages = line.values.txn === true
-    ? heldScan(client, range, { ts: timestampOf(line), limit })
+    ? scanWithGcBarrier(client, range, { ts: timestampOf(line), limit })
     : (await store.scan(range, { limit })).pages();
   let ttlClient: Client | undefined;
   let isFirst = true;
@@ -59,10 +59,10 @@ async function ttlClientOf(client: Client, line: CommandLine): Promise<Client | 
 /** RawScan returns no TTL, so this sends RawGetKeyTTL per key. Keys deleted since the scan are omitted. */
 async function linesWithTtl(raw: Raw, page: readonly Entry[], encodings: Encodings): Promise<DumpLine[]> {
   const lines: DumpLine[] = [];
-  for (let at = 0; at < page.length; at += TTL_READS) {
+  for (let at = 0; at < page.length; at += TTL_READ_CONCURRENCY) {
     const now = Date.now();
-    const found = await Promise.all(
-      page.slice(at, at + TTL_READS).map(async (entry) => {
+    const batchLines = await Promise.all(
+      page.slice(at, at + TTL_READ_CONCURRENCY).map(async (entry) => {
         const ttl = await raw.ttl(entry.key);
         if (ttl === undefined) return [];
         const ttlExpiresAt = ttl === Infinity
@@ -71,7 +71,7 @@ async function linesWithTtl(raw: Raw, page: readonly Entry[], encodings: Encodin
         return [{ ...dumpLine(entry, encodings), ttlExpiresAt }];
       }),
     );
-    lines.push(...found.flat());
+    lines.push(...batchLines.flat());
   }
   return lines;
 }
@@ -81,5 +81,5 @@ async function rejectOtherMode(line: CommandLine, range: RangeInput): Promise<vo
   if (advice !== undefined) throw new UsageError(`nothing is dumped, but ${advice}`);
 }
 
-const TTL_READS = 512;
+const TTL_READ_CONCURRENCY = 512;
 const MAX_DATE_MS = 8.64e15;

@@ -29,12 +29,12 @@ import {
 import { InputError } from "../formats/input.ts";
 import { InterruptedError, withShutdown } from "../terminal/interrupt.ts";
 import { json, type Print } from "../terminal/output.ts";
-import { megabytes, Status } from "../terminal/progress.ts";
+import { megabytes, StatusLine } from "../terminal/progress.ts";
 import { writeAt } from "../transfer/files.ts";
 
 /** The TTL of the GC barrier that an interrupted export leaves for `--resume`. */
-const KEEP_MS = 3_600_000;
-const GC_PASSED = "GC has passed its timestamp: pass --replace to start over";
+const BARRIER_TTL_MS = 3_600_000;
+const GC_PASSED_MESSAGE = "GC has passed its timestamp: pass --replace to start over";
 
 /** Starts or resumes an export. */
 export async function exportTo(line: CommandLine): Promise<ClientWork> {
@@ -52,7 +52,7 @@ export async function exportTo(line: CommandLine): Promise<ClientWork> {
     }
     return (client, print) => resume(client, { line, path, info }, print);
   }
-  const form = exportFormatOf(line, path);
+  const format = exportFormatOf(line, path);
   const size = await sizeOf(path);
   if (line.values.replace !== true && (size !== undefined || info !== undefined)) {
     throw new InputError(
@@ -67,7 +67,7 @@ export async function exportTo(line: CommandLine): Promise<ClientWork> {
     const scope = await scopeOf(client, line);
     const start: ExportManifest = {
       ...scope,
-      format: form,
+      format,
       range,
       ts,
       barrier: barrierName(path, range, scope),
@@ -77,7 +77,7 @@ export async function exportTo(line: CommandLine): Promise<ClientWork> {
       fileBytes: 0,
       next: range.start,
     };
-    return await run(client, { line, path, info: start }, { print, earlier: info });
+    return await run(client, { line, path, info: start }, { print, previousManifest: info });
   };
 }
 
@@ -97,7 +97,7 @@ async function resume(client: Client, job: ExportJob, print: Print): Promise<0> 
       `Cannot resume "${path}": it has ${size} bytes, expected ${info.fileBytes}: pass --replace to start over`,
     );
   }
-  if (info.next !== undefined) return await run(client, job, { print, earlier: info });
+  if (info.next !== undefined) return await run(client, job, { print, previousManifest: info });
   await verifiedHash(job);
   await report(job, print);
   return 0;
@@ -106,34 +106,37 @@ async function resume(client: Client, job: ExportJob, print: Print): Promise<0> 
 async function run(
   client: Client,
   job: ExportJob,
-  { print, earlier }: { readonly print: Print; readonly earlier: ExportManifest | undefined },
+  { print, previousManifest }: {
+    readonly print: Print;
+    readonly previousManifest: ExportManifest | undefined;
+  },
 ): Promise<0> {
   const { path, info: { ts, barrier, fileBytes } } = job;
   const hash = await verifiedHash(job);
-  const history = await client.holdHistory({ ts, name: barrier, ttlMs: KEEP_MS }).catch((cause) => {
+  const gcBarrier = await client.holdHistory({ ts, name: barrier, ttlMs: BARRIER_TTL_MS }).catch((cause) => {
     if (!(cause instanceof SnapshotTooOldError) || fileBytes === 0) throw cause;
-    throw new InputError(`Cannot resume "${path}": ${GC_PASSED}`);
+    throw new InputError(`Cannot resume "${path}": ${GC_PASSED_MESSAGE}`);
   });
   let file: ExportFile;
   try {
-    if (earlier?.next !== undefined) {
+    if (previousManifest?.next !== undefined) {
       // Older releases left a second barrier for an interrupted export.
-      for (const name of [earlier.barrier, `${earlier.barrier}-waits`]) {
+      for (const name of [previousManifest.barrier, `${previousManifest.barrier}-waits`]) {
         if (name !== barrier) await client.pd.safePoints.deleteBarrier(name);
       }
     }
     file = await ExportFile.open(job, hash);
   } catch (error) {
-    if (fileBytes > 0) await history.detach();
+    if (fileBytes > 0) await gcBarrier.detach();
     throw error;
   }
   try {
     await withShutdown(async (interrupt) => {
-      const signal = AbortSignal.any([interrupt, history.signal]);
+      const signal = AbortSignal.any([interrupt, gcBarrier.signal]);
       await writeExport(client, file, signal);
     });
   } catch (error) {
-    const state = await pause(history, file, path);
+    const state = await pause(gcBarrier, file, path);
     if (error instanceof InterruptedError) throw new InterruptedError(`stopped: ${state}`, error.exitCode);
     console.error(`tikv: the export failed: ${state}`);
     throw error;
@@ -141,7 +144,7 @@ async function run(
     await file.close();
   }
   // The export is complete even if releasing the barrier fails.
-  await history[Symbol.asyncDispose]();
+  await gcBarrier[Symbol.asyncDispose]();
   await report({ ...job, info: file.info }, print);
   // Only a hint: the export is complete even if this check fails.
   if (file.info.entries === 0 && await hasRawData(job.line, file.info.range).catch(() => false)) {
@@ -151,7 +154,7 @@ async function run(
 }
 
 /** Saves a checkpoint if possible, leaves the GC barrier in place, and returns how to resume. */
-async function pause(history: HeldHistory, file: ExportFile, path: string): Promise<string> {
+async function pause(gcBarrier: HeldHistory, file: ExportFile, path: string): Promise<string> {
   // If saving fails, as on a full disk, the next run resumes from the previous checkpoint.
   const isSaved = file.info.entries > 0 && await file.save().then(() => true, () => false);
   if (!isSaved && !file.hasCheckpoint) {
@@ -161,10 +164,10 @@ async function pause(history: HeldHistory, file: ExportFile, path: string): Prom
   const { entries } = file.checkpoint;
   const state = `${entries} entries are in "${path}"`;
   try {
-    await history.detach();
+    await gcBarrier.detach();
     return `${state}; rerun with --resume within the next hour`;
   } catch (cause) {
-    if (cause instanceof SnapshotTooOldError) return `${state}, but ${GC_PASSED}`;
+    if (cause instanceof SnapshotTooOldError) return `${state}, but ${GC_PASSED_MESSAGE}`;
     return `${state}; rerun with --resume soon: the GC barrier could not be renewed`;
   }
 }
@@ -173,10 +176,10 @@ async function pause(history: HeldHistory, file: ExportFile, path: string): Prom
 export async function writeExport(client: Client, file: ExportFile, signal: AbortSignal): Promise<void> {
   const { ts, range, next } = file.info;
   const snapshot = await client.snapshot({ ts, cacheBytes: 0 });
-  const status = new Status();
+  const status = new StatusLine();
   try {
-    const rest = { start: next ?? range.start, end: range.end };
-    for await (const page of snapshot.scan(rest, { signal }).pages()) {
+    const remainingRange = { start: next ?? range.start, end: range.end };
+    for await (const page of snapshot.scan(remainingRange, { signal }).pages()) {
       await file.add(page);
       status.show(() => `exported: ${file.info.entries} entries, ${megabytes(file.info.fileBytes)}`);
       signal.throwIfAborted();
@@ -204,9 +207,9 @@ function barrierName(path: string, { start, end }: KeyRange, { keyspace = "" }: 
 
 async function sizeOf(path: string): Promise<number | undefined> {
   try {
-    const found = await stat(path);
-    if (!found.isFile()) throw new UsageError(`cannot export to "${path}": not a regular file`);
-    return found.size;
+    const stats = await stat(path);
+    if (!stats.isFile()) throw new UsageError(`cannot export to "${path}": not a regular file`);
+    return stats.size;
   } catch (cause) {
     if ((cause as { code?: string }).code === "ENOENT") return undefined;
     throw cause;
@@ -214,8 +217,8 @@ async function sizeOf(path: string): Promise<number | undefined> {
 }
 
 /** The checkpoint interval: the most work that a crash loses. */
-const SAVE_BYTES = 64_000_000;
-const SAVE_MS = 10_000;
+const CHECKPOINT_BYTES = 64_000_000;
+const CHECKPOINT_INTERVAL_MS = 10_000;
 
 export interface ExportJob {
   readonly line: CommandLine;
@@ -269,7 +272,7 @@ export class ExportFile {
   async add(entries: readonly { readonly key: Uint8Array; readonly value: Uint8Array }[]): Promise<void> {
     const last = entries.at(-1);
     if (last === undefined) return;
-    await this.#begin();
+    await this.#writeHeader();
     const { fileBytes, checksum, entries: count } = this.info;
     const bytes = this.#encode(entries);
     await this.#write(bytes);
@@ -280,13 +283,13 @@ export class ExportFile {
       entries: count + entries.length,
       next: keyAfter(last.key),
     };
-    const isDue = this.info.fileBytes - this.checkpoint.fileBytes >= SAVE_BYTES ||
-      performance.now() - this.#savedAt >= SAVE_MS;
+    const isDue = this.info.fileBytes - this.checkpoint.fileBytes >= CHECKPOINT_BYTES ||
+      performance.now() - this.#savedAt >= CHECKPOINT_INTERVAL_MS;
     if (isDue) await this.save();
   }
 
   async finish(): Promise<void> {
-    await this.#begin();
+    await this.#writeHeader();
     this.info = { ...this.info, next: undefined };
     await this.save();
   }
@@ -306,7 +309,7 @@ export class ExportFile {
     await this.#handle.close();
   }
 
-  async #begin(): Promise<void> {
+  async #writeHeader(): Promise<void> {
     if (this.info.entries > 0 || this.info.fileBytes > 0) return;
     const head = headerOf(this.info.format);
     await this.#write(head);

@@ -22,7 +22,7 @@ import { printable, showInLine } from "../formats/encoding.ts";
 import { withInterrupt, withShutdown } from "../terminal/interrupt.ts";
 import { warn } from "../terminal/log.ts";
 import { json, type Print, table } from "../terminal/output.ts";
-import { Status } from "../terminal/progress.ts";
+import { StatusLine } from "../terminal/progress.ts";
 
 /** Shows the safe points and barriers; with `--keep` or `--ts`, runs GC. */
 export function gc(line: CommandLine): ClientWork {
@@ -33,28 +33,36 @@ export function gc(line: CommandLine): ClientWork {
   if (schedule !== undefined) {
     return (client, print) =>
       withShutdown(async (signal) => {
-        await collectOnSchedule(client, { ...schedule, line, signal }, print);
+        await runScheduledGc(client, { ...schedule, line, signal }, print);
         throw signal.reason;
       });
   }
   const upTo = ts ?? (keepMs === undefined ? undefined : { keepMs });
   return async (client, print) => {
-    await (upTo === undefined ? show(client, line, print) : collect(client, { line, upTo }, print));
+    await (upTo === undefined ? showGcState(client, line, print) : runGc(client, { line, upTo }, print));
     return 0;
   };
 }
 
 export type CliGcSchedule = Pick<GcSchedule, "keepMs" | "everyMs" | "waitMs">;
 
-export function gcScheduleOf(line: CommandLine, keep: OptionName, every: OptionName): CliGcSchedule {
-  const [keepMs, everyMs = 600_000] = [durationOf(line, keep), durationOf(line, every)];
-  if (keepMs === undefined) throw new UsageError(`--${every} needs --${keep}, the history to keep`);
-  if (everyMs < 1_000 || everyMs > 20 * 86_400_000) throw new UsageError(`--${every} must be from 1s to 20d`);
+export function gcScheduleOf(
+  line: CommandLine,
+  keepOption: OptionName,
+  intervalOption: OptionName,
+): CliGcSchedule {
+  const [keepMs, everyMs = 600_000] = [durationOf(line, keepOption), durationOf(line, intervalOption)];
+  if (keepMs === undefined) {
+    throw new UsageError(`--${intervalOption} needs --${keepOption}, the history to keep`);
+  }
+  if (everyMs < 1_000 || everyMs > 20 * 86_400_000) {
+    throw new UsageError(`--${intervalOption} must be from 1s to 20d`);
+  }
   return { keepMs, everyMs, waitMs: numberOf(line, "wait-ms") };
 }
 
 /** Runs GC periodically until the signal is aborted, and prints a line per run. */
-export async function collectOnSchedule(
+export async function runScheduledGc(
   client: Client,
   { line, signal, ...schedule }: CliGcSchedule & { readonly line: CommandLine; readonly signal: AbortSignal },
   print: Print,
@@ -67,7 +75,7 @@ export async function collectOnSchedule(
       signal,
       delayMs: 0,
       environment: systemEnvironment,
-      onCollected: (done) => print(line.isJson ? json(done) : resultLines(done).join("; ")),
+      onCollected: (result) => print(line.isJson ? json(result) : resultLines(result).join("; ")),
       warn: (message, cause) => warn(cause instanceof Error ? `${message}: ${cause.message}` : message),
     });
   } finally {
@@ -75,20 +83,20 @@ export async function collectOnSchedule(
   }
 }
 
-async function collect(
+async function runGc(
   client: Client,
   { line, upTo }: { readonly line: CommandLine; readonly upTo: Timestamp | GcKeep },
   print: Print,
 ): Promise<void> {
   const waitMs = numberOf(line, "wait-ms");
-  const status = new Status();
-  const done = await withInterrupt(
+  const status = new StatusLine();
+  const result = await withInterrupt(
     async (signal) => {
       try {
         return await client.gc(upTo, {
           signal,
           ...(waitMs === undefined ? {} : { waitMs }),
-          onProgress: (progress) => status.show(stepOf(progress)),
+          onProgress: (progress) => status.show(progressText(progress)),
         });
       } finally {
         status.end();
@@ -96,7 +104,7 @@ async function collect(
     },
     "no data is removed until all locks are resolved; rerun the command to finish",
   );
-  for (const text of line.isJson ? [json(done)] : resultLines(done)) await print(text);
+  for (const text of line.isJson ? [json(result)] : resultLines(result)) await print(text);
 }
 
 function resultLines({ safePoint, locks, regions, blocker }: GcResult): string[] {
@@ -107,12 +115,12 @@ function resultLines({ safePoint, locks, regions, blocker }: GcResult): string[]
   ];
 }
 
-function stepOf({ step, regions, locks }: GcProgress): string {
+function progressText({ step, regions, locks }: GcProgress): string {
   if (step === "wait") return "waiting for clients to learn the safe point";
   return `resolving locks: ${regions} regions, ${locks} locks`;
 }
 
-async function show(client: Client, line: CommandLine, print: Print): Promise<void> {
+async function showGcState(client: Client, line: CommandLine, print: Print): Promise<void> {
   const state = await client.pd.safePoints.state();
   const globalBarriers = await globalBarriersOf(client);
   if (line.isJson) return await print(json({ ...state, globalBarriers }));
@@ -121,13 +129,13 @@ async function show(client: Client, line: CommandLine, print: Print): Promise<vo
     ["snapshots may begin from", txnSafePoint, showTimestamp(txnSafePoint)],
     ["old versions are removed up to", gcSafePoint, showTimestamp(gcSafePoint)],
   ]));
-  const all = [
+  const allBarriers = [
     ...barriers,
     ...expiredBarriers,
-    ...globalBarriers.map((each) => ({ ...each, name: `${each.name} (global)` })),
+    ...globalBarriers.map((barrier) => ({ ...barrier, name: `${barrier.name} (global)` })),
   ];
-  if (all.length === 0) return;
-  const rows = all.map(({ name, ts, ttlMs }) => [
+  if (allBarriers.length === 0) return;
+  const rows = allBarriers.map(({ name, ts, ttlMs }) => [
     showInLine(new TextEncoder().encode(name), "text"),
     ts,
     showTimestamp(ts),

@@ -22,7 +22,7 @@ import { InterruptedError, withShutdown } from "../terminal/interrupt.ts";
 import { json } from "../terminal/output.ts";
 import { Progress } from "../terminal/progress.ts";
 import { compareEntries, showDifferences } from "../transfer/compare.ts";
-import { heldScan } from "../transfer/held_scan.ts";
+import { scanWithGcBarrier } from "../transfer/held_scan.ts";
 import { commitPages } from "../transfer/txn_write.ts";
 
 /** Validates the file, and returns a function that runs the import. */
@@ -32,8 +32,8 @@ export async function importFrom(line: CommandLine): Promise<ClientWork> {
   pdAddressesOf(line);
   const source = await sourceOf(path);
   const info = await readExportManifest(path);
-  const reject = (what: string): never => {
-    throw new InputError(`Cannot import "${path}": ${what}; nothing is written`);
+  const reject = (reason: string): never => {
+    throw new InputError(`Cannot import "${path}": ${reason}; nothing is written`);
   };
   if (info === undefined) {
     return reject(
@@ -51,10 +51,10 @@ export async function importFrom(line: CommandLine): Promise<ClientWork> {
       `it has ${source.bytes} bytes, expected ${info.fileBytes}: the file is truncated or modified`,
     );
   }
-  const file: ImportFile = { line, path, source: verified(source, info), info };
+  const file: ImportFile = { line, path, source: withSha256Check(source, info), info };
   let range: RangeInput | undefined;
   try {
-    range = await check(file);
+    range = await validateFile(file);
   } catch (error) {
     return error instanceof InputError ? reject(error.message) : Promise.reject(error);
   }
@@ -77,7 +77,7 @@ interface ImportFile {
 }
 
 /** Wraps a source so that every pass fails at the end if its SHA-256 differs from the manifest's. */
-function verified(source: InputSource, { sha256 }: ExportManifest): InputSource {
+function withSha256Check(source: InputSource, { sha256 }: ExportManifest): InputSource {
   if (sha256 === undefined) return source;
   return {
     ...source,
@@ -95,23 +95,23 @@ function verified(source: InputSource, { sha256 }: ExportManifest): InputSource 
 }
 
 /** Validates the whole file and returns the range of its keys; undefined if it is empty. */
-async function check({ line, source, info }: ImportFile): Promise<RangeInput | undefined> {
+async function validateFile({ line, source, info }: ImportFile): Promise<RangeInput | undefined> {
   const limits = await limitsOf(line);
   const progress = new Progress("checked");
   let checksum = 0n;
   let entries = 0;
-  let first: Uint8Array | undefined;
-  let last: Uint8Array | undefined;
+  let firstKey: Uint8Array | undefined;
+  let lastKey: Uint8Array | undefined;
   try {
-    for await (const page of entriesOf(progress.watch(source), info.format)) {
+    for await (const page of entriesOf(progress.track(source), info.format)) {
       for (const { key, value } of page) {
         const fault = sizeErrorOf([key, value], limits);
         if (fault !== undefined) throw new InputError(`${fault}: ${showBytes(key.subarray(0, 60), "typed")}`);
-        if (last !== undefined && compareBytes(last, key) >= 0) {
+        if (lastKey !== undefined && compareBytes(lastKey, key) >= 0) {
           throw new InputError("its keys are out of order: it was changed since the export");
         }
-        first ??= key;
-        last = key;
+        firstKey ??= key;
+        lastKey = key;
       }
       checksum = addToChecksum(checksum, page);
       entries += page.length;
@@ -126,7 +126,9 @@ async function check({ line, source, info }: ImportFile): Promise<RangeInput | u
         "it was changed since the export",
     );
   }
-  return first === undefined || last === undefined ? undefined : { start: first, end: keyAfter(last) };
+  return firstKey === undefined || lastKey === undefined
+    ? undefined
+    : { start: firstKey, end: keyAfter(lastKey) };
 }
 
 async function write(client: Client, file: ImportFile, range: RangeInput): Promise<void> {
@@ -135,20 +137,20 @@ async function write(client: Client, file: ImportFile, range: RangeInput): Promi
   const isReplace = line.values.replace === true;
   if (!isReplace && skipped === 0) await assertEmpty(client, line, range);
   const progress = new Progress("imported");
-  let written = skipped;
+  let writtenCount = skipped;
   try {
     await withShutdown(async (signal) => {
-      const pages = entriesOf(progress.watch(source), info.format);
+      const pages = entriesOf(progress.track(source), info.format);
       for await (const count of commitPages(client, pages, { skipped, signal })) {
-        written += count;
+        writtenCount += count;
         progress.add(count);
       }
     });
   } catch (error) {
-    const state = `${written} of ${info.entries} entries are written`;
+    const state = `${writtenCount} of ${info.entries} entries are written`;
     // `--skip-rows 0` requires an empty range, but this run may have written some entries, so suggest
     // `--replace`.
-    const advice = `resume with ${written === 0 ? "--replace" : `--skip-rows ${written}`}`;
+    const advice = `resume with ${writtenCount === 0 ? "--replace" : `--skip-rows ${writtenCount}`}`;
     if (error instanceof InterruptedError) {
       throw new InterruptedError(`stopped: ${state}; ${advice}`, error.exitCode);
     }
@@ -173,12 +175,13 @@ async function assertEmpty(client: Client, line: CommandLine, range: RangeInput)
 
 /** Reads the range back and compares it with the file. */
 async function compare(client: Client, { line, source, info }: ImportFile, range: RangeInput): Promise<void> {
-  const differences = await compareEntries(entriesOf(source, info.format), heldScan(client, range)).catch(
-    (error) => {
-      console.error(`tikv: ${info.entries} entries are written, but could not be compared with the file`);
-      throw error;
-    },
-  );
+  const differences = await compareEntries(entriesOf(source, info.format), scanWithGcBarrier(client, range))
+    .catch(
+      (error) => {
+        console.error(`tikv: ${info.entries} entries are written, but could not be compared with the file`);
+        throw error;
+      },
+    );
   const extra = differences.get("extra");
   if (extra !== undefined && line.values.replace === true) {
     console.error(`(${extra.count} entries in the range are not in the file and were kept)`);

@@ -25,12 +25,12 @@ export function importKv(line: CommandLine): ClientWork {
   }
   return async (client, print) => {
     const store = new KvStore(client, String(line.values.prefix ?? DEFAULT_PREFIX));
-    const [found] = await (await store.view()).read([{
+    const [existingRows] = await (await store.view()).read([{
       start: new Uint8Array(0),
       end: Uint8Array.of(0xff),
       limit: 1,
     }]);
-    if (found !== undefined && found.length > 0 && line.values.replace !== true) {
+    if (existingRows !== undefined && existingRows.length > 0 && line.values.replace !== true) {
       throw new InputError("the database is not empty: --replace overwrites entries with the same keys");
     }
     let entries = 0;
@@ -80,11 +80,11 @@ async function* entriesOfFile(path: string): AsyncGenerator<SourceEntry, void, u
       `"${path}" is not a Deno KV database: ${error instanceof Error ? error.message : error}`,
     );
   }
-  for (const { k, v, encoding, ends } of rows) {
+  for (const { k, v, encoding, ends: expirationMs } of rows) {
     if (!(k instanceof Uint8Array) || !(v instanceof Uint8Array)) {
       throw new InputError(`"${path}" is damaged`);
     }
-    const expiresAtMs = Number(ends) > 0 ? Number(ends) : undefined;
+    const expiresAtMs = Number(expirationMs) > 0 ? Number(expirationMs) : undefined;
     yield { key: k, value: { encoding: Number(encoding), data: v }, expiresAtMs };
   }
 }
@@ -95,11 +95,11 @@ export async function* entriesOfServer(
   token: string,
 ): AsyncGenerator<SourceEntry, void, undefined> {
   const authorization = `Bearer ${token}`;
-  const known = await post(url, JSON.stringify({ supportedVersions: [2, 3] }), {
+  const metadataBody = await post(url, JSON.stringify({ supportedVersions: [2, 3] }), {
     authorization,
     "content-type": "application/json",
   });
-  const { version, databaseId, endpoint, token: dataToken } = readMetadata(url, known);
+  const { version, databaseId, endpoint, token: dataToken } = readMetadata(url, metadataBody);
   const read = `${new URL(endpoint.url, url).href.replace(/\/$/, "")}/snapshot_read`;
   const headers = {
     "authorization": `Bearer ${dataToken}`,
@@ -125,9 +125,9 @@ interface ImportMetadata {
 
 function readMetadata(url: string, body: Uint8Array): ImportMetadata {
   try {
-    const { endpoints, ...others } = JSON.parse(new TextDecoder().decode(body));
+    const { endpoints, ...fields } = JSON.parse(new TextDecoder().decode(body));
     const endpoint = endpoints.find(({ consistency }: { consistency: string }) => consistency === "strong");
-    if (typeof endpoint.url === "string") return { ...others, endpoint };
+    if (typeof endpoint.url === "string") return { ...fields, endpoint };
   } catch {
     // Reported below, like any other malformed response.
   }
@@ -156,15 +156,15 @@ function readPage(message: Uint8Array): SourceEntry[] {
   const entries: SourceEntry[] = [];
   eachField(reader, (field) => {
     if (field !== 1) return false;
-    nested(reader, (inRange) => {
-      if (inRange !== 1) return false;
+    readNestedMessage(reader, (rangeField) => {
+      if (rangeField !== 1) return false;
       let key = new Uint8Array(0);
       let data = new Uint8Array(0);
       let encoding = 0;
-      nested(reader, (inEntry) => {
-        if (inEntry === 1) key = new Uint8Array(reader.bytes());
-        else if (inEntry === 2) data = new Uint8Array(reader.bytes());
-        else if (inEntry === 3) encoding = reader.varint32();
+      readNestedMessage(reader, (entryField) => {
+        if (entryField === 1) key = new Uint8Array(reader.bytes());
+        else if (entryField === 2) data = new Uint8Array(reader.bytes());
+        else if (entryField === 3) encoding = reader.varint32();
         else return false;
         return true;
       });
@@ -184,7 +184,7 @@ function eachField(reader: ProtoReader, read: (field: number) => boolean): void 
   }
 }
 
-function nested(reader: ProtoReader, read: (field: number) => boolean): void {
+function readNestedMessage(reader: ProtoReader, read: (field: number) => boolean): void {
   const outer = reader.enter();
   eachField(reader, read);
   reader.leave(outer);

@@ -12,7 +12,7 @@ import { json, type Print, table } from "../terminal/output.ts";
 
 const LOCK_LIMIT = 100;
 /** The number of locks per `resolve()` call. */
-const BATCH = 1_024;
+const RESOLVE_BATCH_SIZE = 1_024;
 
 export function locks(line: CommandLine): ClientWork {
   if (line.command === "locks explain" && rangeOf(line) !== undefined) {
@@ -29,14 +29,16 @@ async function explainAll(client: Client, line: CommandLine, print: Print): Prom
 }
 
 /** Scans locks, yielding each holder of a shared lock separately. */
-async function* eachLock(
+async function* scanLocks(
   client: Client,
   range: RangeInput,
   maxTs?: Timestamp,
 ): AsyncGenerator<LockInfo, void, undefined> {
   for await (const lock of client.locks.scan(range, { maxTs })) {
     if (lock.sharedLockInfos.length === 0) yield lock;
-    else for (const one of lock.sharedLockInfos) yield one.key.length > 0 ? one : { ...one, key: lock.key };
+    else {for (const holder of lock.sharedLockInfos) {
+        yield holder.key.length > 0 ? holder : { ...holder, key: lock.key };
+      }}
   }
 }
 
@@ -44,7 +46,7 @@ async function list(client: Client, line: CommandLine, print: Print): Promise<0>
   const limit = numberOf(line, "limit") ?? LOCK_LIMIT;
   const now = await client.pd.timestamp();
   const rows: string[][] = [];
-  for await (const lock of eachLock(client, rangeOf(line) ?? {})) {
+  for await (const lock of scanLocks(client, rangeOf(line) ?? {})) {
     if (rows.length >= limit) {
       console.error(`(stopped at ${limit} locks: see --limit)`);
       break;
@@ -86,7 +88,7 @@ async function explain(
 ): Promise<boolean> {
   const key = parseBytes(text, line.keys);
   let isLocked = false;
-  for await (const lock of eachLock(client, { start: key, end: keyAfter(key) })) {
+  for await (const lock of scanLocks(client, { start: key, end: keyAfter(key) })) {
     isLocked = true;
     const kind = KINDS.get(lock.lockType);
     const { state, description } = await stateOf(client, lock);
@@ -124,11 +126,11 @@ interface LockState {
 async function stateOf(client: Client, lock: LockInfo): Promise<LockState> {
   const primary = lock.primaryLock;
   const locks: LockInfo[] = [];
-  for await (const one of eachLock(client, { start: primary, end: keyAfter(primary) })) {
-    if (one.lockVersion === lock.lockVersion) locks.push(one);
+  for await (const holder of scanLocks(client, { start: primary, end: keyAfter(primary) })) {
+    if (holder.lockVersion === lock.lockVersion) locks.push(holder);
   }
-  const [held] = locks;
-  if (held === undefined) {
+  const [primaryLock] = locks;
+  if (primaryLock === undefined) {
     const { versions } = await client.keyHistory(primary);
     const record = versions.find(({ startTs }) => startTs === lock.lockVersion);
     if (record?.commitTs !== undefined) {
@@ -142,13 +144,15 @@ async function stateOf(client: Client, lock: LockInfo): Promise<LockState> {
       };
     }
   }
-  const { lockVersion, lockTtl } = held ?? lock;
-  const leftMs = physicalMsOf(lockVersion as Timestamp) + Number(lockTtl) -
+  const { lockVersion, lockTtl } = primaryLock ?? lock;
+  const remainingTtlMs = physicalMsOf(lockVersion as Timestamp) + Number(lockTtl) -
     physicalMsOf(await client.pd.timestamp());
-  return leftMs > 0
+  return remainingTtlMs > 0
     ? {
       state: "lives",
-      description: `lives: the lock TTL expires in ${showDuration(leftMs)} unless a heartbeat extends it`,
+      description: `lives: the lock TTL expires in ${
+        showDuration(remainingTtlMs)
+      } unless a heartbeat extends it`,
     }
     : {
       state: "left behind",
@@ -161,20 +165,20 @@ async function resolve(client: Client, line: CommandLine, print: Print): Promise
   const range = rangeOf(line) ?? {};
   // Ignore transactions that start after this command.
   const maxTs = await client.pd.timestamp();
-  let found = 0;
+  let lockCount = 0;
   let batch: LockInfo[] = [];
   const flush = async (): Promise<void> => {
     await client.locks.resolve(batch);
     batch = [];
   };
   for await (const lock of client.locks.scan(range, { maxTs })) {
-    found += Math.max(1, lock.sharedLockInfos.length);
-    if (batch.push(lock) >= BATCH) await flush();
+    lockCount += Math.max(1, lock.sharedLockInfos.length);
+    if (batch.push(lock) >= RESOLVE_BATCH_SIZE) await flush();
   }
   if (batch.length > 0) await flush();
   let left = 0;
-  if (found > 0) { for await (const _ of eachLock(client, range, maxTs)) left++; }
-  const resolved = Math.max(0, found - left);
+  if (lockCount > 0) { for await (const _ of scanLocks(client, range, maxTs)) left++; }
+  const resolved = Math.max(0, lockCount - left);
   if (line.isJson) await print(json({ resolved, left }));
   else {await print(
       `${resolved} locks resolved${left === 0 ? "" : `, ${left} left: their transactions are still running`}`,

@@ -18,8 +18,8 @@ export async function mvcc(client: Client, line: CommandLine, print: Print): Pro
         ...record,
         value: record.value && showInLine(record.value, line.valuesAs),
       });
-      const locked = lock && { ...withText(lock), primary: showBytes(lock.primary, line.keys) };
-      await print(json({ key: showBytes(key, line.keys), versions: versions.map(withText), lock: locked }));
+      const lockJson = lock && { ...withText(lock), primary: showBytes(lock.primary, line.keys) };
+      await print(json({ key: showBytes(key, line.keys), versions: versions.map(withText), lock: lockJson }));
       continue;
     }
     if (line.operands.length > 1) await print(showBytes(key, line.keys));

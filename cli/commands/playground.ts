@@ -14,14 +14,14 @@ import { stopSignal } from "../terminal/interrupt.ts";
 
 const DEFAULT_PD_PORT = 2379;
 
-type Values = {
+type PlaygroundValues = {
   readonly [Name in OptionName]?: Name extends "keyspace" | "split" ? readonly string[]
     : Name extends "services" ? boolean
     : string;
 };
 
 function integerOption(
-  values: Values,
+  values: PlaygroundValues,
   name: "stores" | "pd-members" | "pd-port" | "store-port" | "seed",
 ): number | undefined {
   const text = values[name];
@@ -34,7 +34,7 @@ function integerOption(
   return value;
 }
 
-function clusterIdOf({ "cluster-id": text }: Values): bigint | undefined {
+function clusterIdOf({ "cluster-id": text }: PlaygroundValues): bigint | undefined {
   if (text === undefined) return undefined;
   const id = /^\d+$/.test(text) ? BigInt(text) : 0n;
   if (id > 0n && id < 2n ** 64n) return id;
@@ -47,14 +47,14 @@ function oneOf<T extends string>(
   allowed: readonly T[],
 ): T | undefined {
   if (value === undefined) return undefined;
-  const found = allowed.find((one) => one === value);
-  if (found !== undefined) return found;
+  const match = allowed.find((item) => item === value);
+  if (match !== undefined) return match;
   throw new UsageError(
     `--${name} is "${value}", expected ${allowed.join(", ")}${suggestion(value, allowed)}`,
   );
 }
 
-async function tlsOf(values: Values): Promise<PlaygroundTls | undefined> {
+async function tlsOf(values: PlaygroundValues): Promise<PlaygroundTls | undefined> {
   const { "tls-cert": cert, "tls-key": key, "tls-ca": ca } = values;
   if (cert === undefined && key === undefined && ca === undefined) return undefined;
   if (cert === undefined || key === undefined) throw new UsageError("TLS needs --tls-cert and --tls-key");
@@ -65,7 +65,7 @@ async function tlsOf(values: Values): Promise<PlaygroundTls | undefined> {
   };
 }
 
-async function optionsOf(values: Values): Promise<PlaygroundOptions> {
+async function optionsOf(values: PlaygroundValues): Promise<PlaygroundOptions> {
   const members = integerOption(values, "pd-members");
   if (members !== undefined && members !== 1 && members !== 3) {
     throw new UsageError(`--pd-members is ${members}, expected 1 or 3`);
@@ -145,7 +145,7 @@ function commandOptions({ pdAddresses, apiVersion }: Playground, isTls: boolean)
 function goLines(cluster: Playground, isTls: boolean): string[] {
   const isV2 = cluster.apiVersion === "v2";
   const { mode } = cluster.connectOptions();
-  const pd = `[]string{${cluster.pdAddresses.map((one) => `"${one}"`).join(", ")}}`;
+  const pd = `[]string{${cluster.pdAddresses.map((item) => `"${item}"`).join(", ")}}`;
   const rawOptions = [
     isV2 ? ", rawkv.WithAPIVersion(kvrpcpb.APIVersion_V2)" : "",
     isTls ? ", rawkv.WithSecurity(config.NewSecurity(ca, cert, key, nil))" : "",
@@ -162,8 +162,8 @@ function goLines(cluster: Playground, isTls: boolean): string[] {
 
 /** Runs a cluster until SIGINT or SIGTERM, and returns the exit code. */
 export async function playground(line: CommandLine): Promise<number> {
-  const options = await optionsOf(line.values as Values);
-  const stopped = stopSignal();
+  const options = await optionsOf(line.values as PlaygroundValues);
+  const stopSignalPromise = stopSignal();
   const failure = Promise.withResolvers<undefined>();
   let cluster: Playground;
   try {
@@ -178,7 +178,7 @@ export async function playground(line: CommandLine): Promise<number> {
     return 1;
   }
   console.log(describe(cluster, options));
-  const signal = await Promise.race([stopped, failure.promise]);
+  const signal = await Promise.race([stopSignalPromise, failure.promise]);
   if (signal !== undefined) console.log(`${signal}: stopping`);
   try {
     await cluster.close();

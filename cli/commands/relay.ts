@@ -57,9 +57,9 @@ export async function relay(line: CommandLine, print: Print): Promise<number> {
       warn,
     });
     try {
-      const stopped = stopSignal();
+      const stopSignalPromise = stopSignal();
       await print(`Relaying to cluster ${pd.clusterId} on ws://${server.address}\nCtrl-C stops it.`);
-      console.error(`${await stopped}: draining ${server.connections} connections`);
+      console.error(`${await stopSignalPromise}: draining ${server.connections} connections`);
     } finally {
       await server.close(drainMs);
     }
@@ -94,9 +94,9 @@ export class RelayRoutes {
   readonly #pd: Pd;
   readonly #options: RelayRoutesOptions;
   readonly #clock: Clock;
-  #allowed: ReadonlySet<string> = new Set();
+  #allowedAddresses: ReadonlySet<string> = new Set();
   #loadedAt = -Infinity;
-  #loading: Promise<void> | undefined;
+  #pendingRefresh: Promise<void> | undefined;
 
   constructor(pd: Pd, options: RelayRoutesOptions) {
     this.#pd = pd;
@@ -111,17 +111,17 @@ export class RelayRoutes {
   async route(address: string): Promise<DialTarget | undefined> {
     const { addressMap, warn } = this.#options;
     // A refresh that is already in flight may miss a new store, so wait for it and refresh again if needed.
-    if (!this.#allowed.has(address)) await this.#loading;
-    if (!this.#allowed.has(address)) await this.refresh();
-    else if (this.#clock.now() - this.#loadedAt > MAX_AGE_MS && this.#loading === undefined) {
+    if (!this.#allowedAddresses.has(address)) await this.#pendingRefresh;
+    if (!this.#allowedAddresses.has(address)) await this.refresh();
+    else if (this.#clock.now() - this.#loadedAt > MAX_AGE_MS && this.#pendingRefresh === undefined) {
       this.refresh().catch((error) => warn(`cannot refresh the cluster's addresses: ${error.message}`));
     }
-    return this.#allowed.has(address) ? parseAddress(addressMap.get(address) ?? address) : undefined;
+    return this.#allowedAddresses.has(address) ? parseAddress(addressMap.get(address) ?? address) : undefined;
   }
 
   /** Loads the list from PD. Concurrent calls share one load. */
   refresh(): Promise<void> {
-    return this.#loading ??= this.#load().finally(() => this.#loading = undefined);
+    return this.#pendingRefresh ??= this.#load().finally(() => this.#pendingRefresh = undefined);
   }
 
   async #load(): Promise<void> {
@@ -133,13 +133,13 @@ export class RelayRoutes {
       this.#pd.stores(),
       this.#services(),
     ]);
-    const listed = [
+    const discoveredAddresses = [
       ...addressesOf([...members.flatMap(({ clientUrls }) => clientUrls), ...services]),
       ...stores.filter(({ state, address }) => state !== "tombstone" && address !== "").map(({ address }) =>
         address
       ),
     ];
-    this.#allowed = new Set([...seeds, ...listed]);
+    this.#allowedAddresses = new Set([...seeds, ...discoveredAddresses]);
     this.#loadedAt = this.#clock.now();
   }
 

@@ -8,7 +8,7 @@ import { UsageError } from "../args/arguments.ts";
 import { type CommandLine, numberOf } from "../args/options.ts";
 import type { ClientWork } from "../client/connect.ts";
 import { stopSignal } from "../terminal/interrupt.ts";
-import { collectOnSchedule, gcScheduleOf } from "./gc.ts";
+import { gcScheduleOf, runScheduledGc } from "./gc.ts";
 
 /** Serves until SIGINT or SIGTERM. */
 export function serveKvCommand(line: CommandLine): ClientWork {
@@ -27,7 +27,7 @@ export function serveKvCommand(line: CommandLine): ClientWork {
   const hasGc = line.values["gc-keep"] !== undefined || line.values["gc-every"] !== undefined;
   const schedule = hasGc ? gcScheduleOf(line, "gc-keep", "gc-every") : undefined;
   return async (client, print) => {
-    const stopped = stopSignal();
+    const stopSignalPromise = stopSignal();
     const server = await serveKv(client, {
       accessToken,
       port,
@@ -35,12 +35,12 @@ export function serveKvCommand(line: CommandLine): ClientWork {
       prefix: prefix === undefined ? undefined : String(prefix),
     });
     await print(`Deno.openKv("${server.url}")\nCtrl-C stops it.`);
-    const stopping = new AbortController();
-    const collecting = schedule &&
-      collectOnSchedule(client, { ...schedule, line, signal: stopping.signal }, print);
-    console.error(`${await stopped}: stopping`);
-    stopping.abort();
-    await collecting;
+    const abortController = new AbortController();
+    const gcTask = schedule &&
+      runScheduledGc(client, { ...schedule, line, signal: abortController.signal }, print);
+    console.error(`${await stopSignalPromise}: stopping`);
+    abortController.abort();
+    await gcTask;
     await server.close();
     return 0;
   };

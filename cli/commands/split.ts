@@ -34,11 +34,11 @@ export function split(line: CommandLine): ClientWork {
   if (regions !== undefined && megabytes !== undefined) {
     throw new UsageError("--regions cannot be combined with --region-mb");
   }
-  const into = regions === undefined ? { regionBytes: (megabytes ?? 0) * 1e6 } : { regions };
+  const splitTarget = regions === undefined ? { regionBytes: (megabytes ?? 0) * 1e6 } : { regions };
   return async (client, print) => {
     await checkDataMode(line, { action: "txn-write", range });
-    const { boundaries: borders } = await client.ranges.split(range, into, { scatter: false });
-    await report(line, borders, print);
+    const { boundaries } = await client.ranges.split(range, splitTarget, { scatter: false });
+    await report(line, boundaries, print);
     return 0;
   };
 }
@@ -46,26 +46,28 @@ export function split(line: CommandLine): ClientWork {
 async function splitAt(client: Client, line: CommandLine, print: Print): Promise<0> {
   await checkDataMode(line, { action: line.values.txn === true ? "txn-write" : "raw-split" });
   const keys = line.operands.map((text) => parseBytes(text, line.keys));
-  let missing: readonly Uint8Array[] = keys;
-  for (let round = 0; round < SPLIT_ATTEMPTS && missing.length > 0; round++) {
-    await client.pd.splitRegions(missing);
-    const found = await Promise.all(missing.map((key) => client.pd.region(key)));
-    missing = missing.filter((key, at) => compareBytes(found[at]?.start ?? new Uint8Array(0), key) !== 0);
+  let pendingKeys: readonly Uint8Array[] = keys;
+  for (let attempt = 0; attempt < SPLIT_ATTEMPTS && pendingKeys.length > 0; attempt++) {
+    await client.pd.splitRegions(pendingKeys);
+    const locatedRegions = await Promise.all(pendingKeys.map((key) => client.pd.region(key)));
+    pendingKeys = pendingKeys.filter((key, at) =>
+      compareBytes(locatedRegions[at]?.start ?? new Uint8Array(0), key) !== 0
+    );
   }
-  if (missing.length > 0) {
-    const shown = missing.slice(0, 3).map((key) => showBytes(key, line.keys)).join(", ");
+  if (pendingKeys.length > 0) {
+    const formattedKeys = pendingKeys.slice(0, 3).map((key) => showBytes(key, line.keys)).join(", ");
     throw new Error(
-      `PD has not split regions at ${missing.length} of ${keys.length} keys, such as ${shown}: retry later`,
+      `PD has not split regions at ${pendingKeys.length} of ${keys.length} keys, such as ${formattedKeys}: retry later`,
     );
   }
   await report(line, keys, print);
   return 0;
 }
 
-async function report(line: CommandLine, borders: readonly Uint8Array[], print: Print): Promise<void> {
-  const shown = borders.map((key) => showBytes(key, line.keys));
-  if (line.isJson) await print(json({ borders: shown }));
-  else await print([`regions begin at ${shown.length} keys:`, ...shown].join("\n"));
+async function report(line: CommandLine, boundaries: readonly Uint8Array[], print: Print): Promise<void> {
+  const formattedKeys = boundaries.map((key) => showBytes(key, line.keys));
+  if (line.isJson) await print(json({ borders: formattedKeys }));
+  else await print([`regions begin at ${formattedKeys.length} keys:`, ...formattedKeys].join("\n"));
 }
 
 /** Scatters the regions of a range across stores. */
@@ -73,7 +75,10 @@ export function scatter(line: CommandLine): ClientWork {
   const range = rangeOf(line) ?? {};
   return async (client, print) => {
     const { regions, failed } = line.values.txn === true
-      ? await client.ranges.scatter(range).then((done) => ({ ...done, failed: done.failedRegionIds.length }))
+      ? await client.ranges.scatter(range).then((result) => ({
+        ...result,
+        failed: result.failedRegionIds.length,
+      }))
       : await scatterRaw(client, range);
     if (line.isJson) await print(json({ regions, failed }));
     else await print(`${regions - failed} regions are spread over the stores`);

@@ -61,14 +61,14 @@ export interface ClusterSample {
 }
 
 async function sampleCluster(pd: Pd): Promise<ClusterSample> {
-  const [members, known, timestamp, { txnSafePoint }] = await Promise.all([
+  const [members, listedStores, timestamp, { txnSafePoint }] = await Promise.all([
     pd.members(),
     pd.stores(),
     pd.timestamp(),
     pd.safePoints.state(),
   ]);
   const nowMs = physicalMsOf(timestamp);
-  const stores = await Promise.all(known.map(async (store) => await pd.store(store.id) ?? store));
+  const stores = await Promise.all(listedStores.map(async (store) => await pd.store(store.id) ?? store));
   return {
     clusterId: pd.clusterId,
     time: new Date(nowMs),
@@ -95,7 +95,7 @@ export function frameOf(
 ): string {
   const history = historyMs === undefined ? "" : `   history of ${showDuration(historyMs)}`;
   const head = `cluster ${clusterId}   ${time.toISOString()}   ` +
-    `PD leader ${pdLeader === undefined ? "unknown" : escaped(pdLeader)}, ${pdMembers} in all${history}`;
+    `PD leader ${pdLeader === undefined ? "unknown" : escapeText(pdLeader)}, ${pdMembers} in all${history}`;
   const sorted = [...stores].sort((a, b) => queriesOf(b) - queriesOf(a) || Number(a.id - b.id));
   const body = table(
     ["store", "address", "state", "regions", "disk", "read", "written", "queries", "slowness"],
@@ -104,7 +104,7 @@ export function frameOf(
       const report = store.silentMs === undefined ? store.report : undefined;
       return [
         store.id,
-        escaped(store.address),
+        escapeText(store.address),
         stateOf(store),
         store.report?.regions,
         diskOf(store.report),
@@ -117,10 +117,10 @@ export function frameOf(
   ).split("\n");
   const lines = [head, "", ...body];
   // Reserve the last line for the cursor.
-  const fitting = Math.max(5, rows - 1);
-  if (lines.length > fitting) {
-    const hidden = lines.splice(fitting - 1).length;
-    lines.push(`… ${hidden} more stores`);
+  const maxLines = Math.max(5, rows - 1);
+  if (lines.length > maxLines) {
+    const hiddenCount = lines.splice(maxLines - 1).length;
+    lines.push(`… ${hiddenCount} more stores`);
   }
   return lines.map((text) => text.slice(0, columns)).join("\n");
 }
@@ -148,7 +148,7 @@ function diskOf(report: PdStoreReport | undefined): string | undefined {
 }
 
 /** Escapes terminal control characters in names that come from the cluster. */
-function escaped(text: string): string {
+function escapeText(text: string): string {
   return showInLine(utf8Encode(text), "text");
 }
 

@@ -17,7 +17,7 @@ import {
 export interface CsvDialect {
   readonly separator: string;
   /** Skip one space after each separator. */
-  readonly hasSpaces?: boolean | undefined;
+  readonly skipInitialSpace?: boolean | undefined;
   /** Quotes are ordinary characters, as in database exports. */
   readonly isUnquoted?: boolean | undefined;
   /** A BOM at the start of a row, where files were concatenated, is not part of the first cell. */
@@ -63,17 +63,17 @@ export function rowAt(
     if (cells.length === MAX_COLUMNS) {
       throw new ParseError(start, `the row has more than ${MAX_COLUMNS} cells`);
     }
-    if (form.hasSpaces === true && cells.length > 0 && text.charCodeAt(at) === SPACE) at++;
+    if (form.skipInitialSpace === true && cells.length > 0 && text.charCodeAt(at) === SPACE) at++;
     if (text.charCodeAt(at) === QUOTE && form.isUnquoted !== true) {
-      const closed = closingQuote(text, at);
-      if (!isLast && (closed === undefined || closed === length - 1)) return undefined;
-      if (closed === undefined) {
+      const closeOffset = closingQuote(text, at);
+      if (!isLast && (closeOffset === undefined || closeOffset === length - 1)) return undefined;
+      if (closeOffset === undefined) {
         throw new ParseError(at, 'this quote is never closed, expected another " after the text');
       }
-      if (closed - at > MAX_STRING_BYTES) throw new ParseError(at, "the cell is too long to be stored");
-      const cell = text.slice(at + 1, closed);
-      cells.push(cell.includes('"') ? unquoted(cell) : cell);
-      at = closed + 1;
+      if (closeOffset - at > MAX_STRING_BYTES) throw new ParseError(at, "the cell is too long to be stored");
+      const cell = text.slice(at + 1, closeOffset);
+      cells.push(cell.includes('"') ? unescapeQuotes(cell) : cell);
+      at = closeOffset + 1;
       if (at < length && !isEndOfCell(text.charCodeAt(at), separator)) throw errorAfterQuote(text, at, cell);
     } else {
       const from = at;
@@ -100,7 +100,7 @@ export function rowAt(
 }
 
 /** Unescapes doubled quotes. On a long cell, `replaceAll()` would allocate for millions of matches. */
-function unquoted(cell: string): string {
+function unescapeQuotes(cell: string): string {
   if (cell.length < 1 << 16) return cell.replaceAll('""', '"');
   const bytes = Buffer.from(cell);
   let length = 0;
@@ -115,8 +115,8 @@ function isEndOfCell(code: number, separator: number): boolean {
 }
 
 /** The offset of the quote that closes the one at `open`; undefined if it is not in the text yet. */
-function closingQuote(text: string, open: number): number | undefined {
-  for (let at = text.indexOf('"', open + 1); at >= 0; at = text.indexOf('"', at + 2)) {
+function closingQuote(text: string, openOffset: number): number | undefined {
+  for (let at = text.indexOf('"', openOffset + 1); at >= 0; at = text.indexOf('"', at + 2)) {
     if (text.charCodeAt(at + 1) !== QUOTE) return at;
   }
   return undefined;
@@ -124,13 +124,13 @@ function closingQuote(text: string, open: number): number | undefined {
 
 function errorAfterQuote(text: string, at: number, cell: string): ParseError {
   const lines = positionIn(cell, cell.length).line - 1;
-  const opened = lines === 0
+  const multilineHint = lines === 0
     ? ""
     : ` of a string that began ${lines} lines above, and may lack its end there`;
-  const seen = `found "${text.charAt(at)}" after the closing quote${opened}`;
+  const message = `found "${text.charAt(at)}" after the closing quote${multilineHint}`;
   return new ParseError(
     at,
-    `${seen}; expected a separator or the end of the line, and quotes within a string twice`,
+    `${message}; expected a separator or the end of the line, and quotes within a string twice`,
   );
 }
 

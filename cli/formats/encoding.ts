@@ -25,7 +25,7 @@ export function parseBytes(text: string, encoding: TextEncoding): Uint8Array {
       throw new TypeError(`${quoted(text)} is not valid hex: expected two hex digits per byte`);
     case "escaped":
     case "typed":
-      return unescaped(text, encoding);
+      return unescapeBytes(text, encoding);
     default:
       return utf8Encode(text);
   }
@@ -63,7 +63,7 @@ export function tryDecodeUtf8(bytes: Uint8Array): string | undefined {
 
 /** Replaces control characters, line breaks and bidirectional marks by `\xNN`, for output to a terminal. */
 export function printable(text: string): string {
-  return text.replace(UNPRINTABLE, (one) => escapeBytes(utf8Encode(one)));
+  return text.replace(UNPRINTABLE, (character) => escapeBytes(utf8Encode(character)));
 }
 
 /** User text for a message: quoted, truncated and printable. */
@@ -72,7 +72,7 @@ export function quoted(text: string): string {
 }
 
 /** Decodes in place: one value can hold millions of escapes. */
-function unescaped(text: string, encoding: "escaped" | "typed"): Uint8Array {
+function unescapeBytes(text: string, encoding: "escaped" | "typed"): Uint8Array {
   const bytes = utf8Encode(text);
   if (!text.includes("\\")) return bytes;
   let length = 0;
@@ -99,18 +99,18 @@ export function hexDigit(code: number = 0): number {
   return lower >= 0x61 && lower <= 0x66 ? lower - 0x57 : NaN;
 }
 
-/** The inverse of {@linkcode unescaped} for the `typed` encoding. */
+/** The inverse of {@linkcode unescapeBytes} for the `typed` encoding. */
 function showTyped(bytes: Uint8Array): string {
   const text = tryDecodeUtf8(bytes);
   if (text !== undefined) {
-    return printable(text.replace(LIKE_AN_ESCAPE, "\\x5c"));
+    return printable(text.replace(ESCAPE_LOOKALIKE, "\\x5c"));
   }
-  let shown = "";
+  let result = "";
   bytes.forEach((byte, at) => {
     const isPlainBackslash = byte === BACKSLASH && !isLikeAnEscape(bytes.subarray(at, at + 4));
-    shown += isPlainBackslash ? "\\" : byte === BACKSLASH ? "\\x5c" : escapeBytes(Uint8Array.of(byte));
+    result += isPlainBackslash ? "\\" : byte === BACKSLASH ? "\\x5c" : escapeBytes(Uint8Array.of(byte));
   });
-  return shown;
+  return result;
 }
 
 function isLikeAnEscape(bytes: Uint8Array): boolean {
@@ -118,7 +118,7 @@ function isLikeAnEscape(bytes: Uint8Array): boolean {
 }
 
 const BACKSLASH = 0x5c;
-const LIKE_AN_ESCAPE = /\\(?=x[0-9a-fA-F]{2})/g;
+const ESCAPE_LOOKALIKE = /\\(?=x[0-9a-fA-F]{2})/g;
 /** Control characters, line separators, bidirectional marks and the BOM. */
 const UNPRINTABLE = /[\p{Cc}\p{Zl}\p{Zp}\u200e\u200f\u202a-\u202e\u2066-\u2069\ufeff]/gu;
 const DECODER = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });

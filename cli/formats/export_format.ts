@@ -61,8 +61,8 @@ export function exportPathOf({ command, operands: [path = "-"] }: CommandLine): 
 export function exportFormatOf(line: CommandLine, path: string): ExportFormat {
   const requested = textOf(line, "format")?.toLowerCase() ?? /\.([^./\\]+)$/.exec(path)?.[1]?.toLowerCase() ??
     "";
-  const form = Object.hasOwn(FORMATS, requested) ? FORMATS[requested] : undefined;
-  if (form !== undefined) return form;
+  const format = Object.hasOwn(FORMATS, requested) ? FORMATS[requested] : undefined;
+  if (format !== undefined) return format;
   throw new UsageError(
     textOf(line, "format") === undefined
       ? `"${path}" has no known extension: use .jsonl, .csv or .tikv, or pass --format json|csv|binary`
@@ -72,10 +72,10 @@ export function exportFormatOf(line: CommandLine, path: string): ExportFormat {
 
 /** Returns a page encoder. It is stateless, so a resumed export can append to the file. */
 export function entryWriter(
-  form: ExportFormat,
+  format: ExportFormat,
   encodings: Encodings,
 ): (entries: readonly Entry[]) => Uint8Array {
-  switch (form) {
+  switch (format) {
     case "json":
       return (entries) =>
         utf8Encode(entries.map((entry) => `${json(dumpLine(entry, encodings))}\n`).join(""));
@@ -87,22 +87,22 @@ export function entryWriter(
   }
 }
 
-export function headerOf(form: ExportFormat): Uint8Array {
-  return utf8Encode(form === "csv" ? "key,value\n" : "");
+export function headerOf(format: ExportFormat): Uint8Array {
+  return utf8Encode(format === "csv" ? "key,value\n" : "");
 }
 
 /** Reads the entries in batches. Throws an {@linkcode InputError} on malformed input. */
 export async function* entriesOf(
   source: InputSource,
-  form: ExportFormat,
+  format: ExportFormat,
 ): AsyncGenerator<readonly Entry[], void, undefined> {
-  if (form === "binary") return yield* decodeBinary(source.read());
+  if (format === "binary") return yield* decodeBinary(source.read());
   const hints = {
     headerLine: 1,
     keepsEmptyRows: true,
     columns: ["key", "value"],
-    format: form,
-    separator: form === "csv" ? "," : undefined,
+    format,
+    separator: format === "csv" ? "," : undefined,
   };
   for await (const rows of rowsOf(source, hints)) yield rows.map(entryOf);
 }
@@ -120,19 +120,25 @@ function entryOf(row: FileRow): Entry {
 
 /** Escapes a leading formula character, which a spreadsheet would evaluate (CSV injection). */
 function cellOf(bytes: Uint8Array): string {
-  const text = showBytes(bytes, "typed").replace(FORMULA, (one) => `\\x${one.charCodeAt(0).toString(16)}`);
+  const text = showBytes(bytes, "typed").replace(
+    FORMULA,
+    (character) => `\\x${character.charCodeAt(0).toString(16)}`,
+  );
   return /[",;\s]/.test(text) ? `"${text.replaceAll('"', '""')}"` : text;
 }
 
 /** The binary format. Per entry: the prefix length shared with the previous key, key suffix, and value. */
 export function encodeBinary(entries: readonly Entry[]): Uint8Array {
   const writer = new ProtoWriter(1 << 18);
-  let before: Uint8Array = new Uint8Array(0);
+  let previousKey: Uint8Array = new Uint8Array(0);
   for (const { key, value } of entries) {
-    let same = 0;
-    while (same < before.length && same < key.length && before[same] === key[same]) same++;
-    writer.varint(same).bytes(key.subarray(same)).bytes(value);
-    before = key;
+    let sharedPrefix = 0;
+    while (
+      sharedPrefix < previousKey.length && sharedPrefix < key.length &&
+      previousKey[sharedPrefix] === key[sharedPrefix]
+    ) sharedPrefix++;
+    writer.varint(sharedPrefix).bytes(key.subarray(sharedPrefix)).bytes(value);
+    previousKey = key;
   }
   return writer.finish();
 }
@@ -141,45 +147,47 @@ export function encodeBinary(entries: readonly Entry[]): Uint8Array {
 export async function* decodeBinary(
   chunks: AsyncIterable<Uint8Array>,
 ): AsyncGenerator<readonly Entry[], void, undefined> {
-  let before: Uint8Array = new Uint8Array(0);
-  let rest: Uint8Array = new Uint8Array(0);
+  let previousKey: Uint8Array = new Uint8Array(0);
+  let remainder: Uint8Array = new Uint8Array(0);
   const pending: Uint8Array[] = [];
   let pendingBytes = 0;
   for await (const chunk of chunks) {
     pending.push(chunk);
     pendingBytes += chunk.length;
     // Wait until the buffer has doubled, so that a long value is not reparsed for each chunk.
-    if (pendingBytes < rest.length) continue;
-    rest = concatBytes(rest, ...pending.splice(0));
+    if (pendingBytes < remainder.length) continue;
+    remainder = concatBytes(remainder, ...pending.splice(0));
     pendingBytes = 0;
-    const { entries, next } = parseEntries(rest, before);
-    before = entries.at(-1)?.key ?? before;
-    rest = rest.subarray(next);
+    const { entries, next } = parseEntries(remainder, previousKey);
+    previousKey = entries.at(-1)?.key ?? previousKey;
+    remainder = remainder.subarray(next);
     if (entries.length > 0) yield entries;
   }
-  rest = concatBytes(rest, ...pending);
-  const { entries, next } = parseEntries(rest, before);
+  remainder = concatBytes(remainder, ...pending);
+  const { entries, next } = parseEntries(remainder, previousKey);
   if (entries.length > 0) yield entries;
-  if (next < rest.length) throw new InputError("the last entry is truncated");
+  if (next < remainder.length) throw new InputError("the last entry is truncated");
 }
 
 function parseEntries(
   bytes: Uint8Array,
-  first: Uint8Array,
+  initialKey: Uint8Array,
 ): { readonly entries: readonly Entry[]; readonly next: number } {
   const entries: Entry[] = [];
-  let before = first;
+  let previousKey = initialKey;
   let next = 0;
   for (let at: number | undefined = 0; at !== undefined;) {
     next = at;
-    const same = varintAt(bytes, at);
-    const rest = same && bytesAt(bytes, same.next);
-    const value = rest && bytesAt(bytes, rest.next);
-    if (value !== undefined && rest !== undefined && same !== undefined) {
-      if (same.number > before.length) throw new InputError("the file is corrupt: invalid key prefix length");
-      const key = concatBytes(before.subarray(0, same.number), rest.part);
-      entries.push({ key, value: value.part });
-      before = key;
+    const sharedPrefix = varintAt(bytes, at);
+    const remainder = sharedPrefix && bytesAt(bytes, sharedPrefix.next);
+    const value = remainder && bytesAt(bytes, remainder.next);
+    if (value !== undefined && remainder !== undefined && sharedPrefix !== undefined) {
+      if (sharedPrefix.number > previousKey.length) {
+        throw new InputError("the file is corrupt: invalid key prefix length");
+      }
+      const key = concatBytes(previousKey.subarray(0, sharedPrefix.number), remainder.slice);
+      entries.push({ key, value: value.slice });
+      previousKey = key;
     }
     at = value?.next;
   }
@@ -189,11 +197,11 @@ function parseEntries(
 function bytesAt(
   bytes: Uint8Array,
   at: number,
-): { readonly part: Uint8Array; readonly next: number } | undefined {
+): { readonly slice: Uint8Array; readonly next: number } | undefined {
   const length = varintAt(bytes, at);
   if (length === undefined || length.next + length.number > bytes.length) return undefined;
   const next = length.next + length.number;
-  return { part: bytes.subarray(length.next, next), next };
+  return { slice: bytes.subarray(length.next, next), next };
 }
 
 function varintAt(

@@ -106,10 +106,10 @@ function parseManifest(fields: Partial<Record<string, unknown>>): ExportManifest
     if (Number.isSafeInteger(value) && (value as number) >= 0) return value as number;
     throw new TypeError(`"${name}" is not a non-negative integer`);
   };
-  const form = (["json", "csv", "binary"] as const).find((known) => known === fields["format"]);
-  if (form === undefined || fields["tikvExport"] !== VERSION) throw new TypeError("unknown form");
+  const format = (["json", "csv", "binary"] as const).find((candidate) => candidate === fields["format"]);
+  if (format === undefined || fields["tikvExport"] !== VERSION) throw new TypeError("unknown form");
   return {
-    format: form,
+    format,
     entries: count("entries"),
     checksum: BigInt(text("checksum")),
     sha256: fields["sha256"] === undefined ? undefined : text("sha256"),

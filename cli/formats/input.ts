@@ -21,8 +21,8 @@ export class InputError extends Error {
   /** Undefined if the error concerns the whole input. */
   readonly position: TextPosition | undefined;
 
-  constructor(what: string, position?: TextPosition) {
-    super(what);
+  constructor(description: string, position?: TextPosition) {
+    super(description);
     this.name = "InputError";
     this.position = position;
   }
@@ -53,16 +53,16 @@ export async function sourceOf(path: string): Promise<InputSource> {
     return { name: "standard input", extension: "", bytes: undefined, read: () => process.stdin };
   }
   const extension = /\.([^./\\]+)$/.exec(path.replace(/\.gz$/i, ""))?.[1]?.toLowerCase() ?? "";
-  const found = await stat(path).catch((cause: Error & { code?: string }) => {
-    const why = cause.code === "ENOENT" ? "there is no such file" : cause.message;
-    throw new UsageError(`cannot read "${path}": ${why}`, { cause });
+  const stats = await stat(path).catch((cause: Error & { code?: string }) => {
+    const reason = cause.code === "ENOENT" ? "there is no such file" : cause.message;
+    throw new UsageError(`cannot read "${path}": ${reason}`, { cause });
   });
-  if (found.isDirectory()) throw new UsageError(`cannot read "${path}": it is a directory`);
+  if (stats.isDirectory()) throw new UsageError(`cannot read "${path}": it is a directory`);
   return {
     name: `"${path}"`,
     extension,
     // A path can name a pipe, such as /dev/stdin or <(…).
-    bytes: found.isFile() ? found.size : undefined,
+    bytes: stats.isFile() ? stats.size : undefined,
     read: () => createReadStream(path, { highWaterMark: CHUNK_BYTES }),
   };
 }
@@ -83,14 +83,15 @@ export async function* decodeText(
       if (done === true) break;
       start = concatBytes(start, value);
     }
-    if (start[0] === 0x1f && start[1] === 0x8b) yield* decodeText(gunzipped(joined(start, chunks)), encoding);
-    else yield* decoded(start, chunks, encoding);
+    if (start[0] === 0x1f && start[1] === 0x8b) {
+      yield* decodeText(gunzipChunks(prependChunk(start, chunks)), encoding);
+    } else yield* decodeChunks(start, chunks, encoding);
   } finally {
     await chunks.return?.();
   }
 }
 
-async function* joined(
+async function* prependChunk(
   start: Uint8Array,
   chunks: AsyncIterator<Uint8Array>,
 ): AsyncGenerator<Uint8Array, void, undefined> {
@@ -98,7 +99,7 @@ async function* joined(
   for (let next = await chunks.next(); next.done !== true; next = await chunks.next()) yield next.value;
 }
 
-async function* gunzipped(input: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array, void, undefined> {
+async function* gunzipChunks(input: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array, void, undefined> {
   const compressed = Readable.from(input);
   const gunzip = createGunzip({ chunkSize: CHUNK_BYTES });
   compressed.on("error", (error) => gunzip.destroy(error));
@@ -112,30 +113,34 @@ async function* gunzipped(input: AsyncIterable<Uint8Array>): AsyncGenerator<Uint
   }
 }
 
-async function* decoded(
+async function* decodeChunks(
   start: Uint8Array,
   chunks: AsyncIterator<Uint8Array>,
   requested: string | undefined,
 ): AsyncGenerator<string, void, undefined> {
   const { encoding, bomBytes } = encodingOf(start, requested);
   const decoder = decoderOf(encoding);
-  let rest = start.subarray(bomBytes);
+  let undecodedBytes = start.subarray(bomBytes);
   for (let isDone = false; !isDone;) {
     const next = await chunks.next();
     isDone = next.done === true;
-    if (next.done !== true) rest = rest.length === 0 ? next.value : concatBytes(rest, next.value);
-    const whole = isDone ? rest.length : completePrefixLength(rest, decoder.encoding);
-    const bytes = rest.subarray(0, whole);
+    if (next.done !== true) {
+      undecodedBytes = undecodedBytes.length === 0 ? next.value : concatBytes(undecodedBytes, next.value);
+    }
+    const completeLength = isDone
+      ? undecodedBytes.length
+      : completePrefixLength(undecodedBytes, decoder.encoding);
+    const bytes = undecodedBytes.subarray(0, completeLength);
     let text: string;
     try {
       text = decoder.decode(bytes);
     } catch {
-      const good = validPrefixLength(bytes, encoding);
-      yield decoderOf(encoding).decode(bytes.subarray(0, good));
-      throw new InputError(describeInvalidBytes(bytes.subarray(good), decoder.encoding, requested));
+      const validLength = validPrefixLength(bytes, encoding);
+      yield decoderOf(encoding).decode(bytes.subarray(0, validLength));
+      throw new InputError(describeInvalidBytes(bytes.subarray(validLength), decoder.encoding, requested));
     }
-    rest = rest.subarray(whole);
-    if (rest.length > MAX_UNDECODED_BYTES) throw new InputError("a cell is longer than 16 MiB");
+    undecodedBytes = undecodedBytes.subarray(completeLength);
+    if (undecodedBytes.length > MAX_UNDECODED_BYTES) throw new InputError("a cell is longer than 16 MiB");
     if (text !== "") yield text;
   }
 }
@@ -145,19 +150,20 @@ function encodingOf(
   start: Uint8Array,
   requested: string | undefined,
 ): { encoding: string; bomBytes: number } {
-  const begins = (signature: readonly number[]): boolean => signature.every((byte, at) => start[at] === byte);
-  const other = OTHER_FORMATS.find(({ signature }) => begins(signature));
-  if (other !== undefined) throw new InputError(`it is ${other.what}`);
-  const mark = BOMS.find(({ bytes }) => begins(bytes));
-  if (mark !== undefined) return { encoding: mark.encoding, bomBytes: mark.bytes.length };
-  return { encoding: requested ?? unmarkedUtf16(start) ?? "utf-8", bomBytes: 0 };
+  const hasSignature = (signature: readonly number[]): boolean =>
+    signature.every((byte, at) => start[at] === byte);
+  const binaryFormat = OTHER_FORMATS.find(({ signature }) => hasSignature(signature));
+  if (binaryFormat !== undefined) throw new InputError(`it is ${binaryFormat.description}`);
+  const bom = BOMS.find(({ bytes }) => hasSignature(bytes));
+  if (bom !== undefined) return { encoding: bom.encoding, bomBytes: bom.bytes.length };
+  return { encoding: requested ?? detectUtf16(start) ?? "utf-8", bomBytes: 0 };
 }
 
 /**
  * Detects UTF-16 without a BOM: in mostly ASCII text, zero bytes are frequent and occur at only even or only
  * odd offsets. That is implausible in UTF-8.
  */
-function unmarkedUtf16(start: Uint8Array): string | undefined {
+function detectUtf16(start: Uint8Array): string | undefined {
   const zeros = [0, 0];
   start.forEach((byte, at) => {
     if (byte === 0) (zeros[at % 2] as number)++;
@@ -205,23 +211,23 @@ function completePrefixLength(bytes: Uint8Array, encoding: string): number {
 
 /** Finds the length of the longest valid prefix by binary search. */
 function validPrefixLength(bytes: Uint8Array, encoding: string): number {
-  let good = 0;
-  let bad = bytes.length;
-  while (bad - good > 1) {
-    const middle = (good + bad) >> 1;
+  let validLength = 0;
+  let invalidLength = bytes.length;
+  while (invalidLength - validLength > 1) {
+    const middle = (validLength + invalidLength) >> 1;
     try {
       decoderOf(encoding).decode(bytes.subarray(0, middle), { stream: true });
-      good = middle;
+      validLength = middle;
     } catch {
-      bad = middle;
+      invalidLength = middle;
     }
   }
   // The bytes before the bad one may belong to the same character.
-  while (good > 0 && !decodes(bytes.subarray(0, good), encoding)) good--;
-  return good;
+  while (validLength > 0 && !isDecodable(bytes.subarray(0, validLength), encoding)) validLength--;
+  return validLength;
 }
 
-function decodes(bytes: Uint8Array, encoding: string): boolean {
+function isDecodable(bytes: Uint8Array, encoding: string): boolean {
   try {
     decoderOf(encoding).decode(bytes);
     return true;
@@ -231,15 +237,17 @@ function decodes(bytes: Uint8Array, encoding: string): boolean {
 }
 
 function describeInvalidBytes(bytes: Uint8Array, encoding: string, requested: string | undefined): string {
-  const shown = Array.from(bytes.subarray(0, 2), (byte) => `0x${byte.toString(16).padStart(2, "0")}`).join(
+  const hexBytes = Array.from(bytes.subarray(0, 2), (byte) => `0x${byte.toString(16).padStart(2, "0")}`).join(
     " ",
   );
-  const seen = `the bytes ${shown} are not valid ${encoding.toUpperCase()}`;
+  const message = `the bytes ${hexBytes} are not valid ${encoding.toUpperCase()}`;
   if (requested !== undefined) {
-    return `${seen}, the value of --encoding; expected the encoding that the file is in`;
+    return `${message}, the value of --encoding; expected the encoding that the file is in`;
   }
-  if (encoding !== "utf-8") return `${seen}, with which the file begins: it is damaged, or two files in one`;
-  return `${seen}, expected UTF-8 or UTF-16; if it was saved by an older Excel or Notepad, pass ` +
+  if (encoding !== "utf-8") {
+    return `${message}, with which the file begins: it is damaged, or two files in one`;
+  }
+  return `${message}, expected UTF-8 or UTF-16; if it was saved by an older Excel or Notepad, pass ` +
     "--encoding windows-1252 (or the code page of its country)";
 }
 
@@ -257,12 +265,18 @@ const BOMS: readonly { readonly bytes: readonly number[]; readonly encoding: str
 const MULTI_BYTE_ENCODINGS = /^(?:gb|big5|euc-|shift_jis)/;
 
 /** Formats that users mistake for text or gzip. */
-const OTHER_FORMATS: readonly { readonly signature: readonly number[]; readonly what: string }[] = [
-  { signature: [0x50, 0x4b, 3, 4], what: "a ZIP archive or an Excel workbook: save the sheet as CSV UTF-8" },
-  { signature: [0xd0, 0xcf, 0x11, 0xe0], what: "an old Excel workbook: save the sheet as CSV UTF-8" },
-  { signature: [0x28, 0xb5, 0x2f, 0xfd], what: "compressed with zstd: zstd -dc FILE | tikv load -" },
-  { signature: [0xfd, 0x37, 0x7a, 0x58], what: "compressed with xz: xz -dc FILE | tikv load -" },
-  { signature: [0x42, 0x5a, 0x68, 0x39, 0x31], what: "compressed with bzip2: bzip2 -dc FILE | tikv load -" },
-  { signature: [0x50, 0x41, 0x52, 0x31, 0x15], what: "a Parquet file: write it as JSON lines or CSV" },
-  { signature: [0xff, 0xfe, 0, 0], what: "UTF-32: save it as UTF-8" },
+const OTHER_FORMATS: readonly { readonly signature: readonly number[]; readonly description: string }[] = [
+  {
+    signature: [0x50, 0x4b, 3, 4],
+    description: "a ZIP archive or an Excel workbook: save the sheet as CSV UTF-8",
+  },
+  { signature: [0xd0, 0xcf, 0x11, 0xe0], description: "an old Excel workbook: save the sheet as CSV UTF-8" },
+  { signature: [0x28, 0xb5, 0x2f, 0xfd], description: "compressed with zstd: zstd -dc FILE | tikv load -" },
+  { signature: [0xfd, 0x37, 0x7a, 0x58], description: "compressed with xz: xz -dc FILE | tikv load -" },
+  {
+    signature: [0x42, 0x5a, 0x68, 0x39, 0x31],
+    description: "compressed with bzip2: bzip2 -dc FILE | tikv load -",
+  },
+  { signature: [0x50, 0x41, 0x52, 0x31, 0x15], description: "a Parquet file: write it as JSON lines or CSV" },
+  { signature: [0xff, 0xfe, 0, 0], description: "UTF-32: save it as UTF-8" },
 ];

@@ -30,19 +30,19 @@ export function jsonParser(): RecordParser<JsonObject> {
         // Leave a trailing CR unconsumed: the next chunk may start with its LF.
         return !isLast && text.endsWith("\r") ? at - 1 : at;
       }
-      const seen = text.charAt(at);
-      const next = TRANSITIONS[state][seen];
+      const character = text.charAt(at);
+      const next = TRANSITIONS[state][character];
       if (next !== undefined) {
         state = next;
         end = at + 1;
         continue;
       }
-      if (seen !== "{" || state === "comma or end" || state === "nothing") {
+      if (character !== "{" || state === "comma or end" || state === "nothing") {
         throw new ParseError(at, `found ${describeTokenAt(text, at)}, expected ${EXPECTED[state]}`);
       }
-      const close = endOfObject(text, at);
-      if (close === undefined && !isLast) return end;
-      const source = text.slice(at, close);
+      const objectEnd = endOfObject(text, at);
+      if (objectEnd === undefined && !isLast) return end;
+      const source = text.slice(at, objectEnd);
       const isItem: boolean = state !== "anything" && state !== "object";
       records.push({ offset: at, record: { source, members: parse(source, at), isItem } });
       state = isItem ? "comma or end" : "object";
@@ -73,12 +73,12 @@ const EXPECTED: Readonly<Record<ParserState, string>> = {
 };
 
 /** The value of a top-level member exactly as it is written. */
-export function sourceOfMember({ source }: JsonObject, wanted: string): string {
-  let found = "";
+export function sourceOfMember({ source }: JsonObject, memberName: string): string {
+  let token = "";
   findJsonError(source, (name, value) => {
-    if (JSON.parse(name) === wanted) found = value;
+    if (JSON.parse(name) === memberName) token = value;
   });
-  return found;
+  return token;
 }
 
 /** Validates a long row without building its tree, which can take 20 times the memory of its text. */
@@ -87,7 +87,9 @@ function parseLazily(source: string, at: number): Readonly<Record<string, unknow
   let count = 0;
   const fault = findJsonError(source, (name, value) => {
     if (++count > MAX_COLUMNS) throw new ParseError(at, `the row has more than ${MAX_COLUMNS} members`);
-    if (name.length > LONG_ROW || (value.startsWith('"') && heapBytesOf(value) > MAX_STRING_BYTES)) {
+    if (
+      name.length > LAZY_PARSE_THRESHOLD || (value.startsWith('"') && heapBytesOf(value) > MAX_STRING_BYTES)
+    ) {
       throw new ParseError(at, "a string in the row is too long to be stored");
     }
     const get = (): unknown => value.startsWith("[") ? [] : value.startsWith("{") ? {} : JSON.parse(value);
@@ -112,7 +114,7 @@ function heapBytesOf(source: string): number {
 }
 
 function parse(source: string, at: number): Readonly<Record<string, unknown>> {
-  if (source.length > LONG_ROW) return parseLazily(source, at);
+  if (source.length > LAZY_PARSE_THRESHOLD) return parseLazily(source, at);
   try {
     return JSON.parse(source);
   } catch (error) {
@@ -131,23 +133,23 @@ function parse(source: string, at: number): Readonly<Record<string, unknown>> {
 function endOfObject(text: string, open: number): number | undefined {
   const { length } = text;
   let depth = 0;
-  let before = 0;
+  let preceding = 0;
   for (let at = open; at < length; at++) {
     const code = text.charCodeAt(at);
     if (code === QUOTE) {
       for (at++; at < length; at++) {
-        const inner = text.charCodeAt(at);
-        if (inner === QUOTE) break;
-        if (inner === BACKSLASH) at++;
-        else if (inner === LF || inner === CR) return at + 1;
+        const current = text.charCodeAt(at);
+        if (current === QUOTE) break;
+        if (current === BACKSLASH) at++;
+        else if (current === LF || current === CR) return at + 1;
       }
     } else if (code === OPEN || code === OPEN_LIST) {
-      if (depth > 0 && before !== COLON && before !== COMMA && before !== OPEN_LIST) return at + 1;
+      if (depth > 0 && preceding !== COLON && preceding !== COMMA && preceding !== OPEN_LIST) return at + 1;
       depth++;
     } else if (code === CLOSE || code === CLOSE_LIST) {
       if (--depth === 0) return at + 1;
     }
-    if (!isSpace(code)) before = code;
+    if (!isSpace(code)) preceding = code;
   }
   return undefined;
 }
@@ -166,52 +168,52 @@ export function findJsonError(
   let valueAt = 0;
   /** The stack of unclosed `{` and `[`. */
   const open: string[] = [];
-  let at = skip(text, 0);
+  let at = skipWhitespace(text, 0);
   let expecting: "value" | "value or ]" | "name" | "name or }" | "next" = "value";
   for (;;) {
-    const found = text.charAt(at);
+    const token = text.charAt(at);
     if (expecting === "next") {
-      const inner = open.at(-1);
-      if (inner === undefined) {
+      const current = open.at(-1);
+      if (current === undefined) {
         return at === text.length ? undefined : unexpectedToken(text, at, "nothing after the value");
       }
-      if (open.length === 1 && inner === "{") onMember?.(name, text.slice(valueAt, at).trimEnd());
-      const closing = inner === "{" ? "}" : "]";
-      if (found === closing) open.pop();
-      else if (found === ",") expecting = inner === "{" ? "name" : "value";
+      if (open.length === 1 && current === "{") onMember?.(name, text.slice(valueAt, at).trimEnd());
+      const closing = current === "{" ? "}" : "]";
+      if (token === closing) open.pop();
+      else if (token === ",") expecting = current === "{" ? "name" : "value";
       else return unexpectedToken(text, at, `a comma or "${closing}"`);
-      at = skip(text, at + 1);
+      at = skipWhitespace(text, at + 1);
     } else if (expecting === "name" || expecting === "name or }") {
-      if (found === "}" && expecting === "name or }") {
+      if (token === "}" && expecting === "name or }") {
         open.pop();
         expecting = "next";
-        at = skip(text, at + 1);
+        at = skipWhitespace(text, at + 1);
         continue;
       }
-      if (found !== '"') return unexpectedToken(text, at, 'a name in double quotes, as in "key"');
+      if (token !== '"') return unexpectedToken(text, at, 'a name in double quotes, as in "key"');
       const end = endOfString(text, at);
       if (end instanceof ParseError) return end;
       if (open.length === 1) name = text.slice(at, end);
-      at = skip(text, end);
+      at = skipWhitespace(text, end);
       if (text.charAt(at) !== ":") return unexpectedToken(text, at, "a colon");
-      at = skip(text, at + 1);
+      at = skipWhitespace(text, at + 1);
       if (open.length === 1) valueAt = at;
       expecting = "value";
-    } else if (found === "]" && expecting === "value or ]") {
+    } else if (token === "]" && expecting === "value or ]") {
       open.pop();
       expecting = "next";
-      at = skip(text, at + 1);
-    } else if (found === "{" || found === "[") {
+      at = skipWhitespace(text, at + 1);
+    } else if (token === "{" || token === "[") {
       if (open.length === MAX_DEPTH) {
         return new ParseError(at, `JSON is nested more than ${MAX_DEPTH} levels deep`);
       }
-      open.push(found);
-      expecting = found === "{" ? "name or }" : "value or ]";
-      at = skip(text, at + 1);
+      open.push(token);
+      expecting = token === "{" ? "name or }" : "value or ]";
+      at = skipWhitespace(text, at + 1);
     } else {
-      const end = found === '"' ? endOfString(text, at) : endOfWord(text, at);
+      const end = token === '"' ? endOfString(text, at) : endOfWord(text, at);
       if (end instanceof ParseError) return end;
-      at = skip(text, end);
+      at = skipWhitespace(text, end);
       expecting = "next";
     }
   }
@@ -220,12 +222,12 @@ export function findJsonError(
 /** Describes the token at an offset for an error message. */
 export function describeTokenAt(text: string, at: number): string {
   if (at >= text.length) return "the end";
-  const rest = text.slice(at, at + 40);
-  const known = COMMON_MISTAKES.find(({ pattern }) => pattern.test(rest));
-  if (known !== undefined) return known.what;
-  const word = /^[\p{L}\p{N}_$.+-]+/u.exec(rest)?.[0];
+  const lookahead = text.slice(at, at + 40);
+  const mistake = COMMON_MISTAKES.find(({ pattern }) => pattern.test(lookahead));
+  if (mistake !== undefined) return mistake.what;
+  const word = /^[\p{L}\p{N}_$.+-]+/u.exec(lookahead)?.[0];
   if (word !== undefined) return `"${word}"`;
-  const code = rest.codePointAt(0) ?? 0;
+  const code = lookahead.codePointAt(0) ?? 0;
   const character = String.fromCodePoint(code);
   // Show the code point of invisible characters, such as a no-break space pasted from a web page.
   return /[\p{Z}\p{C}]/u.test(character)
@@ -234,16 +236,16 @@ export function describeTokenAt(text: string, at: number): string {
 }
 
 function unexpectedToken(text: string, at: number, expected: string): ParseError {
-  const found = describeTokenAt(text, at);
-  const before = text.slice(0, at).trimEnd();
-  const isTrailing = before.endsWith(",") && /^[}\]]/.test(text.slice(at, at + 1));
+  const token = describeTokenAt(text, at);
+  const preceding = text.slice(0, at).trimEnd();
+  const isTrailing = preceding.endsWith(",") && /^[}\]]/.test(text.slice(at, at + 1));
   return new ParseError(
     at,
-    `found ${found}${isTrailing ? " after a trailing comma" : ""}, expected ${expected}`,
+    `found ${token}${isTrailing ? " after a trailing comma" : ""}, expected ${expected}`,
   );
 }
 
-function skip(text: string, from: number): number {
+function skipWhitespace(text: string, from: number): number {
   let at = from;
   while (isSpace(text.charCodeAt(at))) at++;
   return at;
@@ -297,7 +299,7 @@ const COMMON_MISTAKES: readonly { readonly pattern: RegExp; readonly what: strin
   { pattern: /^\0/, what: "a zero byte" },
 ];
 
-const LONG_ROW = 1 << 17;
+const LAZY_PARSE_THRESHOLD = 1 << 17;
 const LF = 0x0a;
 const CR = 0x0d;
 const QUOTE = 0x22;

@@ -27,12 +27,12 @@ export class NonDataFilter {
   #isNumeric = true;
   #isUnspaced = true;
   /** A warning that is reported only if its row is the last of a table, as a total or footer would be. */
-  #pending: LineNote | undefined;
+  #pendingNote: LineNote | undefined;
 
   constructor(layout: TableLayout, onNote: (note: LineNote) => void) {
     this.#layout = layout;
-    this.#names = layout.headerLine === undefined ? [] : normalized(layout.names);
-    this.#titles = new Set(layout.titles?.map((cells) => normalized(cells).join("\n")));
+    this.#names = layout.headerLine === undefined ? [] : normalizeCells(layout.names);
+    this.#titles = new Set(layout.titles?.map((cells) => normalizeCells(cells).join("\n")));
     this.#onNote = onNote;
     this.#nextLine = (layout.headerLine ?? 0) + 1;
   }
@@ -43,50 +43,50 @@ export class NonDataFilter {
     this.#nextLine = position.line + 1;
     // A row with a long cell is always data, so skip normalizing it.
     const isShort = cells.every((cell) => cell.length <= MAX_CELL);
-    const plain = isShort ? normalized(cells) : undefined;
-    const skipped = plain && this.#certain(plain, cells, position);
-    if (skipped !== undefined || isAfterGap) this.end();
-    this.#pending = undefined;
+    const normalizedCells = isShort ? normalizeCells(cells) : undefined;
+    const skipReason = normalizedCells && this.#skipReason(normalizedCells, cells, position);
+    if (skipReason !== undefined || isAfterGap) this.end();
+    this.#pendingNote = undefined;
     const note = (what: string): LineNote => (
       {
         line: position.line,
-        isSkipped: skipped !== undefined,
+        isSkipped: skipReason !== undefined,
         what,
         text: cells.join(this.#layout.separator),
       }
     );
-    if (skipped !== undefined) {
-      this.#onNote(note(skipped));
+    if (skipReason !== undefined) {
+      this.#onNote(note(skipReason));
       return false;
     }
     // The next row's line is unknown after a cell with line breaks.
     if (!isShort || cells.some((cell) => cell.includes("\n"))) this.#nextLine = Infinity;
-    const suspect = plain && this.#suspect(plain, isAfterGap);
-    if (suspect?.isOnlyIfLast === true) this.#pending = note(suspect.what);
-    else if (suspect !== undefined) this.#onNote(note(suspect.what));
-    if (suspect === undefined || suspect.isOnlyIfLast === true) {
+    const warning = normalizedCells && this.#warningReason(normalizedCells, isAfterGap);
+    if (warning?.isOnlyIfLast === true) this.#pendingNote = note(warning.what);
+    else if (warning !== undefined) this.#onNote(note(warning.what));
+    if (warning === undefined || warning.isOnlyIfLast === true) {
       this.#rows++;
-      this.#isNumeric &&= NUMBER.test(plain?.[0] ?? "");
-      this.#isUnspaced &&= plain?.[0]?.includes(" ") === false;
+      this.#isNumeric &&= NUMBER.test(normalizedCells?.[0] ?? "");
+      this.#isUnspaced &&= normalizedCells?.[0]?.includes(" ") === false;
     }
     return true;
   }
 
   /** Call after the last row. */
   end(): void {
-    if (this.#pending !== undefined) this.#onNote(this.#pending);
-    this.#pending = undefined;
+    if (this.#pendingNote !== undefined) this.#onNote(this.#pendingNote);
+    this.#pendingNote = undefined;
   }
 
-  #certain(
+  #skipReason(
     cells: readonly string[],
-    original: readonly string[],
+    rawCells: readonly string[],
     position: TextPosition,
   ): string | undefined {
     const names = this.#names;
     // A two-column row that matches the header only case-insensitively can be a dictionary entry.
     const isDistinct = names.length > 2 || (this.#rows > 0 && this.#isNumeric) ||
-      original.every((cell) => cell === "" || this.#layout.names.includes(cell.trim()));
+      rawCells.every((cell) => cell === "" || this.#layout.names.includes(cell.trim()));
     if (isDistinct && names.length > 1 && cells.length === names.length && names.includes(cells[0] ?? "")) {
       if (cells.every((cell, at) => cell === names[at])) return "a repeated header";
       if (cells.toSorted().join("\n") === names.toSorted().join("\n")) {
@@ -101,7 +101,7 @@ export class NonDataFilter {
     if (text === "") return "blank";
     if (this.#titles.size > 0 && this.#titles.has(cells.join("\n"))) return "a repeated title";
     // A line with too few cells cannot be a data row, so looser patterns are safe.
-    const isTooNarrow = original.length < this.#layout.names.length;
+    const isTooNarrow = rawCells.length < this.#layout.names.length;
     if (isRule(cells) && (isTooNarrow ? LONG_RULE.test(text) : this.#isFullRule(cells))) {
       if (this.#rows > 0 || this.#layout.isPadded !== true) return "a separator line";
       throw new InputError(
@@ -117,15 +117,16 @@ export class NonDataFilter {
   /** Whether a row of punctuation underlines the header, or is one line drawn across all columns. */
   #isFullRule(cells: readonly string[]): boolean {
     const names = this.#names;
-    const drawn = cells.filter((cell, at) => cell !== "" || names[at] !== "");
-    if (cells.length < normalized(this.#layout.names).length) return false;
+    const ruleCells = cells.filter((cell, at) => cell !== "" || names[at] !== "");
+    if (cells.length < normalizeCells(this.#layout.names).length) return false;
     const underlines = (cell: string, at: number): boolean =>
       /^(?::-+:?|-+:|[-=]{3,}|)$/.test(cell) || cell === "-".repeat(names[at]?.length ?? 0);
     if (this.#rows === 0 && names.length > 0 && cells.every(underlines)) return true;
-    return drawn.length > 1 && drawn.every((cell) => LONG_RULE.test(cell) && cell[0] === drawn[0]?.[0]);
+    return ruleCells.length > 1 &&
+      ruleCells.every((cell) => LONG_RULE.test(cell) && cell[0] === ruleCells[0]?.[0]);
   }
 
-  #suspect(
+  #warningReason(
     cells: readonly string[],
     isAfterGap: boolean,
   ): { readonly what: string; readonly isOnlyIfLast?: boolean } | undefined {
@@ -151,7 +152,7 @@ export class NonDataFilter {
 
 /** Collects the notes of both passes over a file, each line once. */
 export class LineNotes {
-  readonly #shown: LineNote[] = [];
+  readonly #shownNotes: LineNote[] = [];
   #lastLine = 0;
   #skipped = 0;
   #kept = 0;
@@ -159,12 +160,12 @@ export class LineNotes {
   add(note: LineNote): void {
     if (note.line <= this.#lastLine) return;
     this.#lastLine = note.line;
-    if ((note.isSkipped ? ++this.#skipped : ++this.#kept) <= SHOWN_NOTES) this.#shown.push(note);
+    if ((note.isSkipped ? ++this.#skipped : ++this.#kept) <= SHOWN_NOTES) this.#shownNotes.push(note);
   }
 
   /** Prints the notes to standard error. */
   report(): void {
-    for (const { line, isSkipped, what, text } of this.#shown) {
+    for (const { line, isSkipped, what, text } of this.#shownNotes) {
       console.error(
         isSkipped
           ? `(line ${line} is skipped: ${quoted(text)} is ${what}; --all-rows stores it)`
@@ -179,10 +180,10 @@ export class LineNotes {
 }
 
 /** Lowercases and trims the cells, and drops trailing empty ones. */
-function normalized(cells: readonly string[]): string[] {
-  const plain = cells.map((cell) => cell.trim().toLowerCase());
-  while (plain.length > 1 && plain.at(-1) === "") plain.pop();
-  return plain;
+function normalizeCells(cells: readonly string[]): string[] {
+  const normalizedCells = cells.map((cell) => cell.trim().toLowerCase());
+  while (normalizedCells.length > 1 && normalizedCells.at(-1) === "") normalizedCells.pop();
+  return normalizedCells;
 }
 
 function isRule(cells: readonly string[]): boolean {

@@ -9,8 +9,8 @@ export class ParseError extends Error {
   /** Characters from the start of the text. */
   readonly offset: number;
 
-  constructor(offset: number, what: string) {
-    super(what);
+  constructor(offset: number, message: string) {
+    super(message);
     this.offset = offset;
   }
 }
@@ -28,7 +28,7 @@ export interface ParsedRecord<T> {
  */
 export type RecordParser<T> = (text: string, isLast: boolean, records: ParsedRecord<T>[]) => number;
 
-export interface Located<T> {
+export interface LocatedRecord<T> {
   readonly position: TextPosition;
   readonly record: T;
 }
@@ -46,10 +46,10 @@ export const MAX_STRING_BYTES = 34_000_000;
 
 /** The records of a text that begins at `start`, in batches of bounded size. A batch may be empty. */
 export async function* recordsOf<T>(
-  pieces: AsyncIterable<string>,
+  chunks: AsyncIterable<string>,
   parse: RecordParser<T>,
   start: TextPosition = { line: 1, column: 1 },
-): AsyncGenerator<readonly Located<T>[], void, undefined> {
+): AsyncGenerator<readonly LocatedRecord<T>[], void, undefined> {
   // Buffered as UTF-8: appending to a string would keep two copies of a long record on the heap.
   let pending: Uint8Array[] = [];
   let pendingBytes = 0;
@@ -63,7 +63,7 @@ export async function* recordsOf<T>(
     pendingBytes += bytes.length;
   }
 
-  function* take(isLast: boolean): Generator<Located<T>[], void, undefined> {
+  function* parsePending(isLast: boolean): Generator<LocatedRecord<T>[], void, undefined> {
     let text = Buffer.concat(pending).toString();
     [pending, pendingBytes] = [[], 0];
     for (let isFull = true; isFull;) {
@@ -87,7 +87,7 @@ export async function* recordsOf<T>(
     reparseAtBytes = Math.min(2 * pendingBytes, MAX_RECORD_BYTES + 1);
   }
 
-  const iterator = pieces[Symbol.asyncIterator]();
+  const iterator = chunks[Symbol.asyncIterator]();
   try {
     for (;;) {
       let next;
@@ -99,12 +99,12 @@ export async function* recordsOf<T>(
       if (next.done === true) break;
       push(next.value);
       if (pendingBytes < reparseAtBytes) continue;
-      yield* take(false);
+      yield* parsePending(false);
       if (pendingBytes > MAX_RECORD_BYTES) {
         throw new InputError("the row is longer than 51 MB: is a quote or a bracket left open?", start);
       }
     }
-    yield* take(true);
+    yield* parsePending(true);
   } finally {
     await iterator.return?.();
   }

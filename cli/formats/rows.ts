@@ -21,7 +21,7 @@ export interface FileHints extends TableHints {
   /** Called for lines of a table that may not be data. Without it, every line is a row. */
   readonly onNote?: ((note: LineNote) => void) | undefined;
   /** Called before the first row of a table. */
-  readonly onTable?: ((form: TableLayout) => void) | undefined;
+  readonly onTable?: ((layout: TableLayout) => void) | undefined;
 }
 
 export interface FileRow {
@@ -35,7 +35,7 @@ export interface FileRow {
   /** When the entry of a dump line expires, in Unix milliseconds. */
   expiresAtMs(): number | undefined;
   /** Whether it has the columns and the layout that `dump` or `txn export` writes. */
-  hasOwnColumns(): boolean;
+  hasDumpColumns(): boolean;
   /** Returns the whole row as JSON. A table row throws early if the result would exceed `maxBytes`. */
   toJson(maxBytes?: number): string;
 }
@@ -45,43 +45,43 @@ export async function* rowsOf(
   source: InputSource,
   hints: FileHints,
 ): AsyncGenerator<readonly FileRow[], void, undefined> {
-  const pieces = decodeText(source.read(), hints.encoding);
+  const chunks = decodeText(source.read(), hints.encoding);
   try {
-    const { start, isWhole } = await startOf(pieces);
-    if ((hints.format ?? FORMATS[source.extension] ?? formatIn(start)) === "json") {
-      for await (const objects of recordsOf(joined(start, pieces), jsonParser())) {
+    const { start, isWhole } = await readHead(chunks);
+    if ((hints.format ?? FORMATS[source.extension] ?? detectFormat(start)) === "json") {
+      for await (const objects of recordsOf(prependText(start, chunks), jsonParser())) {
         yield objects.map(({ position, record }) => new ObjectRow(position, record));
       }
     } else if (start.trim() !== "" || !isWhole) {
-      const form = detectLayout(start, isWhole, hints);
-      hints.onTable?.(form);
-      const table = new RowTable(form);
-      const text = joined(start.slice(form.dataAt), pieces);
-      const filter = hints.onNote && new NonDataFilter(form, hints.onNote);
-      const parser = csvParser({ ...form, skipsBom: filter !== undefined });
-      for await (const records of recordsOf(text, parser, positionIn(start, form.dataAt))) {
+      const layout = detectLayout(start, isWhole, hints);
+      hints.onTable?.(layout);
+      const table = new RowTable(layout);
+      const text = prependText(start.slice(layout.dataAt), chunks);
+      const filter = hints.onNote && new NonDataFilter(layout, hints.onNote);
+      const parser = csvParser({ ...layout, skipsBom: filter !== undefined });
+      for await (const records of recordsOf(text, parser, positionIn(start, layout.dataAt))) {
         // Spreadsheets export cleared rows as lines with only separators.
         yield records.filter(({ position, record }) =>
           (hints.keepsEmptyRows === true || record.some((cell) => cell !== "")) &&
           (filter?.keeps(position, record) ?? true)
         )
-          .map(({ position, record }) => new TableRow(position, table.fitted(position, record), table));
+          .map(({ position, record }) => new TableRow(position, table.fitToHeader(position, record), table));
       }
       filter?.end();
     }
   } finally {
-    await pieces.return();
+    await chunks.return();
   }
 }
 
 /** Reads enough text to detect the header. */
-async function startOf(
-  pieces: AsyncIterator<string, void>,
+async function readHead(
+  chunks: AsyncIterator<string, void>,
 ): Promise<{ readonly start: string; readonly isWhole: boolean }> {
   let start = "";
   try {
     while (start.length < START_CHARACTERS || (start.length < HEADER_CHARACTERS && !/[\r\n]./s.test(start))) {
-      const { done, value } = await pieces.next();
+      const { done, value } = await chunks.next();
       if (done === true) return { start, isWhole: true };
       start += value;
     }
@@ -91,16 +91,16 @@ async function startOf(
   }
 }
 
-async function* joined(
+async function* prependText(
   start: string,
-  pieces: AsyncIterable<string>,
+  chunks: AsyncIterable<string>,
 ): AsyncGenerator<string, void, undefined> {
   yield start;
-  yield* pieces;
+  yield* chunks;
 }
 
 /** Anything that looks like JSON, or like a known mistake in JSON, is parsed as JSON; the rest as CSV. */
-function formatIn(start: string): FileFormat {
+function detectFormat(start: string): FileFormat {
   const at = start.search(/\S/);
   return at < 0 || /[{[]/.test(start.charAt(at)) || !/^"/.test(describeTokenAt(start, at)) ? "json" : "csv";
 }
@@ -131,7 +131,7 @@ class ObjectRow implements FileRow {
     // Accept an integer ID as a key. Other numbers have several spellings, and a value must be stored
     // verbatim.
     if (use === "key" && Number.isSafeInteger(value)) return String(value);
-    if (value === undefined) throw new InputError(this.#missing(column), this.position);
+    if (value === undefined) throw new InputError(this.#missingColumnMessage(column), this.position);
     const source = sourceOfMember(this.#object, column);
     if (use === "key" && /^-?\d+$/.test(source)) return source;
     throw new InputError(describeWrongType(column, { value, source }, use), this.position);
@@ -139,17 +139,17 @@ class ObjectRow implements FileRow {
 
   encodingOf(column: string): NamedEncoding | undefined {
     const { members } = this.#object;
-    const declared = column === "key"
+    const declaredEncoding = column === "key"
       ? members["keyEncoding"]
       : column === "value"
       ? members["valueEncoding"]
       : undefined;
-    if (declared === undefined) return undefined;
-    const found = ENCODINGS.find((encoding) => encoding === declared);
-    if (found !== undefined) return found;
-    const seen = sourceOfMember(this.#object, `${column}Encoding`).slice(0, 40);
+    if (declaredEncoding === undefined) return undefined;
+    const match = ENCODINGS.find((encoding) => encoding === declaredEncoding);
+    if (match !== undefined) return match;
+    const actual = sourceOfMember(this.#object, `${column}Encoding`).slice(0, 40);
     throw new InputError(
-      `found ${seen} as "${column}Encoding", expected one of ${ENCODINGS.join(", ")}`,
+      `found ${actual} as "${column}Encoding", expected one of ${ENCODINGS.join(", ")}`,
       this.position,
     );
   }
@@ -167,7 +167,7 @@ class ObjectRow implements FileRow {
     );
   }
 
-  hasOwnColumns(): boolean {
+  hasDumpColumns(): boolean {
     const { members, source, isItem } = this.#object;
     return !isItem && source.startsWith('{"key":"') && source.includes('","value":"') &&
       Object.keys(members).every((name) => DUMP_MEMBERS.has(name));
@@ -177,11 +177,11 @@ class ObjectRow implements FileRow {
     return this.#object.source;
   }
 
-  #missing(column: string): string {
+  #missingColumnMessage(column: string): string {
     const names = Object.keys(this.#object.members);
-    const seen = names.length === 0 ? "nothing" : names.slice(0, 20).map(quoted).join(", ");
-    const wanted = column === "key" || column === "value" ? '{"key": …, "value": …}' : `{"${column}": …}`;
-    return `line ${this.position.line} is not ${wanted}: "${column}" is missing, it has ${seen}`;
+    const actual = names.length === 0 ? "nothing" : names.slice(0, 20).map(quoted).join(", ");
+    const expected = column === "key" || column === "value" ? '{"key": …, "value": …}' : `{"${column}": …}`;
+    return `line ${this.position.line} is not ${expected}: "${column}" is missing, it has ${actual}`;
   }
 }
 
@@ -191,10 +191,10 @@ function describeWrongType(
   use: "key" | "value",
 ): string {
   const kind = value === null ? "null" : Array.isArray(value) ? "an array" : `${ARTICLES[typeof value]}`;
-  const seen = value === null || source.length > 40 ? kind : `${kind}, ${source}`;
-  if (use === "key") return `"${column}" is ${seen}, expected a string or an integer`;
-  const whole = "to store whole rows as JSON, pass --key-column and omit --value-column";
-  return `"${column}" is ${seen}, expected a string, as in "${column}": "…"; ${whole}`;
+  const actual = value === null || source.length > 40 ? kind : `${kind}, ${source}`;
+  if (use === "key") return `"${column}" is ${actual}, expected a string or an integer`;
+  const wholeRowHint = "to store whole rows as JSON, pass --key-column and omit --value-column";
+  return `"${column}" is ${actual}, expected a string, as in "${column}": "…"; ${wholeRowHint}`;
 }
 
 const ARTICLES: Readonly<Record<string, string>> = {
@@ -215,15 +215,15 @@ const DUMP_MEMBERS: ReadonlySet<string> = new Set([
 class RowTable {
   readonly #names: readonly string[];
   readonly #indexes = new Map<string, number>();
-  readonly #shownNames: readonly string[];
+  readonly #jsonKeys: readonly string[];
   readonly #distinctNames: number;
-  readonly hasOwnColumns: boolean;
+  readonly hasDumpColumns: boolean;
 
   constructor({ names }: TableLayout) {
-    this.hasOwnColumns = names.join() === "key,value";
+    this.hasDumpColumns = names.join() === "key,value";
     this.#names = names;
     this.#distinctNames = new Set(names).size;
-    this.#shownNames = names.map((name) => `${JSON.stringify(name)}:`);
+    this.#jsonKeys = names.map((name) => `${JSON.stringify(name)}:`);
   }
 
   indexOf(column: string): number {
@@ -239,7 +239,7 @@ class RowTable {
   }
 
   /** Drops extra empty cells. Throws if the number of cells then differs from the header's. */
-  fitted(position: TextPosition, cells: readonly string[]): readonly string[] {
+  fitToHeader(position: TextPosition, cells: readonly string[]): readonly string[] {
     const { length } = this.#names;
     if (cells.length === length) return cells;
     if (cells.length > length && cells.slice(length).every((cell) => cell === "")) {
@@ -254,10 +254,10 @@ class RowTable {
   }
 
   toJson(cells: readonly string[]): string {
-    if (this.#shownNames.length !== this.#distinctNames) {
+    if (this.#jsonKeys.length !== this.#distinctNames) {
       throw new InputError("duplicate column names: rename one, or pass --value-column");
     }
-    return `{${cells.map((cell, at) => `${this.#shownNames[at]}${JSON.stringify(cell)}`).join(",")}}`;
+    return `{${cells.map((cell, at) => `${this.#jsonKeys[at]}${JSON.stringify(cell)}`).join(",")}}`;
   }
 }
 
@@ -285,12 +285,12 @@ class TableRow implements FileRow {
     return undefined;
   }
 
-  hasOwnColumns(): boolean {
-    return this.#table.hasOwnColumns;
+  hasDumpColumns(): boolean {
+    return this.#table.hasDumpColumns;
   }
 
   toJson(maxBytes: number = Infinity): string {
-    if (this.#cells.reduce((sum, cell) => sum + leastJsonLength(cell), 0) > maxBytes) {
+    if (this.#cells.reduce((sum, cell) => sum + minJsonLength(cell), 0) > maxBytes) {
       throw new InputError(`the row exceeds the entry size limit of ${maxBytes} bytes`, this.position);
     }
     return this.#table.toJson(this.#cells);
@@ -298,7 +298,7 @@ class TableRow implements FileRow {
 }
 
 /** A lower bound on the length of a cell in JSON, which escapes most control characters as `\u00NN`. */
-function leastJsonLength(cell: string): number {
+function minJsonLength(cell: string): number {
   let { length } = cell;
   for (let at = 0; at < cell.length; at++) {
     const code = cell.charCodeAt(at);

@@ -39,13 +39,16 @@ export interface TableLayout extends CsvDialect {
  */
 export function detectLayout(start: string, isWhole: boolean, hints: TableHints): TableLayout {
   // Excel's `sep=` directive, which it does not display.
-  const [directive = "", declared] = /^"?sep=([^"\r\n])"?(?:\r\n?|\n)/i.exec(start) ?? [];
+  const [directive = "", declaredSeparator] = /^"?sep=([^"\r\n])"?(?:\r\n?|\n)/i.exec(start) ?? [];
   const from = hints.headerLine === undefined ? directive.length : offsetOfLine(start, hints.headerLine);
-  const candidates = Array.from(hints.separator ?? declared ?? SEPARATORS, (separator): Candidate => {
-    const form = { separator, isUnquoted: hints.isUnquoted };
-    const rows = firstRows(start, from, { form, isLast: isWhole });
-    return { form, rows: hints.headerLine === undefined ? rows : rows.slice(0, 1) };
-  });
+  const candidates = Array.from(
+    hints.separator ?? declaredSeparator ?? SEPARATORS,
+    (separator): Candidate => {
+      const form = { separator, isUnquoted: hints.isUnquoted };
+      const rows = firstRows(start, from, { form, isLast: isWhole });
+      return { form, rows: hints.headerLine === undefined ? rows : rows.slice(0, 1) };
+    },
+  );
   if (!isWhole && hints.isHeadless !== true && candidates.every(({ rows }) => rows.length === 0)) {
     throw new InputError(
       `the first row is longer than ${
@@ -55,42 +58,46 @@ export function detectLayout(start: string, isWhole: boolean, hints: TableHints)
     );
   }
   if (hints.isHeadless === true) {
-    return { ...headless(candidates, hints), headerLine: undefined, dataAt: from };
+    return { ...detectHeaderlessLayout(candidates, hints), headerLine: undefined, dataAt: from };
   }
   const { columns } = hints;
   const widest = widestOf(candidates);
   // Without required columns, use the separator that yields the most cells.
-  const searched = columns.length === 0 ? [{ ...widest, rows: widest.rows.slice(0, 1) }] : candidates;
-  const [header, ...others] = searched.flatMap(({ form, rows }) =>
+  const searchedCandidates = columns.length === 0
+    ? [{ ...widest, rows: widest.rows.slice(0, 1) }]
+    : candidates;
+  const [header, ...otherMatches] = searchedCandidates.flatMap(({ form, rows }) =>
     rows.filter(({ cells }) => columns.every((name) => columnOf(cells, name) !== undefined))
       .map((row) => ({ ...row, form, above: rows.filter(({ line }) => line < row.line) }))
   ).sort((a, b) => a.line - b.line);
   const first = header ?? widest.rows[0];
   if (first?.fault !== undefined) throw locateError(start, first.fault);
-  const names = withoutEmptyEnd(first?.cells ?? []);
-  const wanted = columns.map(quoted).join(" and ");
+  const names = trimTrailingEmpty(first?.cells ?? []);
+  const requested = columns.map(quoted).join(" and ");
   if (header === undefined) {
     throw new InputError(
-      `found the columns ${listed(names)}, expected ${wanted}: select columns with --key-column and ` +
+      `found the columns ${
+        formatNames(names)
+      }, expected ${requested}: select columns with --key-column and ` +
         "--value-column, or --no-header if the first line is data",
       { line: first?.line ?? 1, column: 1 },
     );
   }
   // A title line has fewer cells than its table. A line with exactly the required column names is the header.
   const isExact = names.length > 1 && names.length === columns.length;
-  const lower = isExact
+  const laterMatches = isExact
     ? []
-    : others.filter(({ line, cells }) => line > header.line && cells.length >= names.length);
-  const headerLike = lower.filter(({ cells }) =>
+    : otherMatches.filter(({ line, cells }) => line > header.line && cells.length >= names.length);
+  const headerLike = laterMatches.filter(({ cells }) =>
     columns.every((name) => cells.includes(name)) && cells.every(isNameLike)
   );
   // The match may be a caption such as "Sorted by,id". A caption starts with a label, and the real header
   // follows it directly or after a blank line.
   const mayBeLabel = !columns.includes(names[0] ?? "") &&
     (names.length <= 2 || /(?::| by)$/i.test(names[0] ?? ""));
-  const otherHeader = header.above.find(({ cells }) => withoutEmptyEnd(cells).length >= names.length) ??
-    lower.find(({ form, cells }) =>
-      (form === header.form || names.length === 1) && withoutEmptyEnd(cells).length > names.length
+  const otherHeader = header.above.find(({ cells }) => trimTrailingEmpty(cells).length >= names.length) ??
+    laterMatches.find(({ form, cells }) =>
+      (form === header.form || names.length === 1) && trimTrailingEmpty(cells).length > names.length
     ) ??
     headerLike.find(({ line, above }) => {
       const previous = above.at(-1)?.line ?? 0;
@@ -98,19 +105,19 @@ export function detectLayout(start: string, isWhole: boolean, hints: TableHints)
     });
   if (otherHeader !== undefined) {
     throw new InputError(
-      `ambiguous header: line ${header.line} contains ${wanted}, but line ${otherHeader.line} ` +
+      `ambiguous header: line ${header.line} contains ${requested}, but line ${otherHeader.line} ` +
         `(${
-          listed(withoutEmptyEnd(otherHeader.cells))
+          formatNames(trimTrailingEmpty(otherHeader.cells))
         }) could be the header too; check the column names, or pass --header-line N`,
       { line: header.line, column: 1 },
     );
   }
   const { form, cells, line, next } = header;
-  const hasSpaces = header.hasSpaces ??
+  const skipInitialSpace = header.skipInitialSpace ??
     (cells.length > 1 && cells.slice(1).every((name) => name.startsWith(" ")));
   return {
     ...form,
-    hasSpaces,
+    skipInitialSpace,
     names,
     headerLine: line,
     titles: header.above.map((row) => row.cells).filter(([first = ""]) => /\p{L}/u.test(first)),
@@ -124,9 +131,9 @@ export function detectLayout(start: string, isWhole: boolean, hints: TableHints)
 export function columnOf(names: readonly string[], name: string): number | undefined {
   const exact = names.indexOf(name);
   if (exact >= 0) return exact;
-  const plain = name.trim().toLowerCase();
-  const like = names.findIndex((one) => one.trim().toLowerCase() === plain);
-  return like < 0 ? undefined : like;
+  const normalizedName = name.trim().toLowerCase();
+  const looseIndex = names.findIndex((item) => item.trim().toLowerCase() === normalizedName);
+  return looseIndex < 0 ? undefined : looseIndex;
 }
 
 interface Candidate {
@@ -136,19 +143,19 @@ interface Candidate {
 
 interface LooseRow extends CsvRow {
   /** The row parses only if a space after each separator is skipped. */
-  readonly hasSpaces?: true;
+  readonly skipInitialSpace?: true;
   /** The parse error, if the row is not valid CSV. A title line may be invalid. */
   readonly fault?: ParseError;
 }
 
 type RowOptions = Parameters<typeof rowAt>[2];
 
-function offsetOfLine(text: string, wanted: number): number {
+function offsetOfLine(text: string, requested: number): number {
   let line = 0;
   for (const { index } of text.matchAll(/[^\r\n]*(?:\r\n?|\n)|[^\r\n]+$/g)) {
-    if (++line === wanted) return index;
+    if (++line === requested) return index;
   }
-  throw new InputError(`--header-line is ${wanted}, but only lines 1 to ${line} can be the header`);
+  throw new InputError(`--header-line is ${requested}, but only lines 1 to ${line} can be the header`);
 }
 
 function firstRows(text: string, from: number, options: RowOptions): Candidate["rows"] {
@@ -173,29 +180,33 @@ function looseRowAt(text: string, at: number, { form, isLast }: RowOptions): Loo
   };
   const fault = attempt({});
   if (!(fault instanceof ParseError)) return fault;
-  const spaced = attempt({ hasSpaces: true });
-  if (!(spaced instanceof ParseError)) return spaced && { ...spaced, hasSpaces: true };
+  const rowWithSpaces = attempt({ skipInitialSpace: true });
+  if (!(rowWithSpaces instanceof ParseError)) {
+    return rowWithSpaces && { ...rowWithSpaces, skipInitialSpace: true };
+  }
   const line = attempt({ isUnquoted: true });
   return line instanceof ParseError ? { cells: [], next: text.length, fault } : line && { ...line, fault };
 }
 
 /** Without a header, chooses the separator that gives every row the same number of cells. */
-function headless(
+function detectHeaderlessLayout(
   candidates: readonly Candidate[],
   { columns }: TableHints,
 ): CsvDialect & Pick<TableLayout, "names"> {
   const widths = ({ rows }: Candidate): number[] =>
     rows.filter(({ fault }) => fault === undefined).map(({ cells }) => cells.length);
-  const splitting = candidates.filter((one) => widths(one).some((width) => width > 1));
-  const even = splitting.filter((one) => new Set(widths(one)).size === 1);
+  const splittingCandidates = candidates.filter((item) => widths(item).some((width) => width > 1));
+  const uniformCandidates = splittingCandidates.filter((item) => new Set(widths(item)).size === 1);
   // If no separator gives rows of equal width, use one that splits them; the parser then reports the first
   // mismatched row.
-  const [only = widestOf(candidates), other] = even.length > 0 ? even : splitting;
-  const position = { line: only.rows[0]?.line ?? 1, column: 1 };
-  if (other !== undefined) {
+  const [best = widestOf(candidates), alternative] = uniformCandidates.length > 0
+    ? uniformCandidates
+    : splittingCandidates;
+  const position = { line: best.rows[0]?.line ?? 1, column: 1 };
+  if (alternative !== undefined) {
     throw new InputError("the rows contain more than one separator: choose one with --separator", position);
   }
-  const count = only.rows[0]?.cells.length ?? 0;
+  const count = best.rows[0]?.cells.length ?? 0;
   if (!columns.every((name) => /^[1-9]\d*$/.test(name) && Number(name) <= count)) {
     throw new InputError(
       `found ${count} columns, expected column ${
@@ -204,26 +215,26 @@ function headless(
       position,
     );
   }
-  return { ...only.form, names: Array.from({ length: count }, (_, at) => String(at + 1)) };
+  return { ...best.form, names: Array.from({ length: count }, (_, at) => String(at + 1)) };
 }
 
 function widestOf(candidates: readonly Candidate[]): Candidate {
   const width = ({ rows }: Candidate): number =>
     Math.max(0, ...rows.map(({ cells, fault }) => fault === undefined ? cells.length : 0));
-  return candidates.reduce((widest, one) => (width(one) > width(widest) ? one : widest));
+  return candidates.reduce((widest, item) => (width(item) > width(widest) ? item : widest));
 }
 
 function isNameLike(cell: string): boolean {
   return /^\s*(?:[\p{L}_][\p{L}\d_ -]*)?$/u.test(cell);
 }
 
-function withoutEmptyEnd(names: readonly string[]): string[] {
+function trimTrailingEmpty(names: readonly string[]): string[] {
   const trimmed = names.map((name) => name.trim());
   while (trimmed.length > 1 && trimmed.at(-1) === "") trimmed.pop();
   return trimmed;
 }
 
-function listed(names: readonly string[]): string {
+function formatNames(names: readonly string[]): string {
   const text = names.slice(0, 100).map(quoted).join(", ");
   return text.length <= 200 ? text : `${text.slice(0, 200)}…`;
 }

@@ -20,7 +20,7 @@ export function createWarningLog(): (message: string) => void {
  * long-running command is visible.
  */
 export function createConnectionLog(): (event: ClientEvent) => void {
-  const failed = new Set<string>();
+  const failedAddresses = new Set<string>();
   const warnOncePerMinute = createWarningLog();
   return (event) => {
     if (event.type === "warning") {
@@ -28,9 +28,11 @@ export function createConnectionLog(): (event: ClientEvent) => void {
       const hasCause = cause instanceof Error && !message.includes(cause.message);
       warn(hasCause ? `${message}: ${cause.message}` : message);
     } else if (event.type === "connection" && event.isError === true) {
-      failed.add(event.address);
+      failedAddresses.add(event.address);
       warnOncePerMinute(`the connection to ${event.address} failed: ${event.reason}`);
-    } else if (event.type === "connection" && event.state === "ready" && failed.delete(event.address)) {
+    } else if (
+      event.type === "connection" && event.state === "ready" && failedAddresses.delete(event.address)
+    ) {
       const outage = event.outageMs === undefined ? "" : ` after ${(event.outageMs / 1000).toFixed(1)} s`;
       console.error(`tikv: connected to ${printable(event.address)} again${outage}`);
     }

@@ -51,7 +51,7 @@ export function table(head: readonly string[], rows: readonly (readonly Cell[])[
 
 /** Serializes bigints as strings, so that no JSON parser rounds them. */
 export function json(value: unknown): string {
-  return JSON.stringify(value, (_, inner: unknown) => (typeof inner === "bigint" ? inner.toString() : inner))
+  return JSON.stringify(value, (_, field: unknown) => (typeof field === "bigint" ? field.toString() : field))
     // JSON allows these control characters unescaped, and terminals interpret them.
-    .replace(/[\u007f-\u009f]/g, (one) => `\\u00${one.charCodeAt(0).toString(16)}`);
+    .replace(/[\u007f-\u009f]/g, (character) => `\\u00${character.charCodeAt(0).toString(16)}`);
 }

@@ -8,7 +8,7 @@ const REDRAW_MS = 100;
 const LOG_MS = 10_000;
 
 /** A status line on standard error: redrawn in a terminal, appended periodically otherwise. */
-export class Status {
+export class StatusLine {
   readonly #isTerminal = process.stderr.isTTY === true;
   #shownAt = performance.now();
 
@@ -17,8 +17,8 @@ export class Status {
     const now = performance.now();
     if (now - this.#shownAt < (this.#isTerminal ? REDRAW_MS : LOG_MS)) return;
     this.#shownAt = now;
-    const shown = typeof text === "string" ? text : text();
-    process.stderr.write(this.#isTerminal ? `\r\x1b[2K${shown}` : `${shown}\n`);
+    const message = typeof text === "string" ? text : text();
+    process.stderr.write(this.#isTerminal ? `\r\x1b[2K${message}` : `${message}\n`);
   }
 
   /** Clears the line of the terminal. */
@@ -29,19 +29,19 @@ export class Status {
 
 /** Reports the progress of reading a file on standard error. */
 export class Progress {
-  readonly #status = new Status();
-  readonly #what: string;
+  readonly #status = new StatusLine();
+  readonly #label: string;
   #rows = 0;
   #readBytes = 0;
-  #allBytes: number | undefined;
+  #totalBytes: number | undefined;
 
-  constructor(what: string) {
-    this.#what = what;
+  constructor(label: string) {
+    this.#label = label;
   }
 
   /** Wraps a source to count the bytes read. */
-  watch(source: InputSource): InputSource {
-    this.#allBytes = source.bytes;
+  track(source: InputSource): InputSource {
+    this.#totalBytes = source.bytes;
     const count = (bytes: number): void => void (this.#readBytes += bytes);
     return {
       ...source,
@@ -57,10 +57,10 @@ export class Progress {
   add(rows: number): void {
     this.#rows += rows;
     this.#status.show(() => {
-      const share = this.#allBytes === undefined || this.#allBytes === 0
+      const percentage = this.#totalBytes === undefined || this.#totalBytes === 0
         ? ""
-        : `, ${Math.floor(100 * this.#readBytes / this.#allBytes)} %`;
-      return `${this.#what}: ${this.#rows} rows${share}`;
+        : `, ${Math.floor(100 * this.#readBytes / this.#totalBytes)} %`;
+      return `${this.#label}: ${this.#rows} rows${percentage}`;
     });
   }
 

@@ -14,54 +14,54 @@ export type Differences = Map<
 >;
 
 /** Entries in ascending key order. */
-export type ComparedPages = AsyncIterable<readonly Entry[]>;
+export type SortedPages = AsyncIterable<readonly Entry[]>;
 
 /** Consumes both streams, holding one page of each in memory. */
-export async function compareEntries(expected: ComparedPages, actual: ComparedPages): Promise<Differences> {
+export async function compareEntries(expected: SortedPages, actual: SortedPages): Promise<Differences> {
   const differences: Differences = new Map();
   const record = (kind: "missing" | "changed" | "extra", { key }: Entry): void => {
-    const found = differences.get(kind);
-    if (found === undefined) differences.set(kind, { count: 1, firstKey: copyBytes(key) });
-    else found.count++;
+    const match = differences.get(kind);
+    if (match === undefined) differences.set(kind, { count: 1, firstKey: copyBytes(key) });
+    else match.count++;
   };
   for await (const pairs of joinEntries(expected, actual)) {
-    for (const [expectedEntry, found] of pairs) {
-      if (expectedEntry === undefined) record("extra", found);
-      else if (found === undefined) record("missing", expectedEntry);
-      else if (!equalBytes(expectedEntry.value, found.value)) record("changed", expectedEntry);
+    for (const [expectedEntry, match] of pairs) {
+      if (expectedEntry === undefined) record("extra", match);
+      else if (match === undefined) record("missing", expectedEntry);
+      else if (!equalBytes(expectedEntry.value, match.value)) record("changed", expectedEntry);
     }
   }
   return differences;
 }
 
 /** The entries of one key in two streams. */
-export type ComparedEntry = readonly [Entry, Entry | undefined] | readonly [undefined, Entry];
+export type JoinedEntry = readonly [Entry, Entry | undefined] | readonly [undefined, Entry];
 
 /** A full outer join by key, which holds one page of each stream. */
 export async function* joinEntries(
-  left: ComparedPages,
-  right: ComparedPages,
-): AsyncGenerator<readonly ComparedEntry[], void, undefined> {
-  const [lefts, rights] = [new PageCursor(left), new PageCursor(right)];
+  left: SortedPages,
+  right: SortedPages,
+): AsyncGenerator<readonly JoinedEntry[], void, undefined> {
+  const [leftCursor, rightCursor] = [new PageCursor(left), new PageCursor(right)];
   try {
     for (;;) {
-      await lefts.fill();
-      await rights.fill();
-      const pairs: ComparedEntry[] = [];
-      while (!lefts.needsPage && !rights.needsPage) {
-        const [a, b] = [lefts.entry, rights.entry];
+      await leftCursor.fill();
+      await rightCursor.fill();
+      const pairs: JoinedEntry[] = [];
+      while (!leftCursor.needsPage && !rightCursor.needsPage) {
+        const [a, b] = [leftCursor.entry, rightCursor.entry];
         const order = a === undefined ? 1 : b === undefined ? -1 : compareBytes(a.key, b.key);
         if (a !== undefined && order <= 0) pairs.push([a, order === 0 ? b : undefined]);
         else if (b !== undefined) pairs.push([undefined, b]);
         else break;
-        if (order <= 0) lefts.at++;
-        if (order >= 0) rights.at++;
+        if (order <= 0) leftCursor.at++;
+        if (order >= 0) rightCursor.at++;
       }
       if (pairs.length === 0) return;
       yield pairs;
     }
   } finally {
-    await Promise.all([lefts.close(), rights.close()]);
+    await Promise.all([leftCursor.close(), rightCursor.close()]);
   }
 }
 
@@ -80,7 +80,7 @@ class PageCursor {
   #isDone = false;
   at = 0;
 
-  constructor(pages: ComparedPages) {
+  constructor(pages: SortedPages) {
     this.#pages = pages[Symbol.asyncIterator]();
   }
 

@@ -2,27 +2,27 @@
 
 import { type Client, type Entry, type RangeInput, TikvError, type Timestamp } from "../../mod.ts";
 
-export interface HeldScanOptions {
+export interface BarrierScanOptions {
   readonly ts?: Timestamp | undefined;
   readonly limit?: number | undefined;
   readonly signal?: AbortSignal | undefined;
 }
 
 /** Scans a snapshot page by page under a GC barrier, so that GC cannot overtake a slow consumer. */
-export async function* heldScan(
+export async function* scanWithGcBarrier(
   client: Client,
   range: RangeInput,
-  { ts, limit, signal }: HeldScanOptions = {},
+  { ts, limit, signal }: BarrierScanOptions = {},
 ): AsyncGenerator<readonly Entry[], void, undefined> {
   // Do not pass the signal: an aborted barrier write would be reported as undetermined.
-  const history = await client.holdHistory({ ts }).catch((error) => {
+  const gcBarrier = await client.holdHistory({ ts }).catch((error) => {
     // Without barriers the scan is still correct: it fails if GC passes it.
     if (!TikvError.is(error) || error.kind !== "unsupported") throw error;
   });
   try {
-    const snapshot = await client.snapshot({ ts: history?.ts ?? ts, cacheBytes: 0 });
+    const snapshot = await client.snapshot({ ts: gcBarrier?.ts ?? ts, cacheBytes: 0 });
     yield* snapshot.scan(range, { limit, signal }).pages();
   } finally {
-    await history?.[Symbol.asyncDispose]();
+    await gcBarrier?.[Symbol.asyncDispose]();
   }
 }

@@ -41,8 +41,8 @@ export async function* commitPages(
     signal.throwIfAborted();
     // Wait for every transaction, so that none commits after the failure is reported.
     const results = await Promise.allSettled(chunks.map((chunk) => commitWrites(client, chunk)));
-    const failed = results.find((end) => end.status === "rejected");
-    if (failed !== undefined) throw failed.reason;
+    const failure = results.find((result) => result.status === "rejected");
+    if (failure !== undefined) throw failure.reason;
     yield chunks.reduce((sum, chunk) => sum + chunk.length, 0);
   }
 }
@@ -63,13 +63,13 @@ async function* roundsOf(
   pages: AsyncIterable<readonly KeyWrite[]>,
   skipped: number,
 ): AsyncGenerator<readonly (readonly KeyWrite[])[], void, undefined> {
-  let toSkip = skipped;
+  let rowsToSkip = skipped;
   let chunks: KeyWrite[][] = [];
   let chunk: KeyWrite[] = [];
   let bytes = 0;
   for await (const page of pages) {
     for (const entry of page) {
-      if (toSkip-- > 0) continue;
+      if (rowsToSkip-- > 0) continue;
       // Write a large value in a separate transaction, so that it commits with 1PC. With 2PC, its Raft entry
       // must also fit a lock with the primary key.
       if (chunk.length > 0 && (entry.value?.length ?? 0) >= CHUNK_BYTES) {

@@ -7,7 +7,7 @@ import { ROOT_CODING, subCoding } from "../codec/coding.ts";
 import { bytes, utf8 } from "../codec/scalars.ts";
 import { structured } from "../codec/structured.ts";
 import { layoutOf } from "../expiry/definition.ts";
-import { ExpiringEntries, ExpiringWrites, readLatest } from "../expiry/entries.ts";
+import { ExpiringEntries, ExpiringTxnView, readLatest } from "../expiry/entries.ts";
 import type { ExpiringLayout, ExpiringValue } from "../expiry/layout.ts";
 import { liveKeys } from "../expiry/source.ts";
 import { startSweeper } from "../expiry/sweep.ts";
@@ -16,7 +16,7 @@ import { checkMethods, checkNumber } from "../config/checks.ts";
 import * as schema from "../config/schema.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
 import type { Entry, Timestamp } from "../types.ts";
-import { writesOf, writesSettled } from "./writes.ts";
+import { waitForWrites, writeQueueOf } from "./writes.ts";
 
 /** Options common to the adapters. */
 export interface StoreOptions {
@@ -47,7 +47,7 @@ export class EntryStore<T> {
   readonly prefix: string;
   readonly #layout: ExpiringLayout<EntryKeyCodec, Codec<T>>;
   /** The same entries, with values that are already encoded. */
-  readonly #encoded: ExpiringLayout<EntryKeyCodec, typeof bytes>;
+  readonly #encodedLayout: ExpiringLayout<EntryKeyCodec, typeof bytes>;
   readonly #sweeper: Sweeper | undefined;
 
   constructor(
@@ -60,7 +60,10 @@ export class EntryStore<T> {
     this.client = client;
     this.prefix = prefix;
     this.#layout = layoutOf({ prefix, key: utf8, value: values });
-    this.#encoded = { ...this.#layout, coding: subCoding(ROOT_CODING, "", { key: utf8, value: bytes }) };
+    this.#encodedLayout = {
+      ...this.#layout,
+      coding: subCoding(ROOT_CODING, "", { key: utf8, value: bytes }),
+    };
     this.#sweeper = sweepEveryMs === 0
       ? undefined
       : startSweeper(this.#layout, client, { everyMs: sweepEveryMs });
@@ -73,26 +76,26 @@ export class EntryStore<T> {
 
   /** Like `get()`, with the expiry time. */
   async getEntry(key: string): Promise<ExpiringValue<T> | undefined> {
-    await this.#settled([key]);
+    await this.#waitForWrites([key]);
     return await readLatest(this.#layout, this.client, { key });
   }
 
   /** Reads values from one snapshot, in the order of `keys`. */
   async getMany(keys: readonly string[]): Promise<(T | undefined)[]> {
     if (keys.length === 0) return [];
-    const found = await (await this.snapshot(keys)).batchGet(keys);
-    return keys.map((key) => found.get(key));
+    const values = await (await this.snapshot(keys)).batchGet(keys);
+    return keys.map((key) => values.get(key));
   }
 
   /** Takes a snapshot that includes the queued writes of `keys` (default: all). */
   async snapshot(keys?: readonly string[]): Promise<ExpiringEntries<EntryKeyCodec, Codec<T>>> {
-    await this.#settled(keys);
+    await this.#waitForWrites(keys);
     const snapshot = await this.client.snapshot();
     return new ExpiringEntries(snapshot, snapshot.ts, this.#layout);
   }
 
-  in(txn: Transaction): ExpiringWrites<EntryKeyCodec, Codec<T>> {
-    return new ExpiringWrites(txn, this.#layout);
+  in(txn: Transaction): ExpiringTxnView<EntryKeyCodec, Codec<T>> {
+    return new ExpiringTxnView(txn, this.#layout);
   }
 
   write<R>(
@@ -100,7 +103,7 @@ export class EntryStore<T> {
     apply: (txn: Transaction) => R | Promise<R>,
     sizeBytes: number = 0,
   ): Promise<R> {
-    return writesOf(this.client).submit(keys.map((key) => this.prefix + key), {
+    return writeQueueOf(this.client).submit(keys.map((key) => this.prefix + key), {
       apply,
       sizeBytes,
     }) as Promise<R>;
@@ -112,7 +115,7 @@ export class EntryStore<T> {
    */
   async set(
     entries: readonly NewEntry<T>[],
-    also?: (txn: Transaction) => unknown,
+    extraWrites?: (txn: Transaction) => unknown,
   ): Promise<Timestamp | undefined> {
     // Encoded before the first await, since the caller may modify a value after the call.
     const encoded = entries.map((entry) => ({
@@ -120,11 +123,11 @@ export class EntryStore<T> {
       value: this.#layout.coding.values.encode(entry.value),
     }));
     const apply = async (txn: Transaction): Promise<Transaction> => {
-      await also?.(txn);
-      const all = new ExpiringWrites(txn, this.#encoded);
+      await extraWrites?.(txn);
+      const view = new ExpiringTxnView(txn, this.#encodedLayout);
       for (const { key, value, ttlMs = Infinity, expiresAtMs } of encoded) {
-        if (ttlMs <= 0 || (expiresAtMs ?? Infinity) <= all.nowMs) all.delete(key);
-        else all.put(key, value, ttlMs >= FOREVER_MS ? { expiresAtMs } : { ttlMs });
+        if (ttlMs <= 0 || (expiresAtMs ?? Infinity) <= view.nowMs) view.delete(key);
+        else view.put(key, value, ttlMs >= NO_EXPIRY_THRESHOLD_MS ? { expiresAtMs } : { ttlMs });
       }
       return txn;
     };
@@ -134,12 +137,12 @@ export class EntryStore<T> {
 
   /** Deletes entries atomically without reading them. Returns the same as `set()`. */
   async delete(keys: readonly string[]): Promise<Timestamp | undefined> {
-    const committed = await this.write(keys, (txn) => {
-      const all = this.in(txn);
-      for (const key of keys) all.delete(key);
+    const committedTxn = await this.write(keys, (txn) => {
+      const view = this.in(txn);
+      for (const key of keys) view.delete(key);
       return txn;
     });
-    return committed.commitTs;
+    return committedTxn.commitTs;
   }
 
   /** Reads the entries with a prefix, in key order. */
@@ -149,7 +152,7 @@ export class EntryStore<T> {
 
   /** Lists the keys with a prefix, in order. */
   async keys(prefix: string): Promise<string[]> {
-    await this.#settled();
+    await this.#waitForWrites();
     return (await liveKeys(this.#layout, await this.client.snapshot(), prefix)).map((key) =>
       utf8.decode(key)
     );
@@ -157,35 +160,37 @@ export class EntryStore<T> {
 
   /** Deletes the entries with a prefix, expired ones included. Concurrent writes may or may not survive. */
   async clear(prefix: string): Promise<void> {
-    await this.#settled();
-    const now = await this.client.snapshot();
-    const keys = now.sub(this.prefix, { key: utf8 }).scanKeys({ prefix }, { batchSize: CLEAR_KEYS });
+    await this.#waitForWrites();
+    const snapshot = await this.client.snapshot();
+    const keys = snapshot.sub(this.prefix, { key: utf8 }).scanKeys({ prefix }, {
+      batchSize: CLEAR_BATCH_SIZE,
+    });
     for await (const page of keys.pages()) await this.delete(page);
   }
 
   /** Stops the sweeper and waits for queued writes. The client stays open. */
   async close(): Promise<void> {
     await this.#sweeper?.close();
-    await this.#settled();
+    await this.#waitForWrites();
   }
 
-  #settled(keys?: readonly string[]): Promise<void> {
-    if (keys === undefined) return writesSettled(this.client, this.prefix);
-    return writesOf(this.client).settled(keys.map((key) => this.prefix + key));
+  #waitForWrites(keys?: readonly string[]): Promise<void> {
+    if (keys === undefined) return waitForWrites(this.client, this.prefix);
+    return writeQueueOf(this.client).settled(keys.map((key) => this.prefix + key));
   }
 }
 
 export function storeOptions(options: StoreOptions, defaultPrefix: string): StoreOptions {
-  const { prefix, sweepEveryMs } = STORE.read("the options of the store", options);
+  const { prefix, sweepEveryMs } = STORE_SCHEMA.read("the options of the store", options);
   return { prefix: prefix ?? defaultPrefix, sweepEveryMs };
 }
 
 /** Callers pass `Infinity` or `Number.MAX_SAFE_INTEGER` for no TTL. */
-const FOREVER_MS = 8e15;
-const CLEAR_KEYS = 1_000;
+const NO_EXPIRY_THRESHOLD_MS = 8e15;
+const CLEAR_BATCH_SIZE = 1_000;
 
 /** The schema of {@linkcode StoreOptions}, whose values the store checks. */
-export const STORE: schema.Of<StoreOptions, StoreOptions> = schema.object<StoreOptions, StoreOptions>({
+export const STORE_SCHEMA: schema.Of<StoreOptions, StoreOptions> = schema.object<StoreOptions, StoreOptions>({
   prefix: schema.any(),
   sweepEveryMs: schema.any(),
 });

@@ -24,7 +24,7 @@ import { microtask } from "../async/time/clock.ts";
 import type { Client } from "../client/client.ts";
 import { internalsOf } from "../client/internals.ts";
 import * as schema from "../config/schema.ts";
-import { EntryStore, STORE, type StoreOptions } from "./entry_store.ts";
+import { EntryStore, STORE_SCHEMA, type StoreOptions } from "./entry_store.ts";
 
 export type { StoreOptions } from "./entry_store.ts";
 
@@ -98,45 +98,45 @@ export function defineSessionStore<P extends SessionPackage>({ Store }: P): Sess
     readonly #ttlMs: number;
     readonly #touchAfterMs: number;
     /** The results of recent `get()` calls, so that the same request's `touch()` needs no read. */
-    readonly #seen = new Map<string, { atMs: number; lifetime: Lifetime | undefined }>();
+    readonly #recentReads = new Map<string, { atMs: number; lifetime: Lifetime | undefined }>();
 
     constructor(client: Client, options: SessionStoreOptions = {}) {
       super();
-      const { ttlMs, touchAfterMs, ...own } = OPTIONS.read("the options of the store", options);
+      const { ttlMs, touchAfterMs, ...storeOptions } = OPTIONS.read("the options of the store", options);
       this.#touchAfterMs = touchAfterMs;
       this.#ttlMs = ttlMs;
-      this.#sessions = new EntryStore(client, { ...own, prefix: own.prefix ?? "session/" });
+      this.#sessions = new EntryStore(client, { ...storeOptions, prefix: storeOptions.prefix ?? "session/" });
     }
 
     get(sid: string, callback: NodeCallback<StoredSession | null>): void {
-      this.#callBack(this.#get(sid), callback);
+      this.#invokeCallback(this.#get(sid), callback);
     }
 
     set(sid: string, session: StoredSession, callback?: NodeCallback<void>): void {
-      this.#seen.delete(sid);
+      this.#recentReads.delete(sid);
       const entry = { key: sid, value: JSON.stringify(session), ...this.#expiryOf(session) };
-      this.#callBack(this.#sessions.set([entry]).then(() => {}), callback);
+      this.#invokeCallback(this.#sessions.set([entry]).then(() => {}), callback);
     }
 
     touch(sid: string, session: StoredSession, callback?: NodeCallback<void>): void {
-      this.#callBack(this.#touch(sid, session), callback);
+      this.#invokeCallback(this.#touch(sid, session), callback);
     }
 
     destroy(sid: string, callback?: NodeCallback<void>): void {
-      this.#seen.delete(sid);
-      this.#callBack(this.#sessions.delete([sid]).then(() => {}), callback);
+      this.#recentReads.delete(sid);
+      this.#invokeCallback(this.#sessions.delete([sid]).then(() => {}), callback);
     }
 
     all(callback: NodeCallback<StoredSession[]>): void {
-      this.#callBack(this.#all(), callback);
+      this.#invokeCallback(this.#all(), callback);
     }
 
     length(callback: NodeCallback<number>): void {
-      this.#callBack(this.#sessions.keys("").then((keys) => keys.length), callback);
+      this.#invokeCallback(this.#sessions.keys("").then((keys) => keys.length), callback);
     }
 
     clear(callback?: NodeCallback<void>): void {
-      this.#callBack(this.#sessions.clear(""), callback);
+      this.#invokeCallback(this.#sessions.clear(""), callback);
     }
 
     close(): Promise<void> {
@@ -144,43 +144,43 @@ export function defineSessionStore<P extends SessionPackage>({ Store }: P): Sess
     }
 
     async #get(sid: string): Promise<StoredSession | null> {
-      if (this.#seen.size >= MAX_SEEN) this.#seen.clear();
+      if (this.#recentReads.size >= MAX_RECENT_READS) this.#recentReads.clear();
       // Add the cache entry before the read, so that a concurrent write invalidates it.
-      const seen = this.#seen.get(sid) ?? { atMs: 0, lifetime: undefined };
-      this.#seen.set(sid, seen);
-      const found = await this.#sessions.getEntry(sid);
-      const session: StoredSession | null = found === undefined ? null : JSON.parse(found.value);
-      seen.atMs = this.#nowMs();
-      seen.lifetime = found && { expiresAtMs: found.expiresAtMs, attributes: attributesOf(session) };
+      const recentRead = this.#recentReads.get(sid) ?? { atMs: 0, lifetime: undefined };
+      this.#recentReads.set(sid, recentRead);
+      const entry = await this.#sessions.getEntry(sid);
+      const session: StoredSession | null = entry === undefined ? null : JSON.parse(entry.value);
+      recentRead.atMs = this.#nowMs();
+      recentRead.lifetime = entry && { expiresAtMs: entry.expiresAtMs, attributes: attributesOf(session) };
       return session;
     }
 
     async #touch(sid: string, { cookie }: StoredSession): Promise<void> {
       const update: StoredSession = JSON.parse(JSON.stringify({ cookie }));
-      const end = this.#expiryOf(update);
+      const expiry = this.#expiryOf(update);
       const isRedundant = (stored: Lifetime, nowMs: number): boolean => {
-        const newExpiryMs = "ttlMs" in end ? nowMs + end.ttlMs : end.expiresAtMs;
+        const newExpiryMs = "ttlMs" in expiry ? nowMs + expiry.ttlMs : expiry.expiresAtMs;
         // `nowMs` is an estimate, so a TTL can appear slightly shorter than the stored one.
-        const gainMs = "ttlMs" in end
+        const extensionMs = "ttlMs" in expiry
           ? Math.abs(newExpiryMs - stored.expiresAtMs)
           : newExpiryMs - stored.expiresAtMs;
-        return gainMs >= 0 && gainMs < Math.min(this.#touchAfterMs, (newExpiryMs - nowMs) / 100) &&
+        return extensionMs >= 0 && extensionMs < Math.min(this.#touchAfterMs, (newExpiryMs - nowMs) / 100) &&
           stored.attributes === attributesOf(update);
       };
-      const { atMs = 0, lifetime } = this.#seen.get(sid) ?? {};
+      const { atMs = 0, lifetime } = this.#recentReads.get(sid) ?? {};
       const nowMs = this.#nowMs();
       if (lifetime !== undefined && nowMs - atMs < this.#touchAfterMs && isRedundant(lifetime, nowMs)) return;
-      this.#seen.delete(sid);
+      this.#recentReads.delete(sid);
       await this.#sessions.write([sid], async (txn) => {
         const sessions = this.#sessions.in(txn);
-        const found = await sessions.getEntry(sid);
+        const entry = await sessions.getEntry(sid);
         // Do not recreate a session that was destroyed concurrently.
-        if (found === undefined) return;
-        const stored: StoredSession = JSON.parse(found.value);
+        if (entry === undefined) return;
+        const stored: StoredSession = JSON.parse(entry.value);
         if (
-          isRedundant({ expiresAtMs: found.expiresAtMs, attributes: attributesOf(stored) }, sessions.nowMs)
+          isRedundant({ expiresAtMs: entry.expiresAtMs, attributes: attributesOf(stored) }, sessions.nowMs)
         ) return;
-        await sessions.replace(sid, JSON.stringify({ ...stored, ...update }), end);
+        await sessions.replace(sid, JSON.stringify({ ...stored, ...update }), expiry);
       });
     }
 
@@ -189,7 +189,7 @@ export function defineSessionStore<P extends SessionPackage>({ Store }: P): Sess
       return clusterTimeMs() ?? environment.clock.wallNow();
     }
 
-    #callBack<T>(work: Promise<T>, callback: NodeCallback<T> | undefined): void {
+    #invokeCallback<T>(work: Promise<T>, callback: NodeCallback<T> | undefined): void {
       // Call back in a microtask, so that an exception in the callback is not reported as a store error.
       work.then((result) => microtask(() => callback?.(null, result)), (error) => {
         if (typeof callback === "function") microtask(() => callback(error));
@@ -225,9 +225,9 @@ function attributesOf(session: StoredSession | null): string {
   return JSON.stringify(cookie, Object.keys(cookie).sort());
 }
 
-const MAX_SEEN = 10_000;
+const MAX_RECENT_READS = 10_000;
 const OPTIONS = schema.object<SessionStoreOptions, StoreOptions>({
-  ...STORE.fields,
+  ...STORE_SCHEMA.fields,
   ttlMs: schema.number(1, 1e15).default(86_400_000),
   touchAfterMs: schema.number(0, 1e15).default(60_000),
 });

@@ -91,7 +91,7 @@ class KeyvAdapter implements KeyvStore {
   readonly opts = { dialect: "etcd", url: "" };
   readonly #store: EntryStore<MarkedValue<unknown>>;
   /** The key prefixes of Keyv instances that attached before the last one. */
-  readonly #earlier = new Set<string>();
+  readonly #earlierPrefixes = new Set<string>();
   #version: 5 | 6 | undefined;
   /** Whether Keyv has passed unprefixed keys; undefined until the first key. */
   #hasBareKeys: boolean | undefined;
@@ -108,7 +108,7 @@ class KeyvAdapter implements KeyvStore {
 
   /** Each Keyv calls this when it attaches, before it sets `namespace`. The store emits no events. */
   on(): this {
-    if (this.#version !== undefined) this.#earlier.add(prefixOf(this.namespace));
+    if (this.#version !== undefined) this.#earlierPrefixes.add(prefixOf(this.namespace));
     this.#version ??= 5;
     return this;
   }
@@ -121,11 +121,11 @@ class KeyvAdapter implements KeyvStore {
 
   async getMany<T>(keys: string[]): Promise<(T | undefined)[]> {
     if (keys.length === 0) return [];
-    const { places, stored, legacy, marker } = this.#locate(keys);
-    const found = await (await this.#store.snapshot(stored)).batchGet([...stored, ...legacy]);
-    return places.map(({ key, at }) => {
-      const usesLegacy = !found.has(at) && !found.has(marker) && found.get(key)?.isLegacy === true;
-      return found.get(usesLegacy ? key : at)?.value as T | undefined;
+    const { mappings, stored, legacy, marker } = this.#locate(keys);
+    const existing = await (await this.#store.snapshot(stored)).batchGet([...stored, ...legacy]);
+    return mappings.map(({ key, at }) => {
+      const usesLegacy = !existing.has(at) && !existing.has(marker) && existing.get(key)?.isLegacy === true;
+      return existing.get(usesLegacy ? key : at)?.value as T | undefined;
     });
   }
 
@@ -187,32 +187,32 @@ class KeyvAdapter implements KeyvStore {
     if (keys.length === 0) return [];
     const location = this.#locate(keys);
     return await this.#store.write(location.stored, async (txn) => {
-      const all = this.#store.in(txn);
-      const found = new Set((await all.batchGet(location.stored)).keys());
-      for (const key of found) all.delete(key);
+      const view = this.#store.in(txn);
+      const existing = new Set((await view.batchGet(location.stored)).keys());
+      for (const key of existing) view.delete(key);
       const legacy = await this.#deleteLegacy(txn, location);
-      return location.places.map(({ key, at }) => found.delete(at) || legacy.delete(key));
+      return location.mappings.map(({ key, at }) => existing.delete(at) || legacy.delete(key));
     });
   }
 
   /** Returns the keys that existed. */
-  async #deleteLegacy(txn: Transaction, { legacy, marker }: Location): Promise<Set<string>> {
+  async #deleteLegacy(txn: Transaction, { legacy, marker }: KeyMapping): Promise<Set<string>> {
     if (legacy.length === 0) return new Set();
-    const all = this.#store.in(txn);
-    const found = await all.batchGet(legacy);
-    if (found.has(marker)) return new Set();
-    const keys = legacy.filter((key) => found.get(key)?.isLegacy);
-    for (const key of keys) all.delete(key);
+    const view = this.#store.in(txn);
+    const existing = await view.batchGet(legacy);
+    if (existing.has(marker)) return new Set();
+    const keys = legacy.filter((key) => existing.get(key)?.isLegacy);
+    for (const key of keys) view.delete(key);
     return new Set(keys);
   }
 
-  #locate(keys: readonly string[]): Location {
-    const places = keys.map((key) => ({ key, at: this.#storedKey(key) }));
-    const bare = places.filter(({ key, at }) => key !== at).map(({ key }) => key);
+  #locate(keys: readonly string[]): KeyMapping {
+    const mappings = keys.map((key) => ({ key, at: this.#storedKey(key) }));
+    const bare = mappings.filter(({ key, at }) => key !== at).map(({ key }) => key);
     const marker = BARE + prefixOf(this.namespace);
     return {
-      places,
-      stored: places.map(({ at }) => at),
+      mappings,
+      stored: mappings.map(({ at }) => at),
       legacy: bare.length === 0 ? [] : [...bare, marker],
       marker,
     };
@@ -228,7 +228,8 @@ class KeyvAdapter implements KeyvStore {
 
   /** Keyv 5 instances that share a store overwrite each other's `namespace`. */
   #isShared(): boolean {
-    return this.#version === 5 && this.#earlier.size > (this.#earlier.has(prefixOf(this.namespace)) ? 1 : 0);
+    return this.#version === 5 &&
+      this.#earlierPrefixes.size > (this.#earlierPrefixes.has(prefixOf(this.namespace)) ? 1 : 0);
   }
 
   #assertNotShared(): void {
@@ -242,8 +243,8 @@ class KeyvAdapter implements KeyvStore {
 }
 
 /** The storage keys of a set of Keyv keys. */
-interface Location {
-  readonly places: readonly { readonly key: string; readonly at: string }[];
+interface KeyMapping {
+  readonly mappings: readonly { readonly key: string; readonly at: string }[];
   readonly stored: readonly string[];
   /** The keys of possible legacy entries, and `marker`; empty if no key is bare. */
   readonly legacy: readonly string[];

@@ -29,7 +29,7 @@ import { bytes } from "../codec/scalars.ts";
 import { checkMethods } from "../config/checks.ts";
 import type { Snapshot } from "../txn/snapshot/snapshot.ts";
 import type { Entry } from "../types.ts";
-import { writesOf, writesSettled } from "./writes.ts";
+import { waitForWrites, writeQueueOf } from "./writes.ts";
 import { internalsOf } from "../client/internals.ts";
 import { structured } from "../codec/structured.ts";
 import { TikvError } from "../errors.ts";
@@ -104,9 +104,9 @@ export function defineLevel<P extends AbstractLevelPackage>(abstractLevel: P): L
     }
   }
 
-  const EntryIterator = iteratorOn(AbstractIterator, ({ key, value }) => [key, value]);
-  const KeyIterator = iteratorOn(AbstractKeyIterator, ({ key }) => key);
-  const ValueIterator = iteratorOn(AbstractValueIterator, ({ value }) => value);
+  const EntryIterator = defineIterator(AbstractIterator, ({ key, value }) => [key, value]);
+  const KeyIterator = defineIterator(AbstractKeyIterator, ({ key }) => key);
+  const ValueIterator = defineIterator(AbstractValueIterator, ({ value }) => value);
 
   class TikvLevel extends AbstractLevel {
     readonly #client: Client;
@@ -130,7 +130,7 @@ export function defineLevel<P extends AbstractLevelPackage>(abstractLevel: P): L
     }
 
     async _close(): Promise<void> {
-      await writesSettled(this.#client, this.#keyPrefix);
+      await waitForWrites(this.#client, this.#keyPrefix);
     }
 
     async _get(
@@ -138,17 +138,17 @@ export function defineLevel<P extends AbstractLevelPackage>(abstractLevel: P): L
       { snapshot }: Pick<RangeOptions, "snapshot">,
     ): Promise<Uint8Array | undefined> {
       const data = snapshot?.data ?? this.#snapshot("latest");
-      const own = copyBytes(key);
-      return valueOf(await (await data).get(own));
+      const copy = copyBytes(key);
+      return valueOf(await (await data).get(copy));
     }
 
     async _getMany(
       keys: Uint8Array[],
       { snapshot }: Pick<RangeOptions, "snapshot">,
     ): Promise<(Uint8Array | undefined)[]> {
-      const own = keys.map((key) => copyBytes(key));
-      const found = await (await (snapshot?.data ?? this.#snapshot())).batchGet(own);
-      return own.map((key) => valueOf(found.get(key)));
+      const copy = keys.map((key) => copyBytes(key));
+      const values = await (await (snapshot?.data ?? this.#snapshot())).batchGet(copy);
+      return copy.map((key) => valueOf(values.get(key)));
     }
 
     async _has(key: Uint8Array, options: Pick<RangeOptions, "snapshot">): Promise<boolean> {
@@ -171,9 +171,9 @@ export function defineLevel<P extends AbstractLevelPackage>(abstractLevel: P): L
       // Copied before the first await, since the caller may reuse its buffers.
       const writes = operations.map((operation) => ({
         key: copyBytes(operation.key),
-        value: operation.type === "put" ? concatBytes(MARK, operation.value) : undefined,
+        value: operation.type === "put" ? concatBytes(VALUE_HEADER, operation.value) : undefined,
       }));
-      await writesOf(this.#client).submit(writes.map(({ key }) => this.#keyPrefix + hex(key)), {
+      await writeQueueOf(this.#client).submit(writes.map(({ key }) => this.#keyPrefix + hex(key)), {
         sizeBytes: writes.reduce((sum, { key, value }) => sum + key.length + (value?.length ?? 0), 0),
         apply: (txn) => {
           const data = txn.sub(this.#keyPrefix, BYTES);
@@ -187,12 +187,12 @@ export function defineLevel<P extends AbstractLevelPackage>(abstractLevel: P): L
 
     async _clear(options: RangeOptions): Promise<void> {
       const bounds = boundsOf(options);
-      await writesSettled(this.#client, this.#keyPrefix);
+      await waitForWrites(this.#client, this.#keyPrefix);
       const data = await (options.snapshot?.data ?? this.#snapshot());
       const { reverse, limit } = options;
       const keys = data.scanKeys(bounds, {
         reverse,
-        batchSize: CLEAR_KEYS,
+        batchSize: CLEAR_BATCH_SIZE,
         limit: limit < 0 ? undefined : limit,
       });
       for await (const page of keys.pages()) await this._batch(page.map((key) => ({ type: "del", key })));
@@ -233,7 +233,7 @@ export function defineLevel<P extends AbstractLevelPackage>(abstractLevel: P): L
 type IteratorClass = new (db: unknown, options: RangeOptions, data: Promise<Snapshot>) => object;
 
 /** Subclasses an abstract-level iterator; `itemOf` maps each entry to an item. */
-function iteratorOn(
+function defineIterator(
   Base: AbstractLevelPackage["AbstractIterator"],
   itemOf: (entry: Entry) => unknown,
 ): IteratorClass {
@@ -270,13 +270,13 @@ class LevelCursor {
   readonly #isReverse: boolean;
   readonly #limit: number;
   readonly #keysOnly: boolean;
-  #from: LevelBounds;
+  #remainingRange: LevelBounds;
   #entries: AsyncIterator<Entry> | undefined;
 
   constructor(data: Promise<Snapshot>, options: RangeOptions) {
     this.#data = data;
     this.#range = boundsOf(options);
-    this.#from = this.#range;
+    this.#remainingRange = this.#range;
     this.#isReverse = options.reverse;
     this.#limit = Number.isSafeInteger(options.limit) && options.limit > 0 ? options.limit : Infinity;
     this.#keysOnly = options.values === false;
@@ -284,13 +284,13 @@ class LevelCursor {
 
   async take(count: number): Promise<Entry[]> {
     this.#entries ??= this.#scan(await this.#data)[Symbol.asyncIterator]();
-    const taken: Entry[] = [];
-    while (taken.length < count) {
+    const entries: Entry[] = [];
+    while (entries.length < count) {
       const next = await this.#entries.next();
       if (next.done === true) break;
-      taken.push({ key: next.value.key, value: next.value.value.subarray(MARK.length) });
+      entries.push({ key: next.value.key, value: next.value.value.subarray(VALUE_HEADER.length) });
     }
-    return taken;
+    return entries;
   }
 
   /** Continues at the first key at or past `target`. A target outside the range ends the iteration. */
@@ -298,8 +298,10 @@ class LevelCursor {
     const { start, end } = this.#range;
     const isBefore = start !== undefined && compareBytes(target, start) < 0;
     const isAfter = end !== undefined && compareBytes(target, end) >= 0;
-    const here = this.#isReverse ? { start, end: keyAfter(target) } : { start: copyBytes(target), end };
-    this.#from = isBefore || isAfter ? EMPTY_RANGE : here;
+    const remainingRange = this.#isReverse
+      ? { start, end: keyAfter(target) }
+      : { start: copyBytes(target), end };
+    this.#remainingRange = isBefore || isAfter ? EMPTY_RANGE : remainingRange;
     void this.#entries?.return?.();
     this.#entries = undefined;
   }
@@ -310,8 +312,10 @@ class LevelCursor {
 
   #scan(data: Snapshot): AsyncIterable<Entry> {
     const options = { reverse: this.#isReverse, limit: this.#limit };
-    if (!this.#keysOnly) return data.scan(this.#from, options);
-    return data.scanKeys(this.#from, options).mapPages((keys) => keys.map((key) => ({ key, value: EMPTY })));
+    if (!this.#keysOnly) return data.scan(this.#remainingRange, options);
+    return data.scanKeys(this.#remainingRange, options).mapPages((keys) =>
+      keys.map((key) => ({ key, value: EMPTY }))
+    );
   }
 }
 
@@ -328,14 +332,14 @@ function boundsOf({ gt, gte, lt, lte }: RangeOptions): LevelBounds {
 }
 
 function valueOf(stored: Uint8Array | undefined): Uint8Array | undefined {
-  return stored?.subarray(MARK.length);
+  return stored?.subarray(VALUE_HEADER.length);
 }
 
 /**
  * Migration progress. It is committed with each page, so a migration resumes after a crash and several
  * processes can run it concurrently.
  */
-interface IteratorProgress {
+interface MigrationProgress {
   readonly after?: Uint8Array | undefined;
   readonly copied: number;
   readonly isDone: boolean;
@@ -346,7 +350,7 @@ interface IteratorProgress {
  * wrote an entry, so each database copies all of them, once. The originals are kept.
  */
 async function migrateIgnoredPrefix(client: Client, prefix: string): Promise<void> {
-  let progress: IteratorProgress;
+  let progress: MigrationProgress;
   const options = { mode: "pessimistic", maxAttempts: Infinity, isolation: "snapshot" } as const;
   do {
     progress = await client.transaction((txn) => copyPage(txn, prefix), options);
@@ -357,20 +361,20 @@ async function migrateIgnoredPrefix(client: Client, prefix: string): Promise<voi
   );
 }
 
-async function copyPage(txn: Transaction, prefix: string): Promise<IteratorProgress> {
-  const migrations = txn.sub("migrated/level/", { value: structured<IteratorProgress>() });
+async function copyPage(txn: Transaction, prefix: string): Promise<MigrationProgress> {
+  const migrations = txn.sub("migrated/level/", { value: structured<MigrationProgress>() });
   const source = txn.sub(DEFAULT_PREFIX);
-  if ((await migrations.get(prefix))?.isDone === true || await isEmpty(source)) return NOTHING_TO_DO;
+  if ((await migrations.get(prefix))?.isDone === true || await isEmpty(source)) return MIGRATION_DONE;
   // The lock serializes processes that start together, which would otherwise conflict on the same page.
-  let { after, copied, isDone }: IteratorProgress = await migrations.getForUpdate(prefix) ??
+  let { after, copied, isDone }: MigrationProgress = await migrations.getForUpdate(prefix) ??
     { copied: 0, isDone: false };
-  if (isDone) return NOTHING_TO_DO;
+  if (isDone) return MIGRATION_DONE;
   const target = txn.sub(prefix);
   let [keys, sizeBytes] = [0, 0];
   const page = [];
   isDone = true;
   for await (const entry of source.scan({}, { after })) {
-    if (entry.value[0] === LEGACY_MARK) page.push(entry);
+    if (entry.value[0] === LEGACY_VALUE_HEADER) page.push(entry);
     after = entry.key;
     sizeBytes += entry.value.length;
     isDone = ++keys < PAGE_KEYS && sizeBytes < PAGE_BYTES;
@@ -383,7 +387,7 @@ async function copyPage(txn: Transaction, prefix: string): Promise<IteratorProgr
         `Set "keyPrefix" to the one that holds this database`,
     );
   }
-  for (const { key, value } of page) target.put(key, concatBytes(MARK, value.subarray(1)));
+  for (const { key, value } of page) target.put(key, concatBytes(VALUE_HEADER, value.subarray(1)));
   const progress = { after, copied: copied + page.length, isDone };
   migrations.put(prefix, progress);
   return progress;
@@ -395,15 +399,15 @@ async function isEmpty(view: Transaction): Promise<boolean> {
 
 const DEFAULT_PREFIX = "level/";
 /** The first byte of every value, because transactions reject empty values. Readers of all releases skip it. */
-const MARK = Uint8Array.of(2);
+const VALUE_HEADER = Uint8Array.of(2);
 /** The first byte in releases that ignored `prefix`. */
-const LEGACY_MARK = 1;
-const NOTHING_TO_DO: IteratorProgress = { copied: 0, isDone: true };
+const LEGACY_VALUE_HEADER = 1;
+const MIGRATION_DONE: MigrationProgress = { copied: 0, isDone: true };
 const PAGE_KEYS = 256;
 const PAGE_BYTES = 4 * 1024 * 1024;
 
 const BYTES = { key: bytes, value: bytes };
-const CLEAR_KEYS = 1_000;
+const CLEAR_BATCH_SIZE = 1_000;
 /** An empty range. Two empty bounds would select all keys. */
 const EMPTY_RANGE: LevelBounds = { start: Uint8Array.of(0), end: Uint8Array.of(0) };
 const MANIFEST = {

@@ -20,15 +20,15 @@ export interface MarkedValue<T> {
 
 /** A structured codec that adds the marker. */
 export function markedValues<T>(): Codec<MarkedValue<T>> {
-  const plain = structured<T>();
+  const baseCodec = structured<T>();
   return {
     encode: ({ value, isLegacy }) => {
-      const encoded = plain.encode(value);
-      return isLegacy || isObject(value) ? encoded : concatBytes(MARKED, encoded.subarray(1));
+      const encoded = baseCodec.encode(value);
+      return isLegacy || isObject(value) ? encoded : concatBytes(MARKER_PREFIX, encoded.subarray(1));
     },
     decode: (encoded) => {
-      const value = plain.decode(encoded);
-      return { value, isLegacy: isObject(value) || !startsWith(encoded, MARKED) };
+      const value = baseCodec.decode(encoded);
+      return { value, isLegacy: isObject(value) || !startsWith(encoded, MARKER_PREFIX) };
     },
   };
 }
@@ -37,4 +37,4 @@ function isObject(value: unknown): boolean {
   return typeof value === "object" && value !== null;
 }
 
-const MARKED = Uint8Array.of(VERSION, MAJOR.tag << 5 | 24, TAG.shared);
+const MARKER_PREFIX = Uint8Array.of(VERSION, MAJOR.tag << 5 | 24, TAG.shared);

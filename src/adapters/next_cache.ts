@@ -23,7 +23,7 @@ import type { Client } from "../client/client.ts";
 import { internalsOf } from "../client/internals.ts";
 import { TikvError } from "../errors.ts";
 import * as schema from "../config/schema.ts";
-import { EntryStore, STORE, type StoreOptions } from "./entry_store.ts";
+import { EntryStore, STORE_SCHEMA, type StoreOptions } from "./entry_store.ts";
 
 export type { StoreOptions } from "./entry_store.ts";
 
@@ -88,7 +88,7 @@ interface TagState {
 export function createNextCacheHandler(client: Client, options: NextCacheOptions = {}): NextCacheHandler {
   const { prefix = "next/", sweepEveryMs, maxTtlMs } = OPTIONS.read("the options of the store", options);
   const store = new EntryStore<StoredCacheEntry | TagState>(client, { prefix, sweepEveryMs });
-  const writing = new Map<string, Promise<void>>();
+  const pendingWrites = new Map<string, Promise<void>>();
   // After a hit, Next.js calls `getExpiration()` with the same per-request array that `get()` has just checked.
   let expirations = new WeakMap<readonly string[], number>();
   const statesOf = async (tags: readonly string[]): Promise<TagState[]> => {
@@ -97,55 +97,55 @@ export function createNextCacheHandler(client: Client, options: NextCacheOptions
     return states.map((state) => tagStateAt(state as TagState | undefined, nowMs));
   };
   // Treat a failed read as a miss: Next.js then renders the page, whereas a rejection produces an error page.
-  const asMiss = (error: unknown): undefined => {
+  const treatAsMiss = (error: unknown): undefined => {
     if (!TikvError.is(error)) throw error;
     internalsOf(client).warn("A read of the Next.js cache failed and is treated as a miss", error);
   };
   const write = async (key: string, pending: Promise<NextCacheEntry>): Promise<void> => {
     const { value, ...entry } = await pending;
-    const parts: Uint8Array[] = [];
-    for await (const part of value) parts.push(part);
+    const chunks: Uint8Array[] = [];
+    for await (const chunk of value) chunks.push(chunk);
     const expiresAtMs = Math.min(entry.timestamp + Math.min(entry.expire * 1_000, maxTtlMs), MAX_TIME_MS);
     await store.set([{
       key: storedKey(key),
-      value: { ...entry, key, bytes: joinBytes(parts) },
+      value: { ...entry, key, bytes: joinBytes(chunks) },
       expiresAtMs,
     }]);
   };
   const read = async (key: string, softTags: string[]): Promise<NextCacheEntry | undefined> => {
-    const found = await store.get(storedKey(key)) as StoredCacheEntry | undefined;
-    if (found?.key !== key) return undefined;
-    const known = expirations;
-    const states = await statesOf([...found.tags, ...softTags]);
-    const { endedAtMs, staleAtMs } = newest(states);
-    if (endedAtMs > found.timestamp) return undefined;
-    known.set(softTags, newest(states.slice(found.tags.length)).endedAtMs);
-    const { bytes, key: _, ...entry } = found;
+    const storedEntry = await store.get(storedKey(key)) as StoredCacheEntry | undefined;
+    if (storedEntry?.key !== key) return undefined;
+    const cached = expirations;
+    const states = await statesOf([...storedEntry.tags, ...softTags]);
+    const { endedAtMs, staleAtMs } = mergeTagStates(states);
+    if (endedAtMs > storedEntry.timestamp) return undefined;
+    cached.set(softTags, mergeTagStates(states.slice(storedEntry.tags.length)).endedAtMs);
+    const { bytes, key: _, ...entry } = storedEntry;
     const value = new Response(bytes as Uint8Array<ArrayBuffer>).body ?? new ReadableStream();
     // A negative `revalidate` marks the entry stale: it is served once more and regenerated in the
     // background.
-    return { ...entry, revalidate: staleAtMs > found.timestamp ? -1 : entry.revalidate, value };
+    return { ...entry, revalidate: staleAtMs > storedEntry.timestamp ? -1 : entry.revalidate, value };
   };
   return {
     getExpiration: async (tags) => {
-      const known = expirations.get(tags);
+      const cached = expirations.get(tags);
       expirations.delete(tags);
       // With `Infinity`, Next.js leaves the check to `get()`.
-      return known ?? (await statesOf(tags).then(newest, asMiss))?.endedAtMs ?? Infinity;
+      return cached ?? (await statesOf(tags).then(mergeTagStates, treatAsMiss))?.endedAtMs ?? Infinity;
     },
     refreshTags: () => Promise.resolve(),
     get: async (key, softTags) => {
       // A failed write is reported by its `set()` call.
-      await writing.get(key)?.catch(() => {});
-      return await read(key, softTags).catch(asMiss);
+      await pendingWrites.get(key)?.catch(() => {});
+      return await read(key, softTags).catch(treatAsMiss);
     },
     set: async (key, pending) => {
-      const written = write(key, pending);
-      writing.set(key, written);
+      const writePromise = write(key, pending);
+      pendingWrites.set(key, writePromise);
       try {
-        await written;
+        await writePromise;
       } finally {
-        if (writing.get(key) === written) writing.delete(key);
+        if (pendingWrites.get(key) === writePromise) pendingWrites.delete(key);
       }
     },
     updateTags: async (tags, durations) => {
@@ -153,16 +153,21 @@ export function createNextCacheHandler(client: Client, options: NextCacheOptions
       const keys = tags.map((tag) => `t${tag}`);
       expirations = new WeakMap();
       await store.write(keys, async (txn) => {
-        const all = store.in(txn);
-        const before = await all.batchGet(keys);
+        const view = store.in(txn);
+        const previousStates = await view.batchGet(keys);
         for (const key of keys) {
-          const { endedAtMs, ...later } = tagStateAt(before.get(key) as TagState | undefined, nowMs);
-          all.put(
+          const { endedAtMs, ...otherFields } = tagStateAt(
+            previousStates.get(key) as TagState | undefined,
+            nowMs,
+          );
+          view.put(
             key,
-            durations === undefined ? { ...later, endedAtMs: Math.max(endedAtMs, nowMs) } : {
+            durations === undefined ? { ...otherFields, endedAtMs: Math.max(endedAtMs, nowMs) } : {
               endedAtMs,
-              staleAtMs: Math.max(later.staleAtMs, nowMs),
-              endsAtMs: durations.expire === undefined ? later.endsAtMs : nowMs + durations.expire * 1_000,
+              staleAtMs: Math.max(otherFields.staleAtMs, nowMs),
+              endsAtMs: durations.expire === undefined
+                ? otherFields.endsAtMs
+                : nowMs + durations.expire * 1_000,
             },
           );
         }
@@ -183,7 +188,7 @@ function tagStateAt(state: TagState = NO_INVALIDATION, nowMs: number): TagState 
   return { ...state, endedAtMs: Math.max(endedAtMs, endsAtMs), endsAtMs: 0 };
 }
 
-function newest(states: readonly TagState[]): TagState {
+function mergeTagStates(states: readonly TagState[]): TagState {
   return {
     endedAtMs: Math.max(0, ...states.map(({ endedAtMs }) => endedAtMs)),
     staleAtMs: Math.max(0, ...states.map(({ staleAtMs }) => staleAtMs)),
@@ -195,6 +200,6 @@ const NO_INVALIDATION: TagState = { endedAtMs: 0, staleAtMs: 0, endsAtMs: 0 };
 const MAX_KEY_LENGTH = 1_000;
 const MAX_TIME_MS = 8e15;
 const OPTIONS = schema.object<NextCacheOptions, StoreOptions>({
-  ...STORE.fields,
+  ...STORE_SCHEMA.fields,
   maxTtlMs: schema.number(1).default(30 * 86_400_000),
 });

@@ -68,7 +68,7 @@ export type RateLimiterClass<P extends RateLimiterPackage> = new (
 
 type Counter = ExpiringValue<MarkedValue<number>>;
 
-interface Count {
+interface CounterState {
   readonly points: number;
   /** The remaining TTL in milliseconds; -1 without expiry. */
   readonly leftMs: number;
@@ -88,8 +88,8 @@ export function defineRateLimiter<P extends RateLimiterPackage>(
     readonly #legacy: EntryStore<MarkedValue<number>> | undefined;
 
     constructor(options: RateLimiterTikvOptions) {
-      const { storeClient, storePrefix, prefix, sweepEveryMs, ...others } = options;
-      super(others);
+      const { storeClient, storePrefix, prefix, sweepEveryMs, ...baseOptions } = options;
+      super(baseOptions);
       this.#counts = new EntryStore(storeClient, {
         prefix: storePrefix ?? (prefix || DEFAULT_PREFIX),
         sweepEveryMs,
@@ -99,17 +99,25 @@ export function defineRateLimiter<P extends RateLimiterPackage>(
         : undefined;
     }
 
-    _getRateLimiterRes(_key: string, _changedPoints: number, { points, leftMs, isFirst }: Count): object {
+    _getRateLimiterRes(
+      _key: string,
+      _changedPoints: number,
+      { points, leftMs, isFirst }: CounterState,
+    ): object {
       return new RateLimiterRes(Math.max(this.points - points, 0), leftMs, points, isFirst);
     }
 
     // With an empty `keyPrefix`, the package passes numeric keys unconverted.
-    async _get(id: string | number): Promise<Count | null> {
+    async _get(id: string | number): Promise<CounterState | null> {
       const key = String(id);
       const counts = await this.#counts.snapshot([key]);
-      const found = await counts.getEntry(key) ?? ifLegacy(await this.#legacy?.getEntry(key));
-      if (found === undefined) return null;
-      return { points: found.value.value, leftMs: leftOf(found.expiresAtMs, counts.nowMs), isFirst: false };
+      const counter = await counts.getEntry(key) ?? legacyOnly(await this.#legacy?.getEntry(key));
+      if (counter === undefined) return null;
+      return {
+        points: counter.value.value,
+        leftMs: remainingMsOf(counter.expiresAtMs, counts.nowMs),
+        isFirst: false,
+      };
     }
 
     async _delete(id: string | number): Promise<boolean> {
@@ -127,23 +135,27 @@ export function defineRateLimiter<P extends RateLimiterPackage>(
       points: number,
       durationMs: number,
       forceExpire = false,
-    ): Promise<Count> {
+    ): Promise<CounterState> {
       const key = String(id);
       // A counter that became NaN or a string would never reach its limit.
-      const added = checkNumber("points", Number(points), { min: -Infinity, max: Infinity });
+      const increment = checkNumber("points", Number(points), { min: -Infinity, max: Infinity });
       return await this.#counts.write([key], async (txn) => {
         const counts = this.#counts.in(txn);
-        const before = forceExpire ? undefined : await this.#read(txn, key);
-        const expiresAtMs = before?.expiresAtMs ?? (durationMs > 0 ? counts.nowMs + durationMs : Infinity);
-        const sum = (before?.value.value ?? 0) + added;
+        const previous = forceExpire ? undefined : await this.#read(txn, key);
+        const expiresAtMs = previous?.expiresAtMs ?? (durationMs > 0 ? counts.nowMs + durationMs : Infinity);
+        const sum = (previous?.value.value ?? 0) + increment;
         // A counter created by an earlier release stays legacy, because limiters with a `prefix` may still
         // fall back to it.
-        const counter = { value: sum, isLegacy: before?.value.isLegacy ?? false };
+        const counter = { value: sum, isLegacy: previous?.value.isLegacy ?? false };
         if (forceExpire) {
           counts.put(key, counter, { expiresAtMs });
           await this.#deleteLegacy(txn, key);
         } else await counts.replace(key, counter, { expiresAtMs });
-        return { points: sum, leftMs: leftOf(expiresAtMs, counts.nowMs), isFirst: before === undefined };
+        return {
+          points: sum,
+          leftMs: remainingMsOf(expiresAtMs, counts.nowMs),
+          isFirst: previous === undefined,
+        };
       });
     }
 
@@ -153,12 +165,13 @@ export function defineRateLimiter<P extends RateLimiterPackage>(
     }
 
     async #read(txn: Transaction, key: string): Promise<Counter | undefined> {
-      return await this.#counts.in(txn).getEntry(key) ?? ifLegacy(await this.#legacy?.in(txn).getEntry(key));
+      return await this.#counts.in(txn).getEntry(key) ??
+        legacyOnly(await this.#legacy?.in(txn).getEntry(key));
     }
 
     async #deleteLegacy(txn: Transaction, key: string): Promise<void> {
       const legacy = this.#legacy?.in(txn);
-      if (ifLegacy(await legacy?.getEntry(key)) !== undefined) legacy?.delete(key);
+      if (legacyOnly(await legacy?.getEntry(key)) !== undefined) legacy?.delete(key);
     }
   }
 
@@ -175,12 +188,12 @@ function baseOf(
   );
 }
 
-function ifLegacy(counter: Counter | undefined): Counter | undefined {
+function legacyOnly(counter: Counter | undefined): Counter | undefined {
   return counter?.value.isLegacy === true ? counter : undefined;
 }
 
-function leftOf(endsAtMs: number, nowMs: number): number {
-  return endsAtMs === Infinity ? -1 : Math.max(Math.ceil(endsAtMs - nowMs), 0);
+function remainingMsOf(expiresAtMs: number, nowMs: number): number {
+  return expiresAtMs === Infinity ? -1 : Math.max(Math.ceil(expiresAtMs - nowMs), 0);
 }
 
 const DEFAULT_PREFIX = "limit/";

@@ -126,9 +126,9 @@ export function createUnstorageDriver(client: Client, options: StoreOptions = {}
     removeItem: async (key) => notify("remove", key, await store.delete([key])),
     getMeta: async (key) => {
       const snapshot = await store.snapshot([key]);
-      const endsAtMs = await snapshot.expiresAtMs(key);
-      if (endsAtMs === undefined) return null;
-      return endsAtMs === Infinity ? {} : { ttl: Math.ceil((endsAtMs - snapshot.nowMs) / 1_000) };
+      const expiresAtMs = await snapshot.expiresAtMs(key);
+      if (expiresAtMs === undefined) return null;
+      return expiresAtMs === Infinity ? {} : { ttl: Math.ceil((expiresAtMs - snapshot.nowMs) / 1_000) };
     },
     getKeys: (base = "") => store.keys(base),
     clear: (base = "") => store.clear(base),
@@ -170,12 +170,12 @@ class KeyWatch {
   readonly #client: Client;
   readonly #prefix: string;
   readonly #callback: WatchCallback;
-  readonly #end = new AbortController();
+  readonly #abortController = new AbortController();
   /** Commit timestamps of local writes that were reported ahead of the feed, in ascending order. */
-  readonly #reported = new Map<string, Timestamp[]>();
+  readonly #reportedCommits = new Map<string, Timestamp[]>();
   #feedTs = 0n;
-  #following: Promise<void> = Promise.resolve();
-  #delivering: Promise<unknown> = Promise.resolve();
+  #feedTask: Promise<void> = Promise.resolve();
+  #deliveryChain: Promise<unknown> = Promise.resolve();
 
   constructor(client: Client, prefix: string, callback: WatchCallback) {
     this.#client = client;
@@ -186,28 +186,28 @@ class KeyWatch {
   /** Resolves when the feed is open. Failures after that are logged and retried. */
   start(): Promise<void> {
     const opened = Promise.withResolvers<void>();
-    this.#following = this.#follow(opened.resolve).then(opened.resolve, opened.reject);
+    this.#feedTask = this.#follow(opened.resolve).then(opened.resolve, opened.reject);
     return opened.promise;
   }
 
   /** Reports a committed local write, unless the feed already has. */
   notify(event: KeyEvent, key: string, commitTs: Timestamp): void {
     if (commitTs <= this.#feedTs) return;
-    const reported = this.#reported.get(key) ?? [];
-    if (reported.at(-1) !== commitTs) reported.push(commitTs);
+    const commits = this.#reportedCommits.get(key) ?? [];
+    if (commits.at(-1) !== commitTs) commits.push(commitTs);
     // Bound the memory while the feed is down. A dropped record only causes a duplicate event.
-    if (reported.length > MAX_REPORTED) reported.length = 0;
-    if (this.#reported.size < MAX_REPORTED) this.#reported.set(key, reported);
+    if (commits.length > MAX_REPORTED) commits.length = 0;
+    if (this.#reportedCommits.size < MAX_REPORTED) this.#reportedCommits.set(key, commits);
     this.#deliver(event, key);
   }
 
   async stop(): Promise<void> {
-    this.#end.abort();
-    await this.#following;
+    this.#abortController.abort();
+    await this.#feedTask;
   }
 
   async #follow(onOpen: () => void): Promise<void> {
-    const { signal } = this.#end;
+    const { signal } = this.#abortController;
     const { warn, environment: { clock } } = internalsOf(this.#client);
     let since: Timestamp | string | undefined;
     let failures = 0;
@@ -227,7 +227,7 @@ class KeyWatch {
           failures = 0;
           since = event.cursor;
           this.#onFeed(event);
-          await this.#delivering;
+          await this.#deliveryChain;
         }
         return;
       } catch (error) {
@@ -236,8 +236,10 @@ class KeyWatch {
         if (this.#client.isClosed) return;
         failures++;
         if (kindOf(error) === "snapshot-too-old") since = undefined;
-        const next = since === undefined ? "restarts at the current time, skipping changes" : "will resume";
-        warn(`The watch of "${this.#prefix}" failed and ${next}`, error);
+        const recovery = since === undefined
+          ? "restarts at the current time, skipping changes"
+          : "will resume";
+        warn(`The watch of "${this.#prefix}" failed and ${recovery}`, error);
       }
     }
   }
@@ -246,23 +248,23 @@ class KeyWatch {
     this.#feedTs = ts;
     for (const change of changes) {
       const key = DECODER.decode(change.key);
-      if (this.#reported.get(key)?.includes(ts) === true) continue;
+      if (this.#reportedCommits.get(key)?.includes(ts) === true) continue;
       // Drop the records of later local writes, so that the feed reports them again after this change. The
       // last event of a key then matches its current state.
-      this.#reported.delete(key);
+      this.#reportedCommits.delete(key);
       this.#deliver(change.value === undefined ? "remove" : "update", key);
     }
     if (kind !== "resolved") return;
-    for (const [key, reported] of this.#reported) {
-      const ahead = reported.filter((commitTs) => commitTs > ts);
-      if (ahead.length === 0) this.#reported.delete(key);
-      else this.#reported.set(key, ahead);
+    for (const [key, commits] of this.#reportedCommits) {
+      const pendingCommits = commits.filter((commitTs) => commitTs > ts);
+      if (pendingCommits.length === 0) this.#reportedCommits.delete(key);
+      else this.#reportedCommits.set(key, pendingCommits);
     }
   }
 
   #deliver(event: KeyEvent, key: string): void {
-    this.#delivering = this.#delivering
-      .then(() => this.#end.signal.aborted || this.#callback(event, key))
+    this.#deliveryChain = this.#deliveryChain
+      .then(() => this.#abortController.signal.aborted || this.#callback(event, key))
       .catch((error) => internalsOf(this.#client).warn(`A watch callback of "${this.#prefix}" threw`, error));
   }
 }

@@ -13,7 +13,7 @@ export interface AdapterWrite {
   readonly sizeBytes: number;
 }
 
-export function writesOf(client: Client): WriteQueue<AdapterWrite, unknown> {
+export function writeQueueOf(client: Client): WriteQueue<AdapterWrite, unknown> {
   const queue = QUEUES.get(client) ?? new WriteQueue<AdapterWrite, unknown>(client, {
     apply: applyInOrder,
     draining: internalsOf(client).draining,
@@ -26,8 +26,8 @@ export function writesOf(client: Client): WriteQueue<AdapterWrite, unknown> {
 }
 
 /** Resolves when the writes queued so far under a prefix have finished. */
-export function writesSettled(client: Client, prefix: string): Promise<void> {
-  const queue = writesOf(client);
+export function waitForWrites(client: Client, prefix: string): Promise<void> {
+  const queue = writeQueueOf(client);
   return queue.settled([...queue.keys()].filter((key) => key.startsWith(prefix)));
 }
 

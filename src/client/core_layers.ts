@@ -16,7 +16,7 @@ import { openPdCore, type PdCore, PdService } from "../pd/service.ts";
 import { runnerOf } from "../pd/runner.ts";
 import type { RequestSender, Routing, Session } from "../plan/dispatch.ts";
 import type { StoreTargets } from "../plan/plan.ts";
-import { namedSender } from "../plan/resource_group.ts";
+import { withDefaultResourceGroup } from "../plan/resource_group.ts";
 import { createStoreTargets } from "../plan/store_targets.ts";
 import { RegionCache } from "../region/cache/regions.ts";
 import { startRefresh } from "../region/cache/refresher.ts";
@@ -274,7 +274,7 @@ function layersOf(core: PdCore, options: ConnectedOptions): CoreLayers {
     const throttledSender = throttle?.wrap(regionSender) ?? regionSender;
     const sender = resourceGroup === undefined
       ? throttledSender
-      : namedSender(throttledSender, resourceGroup);
+      : withDefaultResourceGroup(throttledSender, resourceGroup);
     return { regions, sender, concurrency: settings.regionConcurrency };
   };
 

@@ -17,7 +17,7 @@ import { PdMeta } from "../pd/metadata/meta.ts";
 import { createPd, type Pd } from "../pd/client.ts";
 import type { PdService } from "../pd/service.ts";
 import { createGroupsController } from "../pd/resource_control/resource_groups_controller.ts";
-import { budgetedSender } from "../plan/resource_group.ts";
+import { withResourceControl } from "../plan/resource_group.ts";
 import { createHttp2Transport, type TransportMaker } from "../rpc/http2/transport.ts";
 import type { Transport } from "../rpc/transport.ts";
 import { PIPELINING } from "../txn/pipelined/source.ts";
@@ -78,7 +78,11 @@ function throttleOf(pd: PdService, settings: CoreOptions["settings"]): Throttle 
   const groupControllers = createGroupsController(pd);
   return {
     wrap: (sender) =>
-      budgetedSender(sender, groupControllers, { observe, zone: labels.get("zone"), version2 }),
+      withResourceControl(sender, groupControllers, {
+        observe,
+        zone: labels.get("zone"),
+        ruV2Weights: version2,
+      }),
     close: (reason) => groupControllers.close(reason),
   };
 }

@@ -9,7 +9,7 @@ import { checkMethods, checkNames, namesOf } from "../config/checks.ts";
 import type { ReaderLike } from "../txn/snapshot/reader.ts";
 import type { Timestamp } from "../types.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
-import { ExpiringEntries, ExpiringWrites, readLatest } from "./entries.ts";
+import { ExpiringEntries, ExpiringTxnView, readLatest } from "./entries.ts";
 import type { ExpiringLayout } from "./layout.ts";
 import { startSweeper, sweep } from "./sweep.ts";
 import type { Expiring, ExpiringOptions } from "./types.ts";
@@ -39,7 +39,7 @@ import type { Expiring, ExpiringOptions } from "./types.ts";
 export function defineExpiring<K extends KeyCodec<unknown>, V extends Codec<unknown>>(
   options: ExpiringOptions<K, V>,
 ): Expiring<K, V> {
-  return new DefinedExpiring(layoutOf(options));
+  return new ExpiringDefinition(layoutOf(options));
 }
 
 export function layoutOf<K extends KeyCodec<unknown>, V extends Codec<unknown>>(
@@ -70,20 +70,20 @@ export function layoutOf<K extends KeyCodec<unknown>, V extends Codec<unknown>>(
   };
 }
 
-type TimedReader = ReaderLike & { readonly ts: Timestamp };
+type SnapshotReader = ReaderLike & { readonly ts: Timestamp };
 
-class DefinedExpiring<K extends KeyCodec<unknown>, V extends Codec<unknown>> implements Expiring<K, V> {
+class ExpiringDefinition<K extends KeyCodec<unknown>, V extends Codec<unknown>> implements Expiring<K, V> {
   readonly #layout: ExpiringLayout<K, V>;
 
   constructor(layout: ExpiringLayout<K, V>) {
     this.#layout = layout;
   }
 
-  in(view: Transaction): ExpiringWrites<K, V>;
-  in(view: TimedReader): ExpiringEntries<K, V>;
-  in(view: Transaction | TimedReader): ExpiringEntries<K, V> {
+  in(view: Transaction): ExpiringTxnView<K, V>;
+  in(view: SnapshotReader): ExpiringEntries<K, V>;
+  in(view: Transaction | SnapshotReader): ExpiringEntries<K, V> {
     if (typeof view?.sub === "function") {
-      if ("commit" in view) return new ExpiringWrites(view, this.#layout);
+      if ("commit" in view) return new ExpiringTxnView(view, this.#layout);
       if ("ts" in view) return new ExpiringEntries(view, view.ts, this.#layout);
     }
     throw new TypeError(`Invalid argument of in(), ${nameOf(view)}: expected a transaction or a snapshot`);

@@ -19,8 +19,8 @@ import {
   encodeExpiring,
   type ExpiringLayout,
   type ExpiringValue,
+  INDEX_VALUE,
   indexKeyOf,
-  MARK,
   shardOf,
 } from "./layout.ts";
 import { ExpiringSource } from "./source.ts";
@@ -45,9 +45,9 @@ export class ExpiringEntries<K extends KeyCodec<unknown>, V extends Codec<unknow
   /** Reads a value together with its expiry time. */
   async getEntry(key: KeyIn<K>, options?: CallOptions): Promise<ExpiringValue<ValueOut<V>> | undefined> {
     const entryKey = this.#coding.encodeKey(key);
-    const found = await this.read(entryKey, options);
-    return found &&
-      { value: this.#coding.decodeValue(found.value, entryKey), expiresAtMs: found.expiresAtMs };
+    const liveEntry = await this.read(entryKey, options);
+    return liveEntry &&
+      { value: this.#coding.decodeValue(liveEntry.value, entryKey), expiresAtMs: liveEntry.expiresAtMs };
   }
 
   async expiresAtMs(key: KeyIn<K>, options?: CallOptions): Promise<number | undefined> {
@@ -74,8 +74,8 @@ export async function readLatest<K extends KeyCodec<unknown>, V extends Codec<un
   const { prefix } = layout;
   const coding = layout.coding.under(prefix);
   const entryKey = coding.encodeKey(key);
-  const newest = (await client.snapshot({ ts: "latest" })).sub(prefix, { key: bytes, value: bytes });
-  const stored = await newest.get(entryKey, options);
+  const latestSnapshot = (await client.snapshot({ ts: "latest" })).sub(prefix, { key: bytes, value: bytes });
+  const stored = await latestSnapshot.get(entryKey, options);
   if (stored === undefined || stored.length === 0) return undefined;
   let entry: ExpiringValue;
   try {
@@ -88,17 +88,17 @@ export async function readLatest<K extends KeyCodec<unknown>, V extends Codec<un
   // machine is suspended.
   const estimateMs = Math.max(systemClock.wallNow(), internalsOf(client).clusterTimeMs() ?? Infinity);
   if (expiresAtMs !== Infinity && expiresAtMs <= estimateMs) {
-    const now = await client.snapshot(options);
+    const snapshot = await client.snapshot(options);
     // The entry may have been overwritten after the read and before it expired, so read it again.
-    if (expiresAtMs <= physicalMsOf(now.ts)) {
-      const found = await new ExpiringEntries(now, now.ts, layout).read(entryKey, options);
-      return found && { ...found, value: coding.decodeValue(found.value, entryKey) };
+    if (expiresAtMs <= physicalMsOf(snapshot.ts)) {
+      const liveEntry = await new ExpiringEntries(snapshot, snapshot.ts, layout).read(entryKey, options);
+      return liveEntry && { ...liveEntry, value: coding.decodeValue(liveEntry.value, entryKey) };
     }
   }
   return { value: coding.decodeValue(value, entryKey), expiresAtMs };
 }
 
-export class ExpiringWrites<K extends KeyCodec<unknown>, V extends Codec<unknown>>
+export class ExpiringTxnView<K extends KeyCodec<unknown>, V extends Codec<unknown>>
   extends ExpiringEntries<K, V>
   implements ExpiringWriter<K, V> {
   readonly #entries: Transaction;
@@ -121,13 +121,13 @@ export class ExpiringWrites<K extends KeyCodec<unknown>, V extends Codec<unknown
 
   async touch(key: KeyIn<K>, options: ExpiryOptions & CallOptions): Promise<boolean> {
     checkNames("the options of the call", options, TOUCH_NAMES);
-    const { ttlMs, expiresAtMs: atMs, ...call } = options;
+    const { ttlMs, expiresAtMs: atMs, ...callOptions } = options;
     const expiresAtMs = this.#expiryOf({ ttlMs, expiresAtMs: atMs });
     const entryKey = this.layout.coding.encodeKey(key);
-    const found = await this.read(entryKey, call);
-    if (found === undefined) return false;
-    if (found.expiresAtMs !== Infinity) this.#index.delete(indexKeyOf(entryKey, found.expiresAtMs));
-    this.#write(entryKey, { value: found.value, expiresAtMs });
+    const liveEntry = await this.read(entryKey, callOptions);
+    if (liveEntry === undefined) return false;
+    if (liveEntry.expiresAtMs !== Infinity) this.#index.delete(indexKeyOf(entryKey, liveEntry.expiresAtMs));
+    this.#write(entryKey, { value: liveEntry.value, expiresAtMs });
     return true;
   }
 
@@ -167,12 +167,12 @@ export class ExpiringWrites<K extends KeyCodec<unknown>, V extends Codec<unknown
   /** `previousMs` is the expiry time of the live entry that is replaced, if it is known. */
   #write(entryKey: Uint8Array, entry: ExpiringValue, previousMs: number = Infinity): void {
     const dueMs = dueMsOf(entry.expiresAtMs);
-    const isMoved = dueMs !== dueMsOf(previousMs);
+    const isIndexChanged = dueMs !== dueMsOf(previousMs);
     // Write the index key first, since either put may throw on a size limit. An orphaned index key is
     // harmless, but an entry without one is never swept.
-    if (isMoved && dueMs !== Infinity) this.#index.put(indexKeyOf(entryKey, dueMs), MARK);
+    if (isIndexChanged && dueMs !== Infinity) this.#index.put(indexKeyOf(entryKey, dueMs), INDEX_VALUE);
     this.#entries.put(entryKey, encodeExpiring(entry));
-    if (!isMoved) return;
+    if (!isIndexChanged) return;
     if (previousMs !== Infinity) this.#index.delete(indexKeyOf(entryKey, previousMs));
     if (dueMs < this.nowMs) this.layout.backdatedAtMs.set(shardOf(entryKey), this.nowMs);
   }

@@ -35,10 +35,10 @@ export function decodeExpiring(stored: Uint8Array): ExpiringValue {
     const view = new DataView(stored.buffer, stored.byteOffset + 1, TIME_BYTES);
     return { value: stored.subarray(1 + TIME_BYTES), expiresAtMs: Number(view.getBigUint64(0)) };
   }
-  const begin = hex(stored.subarray(0, 1 + TIME_BYTES));
+  const headerHex = hex(stored.subarray(0, 1 + TIME_BYTES));
   throw new TikvError(
     "codec",
-    `Invalid expiry header 0x${begin}: the value was not written as an expiring entry`,
+    `Invalid expiry header 0x${headerHex}: the value was not written as an expiring entry`,
   );
 }
 
@@ -59,7 +59,7 @@ export function dueMsOf(expiresAtMs: number): number {
 }
 
 /** Returns the exclusive end of a shard's index keys that are due at `nowMs`. */
-export function endOfDue(shard: number, nowMs: number): Uint8Array {
+export function dueRangeEnd(shard: number, nowMs: number): Uint8Array {
   return concatBytes(Uint8Array.of(shard), timeBytes(nowMs + 1));
 }
 
@@ -76,7 +76,7 @@ function timeBytes(ms: number): Uint8Array {
 /** Sharding avoids a write hotspot among entries that expire at about the same time. */
 export const SHARDS = 16;
 /** The value of every index key. */
-export const MARK: Uint8Array = Uint8Array.of(1);
+export const INDEX_VALUE: Uint8Array = Uint8Array.of(1);
 
 // An entry whose TTL is extended repeatedly gets at most one index key per interval.
 const GRANULARITY_MS = 30_000;

@@ -23,7 +23,7 @@ import {
 } from "../plan/typed_reader.ts";
 import { countKeys, type ReaderLike } from "../txn/snapshot/reader.ts";
 import { type CallOptions, type Entry, MAX_TS, physicalMsOf, type Timestamp } from "../types.ts";
-import { decodeExpiring, dueMsOf, endOfDue, entryKeyOf, type ExpiringValue, SHARDS } from "./layout.ts";
+import { decodeExpiring, dueMsOf, dueRangeEnd, entryKeyOf, type ExpiringValue, SHARDS } from "./layout.ts";
 import type { AnyExpiringLayout } from "./sweep.ts";
 import { compareBytes } from "../bytes/compare.ts";
 import type { KeyInput } from "../bytes/utf8.ts";
@@ -34,7 +34,7 @@ export class ExpiringSource implements ByteSource {
   readonly names: ReadNames = NAMES;
   // This clock omits `Clock.turn`, so decoding never yields to the event loop. The client's clock is not
   // reachable from a reader.
-  readonly clock: Clock = UNPACED;
+  readonly clock: Clock = NON_YIELDING_CLOCK;
   readonly scanOptions = EXPIRING_SCAN;
   readonly #entries: ReaderLike;
   readonly #index: () => ReaderLike;
@@ -61,8 +61,8 @@ export class ExpiringSource implements ByteSource {
     const stored = await this.#entries.get(key, options);
     // Some stores return an empty value for a missing key. A real entry always has a header.
     if (stored === undefined || stored.length === 0) return undefined;
-    const found = this.#decode(key, stored);
-    return found.expiresAtMs > this.nowMs ? found : undefined;
+    const entry = this.#decode(key, stored);
+    return entry.expiresAtMs > this.nowMs ? entry : undefined;
   }
 
   async batchGet<T>(
@@ -70,13 +70,13 @@ export class ExpiringSource implements ByteSource {
     encode: (key: T) => Uint8Array,
     options: CallOptions | undefined,
   ): Promise<KeyMap<ExpiringValue>> {
-    const live = new KeyMap<ExpiringValue>();
+    const liveEntries = new KeyMap<ExpiringValue>();
     const { nowMs } = this;
     for (const [key, stored] of await this.#entries.batchGet(Array.from(keys, encode), options)) {
-      const found = this.#decode(key, stored);
-      if (found.expiresAtMs > nowMs) live.set(key, found);
+      const entry = this.#decode(key, stored);
+      if (entry.expiresAtMs > nowMs) liveEntries.set(key, entry);
     }
-    return live;
+    return liveEntries;
   }
 
   scan(scan: ScanRequest): ScanPass {
@@ -97,33 +97,33 @@ export class ExpiringSource implements ByteSource {
 
   async *#livePages(scan: ScanRequest): Pages {
     const { nowMs } = this;
-    let left = scan.limit;
-    if (left === 0) return;
+    let remaining = scan.limit;
+    if (remaining === 0) return;
     for await (const page of this.#storedPages(scan)) {
-      const live: Entry[] = [];
+      const liveEntries: Entry[] = [];
       for (const { key, value: stored } of page) {
         const { value, expiresAtMs } = this.#decode(key, stored);
         if (expiresAtMs <= nowMs) continue;
-        live.push({ key, value });
-        if (--left === 0) break;
+        liveEntries.push({ key, value });
+        if (--remaining === 0) break;
       }
-      if (live.length > 0) yield live;
-      if (left === 0) return;
+      if (liveEntries.length > 0) yield liveEntries;
+      if (remaining === 0) return;
     }
   }
 
   /** Expired entries do not count toward the limit, so the scan continues past it on demand. */
   async *#storedPages({ name: _name, isKeysOnly: _isKeysOnly, range, ...scan }: ScanRequest): Pages {
     const options = { ...scan, after: undefined, cursor: undefined };
-    let last: Uint8Array | undefined;
+    let lastKey: Uint8Array | undefined;
     let count = 0;
     for await (const page of this.#entries.scan(range, options).pages()) {
       count += page.length;
-      last = copyBytes((page.at(-1) as Entry).key);
+      lastKey = copyBytes((page.at(-1) as Entry).key);
       yield page;
     }
     if (count === scan.limit) {
-      yield* this.#entries.scan(range, { ...options, limit: Infinity, after: last }).pages();
+      yield* this.#entries.scan(range, { ...options, limit: Infinity, after: lastKey }).pages();
     }
   }
 }
@@ -140,11 +140,11 @@ export async function liveKeys(
   const entries = snapshot.sub(layout.prefix);
   const nowMs = physicalMsOf(snapshot.ts);
   const keys = await entries.scanKeys({ prefix }).toArray();
-  const due = keys.length <= FEW_KEYS
+  const dueSet = keys.length <= INDEX_SCAN_THRESHOLD
     ? undefined
     : await dueKeys(snapshot.sub(layout.indexPrefix), { range: ALL_KEYS, nowMs });
-  const suspects = keys.filter((key) => due?.has(key) ?? true);
-  const expired = await expiredAmong(entries, suspects, { nowMs });
+  const candidates = keys.filter((key) => dueSet?.has(key) ?? true);
+  const expired = await filterExpired(entries, candidates, { nowMs });
   return keys.filter((key) => !expired.has(key));
 }
 
@@ -162,10 +162,10 @@ async function countLive(
 ): Promise<number | undefined> {
   const stored = await countKeys(entries, query.range, query.options);
   if (stored <= PAGE_KEYS) return stored === 0 ? 0 : undefined;
-  return stored - (await expiredAmong(entries, [...await dueKeys(index, query)], query)).size;
+  return stored - (await filterExpired(entries, [...await dueKeys(index, query)], query)).size;
 }
 
-async function expiredAmong(
+async function filterExpired(
   entries: ReaderLike,
   keys: readonly Uint8Array[],
   { nowMs, options }: Omit<ExpiryQuery, "range">,
@@ -182,21 +182,21 @@ async function expiredAmong(
 /** A skip scan: one request for a small index, about one per shard for a large one. */
 async function dueKeys(index: ReaderLike, { range, nowMs, options }: ExpiryQuery): Promise<KeySet> {
   const dueMs = dueMsOf(nowMs);
-  const isDue = (key: Uint8Array): boolean => compareBytes(key, endOfDue(key[0] ?? 0, dueMs)) < 0;
+  const isDue = (key: Uint8Array): boolean => compareBytes(key, dueRangeEnd(key[0] ?? 0, dueMs)) < 0;
   const end = Uint8Array.of(SHARDS);
-  const due = new KeySet();
+  const dueSet = new KeySet();
   for (let start: Uint8Array = Uint8Array.of(0); compareBytes(start, end) < 0;) {
     const page = await index.scanKeys({ start, end }, { ...options, limit: PAGE_KEYS }).toArray();
-    for (const key of page) if (isDue(key) && contains(range, entryKeyOf(key))) due.add(entryKeyOf(key));
-    const last = page[PAGE_KEYS - 1];
-    if (last === undefined) break;
-    start = isDue(last) ? keyAfter(last) : Uint8Array.of((last[0] ?? 0) + 1);
+    for (const key of page) if (isDue(key) && contains(range, entryKeyOf(key))) dueSet.add(entryKeyOf(key));
+    const lastKey = page[PAGE_KEYS - 1];
+    if (lastKey === undefined) break;
+    start = isDue(lastKey) ? keyAfter(lastKey) : Uint8Array.of((lastKey[0] ?? 0) + 1);
   }
-  return due;
+  return dueSet;
 }
 
 /** Up to this many keys, reading their values is cheaper than scanning the index. */
-const FEW_KEYS = 8;
+const INDEX_SCAN_THRESHOLD = 8;
 const PAGE_KEYS = 256;
 
 const BYTES = { key: bytes, value: bytes };
@@ -206,4 +206,8 @@ const EXPIRING_SCAN = new Schema<ScanOptions<unknown>, CheckedScan>({
   ...SCAN_OPTIONS.fields,
   limit: limitFrom(0),
 });
-const UNPACED: Clock = { now: systemClock.now, wallNow: systemClock.wallNow, timer: systemClock.timer };
+const NON_YIELDING_CLOCK: Clock = {
+  now: systemClock.now,
+  wallNow: systemClock.wallNow,
+  timer: systemClock.timer,
+};

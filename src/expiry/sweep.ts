@@ -13,7 +13,7 @@ import { checkMethods, checkSignalAndTimeout } from "../config/checks.ts";
 import * as schema from "../config/schema.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
 import { type CallOptions, physicalMsOf } from "../types.ts";
-import { decodeExpiring, endOfDue, entryKeyOf, type ExpiringLayout, SHARDS } from "./layout.ts";
+import { decodeExpiring, dueRangeEnd, entryKeyOf, type ExpiringLayout, SHARDS } from "./layout.ts";
 import type { SweepClient, Sweeper, SweeperOptions, SweepOptions, SweepResult } from "./types.ts";
 
 export type AnyExpiringLayout = ExpiringLayout<KeyCodec<unknown>, Codec<unknown>>;
@@ -24,7 +24,7 @@ export async function sweep(
   client: SweepClient,
   options: SweepOptions = {},
 ): Promise<SweepResult> {
-  SWEEP.ofCall(options);
+  SWEEP_SCHEMA.ofCall(options);
   return await new IndexSweep(layout, client, options).run();
 }
 
@@ -48,8 +48,8 @@ interface ShardScan {
 export class IndexSweep {
   readonly #layout: AnyExpiringLayout;
   readonly #client: SweepClient;
-  readonly #within: KeyInput;
-  readonly #call: CallOptions;
+  readonly #viewPrefix: KeyInput;
+  readonly #callOptions: CallOptions;
   readonly #watermarks = new Map<number, Watermark>();
 
   constructor(
@@ -59,9 +59,9 @@ export class IndexSweep {
   ) {
     this.#layout = layout;
     this.#client = client;
-    this.#within = within;
-    this.#call = { signal, timeoutMs };
-    checkSignalAndTimeout(this.#call);
+    this.#viewPrefix = within;
+    this.#callOptions = { signal, timeoutMs };
+    checkSignalAndTimeout(this.#callOptions);
   }
 
   /** Removes the entries that are due when the pass starts. */
@@ -71,13 +71,13 @@ export class IndexSweep {
     do {
       // One timestamp serves the next page of every shard.
       const pages = await this.#client.transaction((txn) => {
-        const index = txn.sub(this.#within).sub(this.#layout.indexPrefix, BYTES);
+        const index = txn.sub(this.#viewPrefix).sub(this.#layout.indexPrefix, BYTES);
         return Promise.all((scans ?? this.#plan(physicalMsOf(txn.readTs))).map(async (scan) => {
           const keys = await index.scanKeys({ start: scan.start, end: scan.end }, { limit: PAGE_KEYS })
             .toArray();
           return { scan, keys };
         }));
-      }, { ...this.#call, isolation: "snapshot" });
+      }, { ...this.#callOptions, isolation: "snapshot" });
       scans = [];
       for (const { scan, keys } of pages) {
         removed += await this.#remove(scan, keys);
@@ -92,19 +92,19 @@ export class IndexSweep {
   }
 
   #plan(nowMs: number): ShardScan[] {
-    const first = Math.floor(internalsOf(this.#client).environment.random.next() * SHARDS);
+    const firstShard = Math.floor(internalsOf(this.#client).environment.random.next() * SHARDS);
     return Array.from({ length: SHARDS }, (_, i) => {
-      const shard = (first + i) % SHARDS;
-      const mark = this.#watermarks.get(shard);
-      const isFull = mark === undefined || nowMs - mark.fullScanAtMs >= FULL_SCAN_EVERY_MS ||
-        (this.#layout.backdatedAtMs.get(shard) ?? 0) > mark.emptyUpToMs;
+      const shard = (firstShard + i) % SHARDS;
+      const watermark = this.#watermarks.get(shard);
+      const isFull = watermark === undefined || nowMs - watermark.fullScanAtMs >= FULL_SCAN_EVERY_MS ||
+        (this.#layout.backdatedAtMs.get(shard) ?? 0) > watermark.emptyUpToMs;
       return {
         shard,
-        start: isFull ? Uint8Array.of(shard) : endOfDue(shard, mark.emptyUpToMs),
-        end: endOfDue(shard, nowMs),
+        start: isFull ? Uint8Array.of(shard) : dueRangeEnd(shard, watermark.emptyUpToMs),
+        end: dueRangeEnd(shard, nowMs),
         next: {
           emptyUpToMs: Math.max(nowMs - COMMIT_LAG_MS, 0),
-          fullScanAtMs: isFull ? nowMs : mark.fullScanAtMs,
+          fullScanAtMs: isFull ? nowMs : watermark.fullScanAtMs,
         },
       };
     });
@@ -116,14 +116,14 @@ export class IndexSweep {
     if (start === undefined || last === undefined) return 0;
     try {
       return await this.#client.transaction(async (txn) => {
-        const root = txn.sub(this.#within, BYTES);
+        const root = txn.sub(this.#viewPrefix, BYTES);
         const index = root.sub(this.#layout.indexPrefix);
         // Rescan in this transaction: deleting keys that another sweeper has already removed would cause
         // needless write conflicts.
-        const left = await index.scanKeys({ start, end: keyAfter(last) }).toArray();
-        for (const key of left) index.delete(key);
-        return await this.#removeExpired(root.sub(this.#layout.prefix), left.map(entryKeyOf));
-      }, { ...this.#call, maxAttempts: 1, onLock: "conflict", isolation: "snapshot" });
+        const remainingKeys = await index.scanKeys({ start, end: keyAfter(last) }).toArray();
+        for (const key of remainingKeys) index.delete(key);
+        return await this.#removeExpired(root.sub(this.#layout.prefix), remainingKeys.map(entryKeyOf));
+      }, { ...this.#callOptions, maxAttempts: 1, onLock: "conflict", isolation: "snapshot" });
     } catch (error) {
       if (!TikvError.is(error) || (error.retry !== "transaction" && error.kind !== "undetermined")) {
         throw error;
@@ -167,7 +167,7 @@ export class IndexSweep {
   }
 }
 
-const SWEEP = schema.call<SweepOptions>({
+const SWEEP_SCHEMA = schema.call<SweepOptions>({
   within: schema.any(),
 });
 
@@ -188,15 +188,17 @@ export function startSweeper(
   client: SweepClient,
   options: SweeperOptions = {},
 ): Sweeper {
-  const checked = SWEEPER.read("the options of the sweeper", options);
+  const parsedOptions = SWEEPER_SCHEMA.read("the options of the sweeper", options);
   checkMethods("client", client, ["transaction"]);
-  const { warn, environment: ofClient } = internalsOf(client);
-  const { everyMs, onError, environment = ofClient, ...call } = checked;
+  const { warn, environment: clientEnvironment } = internalsOf(client);
+  const { everyMs, onError, environment = clientEnvironment, ...callOptions } = parsedOptions;
   const { clock, random } = environment;
   const end = new AbortController();
-  const signal = call.signal === undefined ? end.signal : AbortSignal.any([call.signal, end.signal]);
-  const sweep = new IndexSweep(layout, client, { ...call, signal });
-  let running: Promise<void> = Promise.resolve();
+  const signal = callOptions.signal === undefined
+    ? end.signal
+    : AbortSignal.any([callOptions.signal, end.signal]);
+  const sweep = new IndexSweep(layout, client, { ...callOptions, signal });
+  let currentSweep: Promise<void> = Promise.resolve();
   let timer: Timer | undefined;
   const report = async (error: unknown): Promise<void> => {
     if (kindOf(error) === "closed") end.abort();
@@ -214,24 +216,24 @@ export function startSweeper(
       // Not awaited: the callback may wait for `close()`.
       if (!signal.aborted) void report(error);
     }
-    wait();
+    scheduleNext();
   };
-  const wait = (): void => {
+  const scheduleNext = (): void => {
     if (signal.aborted) return;
     const ms = everyMs * (0.5 + random.next());
-    timer = clock.timer(ms, () => void (running = run()), { background: true });
+    timer = clock.timer(ms, () => void (currentSweep = run()), { background: true });
   };
   const close = async (): Promise<void> => {
     end.abort();
     timer?.cancel();
-    await running;
+    await currentSweep;
   };
-  wait();
+  scheduleNext();
   return { close, [Symbol.asyncDispose]: close };
 }
 
-const SWEEPER = schema.call<SweeperOptions>({
-  ...SWEEP.fields,
+const SWEEPER_SCHEMA = schema.call<SweeperOptions>({
+  ...SWEEP_SCHEMA.fields,
   everyMs: schema.number(1, 1_000_000_000).default(30_000),
   onError: schema.callback(),
   environment: schema.any(),

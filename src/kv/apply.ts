@@ -8,14 +8,14 @@ import { utf8Encode } from "../bytes/utf8.ts";
 import type { ExpiryOptions } from "../expiry/types.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
 import type { Timestamp } from "../types.ts";
-import type { AtomicWrite, Calculation, Check, Mutation } from "./request.ts";
+import type { AtomicOp, AtomicWrite, Check, Mutation } from "./request.ts";
 import {
   ENCODING,
+  formatVersionstamp,
   type KvData,
   type KvEntries,
   type KvRow,
   packU64,
-  stampText,
   unpackU64,
   versionstampOf,
 } from "./row.ts";
@@ -57,27 +57,27 @@ export async function applyWrites(
   batch: readonly QueuedWrite[],
   timestamp: () => Promise<Timestamp>,
 ): Promise<AppliedWrite[]> {
-  const [first, ...others] = batch;
+  const [first, ...otherWrites] = batch;
   if (first === undefined) return [];
   const { store } = first;
   const entries = store.entries.in(txn);
-  const isInsert = others.length === 0 && !first.hasTriedInsert && isPureInsert(first.write);
+  const isInsert = otherWrites.length === 0 && !first.hasTriedInsert && isPureInsert(first.write);
   first.hasTriedInsert = true;
-  const needed = batch.flatMap(({ write }) => [...write.checks, ...write.mutations.filter(isCalculation)]);
-  const read = new KeyMap(needed.map(({ key }) => [key, store.storedKey(key)]));
+  const readOps = batch.flatMap(({ write }) => [...write.checks, ...write.mutations.filter(isAtomicOp)]);
+  const readKeys = new KeyMap(readOps.map(({ key }) => [key, store.storedKey(key)]));
   // Each write needs a distinct versionstamp. All are between startTs and commitTs, so the versionstamps of a
   // key increase monotonically. The client fetches them in one TSO batch.
-  const [found, later] = await Promise.all([
-    isInsert || read.size === 0 ? [] : entries.batchGet(read.keys()),
-    Promise.all(others.map(timestamp)),
+  const [storedRows, extraTimestamps] = await Promise.all([
+    isInsert || readKeys.size === 0 ? [] : entries.batchGet(readKeys.keys()),
+    Promise.all(otherWrites.map(timestamp)),
     Promise.all(batch.flatMap(({ write }) => write.blobReads ?? [])),
   ]);
-  const stamps = [txn.startTs, ...later.sort((a, b) => a < b ? -1 : 1)];
-  const rows = new KeyMap<KvRow | undefined>(found);
+  const versionstamps = [txn.startTs, ...extraTimestamps.sort((a, b) => a < b ? -1 : 1)];
+  const rows = new KeyMap<KvRow | undefined>(storedRows);
   const changes = new KeyMap<RowUpdate>();
   const outcomes = batch.map(({ write }, i): AppliedWrite => {
-    const stamp = stamps[i] as Timestamp;
-    if (!write.checks.every((check) => holds(check, rows.get(check.key)))) return {};
+    const stamp = versionstamps[i] as Timestamp;
+    if (!write.checks.every((check) => checkPasses(check, rows.get(check.key)))) return {};
     try {
       for (const [key, change] of changesOf(write.mutations, { rows, stamp })) {
         changes.set(key, change);
@@ -90,26 +90,26 @@ export async function applyWrites(
     return { stamp };
   });
   // The put below replaces the placeholder, and the key stays an insert.
-  if (isInsert) { for (const key of read.values()) txn.insert(key, PLACEHOLDER); }
+  if (isInsert) { for (const key of readKeys.values()) txn.insert(key, PLACEHOLDER); }
   for (const [key, { row, expiry }] of changes) {
     if (row === undefined) entries.delete(key);
     else entries.put(key, row, expiry);
   }
   // Lock the keys that were only read; otherwise snapshot isolation would allow write skew.
-  const onlyRead = [...read].filter(([key]) => !changes.has(key)).map(([, stored]) => stored);
-  if (onlyRead.length > 0 && txn.keyCount > 0) await txn.lock(onlyRead);
+  const readOnlyKeys = [...readKeys].filter(([key]) => !changes.has(key)).map(([, stored]) => stored);
+  if (readOnlyKeys.length > 0 && txn.keyCount > 0) await txn.lock(readOnlyKeys);
   return outcomes;
 }
 
 /** Whether the store can verify all checks at prewrite, which saves the read. */
 function isPureInsert({ checks, mutations }: AtomicWrite): boolean {
-  return mutations.every((each) => each.type === "set" && each.isStamped !== true) &&
+  return mutations.every((mutation) => mutation.type === "set" && mutation.isStamped !== true) &&
     checks.every(({ key, versionstamp }) =>
-      versionstamp === undefined && mutations.some((each) => equalBytes(each.key, key))
+      versionstamp === undefined && mutations.some((mutation) => equalBytes(mutation.key, key))
     );
 }
 
-function holds({ versionstamp }: Check, row: KvRow | undefined): boolean {
+function checkPasses({ versionstamp }: Check, row: KvRow | undefined): boolean {
   if (row === undefined || versionstamp === undefined) return row === versionstamp;
   return equalBytes(versionstampOf(row.stamp), versionstamp);
 }
@@ -124,79 +124,87 @@ function changesOf(
     if (mutation.type === "delete") changes.set(key, {});
     else if (mutation.type === "set") {
       const { value, expiry, isStamped } = mutation;
-      changes.set(isStamped === true ? stampedKey(key, stamp) : key, { row: { ...value, stamp }, expiry });
+      changes.set(isStamped === true ? versionstampedKey(key, stamp) : key, {
+        row: { ...value, stamp },
+        expiry,
+      });
     } else {
       const current = changes.has(key) ? changes.get(key)?.row : rows.get(key);
-      changes.set(key, { row: { ...calculate(current, mutation), stamp } });
+      changes.set(key, { row: { ...applyAtomicOp(current, mutation), stamp } });
     }
   }
   return changes;
 }
 
-function isCalculation(mutation: Mutation): boolean {
+function isAtomicOp(mutation: Mutation): boolean {
   return mutation.type !== "set" && mutation.type !== "delete";
 }
 
 /** Appends the versionstamp to a key as a string part. */
-function stampedKey(key: Uint8Array, stamp: bigint): Uint8Array {
-  return concatBytes(key, Uint8Array.of(STRING), utf8Encode(stampText(stamp)), Uint8Array.of(0));
+function versionstampedKey(key: Uint8Array, stamp: bigint): Uint8Array {
+  return concatBytes(
+    key,
+    Uint8Array.of(STRING_TYPE_CODE),
+    utf8Encode(formatVersionstamp(stamp)),
+    Uint8Array.of(0),
+  );
 }
 
 /** Applies a sum, min or max mutation. For a missing key the result is the operand. */
-export function calculate(current: KvData | undefined, calculation: Calculation): KvData {
-  const { type, value } = calculation;
-  if (type === "sum" && value.encoding === ENCODING.v8) return sumV8(current, calculation);
-  if (value.encoding !== ENCODING.u64) throw mismatch(type, "with an operand that is not a KvU64");
+export function applyAtomicOp(current: KvData | undefined, atomicOp: AtomicOp): KvData {
+  const { type, value } = atomicOp;
+  if (type === "sum" && value.encoding === ENCODING.v8) return sumV8(current, atomicOp);
+  if (value.encoding !== ENCODING.u64) throw typeMismatchError(type, "with an operand that is not a KvU64");
   const operand = unpackU64(value.data);
   if (current === undefined) return packU64(operand);
-  if (current.encoding !== ENCODING.u64) throw mismatch(type, "on a value that is not a KvU64");
-  const before = unpackU64(current.data);
-  if (type === "sum") return packU64(BigInt.asUintN(64, before + operand));
-  return packU64((type === "min") === (operand < before) ? operand : before);
+  if (current.encoding !== ENCODING.u64) throw typeMismatchError(type, "on a value that is not a KvU64");
+  const previous = unpackU64(current.data);
+  if (type === "sum") return packU64(BigInt.asUintN(64, previous + operand));
+  return packU64((type === "min") === (operand < previous) ? operand : previous);
 }
 
-function sumV8(current: KvData | undefined, { value, min, max, isClamped }: Calculation): KvData {
-  const operand = numeric(value);
+function sumV8(current: KvData | undefined, { value, min, max, isClamped }: AtomicOp): KvData {
+  const operand = decodeNumeric(value);
   const bounds = [min, max].map((data) =>
-    data === undefined || data.length === 0 ? undefined : numeric({ encoding: ENCODING.v8, data })
+    data === undefined || data.length === 0 ? undefined : decodeNumeric({ encoding: ENCODING.v8, data })
   );
   if (bounds.some((bound) => bound !== undefined && typeof bound !== typeof operand)) {
-    throw mismatch("sum", "with bounds of another type than the operand");
+    throw typeMismatchError("sum", "with bounds of another type than the operand");
   }
   if (current === undefined) return packNumeric(operand);
   if (current.encoding === ENCODING.u64) {
     const isPlain = typeof operand === "bigint" && BigInt.asUintN(64, operand) === operand &&
       bounds.every((bound) => bound === undefined);
-    if (!isPlain) throw mismatch("sum", "on a KvU64 with a number or with bounds");
+    if (!isPlain) throw typeMismatchError("sum", "on a KvU64 with a number or with bounds");
     return packU64(BigInt.asUintN(64, unpackU64(current.data) + operand));
   }
-  const before = numeric(current);
+  const previous = decodeNumeric(current);
   let sum: number | bigint;
-  if (typeof before === "bigint" && typeof operand === "bigint") sum = before + operand;
-  else if (typeof before === "number" && typeof operand === "number") sum = before + operand;
-  else throw mismatch("sum", `of a ${typeof before} and a ${typeof operand}`);
+  if (typeof previous === "bigint" && typeof operand === "bigint") sum = previous + operand;
+  else if (typeof previous === "number" && typeof operand === "number") sum = previous + operand;
+  else throw typeMismatchError("sum", `of a ${typeof previous} and a ${typeof operand}`);
   const [low, high] = bounds;
-  const inside = low !== undefined && sum < low ? low : high !== undefined && sum > high ? high : sum;
-  if (!Object.is(inside, sum) && isClamped !== true) {
+  const clamped = low !== undefined && sum < low ? low : high !== undefined && sum > high ? high : sum;
+  if (!Object.is(clamped, sum) && isClamped !== true) {
     throw new RangeError(`Sum is out of bounds: the result would be ${sum}`);
   }
-  return packNumeric(inside);
+  return packNumeric(clamped);
 }
 
-function numeric({ encoding, data }: KvData): number | bigint {
+function decodeNumeric({ encoding, data }: KvData): number | bigint {
   const value = encoding === ENCODING.v8 ? decodeV8(data) : undefined;
   if (typeof value === "number" || typeof value === "bigint") return value;
-  throw mismatch("sum", "with a value that is neither a number nor a bigint");
+  throw typeMismatchError("sum", "with a value that is neither a number nor a bigint");
 }
 
 function packNumeric(value: number | bigint): KvData {
   return { encoding: ENCODING.v8, data: encodeV8(value) };
 }
 
-function mismatch(type: string, why: string): TypeError {
-  return new TypeError(`Invalid "${type}" ${why}`);
+function typeMismatchError(type: string, reason: string): TypeError {
+  return new TypeError(`Invalid "${type}" ${reason}`);
 }
 
 /** The tuple encoding's type code for a string. */
-const STRING = 0x02;
+const STRING_TYPE_CODE = 0x02;
 const PLACEHOLDER = Uint8Array.of(0);

@@ -5,7 +5,7 @@ import { nameOf } from "../bytes/utf8.ts";
 import { packEntryKey } from "./key.ts";
 import { checkSchedule } from "./limits.ts";
 import type { AtomicWrite, Check, Message, Mutation } from "./request.ts";
-import { packValue, stampText } from "./row.ts";
+import { formatVersionstamp, packValue } from "./row.ts";
 import type {
   AtomicCheck,
   AtomicOperation,
@@ -40,7 +40,7 @@ export class AtomicBatch implements AtomicOperation {
   check(...checks: AtomicCheck[]): this {
     for (const { key, versionstamp } of checks) {
       this.#add(["check", { key, versionstamp }], () => {
-        this.#checks.push({ key: packEntryKey(key), versionstamp: readStamp(versionstamp) });
+        this.#checks.push({ key: packEntryKey(key), versionstamp: parseVersionstamp(versionstamp) });
       });
     }
     return this;
@@ -57,21 +57,21 @@ export class AtomicBatch implements AtomicOperation {
       }
       if (type === "set") this.set(key, mutation.value, { expireIn: mutation.expireIn ?? undefined });
       else if (type === "delete") this.delete(key);
-      else this.#calculate(type, key, mutation.value);
+      else this.#addAtomicOp(type, key, mutation.value);
     }
     return this;
   }
 
   sum(key: KvKey, n: bigint): this {
-    return this.#calculate("sum", key, new KvU64(n));
+    return this.#addAtomicOp("sum", key, new KvU64(n));
   }
 
   min(key: KvKey, n: bigint): this {
-    return this.#calculate("min", key, new KvU64(n));
+    return this.#addAtomicOp("min", key, new KvU64(n));
   }
 
   max(key: KvKey, n: bigint): this {
-    return this.#calculate("max", key, new KvU64(n));
+    return this.#addAtomicOp("max", key, new KvU64(n));
   }
 
   set(key: KvKey, value: unknown, options?: { expireIn?: number | undefined }): this {
@@ -113,7 +113,7 @@ export class AtomicBatch implements AtomicOperation {
       blobReads: [...this.#blobReads],
     };
     const stamp = await this.#write(write);
-    return stamp === undefined ? { ok: false } : { ok: true, versionstamp: stampText(stamp) };
+    return stamp === undefined ? { ok: false } : { ok: true, versionstamp: formatVersionstamp(stamp) };
   }
 
   /** Overrides the method of Deno's class, which would throw on an instance of this one. */
@@ -126,7 +126,7 @@ export class AtomicBatch implements AtomicOperation {
     return `AtomicOperation${lines.join("") || " (empty)"}`;
   }
 
-  #calculate(type: "sum" | "min" | "max", key: KvKey, operand: unknown): this {
+  #addAtomicOp(type: "sum" | "min" | "max", key: KvKey, operand: unknown): this {
     const value = packValue(operand, this.#blobReads);
     return this.#add(
       [type, key, operand],
@@ -148,7 +148,7 @@ export class AtomicBatch implements AtomicOperation {
 
 type RecordedCall = readonly [method: string, ...values: unknown[]];
 
-function readStamp(versionstamp: string | null | undefined): Uint8Array | undefined {
+function parseVersionstamp(versionstamp: string | null | undefined): Uint8Array | undefined {
   if (versionstamp === null || versionstamp === undefined) return undefined;
   if (typeof versionstamp === "string" && /^[\da-f]{20}$/i.test(versionstamp)) return parseHex(versionstamp);
   throw new TypeError(

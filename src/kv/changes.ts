@@ -17,14 +17,14 @@ export type KvState = readonly (KvRow | undefined)[];
  * Yields a consistent state of the keys: the current one, and a new one whenever a key was written or has expired.
  * A slow consumer skips intermediate states.
  */
-export async function* statesOf(
+export async function* watchStates(
   store: KvStore,
   keys: readonly Uint8Array[],
-  caller: AbortSignal,
+  callerSignal: AbortSignal,
 ): AsyncGenerator<KvState, void, undefined> {
   const { client } = store;
-  const end = new AbortController();
-  const signal = AbortSignal.any([caller, end.signal]);
+  const abortController = new AbortController();
+  const signal = AbortSignal.any([callerSignal, abortController.signal]);
   const { clock } = internalsOf(client).environment;
   const pause = new Pause(clock);
   const wake = (): void => pause.wake();
@@ -41,26 +41,26 @@ export async function* statesOf(
       wake();
     }
   });
-  let last: KvState | undefined;
+  let lastState: KvState | undefined;
   try {
     await store.pendingWrites(keys);
     while (!signal.aborted) {
-      const read = await retrying(
+      const result = await retrying(
         { client, name: "Reading watched KV keys", signal },
         () => readState(store, keys),
       );
-      if (read === undefined || signal.aborted) return;
-      const { state, ttlMs } = read;
+      if (result === undefined || signal.aborted) return;
+      const { state, ttlMs } = result;
       // The feed reports an expired entry only when it is swept, so also wake up at the expiry time.
       const expiresAt = clock.now() + ttlMs;
-      if (last === undefined || state.some((row, i) => row?.stamp !== last?.[i]?.stamp)) {
-        last = state;
+      if (lastState === undefined || state.some((row, i) => row?.stamp !== lastState?.[i]?.stamp)) {
+        lastState = state;
         yield state;
       }
       await pause.wait(hasFeed ? expiresAt - clock.now() : POLL_MS, signal);
     }
   } finally {
-    end.abort();
+    abortController.abort();
     await feed;
   }
 }
@@ -71,11 +71,11 @@ async function readState(
   keys: readonly Uint8Array[],
 ): Promise<{ readonly state: KvState; readonly ttlMs: number }> {
   const snapshot = await store.local.snapshot(0);
-  const found = await snapshot.batchGet(keys.map((key) => store.storedKey(key)));
+  const values = await snapshot.batchGet(keys.map((key) => store.storedKey(key)));
   const nowMs = physicalMsOf(snapshot.ts);
   let ttlMs = Infinity;
   const state = keys.map((key) => {
-    const stored = found.get(store.storedKey(key));
+    const stored = values.get(store.storedKey(key));
     if (stored === undefined) return undefined;
     const { value, expiresAtMs } = decodeExpiring(stored);
     if (expiresAtMs <= nowMs) return undefined;

@@ -9,13 +9,13 @@ import type { Sweeper } from "../expiry/types.ts";
 import { checkMethods } from "../config/checks.ts";
 import * as schema from "../config/schema.ts";
 import { AtomicBatch, COMMIT_VERSIONSTAMP } from "./atomic.ts";
-import { type KvState, statesOf } from "./changes.ts";
+import { type KvState, watchStates } from "./changes.ts";
 import { packKey, unpackKey } from "./key.ts";
 import { checkRead, checkWatch } from "./limits.ts";
 import { checkConsistency, EntryList } from "./list.ts";
 import { extendNative, nativeClasses } from "./native.ts";
 import { QueueListener } from "./queue_listener.ts";
-import { type KvRow, stampText, unpackValue } from "./row.ts";
+import { formatVersionstamp, type KvRow, unpackValue } from "./row.ts";
 import { KvStore } from "./store.ts";
 import type {
   AtomicOperation,
@@ -53,7 +53,7 @@ import { decodeV8 } from "./v8_read.ts";
  * ```
  */
 export function openKv(client: Client, options: OpenKvOptions = {}): Kv {
-  const { prefix = DEFAULT_PREFIX, sweepEveryMs } = OPEN.read("the options of the database", options);
+  const { prefix = DEFAULT_PREFIX, sweepEveryMs } = OPEN_SCHEMA.read("the options of the database", options);
   checkMethods("client", client, ["transaction", "snapshot"]);
   extendNative(Database, "Kv");
   extendNative(AtomicBatch, "AtomicOperation");
@@ -68,7 +68,7 @@ export function openKv(client: Client, options: OpenKvOptions = {}): Kv {
 class Database implements Kv {
   readonly #store: KvStore;
   readonly #sweeper: Sweeper | undefined;
-  readonly #end = new AbortController();
+  readonly #abortController = new AbortController();
 
   constructor(store: KvStore, sweeper: Sweeper | undefined) {
     this.#store = store;
@@ -112,12 +112,12 @@ class Database implements Kv {
 
   // deno-lint-ignore no-explicit-any
   async listenQueue(handler: (value: any) => Promise<void> | void): Promise<void> {
-    if (this.#end.signal.aborted) throw new Error("Queue already closed");
+    if (this.#abortController.signal.aborted) throw new Error("Queue already closed");
     if (typeof handler !== "function") {
       throw new TypeError(`Queue handler must be a function: received ${nameOf(handler)}`);
     }
     const deliver = async (payload: Uint8Array): Promise<void> => await handler(decodeV8(payload));
-    await new QueueListener(this.#store, deliver, this.#end.signal).run();
+    await new QueueListener(this.#store, deliver, this.#abortController.signal).run();
   }
 
   atomic(): AtomicOperation {
@@ -134,22 +134,26 @@ class Database implements Kv {
     this.#assertOpen();
     const packed = keys.map(packKey);
     checkWatch(packed);
-    const end = new AbortController();
-    const states = statesOf(this.#store, packed, AbortSignal.any([this.#end.signal, end.signal]));
+    const abortController = new AbortController();
+    const states = watchStates(
+      this.#store,
+      packed,
+      AbortSignal.any([this.#abortController.signal, abortController.signal]),
+    );
     return new ReadableStream({
       pull: async (controller) => {
         internalsOf(this.#store.client).assertInScope?.();
         try {
           const { done: commitUnchecked, value } = await states.next();
-          if (end.signal.aborted) return;
+          if (abortController.signal.aborted) return;
           if (commitUnchecked === true) controller.close();
           else controller.enqueue(this.#entriesOf<T>(packed, value));
         } catch (error) {
-          end.abort();
+          abortController.abort();
           throw error;
         }
       },
-      cancel: () => end.abort(),
+      cancel: () => abortController.abort(),
       // In a Worker, a read must not wait for a pull that another request started: that request may have ended.
     }, { highWaterMark: HAS_REQUEST_SCOPES ? 0 : 1 });
   }
@@ -160,12 +164,12 @@ class Database implements Kv {
 
   close(): void {
     this.#assertOpen();
-    this.#end.abort();
+    this.#abortController.abort();
     void this.#sweeper?.close();
   }
 
   [Symbol.dispose](): void {
-    if (!this.#end.signal.aborted) this.close();
+    if (!this.#abortController.signal.aborted) this.close();
   }
 
   async #read<T extends readonly unknown[]>(
@@ -182,12 +186,12 @@ class Database implements Kv {
     if (pending !== undefined) await pending;
     const rows = packed.length <= 1
       ? await Promise.all(packed.map((key) => store.get(key)))
-      : await (await store.view(consistency === "eventual" ? EVENTUAL_MS : 0)).get(packed);
+      : await (await store.view(consistency === "eventual" ? EVENTUAL_STALENESS_MS : 0)).get(packed);
     return this.#entriesOf<T>(packed, rows);
   }
 
   #assertOpen(): void {
-    if (!this.#end.signal.aborted) return;
+    if (!this.#abortController.signal.aborted) return;
     throw new (nativeClasses().errors?.BadResource ?? Error)("The KV database is closed");
   }
 
@@ -202,7 +206,7 @@ class Database implements Kv {
 
 function entryOf<T>(key: KvKey, row: KvRow | undefined): KvEntryMaybe<T> {
   if (row === undefined) return { key, value: null, versionstamp: null };
-  return { key, value: unpackValue(row) as T, versionstamp: stampText(row.stamp) };
+  return { key, value: unpackValue(row) as T, versionstamp: formatVersionstamp(row.stamp) };
 }
 
 async function commitUnchecked(operation: AtomicOperation): Promise<KvCommitResult> {
@@ -213,8 +217,8 @@ async function commitUnchecked(operation: AtomicOperation): Promise<KvCommitResu
 
 export const DEFAULT_PREFIX = "kv/";
 /** The maximum staleness of an "eventual" read. */
-const EVENTUAL_MS = 1_000;
-const OPEN = schema.object<OpenKvOptions>({
+const EVENTUAL_STALENESS_MS = 1_000;
+const OPEN_SCHEMA = schema.object<OpenKvOptions>({
   prefix: schema.any(),
   sweepEveryMs: schema.number(0, 1_000_000_000).default(30_000),
 });

@@ -4,7 +4,7 @@
 import type { AtomicWrite, ReadRange } from "./request.ts";
 
 export function checkRead(ranges: readonly ReadRange[]): void {
-  atMost(ranges.length, MAX_RANGES, "Too many ranges");
+  checkLimit(ranges.length, MAX_RANGES, "Too many ranges");
   let entries = 0;
   for (const { start, end, limit } of ranges) {
     if (!(Number.isInteger(limit) && limit > 0)) {
@@ -14,34 +14,34 @@ export function checkRead(ranges: readonly ReadRange[]): void {
     checkReadKey(end);
     entries += limit;
   }
-  atMost(entries, MAX_ENTRIES, "Too many entries");
+  checkLimit(entries, MAX_ENTRIES, "Too many entries");
 }
 
 /** Rejects a write that is too large for a KV Connect server, and returns its size in bytes. */
 export function checkWrite({ checks, mutations, enqueues }: AtomicWrite): number {
-  atMost(checks.length, MAX_CHECKS, "Too many checks");
-  atMost(mutations.length + enqueues.length, MAX_MUTATIONS, "Too many mutations");
+  checkLimit(checks.length, MAX_CHECKS, "Too many checks");
+  checkLimit(mutations.length + enqueues.length, MAX_MUTATIONS, "Too many mutations");
   let total = 0;
   for (const { key } of checks) total += checkWriteKey(key.length);
   for (const mutation of mutations) {
     const isStamped = mutation.type === "set" && mutation.isStamped === true;
     // Count the versionstamp suffix, or the key could be too long to read.
-    checkWriteKey(mutation.key.length + (isStamped ? STAMP_BYTES : 0));
+    checkWriteKey(mutation.key.length + (isStamped ? VERSIONSTAMP_SUFFIX_BYTES : 0));
     total += mutation.key.length + ("value" in mutation ? checkValueSize(mutation.value.data.length) : 0);
   }
   for (const { payload, keysIfUndelivered, backoffMs = [] } of enqueues) {
     total += checkValueSize(payload.length) + 4 * backoffMs.length;
     for (const key of keysIfUndelivered) total += checkWriteKey(key.length);
   }
-  return atMost(total, MAX_WRITE_BYTES, "Total mutation size too large", " bytes");
+  return checkLimit(total, MAX_WRITE_BYTES, "Total mutation size too large", " bytes");
 }
 
 export function checkValueSize(bytes: number): number {
-  return atMost(bytes, MAX_VALUE_BYTES, "Value too large", " bytes");
+  return checkLimit(bytes, MAX_VALUE_BYTES, "Value too large", " bytes");
 }
 
 export function checkWatch(keys: readonly Uint8Array[]): void {
-  atMost(keys.length, MAX_WATCHED_KEYS, "Too many keys");
+  checkLimit(keys.length, MAX_WATCHED_KEYS, "Too many keys");
   keys.forEach(checkReadKey);
 }
 
@@ -59,14 +59,14 @@ export function checkSchedule(delayMs: number, backoffMs: readonly number[] = []
 }
 
 function checkReadKey(key: Uint8Array): void {
-  atMost(key.length, MAX_KEY_BYTES + 1, "Key too large for read", " bytes");
+  checkLimit(key.length, MAX_KEY_BYTES + 1, "Key too large for read", " bytes");
 }
 
 function checkWriteKey(bytes: number): number {
-  return atMost(bytes, MAX_KEY_BYTES, "Key too large for write", " bytes");
+  return checkLimit(bytes, MAX_KEY_BYTES, "Key too large for write", " bytes");
 }
 
-function atMost(actual: number, max: number, condition: string, unit: string = ""): number {
+function checkLimit(actual: number, max: number, condition: string, unit: string = ""): number {
   if (actual <= max) return actual;
   throw new TypeError(`${condition} (max ${max}${unit}): received ${actual}`);
 }
@@ -75,7 +75,7 @@ const MAX_ENTRIES = 1_000;
 const MAX_DELAY_MS = 30 * 86_400_000;
 const MAX_KEY_BYTES = 2_048;
 /** 20 hex digits, a type code and a terminator. */
-const STAMP_BYTES = 22;
+const VERSIONSTAMP_SUFFIX_BYTES = 22;
 const MAX_VALUE_BYTES = 65_536;
 const MAX_RANGES = 10;
 // The limit of Deno's built-in database; the reference KV Connect server allows 10.

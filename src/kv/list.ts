@@ -5,7 +5,7 @@ import { kindOf } from "../errors.ts";
 import { packKey, unpackKey } from "./key.ts";
 import { checkRead } from "./limits.ts";
 import type { KeyedRow, ReadRange } from "./request.ts";
-import { stampText, unpackValue } from "./row.ts";
+import { formatVersionstamp, unpackValue } from "./row.ts";
 import type { KvStore, KvView } from "./store.ts";
 import type { KvEntry, KvKey, KvListIterator, KvListOptions, KvListSelector } from "./types.ts";
 import { compareBytes, startsWith } from "../bytes/compare.ts";
@@ -20,18 +20,18 @@ export class EntryList<T> implements KvListIterator<T> {
   readonly #batchSize: number;
   readonly #isReverse: boolean;
   readonly #firstCursor: string | undefined;
-  #left: number;
+  #remaining: number;
   #view: KvView | undefined;
   #batch: readonly KeyedRow[] = [];
-  #at = 0;
+  #batchIndex = 0;
   #isLastBatch = false;
   #isExhausted = false;
   #lastKey: Uint8Array | undefined;
-  #running: Promise<unknown> = Promise.resolve();
+  #pendingNext: Promise<unknown> = Promise.resolve();
 
   constructor(store: KvStore, selector: KvListSelector, options: KvListOptions, assertOpen: () => void) {
     const { limit, cursor, reverse, consistency, batchSize } = options;
-    this.#left = limit === undefined || limit === Infinity ? Infinity : checkCount("Limit", limit);
+    this.#remaining = limit === undefined || limit === Infinity ? Infinity : checkCount("Limit", limit);
     this.#batchSize = checkCount(
       "batchSize",
       batchSize ?? Math.min(limit ?? DEFAULT_BATCH_SIZE, MAX_DEFAULT_BATCH_SIZE),
@@ -64,8 +64,8 @@ export class EntryList<T> implements KvListIterator<T> {
 
   /** Concurrent calls are serialized. */
   next(): Promise<IteratorResult<KvEntry<T>, undefined>> {
-    const next = this.#running.then(() => this.#next());
-    this.#running = next.catch(() => {});
+    const next = this.#pendingNext.then(() => this.#next());
+    this.#pendingNext = next.catch(() => {});
     return next;
   }
 
@@ -79,15 +79,15 @@ export class EntryList<T> implements KvListIterator<T> {
   }
 
   async #next(): Promise<IteratorResult<KvEntry<T>, undefined>> {
-    if (this.#left === 0) return { done: true, value: undefined };
-    if (this.#at === this.#batch.length && !this.#isLastBatch) await this.#load();
-    const next = this.#batch[this.#at];
+    if (this.#remaining === 0) return { done: true, value: undefined };
+    if (this.#batchIndex === this.#batch.length && !this.#isLastBatch) await this.#load();
+    const next = this.#batch[this.#batchIndex];
     this.#isExhausted = next === undefined;
     if (next === undefined) return { done: true, value: undefined };
-    this.#at++;
-    this.#left--;
+    this.#batchIndex++;
+    this.#remaining--;
     this.#lastKey = next.key;
-    const versionstamp = stampText(next.row.stamp);
+    const versionstamp = formatVersionstamp(next.row.stamp);
     return {
       done: false,
       value: { key: unpackKey(next.key), value: unpackValue(next.row) as T, versionstamp },
@@ -96,13 +96,13 @@ export class EntryList<T> implements KvListIterator<T> {
 
   async #load(): Promise<void> {
     this.#assertOpen();
-    const [all, reverse, cursor] = [this.#selection(), this.#isReverse, this.#firstCursor];
-    const after = this.#lastKey ?? (cursor === undefined ? undefined : keyOfCursor(all, cursor));
-    const { start, end } = after === undefined ? all : remainderOf(all, after, { reverse });
+    const [selection, reverse, cursor] = [this.#selection(), this.#isReverse, this.#firstCursor];
+    const after = this.#lastKey ?? (cursor === undefined ? undefined : keyOfCursor(selection, cursor));
+    const { start, end } = after === undefined ? selection : remainderOf(selection, after, { reverse });
     checkRead([{ start, end, limit: this.#batchSize }]);
-    const limit = Math.min(this.#left, this.#batchSize);
+    const limit = Math.min(this.#remaining, this.#batchSize);
     this.#batch = await this.#read({ start, end, limit, reverse });
-    this.#at = 0;
+    this.#batchIndex = 0;
     this.#isLastBatch = this.#batch.length < limit;
   }
 
@@ -138,7 +138,7 @@ interface Selection {
   readonly start: Uint8Array;
   readonly end: Uint8Array;
   /** The prefix that all its keys share, which cursors omit. */
-  readonly common: Uint8Array;
+  readonly commonPrefix: Uint8Array;
 }
 
 type SelectorFields = { readonly [N in "prefix" | "start" | "end"]?: KvKey };
@@ -155,19 +155,19 @@ function checkSelector(selector: KvListSelector): void {
 function selectionOf(selector: SelectorFields): Selection {
   if (selector.prefix === undefined) {
     const [start, end] = [packKey(selector.start as KvKey), packKey(selector.end as KvKey)];
-    if (compareBytes(start, end) > 0) return { start, end: start, common: start };
+    if (compareBytes(start, end) > 0) return { start, end: start, commonPrefix: start };
     const differsAt = start.findIndex((byte, i) => byte !== end[i]);
-    return { start, end, common: differsAt < 0 ? start : start.subarray(0, differsAt) };
+    return { start, end, commonPrefix: differsAt < 0 ? start : start.subarray(0, differsAt) };
   }
-  const common = packKey(selector.prefix);
-  const boundOf = (name: "start" | "end", edge: number): Uint8Array => {
+  const commonPrefix = packKey(selector.prefix);
+  const boundOf = (name: "start" | "end", boundaryByte: number): Uint8Array => {
     const key = selector[name];
-    const bound = key === undefined ? concatBytes(common, Uint8Array.of(edge)) : packKey(key);
-    if (startsWith(bound, common)) return bound;
+    const bound = key === undefined ? concatBytes(commonPrefix, Uint8Array.of(boundaryByte)) : packKey(key);
+    if (startsWith(bound, commonPrefix)) return bound;
     throw new TypeError(`Invalid selector: "${name}" must begin with "prefix"`);
   };
   const [start, end] = [boundOf("start", 0x00), boundOf("end", 0xff)];
-  return { start, end: compareBytes(start, end) > 0 ? start : end, common };
+  return { start, end: compareBytes(start, end) > 0 ? start : end, commonPrefix };
 }
 
 /**
@@ -176,7 +176,7 @@ function selectionOf(selector: SelectorFields): Selection {
  * or is itself a valid key of the range.
  */
 export function cursorOf(selection: Selection, key: Uint8Array): string {
-  const suffix = key.subarray(selection.common.length);
+  const suffix = key.subarray(selection.commonPrefix.length);
   const bytes = suffix.length === 0 || isKeyOf(selection, suffix) ? key : suffix;
   return btoa(String.fromCharCode(...bytes)).replaceAll("+", "-").replaceAll("/", "_");
 }
@@ -191,7 +191,7 @@ function keyOfCursor(selection: Selection, cursor: string): Uint8Array {
   } catch (cause) {
     throw new TypeError("Invalid cursor: expected the cursor of an earlier list", { cause });
   }
-  return isKeyOf(selection, bytes) ? bytes : concatBytes(selection.common, bytes);
+  return isKeyOf(selection, bytes) ? bytes : concatBytes(selection.commonPrefix, bytes);
 }
 
 /** The part of a selection that follows a key in the direction of the list. */
@@ -200,9 +200,11 @@ function remainderOf(
   key: Uint8Array,
   { reverse }: { reverse: boolean },
 ): Selection {
-  const rest = reverse ? { ...selection, end: key } : { ...selection, start: keyAfter(key) };
-  if (compareBytes(rest.start, selection.start) >= 0 && compareBytes(rest.end, selection.end) <= 0) {
-    return rest;
+  const remainder = reverse ? { ...selection, end: key } : { ...selection, start: keyAfter(key) };
+  if (
+    compareBytes(remainder.start, selection.start) >= 0 && compareBytes(remainder.end, selection.end) <= 0
+  ) {
+    return remainder;
   }
   throw new TypeError("Cursor is out of bounds: it belongs to a list with another selector");
 }

@@ -14,7 +14,7 @@ export class LocalState {
   readonly writes: WriteQueue<QueuedWrite, AppliedWrite>;
   readonly #client: Client;
   readonly #listeners = new Map<string, Set<(stamp: Timestamp) => void>>();
-  #recent: { readonly ts: Timestamp; readonly atMs: number; readonly generation: number } | undefined;
+  #lastSnapshot: { readonly ts: Timestamp; readonly atMs: number; readonly generation: number } | undefined;
   #generation = 0;
 
   static of(client: Client): LocalState {
@@ -59,13 +59,13 @@ export class LocalState {
 
   /** Takes a snapshot. It reuses a timestamp younger than `maxAgeMs`, unless this client has written since. */
   async snapshot(maxAgeMs: number): Promise<Snapshot> {
-    const [recent, generation] = [this.#recent, this.#generation];
+    const [lastSnapshot, generation] = [this.#lastSnapshot, this.#generation];
     const atMs = internalsOf(this.#client).environment.clock.now();
-    if (recent?.generation === generation && atMs - recent.atMs < maxAgeMs) {
-      return await this.#client.snapshot({ ts: recent.ts });
+    if (lastSnapshot?.generation === generation && atMs - lastSnapshot.atMs < maxAgeMs) {
+      return await this.#client.snapshot({ ts: lastSnapshot.ts });
     }
     const snapshot = await this.#client.snapshot();
-    this.#recent = { ts: snapshot.ts, atMs, generation };
+    this.#lastSnapshot = { ts: snapshot.ts, atMs, generation };
     return snapshot;
   }
 }

@@ -15,9 +15,9 @@ export function nativeClasses(): NativeClasses {
 
 /** Makes instances of a class pass `instanceof Deno[name]`. The class must override every method. */
 export function extendNative(
-  own: { readonly prototype: object },
+  subclass: { readonly prototype: object },
   name: "Kv" | "AtomicOperation" | "KvListIterator",
 ): void {
   const native = nativeClasses()[name]?.prototype;
-  if (native !== undefined) Object.setPrototypeOf(own.prototype, native);
+  if (native !== undefined) Object.setPrototypeOf(subclass.prototype, native);
 }

@@ -27,7 +27,7 @@ export interface QueueOwner {
 /** The due time, the versionstamp of the enqueuing write, and the message's index in that write. */
 type MessageKey = readonly [dueMs: bigint, stamp: bigint, number: bigint];
 
-interface Stored {
+interface StoredMessage {
   readonly payload: Uint8Array;
   readonly keysIfUndelivered: readonly Uint8Array[];
   /** The remaining backoff intervals. */
@@ -41,7 +41,7 @@ export interface Lease {
   /** The message's key; after a renewal, both the old and the new key, in case the commit is undetermined. */
   keys: MessageKey[];
   /** The message as it was before this lease. */
-  readonly message: Stored;
+  readonly message: StoredMessage;
 }
 
 /** The result of a poll. Times are PD's. */
@@ -67,7 +67,7 @@ export class MessageQueue {
   /** Buffers messages in the transaction. */
   add(txn: Transaction, messages: readonly Message[], stamp: Timestamp): void {
     for (const [i, { delayMs, backoffMs = DEFAULT_BACKOFF_MS, ...message }] of messages.entries()) {
-      this.#in(txn).put([after(stamp, delayMs), stamp, BigInt(i)], { ...message, backoffMs });
+      this.#viewOf(txn).put([timeAfter(stamp, delayMs), stamp, BigInt(i)], { ...message, backoffMs });
     }
   }
 
@@ -105,21 +105,21 @@ export class MessageQueue {
     let poll: Poll | undefined;
     try {
       return await this.#store.client.transaction(async (txn) => {
-        const messages = this.#in(txn);
+        const messages = this.#viewOf(txn);
         const nowMs = physicalMsOf(txn.readTs);
         const start = [BigInt(Math.min(fromMs, nowMs))] as const;
-        const end = aheadMs === Infinity ? undefined : [after(txn.readTs, aheadMs)] as const;
-        const [first] = await messages.scanKeys({ start, end }, { limit: 1 }).toArray();
-        const firstDueMs = Number(first?.[0] ?? Infinity);
-        const range = { start: first, end: [after(txn.readTs, 1)] as const };
-        const due = firstDueMs > nowMs
+        const end = aheadMs === Infinity ? undefined : [timeAfter(txn.readTs, aheadMs)] as const;
+        const [firstKey] = await messages.scanKeys({ start, end }, { limit: 1 }).toArray();
+        const firstDueMs = Number(firstKey?.[0] ?? Infinity);
+        const range = { start: firstKey, end: [timeAfter(txn.readTs, 1)] as const };
+        const dueMessages = firstDueMs > nowMs
           ? []
           : await messages.scanForUpdate(range, { limit, skipLocked: true });
-        const leases = due.map(({ key, value }): Lease => {
-          const held: MessageKey = [after(txn.readTs, LEASE_MS), key[1], key[2]];
+        const leases = dueMessages.map(({ key, value }): Lease => {
+          const leasedKey: MessageKey = [timeAfter(txn.readTs, LEASE_MS), key[1], key[2]];
           messages.delete(key);
-          messages.put(held, { ...value, isLeased: true });
-          return { keys: [held], message: value };
+          messages.put(leasedKey, { ...value, isLeased: true });
+          return { keys: [leasedKey], message: value };
         });
         return poll = { leases, nowMs, firstDueMs };
       }, { mode: "pessimistic", isolation: "snapshot" });
@@ -142,20 +142,24 @@ export class MessageQueue {
     const { draining = store.client } = internalsOf(store.client);
     const client: WriteQueueClient = store.client.isClosed ? draining : store.client;
     const stamp = await client.transaction(async (txn) => {
-      const messages = this.#in(txn);
+      const messages = this.#viewOf(txn);
       const [key] = (await messages.batchGet(lease.keys)).keys();
       if (key === undefined) return txn.startTs;
       messages.delete(key);
-      const keyIn = (ms: number): MessageKey => [after(txn.readTs, ms), key[1], key[2]];
+      const keyDueIn = (ms: number): MessageKey => [timeAfter(txn.readTs, ms), key[1], key[2]];
       if (action === "renew") {
-        lease.keys = [key, keyIn(LEASE_MS)];
-        messages.put(keyIn(LEASE_MS), { ...message, isLeased: true });
-      } else if (action === "release") messages.put(keyIn(0), message);
+        lease.keys = [key, keyDueIn(LEASE_MS)];
+        messages.put(keyDueIn(LEASE_MS), { ...message, isLeased: true });
+      } else if (action === "release") messages.put(keyDueIn(0), message);
       else if (action === "fail" && waitMs !== undefined) {
-        messages.put(keyIn(waitMs), { ...message, backoffMs, isLeased: false });
+        messages.put(keyDueIn(waitMs), { ...message, backoffMs, isLeased: false });
       }
-      for (const each of undelivered) {
-        store.entries.in(txn).put(each, { encoding: ENCODING.v8, data: message.payload, stamp: txn.startTs });
+      for (const undeliveredKey of undelivered) {
+        store.entries.in(txn).put(undeliveredKey, {
+          encoding: ENCODING.v8,
+          data: message.payload,
+          stamp: txn.startTs,
+        });
       }
       return txn.startTs;
     }, { mode: "optimistic", isolation: "snapshot" });
@@ -163,17 +167,17 @@ export class MessageQueue {
     store.local.publish([store.queueTopic, ...undelivered.map((key) => store.topicOf(key))], stamp);
   }
 
-  #in(txn: Transaction): Transaction<typeof KEY, typeof MESSAGE> {
+  #viewOf(txn: Transaction): Transaction<typeof KEY, typeof MESSAGE> {
     return txn.sub(this.#prefix, { key: KEY, value: MESSAGE });
   }
 }
 
-function after(ts: Timestamp, ms: number): bigint {
+function timeAfter(ts: Timestamp, ms: number): bigint {
   return BigInt(Math.ceil(physicalMsOf(ts) + ms));
 }
 
 /** The lease duration: how long a crashed listener keeps a message. */
 export const LEASE_MS = 15_000;
 const KEY = tuple<MessageKey>();
-const MESSAGE = structured<Stored>();
+const MESSAGE = structured<StoredMessage>();
 const DEFAULT_BACKOFF_MS = [100, 1_000, 5_000, 30_000, 60_000];

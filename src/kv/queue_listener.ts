@@ -18,15 +18,15 @@ import type { KvStore } from "./store.ts";
 export class QueueListener {
   readonly #store: KvStore;
   readonly #handler: (payload: Uint8Array) => Promise<void>;
-  readonly #end = new AbortController();
+  readonly #abortController = new AbortController();
   readonly #signal: AbortSignal;
   readonly #clock: Clock;
   readonly #warn: ClientInternals["warn"];
   readonly #pause: Pause;
   readonly #deliveries = new Set<Promise<void>>();
-  readonly #settling = new Set<Promise<void>>();
+  readonly #pendingUpdates = new Set<Promise<void>>();
   readonly #rescans = RESCANS.map((rescan) => ({ ...rescan, lastAt: -Infinity }));
-  #floorMs = 0;
+  #lowWatermarkMs = 0;
   /**
    * The due time of the next message. Also compared with change feed timestamps, because PD's clock can jump
    * ahead of a local timer.
@@ -39,7 +39,7 @@ export class QueueListener {
     const { warn, environment: { clock } } = internalsOf(store.client);
     this.#store = store;
     this.#handler = handler;
-    this.#signal = AbortSignal.any([signal, this.#end.signal]);
+    this.#signal = AbortSignal.any([signal, this.#abortController.signal]);
     this.#clock = clock;
     this.#warn = warn;
     this.#pause = new Pause(clock);
@@ -54,11 +54,11 @@ export class QueueListener {
     try {
       while (!this.#signal.aborted) await this.#step();
     } finally {
-      this.#end.abort();
+      this.#abortController.abort();
       const grace = new Pause(this.#clock);
       void Promise.all(this.#deliveries).then(() => grace.wake());
       await grace.wait(GRACE_MS);
-      await Promise.all([feed, ...this.#settling]);
+      await Promise.all([feed, ...this.#pendingUpdates]);
     }
   }
 
@@ -77,7 +77,7 @@ export class QueueListener {
   }
 
   #pollFrom(dueMs: number): void {
-    this.#floorMs = Math.min(this.#floorMs, dueMs);
+    this.#lowWatermarkMs = Math.min(this.#lowWatermarkMs, dueMs);
     this.#pause.wake();
   }
 
@@ -86,9 +86,11 @@ export class QueueListener {
   }
 
   async #step(): Promise<void> {
-    if (this.#deliveries.size >= MAX_RUNNING) return void await this.#pause.wait(LEASE_MS, this.#signal);
+    if (this.#deliveries.size >= MAX_CONCURRENT_DELIVERIES) {
+      return void await this.#pause.wait(LEASE_MS, this.#signal);
+    }
     // The feed lags by seconds, so a queue that is in use is polled as well.
-    const isIdle = this.#hasFeed && this.#clock.now() - this.#lastMessageAt > ACTIVE_MS;
+    const isIdle = this.#hasFeed && this.#clock.now() - this.#lastMessageAt > IDLE_THRESHOLD_MS;
     const aheadMs = isIdle ? Infinity : POLL_MS;
     const poll = await this.#poll(aheadMs);
     if (poll === undefined) return;
@@ -96,46 +98,48 @@ export class QueueListener {
     for (const lease of poll.leases) {
       this.#lastMessageAt = this.#clock.now();
       const delivery = this.#deliver(lease).finally(() => {
-        if (this.#deliveries.size >= MAX_RUNNING) this.#pause.wake();
+        if (this.#deliveries.size >= MAX_CONCURRENT_DELIVERIES) this.#pause.wake();
         this.#deliveries.delete(delivery);
       });
       this.#deliveries.add(delivery);
     }
     if (poll.leases.length > 0) return;
-    const dueInMs = poll.firstDueMs > poll.nowMs ? poll.firstDueMs - poll.nowMs : LOCKED_MS;
-    const until = this.#clock.now() + Math.min(dueInMs, aheadMs);
+    const dueInMs = poll.firstDueMs > poll.nowMs ? poll.firstDueMs - poll.nowMs : LOCKED_BACKOFF_MS;
+    const wakeAt = this.#clock.now() + Math.min(dueInMs, aheadMs);
     do {
-      if (await this.#pause.wait(Math.min(until - this.#clock.now(), FEED_STALL_MS / 2), this.#signal)) {
+      if (await this.#pause.wait(Math.min(wakeAt - this.#clock.now(), FEED_STALL_MS / 2), this.#signal)) {
         return;
       }
-    } while (this.#hasFeed && this.#clock.now() < until && !this.#signal.aborted);
+    } while (this.#hasFeed && this.#clock.now() < wakeAt && !this.#signal.aborted);
   }
 
   async #poll(aheadMs: number): Promise<Poll | undefined> {
-    let fromMs = this.#floorMs;
+    let fromMs = this.#lowWatermarkMs;
     for (const rescan of this.#hasFeed ? [] : this.#rescans) {
       if (this.#clock.now() - rescan.lastAt < rescan.everyMs) continue;
       rescan.lastAt = this.#clock.now();
       fromMs = Math.max(fromMs - rescan.backMs, 0);
     }
     // Reset the watermark; a local write during the poll lowers it again.
-    this.#floorMs = Infinity;
-    const range = { fromMs, aheadMs, limit: MAX_RUNNING - this.#deliveries.size };
+    this.#lowWatermarkMs = Infinity;
+    const range = { fromMs, aheadMs, limit: MAX_CONCURRENT_DELIVERIES - this.#deliveries.size };
     const poll = await retrying(this.#task("Polling a KV queue"), () => this.#store.queue.poll(range));
-    if (poll !== undefined) this.#floorMs = Math.min(this.#floorMs, poll.firstDueMs, poll.nowMs - OVERLAP_MS);
+    if (poll !== undefined) {
+      this.#lowWatermarkMs = Math.min(this.#lowWatermarkMs, poll.firstDueMs, poll.nowMs - OVERLAP_MS);
+    }
     return poll;
   }
 
   async #deliver(lease: Lease): Promise<void> {
-    if (this.#signal.aborted) return await this.#settle(lease, "release");
+    if (this.#signal.aborted) return await this.#updateLease(lease, "release");
     if (lease.message.isLeased === true) {
       this.#warn(
         "The lease of a KV queue message expired before its handler finished; the attempt counts as failed",
       );
-      return await this.#settle(lease, "fail");
+      return await this.#updateLease(lease, "fail");
     }
     const finished = new Pause(this.#clock);
-    const renewing = this.#renew(lease, finished);
+    const renewalTask = this.#renew(lease, finished);
     let action: LeaseAction = "ack";
     try {
       await this.#handler(lease.message.payload);
@@ -144,24 +148,24 @@ export class QueueListener {
       this.#warn(`A KV queue handler threw; retries left: ${lease.message.backoffMs.length}`, error);
     }
     finished.wake();
-    await renewing;
-    await this.#settle(lease, action);
+    await renewalTask;
+    await this.#updateLease(lease, action);
   }
 
   async #renew(lease: Lease, finished: Pause): Promise<void> {
     while (!await finished.wait(LEASE_MS / 3, this.#signal) && !this.#signal.aborted) {
-      await this.#settle(lease, "renew");
+      await this.#updateLease(lease, "renew");
     }
   }
 
-  async #settle(lease: Lease, action: LeaseAction): Promise<void> {
+  async #updateLease(lease: Lease, action: LeaseAction): Promise<void> {
     const name = `Updating a KV queue message (${action})`;
     const update = (): Promise<void> => this.#store.queue.update(lease, action);
-    const settling = (this.#signal.aborted ? update() : retrying(this.#task(name), update))
+    const pendingUpdate = (this.#signal.aborted ? update() : retrying(this.#task(name), update))
       .catch((error) => this.#warn(`${name} failed; the message may be delivered again`, error));
-    this.#settling.add(settling);
-    await settling;
-    this.#settling.delete(settling);
+    this.#pendingUpdates.add(pendingUpdate);
+    await pendingUpdate;
+    this.#pendingUpdates.delete(pendingUpdate);
   }
 
   #task(name: string): Task {
@@ -169,12 +173,12 @@ export class QueueListener {
   }
 }
 
-const MAX_RUNNING = 100;
+const MAX_CONCURRENT_DELIVERIES = 100;
 const POLL_MS = 250;
 /** The backoff when another listener has locked all due messages. */
-const LOCKED_MS = 25;
+const LOCKED_BACKOFF_MS = 25;
 /** How long after a message the queue is still polled. */
-const ACTIVE_MS = 5_000;
+const IDLE_THRESHOLD_MS = 5_000;
 const FEED_STALL_MS = 10_000;
 const GRACE_MS = 1_000;
 /** The watermark trails each poll by this much, because nearly every transaction commits within this time. */

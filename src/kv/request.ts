@@ -15,7 +15,7 @@ export interface KvRow extends KvData {
 }
 
 /** A read-modify-write mutation. */
-export interface Calculation {
+export interface AtomicOp {
   readonly type: "sum" | "min" | "max";
   readonly value: KvData;
   /** V8-serialized bounds of a number or bigint sum; empty if unbounded. */
@@ -54,7 +54,7 @@ export type Mutation =
       readonly isStamped?: boolean | undefined;
     }
     | { readonly type: "delete" }
-    | Calculation
+    | AtomicOp
   );
 
 /** A queue message. */

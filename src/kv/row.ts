@@ -20,14 +20,14 @@ export type { KvData, KvRow };
 export type KvEntries = Expiring<PrefixKeyCodec<Uint8Array>, Codec<KvRow>>;
 
 export const ROW: Codec<KvRow> = {
-  encode: ({ encoding, data, stamp }) => concatBytes(Uint8Array.of(encoding), stampBytes(stamp), data),
+  encode: ({ encoding, data, stamp }) => concatBytes(Uint8Array.of(encoding), timestampBytes(stamp), data),
   decode: (bytes) => {
     const encoding = bytes[0] ?? 0;
-    if (bytes.length < 1 + STAMP_BYTES || encoding < ENCODING.v8 || encoding > ENCODING.bytes) {
+    if (bytes.length < 1 + TIMESTAMP_BYTES || encoding < ENCODING.v8 || encoding > ENCODING.bytes) {
       throw new TikvError("codec", "Stored value is not a KV entry: other data may share the prefix");
     }
-    const stamp = new DataView(bytes.buffer, bytes.byteOffset + 1, STAMP_BYTES).getBigUint64(0);
-    return { encoding, stamp, data: bytes.subarray(1 + STAMP_BYTES) };
+    const stamp = new DataView(bytes.buffer, bytes.byteOffset + 1, TIMESTAMP_BYTES).getBigUint64(0);
+    return { encoding, stamp, data: bytes.subarray(1 + TIMESTAMP_BYTES) };
   },
 };
 
@@ -60,19 +60,19 @@ export function unpackU64(data: Uint8Array): bigint {
 }
 
 /** Formats a versionstamp as 20 hex digits, which sort in timestamp order. */
-export function stampText(stamp: bigint): string {
-  return hex(stampBytes(stamp)) + "0000";
+export function formatVersionstamp(stamp: bigint): string {
+  return hex(timestampBytes(stamp)) + "0000";
 }
 
 /** Returns the 10-byte form of a versionstamp. */
 export function versionstampOf(stamp: bigint): Uint8Array {
-  return parseHex(stampText(stamp));
+  return parseHex(formatVersionstamp(stamp));
 }
 
-function stampBytes(stamp: bigint): Uint8Array {
-  const view = new DataView(new ArrayBuffer(STAMP_BYTES));
+function timestampBytes(stamp: bigint): Uint8Array {
+  const view = new DataView(new ArrayBuffer(TIMESTAMP_BYTES));
   view.setBigUint64(0, stamp);
   return new Uint8Array(view.buffer);
 }
 
-const STAMP_BYTES = 8;
+const TIMESTAMP_BYTES = 8;

@@ -73,13 +73,13 @@ export class KvStore {
 
   /** Reads ranges from one snapshot. */
   async read(ranges: readonly ReadRange[]): Promise<KeyedRow[][]> {
-    const [only] = ranges;
-    if (only === undefined || ranges.length > 1 || !isPoint(only)) {
+    const [firstRange] = ranges;
+    if (firstRange === undefined || ranges.length > 1 || !isPoint(firstRange)) {
       return await (await this.view()).read(ranges);
     }
     checkRead(ranges);
-    const row = await this.get(only.start);
-    return [row === undefined ? [] : [{ key: only.start, row }]];
+    const row = await this.get(firstRange.start);
+    return [row === undefined ? [] : [{ key: firstRange.start, row }]];
   }
 
   /** Reads one entry, usually without a TSO request. */
@@ -95,18 +95,18 @@ export class KvStore {
     const bytes = checkWrite(write);
     // The versionstamp suffix is not known yet, so use its type code (02): the topic then sorts next to the
     // final key.
-    const written = write.mutations.map((each) =>
-      this.topicOf(each.key) + (each.type === "set" && each.isStamped === true ? "02" : "")
+    const writtenTopics = write.mutations.map((mutation) =>
+      this.topicOf(mutation.key) + (mutation.type === "set" && mutation.isStamped === true ? "02" : "")
     );
-    const topics = [...written, ...write.checks.map(({ key }) => this.topicOf(key))];
+    const topics = [...writtenTopics, ...write.checks.map(({ key }) => this.topicOf(key))];
     const queued = { store: this, write, bytes, hasTriedInsert: false };
     const { stamp, error } = await this.local.writes.submit(
       topics.length > 0 ? topics : [this.queueTopic],
       queued,
     );
     if (error !== undefined) throw error;
-    if (write.enqueues.length > 0) written.push(this.queueTopic);
-    if (stamp !== undefined) this.local.publish(written, stamp);
+    if (write.enqueues.length > 0) writtenTopics.push(this.queueTopic);
+    if (stamp !== undefined) this.local.publish(writtenTopics, stamp);
     return stamp;
   }
 }
@@ -119,18 +119,18 @@ class KvSnapshotView implements KvView {
   }
 
   async get(keys: readonly Uint8Array[]): Promise<(KvRow | undefined)[]> {
-    const found = await this.#entries.batchGet(keys);
-    return keys.map((key) => found.get(key));
+    const rowsByKey = await this.#entries.batchGet(keys);
+    return keys.map((key) => rowsByKey.get(key));
   }
 
   async read(ranges: readonly ReadRange[]): Promise<KeyedRow[][]> {
     checkRead(ranges);
     const points = ranges.filter(isPoint).map(({ start }) => start);
-    const found = points.length === 0 ? undefined : await this.#entries.batchGet(points);
+    const rowsByKey = points.length === 0 ? undefined : await this.#entries.batchGet(points);
     return await Promise.all(ranges.map(async (range) => {
       const { start, end, limit, reverse } = range;
       if (isPoint(range)) {
-        const row = found?.get(start);
+        const row = rowsByKey?.get(start);
         return row === undefined ? [] : [{ key: start, row }];
       }
       const isEmpty = end.length === 0 || compareBytes(start, end) >= 0;
@@ -138,7 +138,7 @@ class KvSnapshotView implements KvView {
       const rows = await this.#entries.scan({ start, end }, {
         limit,
         reverse,
-        batchSize: Math.max(limit, SCAN_BATCH),
+        batchSize: Math.max(limit, MIN_SCAN_BATCH_SIZE),
       })
         .toArray();
       return rows.map(({ key, value }) => ({ key, row: value }));
@@ -152,4 +152,4 @@ function isPoint({ start, end }: ReadRange): boolean {
 }
 
 /** The minimum page size, so that a small `limit` does not cost one request per expired entry. */
-const SCAN_BATCH = 100;
+const MIN_SCAN_BATCH_SIZE = 100;

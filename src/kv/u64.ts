@@ -27,7 +27,7 @@ export class KvU64 {
   /** Also true for a `Deno.KvU64`. */
   static [Symbol.hasInstance](value: unknown): boolean {
     const classes = this === KvU64 ? [this, nativeClasses().KvU64] : [this];
-    return classes.some((each) => Function.prototype[Symbol.hasInstance].call(each, value));
+    return classes.some((candidate) => Function.prototype[Symbol.hasInstance].call(candidate, value));
   }
 
   /** The integer itself. */
@@ -45,7 +45,7 @@ export class KvU64 {
    */
   static valueOf(value: unknown): bigint | undefined {
     if (typeof value !== "object" || value === null || !("value" in value)) return undefined;
-    const isOne = value instanceof KvU64 || /^_?KvU64$/.test(value.constructor?.name);
-    return isOne && typeof value.value === "bigint" ? value.value : undefined;
+    const isKvU64 = value instanceof KvU64 || /^_?KvU64$/.test(value.constructor?.name);
+    return isKvU64 && typeof value.value === "bigint" ? value.value : undefined;
   }
 }

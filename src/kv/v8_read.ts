@@ -23,7 +23,7 @@ export function decodeV8(bytes: Uint8Array): unknown {
     return new V8Reader(bytes).value();
   } catch (error) {
     if (TikvError.is(error) && error.kind === "codec") throw error;
-    throw unreadable("it is damaged", error);
+    throw decodeError("it is damaged", error);
   }
 }
 
@@ -40,11 +40,11 @@ class V8Reader {
   }
 
   value(): unknown {
-    if (this.#byte() !== TAG.version) throw unreadable("it has no header");
+    if (this.#byte() !== TAG.version) throw decodeError("it has no header");
     this.#version = this.#in.varint32();
-    if (this.#version < OLDEST || this.#version > NEWEST_V8_VERSION) {
-      throw unreadable(
-        `it has version ${this.#version} of the format, expected ${OLDEST} to ${NEWEST_V8_VERSION}`,
+    if (this.#version < OLDEST_V8_VERSION || this.#version > NEWEST_V8_VERSION) {
+      throw decodeError(
+        `it has version ${this.#version} of the format, expected ${OLDEST_V8_VERSION} to ${NEWEST_V8_VERSION}`,
       );
     }
     return this.#read();
@@ -82,9 +82,9 @@ class V8Reader {
       case TAG.twoByteString:
         return this.#twoByteString();
       case TAG.reference: {
-        const known = this.#objects[this.#in.varint32()];
-        if (known === undefined) throw unreadable("it refers to an unknown object");
-        return known instanceof ArrayBuffer ? this.#viewOf(known) : known;
+        const referenced = this.#objects[this.#in.varint32()];
+        if (referenced === undefined) throw decodeError("it refers to an unknown object");
+        return referenced instanceof ArrayBuffer ? this.#viewOf(referenced) : referenced;
       }
       default:
         return this.#object(tag);
@@ -94,7 +94,7 @@ class V8Reader {
   #object(tag: number): unknown {
     switch (tag) {
       case TAG.object: {
-        const object = this.#keep({});
+        const object = this.#registerObject({});
         this.#properties(object, TAG.endObject);
         this.#in.varint32();
         return object;
@@ -111,7 +111,7 @@ class V8Reader {
       case TAG.sparseArray:
         return this.#endArray(this.#array(), TAG.endSparseArray);
       case TAG.map: {
-        const map = this.#keep(new Map<unknown, unknown>());
+        const map = this.#registerObject(new Map<unknown, unknown>());
         for (let next = this.#tag(); next !== TAG.endMap; next = this.#tag()) {
           const key = this.#readTagged(next);
           map.set(key, this.#read());
@@ -120,26 +120,26 @@ class V8Reader {
         return map;
       }
       case TAG.set: {
-        const set = this.#keep(new Set<unknown>());
+        const set = this.#registerObject(new Set<unknown>());
         for (let next = this.#tag(); next !== TAG.endSet; next = this.#tag()) set.add(this.#readTagged(next));
         this.#in.varint32();
         return set;
       }
       case TAG.date:
-        return this.#keep(new Date(this.#in.double()));
+        return this.#registerObject(new Date(this.#in.double()));
       case TAG.trueObject:
       case TAG.falseObject:
-        return this.#keep(Object(tag === TAG.trueObject));
+        return this.#registerObject(Object(tag === TAG.trueObject));
       case TAG.numberObject:
-        return this.#keep(Object(this.#in.double()));
+        return this.#registerObject(Object(this.#in.double()));
       case TAG.bigIntObject:
-        return this.#keep(Object(this.#bigInt()));
+        return this.#registerObject(Object(this.#bigInt()));
       case TAG.stringObject:
-        return this.#keep(Object(this.#read()));
+        return this.#registerObject(Object(this.#read()));
       case TAG.regExp: {
         const source = String(this.#read());
         const bits = this.#in.varint32();
-        return this.#keep(
+        return this.#registerObject(
           new RegExp(source, REG_EXP_FLAGS.filter((_, bit) => (bits >> bit & 1) === 1).join("")),
         );
       }
@@ -153,24 +153,24 @@ class V8Reader {
         const contents = this.#take(length);
         const buffer = new ArrayBuffer(length, { maxByteLength });
         new Uint8Array(buffer).set(contents);
-        return this.#viewOf(this.#keep(buffer));
+        return this.#viewOf(this.#registerObject(buffer));
       }
       case TAG.hostObject:
       case TAG.inlineBlob:
         return this.#hostObject();
       default:
-        throw unreadable(`it has the unknown tag 0x${tag.toString(16)}`);
+        throw decodeError(`it has the unknown tag 0x${tag.toString(16)}`);
     }
   }
 
-  #keep<T>(object: T): T {
+  #registerObject<T>(object: T): T {
     this.#objects.push(object);
     return object;
   }
 
   #byte(): number {
     const byte = this.#bytes[this.#in.pos];
-    if (byte === undefined) throw unreadable("it ends too early");
+    if (byte === undefined) throw decodeError("it ends too early");
     this.#in.pos++;
     return byte;
   }
@@ -183,7 +183,7 @@ class V8Reader {
 
   #take(length: number): Uint8Array {
     const at = this.#in.pos;
-    if (length > this.#bytes.length - at) throw unreadable("it ends too early");
+    if (length > this.#bytes.length - at) throw decodeError("it ends too early");
     this.#in.pos = at + length;
     return this.#bytes.subarray(at, at + length);
   }
@@ -206,7 +206,7 @@ class V8Reader {
     // Keep the array sparse, so that a corrupt length cannot exhaust memory.
     const array: unknown[] = [];
     array.length = length;
-    return this.#keep(array);
+    return this.#registerObject(array);
   }
 
   #endArray(array: unknown[], end: number): unknown[] {
@@ -219,7 +219,7 @@ class V8Reader {
   #properties(object: object, end: number): void {
     for (let next = this.#tag(); next !== end; next = this.#tag()) {
       const key = this.#readTagged(next);
-      if (typeof key !== "string" && typeof key !== "number") throw unreadable("a property has no name");
+      if (typeof key !== "string" && typeof key !== "number") throw decodeError("a property has no name");
       const value = this.#read();
       // Assigning to "__proto__" would set the prototype.
       Object.defineProperty(object, key, { value, writable: true, enumerable: true, configurable: true });
@@ -227,7 +227,7 @@ class V8Reader {
   }
 
   #buffer(length: number): unknown {
-    return this.#viewOf(this.#keep(this.#take(length).slice().buffer));
+    return this.#viewOf(this.#registerObject(this.#take(length).slice().buffer));
   }
 
   /** Reads the view that may follow an `ArrayBuffer`. */
@@ -235,12 +235,14 @@ class V8Reader {
     if (this.#bytes[this.#in.pos] !== TAG.arrayBufferView) return buffer;
     this.#in.pos++;
     const kind = VIEW_KINDS.get(this.#byte());
-    if (kind === undefined) throw unreadable("it has an array of an unknown kind");
+    if (kind === undefined) throw decodeError("it has an array of an unknown kind");
     const offset = this.#in.varint32();
     const length = this.#in.varint32();
-    const flags = this.#version >= FIRST_WITH_VIEW_FLAGS ? this.#in.varint32() : 0;
+    const flags = this.#version >= VIEW_FLAGS_VERSION ? this.#in.varint32() : 0;
     const tracksLength = buffer.resizable && (flags & VIEW_FLAG.tracksLength) !== 0;
-    return this.#keep(new kind.make(buffer, offset, tracksLength ? undefined : length / kind.elementBytes));
+    return this.#registerObject(
+      new kind.make(buffer, offset, tracksLength ? undefined : length / kind.elementBytes),
+    );
   }
 
   #hostObject(): unknown {
@@ -248,7 +250,7 @@ class V8Reader {
     const index = this.#in.varint32();
     if (index === DENO_HOST_OBJECT) return this.#objects[at] = fromHostRecord(this.#read() as HostRecord);
     const kind = VIEW_KINDS.get(NODE_VIEWS.charCodeAt(index));
-    if (kind === undefined) throw unreadable("it has a host object of an unknown kind");
+    if (kind === undefined) throw decodeError("it has a host object of an unknown kind");
     return this.#objects[at] = new kind.make(this.#take(this.#in.varint32()).slice().buffer, 0);
   }
 
@@ -256,14 +258,14 @@ class V8Reader {
     const at = this.#objects.length;
     this.#objects.push(undefined);
     let tag = this.#byte();
-    const make = ERROR_KINDS.get(tag);
-    if (make !== undefined) tag = this.#byte();
-    const error = new (make ?? Error)();
+    const errorClass = ERROR_KINDS.get(tag);
+    if (errorClass !== undefined) tag = this.#byte();
+    const error = new (errorClass ?? Error)();
     Object.defineProperty(error, "stack", { value: undefined, writable: true, configurable: true });
     this.#objects[at] = error;
     for (; tag !== ERROR_TAG.end; tag = this.#byte()) {
       const name = ERROR_FIELDS.get(tag);
-      if (name === undefined) throw unreadable("it has an error with an unknown field");
+      if (name === undefined) throw decodeError("it has an error with an unknown field");
       Object.defineProperty(error, name, { value: this.#read(), writable: true, configurable: true });
     }
     return error;
@@ -279,13 +281,13 @@ function textOf(units: Uint8Array | Uint16Array): string {
   return text;
 }
 
-function unreadable(why: string, cause?: unknown): TikvError {
-  return new TikvError("codec", `Stored value is unreadable: ${why}`, { cause });
+function decodeError(reason: string, cause?: unknown): TikvError {
+  return new TikvError("codec", `Stored value is unreadable: ${reason}`, { cause });
 }
 
 /** Older format versions predate Deno KV. */
-const OLDEST = 13;
-const FIRST_WITH_VIEW_FLAGS = 14;
+const OLDEST_V8_VERSION = 13;
+const VIEW_FLAGS_VERSION = 14;
 const ERROR_FIELDS: ReadonlyMap<number, string> = new Map([
   [ERROR_TAG.message, "message"],
   [ERROR_TAG.cause, "cause"],

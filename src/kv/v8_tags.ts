@@ -60,10 +60,10 @@ export const VIEW_FLAG = { tracksLength: 1, isResizable: 2 } as const;
 
 export const ERROR_TAG = { message: 0x6d, cause: 0x63, stack: 0x73, end: 0x2e } as const;
 
-type ErrorMaker = new (message?: string) => Error;
+type ErrorClass = new (message?: string) => Error;
 
 /** Error subclass tags; an untagged error is an `Error`. */
-export const ERROR_KINDS: ReadonlyMap<number, ErrorMaker> = new Map<number, ErrorMaker>([
+export const ERROR_KINDS: ReadonlyMap<number, ErrorClass> = new Map<number, ErrorClass>([
   [0x45, EvalError], // E
   [0x52, RangeError], // R
   [0x46, ReferenceError], // F
@@ -72,10 +72,10 @@ export const ERROR_KINDS: ReadonlyMap<number, ErrorMaker> = new Map<number, Erro
   [0x55, URIError], // U
 ]);
 
-type ViewMaker = new (buffer: ArrayBuffer, byteOffset: number, length?: number) => ArrayBufferView;
+type ViewClass = new (buffer: ArrayBuffer, byteOffset: number, length?: number) => ArrayBufferView;
 
 /** `ArrayBufferView` tags, with their element sizes. */
-export const VIEW_KINDS: ReadonlyMap<number, { readonly make: ViewMaker; readonly elementBytes: number }> =
+export const VIEW_KINDS: ReadonlyMap<number, { readonly make: ViewClass; readonly elementBytes: number }> =
   new Map(
     ([
       [0x62, Int8Array, 1], // b
@@ -92,8 +92,8 @@ export const VIEW_KINDS: ReadonlyMap<number, { readonly make: ViewMaker; readonl
       [0x51, BigUint64Array, 8], // Q
       [0x3f, DataView, 1], // ?
     ] as const).filter(([, make]) => make !== undefined).map((
-      [letter, make, elementBytes],
-    ) => [letter, { make: make as ViewMaker, elementBytes }]),
+      [tag, make, elementBytes],
+    ) => [tag, { make: make as ViewClass, elementBytes }]),
   );
 
 /** RegExp flags by bit; bit 6 has no letter. */

@@ -25,7 +25,7 @@ export function encodeV8(value: unknown, blobReads?: Promise<void>[]): Uint8Arra
 }
 
 class V8Writer {
-  readonly #out = new ProtoWriter(FIRST_BYTES);
+  readonly #out = new ProtoWriter(INITIAL_BUFFER_BYTES);
   readonly #ids = new Map<object, number>();
   /** Blobs by their placeholders, with the offset of their contents. */
   readonly #blobs = new Map<ArrayBuffer, { readonly blob: Blob; at: number }>();
@@ -113,10 +113,10 @@ class V8Writer {
   }
 
   #object(value: object): void {
-    const known = this.#ids.get(value);
-    if (known !== undefined) {
+    const objectId = this.#ids.get(value);
+    if (objectId !== undefined) {
       this.#tag(TAG.reference);
-      this.#out.varint(known);
+      this.#out.varint(objectId);
       return;
     }
     if (ArrayBuffer.isView(value)) return this.#view(value);
@@ -136,16 +136,17 @@ class V8Writer {
   }
 
   #instance(value: object): void {
-    if (is(value, ArrayBuffer, "ArrayBuffer")) this.#buffer(value);
-    else if (is(value, Date, "Date")) this.#double(TAG.date, value.getTime());
-    else if (is(value, Map, "Map")) this.#members(TAG.map, TAG.endMap, [...value].flat(1));
-    else if (is(value, Set, "Set")) this.#members(TAG.set, TAG.endSet, [...value]);
-    else if (is(value, RegExp, "RegExp")) this.#regExp(value);
-    else if (is(value, Error, "Error")) this.#error(value);
-    else if (is(value, Boolean, "Boolean")) this.#tag(value.valueOf() ? TAG.trueObject : TAG.falseObject);
-    else if (is(value, Number, "Number")) this.#double(TAG.numberObject, value.valueOf());
-    else if (is(value, BigInt, "BigInt")) this.#bigInt(TAG.bigIntObject, value.valueOf());
-    else if (is(value, String, "String")) {
+    if (isInstanceOf(value, ArrayBuffer, "ArrayBuffer")) this.#buffer(value);
+    else if (isInstanceOf(value, Date, "Date")) this.#double(TAG.date, value.getTime());
+    else if (isInstanceOf(value, Map, "Map")) this.#members(TAG.map, TAG.endMap, [...value].flat(1));
+    else if (isInstanceOf(value, Set, "Set")) this.#members(TAG.set, TAG.endSet, [...value]);
+    else if (isInstanceOf(value, RegExp, "RegExp")) this.#regExp(value);
+    else if (isInstanceOf(value, Error, "Error")) this.#error(value);
+    else if (isInstanceOf(value, Boolean, "Boolean")) {
+      this.#tag(value.valueOf() ? TAG.trueObject : TAG.falseObject);
+    } else if (isInstanceOf(value, Number, "Number")) this.#double(TAG.numberObject, value.valueOf());
+    else if (isInstanceOf(value, BigInt, "BigInt")) this.#bigInt(TAG.bigIntObject, value.valueOf());
+    else if (isInstanceOf(value, String, "String")) {
       this.#tag(TAG.stringObject);
       this.#string(value.valueOf());
     } else if (isOpaque(value)) throwUnserializable(value);
@@ -164,8 +165,8 @@ class V8Writer {
     this.#tag(value.resizable ? TAG.resizableArrayBuffer : TAG.arrayBuffer);
     this.#out.varint(contents.length);
     if (value.resizable) this.#out.varint(value.maxByteLength);
-    const reserved = this.#blobs.get(value);
-    if (reserved !== undefined) reserved.at = this.#out.length;
+    const blobSlot = this.#blobs.get(value);
+    if (blobSlot !== undefined) blobSlot.at = this.#out.length;
     this.#out.raw(contents);
   }
 
@@ -200,7 +201,7 @@ class V8Writer {
   }
 
   #view(value: ArrayBufferView): void {
-    const [letter] = [...VIEW_KINDS].find(([, { make }]) => is(value, make, make.name)) ??
+    const [typeTag] = [...VIEW_KINDS].find(([, { make }]) => isInstanceOf(value, make, make.name)) ??
       throwUnserializable(value);
     // A Buffer is a slice of a pool that holds unrelated data.
     const { buffer, byteOffset, byteLength } = "readUInt8" in value
@@ -211,7 +212,7 @@ class V8Writer {
     this.#ids.set(value, this.#ids.size);
     this.#tag(TAG.arrayBufferView);
     const flags = "resizable" in buffer && buffer.resizable ? VIEW_FLAG.isResizable : 0;
-    this.#out.varint(letter).varint(byteOffset).varint(byteLength).varint(flags);
+    this.#out.varint(typeTag).varint(byteOffset).varint(byteLength).varint(flags);
   }
 
   #regExp(value: RegExp): void {
@@ -224,7 +225,7 @@ class V8Writer {
 
   #error(value: Error): void {
     this.#tag(TAG.error);
-    for (const [letter, kind] of ERROR_KINDS) if (value.name === kind.name) this.#tag(letter);
+    for (const [typeTag, kind] of ERROR_KINDS) if (value.name === kind.name) this.#tag(typeTag);
     if (Object.hasOwn(value, "message")) {
       this.#tag(ERROR_TAG.message);
       this.#string(String(value.message));
@@ -242,7 +243,7 @@ class V8Writer {
 }
 
 /** Like `instanceof`, but also matches built-ins from other realms by their `toStringTag`. */
-function is<T>(value: unknown, { prototype }: { readonly prototype: T }, tag: string): value is T {
+function isInstanceOf<T>(value: unknown, { prototype }: { readonly prototype: T }, tag: string): value is T {
   return Object.prototype.isPrototypeOf.call(prototype, value as object) ||
     Object.prototype.toString.call(value) === `[object ${tag}]`;
 }
@@ -252,4 +253,4 @@ function throwUnserializable(value: unknown): never {
 }
 
 const HEADER = Uint8Array.of(TAG.version, V8_VERSION);
-const FIRST_BYTES = 256;
+const INITIAL_BUFFER_BYTES = 256;

@@ -8,7 +8,7 @@ import { type KeyInput, nameOf, toBytes, utf8Decode, utf8Encode } from "../bytes
 import type { Client } from "../client/client.ts";
 import { internalsOf } from "../client/internals.ts";
 import { type ErrorKind, TikvError } from "../errors.ts";
-import { statesOf } from "../kv/changes.ts";
+import { watchStates } from "../kv/changes.ts";
 import { DEFAULT_PREFIX } from "../kv/kv.ts";
 import { checkWatch } from "../kv/limits.ts";
 import { KvStore } from "../kv/store.ts";
@@ -102,7 +102,7 @@ async function handle(context: HandlerContext, request: Request): Promise<Respon
   const { pathname } = new URL(request.url);
   const method = new RegExp(`${DATA_PATH}/(\\w+)$`).exec(pathname)?.[1];
   const token = authorize(context.tokens, request);
-  if (method === undefined) return await metadata(context, { request, pathname, token });
+  if (method === undefined) return await handleMetadata(context, { request, pathname, token });
   const version = request.headers.get("x-denokv-version");
   if (version !== "2" && version !== "3") {
     throw new HttpError(400, `Unsupported protocol version "${version}": expected 2 or 3`);
@@ -117,8 +117,8 @@ async function handle(context: HandlerContext, request: Request): Promise<Respon
       return protobufResponse(writeSnapshotReadOutput(await context.store.read(readSnapshotRead(body))));
     }
     case "atomic_write": {
-      const { messages, ...write } = readAtomicWrite(body);
-      if (messages > 0) {
+      const { enqueueCount, ...write } = readAtomicWrite(body);
+      if (enqueueCount > 0) {
         throw new HttpError(400, "Queues are not supported over KV Connect: the protocol cannot dequeue");
       }
       return protobufResponse(writeAtomicWriteOutput(await context.store.write(write)));
@@ -138,25 +138,25 @@ function authorize(
   if (method !== "POST") {
     throw new HttpError(404, "Not found: KV Connect uses POST only");
   }
-  const presented = /^bearer (.+)$/i.exec(headers.get("authorization") ?? "")?.[1];
-  if (presented === undefined) {
+  const clientToken = /^bearer (.+)$/i.exec(headers.get("authorization") ?? "")?.[1];
+  if (clientToken === undefined) {
     throw new HttpError(401, 'Missing access token: expected "authorization: Bearer" and a token');
   }
-  const bytes = utf8Encode(presented.toWellFormed());
+  const bytes = utf8Encode(clientToken.toWellFormed());
   // Compare every token in constant time, to avoid a timing side channel.
-  if (tokens.map((token) => constantTimeEqual(token, bytes)).includes(true)) return presented;
+  if (tokens.map((token) => constantTimeEqual(token, bytes)).includes(true)) return clientToken;
   throw new HttpError(401, "Invalid access token");
 }
 
-function constantTimeEqual(token: Uint8Array, presented: Uint8Array): boolean {
-  let difference = token.length ^ presented.length;
-  for (const [i, byte] of token.entries()) difference |= byte ^ (presented[i] ?? 0);
+function constantTimeEqual(token: Uint8Array, clientToken: Uint8Array): boolean {
+  let difference = token.length ^ clientToken.length;
+  for (const [i, byte] of token.entries()) difference |= byte ^ (clientToken[i] ?? 0);
   return difference === 0;
 }
 
 /** Reads the body, up to the size limit. */
 async function bodyOf(request: Request): Promise<Uint8Array> {
-  const parts: Uint8Array[] = [];
+  const chunks: Uint8Array[] = [];
   let length = 0;
   // Leaving the loop early cancels the stream.
   for await (const part of request.body ?? []) {
@@ -164,13 +164,13 @@ async function bodyOf(request: Request): Promise<Uint8Array> {
     if (length > MAX_BODY_BYTES) {
       throw new HttpError(413, `Request body too large: expected at most ${MAX_BODY_BYTES} bytes`);
     }
-    parts.push(part);
+    chunks.push(part);
   }
-  return joinBytes(parts);
+  return joinBytes(chunks);
 }
 
 /** Handles the metadata exchange, which returns the data endpoint and its expiry time. */
-async function metadata(
+async function handleMetadata(
   { databaseId }: HandlerContext,
   { request, pathname, token }: {
     readonly request: Request;
@@ -181,7 +181,7 @@ async function metadata(
   const type = request.headers.get("content-type") ?? "";
   if (!type.startsWith("application/json")) throw new HttpError(404, `Not found: "${pathname}"`);
   const supported = supportedVersions(utf8Decode(await bodyOf(request)));
-  const version = [3, 2].find((one) => supported.includes(one));
+  const version = [3, 2].find((candidate) => supported.includes(candidate));
   if (version === undefined) {
     throw new HttpError(
       400,
@@ -197,7 +197,7 @@ async function metadata(
       consistency: "strong",
     }],
     token,
-    expiresAt: new Date(systemClock.wallNow() + METADATA_MS).toISOString(),
+    expiresAt: new Date(systemClock.wallNow() + METADATA_TTL_MS).toISOString(),
   });
   return new Response(body, { headers: { "content-type": "application/json" } });
 }
@@ -214,22 +214,22 @@ function supportedVersions(text: string): readonly unknown[] {
 /** Streams the states of the keys, with empty keepalive frames while idle. */
 function watch({ store }: HandlerContext, keys: readonly Uint8Array[], signal: AbortSignal): Response {
   checkWatch(keys);
-  const end = new AbortController();
-  const states = statesOf(store, keys, AbortSignal.any([signal, end.signal]));
-  const alive = systemClock;
+  const abortController = new AbortController();
+  const states = watchStates(store, keys, AbortSignal.any([signal, abortController.signal]));
+  const clock = systemClock;
   let next: ReturnType<typeof states.next> | undefined;
   const body = new ReadableStream<Uint8Array>({
     pull: async (controller) => {
       next ??= states.next();
-      const quiet = Promise.withResolvers<undefined>();
-      const timer = alive.timer(KEEPALIVE_MS, () => quiet.resolve(undefined));
-      const state = await Promise.race([next, quiet.promise]).finally(() => timer.cancel());
+      const keepalive = Promise.withResolvers<undefined>();
+      const timer = clock.timer(KEEPALIVE_MS, () => keepalive.resolve(undefined));
+      const state = await Promise.race([next, keepalive.promise]).finally(() => timer.cancel());
       if (state === undefined) return controller.enqueue(frame(new Uint8Array(0)));
       next = undefined;
       if (state.done === true) controller.close();
       else controller.enqueue(frame(writeWatchOutput(keys, state.value)));
     },
-    cancel: () => end.abort(),
+    cancel: () => abortController.abort(),
   }, { highWaterMark: 0 });
   // By default nginx buffers a response until it ends.
   return new Response(body, {
@@ -285,7 +285,7 @@ export function isAccessToken(text: string): boolean {
 }
 
 const DATA_PATH = "/v2";
-const METADATA_MS = 86_400_000;
+const METADATA_TTL_MS = 86_400_000;
 const KEEPALIVE_MS = 5_000;
 /** Errors after which the same request would fail again, or must not be sent again. */
 const NOT_RETRYABLE: ReadonlySet<ErrorKind> = new Set<ErrorKind>([

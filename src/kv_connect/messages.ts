@@ -27,13 +27,13 @@ export function writeSnapshotReadOutput(ranges: readonly (readonly KeyedRow[])[]
 }
 
 /** Decodes an `AtomicWrite`, and counts its enqueues. */
-export function readAtomicWrite(bytes: Uint8Array): AtomicWrite & { readonly messages: number } {
+export function readAtomicWrite(bytes: Uint8Array): AtomicWrite & { readonly enqueueCount: number } {
   const { checks, mutations, enqueues } = decode(wire.AtomicWriteSchema, bytes);
   return {
     checks: checks.map(checkOf),
     mutations: mutations.map(mutationOf),
     enqueues: [],
-    messages: enqueues.length,
+    enqueueCount: enqueues.length,
   };
 }
 
@@ -83,8 +83,10 @@ function entryOf({ key, row }: KeyedRow): MessageInitShape<typeof wire.KvEntrySc
 
 function checkOf({ key, versionstamp }: wire.Check): Check {
   if (versionstamp.length === 0) return { key, versionstamp: undefined };
-  if (versionstamp.length === STAMP_BYTES) return { key, versionstamp };
-  throw new RangeError(`Invalid versionstamp of ${versionstamp.length} bytes: expected ${STAMP_BYTES}`);
+  if (versionstamp.length === VERSIONSTAMP_BYTES) return { key, versionstamp };
+  throw new RangeError(
+    `Invalid versionstamp of ${versionstamp.length} bytes: expected ${VERSIONSTAMP_BYTES}`,
+  );
 }
 
 function mutationOf(mutation: wire.Mutation): Mutation {
@@ -112,7 +114,7 @@ function valueOf({ data, encoding }: wire.KvValue): KvData {
   return { encoding, data };
 }
 
-const STAMP_BYTES = 10;
+const VERSIONSTAMP_BYTES = 10;
 
 const MUTATION_NAMES: ReadonlyMap<number, "set" | "sum" | "max" | "min"> = new Map([
   [wire.MutationType.M_SET, "set"],

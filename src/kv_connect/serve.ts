@@ -56,9 +56,12 @@ export interface KvServer extends AsyncDisposable {
  * ```
  */
 export async function serveKv(client: Client, options: ServeKvOptions): Promise<KvServer> {
-  const { host, port, tls, sweepEveryMs, ...handling } = SERVE.read("the options of the server", options);
-  const handler = createKvHandler(client, handling);
-  const guard = createKvGuard(handling.accessToken);
+  const { host, port, tls, sweepEveryMs, ...handlerOptions } = SERVE_SCHEMA.read(
+    "the options of the server",
+    options,
+  );
+  const handler = createKvHandler(client, handlerOptions);
+  const guard = createKvGuard(handlerOptions.accessToken);
   // Unauthenticated clients can trigger this warning, so it is rate-limited.
   const warn = throttleMessages({ clock: systemClock, intervalMs: 60_000 }, internalsOf(client).warn);
   const listener = await listenWeb(handler, {
@@ -74,9 +77,9 @@ export async function serveKv(client: Client, options: ServeKvOptions): Promise<
       return rejection;
     },
   });
-  const { entries } = new KvStore(client, handling.prefix ?? DEFAULT_PREFIX);
+  const { entries } = new KvStore(client, handlerOptions.prefix ?? DEFAULT_PREFIX);
   const sweeper = sweepEveryMs === 0 ? undefined : entries.startSweeper(client, { everyMs: sweepEveryMs });
-  const close: KvServer["close"] = async ({ timeoutMs = CLOSE_MS } = {}) => {
+  const close: KvServer["close"] = async ({ timeoutMs = CLOSE_TIMEOUT_MS } = {}) => {
     await Promise.all([listener.close(timeoutMs), sweeper?.close()]);
   };
   return {
@@ -86,8 +89,8 @@ export async function serveKv(client: Client, options: ServeKvOptions): Promise<
   };
 }
 
-const CLOSE_MS = 10_000;
-const SERVE = schema.object<ServeKvOptions>({
+const CLOSE_TIMEOUT_MS = 10_000;
+const SERVE_SCHEMA = schema.object<ServeKvOptions>({
   accessToken: schema.any<ServeKvOptions["accessToken"]>().required(),
   prefix: schema.any(),
   host: schema.any(),

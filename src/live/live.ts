@@ -54,27 +54,27 @@ export function live<T>(
     throw new TypeError(`Cannot use ${nameOf(callback)} as a live query: expected a function`);
   }
   const id = key ?? Symbol();
-  const join = (): SharedQuery<T> => {
+  const getOrCreateQuery = (): SharedQuery<T> => {
     signal?.throwIfAborted();
     const queries = QUERIES.get(client) ?? new Map<string | symbol, SharedQuery<unknown>>();
     QUERIES.set(client, queries);
     const query = queries.get(id) ??
       new SharedQuery({ client, feeds, ranges, callback, minIntervalMs, onEnd: () => queries.delete(id) });
     queries.set(id, query);
-    if (isSame(query.ranges, ranges)) return query as SharedQuery<T>;
+    if (equalRanges(query.ranges, ranges)) return query as SharedQuery<T>;
     throw new TikvError("misuse", 'Cannot share the live query: its "key" is in use with another range');
   };
   return {
     [Symbol.asyncIterator]: () =>
       new LazyIterator(
         { assertInScope },
-        () => Promise.resolve(join().subscribe(signal)),
+        () => Promise.resolve(getOrCreateQuery().subscribe(signal)),
         (result) => result,
       ),
   };
 }
 
-function isSame(a: readonly KeyRange[], b: readonly KeyRange[]): boolean {
+function equalRanges(a: readonly KeyRange[], b: readonly KeyRange[]): boolean {
   return a.length === b.length &&
     a.every(({ start, end }, i) => b[i] && equalBytes(start, b[i].start) && equalBytes(end, b[i].end));
 }

@@ -9,7 +9,7 @@ import type { Client } from "../client/client.ts";
 import { ROOT_CODING } from "../codec/coding.ts";
 import { kindOf, TikvError } from "../errors.ts";
 import type { ScanRequest } from "../plan/scan_options.ts";
-import type { ByteSource, Found, ReadNames, ScanPass } from "../plan/typed_reader.ts";
+import type { ByteSource, ReadNames, ReadValue, ScanPass } from "../plan/typed_reader.ts";
 import type { Reads } from "../txn/serializable/read_set.ts";
 import { validate } from "../txn/serializable/validation.ts";
 import type { Reader } from "../txn/snapshot/reader.ts";
@@ -105,7 +105,7 @@ class GuardedSource implements ByteSource {
     if (this.#failure !== undefined) throw this.#failure.error;
   }
 
-  get(key: Uint8Array, name: string, options: CallOptions | undefined): Promise<Found | undefined> {
+  get(key: Uint8Array, name: string, options: CallOptions | undefined): Promise<ReadValue | undefined> {
     return this.#inner.get(this.#checkKey(key), name, options).catch(this.#fail);
   }
 
@@ -113,7 +113,7 @@ class GuardedSource implements ByteSource {
     keys: Iterable<T>,
     encode: (key: T) => Uint8Array,
     options: CallOptions | undefined,
-  ): Promise<KeyMap<Found | undefined>> {
+  ): Promise<KeyMap<ReadValue | undefined>> {
     return this.#inner.batchGet(keys, (key) => this.#checkKey(encode(key)), options).catch(this.#fail);
   }
 
@@ -146,10 +146,10 @@ class GuardedSource implements ByteSource {
     );
   }
 
-  #reject(what: string): never {
+  #reject(description: string): never {
     return this.#fail(
       new RangeError(
-        `Cannot read ${what}: it is outside the range of the live query. ` +
+        `Cannot read ${description}: it is outside the range of the live query. ` +
           "Pass every range that the callback reads, including the index prefix of a collection",
       ),
     );
@@ -162,7 +162,7 @@ class GuardedSource implements ByteSource {
 }
 
 /** The read set of one run, indexed to check whether a committed change invalidates it. */
-export class Dependencies {
+export class ReadSetIndex {
   readonly reads: Reads;
   readonly #ts: bigint;
   readonly #keys = new KeyMap<RowCheck[]>();
@@ -172,7 +172,7 @@ export class Dependencies {
     this.reads = reads;
     this.#ts = ts;
     for (const { key, exists, value } of reads.keys) {
-      this.#keys.set(key, [...this.#keys.get(key) ?? [], (row) => differs(row, { exists, value })]);
+      this.#keys.set(key, [...this.#keys.get(key) ?? [], (row) => invalidatesRead(row, { exists, value })]);
     }
     for (const { range, rows, scan: { isKeysOnly } } of reads.ranges) {
       let entries: Entry[] | undefined;
@@ -180,7 +180,7 @@ export class Dependencies {
         entries ??= rows.unpack();
         const next = entries[countBefore(entries, row.key)];
         const exists = next !== undefined && equalBytes(next.key, row.key);
-        return differs(row, { exists, value: isKeysOnly ? undefined : next?.value });
+        return invalidatesRead(row, { exists, value: isKeysOnly ? undefined : next?.value });
       };
       this.#ranges.add({ ...range, isChangedBy });
     }
@@ -201,7 +201,7 @@ export class Dependencies {
 type RowCheck = (row: RowChange) => boolean;
 
 /** Whether a change invalidates a read. A read without a value depends only on whether the key exists. */
-function differs(
+function invalidatesRead(
   row: RowChange,
   read: { readonly exists: boolean; readonly value: Uint8Array | undefined },
 ): boolean {

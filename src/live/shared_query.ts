@@ -15,7 +15,7 @@ import { internalsOf } from "../client/internals.ts";
 import { retrying, type Task } from "../client/retrying.ts";
 import { TikvError } from "../errors.ts";
 import type { Timestamp } from "../types.ts";
-import { Dependencies, type Query, revalidate, runQuery } from "./query_run.ts";
+import { type Query, ReadSetIndex, revalidate, runQuery } from "./query_run.ts";
 
 /** One result of a live query. */
 export interface LiveResult<T> {
@@ -37,30 +37,30 @@ export interface SharedQueryOptions<T> extends Query<T> {
 export class SharedQuery<T> {
   readonly #options: SharedQueryOptions<T>;
   readonly #clock: Clock;
-  readonly #ended = new AbortController();
+  readonly #abortController = new AbortController();
   readonly #subscribers = new Set<Pause>();
-  readonly #work: Pause;
+  readonly #refreshSignal: Pause;
   /** Settles when the feed is closed. */
-  readonly #following: Promise<void>;
+  readonly #feedTask: Promise<void>;
   #result: LiveResult<T> | undefined;
   #failure: { readonly error: unknown } | undefined;
   /** Undefined while the result is missing or outdated. */
-  #dependencies: Dependencies | undefined;
+  #readSetIndex: ReadSetIndex | undefined;
   #needsValidation = false;
   /** The latest commit reported, or the start of the feed. */
-  #newestTs = 0n;
+  #maxCommitTs = 0n;
   /** Rows that arrive during a run, whose read set is not known yet. */
   #pending: { readonly rows: RowChange[]; sizeBytes: number } | undefined;
 
   constructor(options: SharedQueryOptions<T>) {
     this.#options = options;
     this.#clock = internalsOf(options.client).environment.clock;
-    this.#work = new Pause(this.#clock);
+    this.#refreshSignal = new Pause(this.#clock);
     const fail = (error: unknown): void => this.#end(error);
-    this.#following = retrying(this.#task("The change feed of a live query"), () => this.#follow()).catch(
+    this.#feedTask = retrying(this.#task("The change feed of a live query"), () => this.#follow()).catch(
       fail,
     );
-    this.#keepCurrent().catch(fail);
+    this.#refreshLoop().catch(fail);
   }
 
   get ranges(): readonly KeyRange[] {
@@ -70,14 +70,14 @@ export class SharedQuery<T> {
   subscribe(signal: AbortSignal | undefined): ItemSource<LiveResult<T>> {
     const pause = new Pause(this.#clock);
     this.#subscribers.add(pause);
-    let delivered: LiveResult<T> | undefined;
+    let lastDelivered: LiveResult<T> | undefined;
     const close = async (): Promise<void> => {
       stopListening?.();
       this.#subscribers.delete(pause);
       pause.wake();
       if (this.#subscribers.size > 0) return;
       this.#end(closedError());
-      await this.#following;
+      await this.#feedTask;
     };
     const stopListening = signal && onAborted(signal, () => void close());
     const next = async (): Promise<LiveResult<T>> => {
@@ -85,7 +85,7 @@ export class SharedQuery<T> {
         signal?.throwIfAborted();
         if (this.#failure !== undefined) throw this.#failure.error;
         if (!this.#subscribers.has(pause)) throw closedError();
-        if (this.#result !== undefined && this.#result !== delivered) return delivered = this.#result;
+        if (this.#result !== undefined && this.#result !== lastDelivered) return lastDelivered = this.#result;
         await pause.wait(Infinity);
       }
     };
@@ -93,16 +93,16 @@ export class SharedQuery<T> {
   }
 
   #task(name: string): Task {
-    return { client: this.#options.client, name, signal: this.#ended.signal };
+    return { client: this.#options.client, name, signal: this.#abortController.signal };
   }
 
   async #follow(): Promise<void> {
-    const { signal } = this.#ended;
+    const { signal } = this.#abortController;
     const { startReader } = await this.#options.feeds();
     const onCommit = (row: RowChange): void => this.#onRow(row);
     const reader = await startReader(this.ranges, { signal, canPoll: true, onCommit }, signal);
     try {
-      if (reader.startTs > this.#newestTs) this.#newestTs = reader.startTs;
+      if (reader.startTs > this.#maxCommitTs) this.#maxCommitTs = reader.startTs;
       this.#requestValidation();
       // `onCommit` has already handled these rows. Draining the events frees the buffer and advances the GC
       // barrier.
@@ -113,66 +113,70 @@ export class SharedQuery<T> {
   }
 
   #onRow(row: RowChange): void {
-    if (row.commitTs > this.#newestTs) this.#newestTs = row.commitTs;
+    if (row.commitTs > this.#maxCommitTs) this.#maxCommitTs = row.commitTs;
     const pending = this.#pending;
     if (pending !== undefined) {
-      pending.sizeBytes += ROW_BYTES + row.key.length + (row.value?.length ?? 0) +
+      pending.sizeBytes += ROW_OVERHEAD_BYTES + row.key.length + (row.value?.length ?? 0) +
         (row.oldValue?.length ?? 0);
       if (pending.sizeBytes <= MAX_PENDING_BYTES) pending.rows.push(row);
       else this.#requestValidation();
-    } else if (this.#dependencies?.isChangedBy(row) === true) {
-      this.#dependencies = undefined;
-      this.#work.wake();
+    } else if (this.#readSetIndex?.isChangedBy(row) === true) {
+      this.#readSetIndex = undefined;
+      this.#refreshSignal.wake();
     }
   }
 
   #requestValidation(): void {
     this.#needsValidation = true;
-    this.#work.wake();
+    this.#refreshSignal.wake();
   }
 
-  async #keepCurrent(): Promise<void> {
+  async #refreshLoop(): Promise<void> {
     const task = this.#task("A live query");
     const { signal } = task;
-    for (await this.#work.wait(Infinity, signal); !signal.aborted; await this.#work.wait(Infinity, signal)) {
+    for (
+      await this.#refreshSignal.wait(Infinity, signal);
+      !signal.aborted;
+      await this.#refreshSignal.wait(Infinity, signal)
+    ) {
       const nextAt = this.#clock.now() + this.#options.minIntervalMs;
       if (this.#needsValidation) await this.#validate(task);
-      if (this.#dependencies === undefined) await retrying(task, () => this.#run());
+      if (this.#readSetIndex === undefined) await retrying(task, () => this.#run());
       await new Pause(this.#clock).wait(Math.max(0, nextAt - this.#clock.now()), signal);
     }
   }
 
   async #validate(task: Task): Promise<void> {
-    const [reads, newestTs] = [this.#dependencies?.reads, this.#newestTs];
+    const [reads, maxCommitTs] = [this.#readSetIndex?.reads, this.#maxCommitTs];
     if (reads === undefined) return;
     this.#needsValidation = false;
     const ts = await retrying(
       task,
       () => revalidate(reads, { client: this.#options.client, signal: task.signal }),
     );
-    if (ts === undefined) this.#dependencies = undefined;
-    else if (ts < newestTs) this.#requestValidation();
+    if (ts === undefined) this.#readSetIndex = undefined;
+    else if (ts < maxCommitTs) this.#requestValidation();
   }
 
   async #run(): Promise<void> {
-    const newestTs = this.#newestTs;
+    const maxCommitTs = this.#maxCommitTs;
     const { rows } = this.#pending = { rows: [] as RowChange[], sizeBytes: 0 };
     this.#needsValidation = false;
-    const { value, ts, reads } = await runQuery(this.#options, this.#ended.signal);
+    const { value, ts, reads } = await runQuery(this.#options, this.#abortController.signal);
     this.#pending = undefined;
-    this.#dependencies = new Dependencies(reads, ts);
+    this.#readSetIndex = new ReadSetIndex(reads, ts);
     this.#result = withJson({ value, ts });
     for (const subscriber of this.#subscribers) subscriber.wake();
     for (const row of rows) this.#onRow(row);
     // With async commit or 1PC, a commitTs can be ahead of PD's TSO, so this snapshot may miss a commit that
     // was already reported.
-    if (ts < newestTs) this.#requestValidation();
+    if (ts < maxCommitTs) this.#requestValidation();
   }
 
   #end(error: unknown): void {
     if (this.#failure !== undefined) return;
     this.#failure = { error };
-    this.#ended.abort(error);
+    this.#abortController.abort(error);
     this.#options.onEnd();
     for (const subscriber of this.#subscribers) subscriber.wake();
   }
@@ -184,4 +188,4 @@ function closedError(): TikvError {
 
 const MAX_PENDING_BYTES = 4 * 1024 * 1024;
 /** The approximate memory of a row besides its bytes. */
-const ROW_BYTES = 512;
+const ROW_OVERHEAD_BYTES = 512;

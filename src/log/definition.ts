@@ -27,10 +27,10 @@ import { LogWriters } from "./writer.ts";
  * @experimental
  */
 export function defineLog<V extends Codec<unknown>>(options: LogOptions<V>): Log<V> {
-  const { prefix, windowMs } = DEFINITION.read("the options of the log", options);
+  const { prefix, windowMs } = DEFINITION_SCHEMA.read("the options of the log", options);
   const layout = { coding: subCoding<ByteKeys, V>(ROOT_CODING, prefix, { value: options.value }), windowMs };
   const writers = new LogWriters(layout);
-  const stored = (client: LogClient, within: Uint8Array): StoredLog<V> => {
+  const resolveLog = (client: LogClient, within: Uint8Array): StoredLog<V> => {
     if (typeof client?.snapshot !== "function") {
       throw new TypeError(`Cannot use ${nameOf(client)} to read or trim a log: expected a client`);
     }
@@ -39,34 +39,34 @@ export function defineLog<V extends Codec<unknown>>(options: LogOptions<V>): Log
   return {
     in: (txn) => writers.bind(txn),
     async read(client, options = {}): ReturnType<Log<V>["read"]> {
-      const { within, ...request } = READ.ofCall(options);
-      return await readLog(stored(client, within), request);
+      const { within, ...request } = READ_SCHEMA.ofCall(options);
+      return await readLog(resolveLog(client, within), request);
     },
     follow(client, options = {}): ReturnType<Log<V>["follow"]> {
-      const { within, after, pollMs, signal } = FOLLOW.ofCall(options);
-      const log = stored(client, within);
+      const { within, after, pollMs, signal } = FOLLOW_SCHEMA.ofCall(options);
+      const log = resolveLog(client, within);
       const guard = { assertInScope: () => internalsOf(client).assertInScope?.() };
       return {
         [Symbol.asyncIterator]: () =>
           new LazyIterator(
             guard,
-            (leaving) =>
+            (closeSignal) =>
               Promise.resolve(
-                followLog(log, { after, pollMs, signal: anySignal(signal, leaving) ?? leaving }),
+                followLog(log, { after, pollMs, signal: anySignal(signal, closeSignal) ?? closeSignal }),
               ),
             (entry) => entry,
           ),
       };
     },
     async trim(client, options): Promise<number> {
-      const { within, ...request } = TRIM.ofCall(options);
-      return await trimLog(stored(client, within), request);
+      const { within, ...request } = TRIM_SCHEMA.ofCall(options);
+      return await trimLog(resolveLog(client, within), request);
     },
   };
 }
 
 const KEY = schema.custom((_, key: KeyInput) => toBytes(key));
-const DEFINITION = schema.object<LogOptions<Codec<unknown>>, { prefix: Uint8Array }>({
+const DEFINITION_SCHEMA = schema.object<LogOptions<Codec<unknown>>, { prefix: Uint8Array }>({
   prefix: KEY.required(),
   value: schema.asGiven<Codec<unknown>>((name, value) =>
     checkMethods(name, value ?? null, ["encode", "decode"])
@@ -74,18 +74,21 @@ const DEFINITION = schema.object<LogOptions<Codec<unknown>>, { prefix: Uint8Arra
   windowMs: schema.integer(1, 3_600_000).default(1_000),
 });
 
-interface Start {
+interface StartOptions {
   readonly within: Uint8Array;
   readonly after: string | undefined;
 }
 const START = { within: KEY.default(EMPTY), after: POSITION_OPTION };
-const READ = schema.call<LogReadOptions, Start>({ ...START, limit: schema.integer(1).default(1_000) });
-const FOLLOW = schema.object<LogFollowOptions, Start>({
+const READ_SCHEMA = schema.call<LogReadOptions, StartOptions>({
+  ...START,
+  limit: schema.integer(1).default(1_000),
+});
+const FOLLOW_SCHEMA = schema.object<LogFollowOptions, StartOptions>({
   ...START,
   pollMs: schema.duration.default(250),
   signal: schema.signal,
 });
-const TRIM = schema.call<LogTrimOptions, { within: Uint8Array; through: string }>({
+const TRIM_SCHEMA = schema.call<LogTrimOptions, { within: Uint8Array; through: string }>({
   within: START.within,
   through: POSITION_OPTION.required(),
 });

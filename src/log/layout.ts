@@ -16,9 +16,9 @@ export interface LogLayout<V extends Codec<unknown>> {
 }
 
 /** The keys of a log, after its prefix. */
-export const HEADER: Uint8Array = Uint8Array.of(0);
-export const TRIMMED: Uint8Array = Uint8Array.of(1);
-export const ENTRIES: Uint8Array = Uint8Array.of(2);
+export const HEADER_KEY: Uint8Array = Uint8Array.of(0);
+export const TRIM_MARKER_KEY: Uint8Array = Uint8Array.of(1);
+export const ENTRY_PREFIX: Uint8Array = Uint8Array.of(2);
 
 /** Precedes every entry. */
 export const FIRST_POSITION: string = "0".repeat(24);

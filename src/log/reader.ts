@@ -17,12 +17,12 @@ import type { Reader } from "../txn/snapshot/reader.ts";
 import type { CallOptions, Entry } from "../types.ts";
 import {
   decodeEntry,
-  ENTRIES,
+  ENTRY_PREFIX,
   FIRST_POSITION,
   lastPositionAt,
   type LogLayout,
   timestampAt,
-  TRIMMED,
+  TRIM_MARKER_KEY,
 } from "./layout.ts";
 import type { LogClient, LogEntry } from "./types.ts";
 
@@ -57,13 +57,13 @@ export function followLog<V extends Codec<unknown>>(
   const { pollMs, signal } = options;
   const pause = new Pause(internalsOf(client).environment.clock);
   let { after } = options;
-  let rest: Entry[] = [];
+  let bufferedRows: Entry[] = [];
   let isAtEnd = false;
   return {
     async next(): Promise<LogEntry<ValueOut<V>>> {
       for (;;) {
         signal.throwIfAborted();
-        const row = rest.pop();
+        const row = bufferedRows.pop();
         if (row !== undefined) return entryOf(log, row);
         if (isAtEnd) await pause.wait(pollMs, signal);
         const page = await retrying(
@@ -73,8 +73,8 @@ export function followLog<V extends Codec<unknown>>(
         if (page === undefined) continue;
         assertNotTrimmed(after, page.trimmed);
         isAtEnd = page.rows.length < PAGE_ENTRIES;
-        rest = page.rows.reverse();
-        after = rest[0] === undefined ? after ?? page.trimmed : positionOf(rest[0].key);
+        bufferedRows = page.rows.reverse();
+        after = bufferedRows[0] === undefined ? after ?? page.trimmed : positionOf(bufferedRows[0].key);
       }
     },
     close: () => Promise.resolve(),
@@ -89,12 +89,12 @@ export async function trimLog<V extends Codec<unknown>>(
   for (let total = 0;;) {
     const count = await client.transaction(async (txn) => {
       const view = txn.sub(prefix);
-      const readable = lastPositionAt(txn.readTs);
-      const range = rangeOf(await readTrimmed(view), through < readable ? through : readable);
+      const lastReadable = lastPositionAt(txn.readTs);
+      const range = rangeOf(await readTrimMarker(view), through < lastReadable ? through : lastReadable);
       const keys = await view.scanKeys(range, { limit: PAGE_ENTRIES }).toArray();
       for (const key of keys) view.delete(key);
       const last = keys.at(-1);
-      if (last !== undefined) view.put(TRIMMED, last.subarray(ENTRIES.length));
+      if (last !== undefined) view.put(TRIM_MARKER_KEY, last.subarray(ENTRY_PREFIX.length));
       return keys.length;
     }, { signal, timeoutMs, isolation: "snapshot" });
     total += count;
@@ -107,15 +107,15 @@ async function readPage<V extends Codec<unknown>>(
   { after, limit, signal, timeoutMs }: LogPageRequest,
 ): Promise<{ readonly rows: Entry[]; readonly trimmed: string }> {
   const view = (await client.snapshot({ signal, timeoutMs })).sub(prefix);
-  const trimmed = await readTrimmed(view);
+  const trimmed = await readTrimMarker(view);
   // Start at the trim marker, to skip the MVCC tombstones of trimmed entries.
   const range = rangeOf(after !== undefined && after > trimmed ? after : trimmed, lastPositionAt(view.ts));
   return { rows: await view.scan(range, { limit }).toArray(), trimmed };
 }
 
 /** Returns the position of the last trimmed entry. */
-export async function readTrimmed(view: Reader): Promise<string> {
-  const stored = await view.get(TRIMMED);
+export async function readTrimMarker(view: Reader): Promise<string> {
+  const stored = await view.get(TRIM_MARKER_KEY);
   return stored === undefined ? FIRST_POSITION : hex(stored);
 }
 
@@ -129,7 +129,7 @@ function assertNotTrimmed(after: string | undefined, trimmed: string): void {
 
 /** The keys of the entries after one position and up to another. */
 export function rangeOf(after: string, through: string): KeyRange {
-  const bound = (position: string): Uint8Array => keyAfter(concatBytes(ENTRIES, parseHex(position)));
+  const bound = (position: string): Uint8Array => keyAfter(concatBytes(ENTRY_PREFIX, parseHex(position)));
   return { start: bound(after), end: bound(through > after ? through : after) };
 }
 
@@ -146,7 +146,7 @@ function entryOf<V extends Codec<unknown>>(
 }
 
 export function positionOf(key: Uint8Array): string {
-  return hex(key.subarray(ENTRIES.length));
+  return hex(key.subarray(ENTRY_PREFIX.length));
 }
 
 const PAGE_ENTRIES = 256;

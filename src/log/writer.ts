@@ -15,14 +15,14 @@ import {
   decodeHeader,
   encodeEntry,
   encodeHeader,
-  ENTRIES,
-  HEADER,
+  ENTRY_PREFIX,
+  HEADER_KEY,
   LAST_POSITION,
   lastPositionAt,
   type LogLayout,
   timestampAt,
 } from "./layout.ts";
-import { positionOf, rangeOf, readTrimmed } from "./reader.ts";
+import { positionOf, rangeOf, readTrimMarker } from "./reader.ts";
 import type { LogWriter } from "./types.ts";
 
 /** Creates per-transaction writers for one log, and validates its header once per client and prefix. */
@@ -45,10 +45,10 @@ export class LogWriters<V extends Codec<unknown>> {
       throw new TikvError("misuse", 'Cannot append to a log: the transaction was begun with "pipelined"');
     }
     const { coding, windowMs } = this.#layout;
-    const root = concatBytes(internals.prefix, coding.prefix);
-    const prefix = concatBytes(root, ENTRIES);
+    const logPrefix = concatBytes(internals.prefix, coding.prefix);
+    const prefix = concatBytes(logPrefix, ENTRY_PREFIX);
     assertKeySize(core.txn.session.settings, concatBytes(prefix, new Uint8Array(VERSIONSTAMP_BYTES)), "txn");
-    const prepare = (): Promise<void> => this.#checkOnce(core.txn, root);
+    const prepare = (): Promise<void> => this.#checkOnce(core.txn, logPrefix);
     return {
       append: (value) => {
         core.assertActive("append to a log");
@@ -57,23 +57,23 @@ export class LogWriters<V extends Codec<unknown>> {
     };
   }
 
-  #checkOnce(txn: TxnIdentity, root: Uint8Array): Promise<void> {
+  #checkOnce(txn: TxnIdentity, logPrefix: Uint8Array): Promise<void> {
     const { settings } = txn.session;
     const checks = this.#checks.get(settings) ?? new Map<string, Promise<void>>();
     this.#checks.set(settings, checks);
-    const id = hex(root);
-    const known = checks.get(id);
-    if (known !== undefined) return known;
-    if (checks.size >= MAX_CHECKS) checks.clear();
-    const check = this.#check(txn, root);
+    const id = hex(logPrefix);
+    const cachedCheck = checks.get(id);
+    if (cachedCheck !== undefined) return cachedCheck;
+    if (checks.size >= MAX_CACHED_CHECKS) checks.clear();
+    const check = this.#check(txn, logPrefix);
     checks.set(id, check);
     check.catch(() => checks.delete(id));
     return check;
   }
 
-  async #check({ runSeparately, startTs }: TxnIdentity, root: Uint8Array): Promise<void> {
+  async #check({ runSeparately, startTs }: TxnIdentity, logPrefix: Uint8Array): Promise<void> {
     const open = (txn: object): Promise<void> =>
-      openLog((txn as Transaction).sub(root), this.#layout.windowMs);
+      openLog((txn as Transaction).sub(logPrefix), this.#layout.windowMs);
     await runSeparately?.(open).catch((cause: unknown) => {
       if (kindOf(cause) !== "undetermined") throw cause;
       // Only the header write is undetermined. The appending transaction has not prewritten, so it is safe to
@@ -85,32 +85,32 @@ export class LogWriters<V extends Codec<unknown>> {
 
 /** Validates the log's header, or creates it. Throws if new entries would sort before existing ones. */
 async function openLog(view: Transaction, windowMs: number): Promise<void> {
-  const newest = lastPositionAt(view.readTs + timestampOf(BigInt(windowMs), 0n));
-  const [header, trimmed, [ahead]] = await Promise.all([
-    view.get(HEADER),
-    readTrimmed(view),
-    view.scanKeys(rangeOf(newest, LAST_POSITION), { reverse: true, limit: 1 }).toArray(),
+  const newEntryPosition = lastPositionAt(view.readTs + timestampOf(BigInt(windowMs), 0n));
+  const [header, trimMarker, [futureKey]] = await Promise.all([
+    view.get(HEADER_KEY),
+    readTrimMarker(view),
+    view.scanKeys(rangeOf(newEntryPosition, LAST_POSITION), { reverse: true, limit: 1 }).toArray(),
   ]);
   // Writers with different windows would not lose entries, but could violate causal order.
-  const storedMs = header === undefined ? windowMs : decodeHeader(header);
-  if (storedMs !== windowMs) {
+  const storedWindowMs = header === undefined ? windowMs : decodeHeader(header);
+  if (storedWindowMs !== windowMs) {
     throw new TikvError(
       "misuse",
-      `Cannot append to the log with "windowMs" ${windowMs}: it was created with ${storedMs}. ` +
+      `Cannot append to the log with "windowMs" ${windowMs}: it was created with ${storedWindowMs}. ` +
         "To change the window, stop all writers and delete the log's header",
     );
   }
   // If the last position is ahead of new entries, a reader resuming from it would skip them.
-  const last = ahead === undefined ? trimmed : positionOf(ahead);
-  if (last > newest) {
-    const aheadMs = physicalMsOf(timestampAt(last)) - physicalMsOf(timestampAt(newest));
+  const lastPosition = futureKey === undefined ? trimMarker : positionOf(futureKey);
+  if (lastPosition > newEntryPosition) {
+    const aheadMs = physicalMsOf(timestampAt(lastPosition)) - physicalMsOf(timestampAt(newEntryPosition));
     throw new TikvError(
       "misuse",
       `Cannot append to the log: its last position is ${aheadMs} ms ahead of a new entry's. It was copied from ` +
         "a cluster with later timestamps, or had a longer window. Wait that long, or advance PD's TSO",
     );
   }
-  if (header === undefined) view.put(HEADER, encodeHeader(windowMs));
+  if (header === undefined) view.put(HEADER_KEY, encodeHeader(windowMs));
 }
 
-const MAX_CHECKS = 10_000;
+const MAX_CACHED_CHECKS = 10_000;

@@ -10,7 +10,6 @@ import { type RegionRequest, type RequestOptions, STALE } from "../region/send.t
 import type { Descriptor } from "../rpc/commands/descriptor.ts";
 import {
   batchByBytes,
-  halvesOf,
   type ItemsShard,
   type RangeShard,
   type RegionSource,
@@ -19,6 +18,7 @@ import {
   shardRange,
   type ShardSource,
   splitAtBuckets,
+  splitInHalf,
 } from "./shard.ts";
 import { TimeSlicer } from "../async/time/time_slice.ts";
 
@@ -70,7 +70,7 @@ export function sendToCached<I, O>(
 }
 
 /** A multi-key request, to be split by region and size. */
-export interface ItemsWork<T, I, O> {
+export interface ItemsRequest<T, I, O> {
   readonly items: readonly T[];
   readonly keyOf: (item: T) => Uint8Array;
   /** Maximum size of one request, in the unit of `sizeOf`. A larger item is sent alone. */
@@ -90,10 +90,10 @@ export interface ItemsWork<T, I, O> {
  */
 export async function sendItems<T, I, O>(
   { regions, sender, concurrency }: Routing,
-  work: ItemsWork<T, I, O>,
+  work: ItemsRequest<T, I, O>,
   operation: Operation,
 ): Promise<void> {
-  const { keyOf, maxSize, sizeOf = one, request, take } = work;
+  const { keyOf, maxSize, sizeOf = unitSize, request, take } = work;
   const cut = (items: readonly T[]) => batchByBytes(items, sizeOf, maxSize);
   await runShards(new ItemsSource({ ...work, regions, sizeOf }), async ({ region, items }, child) => {
     let reply: O | typeof STALE;
@@ -101,7 +101,7 @@ export async function sendItems<T, I, O>(
       reply = await sender.send(region, request(items), child);
     } catch (error) {
       if (child.deadline.isAbortReason(error)) throw error;
-      return halvesOf({ region, items }, error);
+      return splitInHalf({ region, items }, error);
     }
     if (reply === STALE) return await shardItems(items, { regions, operation: child, keyOf, cut });
     take(reply, items);
@@ -109,12 +109,12 @@ export async function sendItems<T, I, O>(
   }, { operation, concurrency });
 }
 
-function one(): number {
+function unitSize(): number {
   return 1;
 }
 
 /** A range request, to be split by region. */
-export interface RangeWork<I, O> {
+export interface RangeRequest<I, O> {
   readonly range: KeyRange;
   /** Splits further by bucket, for requests that read the whole range. */
   readonly isByBucket?: boolean | undefined;
@@ -126,11 +126,11 @@ export interface RangeWork<I, O> {
 /** Sends a request to each region of a range concurrently, clipped to that region. */
 export async function sendRange<I, O>(
   { regions, sender, concurrency }: Routing,
-  { range, isByBucket = false, request, take }: RangeWork<I, O>,
+  { range, isByBucket = false, request, take }: RangeRequest<I, O>,
   operation: Operation,
 ): Promise<void> {
-  const all: RangeShard = { region: undefined, range };
-  await runShards([all], async (shard, child) => {
+  const initialShard: RangeShard = { region: undefined, range };
+  await runShards([initialShard], async (shard, child) => {
     const reply = shard.region === undefined
       ? STALE
       : await sender.send(shard.region, request(shard.range), child);
@@ -164,7 +164,7 @@ export interface ItemsSourceOptions<T> {
 export class ItemsSource<T> implements ShardSource<ItemsShard<T>> {
   readonly #options: ItemsSourceOptions<T>;
   /** The partly filled batch of each region. */
-  readonly #open = new Map<Region, OpenBatch<T>>();
+  readonly #openBatches = new Map<Region, OpenBatch<T>>();
   #consumed = 0;
   isDone = false;
 
@@ -175,17 +175,17 @@ export class ItemsSource<T> implements ShardSource<ItemsShard<T>> {
   /** Returns the next batches; at least one unless the items are exhausted. */
   async next(operation: Operation): Promise<ItemsShard<T>[]> {
     const { items } = this.#options;
-    if (this.#consumed === 0 && items.length > WINDOW) await this.#warmCache(operation);
+    if (this.#consumed === 0 && items.length > WINDOW_SIZE) await this.#warmCache(operation);
     const slicer = new TimeSlicer(operation.deadline.clock);
     for (;;) {
-      const shards = await this.#group(this.#take(), operation);
+      const shards = await this.#group(this.#nextWindow(), operation);
       if (this.#consumed === items.length) {
         this.isDone = true;
-        for (const [region, { items }] of this.#open) shards.push({ region, items });
+        for (const [region, { items }] of this.#openBatches) shards.push({ region, items });
         return shards;
       }
       if (shards.length > 0) return shards;
-      if (slicer.isExpired(WINDOW)) await slicer.next();
+      if (slicer.isExpired(WINDOW_SIZE)) await slicer.next();
       operation.deadline.throwIfExpired("send a batch");
     }
   }
@@ -194,29 +194,29 @@ export class ItemsSource<T> implements ShardSource<ItemsShard<T>> {
   async #group(items: readonly T[], operation: Operation): Promise<ItemsShard<T>[]> {
     if (items.length === 0) return [];
     const { regions, keyOf, sizeOf, maxSize } = this.#options;
-    const full: ItemsShard<T>[] = [];
+    const fullBatches: ItemsShard<T>[] = [];
     for (const { region, indexes } of await regions.groupKeys(items.map(keyOf), operation)) {
-      let batch = this.#open.get(region);
+      let batch = this.#openBatches.get(region);
       for (const index of indexes) {
         const item = items[index] as T;
         const size = sizeOf(item);
         if (batch !== undefined && batch.size + size > maxSize) {
-          full.push({ region, items: batch.items });
+          fullBatches.push({ region, items: batch.items });
           batch = undefined;
         }
-        if (batch === undefined) this.#open.set(region, batch = { items: [], size: 0 });
+        if (batch === undefined) this.#openBatches.set(region, batch = { items: [], size: 0 });
         batch.items.push(item);
         batch.size += size;
       }
     }
-    return full;
+    return fullBatches;
   }
 
   /** Returns the next window of items that pass the filter. */
-  #take(): readonly T[] {
+  #nextWindow(): readonly T[] {
     const { items, admits, isReverse = false } = this.#options;
-    const from = isReverse ? Math.max(0, items.length - this.#consumed - WINDOW) : this.#consumed;
-    const chunk = items.slice(from, isReverse ? items.length - this.#consumed : from + WINDOW);
+    const from = isReverse ? Math.max(0, items.length - this.#consumed - WINDOW_SIZE) : this.#consumed;
+    const chunk = items.slice(from, isReverse ? items.length - this.#consumed : from + WINDOW_SIZE);
     this.#consumed += chunk.length;
     if (admits === undefined) return chunk;
     return isReverse ? chunk.reverse().filter(admits).reverse() : chunk.filter(admits);
@@ -225,8 +225,11 @@ export class ItemsSource<T> implements ShardSource<ItemsShard<T>> {
   /** Warms the region cache from a sample of the list, so that each window need not wait for a lookup. */
   async #warmCache(operation: Operation): Promise<void> {
     const { regions, items, keyOf } = this.#options;
-    const step = items.length / SAMPLES;
-    const sample = Array.from({ length: SAMPLES }, (_, index) => keyOf(items[Math.floor(index * step)] as T));
+    const step = items.length / SAMPLE_SIZE;
+    const sample = Array.from(
+      { length: SAMPLE_SIZE },
+      (_, index) => keyOf(items[Math.floor(index * step)] as T),
+    );
     await regions.groupKeys(sample, operation);
   }
 }
@@ -237,6 +240,6 @@ interface OpenBatch<T> {
 }
 
 /** Items per step, which takes a fraction of a millisecond. */
-const WINDOW = 1_024;
+const WINDOW_SIZE = 1_024;
 /** The number of regions in one PD response. */
-const SAMPLES = 128;
+const SAMPLE_SIZE = 128;

@@ -86,27 +86,27 @@ export interface PlanContext {
 /** Starts a plan for a request; see {@linkcode PlanStart}. */
 export function createPlan<I, O>(
   context: PlanContext,
-  given: Command<I, O>,
+  userCommand: Command<I, O>,
   body: Partial<I>,
 ): PlanStart<I, O> {
-  if (typeof given?.encode !== "function" || !Object.hasOwn(COMMANDS, given.name)) {
-    throw new TypeError(`Cannot plan ${nameOf(given)}: expected one of the requests in "Kv"`);
+  if (typeof userCommand?.encode !== "function" || !Object.hasOwn(COMMANDS, userCommand.name)) {
+    throw new TypeError(`Cannot plan ${nameOf(userCommand)}: expected one of the requests in "Kv"`);
   }
-  const command = descriptorOf(given);
+  const command = descriptorOf(userCommand);
   if (typeof body !== "object" || body === null) {
     throw new TypeError(`Cannot use ${nameOf(body)} as the body of ${command.name}: expected an object`);
   }
-  const common = copyTree(body);
+  const commonFields = copyTree(body);
   // The caller's types guarantee that the two partial bodies form a complete one.
-  const mergeBody = (rest: Partial<I>): I => ({ ...common, ...copyTree(rest) }) as I;
+  const mergeBody = (shardFields: Partial<I>): I => ({ ...commonFields, ...copyTree(shardFields) }) as I;
   const plan = (target: PlanTarget<O>): Plan<O, O[]> =>
     new PlanBuilder(context, { command, target }, planDefaults(collect<O>()));
   return {
     toRegionsOf: (range, bodyOf) =>
       plan(regionsTarget(context, { command, range: toRange(range), bodyOf, mergeBody })),
     toKeys: (keys, bodyOf) => {
-      const distinct = [...new KeySet([...keys].map(toOwnBytes))];
-      return plan(keysTarget(context, { command, keys: distinct, bodyOf, mergeBody }));
+      const uniqueKeys = [...new KeySet([...keys].map(toOwnBytes))];
+      return plan(keysTarget(context, { command, keys: uniqueKeys, bodyOf, mergeBody }));
     },
     toStores: () => plan(storesTarget(context, { command, body: mergeBody({}) })),
   };
@@ -116,14 +116,15 @@ export function createPlan<I, O>(
  * Returns the descriptor of a command, which may be a user's modified copy. A copy keeps the RPC's safety
  * checks, but a custom `encode` or `decode` disables the built-in fast path.
  */
-function descriptorOf<I, O>(given: Command<I, O>): Descriptor<I, O> {
-  const known = COMMANDS[given.name] as unknown as Descriptor<I, O>;
-  const command: Descriptor<I, O> = { ...known, ...given };
+function descriptorOf<I, O>(userCommand: Command<I, O>): Descriptor<I, O> {
+  const builtin = COMMANDS[userCommand.name] as unknown as Descriptor<I, O>;
+  const command: Descriptor<I, O> = { ...builtin, ...userCommand };
   return {
     ...command,
-    ...command.encode !== known.encode && { quirks: { ...known.quirks, encodeInChunks: () => undefined } },
+    ...command.encode !== builtin.encode &&
+      { quirks: { ...builtin.quirks, encodeInChunks: () => undefined } },
     // `fromBinary()` returns views of its input, and the receive buffer is reused.
-    ...command.decode !== known.decode &&
+    ...command.decode !== builtin.decode &&
       { decode: (bytes) => command.decode(copyBytes(bytes)), decodeFrom: undefined },
   };
 }
@@ -193,11 +194,11 @@ class PlanBuilder<O, A> implements Plan<O, A> {
           throw child.deadline.isAbortReason(error) ? error : withHint(command, error);
         });
         if (reply !== STALE) {
-          const text = textErrorOf(reply);
-          if (text !== undefined) throw serverError(command.name, text);
-          const own = copyTree(reply);
-          withJson(own as object);
-          result = merge.step(result, own);
+          const errorText = textErrorOf(reply);
+          if (errorText !== undefined) throw serverError(command.name, errorText);
+          const replyCopy = copyTree(reply);
+          withJson(replyCopy as object);
+          result = merge.step(result, replyCopy);
           return undefined;
         }
         if (isRetried) return await shard.reshard(child);
@@ -224,12 +225,12 @@ function regionsTarget<I, O>(
     readonly command: Descriptor<I, O>;
     readonly range: KeyRange;
     readonly bodyOf: (range: KeyRange) => Partial<I>;
-    readonly mergeBody: (rest: Partial<I>) => I;
+    readonly mergeBody: (shardFields: Partial<I>) => I;
   },
 ): PlanTarget<O> {
   const { regions, sender } = session.routing;
-  const shardsOf = async (of: KeyRange, operation: Operation): Promise<PlanShard<O>[]> => {
-    const parts = await shardRange(of, regions, operation);
+  const shardsOf = async (input: KeyRange, operation: Operation): Promise<PlanShard<O>[]> => {
+    const parts = await shardRange(input, regions, operation);
     return parts.map(({ region, range: shard }) => ({
       send: region === undefined
         ? undefined
@@ -247,7 +248,7 @@ function keysTarget<I, O>(
     readonly command: Descriptor<I, O>;
     readonly keys: readonly Uint8Array[];
     readonly bodyOf: (keys: readonly Uint8Array[]) => Partial<I>;
-    readonly mergeBody: (rest: Partial<I>) => I;
+    readonly mergeBody: (shardFields: Partial<I>) => I;
   },
 ): PlanTarget<O> {
   const { regions, sender } = session.routing;
@@ -256,9 +257,9 @@ function keysTarget<I, O>(
       sender.send(region, sender.request(command, mergeBody(bodyOf(copyTree(items)))), operation),
     reshard: (operation) => shardsOf(items, operation),
   });
-  const shardsOf = async (of: readonly Uint8Array[], operation: Operation): Promise<PlanShard<O>[]> => {
+  const shardsOf = async (input: readonly Uint8Array[], operation: Operation): Promise<PlanShard<O>[]> => {
     const cut = (items: readonly Uint8Array[]) => batchByCount(items, KEYS_PER_REQUEST);
-    const parts = await shardItems(of, { regions, operation, keyOf: (key) => key, cut });
+    const parts = await shardItems(input, { regions, operation, keyOf: (key) => key, cut });
     return parts.map(({ region, items }) => shardOf(region, items));
   };
   return (operation) => shardsOf(keys, operation);
@@ -313,8 +314,8 @@ export type RpcCommands = { readonly [C in CommandName as RpcName<C>]: Commands[
 export const Rpc: RpcCommands = /* @__PURE__ */ createRpc();
 
 function createRpc(): RpcCommands {
-  const lower = (name: string): string => name.replace(/^(KV|.)/, (start) => start.toLowerCase());
-  const entries = Object.values(COMMANDS).map((command) => [lower(command.name), command]);
+  const lowercasePrefix = (name: string): string => name.replace(/^(KV|.)/, (start) => start.toLowerCase());
+  const entries = Object.values(COMMANDS).map((command) => [lowercasePrefix(command.name), command]);
   return Object.freeze(Object.fromEntries(entries)) as RpcCommands;
 }
 

@@ -127,16 +127,16 @@ export async function runOnRange(
     byBuckets,
     countsRegions,
     concurrency = session.routing.concurrency,
-  } = RUN.ofCall(options);
+  } = RUN_SCHEMA.ofCall(options);
   if (typeof work !== "function") throw new TypeError(`Cannot run ${nameOf(work)}: expected a function`);
   if (byBuckets && regionsPerTask > 1) {
     throw new TypeError('Cannot use "byBuckets" with several regions for each task: expected one of them');
   }
-  const whole = toRange(input);
-  const owner = ownerOf(scopeId);
-  const range = cursor === undefined ? whole : restOf(whole, owner, cursor);
+  const fullRange = toRange(input);
+  const scopeHash = hashScope(scopeId);
+  const range = cursor === undefined ? fullRange : rangeAfterCursor(fullRange, scopeHash, cursor);
   const cursorAt = (key: Uint8Array): string =>
-    encodeCursor({ range: whole, isReverse: false }, concatBytes(owner, key));
+    encodeCursor({ range: fullRange, isReverse: false }, concatBytes(scopeHash, key));
 
   const start = startOfLongCall(session, { name: "ranges.run", options, defaults });
   return await runOperation(session, start, async (operation) => {
@@ -144,24 +144,24 @@ export async function runOnRange(
       ? await countRegions(range, operation)
       : undefined;
     const { clock } = operation.environment;
-    const beganAt = clock.now();
+    const startedAt = clock.now();
     let regions = 0, tasks = 0, keys = 0, bytes = 0;
-    const progressAt = (next: string | undefined): RangeProgress => {
-      const left = totalRegions === undefined ? undefined : Math.max(0, totalRegions - regions);
-      const spentMs = clock.now() - beganAt;
+    const progressAt = (nextCursor: string | undefined): RangeProgress => {
+      const remainingRegions = totalRegions === undefined ? undefined : Math.max(0, totalRegions - regions);
+      const workMs = clock.now() - startedAt;
       return withJsonWithin({
         regions,
         tasks,
         keys,
         bytes,
         elapsedMs: Math.round(operation.deadline.elapsedMs()),
-        cursor: next,
+        cursor: nextCursor,
         totalRegions,
-        remainingMs: next === undefined
-          ? (left === undefined ? undefined : 0)
-          : left === undefined || regions === 0
+        remainingMs: nextCursor === undefined
+          ? (remainingRegions === undefined ? undefined : 0)
+          : remainingRegions === undefined || regions === 0
           ? undefined
-          : Math.round(spentMs / regions * left),
+          : Math.round(workMs / regions * remainingRegions),
       });
     };
     await runSubranges(session.routing.regions, {
@@ -171,26 +171,26 @@ export async function runOnRange(
       concurrency,
       lookupMs: session.settings.timeoutMs,
       work: async (subrange, { deadline }) => {
-        const stop = new AbortController();
-        const release = deadline.onExpired(WHAT, (reason) => stop.abort(reason));
-        let ofTask = { keys: 0, bytes: 0 };
+        const abortController = new AbortController();
+        const release = deadline.onExpired(ACTION_DESCRIPTION, (reason) => abortController.abort(reason));
+        let taskStats = { keys: 0, bytes: 0 };
         const task: RangeTask = {
           ...subrange,
           range: copyRange(subrange.range),
-          signal: stop.signal,
+          signal: abortController.signal,
           count: (done) => {
-            const { keys, bytes } = STATS.read("what is counted", done);
-            ofTask = { keys: ofTask.keys + keys, bytes: ofTask.bytes + bytes };
+            const { keys, bytes } = STATS_SCHEMA.read("what is counted", done);
+            taskStats = { keys: taskStats.keys + keys, bytes: taskStats.bytes + bytes };
           },
         };
         try {
           // A callback that ignores its signal must not block the caller.
-          await deadline.race(Promise.resolve().then(() => work(task)), WHAT);
+          await deadline.race(Promise.resolve().then(() => work(task)), ACTION_DESCRIPTION);
         } finally {
           release();
         }
-        keys += ofTask.keys;
-        bytes += ofTask.bytes;
+        keys += taskStats.keys;
+        bytes += taskStats.bytes;
       },
       onDone: (subrange, upTo) => {
         regions += subrange.regions;
@@ -202,31 +202,33 @@ export async function runOnRange(
   });
 }
 
-function ownerOf(scopeId: string): Uint8Array {
-  const owner = new Uint8Array(OWNER_BYTES);
-  new DataView(owner.buffer).setBigUint64(0, crc64(utf8Encode(scopeId)));
-  return owner;
+function hashScope(scopeId: string): Uint8Array {
+  const scopeHash = new Uint8Array(SCOPE_HASH_BYTES);
+  new DataView(scopeHash.buffer).setBigUint64(0, crc64(utf8Encode(scopeId)));
+  return scopeHash;
 }
 
-function restOf(whole: KeyRange, owner: Uint8Array, cursor: string): KeyRange {
-  const body = decodeCursor({ range: whole, isReverse: false }, cursor);
-  if (!owner.every((byte, index) => byte === body[index])) {
+function rangeAfterCursor(fullRange: KeyRange, scopeHash: Uint8Array, cursor: string): KeyRange {
+  const body = decodeCursor({ range: fullRange, isReverse: false }, cursor);
+  if (!scopeHash.every((byte, index) => byte === body[index])) {
     throw new RangeError(
       'Cannot use "cursor": it belongs to another cluster or keyspace, or to a scan; ' +
         "expected one from a job over the same range, cluster and keyspace",
     );
   }
-  const start = body.slice(OWNER_BYTES);
+  const start = body.slice(SCOPE_HASH_BYTES);
   // A forged cursor must not escape the range.
-  if (!contains(whole, start)) throw new RangeError('Cannot use "cursor": its key is outside of the range');
-  return { start, end: whole.end };
+  if (!contains(fullRange, start)) {
+    throw new RangeError('Cannot use "cursor": its key is outside of the range');
+  }
+  return { start, end: fullRange.end };
 }
 
-const WHAT = "work on a range";
-const OWNER_BYTES = 8;
+const ACTION_DESCRIPTION = "work on a range";
+const SCOPE_HASH_BYTES = 8;
 const amount = schema.number(0).default(0).orNull();
-const STATS = schema.object<Partial<RangeStats>>({ keys: amount, bytes: amount });
-const RUN = schema.call<RangeRunOptions, Pick<RangeRunOptions, "concurrency">>({
+const STATS_SCHEMA = schema.object<Partial<RangeStats>>({ keys: amount, bytes: amount });
+const RUN_SCHEMA = schema.call<RangeRunOptions, Pick<RangeRunOptions, "concurrency">>({
   concurrency: schema.integer(1, 2 ** 16),
   regionsPerTask: schema.integer(1, 2 ** 20).default(1),
   byBuckets: schema.boolean.default(false),

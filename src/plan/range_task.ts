@@ -43,10 +43,10 @@ export interface SubrangeWork {
  */
 export async function runSubranges(
   regions: Pick<RegionSource, "locateRange">,
-  { work, onDone, concurrency, ...of }: SubrangeWork,
+  { work, onDone, concurrency, ...sourceOptions }: SubrangeWork,
   operation: Operation,
 ): Promise<void> {
-  const source = new SubrangeSource(regions, { ...of, concurrency });
+  const source = new SubrangeSource(regions, { ...sourceOptions, concurrency });
   await runShards(source, async (subrange, child) => {
     await work(subrange, child);
     const upTo = source.finish(subrange);
@@ -67,10 +67,10 @@ export async function runByRegion(
   },
   operation: Operation,
 ): Promise<void> {
-  const whole: RangeShard = { region: undefined, range };
-  await runShards([whole], async ({ region, range: subrange }, child) => {
-    const done = region === undefined ? STALE : await work(region, subrange, child);
-    return done === STALE ? await shardRange(subrange, regions, child) : undefined;
+  const fullShard: RangeShard = { region: undefined, range };
+  await runShards([fullShard], async ({ region, range: subrange }, child) => {
+    const result = region === undefined ? STALE : await work(region, subrange, child);
+    return result === STALE ? await shardRange(subrange, regions, child) : undefined;
   }, { operation, concurrency: 1 });
 }
 
@@ -78,15 +78,15 @@ class SubrangeSource implements ShardSource<Subrange> {
   readonly #regions: Pick<RegionSource, "locateRange">;
   readonly #options: Omit<SubrangeWork, "work" | "onDone">;
   /** Whether each subrange is done, in key order, starting at the first unfinished one. */
-  readonly #open = new Map<Subrange, boolean>();
-  #at: Uint8Array;
+  readonly #pending = new Map<Subrange, boolean>();
+  #nextKey: Uint8Array;
   #doneUpTo: Uint8Array;
   #isDone: boolean;
 
   constructor(regions: Pick<RegionSource, "locateRange">, options: Omit<SubrangeWork, "work" | "onDone">) {
     this.#regions = regions;
     this.#options = options;
-    this.#at = options.range.start;
+    this.#nextKey = options.range.start;
     this.#doneUpTo = options.range.start;
     this.#isDone = isEmptyRange(options.range);
   }
@@ -99,21 +99,21 @@ class SubrangeSource implements ShardSource<Subrange> {
     if (this.#isDone) return [];
     const { range: { end }, regionsPerTask, isByBucket = false, concurrency, lookupMs } = this.#options;
     const lookup = operation.fork({ deadline: operation.deadline.within(lookupMs) });
-    const limit = regionsPerTask * Math.min(concurrency, MAX_AHEAD);
-    const found = await this.#regions.locateRange({ start: this.#at, end }, lookup, { limit });
+    const limit = regionsPerTask * Math.min(concurrency, MAX_SUBRANGES_PER_LOOKUP);
+    const regions = await this.#regions.locateRange({ start: this.#nextKey, end }, lookup, { limit });
     const subranges: Subrange[] = [];
-    for (let index = 0; index < found.length; index += regionsPerTask) {
-      const group = found.slice(index, index + regionsPerTask);
-      const last = group.at(-1)?.end ?? end;
-      const isLast = compareEnds(last, end) >= 0;
-      const whole = { region: group[0], range: { start: this.#at, end: isLast ? end : last } };
-      const shards = isByBucket && group.length === 1 ? splitAtBuckets(whole) : [whole];
+    for (let index = 0; index < regions.length; index += regionsPerTask) {
+      const group = regions.slice(index, index + regionsPerTask);
+      const groupEnd = group.at(-1)?.end ?? end;
+      const isLast = compareEnds(groupEnd, end) >= 0;
+      const fullShard = { region: group[0], range: { start: this.#nextKey, end: isLast ? end : groupEnd } };
+      const shards = isByBucket && group.length === 1 ? splitAtBuckets(fullShard) : [fullShard];
       for (const [at, { range }] of shards.entries()) {
         const subrange = { range, regions: at === shards.length - 1 ? group.length : 0 };
         subranges.push(subrange);
-        this.#open.set(subrange, false);
+        this.#pending.set(subrange, false);
       }
-      this.#at = whole.range.end;
+      this.#nextKey = fullShard.range.end;
       if (isLast) this.#isDone = true;
     }
     return subranges;
@@ -121,15 +121,15 @@ class SubrangeSource implements ShardSource<Subrange> {
 
   /** Marks a subrange as done. Returns the key below which all are done; undefined when none remain. */
   finish(subrange: Subrange): Uint8Array | undefined {
-    this.#open.set(subrange, true);
-    for (const [first, isDone] of this.#open) {
+    this.#pending.set(subrange, true);
+    for (const [first, isDone] of this.#pending) {
       if (!isDone) break;
       this.#doneUpTo = first.range.end;
-      this.#open.delete(first);
+      this.#pending.delete(first);
     }
-    return this.#isDone && this.#open.size === 0 ? undefined : this.#doneUpTo;
+    return this.#isDone && this.#pending.size === 0 ? undefined : this.#doneUpTo;
   }
 }
 
 /** Maximum subranges per lookup, which bounds memory on a large cluster. */
-const MAX_AHEAD = 32;
+const MAX_SUBRANGES_PER_LOOKUP = 32;

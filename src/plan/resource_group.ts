@@ -25,7 +25,7 @@ import { execDetailsOf, type MeasuredReply } from "../rpc/commands/exec_details.
 import type { RequestSender } from "./dispatch.ts";
 
 /** Sets the default resource group of requests. */
-export function namedSender(sender: RequestSender, resourceGroup: string): RequestSender {
+export function withDefaultResourceGroup(sender: RequestSender, resourceGroup: string): RequestSender {
   return {
     request: (command, body, options) =>
       sender.request(command, body, {
@@ -36,23 +36,25 @@ export function namedSender(sender: RequestSender, resourceGroup: string): Reque
   };
 }
 
-export interface BudgetedOptions {
+export interface ResourceControlOptions {
   readonly observe?: Observer | undefined;
   /** The client's availability zone. */
   readonly zone?: string | undefined;
-  readonly version2: Version2Weights;
+  readonly ruV2Weights: Version2Weights;
 }
 
 /** Throttles requests whose resource group is out of request units, and charges their cost. */
-export function budgetedSender(
+export function withResourceControl(
   sender: RequestSender,
-  budgets: ResourceGroupsController,
-  { observe = noObserver, zone, version2 }: BudgetedOptions,
+  groupControllers: ResourceGroupsController,
+  { observe = noObserver, zone, ruV2Weights }: ResourceControlOptions,
 ): RequestSender {
   return {
     request: (command, body, options) => {
       const { resourceGroup } = options?.context ?? {};
-      const priority = resourceGroup === undefined ? undefined : budgets.find(resourceGroup)?.group.priority;
+      const priority = resourceGroup === undefined
+        ? undefined
+        : groupControllers.find(resourceGroup)?.group.priority;
       if (priority === undefined) return sender.request(command, body, options);
       const context = { ...options?.context, resourceGroupPriority: priority };
       return sender.request(command, body, { ...options, context });
@@ -60,11 +62,11 @@ export function budgetedSender(
     send: async (region, request, operation) => {
       const { resourceGroup: name, requestSource } = request.options.context ?? {};
       if (name === undefined || name === "") return await sender.send(region, request, operation);
-      const budget = budgets.find(name) ?? await budgets.load(name, operation);
-      if (budget === undefined || budgets.isExempt(budget, requestSource)) {
+      const groupController = groupControllers.find(name) ?? await groupControllers.load(name, operation);
+      if (groupController === undefined || groupControllers.isExempt(groupController, requestSource)) {
         return await sender.send(region, request, operation);
       }
-      const { weights } = budgets;
+      const { weights } = groupControllers;
       const size = sizeOfRequest(region, request, zone);
       const cost = costOfRequest(weights, size);
       const { clock } = operation.environment;
@@ -75,38 +77,38 @@ export function budgetedSender(
           await operation.during("units", () => wait);
         } catch (error) {
           const waitMs = clock.now() - startedAt;
-          const none = { read: 0, write: 0, version2: 0, waitMs };
-          observe({ type: "units", group: name, source: requestSource, ...none, isRefused: true });
+          const zeroUnits = { read: 0, write: 0, version2: 0, waitMs };
+          observe({ type: "units", group: name, source: requestSource, ...zeroUnits, isRefused: true });
           throw error;
         }
       };
-      if (request.command.cost.endsLocks) budget.charge(cost);
-      else await waitForTokens(budget.acquire(cost, operation));
+      if (request.command.cost.endsLocks) groupController.charge(cost);
+      else await waitForTokens(groupController.acquire(cost, operation));
       const units = { read: cost.rRU, write: cost.wRU, version2: 0, waitMs: clock.now() - startedAt };
       request.units = units;
       const { storeId } = region.leader;
-      const penalty = budget.penaltyAt(storeId);
+      const penalty = groupController.penaltyAt(storeId);
       request.penalty = penalty === undefined ? undefined : toBinary(
         compact.resource_manager_Consumption,
         create(compact.resource_manager_Consumption, wireConsumption(penalty)),
       );
       const records = request.records ??= [];
-      const before = records.length;
+      const firstRecordIndex = records.length;
       const reply = await sender.send(region, request, operation);
       if (reply === STALE) {
-        budget.refund(cost);
+        groupController.refund(cost);
         request.units = undefined;
         return reply;
       }
-      const traffic = trafficOf(records.slice(before));
+      const traffic = trafficOf(records.slice(firstRecordIndex));
       const details = execDetailsOf(measuredOf(reply as MeasuredReply, records));
-      const rest: Consumption = costOfResponse(weights, size, {
-        ...sizeOfResponse(reply as ResponseData, { details, weights: version2, isWrite: size.isWrite }),
+      const responseCost: Consumption = costOfResponse(weights, size, {
+        ...sizeOfResponse(reply as ResponseData, { details, weights: ruV2Weights, isWrite: size.isWrite }),
         otherZoneBytes: traffic.otherZoneSentBytes + traffic.otherZoneReceivedBytes,
       });
-      budget.charge(rest);
-      budget.onResponse(storeId, sumOfCosts(cost, rest));
-      request.units = { ...units, read: units.read + rest.rRU, version2: rest.tikvRUV2 };
+      groupController.charge(responseCost);
+      groupController.onResponse(storeId, sumOfCosts(cost, responseCost));
+      request.units = { ...units, read: units.read + responseCost.rRU, version2: responseCost.tikvRUV2 };
       observe({ type: "units", group: name, source: requestSource, ...request.units });
       return reply;
     },
@@ -121,7 +123,7 @@ function sizeOfRequest<I, O>(
   const hasZone = zone !== undefined && leader.store.labels.has(ZONE_LABEL);
   if (!command.isWrite) return { isWrite: false, writtenBytes: 0, replicas: 1, hasZone };
   const replicas = peers.filter(({ role }) => role === "voter" || role === "learner").length;
-  const writtenBytes = command.cost.writesData ? sizeOfBody(body as WrittenBody) : 0;
+  const writtenBytes = command.cost.writesData ? sizeOfBody(body as WriteRequestBody) : 0;
   return { isWrite: true, writtenBytes, replicas, hasZone };
 }
 
@@ -131,7 +133,7 @@ interface SizedPair {
 }
 
 /** The fields that carry data in any write request. */
-interface WrittenBody extends Partial<SizedPair> {
+interface WriteRequestBody extends Partial<SizedPair> {
   readonly mutations?: readonly SizedPair[];
   readonly pairs?: readonly SizedPair[];
   readonly keys?: readonly Uint8Array[];
@@ -139,7 +141,9 @@ interface WrittenBody extends Partial<SizedPair> {
   readonly secondaries?: readonly Uint8Array[];
 }
 
-function sizeOfBody({ key, value, mutations, pairs, keys, primaryLock, secondaries }: WrittenBody): number {
+function sizeOfBody(
+  { key, value, mutations, pairs, keys, primaryLock, secondaries }: WriteRequestBody,
+): number {
   return sizeOf(key) + sizeOf(value) + sizeOfPairs(mutations) + sizeOfPairs(pairs) + sizeOf(primaryLock) +
     sumOf(keys, sizeOf) + sumOf(secondaries, sizeOf);
 }

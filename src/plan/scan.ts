@@ -77,21 +77,21 @@ export function pageCallsWithin({ routing, settings }: Session, operation: Opera
     regions: routing.regions,
     pageBytes: settings.scanPageBytes,
     signal: undefined,
-    nextCall: () => stepOf(operation),
+    nextCall: () => nestedPageCall(operation),
     timing: "on-demand",
   };
 }
 
 /** Loads a page within an enclosing operation, which handles tracking, tracing and events. */
-export function stepOf(operation: Operation): PageCall {
-  const skip = (): undefined => {};
+export function nestedPageCall(operation: Operation): PageCall {
+  const noop = (): undefined => {};
   return {
-    enter: skip,
+    enter: noop,
     begin: () => operation,
-    span: skip,
+    span: noop,
     fail: (error) => operation.fail(error),
-    leave: skip,
-    emit: skip,
+    leave: noop,
+    emit: noop,
   };
 }
 
@@ -106,17 +106,19 @@ export function scanPages<E extends PageEntry>(
 ): Pages<E> {
   const { signal, timing } = calls;
   if (timing === "on-demand") return new PageReader(scan, load, calls);
-  const stop = new AbortController();
-  const both = signal === undefined ? stop.signal : AbortSignal.any([signal, stop.signal]);
+  const abortController = new AbortController();
+  const combinedSignal = signal === undefined
+    ? abortController.signal
+    : AbortSignal.any([signal, abortController.signal]);
   const pages = prefetch(
-    new PageReader(scan, load, { ...calls, signal: both }),
-    () => stop.abort(CLOSED_EARLY),
+    new PageReader(scan, load, { ...calls, signal: combinedSignal }),
+    () => abortController.abort(CLOSED_EARLY),
   );
-  return endWith(pages, signal);
+  return stopOnAbort(pages, signal);
 }
 
 /** Ends an aborted scan even if the next page has already been prefetched. */
-async function* endWith<T>(
+async function* stopOnAbort<T>(
   pages: AsyncGenerator<T, void, undefined>,
   signal: AbortSignal | undefined,
 ): AsyncGenerator<T, void, undefined> {
@@ -133,9 +135,9 @@ class PageReader<E extends PageEntry> implements Pages<E> {
   readonly #isReverse: boolean;
   readonly #size: PageSize;
   /** Undefined during a read, and after the last page or an error. */
-  #rest: KeyRange | undefined;
+  #remainingRange: KeyRange | undefined;
   #remaining: number;
-  #reading: Promise<unknown> | undefined;
+  #pendingRead: Promise<unknown> | undefined;
   #isReading = false;
   #isClosed = false;
 
@@ -144,7 +146,7 @@ class PageReader<E extends PageEntry> implements Pages<E> {
     this.#calls = calls;
     this.#isReverse = scan.reverse;
     this.#size = new PageSize(scan.batchSize, calls.pageBytes);
-    this.#rest = scan.limit > 0 ? scan.range : undefined;
+    this.#remainingRange = scan.limit > 0 ? scan.range : undefined;
     this.#remaining = scan.limit;
   }
 
@@ -154,22 +156,22 @@ class PageReader<E extends PageEntry> implements Pages<E> {
 
   next(): Promise<IteratorResult<readonly E[], void>> {
     if (this.#isReading) throw new TikvError("misuse", "Cannot read the next page: one is still being read");
-    if (this.#rest === undefined) return Promise.resolve({ done: true, value: undefined });
-    return this.#reading = this.#next();
+    if (this.#remainingRange === undefined) return Promise.resolve({ done: true, value: undefined });
+    return this.#pendingRead = this.#next();
   }
 
   async return(): Promise<IteratorResult<readonly E[], void>> {
     this.#isClosed = true;
     // A failed read is reported to the caller of `next()`.
-    await this.#reading?.catch(() => {});
+    await this.#pendingRead?.catch(() => {});
     return { done: true, value: undefined };
   }
 
   async #next(): Promise<IteratorResult<readonly E[], void>> {
     const { signal, nextCall } = this.#calls;
-    while (this.#rest !== undefined && !isEmptyRange(this.#rest) && !this.#isClosed) {
-      const rest = this.#rest;
-      this.#rest = undefined;
+    while (this.#remainingRange !== undefined && !isEmptyRange(this.#remainingRange) && !this.#isClosed) {
+      const remainingRange = this.#remainingRange;
+      this.#remainingRange = undefined;
       const call = nextCall(signal);
       let isClosedEarly = false;
       this.#isReading = true;
@@ -178,7 +180,7 @@ class PageReader<E extends PageEntry> implements Pages<E> {
         const operation = call.begin();
         call.enter();
         const inSpan = call.span();
-        const read = (): Promise<readonly E[]> => this.#read(rest, operation);
+        const read = (): Promise<readonly E[]> => this.#read(remainingRange, operation);
         const entries = await (inSpan === undefined ? read() : inSpan(read));
         if (entries.length > 0) return { done: false, value: entries };
       } catch (error) {
@@ -195,14 +197,14 @@ class PageReader<E extends PageEntry> implements Pages<E> {
   }
 
   /** Loads the next page of `rest`, retrying until the deadline. */
-  async #read(rest: KeyRange, operation: Operation): Promise<readonly E[]> {
+  async #read(remainingRange: KeyRange, operation: Operation): Promise<readonly E[]> {
     const { regions } = this.#calls;
     for (;;) {
       operation.deadline.throwIfExpired("scan");
       const region = this.#isReverse
-        ? await regions.locateByEnd(rest.end, operation)
-        : regions.peek(rest.start) ?? await regions.locate(rest.start, operation);
-      const range = intersect(region, rest);
+        ? await regions.locateByEnd(remainingRange.end, operation)
+        : regions.peek(remainingRange.start) ?? await regions.locate(remainingRange.start, operation);
+      const range = intersect(region, remainingRange);
       if (range === undefined) {
         throw new TikvError(
           "protocol",
@@ -211,9 +213,9 @@ class PageReader<E extends PageEntry> implements Pages<E> {
       }
       const limit = Math.min(this.#size.next(), this.#remaining);
       try {
-        const loaded = await this.#load({ ...YOUNG, region, range, limit }, operation);
-        if (loaded === STALE) continue;
-        return this.#advance(isEntryList(loaded) ? pageOf(loaded, limit) : loaded, range, rest);
+        const page = await this.#load({ ...YOUNG, region, range, limit }, operation);
+        if (page === STALE) continue;
+        return this.#advance(isEntryList(page) ? pageOf(page, limit) : page, range, remainingRange);
       } catch (error) {
         // Retry with a smaller page.
         if (!TikvError.is(error) || error.kind !== "too-large" || !this.#size.shrink(limit)) throw error;
@@ -222,18 +224,20 @@ class PageReader<E extends PageEntry> implements Pages<E> {
   }
 
   /** Moves past a page that was read from `range`. */
-  #advance({ entries, lastKey }: PartialPage<E>, range: KeyRange, rest: KeyRange): readonly E[] {
+  #advance({ entries, lastKey }: PartialPage<E>, range: KeyRange, remainingRange: KeyRange): readonly E[] {
     this.#remaining -= entries.length;
     if (this.#remaining <= 0) return entries;
     this.#size.record(entries);
     const isReverse = this.#isReverse;
-    this.#rest = lastKey === undefined ? beyond(range, rest, isReverse) : after(lastKey, rest, isReverse);
+    this.#remainingRange = lastKey === undefined
+      ? rangeAfterRegion(range, remainingRange, isReverse)
+      : rangeAfterKey(lastKey, remainingRange, isReverse);
     return entries;
   }
 }
 
-function isEntryList<E>(loaded: readonly E[] | PartialPage<E>): loaded is readonly E[] {
-  return Array.isArray(loaded);
+function isEntryList<E>(page: readonly E[] | PartialPage<E>): page is readonly E[] {
+  return Array.isArray(page);
 }
 
 function pageOf<E extends PageEntry>(
@@ -274,35 +278,47 @@ function upperBound(
 }
 
 /** Returns the remaining range after a region is exhausted. */
-function beyond(done: KeyRange, rest: KeyRange, isReverse: boolean): KeyRange | undefined {
+function rangeAfterRegion(
+  scannedRange: KeyRange,
+  remainingRange: KeyRange,
+  isReverse: boolean,
+): KeyRange | undefined {
   if (isReverse) {
-    return compareBytes(done.start, rest.start) <= 0 ? undefined : { start: rest.start, end: done.start };
+    return compareBytes(scannedRange.start, remainingRange.start) <= 0
+      ? undefined
+      : { start: remainingRange.start, end: scannedRange.start };
   }
-  return compareEnds(rest.end, done.end) <= 0 ? undefined : { start: done.end, end: rest.end };
+  return compareEnds(remainingRange.end, scannedRange.end) <= 0
+    ? undefined
+    : { start: scannedRange.end, end: remainingRange.end };
 }
 
 /** Returns the remaining range after a key, in the scan direction. */
-export function after(key: Uint8Array, rest: KeyRange, isReverse: boolean): KeyRange | undefined {
+export function rangeAfterKey(
+  key: Uint8Array,
+  remainingRange: KeyRange,
+  isReverse: boolean,
+): KeyRange | undefined {
   // Nothing precedes the empty key, and an empty end would mean unbounded.
-  if (isReverse) return key.length === 0 ? undefined : { start: rest.start, end: copyBytes(key) };
-  return { start: keyAfter(key), end: rest.end };
+  if (isReverse) return key.length === 0 ? undefined : { start: remainingRange.start, end: copyBytes(key) };
+  return { start: keyAfter(key), end: remainingRange.end };
 }
 
 /** Adapts the page limit to the average entry size and to `too-large` errors. */
 class PageSize {
   readonly #isFixed: boolean;
   readonly #pageBytes: number;
-  #ceiling = MAX_PAGE_KEYS;
-  #keys: number;
+  #maxLimit = MAX_PAGE_KEYS;
+  #limit: number;
 
   constructor(batchSize: number | undefined, pageBytes: number) {
     this.#isFixed = batchSize !== undefined;
     this.#pageBytes = pageBytes;
-    this.#keys = batchSize ?? FIRST_PAGE_KEYS;
+    this.#limit = batchSize ?? FIRST_PAGE_KEYS;
   }
 
   next(): number {
-    return this.#keys;
+    return this.#limit;
   }
 
   /**
@@ -313,16 +329,16 @@ class PageSize {
     if (this.#isFixed || entries.length === 0) return;
     let bytes = 0;
     for (const { key, value } of entries) bytes += key.length + (value?.length ?? 0);
-    const ideal = Math.floor(this.#pageBytes / Math.max(1, bytes / entries.length));
+    const idealLimit = Math.floor(this.#pageBytes / Math.max(1, bytes / entries.length));
     // Grow gradually, since later entries may be larger.
-    this.#keys = Math.max(1, Math.min(ideal, this.#keys * 4, this.#ceiling));
+    this.#limit = Math.max(1, Math.min(idealLimit, this.#limit * 4, this.#maxLimit));
   }
 
   /** Halves the limit permanently. Returns false if it cannot shrink further. */
   shrink(rejectedLimit: number): boolean {
     if (rejectedLimit <= 1) return false;
-    this.#keys = Math.floor(rejectedLimit / 2);
-    this.#ceiling = this.#keys;
+    this.#limit = Math.floor(rejectedLimit / 2);
+    this.#maxLimit = this.#limit;
     return true;
   }
 }

@@ -55,8 +55,8 @@ export const MAX_PAGE_LIMIT = 0xffff_ffff;
 
 /** A `limit` of at least `min`, or `Infinity`. */
 export function limitFrom(min: number): schema.Field<number, number, number> {
-  const finite = schema.integer(min);
-  return schema.custom((name, value: number) => value === Infinity ? value : finite.check(name, value))
+  const finiteLimit = schema.integer(min);
+  return schema.custom((name, value: number) => value === Infinity ? value : finiteLimit.check(name, value))
     .default(Infinity);
 }
 
@@ -77,9 +77,9 @@ export const SCAN_OPTIONS: schema.Schema<ScanOptions<unknown>, CheckedScan> = sc
 /** Checks the options of a scan when it is created, not when it is read. */
 export function checkScanOptions(
   options: ScanOptions<unknown> = {},
-  allowed: Pick<typeof SCAN_OPTIONS, "read"> = SCAN_OPTIONS,
+  optionsSchema: Pick<typeof SCAN_OPTIONS, "read"> = SCAN_OPTIONS,
 ): CheckedScan {
-  return allowed.read("the options of the scan", options);
+  return optionsSchema.read("the options of the scan", options);
 }
 
 /** An encoded scan with its validated options. Every layer receives the whole object. */
@@ -116,9 +116,9 @@ export function remainingRange<K extends KeyCodec<unknown>>(
 /** Returns the remaining range after a key, in the scan direction. */
 function rangeAfter(key: Uint8Array, { range, isReverse }: CursorScope): KeyRange {
   // Nothing precedes the empty key, and an empty end would mean unbounded.
-  if (isReverse && key.length === 0) return NOTHING;
+  if (isReverse && key.length === 0) return EMPTY_RANGE;
   const rest = isReverse ? { start: EMPTY, end: key } : { start: keyAfter(key), end: EMPTY };
-  return intersect(range, rest) ?? NOTHING;
+  return intersect(range, rest) ?? EMPTY_RANGE;
 }
 
-const NOTHING: KeyRange = { start: Uint8Array.of(0), end: Uint8Array.of(0) };
+const EMPTY_RANGE: KeyRange = { start: Uint8Array.of(0), end: Uint8Array.of(0) };

@@ -124,12 +124,12 @@ export async function collect<T, U>(
   pages: AsyncIterable<readonly T[]>,
   change: (page: readonly T[]) => readonly U[],
 ): Promise<U[]> {
-  let all: U[] | undefined;
+  let results: U[] | undefined;
   for await (const page of pages) {
-    if (all === undefined) all = change(page).slice();
-    else for (const entry of change(page)) all.push(entry);
+    if (results === undefined) results = change(page).slice();
+    else for (const entry of change(page)) results.push(entry);
   }
-  return all ?? [];
+  return results ?? [];
 }
 
 /**
@@ -141,8 +141,8 @@ export async function* mapEach<T, U>(
   change: (page: readonly T[]) => readonly U[] | Promise<readonly U[]>,
 ): AsyncGenerator<readonly U[], void, undefined> {
   for await (const page of pages) {
-    const changed = await change(page);
-    if (changed.length > 0) yield changed;
+    const mappedPage = await change(page);
+    if (mappedPage.length > 0) yield mappedPage;
   }
 }
 
@@ -186,8 +186,8 @@ class PageIterator<T> implements AsyncGenerator<readonly T[], void, undefined> {
 class EntryIterator<T> implements AsyncIterableIterator<T> {
   readonly #pages: AsyncGenerator<readonly T[], void, undefined>;
   #page: readonly T[] = [];
-  #at = 0;
-  #loading: Promise<unknown> = Promise.resolve();
+  #index = 0;
+  #pendingRead: Promise<unknown> = Promise.resolve();
 
   constructor(pages: AsyncGenerator<readonly T[], void, undefined>) {
     this.#pages = pages;
@@ -198,25 +198,25 @@ class EntryIterator<T> implements AsyncIterableIterator<T> {
   }
 
   next(): Promise<IteratorResult<T>> {
-    if (this.#at < this.#page.length) {
-      return Promise.resolve({ done: false, value: this.#page[this.#at++] as T });
+    if (this.#index < this.#page.length) {
+      return Promise.resolve({ done: false, value: this.#page[this.#index++] as T });
     }
-    const next = this.#nextAfter(this.#loading);
-    this.#loading = next;
+    const next = this.#nextAfter(this.#pendingRead);
+    this.#pendingRead = next;
     return next;
   }
 
   async return(): Promise<IteratorResult<T>> {
     this.#page = [];
-    this.#at = 0;
+    this.#index = 0;
     await this.#pages.return();
     return { done: true, value: undefined };
   }
 
   /** Serializes page reads when the caller does not await the previous `next()`. */
-  async #nextAfter(before: Promise<unknown>): Promise<IteratorResult<T>> {
+  async #nextAfter(previousRead: Promise<unknown>): Promise<IteratorResult<T>> {
     try {
-      await before;
+      await previousRead;
     } catch {
       // The previous `next()` has already rejected with this error.
     }
@@ -224,12 +224,12 @@ class EntryIterator<T> implements AsyncIterableIterator<T> {
   }
 
   async #nextPage(): Promise<IteratorResult<T>> {
-    while (this.#at >= this.#page.length) {
+    while (this.#index >= this.#page.length) {
       const { done, value } = await this.#pages.next();
       if (done === true) return { done: true, value: undefined };
       this.#page = value;
-      this.#at = 0;
+      this.#index = 0;
     }
-    return { done: false, value: this.#page[this.#at++] as T };
+    return { done: false, value: this.#page[this.#index++] as T };
   }
 }

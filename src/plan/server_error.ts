@@ -65,13 +65,13 @@ const KNOWN_ERRORS: readonly KnownError[] = [
 ];
 
 export function serverError(method: string, text: string): TikvError {
-  const known = KNOWN_ERRORS.find(({ texts }) => texts.some((part) => text.includes(part)));
-  if (known === undefined) {
+  const knownError = KNOWN_ERRORS.find(({ texts }) => texts.some((part) => text.includes(part)));
+  if (knownError === undefined) {
     return new TikvError("server", `${method} failed: the store returned "${text}"`, {
       context: { method },
     });
   }
-  const shown = known.hasKey === true ? known.texts[0] : text;
-  const message = `${method} failed: ${known.hint} (the store returned "${shown}")`;
-  return new TikvError(known.kind, message, { context: { method } });
+  const redactedText = knownError.hasKey === true ? knownError.texts[0] : text;
+  const message = `${method} failed: ${knownError.hint} (the store returned "${redactedText}")`;
+  return new TikvError(knownError.kind, message, { context: { method } });
 }

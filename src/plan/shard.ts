@@ -57,8 +57,8 @@ export async function shardItems<T>(
   if (items.length === 0) return [];
   const groups = await regions.groupKeys(items.map(keyOf), operation);
   return groups.flatMap(({ region, indexes }) => {
-    const ofRegion = indexes.map((index) => items[index] as T);
-    return cut(ofRegion).map((batch) => ({ region, items: batch }));
+    const regionItems = indexes.map((index) => items[index] as T);
+    return cut(regionItems).map((batch) => ({ region, items: batch }));
   });
 }
 
@@ -72,10 +72,10 @@ export async function shardRange(
   operation: Operation,
 ): Promise<RangeShard[]> {
   if (isEmptyRange(range)) return [];
-  const found = await regions.locateRange(range, operation, { limit: WINDOW });
+  const locatedRegions = await regions.locateRange(range, operation, { limit: REGIONS_PER_LOOKUP });
   const shards: RangeShard[] = [];
   let { start } = range;
-  for (const region of found) {
+  for (const region of locatedRegions) {
     const { end } = region;
     if (compareEnds(end, range.end) >= 0) return [...shards, { region, range: { start, end: range.end } }];
     // Start at the previous shard's end, not at `region.start`: after a merge, the region can overlap a stale
@@ -141,7 +141,7 @@ export function batchByBytes<T>(
  * Splits a batch in half after a `too-large` error. Rethrows other errors, and if the batch has a single
  * item.
  */
-export function halvesOf<T>({ region, items }: ItemsShard<T>, error: unknown): readonly ItemsShard<T>[] {
+export function splitInHalf<T>({ region, items }: ItemsShard<T>, error: unknown): readonly ItemsShard<T>[] {
   if (items.length < 2 || !TikvError.is(error) || error.kind !== "too-large") throw error;
   const middle = items.length >> 1;
   return [items.slice(0, middle), items.slice(middle)].map((half) => ({ region, items: half }));
@@ -176,12 +176,14 @@ export async function runShards<P>(
   { operation, concurrency }: ShardRunOptions,
 ): Promise<void> {
   const source = "next" in shards ? shards : undefined;
-  let rest = "next" in shards ? await shards.next(operation) : shards;
-  const isAll = source === undefined || source.isDone;
+  let pendingShards = "next" in shards ? await shards.next(operation) : shards;
+  const isExhausted = source === undefined || source.isDone;
   // Fast path: a single shard needs neither an abort signal nor a child operation.
-  while (isAll && rest.length === 1) rest = await work(rest[0] as P, operation) ?? [];
-  if (rest.length > 0) {
-    await new ShardRun(work, { operation, concurrency }, isAll ? undefined : source).run(rest);
+  while (isExhausted && pendingShards.length === 1) {
+    pendingShards = await work(pendingShards[0] as P, operation) ?? [];
+  }
+  if (pendingShards.length > 0) {
+    await new ShardRun(work, { operation, concurrency }, isExhausted ? undefined : source).run(pendingShards);
   }
 }
 
@@ -195,14 +197,14 @@ class ShardRun<P> {
   readonly #parent: Operation;
   readonly #concurrency: number;
   readonly #source: ShardSource<P> | undefined;
-  readonly #stop = new AbortController();
+  readonly #abortController = new AbortController();
   readonly #deadline: Deadline;
-  readonly #waiting: ShardTask<P>[] = [];
+  readonly #queue: ShardTask<P>[] = [];
   readonly #slicer: TimeSlicer;
   #running = 0;
   #isLoading = false;
   /** Set while yielding to the event loop. */
-  #isPausing = false;
+  #isYielding = false;
   #failure: { readonly error: unknown } | undefined;
   #isUndetermined = false;
   #settle: () => void = () => {};
@@ -216,7 +218,7 @@ class ShardRun<P> {
     this.#parent = operation;
     this.#concurrency = concurrency;
     this.#source = source;
-    this.#deadline = operation.deadline.withSignal(this.#stop.signal);
+    this.#deadline = operation.deadline.withSignal(this.#abortController.signal);
     this.#slicer = new TimeSlicer(operation.deadline.clock);
   }
 
@@ -226,7 +228,7 @@ class ShardRun<P> {
     this.#startNext();
     await settled;
     // Release the listeners on the shards' signals.
-    this.#stop.abort(DONE);
+    this.#abortController.abort(DONE_REASON);
     if (this.#failure === undefined) return;
     // On timeout or abort, any shard's write may have been applied. Otherwise the first failure decides the
     // error, and shards that it canceled do not make it undetermined.
@@ -235,7 +237,7 @@ class ShardRun<P> {
   }
 
   #add(shards: readonly P[]): void {
-    for (const shard of shards) this.#waiting.push({ shard, operation: this.#fork() });
+    for (const shard of shards) this.#queue.push({ shard, operation: this.#fork() });
   }
 
   #fork(): Operation {
@@ -243,24 +245,24 @@ class ShardRun<P> {
   }
 
   #startNext(): void {
-    if (this.#isPausing) return;
+    if (this.#isYielding) return;
     while (this.#running < this.#concurrency && this.#failure === undefined) {
-      const task = this.#waiting.shift();
+      const task = this.#queue.shift();
       if (task === undefined) break;
       this.#running++;
       void this.#runShard(task);
       // Starting a shard encodes its request synchronously, so yield when the time slice expires.
-      if (this.#slicer.isExpired(SHARD_STEPS)) return void this.#pause();
+      if (this.#slicer.isExpired(SHARD_STEPS)) return void this.#yieldToEventLoop();
     }
     // Prefetch the next shards while the current ones run.
-    if (this.#waiting.length === 0 && this.#failure === undefined) this.#loadNext();
+    if (this.#queue.length === 0 && this.#failure === undefined) this.#loadNext();
     if (this.#running === 0 && !this.#isLoading) this.#settle();
   }
 
-  async #pause(): Promise<void> {
-    this.#isPausing = true;
+  async #yieldToEventLoop(): Promise<void> {
+    this.#isYielding = true;
     await this.#slicer.next();
-    this.#isPausing = false;
+    this.#isYielding = false;
     this.#startNext();
   }
 
@@ -288,10 +290,11 @@ class ShardRun<P> {
   async #runShard({ shard, operation }: ShardTask<P>): Promise<void> {
     try {
       const replacements = await this.#work(shard, operation) ?? [];
-      const [only] = replacements;
+      const [firstReplacement] = replacements;
       // A shard that was not split keeps its backoff state.
-      if (replacements.length === 1 && only !== undefined) this.#waiting.unshift({ shard: only, operation });
-      else this.#add(replacements);
+      if (replacements.length === 1 && firstReplacement !== undefined) {
+        this.#queue.unshift({ shard: firstReplacement, operation });
+      } else this.#add(replacements);
     } catch (error) {
       if (operation.isUndetermined) this.#isUndetermined = true;
       if (operation.isUndetermined && this.#failure === undefined) this.#parent.markUndetermined("open");
@@ -306,7 +309,7 @@ class ShardRun<P> {
   #fail(error: unknown): void {
     if (this.#failure !== undefined) return;
     this.#failure = { error };
-    this.#stop.abort(error);
+    this.#abortController.abort(error);
   }
 }
 
@@ -314,7 +317,7 @@ class ShardRun<P> {
 const SHARD_STEPS = 64;
 
 // Preallocated: creating an error would cost more than the rest of a small call.
-const DONE = new DOMException("All parts are done", "AbortError");
+const DONE_REASON = new DOMException("All parts are done", "AbortError");
 
 /** Regions per lookup: several rounds at the default concurrency. */
-const WINDOW = 256;
+const REGIONS_PER_LOOKUP = 256;

@@ -12,11 +12,11 @@ import type { Settings } from "../config/settings.ts";
 export function assertKeySize(settings: Settings, key: Uint8Array, mode: KeyMode = "raw"): Uint8Array {
   const limit = maxKeyLength(settings, mode);
   if (key.length <= limit) return key;
-  const shown = shortKey(key, settings.revealKeys);
+  const redactedKey = shortKey(key, settings.revealKeys);
   const reason = mode === "txn" ? ` is ${settings.maxKeyBytes}, which applies after key encoding` : "";
   throw new TikvError(
     "too-large",
-    `Cannot use key ${shown}: it has ${key.length} bytes, the limit is ${limit} ("maxKeyBytes"${reason})`,
+    `Cannot use key ${redactedKey}: it has ${key.length} bytes, the limit is ${limit} ("maxKeyBytes"${reason})`,
   );
 }
 

@@ -29,12 +29,12 @@ export function createStoreTargets(options: StoreTargetsOptions): StoreTargets {
       // Include offline stores, which still hold data and replicate it, as client-go's GC does
       // (`tikv/gc.go`).
       const stores = (await options.stores(operation)).filter((store) => !isTiFlash(store));
-      const unaddressed = stores.find(({ address }) => address === "");
-      if (unaddressed === undefined) return stores;
+      const storeWithoutAddress = stores.find(({ address }) => address === "");
+      if (storeWithoutAddress === undefined) return stores;
       throw new TikvError(
         "region-unavailable",
-        `Cannot reach every store: PD has no address for store ${unaddressed.id}`,
-        { context: { storeId: unaddressed.id } },
+        `Cannot reach every store: PD has no address for store ${storeWithoutAddress.id}`,
+        { context: { storeId: storeWithoutAddress.id } },
       );
     },
     async send<I, O>(
@@ -62,20 +62,20 @@ export function createStoreTargets(options: StoreTargetsOptions): StoreTargets {
           onSent: span === undefined ? undefined : () => span.mark("sent"),
         });
       const { tracing } = operation;
-      const traced = (by: Tracing): Promise<O> => {
+      const callWithSpan = (tracer: Tracing): Promise<O> => {
         const attributes = {
           "rpc.method": command.name,
           ...attributesOfServer(store.address),
           "tikv.store.id": `${store.id}`,
         };
-        return by.run(command.name, { isClient: true, attributes, work: call });
+        return tracer.run(command.name, { isClient: true, attributes, work: call });
       };
       try {
-        const reply = await (tracing === undefined ? call() : traced(tracing));
+        const reply = await (tracing === undefined ? call() : callWithSpan(tracing));
         return api.decodeReply(command, reply);
       } catch (error) {
-        const isLost = operation.deadline.isAbortReason(error) || mayHaveApplied(error);
-        if (command.isWrite && isLost) operation.markUndetermined("open");
+        const isUndetermined = operation.deadline.isAbortReason(error) || mayHaveApplied(error);
+        if (command.isWrite && isUndetermined) operation.markUndetermined("open");
         throw error;
       }
     },

@@ -41,7 +41,7 @@ export type ScanPass = (limit: number, timing: PageTiming) => Pages;
  * A value, or a record that holds it with metadata. Accepting both lets a source return its maps without
  * copying.
  */
-export type Found = Uint8Array | { readonly value: Uint8Array };
+export type ReadValue = Uint8Array | { readonly value: Uint8Array };
 
 /** The name of each read method in errors, events and spans. */
 export type ReadNames = Readonly<Record<"get" | "has" | "batchGet" | "scan" | "scanKeys" | "count", string>>;
@@ -58,13 +58,13 @@ export interface ByteSource {
    * `ScanRequest`.
    */
   readonly scanOptions?: Pick<typeof SCAN_OPTIONS, "read">;
-  get(key: Uint8Array, name: string, options: CallOptions | undefined): Promise<Found | undefined>;
+  get(key: Uint8Array, name: string, options: CallOptions | undefined): Promise<ReadValue | undefined>;
   /** Returns a new map, in the order of the keys. The source decides whether to encode them in time slices. */
   batchGet<T>(
     keys: Iterable<T>,
     encode: (key: T) => Uint8Array,
     options: CallOptions | undefined,
-  ): Promise<KeyMap<Found | undefined>>;
+  ): Promise<KeyMap<ReadValue | undefined>>;
   /** Called when the scan is created. Sends nothing. */
   scan(request: ScanRequest): ScanPass;
   /** Resolves with `undefined` if the stores cannot count for this source; the reader then scans the keys. */
@@ -101,8 +101,8 @@ export class TypedReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
   get(key: KeyIn<K>, options?: CallOptions): Promise<ValueOut<V> | undefined> {
     const name = this.#source.names.get;
     return this.#call(name, async () => {
-      const found = await this.#source.get(this.#coding.encodeKeyPooled(key), name, options);
-      return found === undefined ? undefined : this.#coding.decodeValueOf(bytesOf(found), key);
+      const result = await this.#source.get(this.#coding.encodeKeyPooled(key), name, options);
+      return result === undefined ? undefined : this.#coding.decodeValueOf(bytesOf(result), key);
     });
   }
 
@@ -118,12 +118,16 @@ export class TypedReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
     const source = this.#source;
     const coding = this.#coding;
     return this.#call(source.names.batchGet, async () => {
-      const found = await source.batchGet(
+      const result = await source.batchGet(
         iterable(keys, "keys"),
         (key) => coding.encodeKeyPooled(key),
         options,
       );
-      return await coding.decodeMap(found, (one, key) => coding.decodeValue(bytesOf(one), key), source.clock);
+      return await coding.decodeMap(
+        result,
+        (value, key) => coding.decodeValue(bytesOf(value), key),
+        source.clock,
+      );
     });
   }
 
@@ -141,13 +145,13 @@ export class TypedReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
     const source = this.#source;
     const name = source.names.count;
     return this.#call(name, async () => {
-      const encoded = this.#coding.encodeRange(range);
-      const counted = await source.count(encoded, options);
-      if (counted !== undefined) return counted;
+      const encodedRange = this.#coding.encodeRange(range);
+      const storeCount = await source.count(encodedRange, options);
+      if (storeCount !== undefined) return storeCount;
       const scan = {
         ...checkScanOptions(options, source.scanOptions),
         name,
-        range: encoded,
+        range: encodedRange,
         isKeysOnly: true,
       };
       let keys = 0;
@@ -166,10 +170,10 @@ export class TypedReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
   ): ScanResult<T> {
     const source = this.#source;
     const name = isKeysOnly ? source.names.scanKeys : source.names.scan;
-    const checked = checkScanOptions(options, source.scanOptions);
-    const { rest, scope } = remainingRange(this.#coding, range, checked);
-    const pass = source.scan({ ...checked, name, range: rest, isKeysOnly });
-    const { limit } = checked;
+    const scanOptions = checkScanOptions(options, source.scanOptions);
+    const { rest, scope } = remainingRange(this.#coding, range, scanOptions);
+    const pass = source.scan({ ...scanOptions, name, range: rest, isKeysOnly });
+    const { limit } = scanOptions;
     return new ScanResult((timing) => mapEach(pass(limit, timing), decode), {
       run: (work) => this.#call(name, work),
       readAll: () => collect(pass(limit, "on-demand"), decode),
@@ -204,6 +208,6 @@ export function prefixOfView(view: object): Uint8Array {
   return (view as { readonly [PREFIX]?: Uint8Array })[PREFIX] ?? EMPTY;
 }
 
-function bytesOf(found: Found): Uint8Array {
-  return ArrayBuffer.isView(found) ? found : found.value;
+function bytesOf(result: ReadValue): Uint8Array {
+  return ArrayBuffer.isView(result) ? result : result.value;
 }

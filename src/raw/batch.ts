@@ -25,12 +25,12 @@ export async function getValues(
   operation: Operation,
 ): Promise<KeyMap<Uint8Array | undefined>> {
   const { routing } = scope.session;
-  const found = new KeyMap<Uint8Array | undefined>().reserve(keys.length);
+  const values = new KeyMap<Uint8Array | undefined>().reserve(keys.length);
   await sendItems(routing, {
     ...YOUNG,
     items: keys,
     keyOf: identity,
-    admits: (key) => found.add(key, undefined),
+    admits: (key) => values.add(key, undefined),
     maxSize: KEYS_PER_REQUEST,
     request: (items) => {
       const body = { keys: items, cf: scope.columnFamily };
@@ -40,11 +40,11 @@ export async function getValues(
       for (const { key, value, error } of pairs) {
         // client-go treats a pair with an error as a missing key.
         assertNoPairError("RawBatchGet", error);
-        found.replace(key, value);
+        values.replace(key, value);
       }
     },
   }, operation);
-  return found;
+  return values;
 }
 
 /** For duplicate keys, only the last entry is sent. */
@@ -54,13 +54,13 @@ export async function putValues(
   operation: Operation,
 ): Promise<void> {
   const { routing } = scope.session;
-  const sent = new KeySet().reserve(entries.length);
+  const seenKeys = new KeySet().reserve(entries.length);
   await sendItems(routing, {
     items: entries,
     keyOf: (entry) => entry.key,
     // Iterate backwards so that deduplication keeps the last entry of each key.
     isReverse: true,
-    admits: ({ key }) => sent.tryAdd(key),
+    admits: ({ key }) => seenKeys.tryAdd(key),
     maxSize: PUT_BYTES_PER_REQUEST,
     sizeOf: ({ key, value }) => key.length + value.length,
     request: (items) =>
@@ -82,11 +82,11 @@ export async function deleteKeys(
   operation: Operation,
 ): Promise<void> {
   const { routing } = scope.session;
-  const sent = new KeySet().reserve(keys.length);
+  const seenKeys = new KeySet().reserve(keys.length);
   await sendItems(routing, {
     items: keys,
     keyOf: identity,
-    admits: (key) => sent.tryAdd(key),
+    admits: (key) => seenKeys.tryAdd(key),
     maxSize: KEYS_PER_REQUEST,
     request: (items) =>
       routing.sender.request(writeCommandsOf(scope).RawBatchDelete, {

@@ -47,15 +47,15 @@ export async function getDirectly<K extends KeyCodec<unknown>, V extends Codec<u
       const response = region && sender.sendToLeader(region, request, operation);
       let reply: RawGetReply | Stale = STALE;
       if (region !== undefined && response !== undefined) {
-        let first: RawGetReply | undefined;
+        let firstReply: RawGetReply | undefined;
         try {
-          first = await response;
+          firstReply = await response;
         } catch (error) {
           reply = await sender.retry({ region, request, operation }, { error });
         }
-        if (first !== undefined) {
-          const parts = { region, request, operation };
-          reply = sender.accept(parts, first) ?? await sender.retry(parts, { reply: first });
+        if (firstReply !== undefined) {
+          const attempt = { region, request, operation };
+          reply = sender.accept(attempt, firstReply) ?? await sender.retry(attempt, { reply: firstReply });
         }
       }
       value = valueOf(reply === STALE ? await sendToKey(routing, key, { request, operation }) : reply);

@@ -28,12 +28,12 @@ export class ViewEncoder<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
   }
 
   /** Encodes a key into a short-lived buffer that must not outlive the call. */
-  briefKey(key: KeyIn<K>): Uint8Array {
+  transientKey(key: KeyIn<K>): Uint8Array {
     return assertKeySize(this.#scope.session.settings, this.#coding.encodeKeyPooled(key));
   }
 
   keys(keys: Iterable<KeyIn<K>>): EncodedItems<Uint8Array> {
-    return encodeAll(iterable(keys, "keys"), (key) => this.briefKey(key), this.#clock);
+    return encodeAll(iterable(keys, "keys"), (key) => this.transientKey(key), this.#clock);
   }
 
   /** Encodes an entry into short-lived buffers that must not outlive the call. */
@@ -72,11 +72,11 @@ export class ViewEncoder<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
   #batchEntry(key: KeyIn<K>, value: ValueIn<V>, ttl: bigint): RawBatchEntry {
     const text = this.#coding.textOf(value);
     if (text === undefined) return this.entry(key, value, ttl);
-    const encoded = this.briefKey(key);
+    const encodedKey = this.transientKey(key);
     // A UTF-16 code unit encodes to at most 3 bytes; the factor 4 leaves room for TiKV's overhead. Strings
     // above this bound are encoded now to check their exact size.
-    const isSmall = encoded.length + text.length * 4 <= this.#scope.session.settings.maxEntryBytes;
-    return isSmall ? { key: encoded, value: text, ttl } : this.entry(key, value, ttl);
+    const isSmall = encodedKey.length + text.length * 4 <= this.#scope.session.settings.maxEntryBytes;
+    return isSmall ? { key: encodedKey, value: text, ttl } : this.entry(key, value, ttl);
   }
 }
 

@@ -19,12 +19,12 @@ export interface LoadOptions extends PutOptions {
   readonly onProgress?: ((progress: LoadProgress) => void) | undefined;
 }
 
-interface Sized {
+interface EncodedEntry {
   readonly key: Uint8Array;
   readonly value: { readonly length: number };
 }
 
-export interface LoadJob<T, E extends Sized> {
+export interface LoadJob<T, E extends EncodedEntry> {
   readonly source: AsyncIterable<T> | Iterable<T>;
   /** Throws if the entry is invalid. */
   readonly encode: (entry: T) => E;
@@ -36,52 +36,52 @@ export interface LoadJob<T, E extends Sized> {
 }
 
 export function checkLoadOptions(options: LoadOptions | undefined): void {
-  if (options !== undefined) LOAD.ofCall(options);
+  if (options !== undefined) LOAD_SCHEMA.ofCall(options);
 }
 
 /**
  * Writes batches sequentially, so the last of duplicate keys wins and the reported progress is always a
  * prefix of the source.
  */
-export async function loadEntries<T, E extends Sized>(load: LoadJob<T, E>): Promise<LoadProgress> {
+export async function loadEntries<T, E extends EncodedEntry>(load: LoadJob<T, E>): Promise<LoadProgress> {
   return await new Loader(load).run();
 }
 
-class Loader<T, E extends Sized> {
+class Loader<T, E extends EncodedEntry> {
   readonly #load: LoadJob<T, E>;
   readonly #source: AsyncIterator<T> | Iterator<T>;
-  readonly #failed: Promise<never>;
+  readonly #failure: Promise<never>;
   #fail: (error: unknown) => void = () => {};
   #isFinished = false;
   /** Whether the source's `next()` is pending. */
   #isWaiting = false;
   #entries: E[] = [];
   #bytes = 0;
-  #written: LoadProgress = { entries: 0, bytes: 0 };
-  #writing: Promise<void> | undefined;
+  #progress: LoadProgress = { entries: 0, bytes: 0 };
+  #pendingWrite: Promise<void> | undefined;
 
   constructor(load: LoadJob<T, E>) {
     this.#load = load;
     this.#source = iteratorOf(load.source);
-    this.#failed = new Promise((_, reject) => this.#fail = reject);
+    this.#failure = new Promise((_, reject) => this.#fail = reject);
   }
 
   async run(): Promise<LoadProgress> {
     const { signal } = this.#load;
     // An in-flight write is aborted by the same signal, and its error reports whether it is undetermined.
     const onAbort = (): void => {
-      if (this.#writing === undefined) this.#fail(signal?.reason);
+      if (this.#pendingWrite === undefined) this.#fail(signal?.reason);
     };
     signal?.addEventListener("abort", onAbort);
     try {
       if (signal?.aborted) throw signal.reason;
-      return await Promise.race([this.#failed, this.#pump()]);
+      return await Promise.race([this.#failure, this.#pump()]);
     } catch (error) {
       this.#isFinished = true;
       // Not awaited: the source may never settle.
       void closeSource(this.#source);
       // Wait for the in-flight write, so that it is ordered before the caller's next write.
-      await this.#writing?.catch(() => {});
+      await this.#pendingWrite?.catch(() => {});
       throw error;
     } finally {
       this.#isFinished = true;
@@ -100,15 +100,15 @@ class Loader<T, E extends Sized> {
       while (this.#isFull && !this.#isFinished) {
         this.#flush();
         // Backpressure: stop reading until the previous batch is written.
-        if (this.#isFull) await this.#writing;
+        if (this.#isFull) await this.#pendingWrite;
       }
     }
-    while (this.#writing !== undefined || this.#entries.length > 0) {
+    while (this.#pendingWrite !== undefined || this.#entries.length > 0) {
       this.#flush();
-      await this.#writing;
+      await this.#pendingWrite;
       if (this.#isFinished) break;
     }
-    return this.#written;
+    return this.#progress;
   }
 
   get #isFull(): boolean {
@@ -128,22 +128,22 @@ class Loader<T, E extends Sized> {
 
   /** Starts writing the buffered entries, unless a write is in flight. */
   #flush(): void {
-    if (this.#writing !== undefined || this.#entries.length === 0 || this.#isFinished) return;
+    if (this.#pendingWrite !== undefined || this.#entries.length === 0 || this.#isFinished) return;
     const [entries, bytes] = [this.#entries, this.#bytes];
     this.#entries = [];
     this.#bytes = 0;
-    this.#writing = this.#write(entries, bytes);
+    this.#pendingWrite = this.#write(entries, bytes);
     // Fail immediately, even while waiting for the source.
-    this.#writing.catch(this.#fail);
+    this.#pendingWrite.catch(this.#fail);
   }
 
   async #write(entries: readonly E[], bytes: number): Promise<void> {
     await this.#load.write(entries);
-    this.#writing = undefined;
+    this.#pendingWrite = undefined;
     if (this.#load.signal?.aborted) throw this.#load.signal.reason;
-    const { entries: count, bytes: size } = this.#written;
-    this.#written = { entries: count + entries.length, bytes: size + bytes };
-    this.#load.onProgress?.(this.#written);
+    const { entries: count, bytes: size } = this.#progress;
+    this.#progress = { entries: count + entries.length, bytes: size + bytes };
+    this.#load.onProgress?.(this.#progress);
     if (this.#isWaiting) this.#flush();
   }
 }
@@ -160,7 +160,7 @@ async function closeSource(source: AsyncIterator<unknown> | Iterator<unknown>): 
   }
 }
 
-const LOAD = schema.call<LoadOptions, Pick<LoadOptions, "ttlSeconds">>({
+const LOAD_SCHEMA = schema.call<LoadOptions, Pick<LoadOptions, "ttlSeconds">>({
   ttlSeconds: schema.any(),
   onProgress: schema.callback(),
 });

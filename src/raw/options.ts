@@ -43,14 +43,14 @@ export function checkPutOptions(options: PutOptions | undefined, defaultTtl: big
 }
 
 export function checkBatchScanOptions(options: BatchScanOptions): CheckedScan {
-  const { eachLimit: limit, ...others } = BATCH_SCAN.read("the options of the scan", options);
-  return checkScanOptions({ ...others, limit });
+  const { eachLimit: limit, ...scanOptions } = BATCH_SCAN_SCHEMA.read("the options of the scan", options);
+  return checkScanOptions({ ...scanOptions, limit });
 }
 
 const TTL_RULE = { min: 0, max: Number.MAX_SAFE_INTEGER, isWhole: true };
 
 const PUT_NAMES = namesOf<PutOptions>({ signal: true, timeoutMs: true, ttlSeconds: true });
-const BATCH_SCAN = schema.object<BatchScanOptions, schema.Call>({
+const BATCH_SCAN_SCHEMA = schema.object<BatchScanOptions, schema.Call>({
   ...schema.CALL,
   eachLimit: schema.integer(1, MAX_PAGE_LIMIT).required(),
   reverse: schema.boolean.default(false).orNull(),

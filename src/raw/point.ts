@@ -19,8 +19,8 @@ export async function getValue(
 ): Promise<Uint8Array | undefined> {
   const { routing } = scope.session;
   const request = getRequestOf(scope, key);
-  const first = await sendToCached(routing, key, request, operation);
-  return valueOf(first === STALE ? await sendToKey(routing, key, { request, operation }) : first);
+  const firstReply = await sendToCached(routing, key, request, operation);
+  return valueOf(firstReply === STALE ? await sendToKey(routing, key, { request, operation }) : firstReply);
 }
 
 export function getRequestOf(scope: RawScope, key: Uint8Array): RegionRequest<RawGetBody, RawGetReply> {
@@ -48,8 +48,8 @@ export async function putValue(
   const { routing } = scope.session;
   const body = { ...EMPTY_PUT, key, value, cf: scope.columnFamily, ttl, forCas: scope.isAtomic };
   const request = routing.sender.request(writeCommandsOf(scope).RawPut, body);
-  const first = await sendToCached(routing, key, request, operation);
-  const reply = first === STALE ? await sendToKey(routing, key, { request, operation }) : first;
+  const firstReply = await sendToCached(routing, key, request, operation);
+  const reply = firstReply === STALE ? await sendToKey(routing, key, { request, operation }) : firstReply;
   assertNoError("RawPut", reply.error);
 }
 
@@ -101,7 +101,7 @@ export interface SwapRequest {
 }
 
 /** Sends RawCompareAndSwap and returns the previous value. */
-export async function swapValue(
+export async function compareAndSwap(
   scope: RawScope,
   { key, expect, value, ttl, command = COMMANDS.RawCompareAndSwap }: SwapRequest,
   operation: Operation,
@@ -124,7 +124,7 @@ export async function swapValue(
 }
 
 /** A read-modify-write of one key. */
-export interface ValueChange {
+export interface UpdateRequest {
   readonly key: Uint8Array;
   /** In seconds; 0 means no expiry. */
   readonly ttl: bigint;
@@ -133,9 +133,9 @@ export interface ValueChange {
 }
 
 /** Runs a compare-and-swap loop until it succeeds, and returns the resulting value. */
-export async function changeValue(
+export async function updateValue(
   scope: RawScope,
-  { key, ttl, change }: ValueChange,
+  { key, ttl, change }: UpdateRequest,
   operation: Operation,
 ): Promise<Uint8Array | undefined> {
   let current = await getValue(scope, key, operation);
@@ -143,12 +143,16 @@ export async function changeValue(
   const deadline = operation.deadline.withSignal(scope.session.closing);
   for (let failures = 0;; failures++) {
     // Pass a copy: the callback may mutate it, and `current` is the expected value of the swap.
-    const changing = change(current === undefined ? undefined : copyBytes(current));
-    const value = await deadline.race(changing, "run the update callback");
+    const pendingValue = change(current === undefined ? undefined : copyBytes(current));
+    const value = await deadline.race(pendingValue, "run the update callback");
     if (value === undefined) return current;
     assertEntrySize(scope, key, value);
     // Throws `undetermined` if the response is lost, because a retry could apply the change twice.
-    const { isSwapped, previous } = await swapValue(scope, { key, expect: current, value, ttl }, operation);
+    const { isSwapped, previous } = await compareAndSwap(
+      scope,
+      { key, expect: current, value, ttl },
+      operation,
+    );
     if (isSwapped) return value;
     current = previous;
     await backOff(scope, failures, operation);
@@ -164,7 +168,7 @@ export async function touchValue(
   let current = await getValue(scope, key, operation);
   for (let failures = 0; current !== undefined; failures++) {
     const swap = { key, expect: current, value: current, ttl, command: IDEMPOTENT_SWAP };
-    const { isSwapped, previous } = await swapValue(scope, swap, operation);
+    const { isSwapped, previous } = await compareAndSwap(scope, swap, operation);
     if (isSwapped) return true;
     current = previous;
     await backOff(scope, failures, operation);

@@ -92,19 +92,19 @@ export async function callPlugin(
   const { routing } = scope.session;
   const { sender, concurrency } = routing;
   const replies: PluginReply[] = [];
-  const all: RangeBatch = { region: undefined, ranges };
-  await runShards([all], async (part, batchOperation) => {
-    if (part.region === undefined) return await groupByRegion(part.ranges, routing, batchOperation);
+  const initialBatch: RangeBatch = { region: undefined, ranges };
+  await runShards([initialBatch], async (shard, batchOperation) => {
+    if (shard.region === undefined) return await groupByRegion(shard.ranges, routing, batchOperation);
     const request = sender.request(COMMANDS.RawCoprocessor, {
       coprName: plugin,
       coprVersionReq: version,
-      ranges: part.ranges.map(({ start, end }) => ({ startKey: start, endKey: end })),
-      data: dataOf(part.ranges),
+      ranges: shard.ranges.map(({ start, end }) => ({ startKey: start, endKey: end })),
+      data: dataOf(shard.ranges),
     });
-    const reply = await sender.send(part.region, request, batchOperation);
-    if (reply === STALE) return await groupByRegion(part.ranges, routing, batchOperation);
+    const reply = await sender.send(shard.region, request, batchOperation);
+    if (reply === STALE) return await groupByRegion(shard.ranges, routing, batchOperation);
     assertNoError("RawCoprocessor", reply.error);
-    replies.push(copyTree({ ranges: part.ranges, data: reply.data }));
+    replies.push(copyTree({ ranges: shard.ranges, data: reply.data }));
     return undefined;
   }, { operation, concurrency });
   return replies.sort((a, b) => compareBytes(startOf(a), startOf(b)));
@@ -123,13 +123,13 @@ async function groupByRegion(
 ): Promise<RangeBatch[]> {
   const groups = new Map<Region | undefined, KeyRange[]>();
   for (const range of ranges) {
-    for (const part of await shardRange(range, regions, operation)) {
-      const group = groups.get(part.region);
-      if (group === undefined) groups.set(part.region, [part.range]);
-      else group.push(part.range);
+    for (const shard of await shardRange(range, regions, operation)) {
+      const group = groups.get(shard.region);
+      if (group === undefined) groups.set(shard.region, [shard.range]);
+      else group.push(shard.range);
     }
   }
-  return [...groups].map(([region, ofRegion]) => ({ region, ranges: ofRegion }));
+  return [...groups].map(([region, regionRanges]) => ({ region, ranges: regionRanges }));
 }
 
 function startOf({ ranges }: PluginReply): Uint8Array {

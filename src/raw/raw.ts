@@ -25,7 +25,7 @@ import type { CallOptions } from "../types.ts";
 import type { AtomicRaw, CoprocessorReply, CoprocessorRequest, Raw, Swap, SwapResult } from "./api.ts";
 import { ViewEncoder } from "./encode.ts";
 import { checkPutOptions, checkTtl, type PutOptions } from "./options.ts";
-import { changeValue, swapValue, touchValue } from "./point.ts";
+import { compareAndSwap, touchValue, updateValue } from "./point.ts";
 import { callPlugin } from "./range.ts";
 import { narrowScope, type RawScope, rootScope, runCall, type ViewOptions } from "./scope.ts";
 import { BaseView } from "./view.ts";
@@ -80,9 +80,9 @@ class PlainView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends B
     }
     const { data, version } = request;
     const ranges = Array.from(iterable(request.ranges, "ranges"), (range) => this.#coding.encodeRange(range));
-    const fixed = copyTree(data);
-    const dataOf = (of: readonly KeyRange[]): Uint8Array =>
-      typeof fixed === "function" ? copyTree(fixed(copyTree(of))) : fixed;
+    const dataCopy = copyTree(data);
+    const dataOf = (regionRanges: readonly KeyRange[]): Uint8Array =>
+      typeof dataCopy === "function" ? copyTree(dataCopy(copyTree(regionRanges))) : dataCopy;
     return await runCall(this.#scope, "raw.coprocessor", {
       options,
       work: (operation) => callPlugin(this.#scope, { plugin, version, ranges, dataOf }, operation),
@@ -103,7 +103,7 @@ class AtomicView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends 
 
   override put(key: KeyIn<K>, value: ValueIn<V>, options?: PutOptions): Promise<void> {
     return isVersioned(this.#coding.values)
-      ? this.#putChecked(key, value, options)
+      ? this.#putWithVersionCheck(key, value, options)
       : super.put(key, value, options);
   }
 
@@ -136,14 +136,14 @@ class AtomicView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends 
     if (typeof change !== "function") {
       throw new TypeError(`Cannot use ${nameOf(change)} as the update callback: expected a function`);
     }
-    return await this.#change("raw.update", { key, ttl, change }, options);
+    return await this.#update("raw.update", { key, ttl, change }, options);
   }
 
   async increment(key: KeyIn<K>, by?: CountOf<V>, options?: PutOptions): Promise<CountOf<V>> {
     const ttl = checkPutOptions(options, this.#scope.ttl);
     const step = stepOf(by, (value) => this.#coding.encodeValue(value));
     const change = (value: ValueOut<V> | undefined): ValueIn<V> => addToCounter(value, step) as ValueIn<V>;
-    return await this.#change("raw.increment", { key, ttl, change }, options) as CountOf<V>;
+    return await this.#update("raw.increment", { key, ttl, change }, options) as CountOf<V>;
   }
 
   async touch(key: KeyIn<K>, ttlSeconds?: number, options?: CallOptions): Promise<boolean> {
@@ -152,10 +152,10 @@ class AtomicView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends 
     if (ttlSeconds === undefined && ttl === 0n) {
       throw new TypeError('Cannot touch the key: expected "ttlSeconds", or a view that has one');
     }
-    const encoded = new ViewEncoder(this.#scope, this.#coding).key(key);
+    const encodedKey = new ViewEncoder(this.#scope, this.#coding).key(key);
     return await runCall(this.#scope, "raw.touch", {
       options,
-      work: (operation) => touchValue(this.#scope, { key: encoded, ttl }, operation),
+      work: (operation) => touchValue(this.#scope, { key: encodedKey, ttl }, operation),
     });
   }
 
@@ -175,7 +175,11 @@ class AtomicView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends 
   }
 
   /** Writes with compare-and-swap, so that a value of a later version is never replaced. */
-  async #putChecked(key: KeyIn<K>, value: ValueIn<V>, options: PutOptions | undefined): Promise<void> {
+  async #putWithVersionCheck(
+    key: KeyIn<K>,
+    value: ValueIn<V>,
+    options: PutOptions | undefined,
+  ): Promise<void> {
     const ttl = checkPutOptions(options, this.#scope.ttl);
     const entry = new ViewEncoder(this.#scope, this.#coding).entry(key, value, ttl);
     const change = (current: Uint8Array | undefined): Promise<Uint8Array> => {
@@ -187,21 +191,21 @@ class AtomicView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends 
       work: async (operation) => {
         // A put is idempotent, so retry it after a lost response. If a retry fails, the first attempt may
         // still have been applied, so throw `undetermined`.
-        let lost: unknown;
+        let undeterminedError: unknown;
         for (let attempts = 0; attempts < MAX_PUT_ATTEMPTS; attempts++) {
           try {
-            return await changeValue(this.#scope, { key: entry.key, ttl, change }, operation);
+            return await updateValue(this.#scope, { key: entry.key, ttl, change }, operation);
           } catch (error) {
-            if (kindOf(error) !== "undetermined") throw lost ?? error;
-            lost = error;
+            if (kindOf(error) !== "undetermined") throw undeterminedError ?? error;
+            undeterminedError = error;
           }
         }
-        throw lost;
+        throw undeterminedError;
       },
     });
   }
 
-  async #change(
+  async #update(
     name: string,
     { key, ttl, change }: {
       readonly key: KeyIn<K>;
@@ -211,18 +215,20 @@ class AtomicView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends 
     options: CallOptions | undefined,
   ): Promise<ValueOut<V> | undefined> {
     const coding = this.#coding;
-    const encoded = new ViewEncoder(this.#scope, coding).key(key);
-    const changeBytes = async (current: Uint8Array | undefined): Promise<Uint8Array | undefined> => {
-      const changed = change(current === undefined ? undefined : coding.decodeValue(current, encoded));
+    const encodedKey = new ViewEncoder(this.#scope, coding).key(key);
+    const updateBytes = async (current: Uint8Array | undefined): Promise<Uint8Array | undefined> => {
+      const callbackResult = change(
+        current === undefined ? undefined : coding.decodeValue(current, encodedKey),
+      );
       // Copy a `Uint8Array` result without awaiting first: a concurrent callback may reuse the same buffer.
-      const value = ArrayBuffer.isView(changed) ? changed as Changed<V> : await changed;
+      const value = ArrayBuffer.isView(callbackResult) ? callbackResult as Changed<V> : await callbackResult;
       return value === undefined ? undefined : coding.encodeValue(value);
     };
     const value = await runCall(this.#scope, name, {
       options,
-      work: (operation) => changeValue(this.#scope, { key: encoded, ttl, change: changeBytes }, operation),
+      work: (operation) => updateValue(this.#scope, { key: encodedKey, ttl, change: updateBytes }, operation),
     });
-    return value === undefined ? undefined : coding.decodeValue(value, encoded);
+    return value === undefined ? undefined : coding.decodeValue(value, encodedKey);
   }
 
   async #swap(
@@ -234,7 +240,7 @@ class AtomicView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends 
     const expect = swap.expect === null ? undefined : this.#coding.encodeValue(swap.expect);
     const { isSwapped, previous } = await runCall(this.#scope, name, {
       options,
-      work: (operation) => swapValue(this.#scope, { ...entry, expect }, operation),
+      work: (operation) => compareAndSwap(this.#scope, { ...entry, expect }, operation),
     });
     return {
       swapped: isSwapped,

@@ -5,7 +5,7 @@ import { shortKey } from "../bytes/redact.ts";
 import { TikvError } from "../errors.ts";
 import * as schema from "../config/schema.ts";
 import { assertKeySize, maxValueLength } from "../plan/size_limits.ts";
-import { namedSender } from "../plan/resource_group.ts";
+import { withDefaultResourceGroup } from "../plan/resource_group.ts";
 import { admittedSession, narrowDefaults, runOperation } from "../observe/lifecycle.ts";
 import type { Session } from "../plan/dispatch.ts";
 import type { CallOptions } from "../types.ts";
@@ -51,19 +51,22 @@ export function rootScope(session: Session, defaults: CallOptions): RawScope {
 }
 
 export function narrowScope(scope: RawScope, options: ViewOptions): RawScope {
-  const { columnFamily, resourceGroup } = VIEW.read("the options of a view", options);
+  const { columnFamily, resourceGroup } = VIEW_SCHEMA.read("the options of a view", options);
   return {
     ...scope,
-    session: resourceGroup === undefined ? scope.session : inGroup(scope.session, resourceGroup),
+    session: resourceGroup === undefined ? scope.session : withResourceGroup(scope.session, resourceGroup),
     defaults: narrowDefaults(scope.defaults, options),
     columnFamily: columnFamily ?? scope.columnFamily,
     ttl: checkTtl(options.ttlSeconds, scope.ttl),
   };
 }
 
-function inGroup(session: Session, resourceGroup: string): Session {
+function withResourceGroup(session: Session, resourceGroup: string): Session {
   const { routing } = session;
-  return { ...session, routing: { ...routing, sender: namedSender(routing.sender, resourceGroup) } };
+  return {
+    ...session,
+    routing: { ...routing, sender: withDefaultResourceGroup(routing.sender, resourceGroup) },
+  };
 }
 
 /** A scan created before the client closes may still fetch its remaining pages. */
@@ -95,10 +98,10 @@ export function assertEntrySize(scope: RawScope, key: Uint8Array, value: Uint8Ar
   const reason = size > maxEntryBytes
     ? `${maxEntryBytes} ("maxEntryBytes")`
     : `${limit} ("maxEntryBytes" less TiKV's overhead)`;
-  const shown = shortKey(key, revealKeys);
+  const redactedKey = shortKey(key, revealKeys);
   throw new TikvError(
     "too-large",
-    `Cannot write key ${shown}: it has ${size} bytes with its value, the limit is ${reason}`,
+    `Cannot write key ${redactedKey}: it has ${size} bytes with its value, the limit is ${reason}`,
   );
 }
 
@@ -113,10 +116,10 @@ export type WriteCommands = Pick<
  * a concurrent compare-and-swap, so the write is undetermined instead.
  */
 export function writeCommandsOf(scope: RawScope): WriteCommands {
-  return scope.isAtomic ? NOT_RETRIED : RETRIED;
+  return scope.isAtomic ? NON_IDEMPOTENT_COMMANDS : IDEMPOTENT_COMMANDS;
 }
 
-const RETRIED: WriteCommands = {
+const IDEMPOTENT_COMMANDS: WriteCommands = {
   RawPut: COMMANDS.RawPut,
   RawBatchPut: COMMANDS.RawBatchPut,
   RawDelete: COMMANDS.RawDelete,
@@ -124,12 +127,12 @@ const RETRIED: WriteCommands = {
   RawDeleteRange: COMMANDS.RawDeleteRange,
 };
 
-const NOT_RETRIED = Object.fromEntries(
-  Object.entries(RETRIED).map(([name, command]) => [name, { ...command, isIdempotent: false }]),
+const NON_IDEMPOTENT_COMMANDS = Object.fromEntries(
+  Object.entries(IDEMPOTENT_COMMANDS).map(([name, command]) => [name, { ...command, isIdempotent: false }]),
 ) as WriteCommands;
 
 const DEFAULT_FAMILY = "default";
-const VIEW = schema.call<ViewOptions, Pick<ViewOptions, "ttlSeconds">>({
+const VIEW_SCHEMA = schema.call<ViewOptions, Pick<ViewOptions, "ttlSeconds">>({
   columnFamily: schema.text.map((family) => family === DEFAULT_FAMILY ? "" : family),
   ttlSeconds: schema.any(),
   resourceGroup: schema.text,

@@ -52,10 +52,14 @@ export class RawSource implements ByteSource {
   ): Promise<KeyMap<Uint8Array | undefined>> {
     checkCallOptions(options);
     const scope = this.#scope;
-    const encoded = encodeAll(keys, (key) => assertKeySize(scope.session.settings, encode(key)), this.clock);
+    const encodedKeys = encodeAll(
+      keys,
+      (key) => assertKeySize(scope.session.settings, encode(key)),
+      this.clock,
+    );
     return runCall(scope, NAMES.batchGet, {
       options,
-      work: async (operation) => await getValues(scope, await encoded, operation),
+      work: async (operation) => await getValues(scope, await encodedKeys, operation),
     });
   }
 
@@ -86,13 +90,13 @@ export async function scanRanges(
   scans: readonly ScanRequest[],
   operation: Operation,
 ): Promise<Entry[][]> {
-  const parts = scans.map((scan) => ({ scan, entries: [] as Entry[] }));
-  await runShards(parts, async ({ scan, entries }, rangeOperation) => {
+  const shards = scans.map((scan) => ({ scan, entries: [] as Entry[] }));
+  await runShards(shards, async ({ scan, entries }, rangeOperation) => {
     const calls = pageCallsWithin(scope.session, rangeOperation);
     for await (const page of scanPages(scan, loaderOf(scope, scan), calls)) entries.push(...page);
     return undefined;
   }, { operation, concurrency: scope.session.routing.concurrency });
-  return parts.map(({ entries }) => entries);
+  return shards.map(({ entries }) => entries);
 }
 
 function loaderOf({ session, columnFamily }: RawScope, scan: ScanRequest): LoadPage<Entry> {

@@ -37,13 +37,13 @@ export class BaseView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
   implements RawView<K, V> {
   readonly #scope: RawScope;
   readonly #coding: Coding<K, V>;
-  readonly #encode: ViewEncoder<K, V>;
+  readonly #encoder: ViewEncoder<K, V>;
 
   constructor(scope: RawScope, coding: Coding<K, V>) {
     super(new RawSource(scope), coding);
     this.#scope = scope;
     this.#coding = coding;
-    this.#encode = new ViewEncoder(scope, coding);
+    this.#encoder = new ViewEncoder(scope, coding);
   }
 
   override get(key: KeyIn<K>, options?: CallOptions): Promise<ValueOut<V> | undefined> {
@@ -53,7 +53,7 @@ export class BaseView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
   }
 
   async put(key: KeyIn<K>, value: ValueIn<V>, options?: PutOptions): Promise<void> {
-    const entry = this.#encode.entry(key, value, checkPutOptions(options, this.#scope.ttl));
+    const entry = this.#encoder.entry(key, value, checkPutOptions(options, this.#scope.ttl));
     await runCall(this.#scope, "raw.put", {
       options,
       work: (operation) => putValue(this.#scope, entry, operation),
@@ -62,7 +62,7 @@ export class BaseView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
 
   async delete(key: KeyIn<K>, options?: CallOptions): Promise<void> {
     checkCallOptions(options);
-    const encoded = this.#encode.briefKey(key);
+    const encoded = this.#encoder.transientKey(key);
     await runCall(this.#scope, "raw.delete", {
       options,
       work: (operation) => deleteKey(this.#scope, encoded, operation),
@@ -70,7 +70,7 @@ export class BaseView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
   }
 
   async batchPut(entries: Iterable<PutEntry<K, V>>, options?: PutOptions): Promise<void> {
-    const encoded = this.#encode.entries(entries, checkPutOptions(options, this.#scope.ttl));
+    const encoded = this.#encoder.entries(entries, checkPutOptions(options, this.#scope.ttl));
     await runCall(this.#scope, "raw.batchPut", {
       options,
       work: async (operation) => putValues(this.#scope, await encoded, operation),
@@ -90,7 +90,7 @@ export class BaseView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
       const scope = { ...this.#scope, session };
       return await loadEntries({
         source,
-        encode: (entry) => this.#encode.putEntry(entry, ttl),
+        encode: (entry) => this.#encoder.putEntry(entry, ttl),
         write: (batch) =>
           runCall(scope, name, {
             options: { timeoutMs, signal },
@@ -104,7 +104,7 @@ export class BaseView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
 
   async batchDelete(keys: Iterable<KeyIn<K>>, options?: CallOptions): Promise<void> {
     checkCallOptions(options);
-    const encoded = this.#encode.keys(keys);
+    const encoded = this.#encoder.keys(keys);
     await runCall(this.#scope, "raw.batchDelete", {
       options,
       work: async (operation) => deleteKeys(this.#scope, await encoded, operation),
@@ -129,13 +129,13 @@ export class BaseView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
     ranges: Iterable<ViewRange<K>>,
     options: BatchScanOptions,
   ): Promise<Entry<KeyOut<K>, ValueOut<V>>[][]> {
-    const found = await this.#batchScan(ranges, options, false);
-    return found.map((entries) => [...this.#coding.decodeEntries(entries)]);
+    const results = await this.#batchScan(ranges, options, false);
+    return results.map((entries) => [...this.#coding.decodeEntries(entries)]);
   }
 
   async batchScanKeys(ranges: Iterable<ViewRange<K>>, options: BatchScanOptions): Promise<KeyOut<K>[][]> {
-    const found = await this.#batchScan(ranges, options, true);
-    return found.map((entries) => entries.map(({ key }) => this.#coding.decodeKey(key)));
+    const results = await this.#batchScan(ranges, options, true);
+    return results.map((entries) => entries.map(({ key }) => this.#coding.decodeKey(key)));
   }
 
   async checksum(range: ViewRange<K>, options?: CallOptions): Promise<RawChecksum> {
@@ -155,7 +155,7 @@ export class BaseView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
 
   async ttl(key: KeyIn<K>, options?: CallOptions): Promise<number | undefined> {
     checkCallOptions(options);
-    const encoded = this.#encode.briefKey(key);
+    const encoded = this.#encoder.transientKey(key);
     return await runCall(this.#scope, "raw.ttl", {
       options,
       work: (operation) => getTtl(this.#scope, encoded, operation),
@@ -168,10 +168,10 @@ export class BaseView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
     isKeysOnly: boolean,
   ): Promise<Entry[][]> {
     const name = isKeysOnly ? "raw.batchScanKeys" : "raw.batchScan";
-    const checked = checkBatchScanOptions(options);
+    const scanOptions = checkBatchScanOptions(options);
     const scans = Array.from(
       iterable(ranges, "ranges"),
-      (range) => ({ ...checked, name, range: this.#coding.encodeRange(range), isKeysOnly }),
+      (range) => ({ ...scanOptions, name, range: this.#coding.encodeRange(range), isKeysOnly }),
     );
     return runCall(this.#scope, name, {
       options,

@@ -95,7 +95,7 @@ test("csvParser() handles quotes, escaped quotes, quoted newlines and all line e
     ["", "x"],
     ["y", "z"],
   ]);
-  assert.deepEqual(await rows('1, "a, b"', { hasSpaces: true }), [["1", "a, b"]]);
+  assert.deepEqual(await rows('1, "a, b"', { skipInitialSpace: true }), [["1", "a, b"]]);
   assert.deepEqual(await rows('5" pipe\t"a"\n', { separator: "\t", isUnquoted: true }), [['5" pipe', '"a"']]);
 });
 

@@ -356,7 +356,7 @@ export const OWN: readonly KnownBug[] = [
     from: "e6ccc8f",
     patches: [{
       file: "cli/commands/copy.ts",
-      text: "if (from === into) {",
+      text: "if (sourceLabel === targetLabel) {",
       replacement: 'if (from === into && !from.includes("keyspace")) {',
     }],
     caughtBy: {
@@ -371,7 +371,7 @@ export const OWN: readonly KnownBug[] = [
     from: "f15b5da",
     patches: [{
       file: "cli/backup/source_monitor.ts",
-      text: "if ((found?.seenTs ?? 0n) >= this.#seenTs) return [];",
+      text: "if ((current?.seenTs ?? 0n) >= this.#seenTs) return [];",
       replacement: "if (true) return [];",
     }],
     caughtBy: {
@@ -531,7 +531,11 @@ export const OWN: readonly KnownBug[] = [
     name: "log-appends-out-of-order",
     effect: "A reader skips the new entries of a log that was restored to a cluster with earlier timestamps",
     from: "f85dcdf",
-    patches: [{ file: "src/log/writer.ts", text: "if (last > newest) {", replacement: "if (false) {" }],
+    patches: [{
+      file: "src/log/writer.ts",
+      text: "if (lastPosition > newEntryPosition) {",
+      replacement: "if (false) {",
+    }],
     caughtBy: {
       file: "tests/protocol/changes/log_test.ts",
       filter: "behind the entries of a restored log",

@@ -14,19 +14,19 @@ import { isEncodedBoundary } from "../../../src/pd/metadata/key_mode.ts";
 import { Pd, type PdStore } from "../../../src/pd/mod.ts";
 import { showDuration, showTimestamp } from "../../args/duration.ts";
 import {
+  type CliConnectOptions,
   type CommandLine,
   connectOptionsOf,
   isApiV1,
-  type LineConnectOptions,
   pdAddressesOf,
 } from "../../args/options.ts";
-import { isUnreadable } from "../../client/data_mode.ts";
-import { DataProbe, THOROUGH } from "../../client/data_probe.ts";
+import { isModeUnsupported } from "../../client/data_mode.ts";
+import { DataProbe, THOROUGH_SAMPLE } from "../../client/data_probe.ts";
 import { printable, quoted, showBytes } from "../../formats/encoding.ts";
 import { json, type Print, table } from "../../terminal/output.ts";
 import { globalBarriersOf } from "../gc.ts";
 import { adviceOf, type CheckContext } from "./advice.ts";
-import { connectErrorOf, hostPortOf, resolves, speaksTls } from "./probe.ts";
+import { canResolve, connectErrorOf, hostPortOf, speaksTls } from "./probe.ts";
 import { reserveBytesOf, stateNameOf, storeFindings } from "./stores.ts";
 
 /** One row of the report. The field names are part of the `--json` output. */
@@ -49,26 +49,26 @@ const PROBE_KEY = "tikv-doctor/probe";
 export async function doctor(line: CommandLine, print: Print): Promise<boolean> {
   const diagnosis = new Diagnosis(await connectOptionsOf(line), line.values.txn === true);
   await diagnosis.run(pdAddressesOf(line));
-  await show(diagnosis.findings, line, print);
+  await printFindings(diagnosis.findings, line, print);
   return diagnosis.findings.every(({ isGood }) => isGood);
 }
 
 /** Runs the checks in order, from the PD seeds to a test read. Findings are kept if a later step fails. */
 class Diagnosis {
   readonly findings: Finding[] = [];
-  readonly #options: LineConnectOptions;
+  readonly #options: CliConnectOptions;
   readonly #isTxn: boolean;
   /** The stores that accept connections. */
   readonly #reachableStores: PdStore[] = [];
 
-  constructor(options: LineConnectOptions, isTxn: boolean) {
+  constructor(options: CliConnectOptions, isTxn: boolean) {
     this.#options = options;
     this.#isTxn = isTxn;
   }
 
   async run(seeds: readonly string[]): Promise<void> {
-    const found = await Promise.all(seeds.map((seed) => this.#connectSeed(seed)));
-    const members = found.filter((pd) => pd !== undefined);
+    const connections = await Promise.all(seeds.map((seed) => this.#connectSeed(seed)));
+    const members = connections.filter((pd) => pd !== undefined);
     try {
       const [pd] = members;
       if (pd === undefined) return;
@@ -104,13 +104,13 @@ class Diagnosis {
   async #connectSeed(seed: string): Promise<Pd | undefined> {
     const says = addressOf(seed);
     const what = "PD as given";
-    const unreachable = await this.#checkReachable(what, says);
-    if (unreachable !== undefined) {
-      this.#add(unreachable);
+    const failedCheck = await this.#checkReachable(what, says);
+    if (failedCheck !== undefined) {
+      this.#add(failedCheck);
       return undefined;
     }
     const { tls, addressMap, timeoutMs, connectTimeoutMs } = this.#options;
-    const dialled = this.#dialledFor(says);
+    const dialled = this.#mapAddress(says);
     try {
       const pd = await Pd.connect([seed], { tls, addressMap, timeoutMs, connectTimeoutMs });
       this.#add({ what, says, dialled, answer: "serves PD", isGood: true });
@@ -171,7 +171,7 @@ class Diagnosis {
     if (!isApiV1(this.#options)) return;
     const client = await connect([...seeds], { ...this.#options, dataMode: "raw" });
     try {
-      const [probe, sample] = [new DataProbe(client), { ...THOROUGH, start: undefined }];
+      const [probe, sample] = [new DataProbe(client), { ...THOROUGH_SAMPLE, start: undefined }];
       const [rawKey, isTxn] = [await probe.rawKey(sample), await probe.hasTransactions(sample)];
       if (rawKey === undefined || !isTxn) {
         const says = isTxn ? "transactional" : rawKey === undefined ? "no data found" : "raw";
@@ -187,7 +187,7 @@ class Diagnosis {
       });
     } catch (error) {
       // Stores with `storage.enable-ttl` have only raw data, in one column family.
-      if (!isUnreadable(error)) throw error;
+      if (!isModeUnsupported(error)) throw error;
     } finally {
       await client.close();
     }
@@ -215,11 +215,11 @@ class Diagnosis {
    * rejects writes.
    */
   async #checkHealth(pd: Pd): Promise<void> {
-    const rows = await Promise.all(this.#reachableStores.map(async (known) => {
-      const [store = known, stateName, reserveBytes] = await Promise.all([
-        pd.store(known.id),
-        stateNameOf(pd, known.id),
-        reserveBytesOf(this.#dialledFor(known.statusAddress), this.#options.tls),
+    const rows = await Promise.all(this.#reachableStores.map(async (listedStore) => {
+      const [store = listedStore, stateName, reserveBytes] = await Promise.all([
+        pd.store(listedStore.id),
+        stateNameOf(pd, listedStore.id),
+        reserveBytesOf(this.#mapAddress(listedStore.statusAddress), this.#options.tls),
       ]);
       return storeFindings(store, { stateName, reserveBytes });
     }));
@@ -236,31 +236,31 @@ class Diagnosis {
 
   /** Resolves and dials an address as the client would, and records whether it is reachable. */
   async #probe(what: string, says: string): Promise<boolean> {
-    const unreachable = await this.#checkReachable(what, says);
-    const dialled = this.#dialledFor(says);
-    this.#add(unreachable ?? { what, says, dialled, answer: "accepts connections", isGood: true });
-    return unreachable === undefined;
+    const failedCheck = await this.#checkReachable(what, says);
+    const dialled = this.#mapAddress(says);
+    this.#add(failedCheck ?? { what, says, dialled, answer: "accepts connections", isGood: true });
+    return failedCheck === undefined;
   }
 
   /** Returns a failed finding if the address is unreachable. */
   async #checkReachable(what: string, says: string): Promise<Finding | undefined> {
-    const dialled = this.#dialledFor(says);
+    const dialled = this.#mapAddress(says);
     const target = hostPortOf(dialled);
-    const bad = { what, says, dialled, isGood: false };
-    if (!await resolves(target)) {
+    const failure = { what, says, dialled, isGood: false };
+    if (!await canResolve(target)) {
       const advice =
         `"${target.host}" does not resolve from here: give --address-map ${says}=HOST:PORT, or run where it does`;
-      return { ...bad, answer: "name does not resolve", advice };
+      return { ...failure, answer: "name does not resolve", advice };
     }
     const answer = await connectErrorOf(target);
     if (answer === undefined) return undefined;
     const advice = dialled === says
       ? "is the process running, and does this network reach it? --address-map dials another address for it"
       : "is the target address in --address-map correct?";
-    return { ...bad, answer, advice };
+    return { ...failure, answer, advice };
   }
 
-  #dialledFor(address: string): string {
+  #mapAddress(address: string): string {
     const map = this.#options.addressMap;
     if (map === undefined) return address;
     return (map instanceof Map ? map.get(address) : (map as Record<string, string>)[address]) ?? address;
@@ -276,24 +276,24 @@ class Diagnosis {
       return;
     }
     const result = this.#describeError(error, { step: "read" });
-    const advice = await this.#adviceOnVersion(seeds, apiVersion, error);
+    const advice = await this.#suggestApiVersion(seeds, apiVersion, error);
     this.#add({ what, ...result, advice: advice ?? result.advice });
   }
 
   /** Retries the read with the other API version, and suggests that version if it succeeds. */
-  async #adviceOnVersion(
+  async #suggestApiVersion(
     seeds: readonly string[],
-    tried: ApiVersion,
+    triedVersion: ApiVersion,
     error: unknown,
   ): Promise<string | undefined> {
     const kind = TikvError.is(error) ? error.kind : undefined;
     if (kind !== "unsupported" && kind !== "keyspace-not-found") return undefined;
-    const other = tried === 2 ? 1 : 2;
-    if (await this.#readError(seeds, other) !== undefined) return undefined;
+    const otherVersion = triedVersion === 2 ? 1 : 2;
+    if (await this.#readError(seeds, otherVersion) !== undefined) return undefined;
     if (kind === "keyspace-not-found") {
       return "the stores use API version 1, without keyspaces: omit --keyspace";
     }
-    const option = other === 2 ? "v2" : "v1, or v1ttl if storage.enable-ttl is set";
+    const option = otherVersion === 2 ? "v2" : "v1, or v1ttl if storage.enable-ttl is set";
     return `--api-version does not match storage.api-version of the stores: use ${option}`;
   }
 
@@ -334,17 +334,17 @@ function addressOf(url: string): string {
   return address;
 }
 
-async function show(findings: readonly Finding[], line: CommandLine, print: Print): Promise<void> {
+async function printFindings(findings: readonly Finding[], line: CommandLine, print: Print): Promise<void> {
   if (line.isJson) {
     for (const finding of findings) await print(json(finding));
     return;
   }
-  const rows = findings.map((one) => [
-    !one.isGood ? "BAD" : one.advice === undefined ? "ok" : "WARN",
-    one.what,
-    one.says,
-    one.dialled,
-    one.answer,
+  const rows = findings.map((finding) => [
+    !finding.isGood ? "BAD" : finding.advice === undefined ? "ok" : "WARN",
+    finding.what,
+    finding.says,
+    finding.dialled,
+    finding.answer,
   ]);
   await print(table(["", "what", "says", "dialled", "answer"], rows));
   for (const advice of new Set(findings.map((finding) => finding.advice))) {
@@ -360,23 +360,27 @@ async function gcFindings(
   { isTxn }: { readonly isTxn: boolean },
 ): Promise<Omit<Finding, "dialled" | "isGood">[]> {
   const { txnSafePoint, gcSafePoint, barriers } = await client.pd.safePoints.state();
-  const all = [...barriers, ...await globalBarriersOf(client)];
+  const allBarriers = [...barriers, ...await globalBarriersOf(client)];
   const nowMs = physicalMsOf(await client.pd.timestamp());
   const ageOf = (ts: Timestamp): number => Math.max(0, nowMs - physicalMsOf(ts));
-  const held = all.filter(({ ts, ttlMs }) => ttlMs > 0 && (ts <= txnSafePoint || ageOf(ts) > OLD_BARRIER_MS));
+  const blockingBarriers = allBarriers.filter(({ ts, ttlMs }) =>
+    ttlMs > 0 && (ts <= txnSafePoint || ageOf(ts) > OLD_BARRIER_MS)
+  );
   const hasRun = physicalMsOf(gcSafePoint) > 0;
   // A cluster with only raw data needs no GC.
-  const isLate = hasRun ? ageOf(gcSafePoint) > OLD_SAFE_POINT_MS && held.length === 0 : isTxn;
+  const isGcOverdue = hasRun
+    ? ageOf(gcSafePoint) > OLD_SAFE_POINT_MS && blockingBarriers.length === 0
+    : isTxn;
   return [
     {
       what: "GC safe point",
       says: showTimestamp(gcSafePoint),
       answer: hasRun ? `${showDuration(ageOf(gcSafePoint))} old` : "GC has never run",
-      advice: isLate
+      advice: isGcOverdue
         ? "old versions accumulate: schedule GC, such as tikv gc --keep 24h --every 10m"
         : undefined,
     },
-    ...held.map(({ name, ts, ttlMs }) => ({
+    ...blockingBarriers.map(({ name, ts, ttlMs }) => ({
       what: `GC barrier ${name}`,
       says: showTimestamp(ts),
       answer: `${ts <= txnSafePoint ? "blocks GC" : "holds history"}, ${showDuration(ageOf(ts))} old, ${

@@ -19,7 +19,7 @@ export function hostPortOf(address: string): HostPort {
   return { host: address.slice(0, at).replace(/^\[|\]$/g, ""), port: Number(address.slice(at + 1)) };
 }
 
-export async function resolves({ host }: HostPort): Promise<boolean> {
+export async function canResolve({ host }: HostPort): Promise<boolean> {
   try {
     await lookup(host);
     return true;
@@ -32,14 +32,14 @@ export async function resolves({ host }: HostPort): Promise<boolean> {
 export function connectErrorOf({ host, port }: HostPort): Promise<string | undefined> {
   return new Promise((resolve) => {
     const socket = connectTcp({ host, port });
-    const end = (result: string | undefined): void => {
+    const finish = (result: string | undefined): void => {
       clearTimeout(timer);
       socket.destroy();
       resolve(result);
     };
-    const timer = setTimeout(() => end(`no response in ${TIMEOUT_MS} ms`), TIMEOUT_MS);
-    socket.once("connect", () => end(undefined));
-    socket.once("error", (error: Error & { code?: string }) => end(error.code ?? error.message));
+    const timer = setTimeout(() => finish(`no response in ${TIMEOUT_MS} ms`), TIMEOUT_MS);
+    socket.once("connect", () => finish(undefined));
+    socket.once("error", (error: Error & { code?: string }) => finish(error.code ?? error.message));
   });
 }
 
@@ -49,22 +49,22 @@ export function speaksTls({ host, port }: HostPort): Promise<boolean | undefined
     const name = isIP(host) === 0 ? { servername: host } : {};
     // Skipping verification is safe: the connection closes after the handshake and carries no data.
     const socket = connectTls({ host, port, rejectUnauthorized: false, ALPNProtocols: ["h2"], ...name });
-    const end = (result: boolean | undefined): void => {
+    const finish = (result: boolean | undefined): void => {
       clearTimeout(timer);
       socket.destroy();
       resolve(result);
     };
-    const timer = setTimeout(() => end(undefined), TIMEOUT_MS);
-    socket.once("secureConnect", () => end(true));
-    socket.once("close", () => end(undefined));
+    const timer = setTimeout(() => finish(undefined), TIMEOUT_MS);
+    socket.once("secureConnect", () => finish(true));
+    socket.once("close", () => finish(undefined));
     socket.on("error", (error) => {
       const code = codeOf(error) ?? "";
-      end(NOT_TLS.has(code) ? false : code.includes("_ALERT_") ? true : undefined);
+      finish(NON_TLS_ERROR_CODES.has(code) ? false : code.includes("_ALERT_") ? true : undefined);
     });
   });
 }
 
-const NOT_TLS: ReadonlySet<string> = new Set([
+const NON_TLS_ERROR_CODES: ReadonlySet<string> = new Set([
   "ERR_SSL_WRONG_VERSION_NUMBER",
   "ERR_SSL_PACKET_LENGTH_TOO_LONG",
 ]);

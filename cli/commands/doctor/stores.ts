@@ -28,8 +28,10 @@ export interface StoreDetails {
 /** The store state that PD derives from heartbeats, independent of the store's and the local clock. */
 export async function stateNameOf(pd: Pd, id: bigint): Promise<string | undefined> {
   try {
-    const page = await pd.http("GET", `/pd/api/v1/store/${id}`) as { store?: { state_name?: string } } | null;
-    return page?.store?.state_name;
+    const response = await pd.http("GET", `/pd/api/v1/store/${id}`) as
+      | { store?: { state_name?: string } }
+      | null;
+    return response?.store?.state_name;
   } catch (error) {
     // A proxy in front of PD may pass gRPC only.
     if (!TikvError.is(error)) throw error;
@@ -52,23 +54,27 @@ function diskStatus(
   { availableBytes, capacityBytes }: PdStoreReport,
   { reserveBytes }: StoreDetails,
 ): Omit<StoreFinding, "what" | "says"> {
-  const reserved = reserveBytes === 0 ? 0 : Math.max(0.05 * capacityBytes, reserveBytes ?? 0);
-  if (availableBytes <= reserved / 2) {
+  const reservedBytes = reserveBytes === 0 ? 0 : Math.max(0.05 * capacityBytes, reserveBytes ?? 0);
+  if (availableBytes <= reservedBytes / 2) {
     const advice =
       "the store refuses all writes, even deletes: enlarge its disk, or remove files such as logs " +
       "and space_placeholder_file";
     return { answer: "full", isGood: false, advice };
   }
-  if (availableBytes <= reserved) {
-    return { answer: "almost full", isGood: false, advice: `the store refuses transactions: ${FREE_SPACE}` };
+  if (availableBytes <= reservedBytes) {
+    return {
+      answer: "almost full",
+      isGood: false,
+      advice: `the store refuses transactions: ${FREE_SPACE_ADVICE}`,
+    };
   }
   if (reserveBytes === undefined && availableBytes <= DEFAULT_RESERVE_BYTES) {
     const advice =
-      `with the default storage.reserve-space of 5 GiB, the store refuses transactions: ${FREE_SPACE}`;
+      `with the default storage.reserve-space of 5 GiB, the store refuses transactions: ${FREE_SPACE_ADVICE}`;
     return { answer: "probably almost full", isGood: true, advice };
   }
-  if (availableBytes < LOW_SPACE_SHARE * capacityBytes) {
-    return { answer: "low on space", isGood: true, advice: `the disk is filling up: ${FREE_SPACE}` };
+  if (availableBytes < LOW_SPACE_RATIO * capacityBytes) {
+    return { answer: "low on space", isGood: true, advice: `the disk is filling up: ${FREE_SPACE_ADVICE}` };
   }
   return { answer: "ok", isGood: true };
 }
@@ -82,10 +88,11 @@ const DEFAULT_RESERVE_BYTES = 5 * 2 ** 30;
  * PD's defaults: it schedules no replicas to a store with a lower free-space ratio, and may evict leaders
  * from a store with a higher slow score.
  */
-const LOW_SPACE_SHARE = 0.2;
+const LOW_SPACE_RATIO = 0.2;
 const SLOW_SCORE = 80;
-const FREE_SPACE = "add capacity, or run tikv delete and then tikv gc, which work on an almost full disk";
-const NO_HEARTBEAT =
+const FREE_SPACE_ADVICE =
+  "add capacity, or run tikv delete and then tikv gc, which work on an almost full disk";
+const NO_HEARTBEAT_ADVICE =
   "the store accepts connections but does not report to PD: check its log and its route to PD";
 
 interface Condition extends Omit<StoreFinding, "what"> {
@@ -141,14 +148,14 @@ const CONDITIONS: readonly Condition[] = [
     says: "down",
     answer: "PD is replacing its replicas",
     isGood: false,
-    advice: NO_HEARTBEAT,
+    advice: NO_HEARTBEAT_ADVICE,
   },
   {
     when: (_, { stateName }) => stateName === "Disconnected",
     says: "disconnected",
     answer: "no recent heartbeat",
     isGood: false,
-    advice: NO_HEARTBEAT,
+    advice: NO_HEARTBEAT_ADVICE,
   },
   {
     when: ({ report }) => report?.damagedRegionIds !== undefined,

@@ -7,7 +7,7 @@ import process from "node:process";
 import type { Client } from "../../../mod.ts";
 import { UsageError } from "../../args/arguments.ts";
 import { type CommandLine, numberOf, pdAddressesOf, textOf } from "../../args/options.ts";
-import { checkDataMode, writeOf } from "../../client/data_mode.ts";
+import { checkDataMode, writeAccessOf } from "../../client/data_mode.ts";
 import { type DataStore, type StoredEntry, storeOf, supportsTtl } from "../../client/data_store.ts";
 import { limitsOf, type SizeLimits } from "../../client/limits.ts";
 import { ENCODINGS, quoted } from "../../formats/encoding.ts";
@@ -23,8 +23,8 @@ import { EscapeDetector, RowMapper, type RowMapping } from "./row_mapper.ts";
 import { Preview, RowValidator } from "./validation.ts";
 
 /** How much of a stream is validated before its first row is written. */
-const ROWS_AHEAD = 10_000;
-const BYTES_AHEAD = 16 << 20;
+const STREAM_VALIDATION_ROWS = 10_000;
+const STREAM_VALIDATION_BYTES = 16 << 20;
 
 /** Writes the rows of a file; `connectClient` is called once they are validated. */
 export async function load(
@@ -35,15 +35,15 @@ export async function load(
   if (line.values.txn === true && textOf(line, "ttl") !== undefined) {
     throw new UsageError("--ttl cannot be combined with --txn");
   }
-  const isDry = line.values["dry-run"] === true;
+  const isDryRun = line.values["dry-run"] === true;
   // Fail on a missing PD address before reading a large file.
-  if (!isDry) pdAddressesOf(line);
+  if (!isDryRun) pdAddressesOf(line);
   const limits = await limitsOf(line);
   const source = await sourceOf(line.operands[0] ?? "");
-  const job = new LoadRun(line, { source, limits, plan: await mappingOf(line, limits.entryBytes) });
+  const job = new LoadRun(line, { source, limits, mapping: await mappingOf(line, limits.entryBytes) });
   try {
     await job.validate();
-    if (isDry) return await job.preview(print);
+    if (isDryRun) return await job.preview(print);
     const client = await connectClient();
     try {
       return await withInterrupt((signal) => job.write(client, print, signal));
@@ -64,55 +64,56 @@ export async function load(
 interface LoadInput {
   readonly source: InputSource;
   readonly limits: SizeLimits;
-  readonly plan: RowMapping;
+  readonly mapping: RowMapping;
 }
 
 class LoadRun {
   readonly #line: CommandLine;
   readonly #source: InputSource;
-  readonly #stream: Rewindable | undefined;
+  readonly #stream: RewindableStream | undefined;
   readonly #hints: FileHints;
   readonly #mapper: RowMapper;
   readonly #escapes: EscapeDetector;
-  readonly #check: RowValidator;
+  readonly #validator: RowValidator;
   readonly #notes = new LineNotes();
   readonly #restoresTtl: boolean;
   writer: LoadWriter | undefined;
 
-  constructor(line: CommandLine, { source, limits, plan }: LoadInput) {
+  constructor(line: CommandLine, { source, limits, mapping }: LoadInput) {
     this.#line = line;
     this.#source = source;
-    this.#mapper = new RowMapper(plan);
+    this.#mapper = new RowMapper(mapping);
     // An export has only data rows, even if one looks like a header or footer.
-    const isAllData = plan.origin === "export" || line.values["all-rows"] === true;
+    const isAllData = mapping.origin === "export" || line.values["all-rows"] === true;
     const onNote = isAllData ? undefined : this.#notes.add.bind(this.#notes);
-    this.#hints = { ...hintsOf(line, plan), columns: this.#mapper.columns, onNote };
-    this.#escapes = new EscapeDetector(plan);
-    this.#check = new RowValidator(this.#mapper, this.#escapes, { line, limits });
+    this.#hints = { ...hintsOf(line, mapping), columns: this.#mapper.columns, onNote };
+    this.#escapes = new EscapeDetector(mapping);
+    this.#validator = new RowValidator(this.#mapper, this.#escapes, { line, limits });
     this.#restoresTtl = this.#mapper.isPlain && line.values["no-ttl"] !== true &&
       line.values.ttl === undefined;
-    this.#stream = source.bytes === undefined ? new Rewindable(source) : undefined;
+    this.#stream = source.bytes === undefined ? new RewindableStream(source) : undefined;
   }
 
   /** The first pass: all of a file, or the start of a stream. */
   async validate(): Promise<void> {
-    const [stream, check] = [this.#stream, this.#check];
+    const [stream, validator] = [this.#stream, this.#validator];
     const source = stream === undefined ? this.#source : { ...this.#source, read: () => stream.peek() };
     let isTable = this.#hints.format === "csv" || /^[ct]sv$/.test(source.extension);
-    const onTable = (form: TableLayout): void => {
+    const onTable = (layout: TableLayout): void => {
       isTable = true;
-      reportHeader(form);
+      reportHeader(layout);
     };
     const shouldStop = (): boolean =>
-      stream !== undefined && (check.rows >= ROWS_AHEAD || stream.bufferedBytes >= BYTES_AHEAD);
+      stream !== undefined &&
+      (validator.rows >= STREAM_VALIDATION_ROWS || stream.bufferedBytes >= STREAM_VALIDATION_BYTES);
     await eachRow(
       source,
       { hints: { ...this.#hints, onTable }, verb: "checked", shouldStop },
-      (row) => check.add(row),
+      (row) => validator.add(row),
     );
     this.#escapes.decide();
     this.#assertTtl(this.#line.values.txn !== true);
-    if (check.rows > 0 || stream !== undefined) return;
+    if (validator.rows > 0 || stream !== undefined) return;
     // The dump or export of an empty range is a valid backup.
     if (this.#hints.keepsEmptyRows === true || (this.#mapper.isPlain && !isTable)) {
       console.error(`(${source.name} has no rows)`);
@@ -126,7 +127,7 @@ class LoadRun {
       this.#assertTtl(this.#line.values.txn !== true);
       if (!preview.isFull) preview.add(entry);
     });
-    const { rows } = this.#check;
+    const { rows } = this.#validator;
     await print(
       this.#line.isJson ? json({ rows }) : `${preview}\n${rows} rows can be loaded; nothing is written`,
     );
@@ -142,12 +143,12 @@ class LoadRun {
     await this.#eachEntry({ verb: "loaded", shouldStop: () => signal.aborted }, async ([key, value], row) => {
       // In a stream, the first unsafe raw key may appear after the validated part, so repeat the check when
       // it does.
-      const keyToCheck = this.#check.hazardousKey ?? checkedKey ?? key;
+      const keyToCheck = this.#validator.hazardousKey ?? checkedKey ?? key;
       if (keyToCheck !== checkedKey) {
         checkedKey = keyToCheck;
-        await checkDataMode(line, writeOf(line, "raw-put", [checkedKey]));
+        await checkDataMode(line, writeAccessOf(line, "raw-put", [checkedKey]));
       }
-      if (this.#check.firstTtl !== undefined) this.#assertTtl(hasTtl ??= await supportsTtl(client, line));
+      if (this.#validator.firstTtl !== undefined) this.#assertTtl(hasTtl ??= await supportsTtl(client, line));
       const expiresAtMs = this.#restoresTtl ? row.expiresAtMs() : undefined;
       await writer.add({ key, value, ttlSeconds, expiresAtMs }, row.position);
     });
@@ -168,18 +169,18 @@ class LoadRun {
   /** The second pass. It validates the rows that the first one did not reach. */
   async #eachEntry(
     pass: Omit<Pass, "hints">,
-    use: (entry: [key: Uint8Array, value: Uint8Array], row: FileRow) => void | Promise<void>,
+    visit: (entry: [key: Uint8Array, value: Uint8Array], row: FileRow) => void | Promise<void>,
   ): Promise<void> {
     const stream = this.#stream;
     const source = stream === undefined ? this.#source : { ...this.#source, read: () => stream.read() };
     let decoding = this.#escapes.decide();
     let rows = 0;
     await eachRow(source, { ...pass, hints: this.#hints }, (row) => {
-      if (++rows > this.#check.rows) {
-        this.#check.add(row);
-        const decided = this.#escapes.decide();
-        decoding ??= decided;
-        if (decided !== undefined && decided !== decoding) {
+      if (++rows > this.#validator.rows) {
+        this.#validator.add(row);
+        const detectedDecoding = this.#escapes.decide();
+        decoding ??= detectedDecoding;
+        if (detectedDecoding !== undefined && detectedDecoding !== decoding) {
           throw new InputError(
             "earlier rows were read as an older dump, which cannot contain this row: pass --format dump, or " +
               "--format json --values utf8 if backslashes are literal",
@@ -187,18 +188,18 @@ class LoadRun {
           );
         }
       }
-      return use(this.#mapper.entryOf(row, decoding ?? "text"), row);
+      return visit(this.#mapper.entryOf(row, decoding ?? "text"), row);
     });
-    this.#check.report();
+    this.#validator.report();
     this.#notes.report();
   }
 
   #assertTtl(isSupported: boolean): void {
-    if (isSupported || !this.#restoresTtl || this.#check.firstTtl === undefined) return;
+    if (isSupported || !this.#restoresTtl || this.#validator.firstTtl === undefined) return;
     const target = this.#line.values.txn === true ? "transactions do" : "this cluster does";
     throw new InputError(
       `the entry has a TTL, which ${target} not support: pass --no-ttl to store all entries permanently`,
-      this.#check.firstTtl,
+      this.#validator.firstTtl,
     );
   }
 }
@@ -213,19 +214,19 @@ interface Pass {
 async function eachRow(
   source: InputSource,
   { hints, verb, shouldStop }: Pass,
-  use: (row: FileRow) => void | Promise<void>,
+  visit: (row: FileRow) => void | Promise<void>,
 ): Promise<void> {
   const progress = new Progress(verb);
   // A separate function, so that no variable retains a long row while the next one is read.
-  const useAll = async (rows: readonly FileRow[]): Promise<void> => {
+  const visitAll = async (rows: readonly FileRow[]): Promise<void> => {
     for (const row of rows) {
-      await use(row);
+      await visit(row);
       if (shouldStop()) return;
     }
   };
   try {
-    for await (const rows of rowsOf(progress.watch(source), hints)) {
-      await useAll(rows);
+    for await (const rows of rowsOf(progress.track(source), hints)) {
+      await visitAll(rows);
       if (shouldStop()) return;
       progress.add(rows.length);
     }
@@ -254,11 +255,11 @@ export interface LoadedEntry extends StoredEntry {
 export class LoadWriter {
   readonly #store: DataStore;
   readonly #skippedRows: number;
-  #toSkip: number;
+  #rowsToSkip: number;
   #chunk: LoadedEntry[] = [];
   #bytes = 0;
-  #last: TextPosition | undefined;
-  #writtenTo: TextPosition | undefined;
+  #lastPosition: TextPosition | undefined;
+  #writtenPosition: TextPosition | undefined;
 
   /** Rows that are known to be written. */
   written = 0;
@@ -269,45 +270,45 @@ export class LoadWriter {
   constructor(store: DataStore, skippedRows: number) {
     this.#store = store;
     this.#skippedRows = skippedRows;
-    this.#toSkip = skippedRows;
+    this.#rowsToSkip = skippedRows;
   }
 
   async add(entry: LoadedEntry, position: TextPosition): Promise<void> {
-    if (this.#toSkip-- > 0) return;
+    if (this.#rowsToSkip-- > 0) return;
     // Write a large value in a separate transaction, so that it commits with 1PC. With 2PC, its Raft entry
     // must also fit a lock with the primary key.
     if (entry.value.length >= CHUNK_BYTES) await this.flush();
     this.#chunk.push(entry);
     this.#bytes += entry.key.length + entry.value.length;
-    this.#last = position;
+    this.#lastPosition = position;
     if (this.#chunk.length >= CHUNK_ROWS || this.#bytes >= CHUNK_BYTES) await this.flush();
   }
 
   async flush(): Promise<void> {
     if (this.#chunk.length === 0) return;
     const now = Date.now();
-    const live = this.#chunk.filter(({ expiresAtMs = Infinity }) => expiresAtMs > now)
+    const liveEntries = this.#chunk.filter(({ expiresAtMs = Infinity }) => expiresAtMs > now)
       .map(({ key, value, ttlSeconds, expiresAtMs }) => ({
         key,
         value,
         ttlSeconds: expiresAtMs === undefined ? ttlSeconds : Math.ceil((expiresAtMs - now) / 1_000),
       }));
     this.hasStarted = true;
-    await this.#store.restore(live);
-    this.written += live.length;
-    this.expired += this.#chunk.length - live.length;
-    this.#writtenTo = this.#last;
+    await this.#store.restore(liveEntries);
+    this.written += liveEntries.length;
+    this.expired += this.#chunk.length - liveEntries.length;
+    this.#writtenPosition = this.#lastPosition;
     this.#chunk = [];
     this.#bytes = 0;
   }
 
   /** The progress so far and how to resume, for error messages. */
   get state(): string {
-    if (this.#writtenTo === undefined) {
+    if (this.#writtenPosition === undefined) {
       return this.hasStarted ? "some of the first rows may be written" : "nothing is written";
     }
     const rows = this.#skippedRows + this.written + this.expired;
-    return `${this.written} rows are written, up to line ${this.#writtenTo.line}; ` +
+    return `${this.written} rows are written, up to line ${this.#writtenPosition.line}; ` +
       `resume with --skip-rows ${rows}`;
   }
 }
@@ -319,12 +320,16 @@ export async function mappingOf(line: CommandLine, maxEntryBytes: number): Promi
     valueColumn: textOf(line, "value-column"),
   };
   const format = formatOf(line);
-  const isDescribed = [format, ...Object.values(columns)].some((one) => one !== undefined);
+  const hasFormatOptions = [format, ...Object.values(columns)].some((option) => option !== undefined);
   return {
     ...columns,
     keys: ENCODINGS.find((encoding) => encoding === line.keys),
     values: ENCODINGS.find((encoding) => encoding === line.valuesAs),
-    origin: format === "dump" || format === "export" ? format : isDescribed ? "other" : await originOf(line),
+    origin: format === "dump" || format === "export"
+      ? format
+      : hasFormatOptions
+      ? "other"
+      : await originOf(line),
     hasEmptyValues: line.values.txn !== true,
     maxEntryBytes,
   };
@@ -344,10 +349,10 @@ async function originOf({ operands: [path = ""] }: CommandLine): Promise<"export
 
 function hintsOf(line: CommandLine, { origin }: RowMapping): Omit<FileHints, "columns"> {
   const format = formatOf(line);
-  const given = textOf(line, "separator");
-  const separator = given === "\\t" || given === "tab" ? "\t" : given;
+  const separatorOption = textOf(line, "separator");
+  const separator = separatorOption === "\\t" || separatorOption === "tab" ? "\t" : separatorOption;
   if (separator !== undefined && (separator.length !== 1 || /["\r\n]/.test(separator))) {
-    throw new UsageError(`--separator is "${given}", expected one character, or tab`);
+    throw new UsageError(`--separator is "${separatorOption}", expected one character, or tab`);
   }
   const isHeadless = line.values["no-header"] === true;
   const headerLine = numberOf(line, "header-line");
@@ -372,7 +377,7 @@ function formatOf(line: CommandLine): string | undefined {
 }
 
 /** Lets the start of a stream be read twice, by buffering its bytes outside the heap. */
-export class Rewindable {
+export class RewindableStream {
   readonly #chunks: AsyncIterator<Uint8Array>;
   /** Holds promises, because the first reader may stop while a read is in flight. */
   readonly #buffered: Promise<IteratorResult<Uint8Array>>[] = [];

@@ -19,32 +19,34 @@ export interface RowMapping extends EncodingOptions {
 }
 
 export class RowMapper {
-  readonly #plan: RowMapping;
+  readonly #mapping: RowMapping;
   readonly #keyParts: readonly (string | Uint8Array)[];
   readonly #valueColumn: string | undefined;
   readonly columns: readonly string[];
 
-  constructor(plan: RowMapping) {
-    this.#plan = plan;
-    if (plan.keyColumn !== undefined && plan.keyTemplate !== undefined) {
+  constructor(mapping: RowMapping) {
+    this.#mapping = mapping;
+    if (mapping.keyColumn !== undefined && mapping.keyTemplate !== undefined) {
       throw new UsageError(
         "--key-column cannot be combined with --key-template, which names columns as {column}",
       );
     }
-    this.#keyParts = plan.keyTemplate === undefined ? [plan.keyColumn ?? "key"] : partsOf(plan.keyTemplate);
-    this.#valueColumn = plan.valueColumn ?? (this.isPlain ? "value" : undefined);
+    this.#keyParts = mapping.keyTemplate === undefined
+      ? [mapping.keyColumn ?? "key"]
+      : partsOf(mapping.keyTemplate);
+    this.#valueColumn = mapping.valueColumn ?? (this.isPlain ? "value" : undefined);
     const columns = [...this.#keyParts, this.#valueColumn].filter((part) => typeof part === "string");
     this.columns = [...new Set(columns)];
   }
 
   /** Whether the rows have plain `key` and `value` columns, as in a dump. */
   get isPlain(): boolean {
-    return this.#plan.keyColumn === undefined && this.#plan.keyTemplate === undefined;
+    return this.#mapping.keyColumn === undefined && this.#mapping.keyTemplate === undefined;
   }
 
   /** The entry of a row; throws an {@linkcode InputError} that names the row. */
   entryOf(row: FileRow, decoding: Decoding): [key: Uint8Array, value: Uint8Array] {
-    const isBackup = this.isPlain && (row.isObject || this.#plan.origin === "export");
+    const isBackup = this.isPlain && (row.isObject || this.#mapping.origin === "export");
     try {
       const parts = this.#keyParts.map((part) => {
         if (typeof part !== "string") return part;
@@ -55,12 +57,12 @@ export class RowMapper {
         }
         return bytes;
       });
-      const [only] = parts;
-      const key = parts.length === 1 && only !== undefined ? only : concatBytes(...parts);
+      const [firstPart] = parts;
+      const key = parts.length === 1 && firstPart !== undefined ? firstPart : concatBytes(...parts);
       const value = this.#valueColumn === undefined
-        ? parseBytes(row.toJson(this.#plan.maxEntryBytes), "text")
+        ? parseBytes(row.toJson(this.#mapping.maxEntryBytes), "text")
         : this.#bytesOf(row, this.#valueColumn, { use: "value", decoding });
-      if (value.length === 0 && !this.#plan.hasEmptyValues && !isBackup) {
+      if (value.length === 0 && !this.#mapping.hasEmptyValues && !isBackup) {
         throw new InputError("the value is empty, which transactions cannot store", row.position);
       }
       return [key, value];
@@ -73,7 +75,7 @@ export class RowMapper {
 
   /** Feeds the row's key and value to the escape detector. Throws like {@linkcode entryOf}. */
   inspect(row: FileRow, detector: EscapeDetector): void {
-    if (this.#plan.origin === "dump" || this.#plan.origin === "export") return;
+    if (this.#mapping.origin === "dump" || this.#mapping.origin === "export") return;
     for (const column of this.columns) {
       if ((column !== "key" && column !== "value") || row.encodingOf(column) !== undefined) continue;
       detector.inspect(row, column, row.text(column, column === this.#valueColumn ? "value" : "key"));
@@ -86,11 +88,14 @@ export class RowMapper {
     { use, decoding }: { readonly use: "key" | "value"; readonly decoding: Decoding },
   ): Uint8Array {
     const fallback = column === "key" || column === "value" ? decoding : "text";
-    return parseBytes(row.text(column, use), row.encodingOf(column) ?? this.#chosen(row, use) ?? fallback);
+    return parseBytes(
+      row.text(column, use),
+      row.encodingOf(column) ?? this.#explicitEncoding(row, use) ?? fallback,
+    );
   }
 
-  #chosen({ isObject }: FileRow, use: "key" | "value"): TextEncoding | undefined {
-    const { keys, values, origin } = this.#plan;
+  #explicitEncoding({ isObject }: FileRow, use: "key" | "value"): TextEncoding | undefined {
+    const { keys, values, origin } = this.#mapping;
     if (origin === "dump" || origin === "export") return isObject ? "escaped" : "typed";
     // A dump uses the same encoding for keys and values.
     const isDump = isObject && (keys === "escaped" || values === "escaped");
@@ -131,69 +136,72 @@ export interface EncodingOptions {
  */
 export class EscapeDetector {
   readonly #options: EncodingOptions;
-  readonly #isNamed: boolean;
+  readonly #hasExplicitEncoding: boolean;
   /** The first backslash that starts no escape. */
-  #literal: TextPosition | undefined;
+  #firstLiteralBackslash: TextPosition | undefined;
   /** The first `\xNN` that `dump` or `txn export` could have written. */
-  #bytes: TextPosition | undefined;
+  #firstByteEscape: TextPosition | undefined;
   /** The first other escape, such as `\\`. */
-  #doubled: TextPosition | undefined;
+  #firstOtherEscape: TextPosition | undefined;
   /** The first unmarked text that `--keys hex` or `--values hex` applies to. */
-  #hex: TextPosition | undefined;
+  #firstHexText: TextPosition | undefined;
   #isTable = false;
   #looksLikeDump = true;
 
-  constructor(choice: EncodingOptions) {
-    this.#options = choice;
-    this.#isNamed = choice.keys !== undefined || choice.values !== undefined;
+  constructor(options: EncodingOptions) {
+    this.#options = options;
+    this.#hasExplicitEncoding = options.keys !== undefined || options.values !== undefined;
   }
 
   inspect(row: FileRow, column: "key" | "value", text: string): void {
     this.#isTable = !row.isObject;
-    this.#looksLikeDump &&= row.hasOwnColumns() && (!row.isObject || isPrintableAscii(text));
-    if (this.#options[`${column}s`] === "hex") this.#hex ??= row.position;
-    let [hasBytes, hasOther] = [false, false];
+    this.#looksLikeDump &&= row.hasDumpColumns() && (!row.isObject || isPrintableAscii(text));
+    if (this.#options[`${column}s`] === "hex") this.#firstHexText ??= row.position;
+    let [hasByteEscape, hasOtherEscape] = [false, false];
     for (let at = text.indexOf("\\"); at >= 0; at = text.indexOf("\\", at + 1)) {
       const byte = text[at + 1] === "x"
         ? 16 * hexDigit(text.charCodeAt(at + 2)) + hexDigit(text.charCodeAt(at + 3))
         : NaN;
-      if (byte < 0x20 || byte > 0x7e) hasBytes = true;
-      else if (!row.isObject) hasBytes ||= (at === 0 ? "\\=@+-" : "\\").includes(String.fromCharCode(byte));
-      else if (!Number.isNaN(byte) || text[++at] === "\\") hasOther = true;
-      else return void (this.#literal ??= row.position);
+      if (byte < 0x20 || byte > 0x7e) hasByteEscape = true;
+      else if (!row.isObject) {
+        hasByteEscape ||= (at === 0 ? "\\=@+-" : "\\").includes(String.fromCharCode(byte));
+      } else if (!Number.isNaN(byte) || text[++at] === "\\") hasOtherEscape = true;
+      else return void (this.#firstLiteralBackslash ??= row.position);
     }
-    if (hasBytes) this.#bytes ??= row.position;
-    if (hasOther) this.#doubled ??= row.position;
+    if (hasByteEscape) this.#firstByteEscape ??= row.position;
+    if (hasOtherEscape) this.#firstOtherEscape ??= row.position;
   }
 
   /** The decoding that fits the rows so far, without the checks of {@linkcode EscapeDetector.decide}. */
-  get likely(): Decoding {
-    const hasEscapes = this.#bytes !== undefined || this.#doubled !== undefined;
-    const isDump = this.#looksLikeDump && this.#literal === undefined && !this.#isTable;
-    return hasEscapes && isDump && !this.#isNamed ? "escaped" : "text";
+  get likelyDecoding(): Decoding {
+    const hasEscapes = this.#firstByteEscape !== undefined || this.#firstOtherEscape !== undefined;
+    const isDump = this.#looksLikeDump && this.#firstLiteralBackslash === undefined && !this.#isTable;
+    return hasEscapes && isDump && !this.#hasExplicitEncoding ? "escaped" : "text";
   }
 
   /** Returns the decoding, or undefined while both give the same result. Throws if it is ambiguous. */
   decide(): Decoding | undefined {
-    if (this.#bytes === undefined) {
-      return (this.#literal ?? this.#doubled) === undefined ? undefined : this.likely;
+    if (this.#firstByteEscape === undefined) {
+      return (this.#firstLiteralBackslash ?? this.#firstOtherEscape) === undefined
+        ? undefined
+        : this.likelyDecoding;
     }
-    if (this.#isTable && this.#looksLikeDump && !this.#isNamed) {
+    if (this.#isTable && this.#looksLikeDump && !this.#hasExplicitEncoding) {
       throw new InputError(
         "the table contains \\xNN escapes as tikv txn export writes them: pass --format export to decode them, " +
           "or --values utf8 to store them literally",
-        this.#bytes,
+        this.#firstByteEscape,
       );
     }
-    if (this.contradiction !== undefined) throw new InputError(this.contradiction, this.#bytes);
-    if (this.#literal !== undefined && this.#looksLikeDump && !this.#isNamed) {
+    if (this.contradiction !== undefined) throw new InputError(this.contradiction, this.#firstByteEscape);
+    if (this.#firstLiteralBackslash !== undefined && this.#looksLikeDump && !this.#hasExplicitEncoding) {
       throw new InputError(
-        `ambiguous escapes: a literal backslash here, and on line ${this.#bytes.line} a byte escape; ` +
+        `ambiguous escapes: a literal backslash here, and on line ${this.#firstByteEscape.line} a byte escape; ` +
           "pass --values utf8 if backslashes are literal, or --values escaped if they start escapes",
-        this.#literal,
+        this.#firstLiteralBackslash,
       );
     }
-    return this.likely;
+    return this.likelyDecoding;
   }
 
   /**
@@ -201,10 +209,15 @@ export class EscapeDetector {
    */
   get contradiction(): string | undefined {
     const { keys, values, origin } = this.#options;
-    if (this.#isTable || !this.#looksLikeDump || this.#literal !== undefined || origin !== undefined) {
+    if (
+      this.#isTable || !this.#looksLikeDump || this.#firstLiteralBackslash !== undefined ||
+      origin !== undefined
+    ) {
       return undefined;
     }
-    if ((this.#bytes ?? this.#doubled ?? this.#hex) === undefined) return undefined;
+    if ((this.#firstByteEscape ?? this.#firstOtherEscape ?? this.#firstHexText) === undefined) {
+      return undefined;
+    }
     const options = Object.entries({ keys, values }).filter(([, name]) => name === "utf8" || name === "hex")
       .map(([option, name]) => `--${option} ${name}`).join(" ");
     if (options === "") return undefined;
@@ -214,16 +227,19 @@ export class EscapeDetector {
 
   /** A warning if the file is loaded but could be decoded differently. */
   get warning(): string | undefined {
-    if (this.likely === "escaped") {
-      const how = this.#bytes === undefined
-        ? `the two backslashes on line ${this.#doubled?.line} are one`
-        : `\\xNN on line ${this.#bytes.line} is a byte`;
-      return `read as an older dump, in which ${how}; if another program wrote the file, pass --values utf8 ` +
+    if (this.likelyDecoding === "escaped") {
+      const explanation = this.#firstByteEscape === undefined
+        ? `the two backslashes on line ${this.#firstOtherEscape?.line} are one`
+        : `\\xNN on line ${this.#firstByteEscape.line} is a byte`;
+      return `read as an older dump, in which ${explanation}; if another program wrote the file, pass --values utf8 ` +
         "--format json, and otherwise --format dump";
     }
     // An older dump that another tool has reformatted.
-    if (this.#bytes !== undefined && this.#literal === undefined && !this.#isTable && !this.#isNamed) {
-      return `\\xNN on line ${this.#bytes.line} is stored as text; if it stands for a byte, pass --format dump`;
+    if (
+      this.#firstByteEscape !== undefined && this.#firstLiteralBackslash === undefined && !this.#isTable &&
+      !this.#hasExplicitEncoding
+    ) {
+      return `\\xNN on line ${this.#firstByteEscape.line} is stored as text; if it stands for a byte, pass --format dump`;
     }
     return this.contradiction;
   }

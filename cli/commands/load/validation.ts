@@ -21,7 +21,7 @@ export class RowValidator {
   readonly #escapes: EscapeDetector;
   readonly #line: CommandLine;
   readonly #limits: SizeLimits;
-  #seen: SeenKeys | undefined;
+  #seenKeys: SeenKeys | undefined;
   #allowsDuplicates = false;
   #duplicates = 0;
   rows = 0;
@@ -51,12 +51,12 @@ export class RowValidator {
     if (this.#line.values.txn !== true && isHazardousKey(entry[0])) this.hazardousKey ??= entry[0];
     this.rows++;
     this.#allowsDuplicates = row.isObject && this.#mapper.isPlain;
-    this.#seen ??= new SeenKeys(this.#allowsDuplicates ? MAX_TRACKED_DUMP_KEYS : MAX_TRACKED_KEYS);
-    const earlier = this.#seen.add(entry[0], row.position.line);
-    if (earlier === undefined) return;
+    this.#seenKeys ??= new SeenKeys(this.#allowsDuplicates ? MAX_TRACKED_DUMP_KEYS : MAX_TRACKED_KEYS);
+    const firstLine = this.#seenKeys.add(entry[0], row.position.line);
+    if (firstLine === undefined) return;
     if (!this.#allowsDuplicates) {
       throw new InputError(
-        `the key ${shortened(entry[0])} duplicates line ${earlier}, expected unique keys`,
+        `the key ${truncateForDisplay(entry[0])} duplicates line ${firstLine}, expected unique keys`,
         row.position,
       );
     }
@@ -65,7 +65,7 @@ export class RowValidator {
 
   #entryOf(row: FileRow): [key: Uint8Array, value: Uint8Array] {
     try {
-      return this.#mapper.entryOf(row, this.#escapes.likely);
+      return this.#mapper.entryOf(row, this.#escapes.likelyDecoding);
     } catch (error) {
       const { contradiction } = this.#escapes;
       if (!(error instanceof InputError) || contradiction === undefined) throw error;
@@ -77,7 +77,7 @@ export class RowValidator {
   report(): void {
     const { warning } = this.#escapes;
     if (warning !== undefined) console.error(`(${warning})`);
-    const isFull = this.#seen?.isFull === true;
+    const isFull = this.#seenKeys?.isFull === true;
     if (this.#duplicates > 0) {
       console.error(
         `(${isFull ? "at least " : ""}${this.#duplicates} rows overwrite an earlier row with the same key)`,
@@ -100,7 +100,7 @@ export class Preview {
   }
 
   add(entry: readonly Uint8Array[]): void {
-    this.#cells.push(entry.map(shortened));
+    this.#cells.push(entry.map(truncateForDisplay));
   }
 
   toString(): string {
@@ -108,10 +108,10 @@ export class Preview {
   }
 }
 
-function shortened(bytes: Uint8Array): string {
+function truncateForDisplay(bytes: Uint8Array): string {
   let end = 4 * SHOWN_CHARACTERS + 4;
   // Cut between UTF-8 characters, or the text would be shown as binary.
-  for (let left = 3; left > 0 && ((bytes[end] ?? 0) & 0xc0) === 0x80; left--) end++;
+  for (let remaining = 3; remaining > 0 && ((bytes[end] ?? 0) & 0xc0) === 0x80; remaining--) end++;
   const text = showInLine(bytes.subarray(0, end), "typed");
   return text.length <= SHOWN_CHARACTERS ? text : `${text.slice(0, SHOWN_CHARACTERS)}…`;
 }
@@ -162,11 +162,14 @@ export class SeenKeys {
   }
 
   #grow(): void {
-    const old = this.#slots;
-    this.#slots = new Int32Array(2 * old.length);
-    for (let at = 0; at < old.length; at += 3) {
-      if (old[at + 2] === 0) continue;
-      this.#slots.set(old.subarray(at, at + 3), this.#find(old[at] as number, old[at + 1] as number));
+    const oldSlots = this.#slots;
+    this.#slots = new Int32Array(2 * oldSlots.length);
+    for (let at = 0; at < oldSlots.length; at += 3) {
+      if (oldSlots[at + 2] === 0) continue;
+      this.#slots.set(
+        oldSlots.subarray(at, at + 3),
+        this.#find(oldSlots[at] as number, oldSlots[at + 1] as number),
+      );
     }
   }
 }

@@ -21,12 +21,12 @@ export class SpanRecorder implements TracerLike {
   readonly #active = new AsyncLocalStorage<RecordedSpan>();
 
   startSpan(name: string, options?: SpanStart): SpanLike {
-    return spanOn(this.#record(name, options));
+    return spanHandleOf(this.#record(name, options));
   }
 
   startActiveSpan<T>(name: string, options: SpanStart, work: (span: SpanLike) => T): T {
     const span = this.#record(name, options);
-    return this.#active.run(span, () => work(spanOn(span)));
+    return this.#active.run(span, () => work(spanHandleOf(span)));
   }
 
   #record(name: string, { attributes = {}, startTime = Date.now() }: SpanStart = {}): RecordedSpan {
@@ -44,14 +44,14 @@ export class SpanRecorder implements TracerLike {
   }
 }
 
-function spanOn(span: RecordedSpan): SpanLike {
+function spanHandleOf(span: RecordedSpan): SpanLike {
   return {
     setAttribute: (name, value) => {
       span.attributes[name] = value;
     },
     addEvent: (name, _, time = Date.now()) => void span.events.push({ name, at: time }),
     setStatus: ({ code }) => {
-      span.hasFailed = code === ERROR;
+      span.hasFailed = code === STATUS_ERROR;
     },
     end: (time = Date.now()) => {
       span.endedAt = time;
@@ -59,4 +59,4 @@ function spanOn(span: RecordedSpan): SpanLike {
   };
 }
 
-const ERROR = 2;
+const STATUS_ERROR = 2;

@@ -11,7 +11,7 @@ import { type RecordedSpan, SpanRecorder } from "./span_recorder.ts";
 import { endOf, latencyBreakdown, waterfall } from "./waterfall.ts";
 
 /** Performs the read and returns whether it found data. */
-type Read = (client: Client) => Promise<boolean>;
+type TracedRead = (client: Client) => Promise<boolean>;
 
 /**
  * Repeats the read, and shows the first one and the median of the rest. The first includes dialing and region
@@ -29,13 +29,17 @@ export async function trace(
     const client = await open(recorder);
     try {
       for (let n = 0; n <= LATER_READS; n++) {
-        isFound = await recorder.startActiveSpan(n === 0 ? FIRST : LATER, {}, async (span) => {
-          try {
-            return await read(client);
-          } finally {
-            span.end();
-          }
-        });
+        isFound = await recorder.startActiveSpan(
+          n === 0 ? FIRST_READ_SPAN : LATER_READ_SPAN,
+          {},
+          async (span) => {
+            try {
+              return await read(client);
+            } finally {
+              span.end();
+            }
+          },
+        );
       }
     } finally {
       await client.close();
@@ -45,10 +49,10 @@ export async function trace(
     if (error instanceof UsageError) recorder.roots.length = 0;
     throw error;
   } finally {
-    const shown = line.isJson
+    const output = line.isJson
       ? recorder.roots.map((span) => json(jsonOf(span, span.startedAt)))
       : withMedianRead(recorder.roots).map((span) => `${waterfall(span)}\n`);
-    if (shown.length > 0) await print(shown.join("\n").trimEnd());
+    if (output.length > 0) await print(output.join("\n").trimEnd());
   }
   if (!isFound) console.error("not found");
   return isFound ? 0 : 1;
@@ -57,22 +61,27 @@ export async function trace(
 /** Keeps only the median of the later reads. */
 function withMedianRead(spans: readonly RecordedSpan[]): RecordedSpan[] {
   const tookMs = (span: RecordedSpan): number => endOf(span) - span.startedAt;
-  const later = spans.filter(({ name }) => name === LATER).sort((a, b) => tookMs(a) - tookMs(b));
-  return [...spans.filter(({ name }) => name !== LATER), ...later.slice(later.length >> 1).slice(0, 1)];
+  const laterReads = spans.filter(({ name }) => name === LATER_READ_SPAN).sort((a, b) =>
+    tookMs(a) - tookMs(b)
+  );
+  return [
+    ...spans.filter(({ name }) => name !== LATER_READ_SPAN),
+    ...laterReads.slice(laterReads.length >> 1).slice(0, 1),
+  ];
 }
 
-function readOf(line: CommandLine): Read {
+function readOf(line: CommandLine): TracedRead {
   const limit = numberOf(line, "limit") ?? SCAN_LIMIT;
   if (line.command === "trace get") {
     const keys = line.operands.map((text) => parseBytes(text, line.keys));
-    const [only] = keys;
+    const [firstKey] = keys;
     // Use Get rather than a BatchGet of one key.
-    if (keys.length === 1 && only !== undefined) {
-      return async (client) => await storeOf(client, line).get(only) !== undefined;
+    if (keys.length === 1 && firstKey !== undefined) {
+      return async (client) => await storeOf(client, line).get(firstKey) !== undefined;
     }
     return async (client) => {
-      const found = await storeOf(client, line).batchGet(keys);
-      return keys.every((key) => found.get(key) !== undefined);
+      const values = await storeOf(client, line).batchGet(keys);
+      return keys.every((key) => values.get(key) !== undefined);
     };
   }
   const range = rangeOf(line) ?? {};
@@ -98,6 +107,6 @@ function jsonOf(span: RecordedSpan, rootStartedAt: number): Record<string, unkno
 }
 
 const SCAN_LIMIT = 100;
-const FIRST = "first read";
-const LATER = "later read";
+const FIRST_READ_SPAN = "first read";
+const LATER_READ_SPAN = "later read";
 const LATER_READS = 5;

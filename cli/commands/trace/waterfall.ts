@@ -9,13 +9,13 @@ export function waterfall(root: RecordedSpan, barWidth = 40): string {
   const rows = rowsOf(root, 0).map(({ span, depth }) => [
     `${"  ".repeat(depth)}${span.name}`,
     detailsOf(span),
-    shownMs(span.startedAt - root.startedAt),
-    shownMs(endOf(span) - span.startedAt),
+    formatMs(span.startedAt - root.startedAt),
+    formatMs(endOf(span) - span.startedAt),
     barOf(span, { startedAt: root.startedAt, totalMs, barWidth }),
   ]);
-  const uses = latencyBreakdown(root).filter(([, ms]) => shownMs(ms) !== "0.0");
-  const sum = uses.map(([use, ms]) => `${use} ${shownMs(ms)}`).join(", ");
-  return `${table(["", "", "at ms", "took ms", ""], alignRight(rows))}\n${shownMs(totalMs)} ms: ${sum}`;
+  const breakdown = latencyBreakdown(root).filter(([, ms]) => formatMs(ms) !== "0.0");
+  const summary = breakdown.map(([category, ms]) => `${category} ${formatMs(ms)}`).join(", ");
+  return `${table(["", "", "at ms", "took ms", ""], alignRight(rows))}\n${formatMs(totalMs)} ms: ${summary}`;
 }
 
 interface Row {
@@ -58,11 +58,14 @@ function barOf(
   const first = Math.min(barWidth - 1, Math.floor(cellsUntil(span.startedAt)));
   const end = Math.min(barWidth, Math.max(first + 1, Math.ceil(cellsUntil(endOf(span)))));
   // Time in the send queue is drawn lighter.
-  const sent = Math.min(end - 1, Math.max(first, Math.floor(cellsUntil(sentAtOf(span) ?? span.startedAt))));
-  return " ".repeat(first) + "░".repeat(sent - first) + "█".repeat(end - sent);
+  const sentColumn = Math.min(
+    end - 1,
+    Math.max(first, Math.floor(cellsUntil(sentAtOf(span) ?? span.startedAt))),
+  );
+  return " ".repeat(first) + "░".repeat(sentColumn - first) + "█".repeat(end - sentColumn);
 }
 
-function shownMs(ms: number): string {
+function formatMs(ms: number): string {
   return ms.toFixed(1);
 }
 
@@ -94,17 +97,19 @@ export type LatencyCategory =
 /** Returns the time per category, longest first. The times add up to the duration of the span. */
 export function latencyBreakdown(root: RecordedSpan): [use: LatencyCategory, ms: number][] {
   const spans = withDepth(root, 0);
-  const edges = spans.flatMap((
+  const boundaries = spans.flatMap((
     { span },
   ) => [span.startedAt, endOf(span), ...span.events.map(({ at }) => at)]);
-  const inside = edges.filter((at) => at >= root.startedAt && at <= endOf(root));
-  const times = [...new Set(inside)].sort((a, b) => a - b);
+  const edgesInRoot = boundaries.filter((at) => at >= root.startedAt && at <= endOf(root));
+  const times = [...new Set(edgesInRoot)].sort((a, b) => a - b);
   const totals = new Map<LatencyCategory, number>();
   times.slice(1).forEach((until, index) => {
     const from = times[index] ?? until;
     // Attribute each interval to the innermost active span.
-    const active = spans.filter(({ span }) => span.startedAt <= from && endOf(span) >= until);
-    const { span } = active.reduce((best, one) => one.depth >= best.depth ? one : best);
+    const activeSpans = spans.filter(({ span }) => span.startedAt <= from && endOf(span) >= until);
+    const { span } = activeSpans.reduce((best, candidate) =>
+      candidate.depth >= best.depth ? candidate : best
+    );
     const category = categoryOf(span, from);
     totals.set(category, (totals.get(category) ?? 0) + until - from);
   });
@@ -133,8 +138,8 @@ function withDepth(span: RecordedSpan, depth: number): NestedSpan[] {
 
 function categoryOf(span: RecordedSpan, at: number): LatencyCategory {
   const { name, attributes, children } = span;
-  const own = CATEGORY_BY_SPAN[name];
-  if (own !== undefined) return own;
+  const knownCategory = CATEGORY_BY_SPAN[name];
+  if (knownCategory !== undefined) return knownCategory;
   if (name.startsWith("tikv.")) return /Wait|Suspend|Throttle/.test(name) ? "store waits" : "store works";
   if (attributes["rpc.method"] === undefined) return "this process";
   if (attributes["tikv.store.id"] === undefined) return "PD";

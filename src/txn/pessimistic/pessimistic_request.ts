@@ -15,7 +15,7 @@ import type { Operation } from "../../async/operation/operation.ts";
 import { equalBytes } from "../../bytes/compare.ts";
 import { shortKey } from "../../bytes/redact.ts";
 import { TikvError, withContext, WriteConflictError } from "../../errors.ts";
-import { batchByBytes, halvesOf, runShards, shardItems } from "../../plan/shard.ts";
+import { batchByBytes, runShards, shardItems, splitInHalf } from "../../plan/shard.ts";
 import type { Region } from "../../region/cache/region.ts";
 import type { LateResponseHandler } from "../../region/request.ts";
 import { STALE } from "../../region/stale.ts";
@@ -244,7 +244,7 @@ async function lockUntilDone(
     try {
       reply = await sender.send(batch.region, request, operation);
     } catch (error) {
-      const halves = halvesOf({ region: batch.region, items: batch.targets }, error);
+      const halves = splitInHalf({ region: batch.region, items: batch.targets }, error);
       // The response was too large. The locks are acquired, and smaller requests return their values.
       operation.clearUndetermined();
       return halves.map(({ region, items }) => ({ region, targets: items, isRetry: true }));

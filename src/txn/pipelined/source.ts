@@ -4,7 +4,7 @@ import type { Operation } from "../../async/operation/operation.ts";
 import { KeyMap } from "../../bytes/key_map.ts";
 import { TikvError } from "../../errors.ts";
 import type { KeyRange } from "../../bytes/key_range.ts";
-import { after, type PageCalls } from "../../plan/scan.ts";
+import { type PageCalls, rangeAfterKey } from "../../plan/scan.ts";
 import type { Pages } from "../../plan/typed_reader.ts";
 import type { Timestamp } from "../../types.ts";
 import type { SnapshotScan } from "../snapshot/snapshot_scan.ts";
@@ -85,7 +85,7 @@ export class PipelinedSource implements SnapshotSource {
           isKeysOnly,
         });
         remaining -= entries.length;
-        remainingRange = lastKey === undefined ? undefined : after(lastKey, remainingRange, false);
+        remainingRange = lastKey === undefined ? undefined : rangeAfterKey(lastKey, remainingRange, false);
         if (entries.length > 0) yield entries;
       }
     } finally {

@@ -6,7 +6,7 @@ import type { Operation } from "../../async/operation/operation.ts";
 import { KeySet } from "../../bytes/key_map.ts";
 import { TikvError } from "../../errors.ts";
 import { ItemsSource, sendToCached, sendToKey } from "../../plan/dispatch.ts";
-import { halvesOf, type ItemsShard, runShards, shardItems } from "../../plan/shard.ts";
+import { type ItemsShard, runShards, shardItems, splitInHalf } from "../../plan/shard.ts";
 import type { RegionRequest } from "../../region/request.ts";
 import { STALE } from "../../region/stale.ts";
 import type { BatchGetReply } from "../../rpc/commands/bodies.ts";
@@ -153,7 +153,7 @@ async function readBatch(
         reply = await snapshot.record(request, operation, send);
       } catch (error) {
         // If the response was too large, split the batch in half. Other errors are rethrown.
-        return halvesOf({ region, items: pending }, error).map((half) => ({ ...half, isRetry: true }));
+        return splitInHalf({ region, items: pending }, error).map((half) => ({ ...half, isRetry: true }));
       }
       if (reply === STALE) return await regroup(snapshot, pending, operation);
       const { locks, lockedKeys } = collectResponse(snapshot, reply, read);

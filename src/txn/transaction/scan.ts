@@ -6,7 +6,7 @@ import { copyBytes, EMPTY } from "../../bytes/concat.ts";
 import { compareBytes } from "../../bytes/compare.ts";
 import { KeySet } from "../../bytes/key_map.ts";
 import { keyAfter, type KeyRange } from "../../bytes/key_range.ts";
-import { after, pageCallsOf } from "../../plan/scan.ts";
+import { pageCallsOf, rangeAfterKey } from "../../plan/scan.ts";
 import type { ScanRequest } from "../../plan/scan_options.ts";
 import { runOperation } from "../../observe/lifecycle.ts";
 import type { Pages, ScanPass } from "../../plan/typed_reader.ts";
@@ -101,7 +101,7 @@ async function* unionPages(
         }
         if (done === true || remaining <= 0) return;
         fetchedCount += page.length;
-        remainingRange = last === undefined ? undefined : after(last, remainingRange, scan.reverse);
+        remainingRange = last === undefined ? undefined : rangeAfterKey(last, remainingRange, scan.reverse);
         if (remainingRange === undefined) return;
       }
     } finally {
@@ -185,7 +185,7 @@ function* mergedPages(
     if (last === undefined) return;
     remaining -= merged.length;
     yield merged;
-    remainingRange = after(last, remainingRange, reverse);
+    remainingRange = rangeAfterKey(last, remainingRange, reverse);
   }
 }
 

@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { readBackup } from "../../../cli/backup/catalog.ts";
-import { faultsOf } from "../../../cli/backup/files.ts";
+import { verifyFiles } from "../../../cli/backup/files.ts";
 import { filesOf } from "../../../cli/backup/manifest.ts";
 import { TAIL } from "../../../cli/backup/names.ts";
 import {
@@ -108,7 +108,7 @@ test("a flipped bit in any byte of a segment is detected", async () => {
   const intact = await readFile(path);
   for (let at = 0; at < intact.length; at++) {
     await writeFile(path, intact.map((byte, index) => index === at ? byte ^ 1 << at % 8 : byte));
-    assert.equal((await faultsOf(backup, [log])).size, 1, `byte ${at}`);
+    assert.equal((await verifyFiles(backup, [log])).size, 1, `byte ${at}`);
   }
 });
 

@@ -11,7 +11,7 @@ import type { Operation } from "../../../src/async/operation/operation.ts";
 import { GroupController } from "../../../src/pd/resource_control/group_controller.ts";
 import { DEFAULT_WEIGHTS } from "../../../src/pd/resource_control/request_units.ts";
 import type { ResourceGroupsController } from "../../../src/pd/resource_control/resource_groups_controller.ts";
-import { budgetedSender } from "../../../src/plan/resource_group.ts";
+import { withResourceControl } from "../../../src/plan/resource_group.ts";
 import type { Region } from "../../../src/region/cache/region.ts";
 import type { RegionRequest } from "../../../src/region/request.ts";
 import { COMMANDS } from "../../../src/rpc/commands/table.ts";
@@ -188,7 +188,7 @@ test("[RC-015] the penalty in a request is the group's consumption on other stor
   } as const;
   const budget = new GroupController(group, { clock, onLow: () => {} });
   const penalties: [bigint, number | undefined][] = [];
-  const sender = budgetedSender({
+  const sender = withResourceControl({
     request: () => assert.fail("unexpected request()"),
     send: (region, { penalty }) => {
       const used = penalty === undefined ? undefined : fromBinary(ConsumptionSchema, penalty);
@@ -201,7 +201,7 @@ test("[RC-015] the penalty in a request is the group's consumption on other stor
     isExempt: () => false,
     weights: DEFAULT_WEIGHTS,
   } as unknown as ResourceGroupsController, {
-    version2: resolveSettings({ resourceControl: { version2: {} } }).resourceControl as Version2Weights,
+    ruV2Weights: resolveSettings({ resourceControl: { version2: {} } }).resourceControl as Version2Weights,
   });
   const operation = { environment: { clock } } as unknown as Operation;
   const put = async (storeId: bigint): Promise<void> => {

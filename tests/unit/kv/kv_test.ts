@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Client, connect, UndeterminedError, type WriteOutcome } from "../../../mod.ts";
 import { hex } from "../../../src/bytes/hex.ts";
-import { calculate } from "../../../src/kv/apply.ts";
+import { applyAtomicOp } from "../../../src/kv/apply.ts";
 import { KvU64, openKv } from "../../../src/kv/mod.ts";
 import { packU64, packValue, unpackValue } from "../../../src/kv/row.ts";
 import { Playground } from "../../../src/playground/mod.ts";
@@ -86,7 +86,7 @@ test("KV entries are stored in the documented format", async () => {
 
 test("sums of numbers and bigints respect their bounds", () => {
   const sum = (before: unknown, by: unknown, bounds: object = {}): unknown =>
-    unpackValue(calculate(packValue(before), { type: "sum", value: packValue(by), ...bounds }));
+    unpackValue(applyAtomicOp(packValue(before), { type: "sum", value: packValue(by), ...bounds }));
   assert.equal(sum(1.5, 2), 3.5);
   assert.equal(sum(2n ** 70n, -1n), 2n ** 70n - 1n);
   assert.deepEqual(sum(new KvU64(2n ** 64n - 1n), new KvU64(2n)), new KvU64(1n));
@@ -100,8 +100,8 @@ test("sums of numbers and bigints respect their bounds", () => {
   }
   assert.throws(() => sum(1n, 1n, { max }), TypeError);
   const least = { type: "min", value: packU64(3n) } as const;
-  assert.deepEqual(unpackValue(calculate(packU64(5n), least)), new KvU64(3n));
-  assert.deepEqual(unpackValue(calculate(undefined, least)), new KvU64(3n));
+  assert.deepEqual(unpackValue(applyAtomicOp(packU64(5n), least)), new KvU64(3n));
+  assert.deepEqual(unpackValue(applyAtomicOp(undefined, least)), new KvU64(3n));
 });
 
 test("the key size limit includes the appended versionstamp", async () => {

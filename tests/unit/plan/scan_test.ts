@@ -10,10 +10,10 @@ import { TikvError } from "../../../src/errors.ts";
 import { PublicCall } from "../../../src/observe/lifecycle.ts";
 import {
   type LoadPage,
+  nestedPageCall,
   type PageCalls,
   type PageRequest,
   scanPages,
-  stepOf,
 } from "../../../src/plan/scan.ts";
 import { checkScanOptions, type ScanRequest } from "../../../src/plan/scan_options.ts";
 import { mapEach, ScanResult } from "../../../src/plan/scan_result.ts";
@@ -77,7 +77,7 @@ function tableOf(
       regions,
       signal: undefined,
       nextCall: (signal) =>
-        stepOf(
+        nestedPageCall(
           new Operation("scan", {
             deadline: Deadline.after(clock, 1_000, signal),
             environment: { clock, random: new SeededRandom(1) },
