@@ -52,10 +52,10 @@ const SCAN_OPTIONS = {
 const ALLOW_MIXED_OPTION = { "allow-mixed": "Skip the check for data of the other mode (API V1)" } as const;
 const KV_PREFIX = { "prefix KEY": "Key prefix of the KV database (default: kv/)" } as const;
 
-const runLoad: Run = (line, print) => load(line, () => connectFor(line), print);
-const runTrace: Run = (line, print) => trace(line, (tracer) => connectFor(line, { tracer }), print);
-const runDoctor: Run = async (line, print) => await doctor(line, print) ? 0 : FAILED;
-const runPlayground: Run = async (line) => await (await import("./commands/playground.ts")).playground(line);
+const runLoad: Run = (args, print) => load(args, () => connectFor(args), print);
+const runTrace: Run = (args, print) => trace(args, (tracer) => connectFor(args, { tracer }), print);
+const runDoctor: Run = async (args, print) => await doctor(args, print) ? 0 : FAILED;
+const runPlayground: Run = async (args) => await (await import("./commands/playground.ts")).playground(args);
 const runHelp: Run = ({ operands }, print) => print(helpText(COMMANDS, operands)).then(() => 0);
 const runCompletion: Run = ({ operands }, print) =>
   print(completionScript(COMMANDS, operands[0])).then(() => 0);

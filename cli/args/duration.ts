@@ -7,8 +7,8 @@ import { UsageError } from "./arguments.ts";
 import { type CommandLine, textOf } from "./options.ts";
 
 /** An option such as `90s`, `30m`, `24h` or `7d`, in milliseconds. */
-export function durationOf(line: CommandLine, name: OptionName): number | undefined {
-  const text = textOf(line, name);
+export function durationOf(args: CommandLine, name: OptionName): number | undefined {
+  const text = textOf(args, name);
   if (text === undefined) return undefined;
   const ms = parseDuration(text);
   if (ms === undefined) {

@@ -31,14 +31,14 @@ export interface CommandLine {
   readonly ignored: readonly string[];
 }
 
-export function textOf(line: CommandLine, name: OptionName): string | undefined {
-  const value = line.values[name];
+export function textOf(args: CommandLine, name: OptionName): string | undefined {
+  const value = args.values[name];
   return typeof value === "string" ? value : undefined;
 }
 
 /** Returns a non-negative number option, or throws a {@linkcode UsageError}. */
-export function numberOf(line: CommandLine, name: OptionName): number | undefined {
-  const text = textOf(line, name);
+export function numberOf(args: CommandLine, name: OptionName): number | undefined {
+  const text = textOf(args, name);
   if (text === undefined) return undefined;
   const value = Number(text);
   if (text.trim() === "" || !Number.isFinite(value) || value < 0) {
@@ -48,8 +48,8 @@ export function numberOf(line: CommandLine, name: OptionName): number | undefine
 }
 
 /** The addresses of PD: `--pd`, or `TIKV_PD_ADDRS`. */
-export function pdAddressesOf(line: CommandLine): string[] {
-  const { endpoints } = targetOf(line);
+export function pdAddressesOf(args: CommandLine): string[] {
+  const { endpoints } = targetOf(args);
   if (endpoints === "") {
     throw new UsageError(
       "no PD address: give --pd HOST:PORT, or set TIKV_PD_ADDRS; a playground listens on 127.0.0.1:2379",
@@ -59,8 +59,8 @@ export function pdAddressesOf(line: CommandLine): string[] {
 }
 
 /** Parses the PD address, which may be a `tikv://` URL with a keyspace. */
-function targetOf(line: CommandLine): TikvUrl {
-  const text = textOf(line, "pd") ?? process.env["TIKV_PD_ADDRS"] ?? "";
+function targetOf(args: CommandLine): TikvUrl {
+  const text = textOf(args, "pd") ?? process.env["TIKV_PD_ADDRS"] ?? "";
   const [, name, file] = /[?&](ca|cert|key)=([^&]*)/.exec(text) ?? [];
   if (name !== undefined) {
     throw new UsageError(`the address of PD has "${name}" in it: pass --tls-${name} ${file}`);
@@ -73,19 +73,19 @@ export interface CliConnectOptions extends ConnectOptions {
   readonly apiVersion?: ApiVersion | undefined;
 }
 
-export async function connectOptionsOf(line: CommandLine): Promise<CliConnectOptions> {
-  const [ca, cert, key] = [textOf(line, "tls-ca"), textOf(line, "tls-cert"), textOf(line, "tls-key")];
-  const serverName = textOf(line, "server-name");
+export async function connectOptionsOf(args: CommandLine): Promise<CliConnectOptions> {
+  const [ca, cert, key] = [textOf(args, "tls-ca"), textOf(args, "tls-cert"), textOf(args, "tls-key")];
+  const serverName = textOf(args, "server-name");
   const hasTls = ca !== undefined || cert !== undefined || key !== undefined || serverName !== undefined;
-  const addressPairs = (line.values["address-map"] as string[] | undefined)?.map(parseAddressPair);
+  const addressPairs = (args.values["address-map"] as string[] | undefined)?.map(parseAddressPair);
   return {
-    apiVersion: apiVersionOf(line),
-    keyspace: textOf(line, "keyspace") ?? targetOf(line).keyspace,
-    timeoutMs: numberOf(line, "timeout-ms"),
-    connectTimeoutMs: numberOf(line, "timeout-ms"),
+    apiVersion: apiVersionOf(args),
+    keyspace: textOf(args, "keyspace") ?? targetOf(args).keyspace,
+    timeoutMs: numberOf(args, "timeout-ms"),
+    connectTimeoutMs: numberOf(args, "timeout-ms"),
     revealKeys: true,
     tls: hasTls ? { ...await loadTlsFiles({ ca, cert, key }), serverName } : undefined,
-    observe: runsUntilStopped(line) ? createConnectionLog() : undefined,
+    observe: runsUntilStopped(args) ? createConnectionLog() : undefined,
     addressMap: addressPairs === undefined ? undefined : Object.fromEntries(addressPairs),
   };
 }
@@ -113,8 +113,8 @@ function parseAddressPair(text: string): [advertised: string, dialled: string] {
   );
 }
 
-function apiVersionOf(line: CommandLine): ApiVersion | undefined {
-  const text = textOf(line, "api-version")?.toLowerCase();
+function apiVersionOf(args: CommandLine): ApiVersion | undefined {
+  const text = textOf(args, "api-version")?.toLowerCase();
   switch (text) {
     case undefined:
       return undefined;
@@ -132,20 +132,20 @@ function apiVersionOf(line: CommandLine): ApiVersion | undefined {
 }
 
 /** The range of `--prefix`, or of `--start` and `--end`; undefined when none of them was given. */
-export function rangeOf(line: CommandLine): RangeInput | undefined {
-  const prefix = textOf(line, "prefix");
-  const start = textOf(line, "start");
-  const end = textOf(line, "end");
+export function rangeOf(args: CommandLine): RangeInput | undefined {
+  const prefix = textOf(args, "prefix");
+  const start = textOf(args, "start");
+  const end = textOf(args, "end");
   if (prefix !== undefined) {
     if (start !== undefined || end !== undefined) {
       throw new UsageError("--prefix cannot be combined with --start and --end");
     }
-    return { prefix: parseBytes(prefix, line.keys) };
+    return { prefix: parseBytes(prefix, args.keys) };
   }
   if (start === undefined && end === undefined) return undefined;
   return {
-    ...(start === undefined ? {} : { start: parseBytes(start, line.keys) }),
-    ...(end === undefined ? {} : { end: parseBytes(end, line.keys) }),
+    ...(start === undefined ? {} : { start: parseBytes(start, args.keys) }),
+    ...(end === undefined ? {} : { end: parseBytes(end, args.keys) }),
   };
 }
 

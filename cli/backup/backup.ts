@@ -26,26 +26,26 @@ import { Retention } from "./retention.ts";
 import { showWindows, windowsOf } from "./windows.ts";
 
 /** Starts or resumes a backup, and runs until it is stopped or, with `--once`, has caught up. */
-export function backup(line: CommandLine): ClientWork {
-  const directory = directoryOf(line);
-  if (isEmptyRange(toRange(rangeOf(line) ?? {}))) throw new UsageError("the range is empty");
+export function backup(args: CommandLine): ClientWork {
+  const directory = directoryOf(args);
+  if (isEmptyRange(toRange(rangeOf(args) ?? {}))) throw new UsageError("the range is empty");
   const settings = {
-    isOnce: line.values.once === true,
-    wantsSnapshot: line.values.snapshot === true,
-    retainMs: durationOf(line, "retain") ?? Infinity,
-    snapshotEveryMs: durationOf(line, "snapshot-every") ?? DAY_MS,
-    holdMs: durationOf(line, "hold-gc") ?? DAY_MS,
+    isOnce: args.values.once === true,
+    wantsSnapshot: args.values.snapshot === true,
+    retainMs: durationOf(args, "retain") ?? Infinity,
+    snapshotEveryMs: durationOf(args, "snapshot-every") ?? DAY_MS,
+    barrierTtlMs: durationOf(args, "hold-gc") ?? DAY_MS,
   };
-  const deadlineMs = durationOf(line, "deadline");
+  const deadlineMs = durationOf(args, "deadline");
   if (settings.snapshotEveryMs < 1_000) throw new UsageError("--snapshot-every must be at least 1s");
-  if (settings.holdMs > 24 * DAY_MS) throw new UsageError("--hold-gc is limited to 24d");
+  if (settings.barrierTtlMs > 24 * DAY_MS) throw new UsageError("--hold-gc is limited to 24d");
   if (deadlineMs !== undefined && !settings.isOnce) throw new UsageError("--deadline needs --once");
   if ((deadlineMs ?? 0) > 24 * DAY_MS) throw new UsageError("--deadline is limited to 24d");
   return async (client, print) => {
     await prepareDirectory(directory);
-    return await withLock({ line, print, deadlineMs }, async (lock, signal) => {
+    return await withLock({ args, print, deadlineMs }, async (lock, signal) => {
       const existing = await findBackup(directory);
-      const manifest = await manifestFor(client, { line, signal, existing: existing?.manifest });
+      const manifest = await manifestFor(client, { args, signal, existing: existing?.manifest });
       const tailFault = existing?.faults.get(TAIL);
       if (tailFault !== undefined) warn(`${tailFault.message}; fetching those changes again`);
       const backup = new BackupDirectory({ directory, manifest, version: existing?.version }, lock);
@@ -58,11 +58,11 @@ export function backup(line: CommandLine): ClientWork {
 }
 
 /** Applies retention without a cluster. */
-export async function pruneBackup(line: CommandLine, print: Print): Promise<number> {
-  const retainMs = durationOf(line, "retain");
+export async function pruneBackup(args: CommandLine, print: Print): Promise<number> {
+  const retainMs = durationOf(args, "retain");
   if (retainMs === undefined) throw new UsageError("backup prune needs --retain");
-  const { directory } = await readBackup(directoryOf(line));
-  return await withLock({ line, print }, async (lock, signal) => {
+  const { directory } = await readBackup(directoryOf(args));
+  return await withLock({ args, print }, async (lock, signal) => {
     const backup = new BackupDirectory(await readBackup(directory), lock);
     await backup.recover();
     await new Retention(backup, retainMs).apply(signal);
@@ -70,9 +70,9 @@ export async function pruneBackup(line: CommandLine, print: Print): Promise<numb
   });
 }
 
-export async function rebuildBackup(line: CommandLine, print: Print): Promise<number> {
-  const { directory } = await readBackup(directoryOf(line));
-  return await withLock({ line, print }, async (lock) => {
+export async function rebuildBackup(args: CommandLine, print: Print): Promise<number> {
+  const { directory } = await readBackup(directoryOf(args));
+  return await withLock({ args, print }, async (lock) => {
     const backup = new BackupDirectory(await readBackup(directory, { trustsFiles: true }), lock);
     await backup.save();
     return backup;
@@ -81,7 +81,7 @@ export async function rebuildBackup(line: CommandLine, print: Print): Promise<nu
 
 /** Runs `work` under the directory lock, then prints the restorable windows. */
 function withLock(
-  { line, print, deadlineMs }: { line: CommandLine; print: Print; deadlineMs?: number | undefined },
+  { args, print, deadlineMs }: { args: CommandLine; print: Print; deadlineMs?: number | undefined },
   work: (lock: DirectoryLock, signal: AbortSignal) => Promise<BackupDirectory>,
 ): Promise<number> {
   return withShutdown(async (interrupt) => {
@@ -96,9 +96,9 @@ function withLock(
     );
     let lock: DirectoryLock | undefined;
     try {
-      lock = await DirectoryLock.acquire(directoryOf(line), signal);
+      lock = await DirectoryLock.acquire(directoryOf(args), signal);
       const windows = windowsOf((await work(lock, signal)).manifest);
-      await print(line.isJson ? json({ windows }) : `restorable: ${showWindows(windows)}`);
+      await print(args.isJson ? json({ windows }) : `restorable: ${showWindows(windows)}`);
       return 0;
     } finally {
       clearTimeout(timer);
@@ -110,15 +110,15 @@ function withLock(
 /** Returns the existing manifest or a new one. Throws if it is for another cluster or range. */
 async function manifestFor(
   client: Client,
-  { line, signal, existing }: { line: CommandLine; signal: AbortSignal; existing: Manifest | undefined },
+  { args, signal, existing }: { args: CommandLine; signal: AbortSignal; existing: Manifest | undefined },
 ): Promise<Manifest> {
-  const scope = await scopeOf(client, line);
-  const input = rangeOf(line);
+  const scope = await scopeOf(client, args);
+  const input = rangeOf(args);
   const range = toRange(input ?? existing?.range ?? {});
   if (existing === undefined) {
     // Reject a range that the change feed does not support before storing anything in the directory or PD.
     await (await openFeed(client, range, { signal })).close();
-    await assertTransactionalRange(client, line, range);
+    await assertTransactionalRange(client, args, range);
     const prefix = input !== undefined && isPrefixInput(input) ? toBytes(input.prefix) : EMPTY;
     const barrier = `tikv-backup-${randomBytes(8).toString("hex")}`;
     const emptyLists = { snapshots: [], logs: [], gaps: [], omitted: [] };
@@ -136,7 +136,7 @@ async function manifestFor(
     covers(existing.range, range) && covers(range, existing.range);
   if (isSameSource) return existing;
   throw new InputError(
-    `"${line.operands[0]}" is a backup of ${showRange(existing.range)} in ${showScope(existing)}, ` +
+    `"${args.operands[0]}" is a backup of ${showRange(existing.range)} in ${showScope(existing)}, ` +
       `not of ${showRange(range)} in ${showScope(scope)}: use another directory`,
   );
 }

@@ -33,7 +33,7 @@ export interface RunSettings {
   readonly retainMs: number;
   readonly snapshotEveryMs: number;
   /** The TTL of the GC barrier; below a second, the barrier is released on exit. */
-  readonly holdMs: number;
+  readonly barrierTtlMs: number;
 }
 
 /** Opens the change feed of a range. Throws if the feed does not support the range. */
@@ -88,7 +88,7 @@ export class BackupRun {
     this.#log = new BackupLogWriter(backup);
     this.#barrier = new BackupBarrier(client, {
       name: backup.manifest.barrier,
-      barrierTtlMs: settings.holdMs,
+      barrierTtlMs: settings.barrierTtlMs,
     });
     this.#sourceMonitor = new SourceMonitor(client, { backup, barrierTtlMs: this.#barrier.ttlMs });
     this.#retention = new Retention(backup, settings.retainMs);

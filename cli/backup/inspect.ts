@@ -28,13 +28,13 @@ import {
 } from "./windows.ts";
 
 /** Prints the restorable windows and the gaps, without reading the files that the manifest lists. */
-export async function listBackup(line: CommandLine, print: Print): Promise<number> {
-  const { manifest, faults } = await openCatalog(line);
+export async function listBackup(args: CommandLine, print: Print): Promise<number> {
+  const { manifest, faults } = await openCatalog(args);
   const { clusterId, keyspace, range, barrier, pendingTs, snapshots, logs, omitted } = manifest;
   const windows = windowsOf(withoutCorruptFiles(manifest, faults));
   const unverified = unverifiedWindows(manifest, windows);
   for (const { message } of faults.values()) warn(message);
-  if (line.isJson) {
+  if (args.isJson) {
     const gaps = gapsToJson(manifest);
     await print(
       json({
@@ -77,9 +77,9 @@ export async function listBackup(line: CommandLine, print: Print): Promise<numbe
 }
 
 /** Prints the age of the last restorable time. Exits with 1 if there is none, or it exceeds `--max-lag`. */
-export async function backupStatus(line: CommandLine, print: Print): Promise<number> {
-  const maxLagMs = durationOf(line, "max-lag") ?? Infinity;
-  const backup = await openCatalog(line);
+export async function backupStatus(args: CommandLine, print: Print): Promise<number> {
+  const maxLagMs = durationOf(args, "max-lag") ?? Infinity;
+  const backup = await openCatalog(args);
   const { manifest } = backup;
   const chain = chainTo(manifest, latestTs(manifest));
   const sizeFaults = chain === undefined ? [] : await checkFileSizes(backup, filesOfChain(chain));
@@ -95,7 +95,7 @@ export async function backupStatus(line: CommandLine, print: Print): Promise<num
   ];
   const lagSeconds = lagMs === undefined ? null : Math.round(lagMs / 100) / 10;
   const gaps = showOpenGaps(manifest);
-  if (line.isJson) {
+  if (args.isJson) {
     const time = toTs === undefined ? null : showTimestamp(toTs);
     await print(
       json({ isHealthy: problems.length === 0, lagSeconds, time, timestamp: toTs ?? null, problems, gaps }),
@@ -108,8 +108,8 @@ export async function backupStatus(line: CommandLine, print: Print): Promise<num
 }
 
 /** Reads every file. Exits with 1 if one is missing or damaged, or the end of the backup is not restorable. */
-export async function verifyBackup(line: CommandLine, print: Print): Promise<number> {
-  const catalog = await openCatalog(line);
+export async function verifyBackup(args: CommandLine, print: Print): Promise<number> {
+  const catalog = await openCatalog(args);
   const { manifest } = catalog;
   const files = filesOf(manifest);
   const readFaults = await verifyFiles(catalog, files);
@@ -126,7 +126,7 @@ export async function verifyBackup(line: CommandLine, print: Print): Promise<num
   // A recorded gap counts as a fault only until a later snapshot exists.
   faults.push(...showOpenGaps(manifest));
   const isValid = faults.length === 0 && windows.length > 0;
-  if (line.isJson) {
+  if (args.isJson) {
     const [gaps, { omitted }] = [gapsToJson(manifest), manifest];
     await print(
       json({
@@ -150,8 +150,8 @@ export async function verifyBackup(line: CommandLine, print: Print): Promise<num
   return isValid ? 0 : 1;
 }
 
-async function openCatalog(line: CommandLine): Promise<Catalog> {
-  const catalog = await readBackup(directoryOf(line));
+async function openCatalog(args: CommandLine): Promise<Catalog> {
+  const catalog = await readBackup(directoryOf(args));
   for (const warning of catalog.warnings) warn(warning);
   return catalog;
 }

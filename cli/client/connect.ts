@@ -11,27 +11,27 @@ import { checkDataMode } from "./data_mode.ts";
 export type ClientWork = (client: Client, print: Print) => Promise<number>;
 
 /** Runs a command and returns its exit code. */
-export type Run = (line: CommandLine, print: Print) => Promise<number>;
+export type Run = (args: CommandLine, print: Print) => Promise<number>;
 
 export const FAILED = 3;
 
 /** Connects with the command line's options. `--txn` selects the mode unless one is given. */
 export async function connectFor(
-  line: CommandLine,
+  args: CommandLine,
   { dataMode: mode, tracer }: Pick<ConnectOptions, "dataMode" | "tracer"> = {},
 ): Promise<Client> {
-  mode ??= line.values.txn === true ? "txn" : "raw";
-  return await connect(pdAddressesOf(line), { ...await connectOptionsOf(line), dataMode: mode, tracer });
+  mode ??= args.values.txn === true ? "txn" : "raw";
+  return await connect(pdAddressesOf(args), { ...await connectOptionsOf(args), dataMode: mode, tracer });
 }
 
 /** Creates a command that validates its input before it connects. */
 export function withPreparation(
-  prepare: (line: CommandLine) => ClientWork | Promise<ClientWork>,
+  prepare: (args: CommandLine) => ClientWork | Promise<ClientWork>,
   mode?: "txn",
 ): Run {
-  return async (line, print) => {
-    const work = await prepare(line);
-    const client = await connectFor(line, { dataMode: mode });
+  return async (args, print) => {
+    const work = await prepare(args);
+    const client = await connectFor(args, { dataMode: mode });
     try {
       return await work(client, print);
     } finally {
@@ -42,37 +42,37 @@ export function withPreparation(
 
 /** Creates a transactional command that runs the data mode check after it connects. */
 export function withDataModeCheck(
-  prepare: (line: CommandLine) => ClientWork | Promise<ClientWork>,
+  prepare: (args: CommandLine) => ClientWork | Promise<ClientWork>,
   action: "subscribe" | "txn-write",
 ): Run {
-  return withPreparation(async (line) => {
-    const work = await prepare(line);
+  return withPreparation(async (args) => {
+    const work = await prepare(args);
     return async (client, print) => {
-      await checkDataMode(line, { action, range: rangeOf(line) });
+      await checkDataMode(args, { action, range: rangeOf(args) });
       return await work(client, print);
     };
   }, "txn");
 }
 
 export function withClient(
-  command: (client: Client, line: CommandLine, print: Print) => Promise<number>,
+  command: (client: Client, args: CommandLine, print: Print) => Promise<number>,
   mode?: "txn",
 ): Run {
-  return withPreparation((line) => (client, print) => command(client, line, print), mode);
+  return withPreparation((args) => (client, print) => command(client, args, print), mode);
 }
 
-export function withPd(command: (pd: Pd, line: CommandLine, print: Print) => Promise<void>): Run {
-  return async (line, print) => {
-    const options = await connectOptionsOf(line);
+export function withPd(command: (pd: Pd, args: CommandLine, print: Print) => Promise<void>): Run {
+  return async (args, print) => {
+    const options = await connectOptionsOf(args);
     const { tls, addressMap, timeoutMs, connectTimeoutMs } = options;
-    const pd = await Pd.connect(pdAddressesOf(line), { tls, addressMap, timeoutMs, connectTimeoutMs });
+    const pd = await Pd.connect(pdAddressesOf(args), { tls, addressMap, timeoutMs, connectTimeoutMs });
     try {
-      const mode = line.values.txn === true ? "txn" : "raw";
+      const mode = args.values.txn === true ? "txn" : "raw";
       const keyspace = keyspaceOf(options);
       const keys = keyspace === undefined
         ? v1Codec(mode)
         : v2Codec(mode, (await pd.keyspaces.getEnabled(keyspace)).id);
-      await command(pd.with({ keys }), line, print);
+      await command(pd.with({ keys }), args, print);
       return 0;
     } finally {
       await pd.close();

@@ -34,19 +34,19 @@ export type DataAccess =
  * Throws if the access can crash a store or damage data of the other mode, and warns if it only mixes the modes.
  * Call it once the command has connected. It does nothing on API V1TTL and V2.
  */
-export async function checkDataMode(line: CommandLine, access: DataAccess): Promise<void> {
-  const options = await connectOptionsOf(line);
+export async function checkDataMode(args: CommandLine, access: DataAccess): Promise<void> {
+  const options = await connectOptionsOf(args);
   if (!isApiV1(options)) return;
   const isDestructive = access.action === "raw-delete-range" || access.action === "raw-split";
-  if (line.values["allow-mixed"] === true && !isDestructive) return;
+  if (args.values["allow-mixed"] === true && !isDestructive) return;
   // An unavailable region elsewhere in the cluster must not fail a write.
   const isRequired = isDestructive || access.action === "subscribe";
   const timeoutMs = isRequired
     ? options.timeoutMs
-    : Math.min(numberOf(line, "timeout-ms") ?? Infinity, PROBE_TIMEOUT_MS);
-  const client = await connect(pdAddressesOf(line), { ...options, dataMode: "raw", timeoutMs });
+    : Math.min(numberOf(args, "timeout-ms") ?? Infinity, PROBE_TIMEOUT_MS);
+  const client = await connect(pdAddressesOf(args), { ...options, dataMode: "raw", timeoutMs });
   try {
-    await check(client, line, access);
+    await check(client, args, access);
   } catch (error) {
     // The stores have another API version; the command's own request will report that.
     if (isModeUnsupported(error)) return;
@@ -59,11 +59,11 @@ export async function checkDataMode(line: CommandLine, access: DataAccess): Prom
 
 /** The access of a command that writes these keys, as raw data or, with `--txn`, in transactions. */
 export function writeAccessOf(
-  line: CommandLine,
+  args: CommandLine,
   action: "raw-put" | "raw-delete",
   keys: readonly Uint8Array[],
 ): DataAccess {
-  return line.values.txn === true ? { action: "txn-write", range: { start: keys[0] } } : { action, keys };
+  return args.values.txn === true ? { action: "txn-write", range: { start: keys[0] } } : { action, keys };
 }
 
 /** Whether a raw put of this key can crash a store that serves a change feed, or damage a transaction's value. */
@@ -76,10 +76,10 @@ export function isHazardousKey(key: Uint8Array): boolean {
  * store parses each write to these column families, and panics on some malformed records (`decode_write` and
  * `decode_lock` in TiKV's `components/resolved_ts/src/cmd.rs`, v8.5.7).
  */
-export function valueHazardOf(line: CommandLine, value: Uint8Array): string | undefined {
-  const columnFamily = textOf(line, "cf") ?? "default";
+export function valueHazardOf(args: CommandLine, value: Uint8Array): string | undefined {
+  const columnFamily = textOf(args, "cf") ?? "default";
   const typeByte = String.fromCharCode(value[0] ?? 0);
-  if (line.values["allow-mixed"] === true || RECORD_TYPES.get(columnFamily)?.includes(typeByte) !== true) {
+  if (args.values["allow-mixed"] === true || RECORD_TYPES.get(columnFamily)?.includes(typeByte) !== true) {
     return undefined;
   }
   return `in the ${columnFamily} column family, a value that starts with "${typeByte}" is parsed as a transaction's ` +
@@ -87,25 +87,25 @@ export function valueHazardOf(line: CommandLine, value: Uint8Array): string | un
 }
 
 /** Throws if a raw put of this value can crash a store. */
-export function assertSafeValue(line: CommandLine, value: Uint8Array): void {
-  const hazard = valueHazardOf(line, value);
-  if (hazard !== undefined) throw new InputError(`${line.command} is refused: ${hazard}`);
+export function assertSafeValue(args: CommandLine, value: Uint8Array): void {
+  const hazard = valueHazardOf(args, value);
+  if (hazard !== undefined) throw new InputError(`${args.command} is refused: ${hazard}`);
 }
 
 /** Throws if a range has raw data only: on any API version, a copy or backup of it would be empty. */
 export async function assertTransactionalRange(
   client: Client,
-  line: CommandLine,
+  args: CommandLine,
   range: RangeInput,
 ): Promise<void> {
   if ((await (await client.snapshot()).scanKeys(range, { limit: 1 }).toArray()).length > 0) return;
-  if (!await hasRawData(line, range)) return;
+  if (!await hasRawData(args, range)) return;
   throw new InputError(
-    `the source range has only raw data, which ${line.command} does not support: use dump and load`,
+    `the source range has only raw data, which ${args.command} does not support: use dump and load`,
   );
 }
 
-async function check(client: Client, line: CommandLine, access: DataAccess): Promise<void> {
+async function check(client: Client, args: CommandLine, access: DataAccess): Promise<void> {
   const probe = new DataProbe(client);
   switch (access.action) {
     case "subscribe":
@@ -115,26 +115,26 @@ async function check(client: Client, line: CommandLine, access: DataAccess): Pro
       if (key === undefined) return;
       const evidence = `this API V1 cluster has raw data, such as the key ${quoted(showBytes(key, "typed"))}`;
       if (access.action === "txn-write") {
-        return warn(`${evidence}, and ${line.command} is transactional; ${MIXED_MODE_WARNING}`);
+        return warn(`${evidence}, and ${args.command} is transactional; ${MIXED_MODE_WARNING}`);
       }
       throw new InputError(
-        `${line.command} is refused: ${evidence}, and a raw write can crash a store that serves a change feed; ` +
+        `${args.command} is refused: ${evidence}, and a raw write can crash a store that serves a change feed; ` +
           "delete the raw data, use API V2, or pass --allow-mixed if nothing writes raw data any more",
       );
     }
     case "raw-put":
     case "raw-delete":
-      return await checkRawKeys(client, line, access);
+      return await checkRawKeys(client, args, access);
     case "raw-delete-range": {
-      const advice = await otherModeHint(line, access.range) ??
-        await mvccVersionsHint(probe, line, access.range);
+      const advice = await otherModeHint(args, access.range) ??
+        await mvccVersionsHint(probe, args, access.range);
       if (advice !== undefined) throw new UsageError(`nothing is deleted: ${advice}`);
       return;
     }
     case "raw-split":
       // Transactions cannot read a region that begins or ends at a raw key.
       if (
-        await otherModeHint(line, {}) || await probe.hasTransactions({ ...THOROUGH_SAMPLE, start: undefined })
+        await otherModeHint(args, {}) || await probe.hasTransactions({ ...THOROUGH_SAMPLE, start: undefined })
       ) {
         throw new InputError("Nothing is split: the range has transactional data: pass --txn");
       }
@@ -147,19 +147,19 @@ async function check(client: Client, line: CommandLine, access: DataAccess): Pro
  */
 async function mvccVersionsHint(
   probe: DataProbe,
-  line: CommandLine,
+  args: CommandLine,
   range: RangeInput,
 ): Promise<string | undefined> {
-  if (!await probe.hasMvccKeys(toRange(range), textOf(line, "cf") ?? "default")) return undefined;
+  if (!await probe.hasMvccKeys(toRange(range), textOf(args, "cf") ?? "default")) return undefined;
   return "the range has MVCC versions of transactional data: pass --txn, or delete the raw keys by name";
 }
 
 async function checkRawKeys(
   client: Client,
-  line: CommandLine,
+  args: CommandLine,
   { action, keys }: Extract<DataAccess, { readonly keys: unknown }>,
 ): Promise<void> {
-  const hazard = hazardOf(keys, { isPut: action === "raw-put", columnFamily: textOf(line, "cf") });
+  const hazard = hazardOf(keys, { isPut: action === "raw-put", columnFamily: textOf(args, "cf") });
   let evidence: string | undefined;
   if (await new DataProbe(client).hasTransactions({ ...QUICK_SAMPLE, start: keys[0] })) {
     evidence = "has transactional data";
@@ -174,14 +174,14 @@ async function checkRawKeys(
     }
   }
   if (evidence === undefined) return;
-  const advice = line.command === "cas" ? "use a transaction" : "pass --txn";
+  const advice = args.command === "cas" ? "use a transaction" : "pass --txn";
   if (hazard === undefined) {
     return warn(
-      `this API V1 cluster ${evidence}, and ${line.command} changes raw data: ${advice}; ${MIXED_MODE_WARNING}`,
+      `this API V1 cluster ${evidence}, and ${args.command} changes raw data: ${advice}; ${MIXED_MODE_WARNING}`,
     );
   }
   throw new InputError(
-    `${line.command} is refused: this API V1 cluster ${evidence}, and ${hazard}; ` +
+    `${args.command} is refused: this API V1 cluster ${evidence}, and ${hazard}; ` +
       `${advice}, or pass --allow-mixed to accept the risk`,
   );
 }
@@ -206,18 +206,18 @@ function hazardOf(
  * Reading in the wrong mode returns nothing, or MVCC internals. Throws if the cluster does not respond.
  */
 export async function otherModeHint(
-  line: CommandLine,
+  args: CommandLine,
   range: RangeInput,
   timeoutMs?: number,
 ): Promise<string | undefined> {
-  const isTxn = line.values.txn === true;
+  const isTxn = args.values.txn === true;
   const options = {
-    ...await connectOptionsOf(line),
+    ...await connectOptionsOf(args),
     mode: isTxn ? "raw" : "txn",
     ...timeoutMs === undefined ? {} : { timeoutMs },
   } as const;
   try {
-    const client = await connect(pdAddressesOf(line), options);
+    const client = await connect(pdAddressesOf(args), options);
     try {
       if (isTxn) {
         // A raw scan returns the deleted long values of transactions until GC removes them.
@@ -240,8 +240,8 @@ export async function otherModeHint(
 }
 
 /** Whether a range has raw data, for commands that always work on transactional data. */
-export async function hasRawData(line: CommandLine, range: RangeInput): Promise<boolean> {
-  return await otherModeHint({ ...line, values: { ...line.values, txn: true } }, range) !== undefined;
+export async function hasRawData(args: CommandLine, range: RangeInput): Promise<boolean> {
+  return await otherModeHint({ ...args, values: { ...args.values, txn: true } }, range) !== undefined;
 }
 
 /**

@@ -41,11 +41,11 @@ export interface DataStore {
 }
 
 /** Returns the raw API, or with `--txn` the transactional API, reading at `--ts` if given. */
-export function storeOf(client: Client, line: CommandLine): DataStore {
-  const columnFamily = textOf(line, "cf");
-  if (line.values.txn !== true) {
-    if (textOf(line, "ts") !== undefined) throw new UsageError("--ts requires --txn");
-    const raw = rawOf(client, line);
+export function storeOf(client: Client, args: CommandLine): DataStore {
+  const columnFamily = textOf(args, "cf");
+  if (args.values.txn !== true) {
+    if (textOf(args, "ts") !== undefined) throw new UsageError("--ts requires --txn");
+    const raw = rawOf(client, args);
     return {
       get: (key) => raw.get(key),
       batchGet: (keys) => raw.batchGet(keys),
@@ -59,7 +59,7 @@ export function storeOf(client: Client, line: CommandLine): DataStore {
     };
   }
   if (columnFamily !== undefined) throw new UsageError("--cf cannot be combined with --txn");
-  const ts = timestampOf(line);
+  const ts = timestampOf(args);
   return {
     get: async (key) => await (await client.snapshot({ ts })).get(key),
     batchGet: async (keys) => await (await client.snapshot({ ts })).batchGet(keys),
@@ -87,14 +87,14 @@ export function storeOf(client: Client, line: CommandLine): DataStore {
 }
 
 /** Raw data, in the column family of `--cf`. */
-export function rawOf(client: Client, line: CommandLine): Raw {
-  const columnFamily = textOf(line, "cf");
+export function rawOf(client: Client, args: CommandLine): Raw {
+  const columnFamily = textOf(args, "cf");
   return columnFamily === undefined ? client.raw : client.raw.columnFamily(columnFamily);
 }
 
 /** The timestamp of `--ts`. */
-export function timestampOf(line: CommandLine): Timestamp | undefined {
-  const text = textOf(line, "ts");
+export function timestampOf(args: CommandLine): Timestamp | undefined {
+  const text = textOf(args, "ts");
   if (text === undefined) return undefined;
   if (!/^\d{1,19}$/.test(text)) {
     throw new UsageError(`--ts takes a timestamp, as tso prints it, not "${text}"`);
@@ -109,9 +109,9 @@ export function timestampOf(line: CommandLine): Timestamp | undefined {
  * So the probe is a batch with two TTLs and no entries: it cannot write anything, and only a store with TTL
  * support rejects it for its length (`check_ttl_valid` in `src/storage/mod.rs` of TiKV at 8e964719).
  */
-export async function supportsTtl(client: Client, line: CommandLine): Promise<boolean> {
-  if (line.values.txn === true) return false;
-  if (keyspaceOf(await connectOptionsOf(line)) !== undefined) return true;
+export async function supportsTtl(client: Client, args: CommandLine): Promise<boolean> {
+  if (args.values.txn === true) return false;
+  if (keyspaceOf(await connectOptionsOf(args)) !== undefined) return true;
   const probe = client.plan(Rpc.rawBatchPut, { ttls: [1n, 1n] }).toKeys(
     [Uint8Array.of(0)],
     () => ({ pairs: [] }),

@@ -12,14 +12,14 @@ export interface SizeLimits {
   valueBytes(keyBytes: number): number;
 }
 
-export async function limitsOf(line: CommandLine): Promise<SizeLimits> {
-  const settings = resolveSettings(await connectOptionsOf(line));
-  const mode = line.values.txn === true || TXN_COMMANDS.has(line.command) ? "txn" : "raw";
+export async function limitsOf(args: CommandLine): Promise<SizeLimits> {
+  const settings = resolveSettings(await connectOptionsOf(args));
+  const mode = args.values.txn === true || TXN_COMMANDS.has(args.command) ? "txn" : "raw";
   const { apiVersion, maxEntryBytes } = settings;
   const format = mode === "txn" ? mode : apiVersion;
   // Only `load` reserves a margin for the Raft header. An import or restore must accept every entry that a
   // store has accepted.
-  const marginBytes = line.command === "load" ? HEADER_MARGIN_BYTES : 0;
+  const marginBytes = args.command === "load" ? HEADER_MARGIN_BYTES : 0;
   return {
     keyBytes: maxKeyLength(settings, mode),
     entryBytes: maxEntryBytes,

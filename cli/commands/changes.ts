@@ -12,9 +12,9 @@ import { json } from "../terminal/output.ts";
 import { spillDirectory } from "../transfer/files.ts";
 
 /** Prints the transactions of a range until Ctrl-C or `--limit`. */
-export function changes(line: CommandLine): ClientWork {
-  const since = sinceOf(line);
-  const limit = numberOf(line, "limit") ?? Infinity;
+export function changes(args: CommandLine): ClientWork {
+  const since = sinceOf(args);
+  const limit = numberOf(args, "limit") ?? Infinity;
   return async (client, print) => {
     await withInterrupt(async (signal) => {
       const options = {
@@ -23,10 +23,10 @@ export function changes(line: CommandLine): ClientWork {
         spillDirectory: spillDirectory(),
       };
       let count = 0;
-      for await (const event of client.changes(rangeOf(line), options)) {
+      for await (const event of client.changes(rangeOf(args), options)) {
         if (event.kind !== "transaction") continue;
         const { ts, startTs, cursor } = event;
-        const changeRecords = event.changes.map((change) => changeToJson(change, line));
+        const changeRecords = event.changes.map((change) => changeToJson(change, args));
         await print(json({ ts, startTs, cursor, changes: changeRecords }));
         if (++count >= limit) return;
       }
@@ -36,8 +36,8 @@ export function changes(line: CommandLine): ClientWork {
 }
 
 /** A cursor, a timestamp, or milliseconds before now. */
-function sinceOf(line: CommandLine): string | Timestamp | number | undefined {
-  const text = textOf(line, "since");
+function sinceOf(args: CommandLine): string | Timestamp | number | undefined {
+  const text = textOf(args, "since");
   if (text === undefined) return undefined;
   if (/^\d{15,19}$/.test(text)) return BigInt(text) as Timestamp;
   const ms = parseDuration(text);

@@ -11,26 +11,26 @@ import { json, type Print, table } from "../terminal/output.ts";
 
 const REGION_LIMIT = 100;
 
-export async function regions(pd: Pd, line: CommandLine, print: Print): Promise<void> {
-  if (line.values.top === true) return await hotRegions(pd, line, print);
-  const limit = numberOf(line, "limit") ?? REGION_LIMIT;
+export async function regions(pd: Pd, args: CommandLine, print: Print): Promise<void> {
+  if (args.values.top === true) return await hotRegions(pd, args, print);
+  const limit = numberOf(args, "limit") ?? REGION_LIMIT;
   const results = [];
-  for await (const region of pd.regions(rangeOf(line) ?? {})) {
+  for await (const region of pd.regions(rangeOf(args) ?? {})) {
     results.push(region);
     if (results.length >= limit) break;
   }
-  if (line.isJson) {
+  if (args.isJson) {
     for (const region of results) {
       await print(
-        json({ ...region, start: showBytes(region.start, line.keys), end: showBytes(region.end, line.keys) }),
+        json({ ...region, start: showBytes(region.start, args.keys), end: showBytes(region.end, args.keys) }),
       );
     }
     return;
   }
   const rows = results.map((region) => [
     region.id,
-    showBytes(region.start, line.keys),
-    region.end.length === 0 ? "(end)" : showBytes(region.end, line.keys),
+    showBytes(region.start, args.keys),
+    region.end.length === 0 ? "(end)" : showBytes(region.end, args.keys),
     `${region.confVer}.${region.version}`,
     region.leader === undefined ? "none" : `store ${region.leader.storeId}`,
     region.peers.map((peer) => `${peer.storeId}${peer.role === "voter" ? "" : `(${peer.role})`}`).join(" "),
@@ -39,9 +39,9 @@ export async function regions(pd: Pd, line: CommandLine, print: Print): Promise<
   if (results.length >= limit) console.error(`(stopped at ${limit} regions: see --limit)`);
 }
 
-export async function stores(pd: Pd, line: CommandLine, print: Print): Promise<void> {
+export async function stores(pd: Pd, args: CommandLine, print: Print): Promise<void> {
   const results = await pd.stores();
-  if (line.isJson) {
+  if (args.isJson) {
     for (const store of results) await print(json({ ...store, labels: Object.fromEntries(store.labels) }));
     return;
   }
@@ -55,14 +55,14 @@ export async function stores(pd: Pd, line: CommandLine, print: Print): Promise<v
   await print(table(["store", "address", "state", "version", "labels"], rows));
 }
 
-export async function tso(pd: Pd, line: CommandLine, print: Print): Promise<void> {
+export async function tso(pd: Pd, args: CommandLine, print: Print): Promise<void> {
   const startedAt = performance.now();
   const timestamp = await pd.timestamp();
   const ms = performance.now() - startedAt;
   const physicalMs = physicalMsOf(timestamp);
   const time = new Date(physicalMs).toISOString();
   const logical = logicalOf(timestamp);
-  if (line.isJson) await print(json({ timestamp, physicalMs, logical, time, roundTripMs: ms }));
+  if (args.isJson) await print(json({ timestamp, physicalMs, logical, time, roundTripMs: ms }));
   else await print(`${timestamp}  (${time}, logical ${logical}, ${ms.toFixed(1)} ms)`);
 }
 
@@ -70,9 +70,9 @@ export async function tso(pd: Pd, line: CommandLine, print: Print): Promise<void
 const HOT_REGION_LIMIT = 20;
 
 /** `tikv regions --top`: prints the hot regions, sorted by bytes per second. */
-export async function hotRegions(pd: Pd, line: CommandLine, print: Print): Promise<void> {
-  const limit = numberOf(line, "limit") ?? HOT_REGION_LIMIT;
-  const range = toRange(rangeOf(line) ?? {});
+export async function hotRegions(pd: Pd, args: CommandLine, print: Print): Promise<void> {
+  const limit = numberOf(args, "limit") ?? HOT_REGION_LIMIT;
+  const range = toRange(rangeOf(args) ?? {});
   const results: { readonly region: PdRegion; readonly traffic: Traffic }[] = [];
   for (const traffic of mergeTraffic(await pd.hotRegions("read"), await pd.hotRegions("write"))) {
     if (results.length >= limit) break;
@@ -80,9 +80,9 @@ export async function hotRegions(pd: Pd, line: CommandLine, print: Print): Promi
     const region = await pd.regionById(traffic.regionId as RegionId);
     if (region !== undefined && intersect(region, range) !== undefined) results.push({ region, traffic });
   }
-  if (line.isJson) {
+  if (args.isJson) {
     for (const { region: { start, end }, traffic } of results) {
-      await print(json({ ...traffic, start: showBytes(start, line.keys), end: showBytes(end, line.keys) }));
+      await print(json({ ...traffic, start: showBytes(start, args.keys), end: showBytes(end, args.keys) }));
     }
     return;
   }
@@ -91,8 +91,8 @@ export async function hotRegions(pd: Pd, line: CommandLine, print: Print): Promi
   }
   const rows = results.map(({ region: { id, start, end }, traffic }) => [
     id,
-    showBytes(start, line.keys),
-    end.length === 0 ? "(end)" : showBytes(end, line.keys),
+    showBytes(start, args.keys),
+    end.length === 0 ? "(end)" : showBytes(end, args.keys),
     `store ${traffic.storeId}`,
     `${kilobytes(traffic.readBytesPerSecond)} kB/s`,
     `${kilobytes(traffic.writtenBytesPerSecond)} kB/s`,

@@ -34,17 +34,17 @@ import { scanWithGcBarrier } from "../transfer/held_scan.ts";
 import { chunksOf, commitWrites } from "../transfer/txn_write.ts";
 
 /** Copies a snapshot, catches up, compares both sides, then follows the source unless `--once`. */
-export function copy(line: CommandLine): ClientWork {
-  const to = textOf(line, "to");
+export function copy(args: CommandLine): ClientWork {
+  const to = textOf(args, "to");
   if (to === undefined) {
     throw new UsageError("copy needs --to HOST:PORT, the PD address of the target");
   }
-  const keepMs = durationOf(line, "keep") ?? DEFAULT_BARRIER_TTL_MS;
+  const keepMs = durationOf(args, "keep") ?? DEFAULT_BARRIER_TTL_MS;
   if (keepMs > MAX_BARRIER_TTL_MS) throw new UsageError("--keep is limited to 24d");
   return async (source, print) => {
-    const target = await connect(to, { ...await targetOptionsOf(line, to), dataMode: "txn" });
+    const target = await connect(to, { ...await targetOptionsOf(args, to), dataMode: "txn" });
     try {
-      const range = toRange(rangeOf(line) ?? {});
+      const range = toRange(rangeOf(args) ?? {});
       const bounds = [range.start, range.end].map((key) => showBytes(key, "escaped")).join('" to "');
       const [sourceLabel, targetLabel] = [clusterLabelOf(source), clusterLabelOf(target)];
       if (sourceLabel === targetLabel) {
@@ -54,7 +54,7 @@ export function copy(line: CommandLine): ClientWork {
         );
       }
       const what = `"${bounds}" from cluster ${sourceLabel} to ${targetLabel}`;
-      return await new CopyJob({ line, source, target, range, what, keepMs, print }).run();
+      return await new CopyJob({ args, source, target, range, what, keepMs, print }).run();
     } finally {
       await target.close();
     }
@@ -68,20 +68,20 @@ function clusterLabelOf({ clusterId, pd }: Client): string {
 }
 
 /** The source's connect options, except that a keyspace in the target URL takes precedence. */
-async function targetOptionsOf(line: CommandLine, to: string): Promise<Parameters<typeof connect>[1]> {
-  const { keyspace, ...options } = await connectOptionsOf(line);
+async function targetOptionsOf(args: CommandLine, to: string): Promise<Parameters<typeof connect>[1]> {
+  const { keyspace, ...options } = await connectOptionsOf(args);
   return splitTikvUrl(to).keyspace !== undefined ? options : { ...options, keyspace };
 }
 
 /** The command line with `--pd` set to the target. */
-async function targetLineOf(line: CommandLine): Promise<CommandLine> {
-  const pd = textOf(line, "to") ?? "";
-  const { keyspace } = await connectOptionsOf(line);
-  return { ...line, values: { ...line.values, pd, ...keyspace === undefined ? {} : { keyspace } } };
+async function targetArgsOf(args: CommandLine): Promise<CommandLine> {
+  const pd = textOf(args, "to") ?? "";
+  const { keyspace } = await connectOptionsOf(args);
+  return { ...args, values: { ...args.values, pd, ...keyspace === undefined ? {} : { keyspace } } };
 }
 
 interface CopyOptions {
-  readonly line: CommandLine;
+  readonly args: CommandLine;
   readonly source: Client;
   readonly target: Client;
   readonly range: KeyRange;
@@ -100,7 +100,7 @@ class CopyJob {
 
   constructor(options: CopyOptions) {
     this.#options = options;
-    this.#path = textOf(options.line, "state");
+    this.#path = textOf(options.args, "state");
   }
 
   async run(): Promise<number> {
@@ -155,10 +155,10 @@ class CopyJob {
   }
 
   async #run(interrupt: AbortSignal): Promise<number> {
-    const { source, what, range, keepMs, line } = this.#options;
-    if (this.#state === undefined) await assertTransactionalRange(source, line, range);
-    await checkDataMode(line, { action: "subscribe", range });
-    await checkDataMode(await targetLineOf(line), { action: "txn-write", range });
+    const { source, what, range, keepMs, args } = this.#options;
+    if (this.#state === undefined) await assertTransactionalRange(source, args, range);
+    await checkDataMode(args, { action: "subscribe", range });
+    await checkDataMode(await targetArgsOf(args), { action: "txn-write", range });
     if (this.#state === undefined) {
       await this.#assertFeedSupported(interrupt);
       await this.#prepareTarget(interrupt);
@@ -193,7 +193,7 @@ class CopyJob {
 
   /** Throws if the target range has keys, which would mix with the copy. With `--replace`, deletes them. */
   async #prepareTarget(signal: AbortSignal): Promise<void> {
-    const { target, range, line } = this.#options;
+    const { target, range, args } = this.#options;
     const snapshot = await target.snapshot();
     // This is the first request to the target's stores, so an API version mismatch surfaces here.
     await snapshot.scanKeys(range, { limit: 1 }).toArray().catch((error) => {
@@ -202,7 +202,7 @@ class CopyJob {
       throw new InputError(`the target rejected a read: ${hint} (${error.message})`);
     });
     for await (const keys of snapshot.scanKeys(range, { signal }).pages()) {
-      if (line.values.replace !== true) {
+      if (args.values.replace !== true) {
         const exampleKey = showBytes(keys[0] ?? new Uint8Array(), "typed");
         throw new InputError(
           `the target range contains keys, such as ${exampleKey}: pass --replace to delete them`,
@@ -235,7 +235,7 @@ class CopyJob {
 
   /** Applies batches of source transactions in commit order, and compares both sides once caught up. */
   async #follow(signal: AbortSignal): Promise<number> {
-    const { source, target, range, line } = this.#options;
+    const { source, target, range, args } = this.#options;
     const state = this.#state;
     if (state === undefined) return 0;
     const catchUpTs = await source.pd.timestamp();
@@ -265,14 +265,14 @@ class CopyJob {
       if (isCompared || event.kind !== "resolved" || event.ts < catchUpTs) continue;
       isCompared = true;
       const isEqual = await this.#compare(event.ts, signal);
-      if (line.values.once === true || !isEqual) return isEqual ? 0 : EXIT_DIFFERENT;
+      if (args.values.once === true || !isEqual) return isEqual ? 0 : EXIT_DIFFERENT;
     }
     return 0;
   }
 
   /** No changes are applied during the comparison, so the target stays at the source's state at `ts`. */
   async #compare(ts: Timestamp, signal: AbortSignal): Promise<boolean> {
-    const { source, target, range, line, print } = this.#options;
+    const { source, target, range, args, print } = this.#options;
     const [sourceTotals, targetTotals] = [{ entries: 0, checksum: 0n }, { entries: 0, checksum: 0n }];
     const differences = await compareEntries(
       withTotals(scanWithGcBarrier(source, range, { ts, signal }), sourceTotals),
@@ -280,7 +280,7 @@ class CopyJob {
     );
     const isEqual = differences.size === 0;
     this.#status.end();
-    if (line.isJson) {
+    if (args.isJson) {
       await print(json({ isEqual, timestamp: ts, source: sourceTotals, target: targetTotals }));
     } else if (isEqual) {
       await print(

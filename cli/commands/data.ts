@@ -27,16 +27,16 @@ const SCAN_LIMIT = 100;
 const COUNT_TIMEOUT_MS = 600_000;
 const HINT_TIMEOUT_MS = 3_000;
 
-function keyOf(line: CommandLine, text = ""): Uint8Array {
-  return parseBytes(text, line.keys);
+function keyOf(args: CommandLine, text = ""): Uint8Array {
+  return parseBytes(text, args.keys);
 }
 
-function ttlOf(line: CommandLine): PutOptions {
-  return { ttlSeconds: numberOf(line, "ttl") };
+function ttlOf(args: CommandLine): PutOptions {
+  return { ttlSeconds: numberOf(args, "ttl") };
 }
 
-async function readStdin(line: CommandLine): Promise<Uint8Array> {
-  const { entryBytes } = await limitsOf(line);
+async function readStdin(args: CommandLine): Promise<Uint8Array> {
+  const { entryBytes } = await limitsOf(args);
   const chunks: Uint8Array[] = [];
   let bytes = 0;
   for await (const chunk of process.stdin) {
@@ -70,138 +70,138 @@ function showValue(value: Uint8Array, encoding: TextEncoding): string {
   return showInLine(value, "text");
 }
 
-export async function get(client: Client, line: CommandLine, print: Print): Promise<ExitCode> {
-  const keys = line.operands.map((text) => keyOf(line, text));
-  const values = await storeOf(client, line).batchGet(keys);
+export async function get(client: Client, args: CommandLine, print: Print): Promise<ExitCode> {
+  const keys = args.operands.map((text) => keyOf(args, text));
+  const values = await storeOf(client, args).batchGet(keys);
   for (const key of keys) {
     const value = values.get(key);
-    if (line.isJson) {
-      const { text, encoding } = valueToJson(value, line.valuesAs);
-      await print(json({ key: showBytes(key, line.keys), value: text, valueEncoding: encoding }));
+    if (args.isJson) {
+      const { text, encoding } = valueToJson(value, args.valuesAs);
+      await print(json({ key: showBytes(key, args.keys), value: text, valueEncoding: encoding }));
     } else if (keys.length === 1) {
       if (value === undefined) console.error("not found");
-      else await print(showValue(value, line.valuesAs));
+      else await print(showValue(value, args.valuesAs));
     } else {
-      const formatted = value === undefined ? "(not found)" : showInLine(value, line.valuesAs);
-      await print(`${printable(showBytes(key, line.keys))}\t${printable(formatted)}`);
+      const formatted = value === undefined ? "(not found)" : showInLine(value, args.valuesAs);
+      await print(`${printable(showBytes(key, args.keys))}\t${printable(formatted)}`);
     }
   }
   const missingKey = keys.find((key) => values.get(key) === undefined);
   if (missingKey === undefined) return 0;
-  await hintOtherMode(line, { start: missingKey, end: keyAfter(missingKey) });
+  await hintOtherMode(args, { start: missingKey, end: keyAfter(missingKey) });
   return 1;
 }
 
-export async function put(client: Client, line: CommandLine): Promise<ExitCode> {
-  const [keyText, valueText = ""] = line.operands;
-  const value = valueText === "-" ? await readStdin(line) : parseBytes(valueText, line.valuesAs);
-  const [store, key] = [storeOf(client, line), keyOf(line, keyText)];
-  assertSafeValue(line, value);
-  await checkDataMode(line, writeAccessOf(line, "raw-put", [key]));
-  await store.batchPut([[key, value]], ttlOf(line));
+export async function put(client: Client, args: CommandLine): Promise<ExitCode> {
+  const [keyText, valueText = ""] = args.operands;
+  const value = valueText === "-" ? await readStdin(args) : parseBytes(valueText, args.valuesAs);
+  const [store, key] = [storeOf(client, args), keyOf(args, keyText)];
+  assertSafeValue(args, value);
+  await checkDataMode(args, writeAccessOf(args, "raw-put", [key]));
+  await store.batchPut([[key, value]], ttlOf(args));
   return 0;
 }
 
 /** `tikv delete`. */
-export async function remove(client: Client, line: CommandLine): Promise<ExitCode> {
-  const range = rangeOf(line);
-  const hasKeys = line.operands.length > 0;
+export async function remove(client: Client, args: CommandLine): Promise<ExitCode> {
+  const range = rangeOf(args);
+  const hasKeys = args.operands.length > 0;
   if (range === undefined) {
     if (!hasKeys) throw new UsageError("delete needs a KEY, --prefix, or --start and --end");
-    const keys = line.operands.map((text) => keyOf(line, text));
-    await checkDataMode(line, writeAccessOf(line, "raw-delete", keys));
-    await storeOf(client, line).batchDelete(keys);
+    const keys = args.operands.map((text) => keyOf(args, text));
+    await checkDataMode(args, writeAccessOf(args, "raw-delete", keys));
+    await storeOf(client, args).batchDelete(keys);
     return 0;
   }
   if (hasKeys) throw new UsageError("delete takes KEYs or a range, not both");
-  if (line.values.yes !== true) throw new UsageError("deleting a range cannot be undone: pass --yes");
-  await checkDataMode(line, { action: line.values.txn === true ? "txn-write" : "raw-delete-range", range });
-  await storeOf(client, line).deleteRange(range);
+  if (args.values.yes !== true) throw new UsageError("deleting a range cannot be undone: pass --yes");
+  await checkDataMode(args, { action: args.values.txn === true ? "txn-write" : "raw-delete-range", range });
+  await storeOf(client, args).deleteRange(range);
   return 0;
 }
 
-export async function scan(client: Client, line: CommandLine, print: Print): Promise<ExitCode> {
-  const limit = numberOf(line, "limit") ?? SCAN_LIMIT;
-  const options = { limit, reverse: line.values.reverse === true };
-  const range = rangeOf(line) ?? {};
-  const store = storeOf(client, line);
-  const isKeysOnly = line.values["keys-only"] === true;
+export async function scan(client: Client, args: CommandLine, print: Print): Promise<ExitCode> {
+  const limit = numberOf(args, "limit") ?? SCAN_LIMIT;
+  const options = { limit, reverse: args.values.reverse === true };
+  const range = rangeOf(args) ?? {};
+  const store = storeOf(client, args);
+  const isKeysOnly = args.values["keys-only"] === true;
   const rows: [key: string, value: Uint8Array | undefined][] = [];
   if (isKeysOnly) {
     for await (const key of await store.scanKeys(range, options)) {
-      rows.push([showBytes(key, line.keys), undefined]);
+      rows.push([showBytes(key, args.keys), undefined]);
     }
   } else {
     for await (const { key, value } of await store.scan(range, options)) {
-      rows.push([showBytes(key, line.keys), value]);
+      rows.push([showBytes(key, args.keys), value]);
     }
   }
-  if (line.isJson) {
+  if (args.isJson) {
     const lines = rows.map(([key, value]) => {
       if (isKeysOnly) return json({ key });
-      const { text, encoding } = valueToJson(value, line.valuesAs);
+      const { text, encoding } = valueToJson(value, args.valuesAs);
       return json({ key, value: text, valueEncoding: encoding });
     });
     if (lines.length > 0) await print(lines.join("\n"));
   } else if (isKeysOnly) {
     if (rows.length > 0) await print(rows.map(([key]) => printable(key)).join("\n"));
   } else {
-    const formatted = rows.map(([key, value]) => [key, value && showInLine(value, line.valuesAs)]);
+    const formatted = rows.map(([key, value]) => [key, value && showInLine(value, args.valuesAs)]);
     await print(table(["key", "value"], formatted));
   }
-  if (rows.length === 0) await hintOtherMode(line, range);
-  if (rows.length === limit && !line.isJson) console.error(`(stopped at ${limit} rows: see --limit)`);
+  if (rows.length === 0) await hintOtherMode(args, range);
+  if (rows.length === limit && !args.isJson) console.error(`(stopped at ${limit} rows: see --limit)`);
   return 0;
 }
 
-export async function count(client: Client, line: CommandLine, print: Print): Promise<ExitCode> {
-  const range = rangeOf(line) ?? {};
+export async function count(client: Client, args: CommandLine, print: Print): Promise<ExitCode> {
+  const range = rangeOf(args) ?? {};
   // Counting reads the whole range, so the default timeout is long. Each request keeps the per-request
   // timeout.
-  const timeoutMs = numberOf(line, "timeout-ms") ?? COUNT_TIMEOUT_MS;
-  const keys = await storeOf(client, line).count(range, { timeoutMs });
-  await print(line.isJson ? json({ count: keys }) : String(keys));
-  if (keys === 0) await hintOtherMode(line, range);
+  const timeoutMs = numberOf(args, "timeout-ms") ?? COUNT_TIMEOUT_MS;
+  const keys = await storeOf(client, args).count(range, { timeoutMs });
+  await print(args.isJson ? json({ count: keys }) : String(keys));
+  if (keys === 0) await hintOtherMode(args, range);
   return 0;
 }
 
-async function hintOtherMode(line: CommandLine, range: RangeInput): Promise<void> {
+async function hintOtherMode(args: CommandLine, range: RangeInput): Promise<void> {
   // Only a hint: the read itself has succeeded.
-  const advice = await otherModeHint(line, range, HINT_TIMEOUT_MS).catch(() => undefined);
+  const advice = await otherModeHint(args, range, HINT_TIMEOUT_MS).catch(() => undefined);
   if (advice !== undefined) console.error(`(nothing found, but ${advice})`);
 }
 
-function rejectTxnFlag(line: CommandLine): void {
-  if (line.values.txn === true) throw new UsageError(`${line.command} is for raw data: omit --txn`);
+function rejectTxnFlag(args: CommandLine): void {
+  if (args.values.txn === true) throw new UsageError(`${args.command} is for raw data: omit --txn`);
 }
 
-export async function ttl(client: Client, line: CommandLine, print: Print): Promise<ExitCode> {
-  rejectTxnFlag(line);
-  const ttlSeconds = await rawOf(client, line).ttl(keyOf(line, line.operands[0]));
-  if (line.isJson) await print(json({ ttlSeconds: ttlSeconds === Infinity ? "never" : ttlSeconds ?? null }));
+export async function ttl(client: Client, args: CommandLine, print: Print): Promise<ExitCode> {
+  rejectTxnFlag(args);
+  const ttlSeconds = await rawOf(client, args).ttl(keyOf(args, args.operands[0]));
+  if (args.isJson) await print(json({ ttlSeconds: ttlSeconds === Infinity ? "never" : ttlSeconds ?? null }));
   else if (ttlSeconds === undefined) console.error("not found");
   else await print(ttlSeconds === Infinity ? "never expires" : `${ttlSeconds} s`);
   return ttlSeconds === undefined ? 1 : 0;
 }
 
-export async function cas(client: Client, line: CommandLine, print: Print): Promise<ExitCode> {
-  const [keyText, valueText = ""] = line.operands;
-  const expectText = textOf(line, "expect");
-  if ((expectText === undefined) === (line.values.absent !== true)) {
+export async function cas(client: Client, args: CommandLine, print: Print): Promise<ExitCode> {
+  const [keyText, valueText = ""] = args.operands;
+  const expectText = textOf(args, "expect");
+  if ((expectText === undefined) === (args.values.absent !== true)) {
     throw new UsageError("cas needs --expect VALUE or --absent");
   }
-  const expect = expectText === undefined ? null : parseBytes(expectText, line.valuesAs);
-  const swap = { expect, value: parseBytes(valueText, line.valuesAs), ...ttlOf(line) };
-  rejectTxnFlag(line);
-  const key = keyOf(line, keyText);
-  assertSafeValue(line, swap.value);
-  await checkDataMode(line, { action: "raw-put", keys: [key] });
-  const { swapped, previous } = await rawOf(client, line).atomic().compareAndSwap(key, swap);
-  if (line.isJson) {
-    const { text, encoding } = valueToJson(previous, line.valuesAs);
+  const expect = expectText === undefined ? null : parseBytes(expectText, args.valuesAs);
+  const swap = { expect, value: parseBytes(valueText, args.valuesAs), ...ttlOf(args) };
+  rejectTxnFlag(args);
+  const key = keyOf(args, keyText);
+  assertSafeValue(args, swap.value);
+  await checkDataMode(args, { action: "raw-put", keys: [key] });
+  const { swapped, previous } = await rawOf(client, args).atomic().compareAndSwap(key, swap);
+  if (args.isJson) {
+    const { text, encoding } = valueToJson(previous, args.valuesAs);
     await print(json({ swapped, previous: text, previousEncoding: encoding }));
   } else {
-    const formatted = previous === undefined ? "(no value)" : showInLine(previous, line.valuesAs);
+    const formatted = previous === undefined ? "(no value)" : showInLine(previous, args.valuesAs);
     await print(`${swapped ? "swapped" : "not swapped"}, before: ${printable(formatted)}`);
   }
   return swapped ? 0 : 1;

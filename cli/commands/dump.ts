@@ -21,39 +21,39 @@ import { scanWithGcBarrier } from "../transfer/held_scan.ts";
  * Prints a range, stopping if the output pipe closes. Throws if the range has only data of the other mode,
  * because an empty dump could be mistaken for a valid backup.
  */
-export async function dump(client: Client, line: CommandLine, print: Print): Promise<0> {
-  const limit = numberOf(line, "limit");
-  const range = rangeOf(line) ?? {};
-  const store = storeOf(client, line);
-  const pages = line.values.txn === true
-    ? scanWithGcBarrier(client, range, { ts: timestampOf(line), limit })
+export async function dump(client: Client, args: CommandLine, print: Print): Promise<0> {
+  const limit = numberOf(args, "limit");
+  const range = rangeOf(args) ?? {};
+  const store = storeOf(client, args);
+  const pages = args.values.txn === true
+    ? scanWithGcBarrier(client, range, { ts: timestampOf(args), limit })
     : (await store.scan(range, { limit })).pages();
   let ttlClient: Client | undefined;
   let isFirst = true;
   try {
     for await (const page of pages) {
-      if (isFirst && areMvccKeys(page)) await rejectOtherMode(line, range);
-      if (isFirst) ttlClient = await ttlClientOf(client, line);
+      if (isFirst && areMvccKeys(page)) await rejectOtherMode(args, range);
+      if (isFirst) ttlClient = await ttlClientOf(client, args);
       isFirst = false;
       const lines = ttlClient === undefined
-        ? page.map((entry) => dumpLine(entry, line))
-        : await linesWithTtl(rawOf(ttlClient, line), page, line);
+        ? page.map((entry) => dumpLine(entry, args))
+        : await linesWithTtl(rawOf(ttlClient, args), page, args);
       if (lines.length > 0) await print(lines.map(json).join("\n"));
     }
   } finally {
     if (ttlClient !== client) await ttlClient?.close();
   }
-  if (isFirst) await rejectOtherMode(line, range);
+  if (isFirst) await rejectOtherMode(args, range);
   return 0;
 }
 
 /** A client that can read TTLs; undefined if there are none to read. */
-async function ttlClientOf(client: Client, line: CommandLine): Promise<Client | undefined> {
-  if (line.values["no-ttl"] === true) return undefined;
-  const options = await connectOptionsOf(line);
-  if (!await supportsTtl(client, line)) return undefined;
+async function ttlClientOf(client: Client, args: CommandLine): Promise<Client | undefined> {
+  if (args.values["no-ttl"] === true) return undefined;
+  const options = await connectOptionsOf(args);
+  if (!await supportsTtl(client, args)) return undefined;
   if (!isApiV1(options)) return client;
-  return await connect(pdAddressesOf(line), { ...options, apiVersion: "v1ttl", dataMode: "raw" });
+  return await connect(pdAddressesOf(args), { ...options, apiVersion: "v1ttl", dataMode: "raw" });
 }
 
 /** RawScan returns no TTL, so this sends RawGetKeyTTL per key. Keys deleted since the scan are omitted. */
@@ -76,8 +76,8 @@ async function linesWithTtl(raw: Raw, page: readonly Entry[], encodings: Encodin
   return lines;
 }
 
-async function rejectOtherMode(line: CommandLine, range: RangeInput): Promise<void> {
-  const advice = await otherModeHint(line, range);
+async function rejectOtherMode(args: CommandLine, range: RangeInput): Promise<void> {
+  const advice = await otherModeHint(args, range);
   if (advice !== undefined) throw new UsageError(`nothing is dumped, but ${advice}`);
 }
 

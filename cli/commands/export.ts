@@ -37,12 +37,12 @@ const BARRIER_TTL_MS = 3_600_000;
 const GC_PASSED_MESSAGE = "GC has passed its timestamp: pass --replace to start over";
 
 /** Starts or resumes an export. */
-export async function exportTo(line: CommandLine): Promise<ClientWork> {
-  const path = exportPathOf(line);
-  const isResumed = line.values.resume === true;
+export async function exportTo(args: CommandLine): Promise<ClientWork> {
+  const path = exportPathOf(args);
+  const isResumed = args.values.resume === true;
   const info = await readExportManifest(path);
   if (isResumed) {
-    if (rangeOf(line) !== undefined || timestampOf(line) !== undefined || line.values.replace === true) {
+    if (rangeOf(args) !== undefined || timestampOf(args) !== undefined || args.values.replace === true) {
       throw new UsageError("--resume reuses the original settings: omit the range, --ts and --replace");
     }
     if (info === undefined) {
@@ -50,11 +50,11 @@ export async function exportTo(line: CommandLine): Promise<ClientWork> {
         `Cannot resume "${path}": there is no "${manifestPathOf(path)}", which holds the checkpoint`,
       );
     }
-    return (client, print) => resume(client, { line, path, info }, print);
+    return (client, print) => resume(client, { args, path, info }, print);
   }
-  const format = exportFormatOf(line, path);
+  const format = exportFormatOf(args, path);
   const size = await sizeOf(path);
-  if (line.values.replace !== true && (size !== undefined || info !== undefined)) {
+  if (args.values.replace !== true && (size !== undefined || info !== undefined)) {
     throw new InputError(
       info?.next === undefined
         ? `"${path}" already exists: pass --replace to overwrite it`
@@ -62,9 +62,9 @@ export async function exportTo(line: CommandLine): Promise<ClientWork> {
     );
   }
   return async (client, print) => {
-    const ts = timestampOf(line) ?? await client.pd.timestamp();
-    const range = toRange(rangeOf(line) ?? {});
-    const scope = await scopeOf(client, line);
+    const ts = timestampOf(args) ?? await client.pd.timestamp();
+    const range = toRange(rangeOf(args) ?? {});
+    const scope = await scopeOf(client, args);
     const start: ExportManifest = {
       ...scope,
       format,
@@ -77,13 +77,13 @@ export async function exportTo(line: CommandLine): Promise<ClientWork> {
       fileBytes: 0,
       next: range.start,
     };
-    return await run(client, { line, path, info: start }, { print, previousManifest: info });
+    return await run(client, { args, path, info: start }, { print, previousManifest: info });
   };
 }
 
 async function resume(client: Client, job: ExportJob, print: Print): Promise<0> {
   const { path, info } = job;
-  const { clusterId, keyspace } = await scopeOf(client, job.line);
+  const { clusterId, keyspace } = await scopeOf(client, job.args);
   if (clusterId !== info.clusterId || keyspace !== info.keyspace) {
     throw new InputError(
       `Cannot resume "${path}": it was exported from ${showScope(info)}, and this is ${
@@ -147,7 +147,7 @@ async function run(
   await gcBarrier[Symbol.asyncDispose]();
   await report({ ...job, info: file.info }, print);
   // Only a hint: the export is complete even if this check fails.
-  if (file.info.entries === 0 && await hasRawData(job.line, file.info.range).catch(() => false)) {
+  if (file.info.entries === 0 && await hasRawData(job.args, file.info.range).catch(() => false)) {
     console.error("(the range has raw data, which is not exported: use dump)");
   }
   return 0;
@@ -190,10 +190,10 @@ export async function writeExport(client: Client, file: ExportFile, signal: Abor
   }
 }
 
-async function report({ line, path, info }: ExportJob, print: Print): Promise<void> {
+async function report({ args, path, info }: ExportJob, print: Print): Promise<void> {
   const { entries, checksum, ts, fileBytes } = info;
   await print(
-    line.isJson
+    args.isJson
       ? json({ entries, checksum, timestamp: ts, fileBytes })
       : `${entries} entries of ${showTimestamp(ts)} exported to "${path}", checksum ${checksum}`,
   );
@@ -221,7 +221,7 @@ const CHECKPOINT_BYTES = 64_000_000;
 const CHECKPOINT_INTERVAL_MS = 10_000;
 
 export interface ExportJob {
-  readonly line: CommandLine;
+  readonly args: CommandLine;
   readonly path: string;
   readonly info: ExportManifest;
 }
@@ -253,7 +253,7 @@ export class ExportFile {
     this.#hash = hash;
     this.#handle = handle;
     this.info = job.info;
-    this.#encode = entryWriter(job.info.format, job.line);
+    this.#encode = entryWriter(job.info.format, job.args);
     this.checkpoint = job.info;
     this.hasCheckpoint = job.info.fileBytes > 0;
   }

@@ -25,21 +25,21 @@ import { json, type Print, table } from "../terminal/output.ts";
 import { StatusLine } from "../terminal/progress.ts";
 
 /** Shows the safe points and barriers; with `--keep` or `--ts`, runs GC. */
-export function gc(line: CommandLine): ClientWork {
-  const keepMs = durationOf(line, "keep");
-  const ts = timestampOf(line);
+export function gc(args: CommandLine): ClientWork {
+  const keepMs = durationOf(args, "keep");
+  const ts = timestampOf(args);
   if (keepMs !== undefined && ts !== undefined) throw new UsageError("--keep cannot be combined with --ts");
-  const schedule = textOf(line, "every") === undefined ? undefined : gcScheduleOf(line, "keep", "every");
+  const schedule = textOf(args, "every") === undefined ? undefined : gcScheduleOf(args, "keep", "every");
   if (schedule !== undefined) {
     return (client, print) =>
       withShutdown(async (signal) => {
-        await runScheduledGc(client, { ...schedule, line, signal }, print);
+        await runScheduledGc(client, { ...schedule, args, signal }, print);
         throw signal.reason;
       });
   }
   const upTo = ts ?? (keepMs === undefined ? undefined : { keepMs });
   return async (client, print) => {
-    await (upTo === undefined ? showGcState(client, line, print) : runGc(client, { line, upTo }, print));
+    await (upTo === undefined ? showGcState(client, args, print) : runGc(client, { args, upTo }, print));
     return 0;
   };
 }
@@ -47,24 +47,24 @@ export function gc(line: CommandLine): ClientWork {
 export type CliGcSchedule = Pick<GcSchedule, "keepMs" | "everyMs" | "waitMs">;
 
 export function gcScheduleOf(
-  line: CommandLine,
+  args: CommandLine,
   keepOption: OptionName,
   intervalOption: OptionName,
 ): CliGcSchedule {
-  const [keepMs, everyMs = 600_000] = [durationOf(line, keepOption), durationOf(line, intervalOption)];
+  const [keepMs, everyMs = 600_000] = [durationOf(args, keepOption), durationOf(args, intervalOption)];
   if (keepMs === undefined) {
     throw new UsageError(`--${intervalOption} needs --${keepOption}, the history to keep`);
   }
   if (everyMs < 1_000 || everyMs > 20 * 86_400_000) {
     throw new UsageError(`--${intervalOption} must be from 1s to 20d`);
   }
-  return { keepMs, everyMs, waitMs: numberOf(line, "wait-ms") };
+  return { keepMs, everyMs, waitMs: numberOf(args, "wait-ms") };
 }
 
 /** Runs GC periodically until the signal is aborted, and prints a line per run. */
 export async function runScheduledGc(
   client: Client,
-  { line, signal, ...schedule }: CliGcSchedule & { readonly line: CommandLine; readonly signal: AbortSignal },
+  { args, signal, ...schedule }: CliGcSchedule & { readonly args: CommandLine; readonly signal: AbortSignal },
   print: Print,
 ): Promise<void> {
   // The timers of a schedule do not keep the process alive.
@@ -75,7 +75,7 @@ export async function runScheduledGc(
       signal,
       delayMs: 0,
       environment: systemEnvironment,
-      onCollected: (result) => print(line.isJson ? json(result) : resultLines(result).join("; ")),
+      onCollected: (result) => print(args.isJson ? json(result) : resultLines(result).join("; ")),
       warn: (message, cause) => warn(cause instanceof Error ? `${message}: ${cause.message}` : message),
     });
   } finally {
@@ -85,10 +85,10 @@ export async function runScheduledGc(
 
 async function runGc(
   client: Client,
-  { line, upTo }: { readonly line: CommandLine; readonly upTo: Timestamp | GcKeep },
+  { args, upTo }: { readonly args: CommandLine; readonly upTo: Timestamp | GcKeep },
   print: Print,
 ): Promise<void> {
-  const waitMs = numberOf(line, "wait-ms");
+  const waitMs = numberOf(args, "wait-ms");
   const status = new StatusLine();
   const result = await withInterrupt(
     async (signal) => {
@@ -104,7 +104,7 @@ async function runGc(
     },
     "no data is removed until all locks are resolved; rerun the command to finish",
   );
-  for (const text of line.isJson ? [json(result)] : resultLines(result)) await print(text);
+  for (const text of args.isJson ? [json(result)] : resultLines(result)) await print(text);
 }
 
 function resultLines({ safePoint, locks, regions, blocker }: GcResult): string[] {
@@ -120,10 +120,10 @@ function progressText({ step, regions, locks }: GcProgress): string {
   return `resolving locks: ${regions} regions, ${locks} locks`;
 }
 
-async function showGcState(client: Client, line: CommandLine, print: Print): Promise<void> {
+async function showGcState(client: Client, args: CommandLine, print: Print): Promise<void> {
   const state = await client.pd.safePoints.state();
   const globalBarriers = await globalBarriersOf(client);
-  if (line.isJson) return await print(json({ ...state, globalBarriers }));
+  if (args.isJson) return await print(json({ ...state, globalBarriers }));
   const { txnSafePoint, gcSafePoint, barriers, expiredBarriers = [] } = state;
   await print(table(["safe point", "timestamp", "time"], [
     ["snapshots may begin from", txnSafePoint, showTimestamp(txnSafePoint)],

@@ -26,10 +26,10 @@ import { scanWithGcBarrier } from "../transfer/held_scan.ts";
 import { commitPages } from "../transfer/txn_write.ts";
 
 /** Validates the file, and returns a function that runs the import. */
-export async function importFrom(line: CommandLine): Promise<ClientWork> {
-  const path = exportPathOf(line);
+export async function importFrom(args: CommandLine): Promise<ClientWork> {
+  const path = exportPathOf(args);
   // Fail on a missing PD address before reading a large file.
-  pdAddressesOf(line);
+  pdAddressesOf(args);
   const source = await sourceOf(path);
   const info = await readExportManifest(path);
   const reject = (reason: string): never => {
@@ -51,7 +51,7 @@ export async function importFrom(line: CommandLine): Promise<ClientWork> {
       `it has ${source.bytes} bytes, expected ${info.fileBytes}: the file is truncated or modified`,
     );
   }
-  const file: ImportFile = { line, path, source: withSha256Check(source, info), info };
+  const file: ImportFile = { args, path, source: withSha256Check(source, info), info };
   let range: RangeInput | undefined;
   try {
     range = await validateFile(file);
@@ -63,14 +63,14 @@ export async function importFrom(line: CommandLine): Promise<ClientWork> {
   }
   return async (client, print) => {
     if (range !== undefined) await write(client, file, range);
-    if (line.isJson) await print(json({ entries: info.entries, checksum: info.checksum }));
+    if (args.isJson) await print(json({ entries: info.entries, checksum: info.checksum }));
     else await print(`${info.entries} entries imported, and compared: checksum ${info.checksum}`);
     return 0;
   };
 }
 
 interface ImportFile {
-  readonly line: CommandLine;
+  readonly args: CommandLine;
   readonly path: string;
   readonly source: InputSource;
   readonly info: ExportManifest;
@@ -95,8 +95,8 @@ function withSha256Check(source: InputSource, { sha256 }: ExportManifest): Input
 }
 
 /** Validates the whole file and returns the range of its keys; undefined if it is empty. */
-async function validateFile({ line, source, info }: ImportFile): Promise<RangeInput | undefined> {
-  const limits = await limitsOf(line);
+async function validateFile({ args, source, info }: ImportFile): Promise<RangeInput | undefined> {
+  const limits = await limitsOf(args);
   const progress = new Progress("checked");
   let checksum = 0n;
   let entries = 0;
@@ -132,10 +132,10 @@ async function validateFile({ line, source, info }: ImportFile): Promise<RangeIn
 }
 
 async function write(client: Client, file: ImportFile, range: RangeInput): Promise<void> {
-  const { line, path, source, info } = file;
-  const skipped = numberOf(line, "skip-rows") ?? 0;
-  const isReplace = line.values.replace === true;
-  if (!isReplace && skipped === 0) await assertEmpty(client, line, range);
+  const { args, path, source, info } = file;
+  const skipped = numberOf(args, "skip-rows") ?? 0;
+  const isReplace = args.values.replace === true;
+  if (!isReplace && skipped === 0) await assertEmpty(client, args, range);
   const progress = new Progress("imported");
   let writtenCount = skipped;
   try {
@@ -162,11 +162,11 @@ async function write(client: Client, file: ImportFile, range: RangeInput): Promi
   await compare(client, file, range);
 }
 
-async function assertEmpty(client: Client, line: CommandLine, range: RangeInput): Promise<void> {
+async function assertEmpty(client: Client, args: CommandLine, range: RangeInput): Promise<void> {
   const snapshot = await client.snapshot();
   for await (const key of snapshot.scanKeys(range, { limit: 1 })) {
     throw new InputError(
-      `Nothing is written: there is data in the target range, such as ${showBytes(key, line.keys)}; pass ` +
+      `Nothing is written: there is data in the target range, such as ${showBytes(key, args.keys)}; pass ` +
         "--replace to overwrite matching keys, or --skip-rows after an import " +
         "that has stopped",
     );
@@ -174,7 +174,7 @@ async function assertEmpty(client: Client, line: CommandLine, range: RangeInput)
 }
 
 /** Reads the range back and compares it with the file. */
-async function compare(client: Client, { line, source, info }: ImportFile, range: RangeInput): Promise<void> {
+async function compare(client: Client, { args, source, info }: ImportFile, range: RangeInput): Promise<void> {
   const differences = await compareEntries(entriesOf(source, info.format), scanWithGcBarrier(client, range))
     .catch(
       (error) => {
@@ -183,7 +183,7 @@ async function compare(client: Client, { line, source, info }: ImportFile, range
       },
     );
   const extra = differences.get("extra");
-  if (extra !== undefined && line.values.replace === true) {
+  if (extra !== undefined && args.values.replace === true) {
     console.error(`(${extra.count} entries in the range are not in the file and were kept)`);
     differences.delete("extra");
   }

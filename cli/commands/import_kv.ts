@@ -14,8 +14,8 @@ import type { CommandLine } from "../args/options.ts";
 import type { ClientWork } from "../client/connect.ts";
 import { InputError } from "../formats/input.ts";
 
-export function importKv(line: CommandLine): ClientWork {
-  const [source = ""] = line.operands;
+export function importKv(args: CommandLine): ClientWork {
+  const [source = ""] = args.operands;
   const token = process.env["DENO_KV_ACCESS_TOKEN"];
   const isServer = /^https?:/.test(source);
   if (isServer && token === undefined) {
@@ -24,13 +24,13 @@ export function importKv(line: CommandLine): ClientWork {
     );
   }
   return async (client, print) => {
-    const store = new KvStore(client, String(line.values.prefix ?? DEFAULT_PREFIX));
+    const store = new KvStore(client, String(args.values.prefix ?? DEFAULT_PREFIX));
     const [existingRows] = await (await store.view()).read([{
       start: new Uint8Array(0),
       end: Uint8Array.of(0xff),
       limit: 1,
     }]);
-    if (existingRows !== undefined && existingRows.length > 0 && line.values.replace !== true) {
+    if (existingRows !== undefined && existingRows.length > 0 && args.values.replace !== true) {
       throw new InputError("the database is not empty: --replace overwrites entries with the same keys");
     }
     let entries = 0;

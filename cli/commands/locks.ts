@@ -14,17 +14,17 @@ const LOCK_LIMIT = 100;
 /** The number of locks per `resolve()` call. */
 const RESOLVE_BATCH_SIZE = 1_024;
 
-export function locks(line: CommandLine): ClientWork {
-  if (line.command === "locks explain" && rangeOf(line) !== undefined) {
+export function locks(args: CommandLine): ClientWork {
+  if (args.command === "locks explain" && rangeOf(args) !== undefined) {
     throw new UsageError("locks explain takes KEYs, not a range");
   }
-  const work = line.command === "locks explain" ? explainAll : line.command === "locks list" ? list : resolve;
-  return (client, print) => work(client, line, print);
+  const work = args.command === "locks explain" ? explainAll : args.command === "locks list" ? list : resolve;
+  return (client, print) => work(client, args, print);
 }
 
-async function explainAll(client: Client, line: CommandLine, print: Print): Promise<0 | 1> {
+async function explainAll(client: Client, args: CommandLine, print: Print): Promise<0 | 1> {
   let code: 0 | 1 = 0;
-  for (const key of line.operands) if (!await explain(client, { line, print }, key)) code = 1;
+  for (const key of args.operands) if (!await explain(client, { args, print }, key)) code = 1;
   return code;
 }
 
@@ -42,35 +42,35 @@ async function* scanLocks(
   }
 }
 
-async function list(client: Client, line: CommandLine, print: Print): Promise<0> {
-  const limit = numberOf(line, "limit") ?? LOCK_LIMIT;
+async function list(client: Client, args: CommandLine, print: Print): Promise<0> {
+  const limit = numberOf(args, "limit") ?? LOCK_LIMIT;
   const now = await client.pd.timestamp();
   const rows: string[][] = [];
-  for await (const lock of scanLocks(client, rangeOf(line) ?? {})) {
+  for await (const lock of scanLocks(client, rangeOf(args) ?? {})) {
     if (rows.length >= limit) {
       console.error(`(stopped at ${limit} locks: see --limit)`);
       break;
     }
     const kind = KINDS.get(lock.lockType)?.name ?? `type ${lock.lockType}`;
     const ageMs = ageOf(lock, now);
-    if (line.isJson) {
+    if (args.isJson) {
       await print(json({
-        key: showBytes(lock.key, line.keys),
+        key: showBytes(lock.key, args.keys),
         kind,
         startTs: lock.lockVersion,
         ageMs,
-        primary: showBytes(lock.primaryLock, line.keys),
+        primary: showBytes(lock.primaryLock, args.keys),
       }));
     }
     rows.push([
-      showBytes(lock.key, line.keys),
+      showBytes(lock.key, args.keys),
       kind,
       String(lock.lockVersion),
       showDuration(ageMs),
-      showBytes(lock.primaryLock, line.keys),
+      showBytes(lock.primaryLock, args.keys),
     ]);
   }
-  if (line.isJson) return 0;
+  if (args.isJson) return 0;
   if (rows.length === 0) console.error("(no locks)");
   else await print(table(["key", "kind", "transaction", "age", "primary key"], rows));
   return 0;
@@ -83,10 +83,10 @@ function ageOf({ lockVersion }: LockInfo, now: Timestamp): number {
 /** Prints the locks of a key and their status, read-only. Returns whether the key is locked. */
 async function explain(
   client: Client,
-  { line, print }: { readonly line: CommandLine; readonly print: Print },
+  { args, print }: { readonly args: CommandLine; readonly print: Print },
   text: string,
 ): Promise<boolean> {
-  const key = parseBytes(text, line.keys);
+  const key = parseBytes(text, args.keys);
   let isLocked = false;
   for await (const lock of scanLocks(client, { start: key, end: keyAfter(key) })) {
     isLocked = true;
@@ -95,22 +95,22 @@ async function explain(
     const startTs = lock.lockVersion;
     const name = kind?.name ?? `type ${lock.lockType}`;
     const ageMs = ageOf(lock, await client.pd.timestamp());
-    if (line.isJson) {
-      const primary = showBytes(lock.primaryLock, line.keys);
-      await print(json({ key: showBytes(key, line.keys), kind: name, startTs, ageMs, primary, state }));
+    if (args.isJson) {
+      const primary = showBytes(lock.primaryLock, args.keys);
+      await print(json({ key: showBytes(key, args.keys), kind: name, startTs, ageMs, primary, state }));
       continue;
     }
     await print([
-      `key          ${showBytes(key, line.keys)}`,
+      `key          ${showBytes(key, args.keys)}`,
       `lock         ${name}${kind === undefined ? "" : `: ${kind.description}`}`,
       `transaction  ${startTs}, began ${showTimestamp(startTs)}, ${showDuration(ageMs)} ago`,
-      `primary key  ${showBytes(lock.primaryLock, line.keys)}`,
+      `primary key  ${showBytes(lock.primaryLock, args.keys)}`,
       `state        ${description}`,
     ].join("\n"));
   }
   if (isLocked) return true;
-  if (line.isJson) await print(json({ key: showBytes(key, line.keys), state: "no lock" }));
-  else console.error(`${showInLine(key, line.keys)}: no lock`);
+  if (args.isJson) await print(json({ key: showBytes(key, args.keys), state: "no lock" }));
+  else console.error(`${showInLine(key, args.keys)}: no lock`);
   return false;
 }
 
@@ -161,8 +161,8 @@ async function stateOf(client: Client, lock: LockInfo): Promise<LockState> {
 }
 
 /** Resolves the locks of finished and expired transactions. Live transactions keep theirs. */
-async function resolve(client: Client, line: CommandLine, print: Print): Promise<0 | 1> {
-  const range = rangeOf(line) ?? {};
+async function resolve(client: Client, args: CommandLine, print: Print): Promise<0 | 1> {
+  const range = rangeOf(args) ?? {};
   // Ignore transactions that start after this command.
   const maxTs = await client.pd.timestamp();
   let lockCount = 0;
@@ -179,7 +179,7 @@ async function resolve(client: Client, line: CommandLine, print: Print): Promise
   let left = 0;
   if (lockCount > 0) { for await (const _ of scanLocks(client, range, maxTs)) left++; }
   const resolved = Math.max(0, lockCount - left);
-  if (line.isJson) await print(json({ resolved, left }));
+  if (args.isJson) await print(json({ resolved, left }));
   else {await print(
       `${resolved} locks resolved${left === 0 ? "" : `, ${left} left: their transactions are still running`}`,
     );}

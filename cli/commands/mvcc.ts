@@ -7,31 +7,31 @@ import { parseBytes, showBytes, showInLine } from "../formats/encoding.ts";
 import { json, type Print, table } from "../terminal/output.ts";
 
 /** `tikv mvcc`: prints the lock and the MVCC versions of each key, newest first. */
-export async function mvcc(client: Client, line: CommandLine, print: Print): Promise<0 | 1> {
+export async function mvcc(client: Client, args: CommandLine, print: Print): Promise<0 | 1> {
   let code: 0 | 1 = 0;
-  for (const text of line.operands) {
-    const key = parseBytes(text, line.keys);
+  for (const text of args.operands) {
+    const key = parseBytes(text, args.keys);
     const { versions, lock } = await client.keyHistory(key);
     if (versions.length === 0 && lock === undefined) code = 1;
-    if (line.isJson) {
+    if (args.isJson) {
       const withText = <T extends { readonly value: Uint8Array | undefined }>(record: T): object => ({
         ...record,
-        value: record.value && showInLine(record.value, line.valuesAs),
+        value: record.value && showInLine(record.value, args.valuesAs),
       });
-      const lockJson = lock && { ...withText(lock), primary: showBytes(lock.primary, line.keys) };
-      await print(json({ key: showBytes(key, line.keys), versions: versions.map(withText), lock: lockJson }));
+      const lockJson = lock && { ...withText(lock), primary: showBytes(lock.primary, args.keys) };
+      await print(json({ key: showBytes(key, args.keys), versions: versions.map(withText), lock: lockJson }));
       continue;
     }
-    if (line.operands.length > 1) await print(showBytes(key, line.keys));
+    if (args.operands.length > 1) await print(showBytes(key, args.keys));
     const rows = versions.map(({ kind, startTs, commitTs, value }) => [
       commitTs === undefined ? "-" : showTimestamp(commitTs),
       kind,
       startTs,
       commitTs,
-      value && showInLine(value, line.valuesAs),
+      value && showInLine(value, args.valuesAs),
     ]);
     if (lock !== undefined) {
-      const value = lock.value && showInLine(lock.value, line.valuesAs);
+      const value = lock.value && showInLine(lock.value, args.valuesAs);
       rows.unshift(["(not committed)", `${lock.kind} (lock)`, lock.startTs, undefined, value]);
     }
     if (rows.length === 0) console.error("not found");

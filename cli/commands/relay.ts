@@ -19,7 +19,7 @@ import { createWarningLog } from "../terminal/log.ts";
 import type { Print } from "../terminal/output.ts";
 
 /** Relays until SIGINT or SIGTERM. */
-export async function relay(line: CommandLine, print: Print): Promise<number> {
+export async function relay(args: CommandLine, print: Print): Promise<number> {
   // Read from the environment, because a command-line option would be visible in the process list.
   const token = process.env["TIKV_RELAY_TOKEN"];
   if (!isRelayToken(token)) {
@@ -27,18 +27,18 @@ export async function relay(line: CommandLine, print: Print): Promise<number> {
       `relay needs TIKV_RELAY_TOKEN in its environment: ${RELAY_TOKEN_FORM}, such as from "openssl rand -hex 32"`,
     );
   }
-  const host = textOf(line, "host");
+  const host = textOf(args, "host");
   // An empty host would bind every interface.
   if (host?.trim() === "") throw new UsageError("--host is empty, expected an address to bind");
   const limits = {
-    port: integerOf(line, "port", { min: 0, max: 65_535 }) ?? 4513,
-    maxConnections: integerOf(line, "max-connections", { min: 1 }),
-    idleMs: integerOf(line, "idle-ms", { min: 1 }),
+    port: integerOf(args, "port", { min: 0, max: 65_535 }) ?? 4513,
+    maxConnections: integerOf(args, "max-connections", { min: 1 }),
+    idleMs: integerOf(args, "idle-ms", { min: 1 }),
   };
-  const drainMs = integerOf(line, "drain-ms", { min: 0 }) ?? 10_000;
-  const { tls, addressMap, timeoutMs, connectTimeoutMs, observe } = await connectOptionsOf(line);
-  const { addresses: seeds, isTls = tls !== undefined } = parsePdAddresses(pdAddressesOf(line));
-  const pd = await Pd.connect(pdAddressesOf(line), { tls, addressMap, timeoutMs, connectTimeoutMs, observe });
+  const drainMs = integerOf(args, "drain-ms", { min: 0 }) ?? 10_000;
+  const { tls, addressMap, timeoutMs, connectTimeoutMs, observe } = await connectOptionsOf(args);
+  const { addresses: seeds, isTls = tls !== undefined } = parsePdAddresses(pdAddressesOf(args));
+  const pd = await Pd.connect(pdAddressesOf(args), { tls, addressMap, timeoutMs, connectTimeoutMs, observe });
   try {
     const warn = createWarningLog();
     const routes = new RelayRoutes(pd, {
@@ -70,11 +70,11 @@ export async function relay(line: CommandLine, print: Print): Promise<number> {
 }
 
 function integerOf(
-  line: CommandLine,
+  args: CommandLine,
   name: OptionName,
   { min, max = Number.MAX_SAFE_INTEGER }: { readonly min: number; readonly max?: number },
 ): number | undefined {
-  const value = numberOf(line, name);
+  const value = numberOf(args, name);
   if (value === undefined || (Number.isInteger(value) && value >= min && value <= max)) return value;
   const range = max === Number.MAX_SAFE_INTEGER ? `of at least ${min}` : `from ${min} to ${max}`;
   throw new UsageError(`--${name} is "${value}", expected an integer ${range}`);

@@ -11,7 +11,7 @@ import { stopSignal } from "../terminal/interrupt.ts";
 import { gcScheduleOf, runScheduledGc } from "./gc.ts";
 
 /** Serves until SIGINT or SIGTERM. */
-export function serveKvCommand(line: CommandLine): ClientWork {
+export function serveKvCommand(args: CommandLine): ClientWork {
   // Read from the environment, because a command-line option would be visible in the process list.
   const accessToken = process.env["DENO_KV_ACCESS_TOKEN"];
   if (accessToken === undefined) {
@@ -22,10 +22,10 @@ export function serveKvCommand(line: CommandLine): ClientWork {
   if (!isAccessToken(accessToken)) {
     throw new UsageError(`DENO_KV_ACCESS_TOKEN is invalid: expected ${TOKEN_FORM}`);
   }
-  const port = numberOf(line, "port");
-  const { host, prefix } = line.values;
-  const hasGc = line.values["gc-keep"] !== undefined || line.values["gc-every"] !== undefined;
-  const schedule = hasGc ? gcScheduleOf(line, "gc-keep", "gc-every") : undefined;
+  const port = numberOf(args, "port");
+  const { host, prefix } = args.values;
+  const hasGc = args.values["gc-keep"] !== undefined || args.values["gc-every"] !== undefined;
+  const schedule = hasGc ? gcScheduleOf(args, "gc-keep", "gc-every") : undefined;
   return async (client, print) => {
     const stopSignalPromise = stopSignal();
     const server = await serveKv(client, {
@@ -37,7 +37,7 @@ export function serveKvCommand(line: CommandLine): ClientWork {
     await print(`Deno.openKv("${server.url}")\nCtrl-C stops it.`);
     const abortController = new AbortController();
     const gcTask = schedule &&
-      runScheduledGc(client, { ...schedule, line, signal: abortController.signal }, print);
+      runScheduledGc(client, { ...schedule, args, signal: abortController.signal }, print);
     console.error(`${await stopSignalPromise}: stopping`);
     abortController.abort();
     await gcTask;

@@ -15,20 +15,20 @@ const SCATTER_BATCH = 256;
 const SPLIT_ATTEMPTS = 3;
 
 /** Splits regions at the given keys, or divides a range by its data distribution. */
-export function split(line: CommandLine): ClientWork {
-  const regions = numberOf(line, "regions");
-  const megabytes = numberOf(line, "region-mb");
-  const range = rangeOf(line);
+export function split(args: CommandLine): ClientWork {
+  const regions = numberOf(args, "regions");
+  const megabytes = numberOf(args, "region-mb");
+  const range = rangeOf(args);
   if (regions === undefined && megabytes === undefined) {
     if (range !== undefined) throw new UsageError("split needs --regions N or --region-mb N for a range");
-    if (line.operands.length === 0) throw new UsageError("split needs a KEY, or a range and --regions N");
-    return (client, print) => splitAt(client, line, print);
+    if (args.operands.length === 0) throw new UsageError("split needs a KEY, or a range and --regions N");
+    return (client, print) => splitAt(client, args, print);
   }
-  if (line.operands.length > 0) {
+  if (args.operands.length > 0) {
     throw new UsageError("split takes KEYs or --regions and --region-mb, not both");
   }
   if (range === undefined) throw new UsageError("split needs a range: --prefix, or --start and --end");
-  if (line.values.txn !== true) {
+  if (args.values.txn !== true) {
     throw new UsageError("split can divide only a transactional range: pass --txn, or name KEYs");
   }
   if (regions !== undefined && megabytes !== undefined) {
@@ -36,16 +36,16 @@ export function split(line: CommandLine): ClientWork {
   }
   const splitTarget = regions === undefined ? { regionBytes: (megabytes ?? 0) * 1e6 } : { regions };
   return async (client, print) => {
-    await checkDataMode(line, { action: "txn-write", range });
+    await checkDataMode(args, { action: "txn-write", range });
     const { boundaries } = await client.ranges.split(range, splitTarget, { scatter: false });
-    await report(line, boundaries, print);
+    await report(args, boundaries, print);
     return 0;
   };
 }
 
-async function splitAt(client: Client, line: CommandLine, print: Print): Promise<0> {
-  await checkDataMode(line, { action: line.values.txn === true ? "txn-write" : "raw-split" });
-  const keys = line.operands.map((text) => parseBytes(text, line.keys));
+async function splitAt(client: Client, args: CommandLine, print: Print): Promise<0> {
+  await checkDataMode(args, { action: args.values.txn === true ? "txn-write" : "raw-split" });
+  const keys = args.operands.map((text) => parseBytes(text, args.keys));
   let pendingKeys: readonly Uint8Array[] = keys;
   for (let attempt = 0; attempt < SPLIT_ATTEMPTS && pendingKeys.length > 0; attempt++) {
     await client.pd.splitRegions(pendingKeys);
@@ -55,32 +55,32 @@ async function splitAt(client: Client, line: CommandLine, print: Print): Promise
     );
   }
   if (pendingKeys.length > 0) {
-    const formattedKeys = pendingKeys.slice(0, 3).map((key) => showBytes(key, line.keys)).join(", ");
+    const formattedKeys = pendingKeys.slice(0, 3).map((key) => showBytes(key, args.keys)).join(", ");
     throw new Error(
       `PD has not split regions at ${pendingKeys.length} of ${keys.length} keys, such as ${formattedKeys}: retry later`,
     );
   }
-  await report(line, keys, print);
+  await report(args, keys, print);
   return 0;
 }
 
-async function report(line: CommandLine, boundaries: readonly Uint8Array[], print: Print): Promise<void> {
-  const formattedKeys = boundaries.map((key) => showBytes(key, line.keys));
-  if (line.isJson) await print(json({ borders: formattedKeys }));
+async function report(args: CommandLine, boundaries: readonly Uint8Array[], print: Print): Promise<void> {
+  const formattedKeys = boundaries.map((key) => showBytes(key, args.keys));
+  if (args.isJson) await print(json({ borders: formattedKeys }));
   else await print([`regions begin at ${formattedKeys.length} keys:`, ...formattedKeys].join("\n"));
 }
 
 /** Scatters the regions of a range across stores. */
-export function scatter(line: CommandLine): ClientWork {
-  const range = rangeOf(line) ?? {};
+export function scatter(args: CommandLine): ClientWork {
+  const range = rangeOf(args) ?? {};
   return async (client, print) => {
-    const { regions, failed } = line.values.txn === true
+    const { regions, failed } = args.values.txn === true
       ? await client.ranges.scatter(range).then((result) => ({
         ...result,
         failed: result.failedRegionIds.length,
       }))
       : await scatterRaw(client, range);
-    if (line.isJson) await print(json({ regions, failed }));
+    if (args.isJson) await print(json({ regions, failed }));
     else await print(`${regions - failed} regions are spread over the stores`);
     if (failed === 0) return 0;
     console.error(

@@ -19,10 +19,10 @@ const REDRAW_MS = 2_000;
 const HEARTBEAT_TIMEOUT_MS = 35_000;
 
 /** Redraws until Ctrl-C in a terminal; otherwise prints once. */
-export async function top(pd: Pd, line: CommandLine, print: Print): Promise<void> {
-  if (process.stdout.isTTY !== true || line.isJson) {
+export async function top(pd: Pd, args: CommandLine, print: Print): Promise<void> {
+  if (process.stdout.isTTY !== true || args.isJson) {
     const sample = await sampleCluster(pd);
-    return await print(line.isJson ? json(sample) : frameOf(sample, {}));
+    return await print(args.isJson ? json(sample) : frameOf(sample, {}));
   }
   try {
     await withInterrupt(async (signal) => {

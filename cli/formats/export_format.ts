@@ -58,13 +58,13 @@ export function exportPathOf({ command, operands: [path = "-"] }: CommandLine): 
 }
 
 /** The format given by `--format` or the file extension. */
-export function exportFormatOf(line: CommandLine, path: string): ExportFormat {
-  const requested = textOf(line, "format")?.toLowerCase() ?? /\.([^./\\]+)$/.exec(path)?.[1]?.toLowerCase() ??
+export function exportFormatOf(args: CommandLine, path: string): ExportFormat {
+  const requested = textOf(args, "format")?.toLowerCase() ?? /\.([^./\\]+)$/.exec(path)?.[1]?.toLowerCase() ??
     "";
   const format = Object.hasOwn(FORMATS, requested) ? FORMATS[requested] : undefined;
   if (format !== undefined) return format;
   throw new UsageError(
-    textOf(line, "format") === undefined
+    textOf(args, "format") === undefined
       ? `"${path}" has no known extension: use .jsonl, .csv or .tikv, or pass --format json|csv|binary`
       : `--format is "${requested}", expected json, csv or binary`,
   );

@@ -34,8 +34,8 @@ export interface ExportManifest extends ClusterScope {
   readonly next: Uint8Array | undefined;
 }
 
-export async function scopeOf({ clusterId }: Client, line: CommandLine): Promise<ClusterScope> {
-  return { clusterId, keyspace: keyspaceOf(await connectOptionsOf(line)) };
+export async function scopeOf({ clusterId }: Client, args: CommandLine): Promise<ClusterScope> {
+  return { clusterId, keyspace: keyspaceOf(await connectOptionsOf(args)) };
 }
 
 /** For example `cluster 7, keyspace "shop"`. */

@@ -40,13 +40,15 @@ export function table(head: readonly string[], rows: readonly (readonly Cell[])[
   const isNumber = head.map((_, at) =>
     rows.some((row) => typeof row[at] === "number" || typeof row[at] === "bigint")
   );
-  const line = (row: readonly string[]): string =>
+  const formatRow = (row: readonly string[]): string =>
     row.map((
       cell,
       at,
     ) => (isNumber[at] === true ? cell.padStart(widths[at] ?? 0) : cell.padEnd(widths[at] ?? 0)))
       .join("  ").trimEnd();
-  return [line(head), line(widths.map((width) => "─".repeat(width))), ...cells.map(line)].join("\n");
+  return [formatRow(head), formatRow(widths.map((width) => "─".repeat(width))), ...cells.map(formatRow)].join(
+    "\n",
+  );
 }
 
 /** Serializes bigints as strings, so that no JSON parser rounds them. */

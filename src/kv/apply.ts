@@ -41,7 +41,7 @@ export interface QueuedWrite {
 
 /** The versionstamp of an applied write, the error of an invalid one, or neither if a check failed. */
 export interface AppliedWrite {
-  readonly stamp?: Timestamp | undefined;
+  readonly versionstamp?: Timestamp | undefined;
   readonly error?: unknown;
 }
 
@@ -76,18 +76,18 @@ export async function applyWrites(
   const rows = new KeyMap<KvRow | undefined>(storedRows);
   const changes = new KeyMap<RowUpdate>();
   const outcomes = batch.map(({ write }, i): AppliedWrite => {
-    const stamp = versionstamps[i] as Timestamp;
+    const versionstamp = versionstamps[i] as Timestamp;
     if (!write.checks.every((check) => checkPasses(check, rows.get(check.key)))) return {};
     try {
-      for (const [key, change] of changesOf(write.mutations, { rows, stamp })) {
+      for (const [key, change] of changesOf(write.mutations, { rows, versionstamp })) {
         changes.set(key, change);
         rows.set(key, change.expiry?.ttlMs === 0 ? undefined : change.row);
       }
     } catch (error) {
       return { error };
     }
-    store.queue.add(txn, write.enqueues, stamp);
-    return { stamp };
+    store.queue.add(txn, write.enqueues, versionstamp);
+    return { versionstamp };
   });
   // The put below replaces the placeholder, and the key stays an insert.
   if (isInsert) { for (const key of readKeys.values()) txn.insert(key, PLACEHOLDER); }
@@ -103,7 +103,7 @@ export async function applyWrites(
 
 /** Whether the store can verify all checks at prewrite, which saves the read. */
 function isPureInsert({ checks, mutations }: AtomicWrite): boolean {
-  return mutations.every((mutation) => mutation.type === "set" && mutation.isStamped !== true) &&
+  return mutations.every((mutation) => mutation.type === "set" && mutation.isVersionstamped !== true) &&
     checks.every(({ key, versionstamp }) =>
       versionstamp === undefined && mutations.some((mutation) => equalBytes(mutation.key, key))
     );
@@ -111,26 +111,26 @@ function isPureInsert({ checks, mutations }: AtomicWrite): boolean {
 
 function checkPasses({ versionstamp }: Check, row: KvRow | undefined): boolean {
   if (row === undefined || versionstamp === undefined) return row === versionstamp;
-  return equalBytes(versionstampOf(row.stamp), versionstamp);
+  return equalBytes(versionstampOf(row.versionstamp), versionstamp);
 }
 
 function changesOf(
   mutations: readonly Mutation[],
-  { rows, stamp }: { readonly rows: KeyMap<KvRow | undefined>; readonly stamp: bigint },
+  { rows, versionstamp }: { readonly rows: KeyMap<KvRow | undefined>; readonly versionstamp: bigint },
 ): KeyMap<RowUpdate> {
   const changes = new KeyMap<RowUpdate>();
   for (const mutation of mutations) {
     const { key } = mutation;
     if (mutation.type === "delete") changes.set(key, {});
     else if (mutation.type === "set") {
-      const { value, expiry, isStamped } = mutation;
-      changes.set(isStamped === true ? versionstampedKey(key, stamp) : key, {
-        row: { ...value, stamp },
+      const { value, expiry, isVersionstamped } = mutation;
+      changes.set(isVersionstamped === true ? versionstampedKey(key, versionstamp) : key, {
+        row: { ...value, versionstamp },
         expiry,
       });
     } else {
       const current = changes.has(key) ? changes.get(key)?.row : rows.get(key);
-      changes.set(key, { row: { ...applyAtomicOp(current, mutation), stamp } });
+      changes.set(key, { row: { ...applyAtomicOp(current, mutation), versionstamp } });
     }
   }
   return changes;
@@ -141,11 +141,11 @@ function isAtomicOp(mutation: Mutation): boolean {
 }
 
 /** Appends the versionstamp to a key as a string part. */
-function versionstampedKey(key: Uint8Array, stamp: bigint): Uint8Array {
+function versionstampedKey(key: Uint8Array, versionstamp: bigint): Uint8Array {
   return concatBytes(
     key,
     Uint8Array.of(STRING_TYPE_CODE),
-    utf8Encode(formatVersionstamp(stamp)),
+    utf8Encode(formatVersionstamp(versionstamp)),
     Uint8Array.of(0),
   );
 }

@@ -83,9 +83,9 @@ export class AtomicBatch implements AtomicOperation {
     const data = packValue(value, this.#blobReads);
     return this.#add(["set", key, value, ...ttlMs === undefined ? [] : [options]], () => {
       if ((ttlMs ?? 0) > MAX_EXPIRE_MS) throw new TypeError(`expireIn is too large: received ${ttlMs}`);
-      const isStamped = Array.isArray(key) && key.at(-1) === COMMIT_VERSIONSTAMP;
-      const packed = packEntryKey(isStamped ? key.slice(0, -1) : key);
-      this.#mutations.push({ type: "set", key: packed, value: data, expiry: { ttlMs }, isStamped });
+      const isVersionstamped = Array.isArray(key) && key.at(-1) === COMMIT_VERSIONSTAMP;
+      const packed = packEntryKey(isVersionstamped ? key.slice(0, -1) : key);
+      this.#mutations.push({ type: "set", key: packed, value: data, expiry: { ttlMs }, isVersionstamped });
     });
   }
 
@@ -112,8 +112,10 @@ export class AtomicBatch implements AtomicOperation {
       enqueues: [...this.#enqueues],
       blobReads: [...this.#blobReads],
     };
-    const stamp = await this.#write(write);
-    return stamp === undefined ? { ok: false } : { ok: true, versionstamp: formatVersionstamp(stamp) };
+    const versionstamp = await this.#write(write);
+    return versionstamp === undefined
+      ? { ok: false }
+      : { ok: true, versionstamp: formatVersionstamp(versionstamp) };
   }
 
   /** Overrides the method of Deno's class, which would throw on an instance of this one. */

@@ -53,7 +53,9 @@ export async function* watchStates(
       const { state, ttlMs } = result;
       // The feed reports an expired entry only when it is swept, so also wake up at the expiry time.
       const expiresAt = clock.now() + ttlMs;
-      if (lastState === undefined || state.some((row, i) => row?.stamp !== lastState?.[i]?.stamp)) {
+      if (
+        lastState === undefined || state.some((row, i) => row?.versionstamp !== lastState?.[i]?.versionstamp)
+      ) {
         lastState = state;
         yield state;
       }

@@ -206,7 +206,7 @@ class Database implements Kv {
 
 function entryOf<T>(key: KvKey, row: KvRow | undefined): KvEntryMaybe<T> {
   if (row === undefined) return { key, value: null, versionstamp: null };
-  return { key, value: unpackValue(row) as T, versionstamp: formatVersionstamp(row.stamp) };
+  return { key, value: unpackValue(row) as T, versionstamp: formatVersionstamp(row.versionstamp) };
 }
 
 async function commitUnchecked(operation: AtomicOperation): Promise<KvCommitResult> {

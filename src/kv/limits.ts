@@ -24,9 +24,9 @@ export function checkWrite({ checks, mutations, enqueues }: AtomicWrite): number
   let total = 0;
   for (const { key } of checks) total += checkWriteKey(key.length);
   for (const mutation of mutations) {
-    const isStamped = mutation.type === "set" && mutation.isStamped === true;
+    const isVersionstamped = mutation.type === "set" && mutation.isVersionstamped === true;
     // Count the versionstamp suffix, or the key could be too long to read.
-    checkWriteKey(mutation.key.length + (isStamped ? VERSIONSTAMP_SUFFIX_BYTES : 0));
+    checkWriteKey(mutation.key.length + (isVersionstamped ? VERSIONSTAMP_SUFFIX_BYTES : 0));
     total += mutation.key.length + ("value" in mutation ? checkValueSize(mutation.value.data.length) : 0);
   }
   for (const { payload, keysIfUndelivered, backoffMs = [] } of enqueues) {

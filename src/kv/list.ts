@@ -87,7 +87,7 @@ export class EntryList<T> implements KvListIterator<T> {
     this.#batchIndex++;
     this.#remaining--;
     this.#lastKey = next.key;
-    const versionstamp = formatVersionstamp(next.row.stamp);
+    const versionstamp = formatVersionstamp(next.row.versionstamp);
     return {
       done: false,
       value: { key: unpackKey(next.key), value: unpackValue(next.row) as T, versionstamp },

@@ -13,7 +13,7 @@ import { type AppliedWrite, applyWrites, type QueuedWrite } from "./apply.ts";
 export class LocalState {
   readonly writes: WriteQueue<QueuedWrite, AppliedWrite>;
   readonly #client: Client;
-  readonly #listeners = new Map<string, Set<(stamp: Timestamp) => void>>();
+  readonly #listeners = new Map<string, Set<(versionstamp: Timestamp) => void>>();
   #lastSnapshot: { readonly ts: Timestamp; readonly atMs: number; readonly generation: number } | undefined;
   #generation = 0;
 
@@ -34,7 +34,7 @@ export class LocalState {
       retriesOn: (error) => kindOf(error) === "key-exists",
       apply: (txn, batch) => applyWrites(txn, batch, timestamp),
       bytesOf: ({ bytes }) => bytes,
-      isNoOp: ({ stamp }) => stamp === undefined,
+      isNoOp: ({ versionstamp }) => versionstamp === undefined,
       // Must be optimistic: a pessimistic transaction can overwrite a write with a later startTs, which would
       // make the key's versionstamp decrease.
       transaction: { mode: "optimistic", maxAttempts: Infinity },
@@ -42,7 +42,7 @@ export class LocalState {
   }
 
   /** Calls the listener after each local write to a topic, until the signal aborts. */
-  subscribe(topic: string, listener: (stamp: Timestamp) => void, signal: AbortSignal): void {
+  subscribe(topic: string, listener: (versionstamp: Timestamp) => void, signal: AbortSignal): void {
     if (signal.aborted) return;
     const listeners = this.#listeners.get(topic) ?? new Set();
     this.#listeners.set(topic, listeners.add(listener));
@@ -52,9 +52,11 @@ export class LocalState {
   }
 
   /** Notifies listeners of a committed write. */
-  publish(topics: readonly string[], stamp: Timestamp): void {
+  publish(topics: readonly string[], versionstamp: Timestamp): void {
     this.#generation++;
-    for (const topic of topics) for (const listener of this.#listeners.get(topic) ?? []) listener(stamp);
+    for (const topic of topics) {
+      for (const listener of this.#listeners.get(topic) ?? []) listener(versionstamp);
+    }
   }
 
   /** Takes a snapshot. It reuses a timestamp younger than `maxAgeMs`, unless this client has written since. */

@@ -19,7 +19,7 @@ import { ENCODING, type KvEntries } from "./row.ts";
 export interface QueueOwner {
   readonly client: Client;
   readonly entries: KvEntries;
-  readonly local: { publish(topics: readonly string[], stamp: Timestamp): void };
+  readonly local: { publish(topics: readonly string[], versionstamp: Timestamp): void };
   readonly queueTopic: string;
   topicOf(key: Uint8Array): string;
 }
@@ -65,9 +65,12 @@ export class MessageQueue {
   }
 
   /** Buffers messages in the transaction. */
-  add(txn: Transaction, messages: readonly Message[], stamp: Timestamp): void {
+  add(txn: Transaction, messages: readonly Message[], versionstamp: Timestamp): void {
     for (const [i, { delayMs, backoffMs = DEFAULT_BACKOFF_MS, ...message }] of messages.entries()) {
-      this.#viewOf(txn).put([timeAfter(stamp, delayMs), stamp, BigInt(i)], { ...message, backoffMs });
+      this.#viewOf(txn).put([timeAfter(versionstamp, delayMs), versionstamp, BigInt(i)], {
+        ...message,
+        backoffMs,
+      });
     }
   }
 
@@ -141,7 +144,7 @@ export class MessageQueue {
     // A poll can commit while the client closes. Its leases must be released, or they would count as failed attempts.
     const { draining = store.client } = internalsOf(store.client);
     const client: WriteQueueClient = store.client.isClosed ? draining : store.client;
-    const stamp = await client.transaction(async (txn) => {
+    const versionstamp = await client.transaction(async (txn) => {
       const messages = this.#viewOf(txn);
       const [key] = (await messages.batchGet(lease.keys)).keys();
       if (key === undefined) return txn.startTs;
@@ -158,13 +161,13 @@ export class MessageQueue {
         store.entries.in(txn).put(undeliveredKey, {
           encoding: ENCODING.v8,
           data: message.payload,
-          stamp: txn.startTs,
+          versionstamp: txn.startTs,
         });
       }
       return txn.startTs;
     }, { mode: "optimistic", isolation: "snapshot" });
     if (action === "renew" || action === "ack") return;
-    store.local.publish([store.queueTopic, ...undelivered.map((key) => store.topicOf(key))], stamp);
+    store.local.publish([store.queueTopic, ...undelivered.map((key) => store.topicOf(key))], versionstamp);
   }
 
   #viewOf(txn: Transaction): Transaction<typeof KEY, typeof MESSAGE> {

@@ -49,7 +49,7 @@ export class QueueListener {
   /** Runs until the signal aborts. Running handlers then get a grace period. */
   async run(): Promise<void> {
     const { local, queueTopic } = this.#store;
-    local.subscribe(queueTopic, (stamp) => this.#pollFrom(physicalMsOf(stamp)), this.#signal);
+    local.subscribe(queueTopic, (versionstamp) => this.#pollFrom(physicalMsOf(versionstamp)), this.#signal);
     const feed = followFeed(this.#task("The change feed of a KV queue"), () => this.#follow());
     try {
       while (!this.#signal.aborted) await this.#step();

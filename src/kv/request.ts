@@ -11,7 +11,7 @@ export interface KvData {
 
 export interface KvRow extends KvData {
   /** A timestamp taken during the writing transaction. */
-  readonly stamp: bigint;
+  readonly versionstamp: bigint;
 }
 
 /** A read-modify-write mutation. */
@@ -51,7 +51,7 @@ export type Mutation =
       readonly value: KvData;
       readonly expiry?: ExpiryOptions | undefined;
       /** Appends the versionstamp to the key as a string part. */
-      readonly isStamped?: boolean | undefined;
+      readonly isVersionstamped?: boolean | undefined;
     }
     | { readonly type: "delete" }
     | AtomicOp

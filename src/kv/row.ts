@@ -20,14 +20,15 @@ export type { KvData, KvRow };
 export type KvEntries = Expiring<PrefixKeyCodec<Uint8Array>, Codec<KvRow>>;
 
 export const ROW: Codec<KvRow> = {
-  encode: ({ encoding, data, stamp }) => concatBytes(Uint8Array.of(encoding), timestampBytes(stamp), data),
+  encode: ({ encoding, data, versionstamp }) =>
+    concatBytes(Uint8Array.of(encoding), timestampBytes(versionstamp), data),
   decode: (bytes) => {
     const encoding = bytes[0] ?? 0;
     if (bytes.length < 1 + TIMESTAMP_BYTES || encoding < ENCODING.v8 || encoding > ENCODING.bytes) {
       throw new TikvError("codec", "Stored value is not a KV entry: other data may share the prefix");
     }
-    const stamp = new DataView(bytes.buffer, bytes.byteOffset + 1, TIMESTAMP_BYTES).getBigUint64(0);
-    return { encoding, stamp, data: bytes.subarray(1 + TIMESTAMP_BYTES) };
+    const versionstamp = new DataView(bytes.buffer, bytes.byteOffset + 1, TIMESTAMP_BYTES).getBigUint64(0);
+    return { encoding, versionstamp, data: bytes.subarray(1 + TIMESTAMP_BYTES) };
   },
 };
 
@@ -60,18 +61,18 @@ export function unpackU64(data: Uint8Array): bigint {
 }
 
 /** Formats a versionstamp as 20 hex digits, which sort in timestamp order. */
-export function formatVersionstamp(stamp: bigint): string {
-  return hex(timestampBytes(stamp)) + "0000";
+export function formatVersionstamp(versionstamp: bigint): string {
+  return hex(timestampBytes(versionstamp)) + "0000";
 }
 
 /** Returns the 10-byte form of a versionstamp. */
-export function versionstampOf(stamp: bigint): Uint8Array {
-  return parseHex(formatVersionstamp(stamp));
+export function versionstampOf(versionstamp: bigint): Uint8Array {
+  return parseHex(formatVersionstamp(versionstamp));
 }
 
-function timestampBytes(stamp: bigint): Uint8Array {
+function timestampBytes(versionstamp: bigint): Uint8Array {
   const view = new DataView(new ArrayBuffer(TIMESTAMP_BYTES));
-  view.setBigUint64(0, stamp);
+  view.setBigUint64(0, versionstamp);
   return new Uint8Array(view.buffer);
 }
 

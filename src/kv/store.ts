@@ -96,18 +96,18 @@ export class KvStore {
     // The versionstamp suffix is not known yet, so use its type code (02): the topic then sorts next to the
     // final key.
     const writtenTopics = write.mutations.map((mutation) =>
-      this.topicOf(mutation.key) + (mutation.type === "set" && mutation.isStamped === true ? "02" : "")
+      this.topicOf(mutation.key) + (mutation.type === "set" && mutation.isVersionstamped === true ? "02" : "")
     );
     const topics = [...writtenTopics, ...write.checks.map(({ key }) => this.topicOf(key))];
     const queued = { store: this, write, bytes, hasTriedInsert: false };
-    const { stamp, error } = await this.local.writes.submit(
+    const { versionstamp, error } = await this.local.writes.submit(
       topics.length > 0 ? topics : [this.queueTopic],
       queued,
     );
     if (error !== undefined) throw error;
     if (write.enqueues.length > 0) writtenTopics.push(this.queueTopic);
-    if (stamp !== undefined) this.local.publish(writtenTopics, stamp);
-    return stamp;
+    if (versionstamp !== undefined) this.local.publish(writtenTopics, versionstamp);
+    return versionstamp;
   }
 }
 

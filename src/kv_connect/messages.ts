@@ -38,12 +38,12 @@ export function readAtomicWrite(bytes: Uint8Array): AtomicWrite & { readonly enq
 }
 
 /** Encodes an `AtomicWriteOutput`. An undefined versionstamp reports a failed check. */
-export function writeAtomicWriteOutput(stamp: bigint | undefined): Uint8Array {
+export function writeAtomicWriteOutput(versionstamp: bigint | undefined): Uint8Array {
   return encode(
     wire.AtomicWriteOutputSchema,
-    stamp === undefined
+    versionstamp === undefined
       ? { status: wire.AtomicWriteStatus.AW_CHECK_FAILURE }
-      : { status: wire.AtomicWriteStatus.AW_SUCCESS, versionstamp: versionstampOf(stamp) },
+      : { status: wire.AtomicWriteStatus.AW_SUCCESS, versionstamp: versionstampOf(versionstamp) },
   );
 }
 
@@ -78,7 +78,7 @@ function encode<S extends DescMessage>(schema: S, message: MessageInitShape<S>):
 }
 
 function entryOf({ key, row }: KeyedRow): MessageInitShape<typeof wire.KvEntrySchema> {
-  return { key, value: row.data, encoding: row.encoding, versionstamp: versionstampOf(row.stamp) };
+  return { key, value: row.data, encoding: row.encoding, versionstamp: versionstampOf(row.versionstamp) };
 }
 
 function checkOf({ key, versionstamp }: wire.Check): Check {
@@ -101,7 +101,7 @@ function mutationOf(mutation: wire.Mutation): Mutation {
   if (name !== "set") return { type: name, key, value, min: sumMin, max: sumMax, isClamped: sumClamp };
   if (expireAtMs < -1n) throw new RangeError(`Invalid expiry time ${expireAtMs}`);
   const expiry = expireAtMs > 0n ? { expiresAtMs: Number(expireAtMs) } : undefined;
-  return { type: name, key, value, expiry, isStamped: type !== wire.MutationType.M_SET };
+  return { type: name, key, value, expiry, isVersionstamped: type !== wire.MutationType.M_SET };
 }
 
 function valueOf({ data, encoding }: wire.KvValue): KvData {

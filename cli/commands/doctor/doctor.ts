@@ -46,10 +46,10 @@ const DATA_MODE = "data mode";
 const PROBE_KEY = "tikv-doctor/probe";
 
 /** Runs all checks and returns whether they passed. */
-export async function doctor(line: CommandLine, print: Print): Promise<boolean> {
-  const diagnosis = new Diagnosis(await connectOptionsOf(line), line.values.txn === true);
-  await diagnosis.run(pdAddressesOf(line));
-  await printFindings(diagnosis.findings, line, print);
+export async function doctor(args: CommandLine, print: Print): Promise<boolean> {
+  const diagnosis = new Diagnosis(await connectOptionsOf(args), args.values.txn === true);
+  await diagnosis.run(pdAddressesOf(args));
+  await printFindings(diagnosis.findings, args, print);
   return diagnosis.findings.every(({ isGood }) => isGood);
 }
 
@@ -334,8 +334,8 @@ function addressOf(url: string): string {
   return address;
 }
 
-async function printFindings(findings: readonly Finding[], line: CommandLine, print: Print): Promise<void> {
-  if (line.isJson) {
+async function printFindings(findings: readonly Finding[], args: CommandLine, print: Print): Promise<void> {
+  if (args.isJson) {
     for (const finding of findings) await print(json(finding));
     return;
   }

@@ -28,19 +28,19 @@ const STREAM_VALIDATION_BYTES = 16 << 20;
 
 /** Writes the rows of a file; `connectClient` is called once they are validated. */
 export async function load(
-  line: CommandLine,
+  args: CommandLine,
   connectClient: () => Promise<Client>,
   print: Print,
 ): Promise<number> {
-  if (line.values.txn === true && textOf(line, "ttl") !== undefined) {
+  if (args.values.txn === true && textOf(args, "ttl") !== undefined) {
     throw new UsageError("--ttl cannot be combined with --txn");
   }
-  const isDryRun = line.values["dry-run"] === true;
+  const isDryRun = args.values["dry-run"] === true;
   // Fail on a missing PD address before reading a large file.
-  if (!isDryRun) pdAddressesOf(line);
-  const limits = await limitsOf(line);
-  const source = await sourceOf(line.operands[0] ?? "");
-  const job = new LoadRun(line, { source, limits, mapping: await mappingOf(line, limits.entryBytes) });
+  if (!isDryRun) pdAddressesOf(args);
+  const limits = await limitsOf(args);
+  const source = await sourceOf(args.operands[0] ?? "");
+  const job = new LoadRun(args, { source, limits, mapping: await mappingOf(args, limits.entryBytes) });
   try {
     await job.validate();
     if (isDryRun) return await job.preview(print);
@@ -68,7 +68,7 @@ interface LoadInput {
 }
 
 class LoadRun {
-  readonly #line: CommandLine;
+  readonly #args: CommandLine;
   readonly #source: InputSource;
   readonly #stream: RewindableStream | undefined;
   readonly #hints: FileHints;
@@ -79,18 +79,18 @@ class LoadRun {
   readonly #restoresTtl: boolean;
   writer: LoadWriter | undefined;
 
-  constructor(line: CommandLine, { source, limits, mapping }: LoadInput) {
-    this.#line = line;
+  constructor(args: CommandLine, { source, limits, mapping }: LoadInput) {
+    this.#args = args;
     this.#source = source;
     this.#mapper = new RowMapper(mapping);
     // An export has only data rows, even if one looks like a header or footer.
-    const isAllData = mapping.origin === "export" || line.values["all-rows"] === true;
+    const isAllData = mapping.origin === "export" || args.values["all-rows"] === true;
     const onNote = isAllData ? undefined : this.#notes.add.bind(this.#notes);
-    this.#hints = { ...hintsOf(line, mapping), columns: this.#mapper.columns, onNote };
+    this.#hints = { ...hintsOf(args, mapping), columns: this.#mapper.columns, onNote };
     this.#escapes = new EscapeDetector(mapping);
-    this.#validator = new RowValidator(this.#mapper, this.#escapes, { line, limits });
-    this.#restoresTtl = this.#mapper.isPlain && line.values["no-ttl"] !== true &&
-      line.values.ttl === undefined;
+    this.#validator = new RowValidator(this.#mapper, this.#escapes, { line: args, limits });
+    this.#restoresTtl = this.#mapper.isPlain && args.values["no-ttl"] !== true &&
+      args.values.ttl === undefined;
     this.#stream = source.bytes === undefined ? new RewindableStream(source) : undefined;
   }
 
@@ -112,7 +112,7 @@ class LoadRun {
       (row) => validator.add(row),
     );
     this.#escapes.decide();
-    this.#assertTtl(this.#line.values.txn !== true);
+    this.#assertTtl(this.#args.values.txn !== true);
     if (validator.rows > 0 || stream !== undefined) return;
     // The dump or export of an empty range is a valid backup.
     if (this.#hints.keepsEmptyRows === true || (this.#mapper.isPlain && !isTable)) {
@@ -122,22 +122,22 @@ class LoadRun {
 
   async preview(print: Print): Promise<0> {
     const preview = new Preview();
-    const shouldStop = (): boolean => (preview.isFull || this.#line.isJson) && this.#stream === undefined;
+    const shouldStop = (): boolean => (preview.isFull || this.#args.isJson) && this.#stream === undefined;
     await this.#eachEntry({ verb: "checked", shouldStop }, (entry) => {
-      this.#assertTtl(this.#line.values.txn !== true);
+      this.#assertTtl(this.#args.values.txn !== true);
       if (!preview.isFull) preview.add(entry);
     });
     const { rows } = this.#validator;
     await print(
-      this.#line.isJson ? json({ rows }) : `${preview}\n${rows} rows can be loaded; nothing is written`,
+      this.#args.isJson ? json({ rows }) : `${preview}\n${rows} rows can be loaded; nothing is written`,
     );
     return 0;
   }
 
   async write(client: Client, print: Print, signal: AbortSignal): Promise<number> {
-    const line = this.#line;
-    const writer = this.writer = new LoadWriter(storeOf(client, line), numberOf(line, "skip-rows") ?? 0);
-    const ttlSeconds = numberOf(line, "ttl");
+    const args = this.#args;
+    const writer = this.writer = new LoadWriter(storeOf(client, args), numberOf(args, "skip-rows") ?? 0);
+    const ttlSeconds = numberOf(args, "ttl");
     let hasTtl: boolean | undefined;
     let checkedKey: Uint8Array | undefined;
     await this.#eachEntry({ verb: "loaded", shouldStop: () => signal.aborted }, async ([key, value], row) => {
@@ -146,9 +146,9 @@ class LoadRun {
       const keyToCheck = this.#validator.hazardousKey ?? checkedKey ?? key;
       if (keyToCheck !== checkedKey) {
         checkedKey = keyToCheck;
-        await checkDataMode(line, writeAccessOf(line, "raw-put", [checkedKey]));
+        await checkDataMode(args, writeAccessOf(args, "raw-put", [checkedKey]));
       }
-      if (this.#validator.firstTtl !== undefined) this.#assertTtl(hasTtl ??= await supportsTtl(client, line));
+      if (this.#validator.firstTtl !== undefined) this.#assertTtl(hasTtl ??= await supportsTtl(client, args));
       const expiresAtMs = this.#restoresTtl ? row.expiresAtMs() : undefined;
       await writer.add({ key, value, ttlSeconds, expiresAtMs }, row.position);
     });
@@ -158,7 +158,7 @@ class LoadRun {
     }
     await writer.flush();
     if (writer.expired > 0) console.error(`(${writer.expired} rows skipped: their TTL has expired)`);
-    await print(line.isJson ? json({ loaded: writer.written }) : `${writer.written} rows loaded`);
+    await print(args.isJson ? json({ loaded: writer.written }) : `${writer.written} rows loaded`);
     return 0;
   }
 
@@ -196,7 +196,7 @@ class LoadRun {
 
   #assertTtl(isSupported: boolean): void {
     if (isSupported || !this.#restoresTtl || this.#validator.firstTtl === undefined) return;
-    const target = this.#line.values.txn === true ? "transactions do" : "this cluster does";
+    const target = this.#args.values.txn === true ? "transactions do" : "this cluster does";
     throw new InputError(
       `the entry has a TTL, which ${target} not support: pass --no-ttl to store all entries permanently`,
       this.#validator.firstTtl,
@@ -313,24 +313,24 @@ export class LoadWriter {
   }
 }
 
-export async function mappingOf(line: CommandLine, maxEntryBytes: number): Promise<RowMapping> {
+export async function mappingOf(args: CommandLine, maxEntryBytes: number): Promise<RowMapping> {
   const columns = {
-    keyColumn: textOf(line, "key-column"),
-    keyTemplate: textOf(line, "key-template"),
-    valueColumn: textOf(line, "value-column"),
+    keyColumn: textOf(args, "key-column"),
+    keyTemplate: textOf(args, "key-template"),
+    valueColumn: textOf(args, "value-column"),
   };
-  const format = formatOf(line);
+  const format = formatOf(args);
   const hasFormatOptions = [format, ...Object.values(columns)].some((option) => option !== undefined);
   return {
     ...columns,
-    keys: ENCODINGS.find((encoding) => encoding === line.keys),
-    values: ENCODINGS.find((encoding) => encoding === line.valuesAs),
+    keys: ENCODINGS.find((encoding) => encoding === args.keys),
+    values: ENCODINGS.find((encoding) => encoding === args.valuesAs),
     origin: format === "dump" || format === "export"
       ? format
       : hasFormatOptions
       ? "other"
-      : await originOf(line),
-    hasEmptyValues: line.values.txn !== true,
+      : await originOf(args),
+    hasEmptyValues: args.values.txn !== true,
     maxEntryBytes,
   };
 }
@@ -347,31 +347,31 @@ async function originOf({ operands: [path = ""] }: CommandLine): Promise<"export
   return info === undefined ? undefined : "export";
 }
 
-function hintsOf(line: CommandLine, { origin }: RowMapping): Omit<FileHints, "columns"> {
-  const format = formatOf(line);
-  const separatorOption = textOf(line, "separator");
+function hintsOf(args: CommandLine, { origin }: RowMapping): Omit<FileHints, "columns"> {
+  const format = formatOf(args);
+  const separatorOption = textOf(args, "separator");
   const separator = separatorOption === "\\t" || separatorOption === "tab" ? "\t" : separatorOption;
   if (separator !== undefined && (separator.length !== 1 || /["\r\n]/.test(separator))) {
     throw new UsageError(`--separator is "${separatorOption}", expected one character, or tab`);
   }
-  const isHeadless = line.values["no-header"] === true;
-  const headerLine = numberOf(line, "header-line");
+  const isHeadless = args.values["no-header"] === true;
+  const headerLine = numberOf(args, "header-line");
   if (isHeadless && headerLine !== undefined) {
     throw new UsageError("--header-line cannot be combined with --no-header");
   }
   return {
     format: format === undefined ? undefined : FORMATS[format],
     separator: separator ?? (format === "tsv" ? "\t" : undefined),
-    encoding: textOf(line, "encoding"),
-    isUnquoted: line.values["no-quotes"] === true,
+    encoding: textOf(args, "encoding"),
+    isUnquoted: args.values["no-quotes"] === true,
     isHeadless,
     headerLine,
     keepsEmptyRows: origin === "export",
   };
 }
 
-function formatOf(line: CommandLine): string | undefined {
-  const format = textOf(line, "format")?.toLowerCase();
+function formatOf(args: CommandLine): string | undefined {
+  const format = textOf(args, "format")?.toLowerCase();
   if (format === undefined || Object.hasOwn(FORMATS, format)) return format;
   throw new UsageError(`--format is "${format}", expected ${Object.keys(FORMATS).join(", ")}`);
 }

@@ -18,11 +18,11 @@ type TracedRead = (client: Client) => Promise<boolean>;
  * lookups, which long-running programs amortize. The spans are also shown if a step fails.
  */
 export async function trace(
-  line: CommandLine,
+  args: CommandLine,
   open: (tracer: TracerLike) => Promise<Client>,
   print: Print,
 ): Promise<number> {
-  const read = readOf(line);
+  const read = readOf(args);
   const recorder = new SpanRecorder();
   let isFound = true;
   try {
@@ -49,7 +49,7 @@ export async function trace(
     if (error instanceof UsageError) recorder.roots.length = 0;
     throw error;
   } finally {
-    const output = line.isJson
+    const output = args.isJson
       ? recorder.roots.map((span) => json(jsonOf(span, span.startedAt)))
       : withMedianRead(recorder.roots).map((span) => `${waterfall(span)}\n`);
     if (output.length > 0) await print(output.join("\n").trimEnd());
@@ -70,23 +70,23 @@ function withMedianRead(spans: readonly RecordedSpan[]): RecordedSpan[] {
   ];
 }
 
-function readOf(line: CommandLine): TracedRead {
-  const limit = numberOf(line, "limit") ?? SCAN_LIMIT;
-  if (line.command === "trace get") {
-    const keys = line.operands.map((text) => parseBytes(text, line.keys));
+function readOf(args: CommandLine): TracedRead {
+  const limit = numberOf(args, "limit") ?? SCAN_LIMIT;
+  if (args.command === "trace get") {
+    const keys = args.operands.map((text) => parseBytes(text, args.keys));
     const [firstKey] = keys;
     // Use Get rather than a BatchGet of one key.
     if (keys.length === 1 && firstKey !== undefined) {
-      return async (client) => await storeOf(client, line).get(firstKey) !== undefined;
+      return async (client) => await storeOf(client, args).get(firstKey) !== undefined;
     }
     return async (client) => {
-      const values = await storeOf(client, line).batchGet(keys);
+      const values = await storeOf(client, args).batchGet(keys);
       return keys.every((key) => values.get(key) !== undefined);
     };
   }
-  const range = rangeOf(line) ?? {};
+  const range = rangeOf(args) ?? {};
   return async (client) => {
-    const entries = await storeOf(client, line).scan(range, { limit, reverse: line.values.reverse === true });
+    const entries = await storeOf(client, args).scan(range, { limit, reverse: args.values.reverse === true });
     return (await entries.toArray()).length > 0;
   };
 }
