@@ -196,7 +196,10 @@ export class Node {
     return this.#address;
   }
 
-  /** The status server's advertised `host:port`; empty without ports or with TLS, which it lacks. */
+  /**
+   * The status server's advertised `host:port`. Empty without TCP ports, and with TLS, which the status
+   * server does not support.
+   */
   get statusAddress(): string {
     return this.#statusAddress;
   }
@@ -247,7 +250,7 @@ export class Node {
     this.#statusAddress = advertised(listener.address, ports.advertiseHost);
   }
 
-  /** A port that the system picked stays reserved, so that the node can restart on it. */
+  /** Starts a listener. An automatically chosen port stays reserved, so that the node can restart on it. */
   async #listen(port: number, listen: (port: number) => Promise<Listener>): Promise<Listener> {
     let listener: Listener;
     if (port === 0) {

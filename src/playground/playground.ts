@@ -60,7 +60,8 @@ export class Playground implements AsyncDisposable {
 
   /** Starts a cluster and resolves when it is serving. */
   static async start(options: PlaygroundOptions = {}): Promise<Playground> {
-    // Whether `keyspaces` and `replicas` are valid depends on the options that a directory has stored.
+    // With a data directory, `keyspaces` and `replicas` are validated later, against the options stored
+    // there.
     const plan = planOf(
       options?.dataDir === undefined ? options : { ...options, keyspaces: undefined, replicas: undefined },
     );

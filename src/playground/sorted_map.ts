@@ -122,7 +122,7 @@ export class SortedMap<V> {
   #chunkIndexOf(key: Uint8Array): number {
     let low = 0;
     let high = this.#chunks.length;
-    // Tries the end first, which is where a sorted load inserts.
+    // Probe the last chunk first, because loading sorted data always inserts there.
     for (let middle = high - 1; low + 1 < high; middle = (low + high) >> 1) {
       const first = this.#chunks[middle]?.[0];
       if (first !== undefined && compareBytes(first.key, key) <= 0) low = middle;

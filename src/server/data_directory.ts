@@ -46,7 +46,10 @@ export class DataDirectory {
     }
   }
 
-  /** Removes the file of an interrupted compaction, and records the PID for the error of a second process. */
+  /**
+   * Removes the temporary file of an interrupted compaction, and writes the PID file, so that another process
+   * can name the owner in its error.
+   */
   claim(): void {
     this.#isClaimed = true;
     rmSync(join(this.#path, WAL_NAME + TEMPORARY_SUFFIX), { force: true });
@@ -70,7 +73,7 @@ function describeOwner(path: string): string {
     if (owner === pid) return " in this process";
     return owner > 0 ? ` (PID ${owner})` : "";
   } catch {
-    // The owner is still starting.
+    // The owner has not written its PID file yet.
     return "";
   }
 }

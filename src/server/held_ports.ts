@@ -37,7 +37,7 @@ const FIRST_PORT = 21_000;
 const GROUP_SIZE = 100;
 const GROUP_COUNT = 110;
 
-/** A block of ports that this process reserves by listening on the first. */
+/** A block of ports that this process reserves by listening on its first port. */
 interface PortBlock {
   readonly owner: Server;
   readonly free: number[];
@@ -61,7 +61,7 @@ function release(port: number): void {
   const first = port - port % GROUP_SIZE;
   const group = groups.get(first);
   if (group === undefined || group.free.includes(port)) return;
-  // Reuse it last, because clients may still be dialing it.
+  // Append the port so that it is reused last, because clients may still be dialing it.
   group.free.push(port);
   if (group.free.length < GROUP_SIZE - 1) return;
   groups.delete(first);

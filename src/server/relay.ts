@@ -25,7 +25,10 @@ export interface RelayOptions {
   readonly port?: number | undefined;
   /** The limit of tunnels, and separately of connections that have not authenticated. @default {1024} */
   readonly maxConnections?: number | undefined;
-  /** Above the 3 minutes after which a client closes an idle connection itself. @default {300000} */
+  /**
+   * The idle timeout of a tunnel. The default exceeds the 3 minutes after which a client closes an idle
+   * connection. @default {300000}
+   */
   readonly idleMs?: number | undefined;
   readonly clock?: Clock | undefined;
   /** Receives the reason of each failure, which can include an authenticated client's input. */
@@ -76,7 +79,7 @@ export async function listenRelay(options: RelayOptions): Promise<Relay> {
   };
 
   const server = net.createServer((socket) => {
-    // Its close event follows.
+    // Errors are handled by the "close" event that follows.
     socket.on("error", () => {});
     socket.setNoDelay(true);
     // Evict the oldest, so that silent connections cannot lock clients out.

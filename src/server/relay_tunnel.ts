@@ -66,7 +66,7 @@ export class Tunnel {
     };
     const isBeforeResponse = (): boolean => isConnected && !hasResponded && protocol === "h2";
     server.on("error", (error) => {
-      // This close code guarantees to the client that the server has read nothing.
+      // The TLS close code guarantees to the client that the server has read no request.
       if (material !== undefined && (isConnected ? isLateRejection(error) : !isNetworkCode(codeOf(error)))) {
         const { message } = describeTlsFailure(error, target, {
           credentials: material,

@@ -61,7 +61,7 @@ export async function listenHttp2(service: Service, options: ListenOptions = {})
   const keep = (socket: Socket): void => {
     sockets.add(socket);
     socket.setNoDelay(true);
-    // The streams report a client's disconnect.
+    // Ignore socket errors: each stream reports the client's disconnect.
     socket.on("error", () => {});
     socket.once("close", () => sockets.delete(socket));
   };
@@ -124,7 +124,7 @@ export function createMixedServer(options: ListenOptions, acceptHttp1: (socket: 
     return { server, front };
   }
   const front = net.createServer((socket) => {
-    // After a "data" event, Node would deliver later bytes before the unshifted ones.
+    // Peek with "readable": after a "data" event, Node would deliver later bytes before the unshifted ones.
     socket.once("readable", () => {
       const first: Uint8Array | null = socket.read();
       if (first === null) return void socket.destroy();
@@ -179,7 +179,7 @@ export function addressOf({ address, port, family }: AddressInfo): string {
   return String(family).endsWith("6") ? `[${address}]:${port}` : `${address}:${port}`;
 }
 
-/** The connection window keeps its default, which suffices on loopback. */
+/** The stream flow control window. The connection window keeps its default, which suffices on loopback. */
 const STREAM_WINDOW_BYTES = 1 << 20;
 
 /** The default of 10 MB resets streams with ENHANCE_YOUR_CALM under load. */

@@ -25,7 +25,7 @@ export interface ServePlan {
 export function serveStream(plan: ServePlan, stream: ServerHttp2Stream, headers: IncomingHttpHeaders): void {
   const path = String(headers[":path"] ?? "");
   const type = headers["content-type"];
-  // "close" follows and handles it.
+  // Errors are handled by the "close" event that follows.
   stream.on("error", () => {});
   if (headers[":method"] !== "POST" || type === undefined || !type.startsWith("application/grpc")) {
     if (plan.servePlain !== undefined) return plan.servePlain(plan, stream, headers);
@@ -105,7 +105,8 @@ class Http2ServerCall implements ServerCall {
     if (this.#isDrainWanted) this.#listenForDrain();
     stream.on("data", (chunk: Uint8Array) => {
       try {
-        // A plain view: slice() of the runtime's Buffer would not copy.
+        // Convert to a plain Uint8Array, because the decoder expects slice() to copy and Buffer.slice() does
+        // not.
         decoder.push(new Uint8Array(chunk.buffer, chunk.byteOffset, chunk.byteLength));
       } catch (error) {
         this.end(statusOfError(error));

@@ -85,7 +85,7 @@ export class WalFile {
     try {
       for (const record of records) end = writeRecord(fd, record, end);
       writeFully(fd, headerOf(end), 0);
-      // Otherwise a power loss could replace the old log with an incomplete file.
+      // Sync before the rename; otherwise a power loss could replace the old log with an incomplete file.
       fsyncSync(fd);
       this.#assertAtPath();
       // Windows cannot replace an open file.
@@ -111,7 +111,10 @@ export class WalFile {
     this.#fd = undefined;
   }
 
-  /** Catches what the directory lock cannot: a deleted directory, or a writer in another container. */
+  /**
+   * Returns the file descriptor after checking for what the directory lock cannot prevent: a deleted
+   * directory, or a writer in another container.
+   */
   #ownFile(): number {
     if (this.#fd === undefined) throw new Error(`"${this.#path}" is not open`);
     const { size, nlink } = fstatSync(this.#fd);
@@ -120,7 +123,10 @@ export class WalFile {
     return this.#fd;
   }
 
-  /** After the directory was renamed, the path may name the log of another playground. */
+  /**
+   * Throws if the path no longer refers to the open file. After the directory is renamed, the path may name
+   * another playground's log.
+   */
   #assertAtPath(): void {
     if (this.#fd === undefined) return;
     const own = fstatSync(this.#ownFile(), { bigint: true });
@@ -187,7 +193,10 @@ function isZeroFrom(bytesAt: BytesAt, offset: number, size: number): boolean {
   return true;
 }
 
-/** Covers the offset too, so that a record that was removed, repeated or moved is detected. */
+/**
+ * The checksum of a record header. It covers the offset, so that a removed, repeated or moved record is
+ * detected.
+ */
 function frameChecksum(offset: number, length: number, checksum: number): number {
   const bytes = new Uint8Array(16);
   const view = viewOf(bytes);
@@ -220,7 +229,7 @@ function headerOf(snapshotEnd: number): Uint8Array {
   return header;
 }
 
-/** On a nearly full disk, a write is short before the next one fails. */
+/** Loops on short writes, which a nearly full disk causes before it returns an error. */
 function writeFully(fd: number, bytes: Uint8Array, offset: number): void {
   for (let done = 0; done < bytes.length;) {
     done += writeSync(fd, bytes, done, bytes.length - done, offset + done);
@@ -232,7 +241,7 @@ function viewOf(bytes: Uint8Array): DataView {
 }
 
 const MAGIC: Uint8Array = utf8Encode("TIKVPLAY");
-/** Covers the framing and the tables of `playground/disk/`. */
+/** The format version, which covers the framing and the tables of `playground/disk/`. */
 const VERSION = 1;
 const HEADER_BYTES = 24;
 const FRAME_BYTES = 12;

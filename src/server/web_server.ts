@@ -124,7 +124,8 @@ async function exchange(request: AnyRequest, response: AnyResponse, plan: WebExc
   if (body === "cut" || gone.signal.aborted) return;
   if (rejection === undefined) {
     const release = plan.idle.hold(request.socket);
-    // An HTTP/2 client keeps its one connection, and closing it could race with a write.
+    // Only HTTP/1.1 restarts the idle timeout. An HTTP/2 client reuses a single connection, and closing it
+    // could race with a write.
     if (request.httpVersionMajor === 1) void closed.then(release);
   }
   const result = rejection !== undefined

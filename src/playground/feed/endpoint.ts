@@ -334,14 +334,20 @@ class CdcEndpoint {
   }
 }
 
-/** CDC ignores CF deletes, and parses an `r` key's write record as raw if it ends in valid raw flags. */
+/**
+ * Whether CDC skips a change to a key with the raw prefix `r`: it ignores lock CF deletes, and parses a write
+ * record as raw data if its last byte is a valid raw flag.
+ */
 function isUnseenRawKey(change: AppliedCommand["changes"][number]): boolean {
   if (change.key[0] !== RAW_MODE) return false;
   if (change.column === "lock") return change.lock === undefined;
   return change.column === "write" && (change.write?.shortValue?.at(-1) ?? Infinity) <= RAW_FLAGS;
 }
 
-/** The range of a request, or the whole region if a bound does not decode (an empty one does not). */
+/**
+ * The range of a request. Falls back to the whole region if a bound is not memcomparable-encoded, which
+ * includes an empty bound.
+ */
 function observedRange({ startKey, endKey }: ChangeDataRequest): KeyRange {
   try {
     for (const key of [startKey, endKey]) decodeBytes(key);
@@ -364,8 +370,8 @@ function notFound(regionId: bigint): FeedErrorInit {
 
 /**
  * Tracks the locks of a region for its resolved timestamp (`LockTracker` in
- * `components/cdc/src/delegate.rs`). It lives from the first downstream to the last. Only a commit or
- * rollback record removes an entry, so a lock that is deleted without one blocks the resolved timestamp.
+ * `components/cdc/src/delegate.rs`). It exists while the region has a downstream. Only a commit or rollback
+ * record removes an entry, so a lock that is deleted without such a record blocks the resolved timestamp.
  */
 export class LockTracker {
   readonly #startTs = new SortedMap<bigint>();

@@ -27,7 +27,10 @@ export interface RowFilter {
   readonly filtersLoop: boolean;
 }
 
-/** Also drops the rows of imports and DDL reorganizations, marked above the low 8 bits of `txn_source`. */
+/**
+ * Applies the range and loop filters. Rows of imports and DDL reorganizations, marked above the low 8 bits of
+ * `txn_source`, are always dropped.
+ */
 export function passesFilter({ range, filtersLoop }: RowFilter, { key, row }: FeedRow): boolean {
   const source = row.txnSource ?? 0n;
   if (source >> 8n !== 0n || (filtersLoop && source !== 0n)) return false;

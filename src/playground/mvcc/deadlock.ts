@@ -14,7 +14,10 @@ export interface WaitEdge {
 
 /** The cycle that a new edge would close. */
 export interface Deadlock {
-  /** `deadlock_key_hash`: the requester's key that the cycle waits for. Clients match it against theirs. */
+  /**
+   * `deadlock_key_hash`: the hash of the key, locked by the requester, that completes the cycle. Clients
+   * compare it with the hashes of their own keys.
+   */
   readonly keyHash: bigint;
   readonly waitChain: readonly WaitForEntryInit[];
 }
@@ -61,7 +64,7 @@ export class DetectTable {
     return undefined;
   }
 
-  /** Removes one key of an edge, and the edge with its last key. */
+  /** Removes a key from an edge, and removes the edge if it has no keys left. */
   remove(txn: bigint, waitFor: bigint, keyHash: bigint): void {
     const waits = this.#waits.get(txn);
     const edge = waits?.get(waitFor);

@@ -58,7 +58,10 @@ export class MvccEngine {
     this.lockManager = new LockManager({ clock, detector });
   }
 
-  /** Starts a command on a store. With `isExact`, its timestamps get no drift allowance ahead of PD. */
+  /**
+   * Starts a command on a store. With `isExact`, its timestamps are validated against PD's TSO without the
+   * `max-drift` allowance.
+   */
   begin(storeId: bigint, startTs: bigint, { isExact = false }: { readonly isExact?: boolean } = {}): MvccTxn {
     return new MvccTxn(this.cfs, this.#storeOf(storeId).maxTs, startTs, isExact);
   }
@@ -135,8 +138,8 @@ export class MvccEngine {
 const KEEP_MS = 30_000;
 
 /**
- * The transactions that a store has recently seen commit. A late duplicate prewrite of one is treated as a
- * retry, so that it does not skip the constraint check.
+ * A store's cache of recently committed transactions. A delayed duplicate prewrite of such a transaction is
+ * treated as a retry, so that the constraint check is not skipped.
  */
 export class StoreTxnStatusCache {
   readonly #clock: Clock;

@@ -6,7 +6,7 @@ export interface MaxTsUpdate {
   readonly ts: bigint;
   /** The command, for the panic message. */
   readonly source: string;
-  /** The timestamp gets no drift allowance ahead of PD. */
+  /** Whether the timestamp is validated against PD's TSO without the `max-drift` allowance. */
   readonly isExact: boolean;
 }
 

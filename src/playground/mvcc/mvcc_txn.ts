@@ -42,7 +42,10 @@ export class MvccTxn {
   #newLocks: LockInfoInit[] = [];
   #released: ReleasedLock[] = [];
 
-  /** With `isExact`, the command's timestamps get no drift allowance ahead of PD. */
+  /**
+   * With `isExact`, the command's timestamps are validated against PD's TSO without the `max-drift`
+   * allowance.
+   */
   constructor(cfs: ColumnFamilies, maxTs: MaxTimestamp, startTs: bigint, isExact: boolean) {
     this.cfs = cfs;
     this.maxTs = maxTs;

@@ -57,7 +57,10 @@ export type LockOutcome =
   | { readonly kind: "locked"; readonly results: readonly LockResult[] }
   /** Another transaction holds one of the keys. Nothing was locked. */
   | { readonly kind: "blocked"; readonly key: LockKey; readonly lock: LockInfoInit }
-  /** The key's shared locks were marked shrink-only. That must be written, and the client must retry. */
+  /**
+   * The key's shared locks were marked shrink-only. The caller must persist that change, and the client must
+   * retry.
+   */
   | { readonly kind: "shrunk"; readonly lock: LockInfoInit };
 
 /** Locks all keys, or none. */

@@ -153,8 +153,8 @@ function checkOwnLock(
   if (lock.startTs !== props.startTs) {
     if (mutation.action === "pessimistic-check") throw pessimisticLockNotFound(props, key, "LockTsMismatch");
     const info = lockInfoOf(key, lock);
-    // TTL 0 makes the client resolve the lock without waiting: a pessimistic transaction already holds its
-    // locks at prewrite, so this one is stale.
+    // For a pessimistic transaction, report TTL 0 so that the client resolves the lock without waiting. The
+    // transaction has already acquired its pessimistic locks, so a conflicting lock must be stale.
     throw new MvccError({ kind: "locked", lock: isPessimistic(props) ? { ...info, lockTtl: 0n } : info });
   }
   draft.lastChange = lock.lastChange;
@@ -231,8 +231,8 @@ function checkForNewerVersion(
 }
 
 /**
- * A pessimistic lock can be lost with its leader. Prewrite may proceed if the key was not written since the
- * transaction started (`amend_pessimistic_lock`).
+ * Handles a missing pessimistic lock, which a leader crash can cause. Prewrite may proceed if the key was not
+ * written since the transaction started (`amend_pessimistic_lock`).
  */
 function amendPessimisticLock(
   { txn, props }: PrewriteContext,

@@ -61,7 +61,8 @@ function statusOfLock(txn: MvccTxn, key: Uint8Array, lock: Lock, request: Status
   const isExpired = physicalOf(lock.startTs) + lock.ttlMs < physicalOf(currentTs);
   if (lock.kind === "pessimistic") {
     if (lock.isLockedWithConflict) {
-      // Such a lock may come from a late request of a transaction that has already finished.
+      // A lock acquired with a conflict may come from a delayed request of a transaction that has already
+      // finished.
       const record = commitRecordOf(txn.cfs, key, txn.startTs);
       if (record.kind !== "none") {
         txn.unlock(key);

@@ -39,7 +39,7 @@ export interface PdCaller {
   readonly isFollower: boolean;
 }
 
-/** The metadata key with which a client has a member forward a call to the given URL. */
+/** The metadata key that requests forwarding of the call to the given URL. */
 const FORWARDED_HOST = "pd-forwarded-host";
 
 /** The metadata key with which a client accepts a follower's response. Its value is ignored. */
@@ -103,7 +103,7 @@ export function pdStream<I extends DescMessage, O extends DescMessage>(
   const { cluster } = scope;
   table.duplex(method, (stream) => {
     const handler = open(stream.call);
-    // A server sees the half-close only after responding to the earlier requests.
+    // After the client's half-close, end the stream only once all earlier requests have a response.
     let pending = 0;
     let isLast = false;
     const endIfDone = (): void => {

@@ -205,7 +205,7 @@ function addLegacyMethods(table: ServiceTable, scope: PdScope): void {
   });
 }
 
-/** The same methods as PD 8.5 implements them. */
+/** The legacy safe point RPCs as PD 8.5 implements them. */
 function addServiceSafePointMethods(table: ServiceTable, scope: PdScope): void {
   const { cluster } = scope;
   const { method } = PD;

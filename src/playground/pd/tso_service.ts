@@ -138,7 +138,10 @@ export function orderedResponder<T>(
   };
 }
 
-/** The group of the request's keyspace, ignoring its group ID. Throws unless this server is a member. */
+/**
+ * Returns the group of the request's keyspace; the group ID in the request is ignored. Throws unless this
+ * server is a member of the group.
+ */
 function groupFor({ cluster, member }: PdScope, header: RequestHeader | undefined): GroupWithOracle {
   const { services } = cluster;
   const { keyspace, keyspaceGroupId: requestedGroupId = 0 } = header ?? {};

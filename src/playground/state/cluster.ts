@@ -46,7 +46,7 @@ export interface ClusterLimits {
 export interface Lag {
   /** Replication lag; `Infinity` means paused. */
   readonly ms: number;
-  /** When the lag began, and the timestamp up to which the replicas were complete then. */
+  /** When the lag began, and the timestamp up to which the followers had applied all commits at that time. */
   readonly sinceMs: number;
   readonly sinceTs: bigint;
 }
@@ -189,7 +189,10 @@ export class Cluster {
   externalTimestamp = 0n;
   #mode: ClusterMode | undefined;
   #nextId = 0n;
-  /** After a restart, the last causal timestamp: a store discards its cached TSO batch. */
+  /**
+   * The lower bound of causal timestamps after a restart, because a restarted store discards its cached TSO
+   * batch.
+   */
   #causalFloor: bigint | undefined;
   #frozenRegions: readonly Region[] | undefined;
   readonly #timers = new Set<Timer>();
@@ -245,7 +248,7 @@ export class Cluster {
     return this.#causalFloor === undefined || ts > this.#causalFloor ? ts : ++this.#causalFloor;
   }
 
-  /** Continues with the counters stored in a data directory. */
+  /** Restores the counters stored in a data directory. */
   resume(stored: {
     readonly physicalMs: bigint;
     readonly lastId: bigint;
@@ -264,7 +267,7 @@ export class Cluster {
     return this.#nextId;
   }
 
-  /** Stores, regions, peers and keyspaces share one ID sequence, as in PD. */
+  /** Allocates an ID. Stores, regions and peers share one sequence, as in PD. */
   allocateId(): bigint {
     this.#nextId += 1n;
     return this.#nextId;
@@ -403,7 +406,10 @@ export class Cluster {
     return keyspacePrefix(mode, id);
   }
 
-  /** Creates a keyspace, on any API version. Only V2 keys have its prefix, so only V2 splits regions. */
+  /**
+   * Creates a keyspace, on any API version. Regions are split at its boundaries only on API V2, where keys
+   * have a keyspace prefix.
+   */
   addKeyspace(name: string, options: Parameters<Keyspaces["create"]>[1]): Keyspace {
     const keyspace = this.keyspaces.create(name, options);
     if (this.rules.version === "v2") this.splitKeyspace(keyspace.id);

@@ -113,7 +113,7 @@ export class MetaStorage {
     this.history.clear();
   }
 
-  /** Continues with the revisions stored in a data directory. */
+  /** Restores the revisions stored in a data directory. */
   resume(revision: bigint, oldestRevision: bigint): void {
     this.#revision = revision;
     this.#oldest = oldestRevision;

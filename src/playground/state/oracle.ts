@@ -50,8 +50,8 @@ export class TsoAllocator {
   }
 
   /**
-   * Resumes after the last physical time of an earlier run. If the clock is behind, the TSO stays ahead by
-   * the difference, because no lock would expire while it waited for the clock.
+   * Restores the physical time after a restart. If the wall clock is behind it, keeps the difference as an
+   * offset; otherwise the physical time would stall and locks would not expire.
    */
   resume(physicalMs: bigint): void {
     const aheadMs = physicalMs - BigInt(this.#clock.wallNow());

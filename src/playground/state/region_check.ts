@@ -65,7 +65,9 @@ export function checkRegion(
   return region;
 }
 
-/** Throws KeyNotInRegion, reporting the key as `stored` returns it, if it is outside the region. */
+/**
+ * Throws KeyNotInRegion if the key is outside the region. The error reports the key that `storedKey` returns.
+ */
 export function checkKeyInRegion(
   region: Region,
   key: Uint8Array,
@@ -75,9 +77,9 @@ export function checkKeyInRegion(
 }
 
 /**
- * Rejects a point read outside the region. TiKV detects it only in the snapshot, so it is a string instead of
- * a region error (`get_value_cf_opt` in `components/raftstore/src/store/region_snapshot.rs`). `wrap` adds the
- * error types of the calling layers.
+ * Rejects a point read outside the region. TiKV detects it only in the snapshot, so the error is a string
+ * instead of a region error (`get_value_cf_opt` in `components/raftstore/src/store/region_snapshot.rs`).
+ * `wrap` adds the error types of the calling layers.
  */
 export function checkReadInRegion(
   region: Region,

@@ -27,7 +27,10 @@ export function setLag(cluster: Cluster, storeId: bigint, ms: number): void {
   cluster.storeOf(storeId).lag = ms === 0 ? undefined : { ms, sinceMs, sinceTs };
 }
 
-/** The safe timestamp of a region's replica on a store: it has every commit up to there. */
+/**
+ * The safe timestamp of a region's replica on a store. The replica has applied every commit up to that
+ * timestamp.
+ */
 export function safeTsOf(cluster: Cluster, region: Region, storeId: bigint): bigint {
   const safeTs = resolve(cluster, region);
   const lag = cluster.stores.get(storeId)?.lag;
@@ -113,8 +116,8 @@ function assertLeader(region: Region): void {
 }
 
 /**
- * Advances a region's safe timestamp, which needs a running leader. Raising the leader's max_ts ensures that
- * later commits are above it. It never decreases.
+ * Advances and returns a region's safe timestamp, which never decreases and advances only with a running
+ * leader. Raising the leader's max_ts ensures that later commits have a greater timestamp.
  */
 function resolve(cluster: Cluster, region: Region): bigint {
   const { mvcc, safeTs } = cluster;

@@ -244,7 +244,7 @@ export class TokenBucket {
     const ofPeriod = rate * periodMs / 1_000;
     const debt = Math.max(0, -(this.#tokens ?? 0));
     const lent = Math.min(wanted - share, Math.max(0, ofPeriod - debt));
-    // Grant a minimum share, however deep in debt the group is.
+    // Always grant a minimum number of tokens, even if the bucket's balance is negative.
     const tokens = Math.max(share + lent, Math.min(wanted, ofPeriod * MIN_SHARE));
     this.#tokens = (this.#tokens ?? 0) - tokens;
     const trickleMs = share > 0 ? Math.min(periodMs, Math.ceil(tokens / rate * 1_000)) : periodMs;

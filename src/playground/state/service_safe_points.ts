@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-// GC state by the rules of PD 8.5 (`pkg/gc/safepoint.go`, `pkg/storage/endpoint/gc_safe_point.go`). It is kept
-// in the shared `GcState`, so a data directory opens under either version: a service safe point is a barrier, and
-// that of `gc_worker` is the transaction safe point.
+// GC state with the semantics of PD 8.5 (`pkg/gc/safepoint.go`, `pkg/storage/endpoint/gc_safe_point.go`). It
+// is kept in the shared `GcState`, so a data directory opens under either version: each service safe point is
+// stored as a GC barrier, except that of `gc_worker`, which is stored as the transaction safe point.
 
 import { utf8Encode } from "../../bytes/utf8.ts";
 import type { Cluster } from "./cluster.ts";
@@ -38,7 +38,10 @@ export function updateServiceSafePoint(cluster: Cluster, { id, ts, ttlSeconds }:
   return id === minimum.id ? loadMinimum(cluster) : minimum;
 }
 
-/** Deletes the etcd key of a service, even if path cleaning made it another key. */
+/**
+ * Deletes a service's safe point. As in PD, an ID that contains `..` can resolve to an unrelated etcd key,
+ * which is then deleted.
+ */
 function removeServiceSafePoint(cluster: Cluster, id: string): void {
   if (id === GC_WORKER_ID) throw new GcError("cannot remove service safe point of gc_worker");
   const state = cluster.gc.of(NULL_KEYSPACE);
@@ -46,11 +49,14 @@ function removeServiceSafePoint(cluster: Cluster, id: string): void {
   if (path === gcSafePointPath(cluster)) state.gcSafePoint = 0n;
   if (name === undefined) cluster.meta.write([{ key: utf8Encode(path) }]);
   else if (name !== GC_WORKER_ID) state.barriers.delete(name);
-  // PD recreates it at the minimum of the others.
+  // PD recreates the `gc_worker` safe point at the minimum of the remaining service safe points.
   else state.txnSafePoint = lowest([...state.barriers.values()])?.ts ?? 0n;
 }
 
-/** Returns the GC safe point. It cannot be parsed after a service has overwritten its key. */
+/**
+ * Returns the GC safe point. Throws a parse error if a service ID that contains `..` has overwritten its etcd
+ * key.
+ */
 export function loadGcSafePoint(cluster: Cluster): bigint {
   if (cluster.meta.get(utf8Encode(gcSafePointPath(cluster))) !== undefined) {
     throw new GcError("[PD:strconv:ErrStrconvParseUint]strconv.ParseUint: invalid syntax");
@@ -58,7 +64,7 @@ export function loadGcSafePoint(cluster: Cluster): bigint {
   return cluster.gc.of(NULL_KEYSPACE).gcSafePoint;
 }
 
-/** Advances the GC safe point without regard to the services, and returns its value. */
+/** Advances the GC safe point, ignoring service safe points, and returns its new value. */
 export function updateGcSafePoint(cluster: Cluster, target: bigint): bigint {
   const old = loadGcSafePoint(cluster);
   if (target <= old) return old;
@@ -81,7 +87,10 @@ function lowest(barriers: readonly GcBarrier[]): GcBarrier | undefined {
   return barriers.reduce<GcBarrier | undefined>((a, b) => a === undefined || b.ts < a.ts ? b : a, undefined);
 }
 
-/** The etcd key of a service, cleaned as by Go's `path.Join`, and its name if it is still in the service folder. */
+/**
+ * Returns the etcd key of a service, cleaned as by Go's `path.Join`. `name` is undefined if the cleaned key
+ * is outside the service prefix.
+ */
 function locate(cluster: Cluster, id: string): { readonly path: string; readonly name: string | undefined } {
   const folder = `${gcSafePointPath(cluster)}/service/`;
   const segments: string[] = [];

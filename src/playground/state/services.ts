@@ -54,7 +54,7 @@ export interface ServicesOptions {
   readonly meta: MetaStorage;
   /** The version that the servers register. */
   readonly version: string;
-  /** PD's TSO, which the default keyspace group continues. */
+  /** PD's TSO allocator, which the default keyspace group shares. */
   readonly oracle: TsoAllocator;
 }
 
@@ -166,7 +166,10 @@ export class Services {
     this.#elect(this.#groupOfId(groupId), undefined);
   }
 
-  /** Moves keyspaces to a new group, whose TSO continues after their old ones. Returns its ID. */
+  /**
+   * Moves keyspaces to a new group and returns its ID. The new group's TSO starts above the timestamps of
+   * their previous groups.
+   */
   split(keyspaces: readonly number[]): number {
     const id = this.#nextGroup++;
     const oracle = new TsoAllocator(this.#options.clock);

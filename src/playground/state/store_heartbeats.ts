@@ -93,7 +93,7 @@ export class StoreHeartbeats {
       bytesWritten: bytes.write - write,
       regionCount: this.#regions.on(store.id).length,
       interval: { startTimestamp: last?.atSeconds ?? this.#startSeconds, endTimestamp: now },
-      // A test may have reset the counts.
+      // The delta is negative if a test has reset the call counts.
       queryStats: mapQueries((_, kind) => {
         const more = totals[kind] - (last?.totals[kind] ?? 0n);
         return more < 0n ? totals[kind] : more;

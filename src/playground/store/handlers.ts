@@ -58,7 +58,7 @@ const SKIPS_CLUSTER_ID_CHECK: ReadonlySet<string> = new Set([
   "GetStoreSafeTS",
 ]);
 
-/** The metadata key with which a client has a store forward a call to another store. */
+/** The metadata key that requests forwarding of the call to another store. */
 const FORWARDED_HOST = "tikv-forwarded-host";
 
 export interface StoreProcesses {

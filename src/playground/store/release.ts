@@ -19,7 +19,10 @@ export function isUndecodable(scope: StoreScope, request: Message): boolean {
     mutations.some(({ op }) => op === Op.SharedLock || op === Op.SharedPessimisticLock);
 }
 
-/** Returns the request without the fields that the release ignores. Throws if it crashes the release. */
+/**
+ * Returns the request without the fields that the store's release ignores. Throws a `Panic` if the request
+ * crashes that release.
+ */
 export function asReadByRelease(scope: StoreScope, request: Message): Message {
   if (request.$typeName === "kvrpcpb.PessimisticRollbackRequest" && releaseOf(scope) < 7_06_00) {
     const { keys } = request as Message & { readonly keys: readonly Uint8Array[] };
@@ -36,12 +39,15 @@ export function asReadByRelease(scope: StoreScope, request: Message): Message {
   return ignored === undefined ? request : { ...request, ...ignored };
 }
 
-/** 9.0.0-beta.1 was released before 8.5.6. */
+/**
+ * Whether the store lacks the features added in 8.5.6. This includes 9.0.0-beta.1, which was released
+ * earlier.
+ */
 function lacksFeaturesOf856(scope: StoreScope): boolean {
   return releaseOf(scope) < 8_05_06 || versionOf(scope).includes("9.0.0-beta.1");
 }
 
-/** 8.5.6 is `8_05_06`. A version that does not parse counts as the latest. */
+/** The store's version as a number: 8.5.6 is `8_05_06`. An unparsable version counts as the latest. */
 function releaseOf(scope: StoreScope): number {
   const match = /^v?(\d+)\.(\d+)\.(\d+)/.exec(versionOf(scope));
   return match === null ? Infinity : Number(match[1]) * 10_000 + Number(match[2]) * 100 + Number(match[3]);

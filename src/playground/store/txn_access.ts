@@ -124,7 +124,10 @@ export function openForWrite(
   return { ...scope, region, context };
 }
 
-/** Rejects a key outside the region as TiKV's lock CF read does, which every keyed command starts with. */
+/**
+ * Rejects a key outside the region. In TiKV the error comes from the lock CF read, the first step of every
+ * command with keys.
+ */
 export function checkTxnReadInRegion(region: Region, key: Uint8Array): void {
   checkReadInRegion(region, key, (debug) => `Txn(Error(Mvcc(Error(${debug}))))`);
 }
@@ -135,7 +138,10 @@ export interface ApplyOptions {
   /** Kept in the leader's memory (pessimistic locks). */
   readonly isInMemory?: boolean | undefined;
   readonly isOnePc?: boolean | undefined;
-  /** A flashback: its writes count as 1PC, except the last two, which commit the key that it locked. */
+  /**
+   * For CDC, a flashback's writes count as 1PC, except the last two, which commit the key locked in the
+   * prepare phase.
+   */
   readonly isFlashback?: boolean | undefined;
 }
 
@@ -148,7 +154,7 @@ export function applyWrites(scope: RegionScope, txn: MvccTxn, options: ApplyOpti
   if (txn.changes.length === 0) return;
   // Pessimistic locks that exceed the leader's memory quota are proposed like any other write.
   if (options.isSplit !== true) checkEntrySize(cluster, region, txn.sizeBytes() + ENTRY_OVERHEAD_BYTES);
-  // No `disk_full_opt` admits a write to a disk that is already full (`check_normal_proposal_with_disk_full_opt`).
+  // A full disk rejects the write regardless of `disk_full_opt` (`check_normal_proposal_with_disk_full_opt`).
   if (options.isInMemory !== true) checkRegion(cluster, storeId, context, { isWrite: true });
   cluster.mvcc.apply(storeId, txn);
   for (const observer of cluster.observers) {
@@ -194,7 +200,10 @@ export function assertKeys(command: string, { length }: { readonly length: numbe
   if (length === 0) throw new Panic(`write lock is expected for command kv::command::${command}`);
 }
 
-/** In lock resolution, only TiDB's timestamps get a drift allowance ahead of PD. */
+/**
+ * Whether a lock resolution timestamp is validated without the `max-drift` allowance, which only TiDB's
+ * requests get.
+ */
 export function needsExactTs(context: Context | undefined): boolean {
   return context?.requestOrigin !== RequestOrigin.RequestOriginTiDB;
 }
