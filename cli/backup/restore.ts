@@ -39,28 +39,28 @@ import { RestoredState } from "./restored_state.ts";
 import { type Chain, unverifiedWindows } from "./windows.ts";
 
 /** Selects the backup files for `--until`, and returns a function that runs the restore. */
-export async function restore(line: CommandLine): Promise<ClientWork> {
-  const directory = directoryOf(line);
-  const until = parseUntil(textOf(line, "until"));
-  const [isReplace, isResume] = [line.values.replace === true, line.values.resume === true];
+export async function restore(args: CommandLine): Promise<ClientWork> {
+  const directory = directoryOf(args);
+  const until = parseUntil(textOf(args, "until"));
+  const [isReplace, isResume] = [args.values.replace === true, args.values.resume === true];
   if (isResume && isReplace) {
     throw new UsageError("--resume cannot be combined with --replace, which resumes by itself");
   }
   // An empty prefix usually comes from an unset shell variable.
-  if (isReplace && line.values["to-prefix"] === "") {
+  if (isReplace && args.values["to-prefix"] === "") {
     throw new UsageError("--replace with an empty --to-prefix would delete all other keys of the target");
   }
-  const range = rangeOf(line);
+  const range = rangeOf(args);
   if (isReplace && range !== undefined && covers(toRange(range), ALL_KEYS)) {
     throw new UsageError(
       "--replace with an empty --prefix, --start or --end would replace all keys: omit it for that",
     );
   }
   const catalog = await readBackup(directory);
-  await assertKeyspaceChosen(line, catalog.manifest);
-  const point = restorePoint(catalog, until, { ignoresGaps: line.values["ignore-gaps"] === true });
-  const job = { line, backup: point.backup, ...mappingOf(line, catalog.manifest) };
-  const [skipsDamaged, isDryRun] = [line.values["skip-damaged"] === true, line.values["dry-run"] === true];
+  await assertKeyspaceChosen(args, catalog.manifest);
+  const point = restorePoint(catalog, until, { ignoresGaps: args.values["ignore-gaps"] === true });
+  const job = { args, backup: point.backup, ...mappingOf(args, catalog.manifest) };
+  const [skipsDamaged, isDryRun] = [args.values["skip-damaged"] === true, args.values["dry-run"] === true];
   const time = `${showTimestamp(point.ts)} (${point.ts})`;
   const isConfirmed =
     unverifiedWindows(catalog.manifest, [{ fromTs: point.ts, toTs: point.ts }]).length === 0;
@@ -76,12 +76,12 @@ export async function restore(line: CommandLine): Promise<ClientWork> {
           const counts = await run.preview();
           const text = `dry run: ${state.entries} entries at ${time}: ${counts.added} would be added, ` +
             `${counts.changed} changed and ${counts.deleted} deleted`;
-          await print(line.isJson ? json({ ...state, ...counts, isConfirmed }) : text);
+          await print(args.isJson ? json({ ...state, ...counts, isConfirmed }) : text);
         } else {
           const writes = await run.write();
           const text = `${state.entries} entries restored to ${time}, and compared`;
           await print(
-            line.isJson
+            args.isJson
               ? json({
                 timestamp: point.ts,
                 entries: state.entries,
@@ -103,11 +103,11 @@ export async function restore(line: CommandLine): Promise<ClientWork> {
  * Requires `--keyspace` for a backup of a non-default keyspace; otherwise `--replace` would delete the data
  * in DEFAULT.
  */
-async function assertKeyspaceChosen(line: CommandLine, { keyspace = "DEFAULT" }: Manifest): Promise<void> {
-  const target = await connectOptionsOf(line);
+async function assertKeyspaceChosen(args: CommandLine, { keyspace = "DEFAULT" }: Manifest): Promise<void> {
+  const target = await connectOptionsOf(args);
   if (keyspace === "DEFAULT" || target.keyspace !== undefined || target.apiVersion !== 2) return;
   throw new UsageError(
-    `"${line.operands[0]}" is a backup of keyspace "${keyspace}": pass --keyspace with this name or another`,
+    `"${args.operands[0]}" is a backup of keyspace "${keyspace}": pass --keyspace with this name or another`,
   );
 }
 
@@ -118,16 +118,16 @@ interface KeyMapping {
   rename(key: Uint8Array): Uint8Array;
 }
 
-function mappingOf(line: CommandLine, manifest: Manifest): KeyMapping {
-  const input = rangeOf(line);
+function mappingOf(args: CommandLine, manifest: Manifest): KeyMapping {
+  const input = rangeOf(args);
   const source = toRange(input ?? manifest.range);
   if (isEmptyRange(source) || !covers(manifest.range, source)) {
     throw new InputError(`Cannot restore ${showRange(source)}: the backup has ${showRange(manifest.range)}`);
   }
-  const text = textOf(line, "to-prefix");
+  const text = textOf(args, "to-prefix");
   if (text === undefined) return { source, target: source, rename: (key) => key };
   const from = input !== undefined && isPrefixInput(input) ? toBytes(input.prefix) : manifest.prefix;
-  const to = parseBytes(text, line.keys);
+  const to = parseBytes(text, args.keys);
   const stripPrefix = (key: Uint8Array): Uint8Array =>
     startsWith(key, from) ? key.subarray(from.length) : EMPTY;
   return {
@@ -139,17 +139,17 @@ function mappingOf(line: CommandLine, manifest: Manifest): KeyMapping {
 
 interface RunOptions extends KeyMapping {
   readonly client: Client;
-  readonly line: CommandLine;
+  readonly args: CommandLine;
   readonly backup: Backup;
   readonly chain: Chain;
   readonly signal: AbortSignal;
 }
 
-async function assertEmpty({ client, line, target, signal }: Omit<RunOptions, "chain">): Promise<void> {
+async function assertEmpty({ client, args, target, signal }: Omit<RunOptions, "chain">): Promise<void> {
   for await (const key of (await client.snapshot()).scanKeys(target, { limit: 1, signal })) {
     throw new InputError(
       `Nothing is written: the target range has data, such as ${
-        showBytes(key, line.keys)
+        showBytes(key, args.keys)
       }; pass --to-prefix to ` +
         "restore elsewhere, --replace to overwrite and delete it, or --resume after an interrupted restore",
     );
@@ -199,7 +199,7 @@ class RestoreRun {
 
   /** Counts the changes that `--replace` would make. */
   async preview(): Promise<Record<"added" | "changed" | "deleted", number>> {
-    const { values: { replace, resume } } = this.#options.line;
+    const { values: { replace, resume } } = this.#options.args;
     const differences = await compareEntries(this.#expectedPages("inspected"), this.#actualPages());
     const count = (kind: "missing" | "changed" | "extra"): number => differences.get(kind)?.count ?? 0;
     const [added, changed, deleted] = [count("missing"), count("changed"), count("extra")];
@@ -239,7 +239,7 @@ class RestoreRun {
 
   /** Validates the rewritten keys, which may be empty or too long. Returns the entry count. */
   async #checkKeys(): Promise<number> {
-    const limits = await limitsOf(this.#options.line);
+    const limits = await limitsOf(this.#options.args);
     let entries = 0;
     for await (const page of this.#expectedPages("checked")) {
       for (const { key } of page) {
@@ -267,9 +267,9 @@ class RestoreRun {
 
   /** Restores and verifies the target. Returns the number of puts and deletes. */
   async write(): Promise<number> {
-    const { client, line, chain: { toTs }, signal } = this.#options;
-    if (line.values.resume === true) await this.#assertPartial();
-    const resume = `resume with --until ${toTs} ${line.values.replace === true ? "--replace" : "--resume"}`;
+    const { client, args, chain: { toTs }, signal } = this.#options;
+    if (args.values.resume === true) await this.#assertPartial();
+    const resume = `resume with --until ${toTs} ${args.values.replace === true ? "--replace" : "--resume"}`;
     console.error(
       `(restoring ${this.#entryCount} entries of ${showTimestamp(toTs)}; if interrupted, ${resume})`,
     );
@@ -294,14 +294,14 @@ class RestoreRun {
    * subarrays would retain their whole pages.
    */
   async *#diffWrites(): AsyncGenerator<readonly KeyWrite[], void, undefined> {
-    const { line } = this.#options;
+    const { args } = this.#options;
     for await (const pairs of joinEntries(this.#expectedPages("restored"), this.#actualPages())) {
       yield pairs.flatMap(([expected, actual]): KeyWrite[] => {
         if (expected !== undefined && actual !== undefined && equalBytes(expected.value, actual.value)) {
           return [];
         }
-        if (actual !== undefined && line.values.replace !== true) {
-          throw new Error(`The target has ${showBytes(actual.key, line.keys)}: ${CONCURRENT_WRITE_MESSAGE}`);
+        if (actual !== undefined && args.values.replace !== true) {
+          throw new Error(`The target has ${showBytes(actual.key, args.keys)}: ${CONCURRENT_WRITE_MESSAGE}`);
         }
         if (expected === undefined) return [{ key: copyBytes(actual.key), value: undefined }];
         return [{ key: copyBytes(expected.key), value: copyBytes(expected.value) }];

@@ -161,8 +161,8 @@ function goLines(cluster: Playground, isTls: boolean): string[] {
 }
 
 /** Runs a cluster until SIGINT or SIGTERM, and returns the exit code. */
-export async function playground(line: CommandLine): Promise<number> {
-  const options = await optionsOf(line.values as PlaygroundValues);
+export async function playground(args: CommandLine): Promise<number> {
+  const options = await optionsOf(args.values as PlaygroundValues);
   const stopSignalPromise = stopSignal();
   const failure = Promise.withResolvers<undefined>();
   let cluster: Playground;

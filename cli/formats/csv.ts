@@ -31,11 +31,11 @@ export interface CsvRow {
 }
 
 /** Returns a parser of CSV rows that skips blank lines. */
-export function csvParser(form: CsvDialect): RecordParser<readonly string[]> {
+export function csvParser(dialect: CsvDialect): RecordParser<readonly string[]> {
   return (text, isLast, records): number => {
     let end = 0;
     while (end < text.length && !isBatchFull(records, end)) {
-      const row = rowAt(text, end, { form, isLast });
+      const row = rowAt(text, end, { dialect, isLast });
       if (row === undefined) break;
       if (!isBlank(row.cells)) records.push({ offset: end, record: row.cells });
       end = row.next;
@@ -53,18 +53,18 @@ export function isBlank(cells: readonly string[]): boolean {
 export function rowAt(
   text: string,
   start: number,
-  { form, isLast }: { readonly form: CsvDialect; readonly isLast: boolean },
+  { dialect, isLast }: { readonly dialect: CsvDialect; readonly isLast: boolean },
 ): CsvRow | undefined {
-  const separator = form.separator.charCodeAt(0);
+  const separator = dialect.separator.charCodeAt(0);
   const { length } = text;
   const cells: string[] = [];
-  let at = form.skipsBom === true && text.charCodeAt(start) === BOM ? start + 1 : start;
+  let at = dialect.skipsBom === true && text.charCodeAt(start) === BOM ? start + 1 : start;
   for (;;) {
     if (cells.length === MAX_COLUMNS) {
       throw new ParseError(start, `the row has more than ${MAX_COLUMNS} cells`);
     }
-    if (form.skipInitialSpace === true && cells.length > 0 && text.charCodeAt(at) === SPACE) at++;
-    if (text.charCodeAt(at) === QUOTE && form.isUnquoted !== true) {
+    if (dialect.skipInitialSpace === true && cells.length > 0 && text.charCodeAt(at) === SPACE) at++;
+    if (text.charCodeAt(at) === QUOTE && dialect.isUnquoted !== true) {
       const closeOffset = closingQuote(text, at);
       if (!isLast && (closeOffset === undefined || closeOffset === length - 1)) return undefined;
       if (closeOffset === undefined) {
@@ -80,7 +80,7 @@ export function rowAt(
       for (; at < length; at++) {
         const code = text.charCodeAt(at);
         if (isEndOfCell(code, separator)) break;
-        if (code === QUOTE && form.isUnquoted !== true) {
+        if (code === QUOTE && dialect.isUnquoted !== true) {
           throw new ParseError(
             at,
             "found a quote within a string that does not begin with one, expected the whole text in quotes and this " +

@@ -44,9 +44,9 @@ export function detectLayout(start: string, isWhole: boolean, hints: TableHints)
   const candidates = Array.from(
     hints.separator ?? declaredSeparator ?? SEPARATORS,
     (separator): Candidate => {
-      const form = { separator, isUnquoted: hints.isUnquoted };
-      const rows = firstRows(start, from, { form, isLast: isWhole });
-      return { form, rows: hints.headerLine === undefined ? rows : rows.slice(0, 1) };
+      const dialect = { separator, isUnquoted: hints.isUnquoted };
+      const rows = firstRows(start, from, { dialect, isLast: isWhole });
+      return { dialect, rows: hints.headerLine === undefined ? rows : rows.slice(0, 1) };
     },
   );
   if (!isWhole && hints.isHeadless !== true && candidates.every(({ rows }) => rows.length === 0)) {
@@ -66,9 +66,9 @@ export function detectLayout(start: string, isWhole: boolean, hints: TableHints)
   const searchedCandidates = columns.length === 0
     ? [{ ...widest, rows: widest.rows.slice(0, 1) }]
     : candidates;
-  const [header, ...otherMatches] = searchedCandidates.flatMap(({ form, rows }) =>
+  const [header, ...otherMatches] = searchedCandidates.flatMap(({ dialect, rows }) =>
     rows.filter(({ cells }) => columns.every((name) => columnOf(cells, name) !== undefined))
-      .map((row) => ({ ...row, form, above: rows.filter(({ line }) => line < row.line) }))
+      .map((row) => ({ ...row, dialect, above: rows.filter(({ line }) => line < row.line) }))
   ).sort((a, b) => a.line - b.line);
   const first = header ?? widest.rows[0];
   if (first?.fault !== undefined) throw locateError(start, first.fault);
@@ -96,8 +96,8 @@ export function detectLayout(start: string, isWhole: boolean, hints: TableHints)
   const mayBeLabel = !columns.includes(names[0] ?? "") &&
     (names.length <= 2 || /(?::| by)$/i.test(names[0] ?? ""));
   const otherHeader = header.above.find(({ cells }) => trimTrailingEmpty(cells).length >= names.length) ??
-    laterMatches.find(({ form, cells }) =>
-      (form === header.form || names.length === 1) && trimTrailingEmpty(cells).length > names.length
+    laterMatches.find(({ dialect, cells }) =>
+      (dialect === header.dialect || names.length === 1) && trimTrailingEmpty(cells).length > names.length
     ) ??
     headerLike.find(({ line, above }) => {
       const previous = above.at(-1)?.line ?? 0;
@@ -112,11 +112,11 @@ export function detectLayout(start: string, isWhole: boolean, hints: TableHints)
       { line: header.line, column: 1 },
     );
   }
-  const { form, cells, line, next } = header;
+  const { dialect, cells, line, next } = header;
   const skipInitialSpace = header.skipInitialSpace ??
     (cells.length > 1 && cells.slice(1).every((name) => name.startsWith(" ")));
   return {
-    ...form,
+    ...dialect,
     skipInitialSpace,
     names,
     headerLine: line,
@@ -137,7 +137,7 @@ export function columnOf(names: readonly string[], name: string): number | undef
 }
 
 interface Candidate {
-  readonly form: CsvDialect;
+  readonly dialect: CsvDialect;
   readonly rows: readonly (LooseRow & { readonly line: number })[];
 }
 
@@ -169,10 +169,10 @@ function firstRows(text: string, from: number, options: RowOptions): Candidate["
   return rows;
 }
 
-function looseRowAt(text: string, at: number, { form, isLast }: RowOptions): LooseRow | undefined {
+function looseRowAt(text: string, at: number, { dialect, isLast }: RowOptions): LooseRow | undefined {
   const attempt = (change: Partial<CsvDialect>): CsvRow | ParseError | undefined => {
     try {
-      return rowAt(text, at, { form: { ...form, ...change }, isLast });
+      return rowAt(text, at, { dialect: { ...dialect, ...change }, isLast });
     } catch (error) {
       if (error instanceof ParseError) return error;
       throw error;
@@ -215,7 +215,7 @@ function detectHeaderlessLayout(
       position,
     );
   }
-  return { ...best.form, names: Array.from({ length: count }, (_, at) => String(at + 1)) };
+  return { ...best.dialect, names: Array.from({ length: count }, (_, at) => String(at + 1)) };
 }
 
 function widestOf(candidates: readonly Candidate[]): Candidate {

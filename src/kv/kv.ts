@@ -144,9 +144,9 @@ class Database implements Kv {
       pull: async (controller) => {
         internalsOf(this.#store.client).assertInScope?.();
         try {
-          const { done: commitUnchecked, value } = await states.next();
+          const { done, value } = await states.next();
           if (abortController.signal.aborted) return;
-          if (commitUnchecked === true) controller.close();
+          if (done === true) controller.close();
           else controller.enqueue(this.#entriesOf<T>(packed, value));
         } catch (error) {
           abortController.abort();

@@ -25,7 +25,7 @@ export interface QueueOwner {
 }
 
 /** The due time, the versionstamp of the enqueuing write, and the message's index in that write. */
-type MessageKey = readonly [dueMs: bigint, stamp: bigint, number: bigint];
+type MessageKey = readonly [dueMs: bigint, versionstamp: bigint, index: bigint];
 
 interface StoredMessage {
   readonly payload: Uint8Array;
@@ -103,7 +103,11 @@ export class MessageQueue {
    * `lookaheadMs`.
    */
   async poll(
-    { fromMs, aheadMs, limit }: { readonly fromMs: number; readonly aheadMs: number; readonly limit: number },
+    { fromMs, lookaheadMs, limit }: {
+      readonly fromMs: number;
+      readonly lookaheadMs: number;
+      readonly limit: number;
+    },
   ): Promise<Poll> {
     let poll: Poll | undefined;
     try {
@@ -111,7 +115,7 @@ export class MessageQueue {
         const messages = this.#viewOf(txn);
         const nowMs = physicalMsOf(txn.readTs);
         const start = [BigInt(Math.min(fromMs, nowMs))] as const;
-        const end = aheadMs === Infinity ? undefined : [timeAfter(txn.readTs, aheadMs)] as const;
+        const end = lookaheadMs === Infinity ? undefined : [timeAfter(txn.readTs, lookaheadMs)] as const;
         const [firstKey] = await messages.scanKeys({ start, end }, { limit: 1 }).toArray();
         const firstDueMs = Number(firstKey?.[0] ?? Infinity);
         const range = { start: firstKey, end: [timeAfter(txn.readTs, 1)] as const };

@@ -91,8 +91,8 @@ export class QueueListener {
     }
     // The feed lags by seconds, so a queue that is in use is polled as well.
     const isIdle = this.#hasFeed && this.#clock.now() - this.#lastMessageAt > IDLE_THRESHOLD_MS;
-    const aheadMs = isIdle ? Infinity : POLL_MS;
-    const poll = await this.#poll(aheadMs);
+    const lookaheadMs = isIdle ? Infinity : POLL_MS;
+    const poll = await this.#poll(lookaheadMs);
     if (poll === undefined) return;
     this.#nextDueMs = poll.firstDueMs;
     for (const lease of poll.leases) {
@@ -105,7 +105,7 @@ export class QueueListener {
     }
     if (poll.leases.length > 0) return;
     const dueInMs = poll.firstDueMs > poll.nowMs ? poll.firstDueMs - poll.nowMs : LOCKED_BACKOFF_MS;
-    const wakeAt = this.#clock.now() + Math.min(dueInMs, aheadMs);
+    const wakeAt = this.#clock.now() + Math.min(dueInMs, lookaheadMs);
     do {
       if (await this.#pause.wait(Math.min(wakeAt - this.#clock.now(), FEED_STALL_MS / 2), this.#signal)) {
         return;
@@ -113,7 +113,7 @@ export class QueueListener {
     } while (this.#hasFeed && this.#clock.now() < wakeAt && !this.#signal.aborted);
   }
 
-  async #poll(aheadMs: number): Promise<Poll | undefined> {
+  async #poll(lookaheadMs: number): Promise<Poll | undefined> {
     let fromMs = this.#lowWatermarkMs;
     for (const rescan of this.#hasFeed ? [] : this.#rescans) {
       if (this.#clock.now() - rescan.lastAt < rescan.everyMs) continue;
@@ -122,7 +122,7 @@ export class QueueListener {
     }
     // Reset the watermark; a local write during the poll lowers it again.
     this.#lowWatermarkMs = Infinity;
-    const range = { fromMs, aheadMs, limit: MAX_CONCURRENT_DELIVERIES - this.#deliveries.size };
+    const range = { fromMs, lookaheadMs, limit: MAX_CONCURRENT_DELIVERIES - this.#deliveries.size };
     const poll = await retrying(this.#task("Polling a KV queue"), () => this.#store.queue.poll(range));
     if (poll !== undefined) {
       this.#lowWatermarkMs = Math.min(this.#lowWatermarkMs, poll.firstDueMs, poll.nowMs - OVERLAP_MS);

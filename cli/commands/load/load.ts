@@ -88,7 +88,7 @@ class LoadRun {
     const onNote = isAllData ? undefined : this.#notes.add.bind(this.#notes);
     this.#hints = { ...hintsOf(args, mapping), columns: this.#mapper.columns, onNote };
     this.#escapes = new EscapeDetector(mapping);
-    this.#validator = new RowValidator(this.#mapper, this.#escapes, { line: args, limits });
+    this.#validator = new RowValidator(this.#mapper, this.#escapes, { args, limits });
     this.#restoresTtl = this.#mapper.isPlain && args.values["no-ttl"] !== true &&
       args.values.ttl === undefined;
     this.#stream = source.bytes === undefined ? new RewindableStream(source) : undefined;

@@ -19,7 +19,7 @@ const SHOWN_CHARACTERS = 60;
 export class RowValidator {
   readonly #mapper: RowMapper;
   readonly #escapes: EscapeDetector;
-  readonly #line: CommandLine;
+  readonly #args: CommandLine;
   readonly #limits: SizeLimits;
   #seenKeys: SeenKeys | undefined;
   #allowsDuplicates = false;
@@ -33,9 +33,9 @@ export class RowValidator {
   constructor(
     mapper: RowMapper,
     escapes: EscapeDetector,
-    { line, limits }: { readonly line: CommandLine; readonly limits: SizeLimits },
+    { args, limits }: { readonly args: CommandLine; readonly limits: SizeLimits },
   ) {
-    this.#line = line;
+    this.#args = args;
     this.#mapper = mapper;
     this.#escapes = escapes;
     this.#limits = limits;
@@ -45,10 +45,10 @@ export class RowValidator {
   add(row: FileRow): void {
     this.#mapper.inspect(row, this.#escapes);
     const entry = this.#entryOf(row);
-    const fault = sizeErrorOf(entry, this.#limits) ?? valueHazardOf(this.#line, entry[1]);
+    const fault = sizeErrorOf(entry, this.#limits) ?? valueHazardOf(this.#args, entry[1]);
     if (fault !== undefined) throw new InputError(fault, row.position);
     if (this.#mapper.isPlain && row.expiresAtMs() !== undefined) this.firstTtl ??= row.position;
-    if (this.#line.values.txn !== true && isHazardousKey(entry[0])) this.hazardousKey ??= entry[0];
+    if (this.#args.values.txn !== true && isHazardousKey(entry[0])) this.hazardousKey ??= entry[0];
     this.rows++;
     this.#allowsDuplicates = row.isObject && this.#mapper.isPlain;
     this.#seenKeys ??= new SeenKeys(this.#allowsDuplicates ? MAX_TRACKED_DUMP_KEYS : MAX_TRACKED_KEYS);
