@@ -18,7 +18,7 @@ export class Nodes {
   readonly #members: Node[] = [];
   readonly #stores = new Map<bigint, Node>();
   readonly #services = new Map<string, Node>();
-  #moves = 0;
+  #addressChanges = 0;
 
   constructor(cluster: Cluster, environment: NodeEnvironment) {
     this.#cluster = cluster;
@@ -86,8 +86,8 @@ export class Nodes {
   async moveStore(id: bigint): Promise<string> {
     const node = this.store(id);
     await node.stop();
-    this.#moves++;
-    await node.start(`store-${id}-${this.#moves}.playground:20160`, 0);
+    this.#addressChanges++;
+    await node.start(`store-${id}-${this.#addressChanges}.playground:20160`, 0);
     return node.address;
   }
 
@@ -130,8 +130,8 @@ export class Nodes {
   }
 
   async stopAll(): Promise<void> {
-    const all = [...this.#services.values(), ...this.#members, ...this.#stores.values()];
-    await Promise.all(all.map((node) => node.stop()));
+    const nodes = [...this.#services.values(), ...this.#members, ...this.#stores.values()];
+    await Promise.all(nodes.map((node) => node.stop()));
     for (const release of this.#environment.portReleases.splice(0)) release();
   }
 
@@ -229,8 +229,11 @@ export class Node {
           },
         }),
       };
-      const listener = await this.#listen(port, (at) => listenHttp2(this.#service, { ...options, port: at }));
-      this.#address = advertised(listener.address, ports.advertiseHost);
+      const listener = await this.#listen(
+        port,
+        (listenPort) => listenHttp2(this.#service, { ...options, port: listenPort }),
+      );
+      this.#address = advertisedAddress(listener.address, ports.advertiseHost);
       await this.#startStatus(ports);
     }
     this.#listeners.push(network.listen(this.#address, this.#service));
@@ -247,7 +250,7 @@ export class Node {
       ? await listen(0)
       : await listen(portOf(this.#statusAddress)).catch(() => listen(0));
     this.#listeners.push(listener);
-    this.#statusAddress = advertised(listener.address, ports.advertiseHost);
+    this.#statusAddress = advertisedAddress(listener.address, ports.advertiseHost);
   }
 
   /** Starts a listener. An automatically chosen port stays reserved, so that the node can restart on it. */
@@ -255,9 +258,9 @@ export class Node {
     let listener: Listener;
     if (port === 0) {
       const { listenAndHold } = await import("../server/held_ports.ts");
-      const held = await listenAndHold(listen);
-      listener = held.listener;
-      this.#environment.portReleases.push(held.release);
+      const reservation = await listenAndHold(listen);
+      listener = reservation.listener;
+      this.#environment.portReleases.push(reservation.release);
     } else {
       listener = await listen(port);
     }
@@ -284,8 +287,8 @@ export class Node {
   }
 }
 
-function advertised(bound: string, host: string | undefined): string {
-  return host === undefined ? bound : `${host}:${portOf(bound)}`;
+function advertisedAddress(boundAddress: string, host: string | undefined): string {
+  return host === undefined ? boundAddress : `${host}:${portOf(boundAddress)}`;
 }
 
 function portOf(address: string): number {

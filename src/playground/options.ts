@@ -222,7 +222,7 @@ const DEFAULT_LIMITS: ClusterLimits = { maxKeyBytes: 8 * 1024, maxEntryBytes: 8 
 const DEFAULT_CLUSTER_ID = 7_400_000_000_000_000_001n;
 
 /** The versions that the servers report. */
-const REPORTED = {
+const REPORTED_VERSIONS = {
   "8.5": { pd: "8.5.7", store: "8.5.7" },
   "latest": { pd: "9.0.0-beta.2", store: "9.0.0-beta.2" },
 } satisfies Record<PlaygroundVersion, object>;
@@ -230,7 +230,7 @@ const REPORTED = {
 const MAX_SERVERS = 20;
 const MAX_STORES = 1_000;
 
-export interface PlaygroundPlan {
+export interface PlaygroundConfig {
   readonly dataDir: string | undefined;
   readonly onStorageError: ((error: Error) => void) | undefined;
   readonly stores: number;
@@ -256,7 +256,7 @@ export interface PlaygroundPlan {
   readonly storeVersion: string;
 }
 
-export function planOf(options: PlaygroundOptions): PlaygroundPlan {
+export function resolveConfig(options: PlaygroundOptions): PlaygroundConfig {
   checkNames("the options of the playground", options, OPTION_NAMES);
   const { dataMode: mode = options.mode, pdMembers = 1, keyspaces = [], ports, limits = {} } = options;
   if (ports !== undefined) checkNames('"ports"', ports, PORT_NAMES);
@@ -280,11 +280,11 @@ export function planOf(options: PlaygroundOptions): PlaygroundPlan {
   if (version === "8.5" && (services?.routers ?? 0) !== 0) {
     throw new RangeError(`Cannot start a playground: version "8.5" has no router service`);
   }
-  const servers = (name: keyof PlaygroundServices, fallback: number): number =>
+  const serverCount = (name: keyof PlaygroundServices, fallback: number): number =>
     services === undefined
       ? 0
       : checkInteger(`services.${name}`, services[name] ?? fallback, { min: 0, max: MAX_SERVERS });
-  const base = options.environment ?? systemEnvironment;
+  const baseEnvironment = options.environment ?? systemEnvironment;
   const dataDir = checkString("dataDir", options.dataDir);
   if (dataDir === "") throw new RangeError("Cannot start a playground: dataDir is empty, expected a path");
   checkFunction("onStorageError", options.onStorageError);
@@ -295,9 +295,9 @@ export function planOf(options: PlaygroundOptions): PlaygroundPlan {
     replicas,
     pdMembers,
     services: {
-      tso: servers("tso", 2),
-      resource_manager: servers("resourceManagers", 1),
-      router: servers("routers", version === "8.5" ? 0 : 1),
+      tso: serverCount("tso", 2),
+      resource_manager: serverCount("resourceManagers", 1),
+      router: serverCount("routers", version === "8.5" ? 0 : 1),
     },
     apiVersion,
     mode,
@@ -305,8 +305,8 @@ export function planOf(options: PlaygroundOptions): PlaygroundPlan {
     splitKeys: options.splitKeys ?? [],
     spreadsRegions: checkBoolean("spreadsRegions", options.spreadsRegions ?? false),
     environment: {
-      clock: options.clock ?? base.clock,
-      random: options.seed === undefined ? base.random : new SeededRandom(options.seed),
+      clock: options.clock ?? baseEnvironment.clock,
+      random: options.seed === undefined ? baseEnvironment.random : new SeededRandom(options.seed),
     },
     network: options.network,
     ports,
@@ -316,8 +316,8 @@ export function planOf(options: PlaygroundOptions): PlaygroundPlan {
     onCrash: options.onCrash,
     maxTsAction: oneOf("maxTsAction", options.maxTsAction ?? "panic", ["panic", "error", "log"]),
     version,
-    pdVersion: REPORTED[version].pd,
-    storeVersion: checkString("storeVersion", options.storeVersion) ?? REPORTED[version].store,
+    pdVersion: REPORTED_VERSIONS[version].pd,
+    storeVersion: checkString("storeVersion", options.storeVersion) ?? REPORTED_VERSIONS[version].store,
     feedIntervalMs: checkInteger("feedIntervalMs", options.feedIntervalMs ?? 1_000, {
       min: 1,
       max: 86_400_000,
@@ -336,10 +336,10 @@ function checkInteger(
   );
 }
 
-function oneOf<T extends string>(name: string, value: T, known: readonly T[]): T {
-  if (known.includes(value)) return value;
+function oneOf<T extends string>(name: string, value: T, allowed: readonly T[]): T {
+  if (allowed.includes(value)) return value;
   throw new RangeError(
-    `Cannot start a playground: ${name} is "${String(value)}", expected one of ${known.join(", ")}`,
+    `Cannot start a playground: ${name} is "${String(value)}", expected one of ${allowed.join(", ")}`,
   );
 }
 

@@ -15,10 +15,10 @@ import { Nodes } from "./nodes.ts";
 import {
   KEY_OPTION_NAMES,
   type KeyOptions,
-  planOf,
+  type PlaygroundConfig,
   type PlaygroundConnectOptions,
   type PlaygroundOptions,
-  type PlaygroundPlan,
+  resolveConfig,
 } from "./options.ts";
 import { ServiceControl } from "./services.ts";
 import type { ApiVersionName } from "./state/api_version.ts";
@@ -33,7 +33,7 @@ import { isTiFlash } from "./store/tiflash.ts";
  * only with `dataDir`. Tests can control regions, leaders, stores and faults.
  */
 export class Playground implements AsyncDisposable {
-  readonly #plan: PlaygroundPlan;
+  readonly #config: PlaygroundConfig;
   readonly #cluster: Cluster;
   readonly #network: MemoryNetwork;
   readonly #nodes: Nodes;
@@ -42,15 +42,15 @@ export class Playground implements AsyncDisposable {
   readonly services: ServiceControl;
   #closing: Promise<void> | undefined;
 
-  private constructor(plan: PlaygroundPlan, persistence: Persistence | undefined) {
+  private constructor(config: PlaygroundConfig, persistence: Persistence | undefined) {
     this.#persistence = persistence;
-    this.#plan = plan;
-    this.#cluster = new Cluster(plan);
-    this.#network = plan.network ?? new MemoryNetwork(plan.environment);
+    this.#config = config;
+    this.#cluster = new Cluster(config);
+    this.#network = config.network ?? new MemoryNetwork(config.environment);
     const environment = {
       network: this.#network,
-      clock: plan.environment.clock,
-      ports: plan.ports,
+      clock: config.environment.clock,
+      ports: config.ports,
       portReleases: [],
       guard: (service: Service) => persistence?.guard(service) ?? service,
     };
@@ -62,16 +62,16 @@ export class Playground implements AsyncDisposable {
   static async start(options: PlaygroundOptions = {}): Promise<Playground> {
     // With a data directory, `keyspaces` and `replicas` are validated later, against the options stored
     // there.
-    const plan = planOf(
+    const config = resolveConfig(
       options?.dataDir === undefined ? options : { ...options, keyspaces: undefined, replicas: undefined },
     );
-    const { dataDir, environment } = plan;
+    const { dataDir, environment } = config;
     // Imported lazily, so that an in-memory playground needs no file system.
     const persistence = dataDir === undefined ? undefined : await loadModule(
       environment.clock,
       import("./disk/persistence.ts").then(({ Persistence }) => Persistence.open(dataDir, options)),
     );
-    const playground = new Playground(persistence?.plan ?? plan, persistence);
+    const playground = new Playground(persistence?.config ?? config, persistence);
     try {
       await playground.#boot();
     } catch (error) {
@@ -98,7 +98,7 @@ export class Playground implements AsyncDisposable {
 
   /** The API version of the stores. */
   get apiVersion(): ApiVersionName {
-    return this.#plan.apiVersion;
+    return this.#config.apiVersion;
   }
 
   /** The fault injection rules. */
@@ -124,9 +124,9 @@ export class Playground implements AsyncDisposable {
     return {
       pd: this.pdAddresses,
       transport: this.#network.transport(),
-      environment: this.#plan.environment,
-      apiVersion: this.#plan.apiVersion,
-      mode: this.#plan.mode,
+      environment: this.#config.environment,
+      apiVersion: this.#config.apiVersion,
+      mode: this.#config.mode,
     };
   }
 
@@ -137,7 +137,7 @@ export class Playground implements AsyncDisposable {
 
   /** The region that contains the key. */
   regionOf(key: KeyInput, options: KeyOptions = {}): Region {
-    return this.#cluster.regions.byKey(this.#bound(key, options));
+    return this.#cluster.regions.byKey(this.#encodeBoundary(key, options));
   }
 
   /** Every store, tombstones included. */
@@ -157,27 +157,27 @@ export class Playground implements AsyncDisposable {
 
   /** Encodes a user key as a region boundary. */
   encodeKey(key: KeyInput, options: KeyOptions = {}): Uint8Array {
-    return this.#bound(key, options);
+    return this.#encodeBoundary(key, options);
   }
 
   /** Splits a region at the key. Does nothing if a region already starts there. */
   split(key: KeyInput, options: KeyOptions = {}): Promise<void> {
-    return this.#settled(() => this.#cluster.splitAt(this.#bound(key, options)));
+    return this.#runAction(() => this.#cluster.splitAt(this.#encodeBoundary(key, options)));
   }
 
   /** Merges the region that begins at the key into the one before it. */
   merge(key: KeyInput, options: KeyOptions = {}): Promise<void> {
-    return this.#settled(() => this.#cluster.mergeAt(this.#bound(key, options)));
+    return this.#runAction(() => this.#cluster.mergeAt(this.#encodeBoundary(key, options)));
   }
 
   /** Transfers leadership of a region, given by key or ID, to the given store or the next running one. */
   moveLeader(region: KeyInput | bigint, storeId?: bigint, options: KeyOptions = {}): Promise<void> {
-    return this.#settled(() => this.#cluster.moveLeader(this.#regionId(region, options), storeId));
+    return this.#runAction(() => this.#cluster.moveLeader(this.#regionId(region, options), storeId));
   }
 
   /** Leaves a region without a leader until `moveLeader()`. */
   dropLeader(region: KeyInput | bigint, options: KeyOptions = {}): Promise<void> {
-    return this.#settled(() => {
+    return this.#runAction(() => {
       const id = this.#regionId(region, options);
       const leaderId = this.#cluster.regions.byId(id)?.leader?.storeId;
       if (leaderId !== undefined) advanceStoreSafeTs(this.#cluster, leaderId);
@@ -187,12 +187,12 @@ export class Playground implements AsyncDisposable {
 
   /** Adds a peer of the region on a store, or changes the role of the existing peer. */
   addPeer(region: KeyInput | bigint, storeId: bigint, role: PeerRole = "voter"): Promise<void> {
-    return this.#settled(() => this.#cluster.regions.addPeer(this.#regionId(region, {}), storeId, role));
+    return this.#runAction(() => this.#cluster.regions.addPeer(this.#regionId(region, {}), storeId, role));
   }
 
   /** Removes the region's peer from a store. */
   removePeer(region: KeyInput | bigint, storeId: bigint): Promise<void> {
-    return this.#settled(() => this.#cluster.removePeer(this.#regionId(region, {}), storeId));
+    return this.#runAction(() => this.#cluster.removePeer(this.#regionId(region, {}), storeId));
   }
 
   /** Divides a region into buckets at the given keys; PD then reports them. */
@@ -201,10 +201,10 @@ export class Playground implements AsyncDisposable {
     keys: readonly KeyInput[],
     options: KeyOptions = {},
   ): Promise<void> {
-    return this.#settled(() => {
+    return this.#runAction(() => {
       const id = this.#regionId(region, options);
       const version = (this.#cluster.buckets.get(id)?.version ?? 0n) + 1n;
-      this.#cluster.buckets.set(id, { version, keys: keys.map((key) => this.#bound(key, options)) });
+      this.#cluster.buckets.set(id, { version, keys: keys.map((key) => this.#encodeBoundary(key, options)) });
     });
   }
 
@@ -306,9 +306,9 @@ export class Playground implements AsyncDisposable {
    * transactions detect the loss at prewrite.
    */
   losePessimisticLocks(region: KeyInput | bigint, options: KeyOptions = {}): void {
-    const found = this.#cluster.regions.byId(this.#regionId(region, options));
-    if (found === undefined) throw new RangeError(`Cannot find region ${region}`);
-    this.#cluster.mvcc.losePessimisticLocks(found);
+    const match = this.#cluster.regions.byId(this.#regionId(region, options));
+    if (match === undefined) throw new RangeError(`Cannot find region ${region}`);
+    this.#cluster.mvcc.losePessimisticLocks(match);
     this.#save();
   }
 
@@ -435,14 +435,14 @@ export class Playground implements AsyncDisposable {
   }
 
   async #boot(): Promise<void> {
-    const { pdMembers, services } = this.#plan;
+    const { pdMembers, services } = this.#config;
     const stored = this.#persistence?.load(this.#cluster);
     for (let i = 1; i <= pdMembers; i++) await this.#nodes.startMember(`pd-${i}`);
     for (const kind of ["tso", "resource_manager", "router"] as const) {
       for (let i = 0; i < services[kind]; i++) await this.#nodes.startService(kind);
     }
     if (stored === undefined) {
-      for (let i = 1; i <= this.#plan.stores; i++) await this.#nodes.startStore(BigInt(i));
+      for (let i = 1; i <= this.#config.stores; i++) await this.#nodes.startStore(BigInt(i));
       this.#createRegions();
     } else await this.#resume(stored);
     this.#persistence?.start();
@@ -457,21 +457,21 @@ export class Playground implements AsyncDisposable {
       Object.assign(this.#cluster.storeOf(id), stored, { isRunning });
     }
     this.#cluster.electMissingLeaders();
-    for (const name of this.#plan.keyspaces) {
+    for (const name of this.#config.keyspaces) {
       if (this.#cluster.keyspaces.byName(name) === undefined) this.createKeyspace(name);
     }
   }
 
   #createRegions(): void {
-    const { apiVersion, keyspaces, splitKeys, spreadsRegions } = this.#plan;
+    const { apiVersion, keyspaces, splitKeys, spreadsRegions } = this.#config;
     if (apiVersion === "v2") {
       this.#cluster.splitKeyspace(0);
       for (const name of keyspaces) this.createKeyspace(name);
     }
-    const bounds = splitKeys.map((key) => this.#bound(key, {}));
-    if (spreadsRegions) this.#cluster.spreadRegions(bounds);
+    const boundaries = splitKeys.map((key) => this.#encodeBoundary(key, {}));
+    if (spreadsRegions) this.#cluster.spreadRegions(boundaries);
     else {
-      for (const bound of bounds) this.#cluster.splitAt(bound);
+      for (const boundary of boundaries) this.#cluster.splitAt(boundary);
       this.#cluster.spreadLeaders();
     }
   }
@@ -482,12 +482,12 @@ export class Playground implements AsyncDisposable {
     await this.#nodes.stopAll();
     if (this.#persistence !== undefined) {
       const closed = this.#persistence.close();
-      await (this.#plan.environment.clock.pauseFor?.(closed) ?? closed);
+      await (this.#config.environment.clock.pauseFor?.(closed) ?? closed);
     }
   }
 
   /** Runs and persists an action synchronously, and converts an exception to a rejected promise. */
-  #settled(action: () => unknown): Promise<void> {
+  #runAction(action: () => unknown): Promise<void> {
     try {
       action();
       this.#save();
@@ -502,15 +502,15 @@ export class Playground implements AsyncDisposable {
     this.#persistence?.save();
   }
 
-  #bound(key: KeyInput, options: KeyOptions): Uint8Array {
+  #encodeBoundary(key: KeyInput, options: KeyOptions): Uint8Array {
     checkNames("the options of the key", options, KEY_OPTION_NAMES);
     const { isEncoded, keyspace } = options;
     const bytes = toBytes(key);
     if (isEncoded === true) return bytes;
-    if (this.apiVersion !== "v2") return this.#cluster.boundOf(bytes);
-    const found = this.#cluster.keyspaces.byName(keyspace ?? DEFAULT_KEYSPACE);
-    if (found === undefined) throw new RangeError(`Cannot find keyspace "${keyspace}"`);
-    return this.#cluster.boundOf(concatBytes(this.#cluster.keyspacePrefix(found.id), bytes));
+    if (this.apiVersion !== "v2") return this.#cluster.encodeBoundary(bytes);
+    const match = this.#cluster.keyspaces.byName(keyspace ?? DEFAULT_KEYSPACE);
+    if (match === undefined) throw new RangeError(`Cannot find keyspace "${keyspace}"`);
+    return this.#cluster.encodeBoundary(concatBytes(this.#cluster.keyspacePrefix(match.id), bytes));
   }
 
   #regionId(region: KeyInput | bigint, options: KeyOptions): bigint {

@@ -45,7 +45,7 @@ export class ServiceControl {
   /** Stops a server. Its primary roles fail over after the election. */
   async stop(name: string, options: ElectionOptions = {}): Promise<void> {
     const server = this.#find(name);
-    const { electionMs = 0 } = checked(options);
+    const { electionMs = 0 } = checkElectionOptions(options);
     this.#cluster.services.leave(server, electionMs > 0);
     await this.#nodes.service(name).stop();
     await this.#elect(electionMs, () => this.#cluster.services.electPrimaries());
@@ -66,9 +66,9 @@ export class ServiceControl {
   /** Transfers a group's TSO primary to the named member, or the next running one. */
   async movePrimary(groupId: number = 0, to?: string, options: ElectionOptions = {}): Promise<void> {
     const { services } = this.#cluster;
-    const { electionMs = 0 } = checked(options);
+    const { electionMs = 0 } = checkElectionOptions(options);
     if (electionMs === 0) return services.movePrimary(groupId, to);
-    const next = to ?? services.nextOf(groupId);
+    const next = to ?? services.nextMember(groupId);
     services.dropPrimary(groupId);
     await this.#elect(electionMs, () => services.movePrimary(groupId, next));
   }
@@ -90,19 +90,19 @@ export class ServiceControl {
     await this.#elect(options.mergeMs ?? 0, () => services.endMerge());
   }
 
-  async #elect(electionMs: number, end: () => void): Promise<void> {
+  async #elect(electionMs: number, onElected: () => void): Promise<void> {
     if (electionMs > 0) await new Promise<void>((resolve) => this.#cluster.after(electionMs, resolve));
-    end();
+    onElected();
   }
 
   #find(name: string): ServiceServer {
-    const server = this.#cluster.services.servers.find((one) => one.name === name);
+    const server = this.#cluster.services.servers.find((candidate) => candidate.name === name);
     if (server === undefined) throw new RangeError(`Cannot find server "${name}"`);
     return server;
   }
 }
 
-function checked(options: ElectionOptions): ElectionOptions {
+function checkElectionOptions(options: ElectionOptions): ElectionOptions {
   checkNames("the options of the election", options, ELECTION_NAMES);
   return options;
 }

@@ -10,7 +10,7 @@ export interface SortedEntry<V> {
 }
 
 /** A chunk is split when it exceeds this size, which keeps inserts cheap. */
-const MAX_CHUNK = 512;
+const MAX_CHUNK_SIZE = 512;
 
 /**
  * An ordered map. Keys are not copied, so the caller must not modify them.
@@ -55,7 +55,9 @@ export class SortedMap<V> {
     }
     chunk.splice(index, 0, { key, value });
     this.#size++;
-    if (chunk.length > MAX_CHUNK) this.#chunks.splice(chunkIndex + 1, 0, chunk.splice(chunk.length >> 1));
+    if (chunk.length > MAX_CHUNK_SIZE) {
+      this.#chunks.splice(chunkIndex + 1, 0, chunk.splice(chunk.length >> 1));
+    }
   }
 
   delete(key: Uint8Array): boolean {
@@ -104,8 +106,8 @@ export class SortedMap<V> {
     const last = isBounded ? this.#chunkIndexOf(range.end) : this.#chunks.length - 1;
     for (let chunkIndex = last; chunkIndex >= 0; chunkIndex--) {
       const chunk = this.#chunks[chunkIndex] ?? [];
-      const from = chunkIndex === last && isBounded ? lowerBound(chunk, range.end) : chunk.length;
-      for (let i = from - 1; i >= 0; i--) {
+      const endIndex = chunkIndex === last && isBounded ? lowerBound(chunk, range.end) : chunk.length;
+      for (let i = endIndex - 1; i >= 0; i--) {
         const entry = chunk[i];
         if (entry === undefined) continue;
         if (compareBytes(entry.key, range.start) < 0) return;

@@ -24,8 +24,8 @@ export class DataDirectory {
   }
 
   /** Creates the directory if necessary and locks it. Modifies none of its files. */
-  static async open(given: string): Promise<DataDirectory> {
-    const path = resolve(given);
+  static async open(directory: string): Promise<DataDirectory> {
+    const path = resolve(directory);
     if (existsSync(path) && !statSync(path).isDirectory()) throw new Error("it is not a directory");
     mkdirSync(path, { recursive: true });
     const unlock = await lockDirectory(path);
@@ -33,10 +33,10 @@ export class DataDirectory {
     try {
       const names = readdirSync(path).sort();
       const isNew = !names.includes(WAL_NAME);
-      const foreign = names.find((name) => !IGNORED_NAMES.has(name));
-      if (isNew && foreign !== undefined) {
+      const foreignFile = names.find((name) => !IGNORED_NAMES.has(name));
+      if (isNew && foreignFile !== undefined) {
         throw new Error(
-          `it contains ${JSON.stringify(foreign)} but no playground data; use a new or empty directory`,
+          `it contains ${JSON.stringify(foreignFile)} but no playground data; use a new or empty directory`,
         );
       }
       return new DataDirectory(path, { unlock, isNew });
@@ -69,9 +69,9 @@ export class DataDirectory {
 
 function describeOwner(path: string): string {
   try {
-    const owner = Number.parseInt(readFileSync(join(path, PID_NAME), "utf8"));
-    if (owner === pid) return " in this process";
-    return owner > 0 ? ` (PID ${owner})` : "";
+    const ownerPid = Number.parseInt(readFileSync(join(path, PID_NAME), "utf8"));
+    if (ownerPid === pid) return " in this process";
+    return ownerPid > 0 ? ` (PID ${ownerPid})` : "";
   } catch {
     // The owner has not written its PID file yet.
     return "";
@@ -109,7 +109,7 @@ function listenOn(path: string): Promise<Unlock | undefined> {
     // Without `exclusive`, the workers of `node:cluster` would share the socket.
     server.listen({ path, exclusive: true }, () => {
       server.unref();
-      resolve(() => new Promise((closed) => server.close(() => closed())));
+      resolve(() => new Promise((onClosed) => server.close(() => onClosed())));
     });
   });
 }

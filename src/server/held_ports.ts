@@ -8,7 +8,7 @@ import { systemRandom } from "../async/time/clock.ts";
 import { codeOf } from "../rpc/http2/connection_lost.ts";
 import { bind } from "./server.ts";
 
-export interface HeldPort<Value> {
+export interface PortReservation<Value> {
   readonly listener: Value;
   readonly release: () => void;
 }
@@ -19,9 +19,9 @@ export interface HeldPort<Value> {
  */
 export async function listenAndHold<Value>(
   listen: (port: number) => Promise<Value>,
-): Promise<HeldPort<Value>> {
+): Promise<PortReservation<Value>> {
   for (let attempt = 0;; attempt++) {
-    const port = await take();
+    const port = await allocatePort();
     try {
       return { listener: await listen(port), release: () => release(port) };
     } catch (error) {
@@ -38,51 +38,51 @@ const GROUP_SIZE = 100;
 const GROUP_COUNT = 110;
 
 /** A block of ports that this process reserves by listening on its first port. */
-interface PortBlock {
-  readonly owner: Server;
-  readonly free: number[];
+interface PortGroup {
+  readonly guardServer: Server;
+  readonly freePorts: number[];
 }
 
-const groups: Map<number, PortBlock> = new Map();
+const groups: Map<number, PortGroup> = new Map();
 let nextGroup: number | undefined;
-let lastTake: Promise<unknown> = Promise.resolve();
+let lastAllocation: Promise<unknown> = Promise.resolve();
 
 /** Returns 0 (an ephemeral port) if every group is reserved. */
-function take(): Promise<number> {
-  const port = lastTake.then(async () => {
-    const group = [...groups.values()].find(({ free }) => free.length > 0) ?? await claimGroup();
-    return group?.free.shift() ?? 0;
+function allocatePort(): Promise<number> {
+  const port = lastAllocation.then(async () => {
+    const group = [...groups.values()].find(({ freePorts }) => freePorts.length > 0) ?? await claimGroup();
+    return group?.freePorts.shift() ?? 0;
   });
-  lastTake = port.catch(() => {});
+  lastAllocation = port.catch(() => {});
   return port;
 }
 
 function release(port: number): void {
-  const first = port - port % GROUP_SIZE;
-  const group = groups.get(first);
-  if (group === undefined || group.free.includes(port)) return;
+  const basePort = port - port % GROUP_SIZE;
+  const group = groups.get(basePort);
+  if (group === undefined || group.freePorts.includes(port)) return;
   // Append the port so that it is reused last, because clients may still be dialing it.
-  group.free.push(port);
-  if (group.free.length < GROUP_SIZE - 1) return;
-  groups.delete(first);
-  group.owner.close();
+  group.freePorts.push(port);
+  if (group.freePorts.length < GROUP_SIZE - 1) return;
+  groups.delete(basePort);
+  group.guardServer.close();
 }
 
-async function claimGroup(): Promise<PortBlock | undefined> {
+async function claimGroup(): Promise<PortGroup | undefined> {
   // Start at random, so that processes do not keep reusing each other's just-released ports.
   nextGroup ??= Math.floor(systemRandom.next() * GROUP_COUNT);
   for (let attempt = 0; attempt < GROUP_COUNT; attempt++) {
     // Always advance: clients may still be dialing ports of the previous group.
-    const first: number = FIRST_PORT + nextGroup * GROUP_SIZE;
+    const basePort: number = FIRST_PORT + nextGroup * GROUP_SIZE;
     nextGroup = (nextGroup + 1) % GROUP_COUNT;
-    const owner = net.createServer((socket) => socket.destroy());
-    const isOurs = await bind(owner, "127.0.0.1", first).then(() => true, () => false);
-    if (!isOurs) continue;
+    const guardServer = net.createServer((socket) => socket.destroy());
+    const isClaimed = await bind(guardServer, "127.0.0.1", basePort).then(() => true, () => false);
+    if (!isClaimed) continue;
     // The reservation must not keep the process alive.
-    owner.unref();
-    const free = Array.from({ length: GROUP_SIZE - 1 }, (_, index) => first + 1 + index);
-    groups.set(first, { owner, free });
-    return groups.get(first);
+    guardServer.unref();
+    const freePorts = Array.from({ length: GROUP_SIZE - 1 }, (_, index) => basePort + 1 + index);
+    groups.set(basePort, { guardServer, freePorts });
+    return groups.get(basePort);
   }
   return undefined;
 }

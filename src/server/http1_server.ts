@@ -12,16 +12,20 @@ import { metadataOfHeaders } from "../rpc/grpc_metadata.ts";
 import { GRPC } from "../rpc/grpc_status.ts";
 import { HTTP_STATUS, type ServerCall, type ServerStatus } from "../rpc/server.ts";
 import type { Metadata } from "../rpc/transport.ts";
-import type { ServePlan } from "./server_call.ts";
+import type { ServeConfig } from "./server_call.ts";
 
 /** Returns a handler for accepted HTTP/1.1 sockets. */
-export function http1Acceptor(plan: () => ServePlan): (socket: Socket) => void {
+export function http1Acceptor(config: () => ServeConfig): (socket: Socket) => void {
   const server = http.createServer((request, response) => {
-    const about = { method: request.method ?? "GET", target: request.url ?? "/", fields: request.headers };
-    servePlain(plan(), about, {
+    const requestHead = {
+      method: request.method ?? "GET",
+      target: request.url ?? "/",
+      fields: request.headers,
+    };
+    servePlain(config(), requestHead, {
       body: request,
       isOpen: () => !response.destroyed && !response.writableEnded,
-      response: ({ status, type, body }) => {
+      respond: ({ status, type, body }) => {
         response.writeHead(status, { "content-type": type, "content-length": body.length });
         response.end(body);
       },
@@ -32,15 +36,15 @@ export function http1Acceptor(plan: () => ServePlan): (socket: Socket) => void {
 
 /** Serves a non-gRPC request over HTTP/2, which TLS clients negotiate through ALPN. */
 export function servePlainStream(
-  plan: ServePlan,
+  config: ServeConfig,
   stream: ServerHttp2Stream,
   fields: IncomingHttpHeaders,
 ): void {
-  const about = { method: String(fields[":method"]), target: String(fields[":path"] ?? "/"), fields };
-  servePlain(plan, about, {
+  const requestHead = { method: String(fields[":method"]), target: String(fields[":path"] ?? "/"), fields };
+  servePlain(config, requestHead, {
     body: stream,
     isOpen: () => !stream.destroyed && !stream.headersSent,
-    response: ({ status, type, body }) => {
+    respond: ({ status, type, body }) => {
       stream.respond({ ":status": status, "content-type": type });
       stream.end(body);
     },
@@ -56,22 +60,27 @@ interface PlainResponse {
 interface Exchange {
   readonly body: Readable;
   isOpen(): boolean;
-  response(response: PlainResponse): void;
+  respond(response: PlainResponse): void;
 }
 
 function servePlain(
-  plan: ServePlan,
-  about: { readonly method: string; readonly target: string; readonly fields: IncomingHttpHeaders },
+  config: ServeConfig,
+  requestHead: { readonly method: string; readonly target: string; readonly fields: IncomingHttpHeaders },
   exchange: Exchange,
 ): void {
-  const call = new PlainCall(plan, `${about.method} ${about.target}`, about.fields, exchange);
+  const call = new PlainCall(
+    config,
+    `${requestHead.method} ${requestHead.target}`,
+    requestHead.fields,
+    exchange,
+  );
   const chunks: Uint8Array[] = [];
   exchange.body.on("error", () => {});
-  exchange.body.on("close", () => call.closed());
+  exchange.body.on("close", () => call.onClose());
   exchange.body.on("data", (chunk: Uint8Array) => chunks.push(chunk));
   exchange.body.on("end", () => {
     try {
-      const handlers = plan.service(call);
+      const handlers = config.service(call);
       if (handlers === undefined) return call.end({ code: GRPC.UNIMPLEMENTED, message: "" });
       handlers.onMessage(joinBytes(chunks));
       handlers.onEnd?.();
@@ -90,10 +99,10 @@ class PlainCall implements ServerCall {
   #body: Uint8Array = new Uint8Array(0);
   #hasEnded = false;
 
-  constructor(plan: ServePlan, path: string, fields: IncomingHttpHeaders, exchange: Exchange) {
+  constructor(config: ServeConfig, path: string, fields: IncomingHttpHeaders, exchange: Exchange) {
     this.path = path;
     this.metadata = metadataOfHeaders(fields);
-    this.localAddress = plan.localAddress;
+    this.localAddress = config.localAddress;
     this.#exchange = exchange;
   }
 
@@ -110,7 +119,7 @@ class PlainCall implements ServerCall {
     if (this.#hasEnded || !this.#exchange.isOpen()) return;
     this.#hasEnded = true;
     const code = status?.code ?? GRPC.OK;
-    this.#exchange.response(
+    this.#exchange.respond(
       code === GRPC.OK
         ? {
           status: Number(status?.trailers?.[HTTP_STATUS] ?? 200),
@@ -125,7 +134,7 @@ class PlainCall implements ServerCall {
     );
   }
 
-  closed(): void {
+  onClose(): void {
     if (this.#hasEnded || this.#exchange.isOpen()) return;
     this.#abort.abort(new TikvError("connection", "Cannot serve the request: the caller disconnected"));
   }

@@ -49,23 +49,23 @@ export interface Relay {
 /** Starts a relay; resolves when the port is bound. */
 export async function listenRelay(options: RelayOptions): Promise<Relay> {
   const { route, tls, warn, maxConnections = 1024, idleMs = 300_000, clock = systemClock } = options;
-  const expected = digestOf(TOKEN_PREFIX + options.token);
+  const expectedDigest = digestOf(TOKEN_PREFIX + options.token);
   const unauthenticated = new Set<Socket>();
   const tunnels = new Set<Tunnel>();
   // Unauthenticated clients can trigger these warnings, so they are rate-limited.
-  const warnRarely = throttleMessages({ clock, intervalMs: 60_000 }, (message) => warn?.(message));
+  const warnThrottled = throttleMessages({ clock, intervalMs: 60_000 }, (message) => warn?.(message));
   const warnRejected = (socket: Socket, reason: string): void =>
-    warnRarely(`refused a connection from ${socket.remoteAddress}: ${reason}`);
+    warnThrottled(`refused a connection from ${socket.remoteAddress}: ${reason}`);
 
   const admit = (socket: Socket, { query, subprotocols }: Upgrade): void => {
-    const offered = subprotocols.find((name) => name.startsWith(TOKEN_PREFIX)) ?? "";
-    const isAuthentic = timingSafeEqual(digestOf(offered), expected);
+    const offeredToken = subprotocols.find((name) => name.startsWith(TOKEN_PREFIX)) ?? "";
+    const isAuthenticated = timingSafeEqual(digestOf(offeredToken), expectedDigest);
     const address = query.get("address") ?? "";
     const protocol = query.get("protocol") === "http/1.1" ? "http/1.1" : "h2";
     const onFailure = (reason: string): void =>
-      isAuthentic ? warn?.(`${address}: ${reason}`) : warnRejected(socket, reason);
+      isAuthenticated ? warn?.(`${address}: ${reason}`) : warnRejected(socket, reason);
     const tunnel = new Tunnel(socket, { clock, idleMs, onFailure });
-    if (!isAuthentic) return tunnel.close(RELAY_CLOSE.forbidden, "the token is wrong");
+    if (!isAuthenticated) return tunnel.close(RELAY_CLOSE.forbidden, "the token is wrong");
     if (tunnels.size >= maxConnections) {
       return tunnel.close(RELAY_CLOSE.failed, `it has reached its limit of ${maxConnections} connections`);
     }
@@ -74,7 +74,7 @@ export async function listenRelay(options: RelayOptions): Promise<Relay> {
     socket.once("close", () => tunnels.delete(tunnel));
     route(address).then(async (target) => {
       if (target === undefined) tunnel.close(RELAY_CLOSE.forbidden, "PD does not list this address");
-      else tunnel.open({ target, material: await tls?.(), protocol });
+      else tunnel.open({ target, credentials: await tls?.(), protocol });
     }).catch((error) => tunnel.close(RELAY_CLOSE.failed, toConnectionLost(error).message));
   };
 
@@ -93,7 +93,7 @@ export async function listenRelay(options: RelayOptions): Promise<Relay> {
     readUpgrade(socket, {
       clock,
       onUpgrade: (upgrade) => admit(socket, upgrade),
-      onBroken: () => warnRejected(socket, BROKEN_HANDSHAKE),
+      onInvalidHandshake: () => warnRejected(socket, INVALID_HANDSHAKE_MESSAGE),
     });
   });
   await bind(server, options.host ?? "127.0.0.1", options.port ?? 0);
@@ -120,14 +120,14 @@ export async function listenRelay(options: RelayOptions): Promise<Relay> {
 /** Completes the handshake and calls back with the socket paused, or ends the connection. */
 function readUpgrade(
   socket: Socket,
-  { clock, onUpgrade, onBroken }: {
+  { clock, onUpgrade, onInvalidHandshake }: {
     readonly clock: Clock;
     readonly onUpgrade: (upgrade: Upgrade) => void;
     /** Called for a failed handshake from a relay client, but not from a health check or a browser. */
-    readonly onBroken: () => void;
+    readonly onInvalidHandshake: () => void;
   },
 ): void {
-  const timer = clock.timer(HANDSHAKE_MS, () => socket.destroy());
+  const timer = clock.timer(HANDSHAKE_TIMEOUT_MS, () => socket.destroy());
   socket.once("close", () => timer.cancel());
   const decoder = new TextDecoder();
   let head = "";
@@ -139,7 +139,7 @@ function readUpgrade(
     // A client must not send frames before it has the response (RFC 6455 4.1).
     const upgrade = end === head.length - 4 && end <= MAX_HEAD_BYTES ? parseUpgrade(head) : undefined;
     if (upgrade?.subprotocols.includes(RELAY_PROTOCOL) !== true) {
-      if (head.includes(RELAY_PROTOCOL)) onBroken();
+      if (head.includes(RELAY_PROTOCOL)) onInvalidHandshake();
       return void socket.resume().end(UPGRADE_REQUIRED);
     }
     timer.cancel();
@@ -153,9 +153,9 @@ function digestOf(text: string): Uint8Array {
   return createHash("sha256").update(text).digest();
 }
 
-const HANDSHAKE_MS = 10_000;
+const HANDSHAKE_TIMEOUT_MS = 10_000;
 const MAX_HEAD_BYTES = 16_384;
-const BROKEN_HANDSHAKE =
+const INVALID_HANDSHAKE_MESSAGE =
   'the WebSocket handshake is invalid; a proxy must use HTTP/1.1 and forward "Upgrade" and "Connection"';
 const UPGRADE_REQUIRED =
   "HTTP/1.1 426 Upgrade Required\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n" +

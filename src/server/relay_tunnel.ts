@@ -24,7 +24,7 @@ export interface TunnelOptions {
 
 export interface Upstream {
   readonly target: DialTarget;
-  readonly material: PemMaterial | undefined;
+  readonly credentials: PemMaterial | undefined;
   readonly protocol: string;
 }
 
@@ -34,42 +34,44 @@ export class Tunnel {
   readonly #options: TunnelOptions;
   #server: Socket | undefined;
   #timer: Timer;
-  #activeAt: number;
+  #lastActivityAt: number;
   #isClosed = false;
 
   /** @param client paused; it is not read until the server has accepted the connection */
   constructor(client: Socket, options: TunnelOptions) {
     this.#client = client;
     this.#options = options;
-    this.#activeAt = options.clock.now();
+    this.#lastActivityAt = options.clock.now();
     this.#timer = options.clock.timer(
-      CONNECT_MS,
+      CONNECT_TIMEOUT_MS,
       () => this.close(RELAY_CLOSE.failed, "connecting timed out"),
     );
     client.once("close", () => this.#release());
   }
 
-  open({ target, material, protocol }: Upstream): void {
+  open({ target, credentials, protocol }: Upstream): void {
     if (this.#isClosed) return;
     const client = this.#client;
     const { clock } = this.#options;
-    const server = this.#server = material === undefined
+    const server = this.#server = credentials === undefined
       ? net.connect({ host: target.host, port: target.port })
-      : tls.connect({ ...tlsConnectOptions(target, material), ALPNProtocols: [protocol] });
+      : tls.connect({ ...tlsConnectOptions(target, credentials), ALPNProtocols: [protocol] });
     let isConnected = false;
     let hasResponded = false;
     // With TLS 1.3, a server that rejects the client certificate may just close. An HTTP/2 client sends no request
     // before the server's SETTINGS, so it is certain that none was executed.
     const closeBeforeResponse = (reason: string): void => {
-      const validity = material === undefined ? "" : describeValidity(material, clock.wallNow());
+      const validity = credentials === undefined ? "" : describeValidity(credentials, clock.wallNow());
       this.close(validity === "" ? RELAY_CLOSE.failed : RELAY_CLOSE.tls, reason + validity);
     };
     const isBeforeResponse = (): boolean => isConnected && !hasResponded && protocol === "h2";
     server.on("error", (error) => {
       // The TLS close code guarantees to the client that the server has read no request.
-      if (material !== undefined && (isConnected ? isLateRejection(error) : !isNetworkCode(codeOf(error)))) {
+      if (
+        credentials !== undefined && (isConnected ? isLateRejection(error) : !isNetworkCode(codeOf(error)))
+      ) {
         const { message } = describeTlsFailure(error, target, {
-          credentials: material,
+          credentials,
           wallMs: clock.wallNow(),
         });
         return this.close(RELAY_CLOSE.tls, message);
@@ -85,18 +87,18 @@ export class Tunnel {
     server.on("data", (chunk: Uint8Array) => {
       if (this.#isClosed) return;
       hasResponded = true;
-      this.#activeAt = clock.now();
+      this.#lastActivityAt = clock.now();
       if (!client.write(encodeFrame(OPCODE.BINARY, chunk))) server.pause();
     });
     client.on("drain", () => server.resume());
     server.on("drain", () => client.resume());
-    server.once(material === undefined ? "connect" : "secureConnect", () => {
+    server.once(credentials === undefined ? "connect" : "secureConnect", () => {
       if (this.#isClosed) return;
       isConnected = true;
       server.setNoDelay(true);
       this.#timer.cancel();
-      this.#activeAt = clock.now();
-      this.#watchIdle();
+      this.#lastActivityAt = clock.now();
+      this.#checkIdleTimeout();
       const reader = new WebSocketReader();
       client.on("data", (chunk: Uint8Array) => this.#forward(reader, { chunk, server }));
       client.resume();
@@ -119,7 +121,7 @@ export class Tunnel {
       for (const { opcode, payload } of reader.read(chunk)) {
         if (opcode === OPCODE.CLOSE) return this.close(RELAY_CLOSE.ended, "");
         if (opcode === OPCODE.BINARY && payload.length > 0) {
-          this.#activeAt = this.#options.clock.now();
+          this.#lastActivityAt = this.#options.clock.now();
           if (!server.write(payload)) this.#client.pause();
         } else if (opcode === OPCODE.PING && !this.#client.writableNeedDrain) {
           this.#client.write(encodeFrame(OPCODE.PONG, payload));
@@ -130,10 +132,10 @@ export class Tunnel {
     }
   }
 
-  #watchIdle(): void {
+  #checkIdleTimeout(): void {
     const { clock, idleMs } = this.#options;
-    const leftMs = this.#activeAt + idleMs - clock.now();
-    if (leftMs > 0) this.#timer = clock.timer(leftMs, () => this.#watchIdle());
+    const remainingMs = this.#lastActivityAt + idleMs - clock.now();
+    if (remainingMs > 0) this.#timer = clock.timer(remainingMs, () => this.#checkIdleTimeout());
     else this.close(RELAY_CLOSE.failed, `it was idle for ${idleMs} ms`);
   }
 
@@ -144,5 +146,5 @@ export class Tunnel {
   }
 }
 
-const CONNECT_MS = 10_000;
+const CONNECT_TIMEOUT_MS = 10_000;
 const LINGER_MS = 2_000;

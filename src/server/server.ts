@@ -14,7 +14,7 @@ import { guardAgainstGoaway } from "../rpc/http2/goaway_guard.ts";
 import { codeOf } from "../rpc/http2/connection_lost.ts";
 import { http1Acceptor, servePlainStream } from "./http1_server.ts";
 import { serveStream } from "./server_call.ts";
-import type { ServePlan } from "./server_call.ts";
+import type { ServeConfig } from "./server_call.ts";
 import type { TransportTlsMaterial } from "../rpc/http2/tls.ts";
 import { readTlsMaterial } from "../rpc/http2/tls.ts";
 
@@ -55,29 +55,29 @@ export async function listenHttp2(service: Service, options: ListenOptions = {})
   const host = options.host ?? "127.0.0.1";
   const port = options.port ?? 0;
   const sockets: Set<Socket> = new Set();
-  const { server, front } = options.takesHttp1 === true
-    ? createMixedServer(options, http1Acceptor(() => plan))
+  const { server, acceptor } = options.takesHttp1 === true
+    ? createMixedServer(options, http1Acceptor(() => config))
     : createServer(options);
-  const keep = (socket: Socket): void => {
+  const trackSocket = (socket: Socket): void => {
     sockets.add(socket);
     socket.setNoDelay(true);
     // Ignore socket errors: each stream reports the client's disconnect.
     socket.on("error", () => {});
     socket.once("close", () => sockets.delete(socket));
   };
-  front.on("connection", keep);
+  acceptor.on("connection", trackSocket);
   server.on("sessionError", () => {});
   server.on("session", (session) => guardAgainstGoaway(session.on("error", () => {})));
-  await bind(front, host, port);
-  const address = addressOf(front.address() as AddressInfo);
-  const plan: ServePlan = {
+  await bind(acceptor, host, port);
+  const address = addressOf(acceptor.address() as AddressInfo);
+  const config: ServeConfig = {
     service,
     localAddress: address,
     clock: options.clock ?? systemClock,
     maxMessageBytes: options.maxMessageBytes ?? 256 * 1024 * 1024,
     servePlain: options.takesHttp1 === true ? servePlainStream : undefined,
   };
-  server.on("stream", (stream, headers) => serveStream(plan, stream, headers));
+  server.on("stream", (stream, headers) => serveStream(config, stream, headers));
   const disconnectAll = (): void => {
     for (const socket of [...sockets]) socket.destroy();
   };
@@ -87,7 +87,7 @@ export async function listenHttp2(service: Service, options: ListenOptions = {})
     disconnectAll,
     close(): Promise<void> {
       closing ??= new Promise((resolve) => {
-        front.close(() => resolve());
+        acceptor.close(() => resolve());
         disconnectAll();
       });
       return closing;
@@ -98,14 +98,14 @@ export async function listenHttp2(service: Service, options: ListenOptions = {})
 /** The HTTP/2 server and the listening server in front of it, which may be the same. */
 export interface Servers {
   readonly server: Http2Server;
-  readonly front: Server;
+  readonly acceptor: Server;
 }
 
 function createServer(options: ListenOptions): Servers {
   const server = options.tls === undefined
     ? http2.createServer(settingsOf(options))
     : http2.createSecureServer({ ...settingsOf(options), allowHTTP1: false, ...tlsOptionsOf(options.tls) });
-  return { server, front: server };
+  return { server, acceptor: server };
 }
 
 /** Dispatches each socket to HTTP/2 or HTTP/1.1: by ALPN with TLS, otherwise by the HTTP/2 preface. */
@@ -116,23 +116,23 @@ export function createMixedServer(options: ListenOptions, acceptHttp1: (socket: 
     else acceptHttp1(socket);
   };
   if (options.tls !== undefined) {
-    const front = tls.createServer(
+    const acceptor = tls.createServer(
       { ...tlsOptionsOf(options.tls), ALPNProtocols: ["h2", "http/1.1"] },
       (socket) => accept(socket, socket.alpnProtocol === "h2"),
     );
-    front.on("tlsClientError", () => {});
-    return { server, front };
+    acceptor.on("tlsClientError", () => {});
+    return { server, acceptor };
   }
-  const front = net.createServer((socket) => {
+  const acceptor = net.createServer((socket) => {
     // Peek with "readable": after a "data" event, Node would deliver later bytes before the unshifted ones.
     socket.once("readable", () => {
-      const first: Uint8Array | null = socket.read();
-      if (first === null) return void socket.destroy();
-      socket.unshift(first);
-      accept(socket, PREFACE.every((byte, i) => first[i] === undefined || first[i] === byte));
+      const firstChunk: Uint8Array | null = socket.read();
+      if (firstChunk === null) return void socket.destroy();
+      socket.unshift(firstChunk);
+      accept(socket, PREFACE.every((byte, i) => firstChunk[i] === undefined || firstChunk[i] === byte));
     });
   });
-  return { server, front };
+  return { server, acceptor };
 }
 
 function settingsOf(options: ListenOptions): ServerOptions {
@@ -162,13 +162,13 @@ function tlsOptionsOf(options: ListenTlsOptions): TlsOptions {
 /** Resolves when the server listens. */
 export function bind(server: Server, host: string, port: number): Promise<void> {
   return new Promise((resolve, reject) => {
-    const failed = (error: Error): void => {
-      const why = codeOf(error) === "EADDRINUSE" ? "the port is in use" : error.message;
-      reject(new Error(`Cannot listen on ${host}:${port}: ${why}`, { cause: error }));
+    const onError = (error: Error): void => {
+      const reason = codeOf(error) === "EADDRINUSE" ? "the port is in use" : error.message;
+      reject(new Error(`Cannot listen on ${host}:${port}: ${reason}`, { cause: error }));
     };
-    server.once("error", failed);
+    server.once("error", onError);
     server.listen({ host, port }, () => {
-      server.off("error", failed);
+      server.off("error", onError);
       server.on("error", () => {});
       resolve();
     });

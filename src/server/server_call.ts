@@ -10,32 +10,36 @@ import { GRPC } from "../rpc/grpc_status.ts";
 import type { ServerCall, ServerHandlers, ServerStatus, Service } from "../rpc/server.ts";
 import type { Metadata } from "../rpc/transport.ts";
 
-export interface ServePlan {
+export interface ServeConfig {
   readonly service: Service;
   readonly localAddress: string;
   readonly clock: Clock;
   readonly maxMessageBytes: number;
   /** Serves non-gRPC requests, which otherwise get status 415. */
   readonly servePlain?:
-    | ((plan: ServePlan, stream: ServerHttp2Stream, headers: IncomingHttpHeaders) => void)
+    | ((config: ServeConfig, stream: ServerHttp2Stream, headers: IncomingHttpHeaders) => void)
     | undefined;
 }
 
 /** Serves one HTTP/2 stream as a gRPC call. */
-export function serveStream(plan: ServePlan, stream: ServerHttp2Stream, headers: IncomingHttpHeaders): void {
+export function serveStream(
+  config: ServeConfig,
+  stream: ServerHttp2Stream,
+  headers: IncomingHttpHeaders,
+): void {
   const path = String(headers[":path"] ?? "");
   const type = headers["content-type"];
   // Errors are handled by the "close" event that follows.
   stream.on("error", () => {});
   if (headers[":method"] !== "POST" || type === undefined || !type.startsWith("application/grpc")) {
-    if (plan.servePlain !== undefined) return plan.servePlain(plan, stream, headers);
+    if (config.servePlain !== undefined) return config.servePlain(config, stream, headers);
     stream.respond({ ":status": 415 }, { endStream: true });
     return;
   }
-  const call = new Http2ServerCall(plan, stream, path, headers);
+  const call = new Http2ServerCall(config, stream, path, headers);
   let handlers: ServerHandlers | undefined;
   try {
-    handlers = plan.service(call);
+    handlers = config.service(call);
   } catch (error) {
     call.end(statusOfError(error));
     return;
@@ -51,9 +55,9 @@ class Http2ServerCall implements ServerCall {
   readonly path: string;
   readonly localAddress: string;
   readonly timeoutMs: number | undefined;
-  readonly #plan: ServePlan;
+  readonly #config: ServeConfig;
   readonly #stream: ServerHttp2Stream;
-  readonly #fields: IncomingHttpHeaders;
+  readonly #headers: IncomingHttpHeaders;
   readonly #arrivedAt: number;
   /** Set for a caller that compresses; its responses are compressed too. */
   readonly #gzip: Gzip | undefined;
@@ -63,23 +67,23 @@ class Http2ServerCall implements ServerCall {
   #timer: Timer | undefined;
   #isClosed = false;
   #hasEnded = false;
-  #isDrainWanted = false;
+  #needsDrain = false;
   #onDrain: (() => void) | undefined;
 
-  constructor(plan: ServePlan, stream: ServerHttp2Stream, path: string, fields: IncomingHttpHeaders) {
+  constructor(config: ServeConfig, stream: ServerHttp2Stream, path: string, headers: IncomingHttpHeaders) {
     this.path = path;
-    this.localAddress = plan.localAddress;
-    this.timeoutMs = parseGrpcTimeout(stringOf(fields["grpc-timeout"]));
-    this.#plan = plan;
+    this.localAddress = config.localAddress;
+    this.timeoutMs = parseGrpcTimeout(stringOf(headers["grpc-timeout"]));
+    this.#config = config;
     this.#stream = stream;
-    this.#fields = fields;
-    this.#arrivedAt = plan.clock.now();
-    this.#gzip = fields["grpc-encoding"] === "gzip" ? loadGzip() : undefined;
-    stream.on("close", () => this.#closed());
+    this.#headers = headers;
+    this.#arrivedAt = config.clock.now();
+    this.#gzip = headers["grpc-encoding"] === "gzip" ? loadGzip() : undefined;
+    stream.on("close", () => this.#onClose());
   }
 
   get metadata(): Metadata {
-    this.#metadata ??= metadataOfHeaders(this.#fields);
+    this.#metadata ??= metadataOfHeaders(this.#headers);
     return this.#metadata;
   }
 
@@ -87,10 +91,10 @@ class Http2ServerCall implements ServerCall {
     if (this.#abort !== undefined) return this.#abort.signal;
     const abort = new AbortController();
     this.#abort = abort;
-    if (this.#isClosed && !this.#hasEnded) abort.abort(cancelled());
+    if (this.#isClosed && !this.#hasEnded) abort.abort(cancelledError());
     else if (this.timeoutMs !== undefined && !this.#hasEnded) {
-      const left = this.#arrivedAt + this.timeoutMs - this.#plan.clock.now();
-      this.#timer = this.#plan.clock.timer(left, () => {
+      const remainingMs = this.#arrivedAt + this.timeoutMs - this.#config.clock.now();
+      this.#timer = this.#config.clock.timer(remainingMs, () => {
         abort.abort(new TikvError("timeout", "Cannot serve the call: deadline exceeded"));
       }, { background: true });
     }
@@ -100,9 +104,9 @@ class Http2ServerCall implements ServerCall {
   receive(handlers: ServerHandlers): void {
     const stream = this.#stream;
     const onMessage = (message: Uint8Array): void => handlers.onMessage(message);
-    const decoder = new FrameDecoder(this.#plan.maxMessageBytes, onMessage, undefined, this.#gzip);
+    const decoder = new FrameDecoder(this.#config.maxMessageBytes, onMessage, undefined, this.#gzip);
     this.#onDrain = () => handlers.onDrain?.();
-    if (this.#isDrainWanted) this.#listenForDrain();
+    if (this.#needsDrain) this.#listenForDrain();
     stream.on("data", (chunk: Uint8Array) => {
       try {
         // Convert to a plain Uint8Array, because the decoder expects slice() to copy and Buffer.slice() does
@@ -137,8 +141,8 @@ class Http2ServerCall implements ServerCall {
     if (stream.write(encodeFrame(message, this.#gzip)) || stream.writableLength <= SEND_BUFFER_BYTES) {
       return true;
     }
-    if (!this.#isDrainWanted) {
-      this.#isDrainWanted = true;
+    if (!this.#needsDrain) {
+      this.#needsDrain = true;
       if (this.#onDrain !== undefined) this.#listenForDrain();
     }
     return false;
@@ -166,19 +170,19 @@ class Http2ServerCall implements ServerCall {
 
   #listenForDrain(): void {
     this.#stream.once("drain", () => {
-      this.#isDrainWanted = false;
+      this.#needsDrain = false;
       this.#onDrain?.();
     });
   }
 
-  #closed(): void {
+  #onClose(): void {
     this.#isClosed = true;
     this.#timer?.cancel();
-    if (!this.#hasEnded) this.#abort?.abort(cancelled());
+    if (!this.#hasEnded) this.#abort?.abort(cancelledError());
   }
 }
 
-function cancelled(): TikvError {
+function cancelledError(): TikvError {
   return new TikvError("connection", "Cannot serve the call: the caller cancelled it or disconnected");
 }
 

@@ -47,30 +47,34 @@ export class WalFile {
     const size = this.#fileBytes = fstatSync(fd).size;
     const bytesAt = bufferedReader(fd, size);
     this.#snapshotEnd = this.#readHeader(bytesAt(0, HEADER_BYTES));
-    let at = HEADER_BYTES;
-    while (size - at >= FRAME_BYTES) {
-      const frame = viewOf(bytesAt(at, FRAME_BYTES));
+    let position = HEADER_BYTES;
+    while (size - position >= FRAME_BYTES) {
+      const frame = viewOf(bytesAt(position, FRAME_BYTES));
       const [length, checksum] = [frame.getUint32(0, true), frame.getUint32(4, true)];
       // The length is checksummed separately, because a corrupt one would look like a torn tail.
-      if (frame.getUint32(8, true) !== frameChecksum(at, length, checksum)) {
+      if (frame.getUint32(8, true) !== frameChecksum(position, length, checksum)) {
         // After a power loss, a file can end in blocks that were allocated but never written.
-        if (isZeroFrom(bytesAt, at, size)) break;
-        throw this.#corrupt(at, "a record header does not match its checksum");
+        if (isZeroFrom(bytesAt, position, size)) break;
+        throw this.#corruptionError(position, "a record header does not match its checksum");
       }
-      if (length > size - at - FRAME_BYTES) break;
-      const record = bytesAt(at + FRAME_BYTES, length);
-      if (crc32(record) !== checksum) throw this.#corrupt(at, "a record does not match its checksum");
+      if (length > size - position - FRAME_BYTES) break;
+      const record = bytesAt(position + FRAME_BYTES, length);
+      if (crc32(record) !== checksum) {
+        throw this.#corruptionError(position, "a record does not match its checksum");
+      }
       yield record;
-      at += FRAME_BYTES + length;
+      position += FRAME_BYTES + length;
     }
     // The snapshot was synced before the rename, so a crash cannot have torn it.
-    if (at < this.#snapshotEnd) throw this.#corrupt(at, "the file ends inside its snapshot");
-    this.#end = at;
+    if (position < this.#snapshotEnd) {
+      throw this.#corruptionError(position, "the file ends inside its snapshot");
+    }
+    this.#end = position;
   }
 
   /** Appends a record. When this returns, the record survives the death of the process. */
   append(record: Uint8Array): void {
-    const fd = this.#ownFile();
+    const fd = this.#checkedFd();
     if (this.#fileBytes > this.#end) ftruncateSync(fd, this.#end);
     this.#fileBytes = this.#end = writeRecord(fd, record, this.#end);
   }
@@ -79,8 +83,8 @@ export class WalFile {
   rewrite(records: Iterable<Uint8Array>): void {
     // If the directory was replaced, its temporary file belongs to another playground.
     this.#assertAtPath();
-    const temporary = this.#path + TEMPORARY_SUFFIX;
-    const fd = openSync(temporary, "w");
+    const temporaryPath = this.#path + TEMPORARY_SUFFIX;
+    const fd = openSync(temporaryPath, "w");
     let end = HEADER_BYTES;
     try {
       for (const record of records) end = writeRecord(fd, record, end);
@@ -89,12 +93,12 @@ export class WalFile {
       fsyncSync(fd);
       this.#assertAtPath();
       // Windows cannot replace an open file.
-      if (this.#fd !== undefined) closeSync(this.#ownFile());
+      if (this.#fd !== undefined) closeSync(this.#checkedFd());
       this.#fd = undefined;
-      renameSync(temporary, this.#path);
+      renameSync(temporaryPath, this.#path);
     } catch (error) {
       closeSync(fd);
-      rmSync(temporary, { force: true });
+      rmSync(temporaryPath, { force: true });
       throw error;
     }
     this.#fd = fd;
@@ -103,7 +107,7 @@ export class WalFile {
 
   /** Flushes the file to the disk. */
   sync(): void {
-    fsyncSync(this.#ownFile());
+    fsyncSync(this.#checkedFd());
   }
 
   close(): void {
@@ -115,7 +119,7 @@ export class WalFile {
    * Returns the file descriptor after checking for what the directory lock cannot prevent: a deleted
    * directory, or a writer in another container.
    */
-  #ownFile(): number {
+  #checkedFd(): number {
     if (this.#fd === undefined) throw new Error(`"${this.#path}" is not open`);
     const { size, nlink } = fstatSync(this.#fd);
     if (nlink === 0) throw new Error(`"${this.#path}" was deleted or replaced`);
@@ -129,16 +133,16 @@ export class WalFile {
    */
   #assertAtPath(): void {
     if (this.#fd === undefined) return;
-    const own = fstatSync(this.#ownFile(), { bigint: true });
-    const found = statSync(this.#path, { bigint: true, throwIfNoEntry: false });
-    if (found?.ino !== own.ino || found.dev !== own.dev) {
+    const openFileStats = fstatSync(this.#checkedFd(), { bigint: true });
+    const pathStats = statSync(this.#path, { bigint: true, throwIfNoEntry: false });
+    if (pathStats?.ino !== openFileStats.ino || pathStats.dev !== openFileStats.dev) {
       throw new Error(`"${this.#path}" was moved or replaced`);
     }
   }
 
   /** Returns the snapshot's end offset. */
   #readHeader(header: Uint8Array): number {
-    if (header.length < HEADER_BYTES) throw this.#corrupt(0, "the file ends inside its header");
+    if (header.length < HEADER_BYTES) throw this.#corruptionError(0, "the file ends inside its header");
     if (!equalBytes(header.subarray(0, MAGIC.length), MAGIC)) {
       throw new Error(
         `"${this.#path}" is corrupt or not a playground log: it does not start with "TIKVPLAY"`,
@@ -146,7 +150,7 @@ export class WalFile {
     }
     const view = viewOf(header);
     if (view.getUint32(20, true) !== crc32(header.subarray(0, 20))) {
-      throw this.#corrupt(0, "the file header does not match its checksum");
+      throw this.#corruptionError(0, "the file header does not match its checksum");
     }
     const version = view.getUint32(8, true);
     if (version !== VERSION) {
@@ -158,37 +162,37 @@ export class WalFile {
     return Number(view.getBigUint64(12, true));
   }
 
-  #corrupt(at: number, reason: string): Error {
-    const remedy = at > 0 && at >= this.#snapshotEnd
-      ? `restore a copy, or truncate the file to ${at} bytes to discard all later writes`
+  #corruptionError(position: number, reason: string): Error {
+    const hint = position > 0 && position >= this.#snapshotEnd
+      ? `restore a copy, or truncate the file to ${position} bytes to discard all later writes`
       : "restore a copy, or delete the directory to start empty";
-    return new Error(`"${this.#path}" is corrupt at byte ${at}: ${reason}; ${remedy}`);
+    return new Error(`"${this.#path}" is corrupt at byte ${position}: ${reason}; ${hint}`);
   }
 }
 
 /** Returns `length` bytes at an offset, or fewer at the end of the file. Offsets must not decrease. */
-type BytesAt = (offset: number, length: number) => Uint8Array;
+type OffsetReader = (offset: number, length: number) => Uint8Array;
 
-function bufferedReader(fd: number, size: number): BytesAt {
+function bufferedReader(fd: number, size: number): OffsetReader {
   let chunk: Uint8Array = EMPTY;
   let chunkOffset = 0;
   return (offset, length) => {
     if (offset + length > chunkOffset + chunk.length) {
       chunk = new Uint8Array(Math.min(Math.max(length, CHUNK_BYTES), size - offset));
       chunkOffset = offset;
-      for (let done = 0; done < chunk.length;) {
-        const count = readSync(fd, chunk, done, chunk.length - done, offset + done);
+      for (let doneBytes = 0; doneBytes < chunk.length;) {
+        const count = readSync(fd, chunk, doneBytes, chunk.length - doneBytes, offset + doneBytes);
         if (count === 0) throw new Error("the log was truncated while it was being read");
-        done += count;
+        doneBytes += count;
       }
     }
     return chunk.subarray(offset - chunkOffset, offset - chunkOffset + length);
   };
 }
 
-function isZeroFrom(bytesAt: BytesAt, offset: number, size: number): boolean {
-  for (let at = offset; at < size; at += CHUNK_BYTES) {
-    if (bytesAt(at, CHUNK_BYTES).some((byte) => byte !== 0)) return false;
+function isZeroFrom(bytesAt: OffsetReader, offset: number, size: number): boolean {
+  for (let position = offset; position < size; position += CHUNK_BYTES) {
+    if (bytesAt(position, CHUNK_BYTES).some((byte) => byte !== 0)) return false;
   }
   return true;
 }
@@ -231,8 +235,8 @@ function headerOf(snapshotEnd: number): Uint8Array {
 
 /** Loops on short writes, which a nearly full disk causes before it returns an error. */
 function writeFully(fd: number, bytes: Uint8Array, offset: number): void {
-  for (let done = 0; done < bytes.length;) {
-    done += writeSync(fd, bytes, done, bytes.length - done, offset + done);
+  for (let doneBytes = 0; doneBytes < bytes.length;) {
+    doneBytes += writeSync(fd, bytes, doneBytes, bytes.length - doneBytes, offset + doneBytes);
   }
 }
 

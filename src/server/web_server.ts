@@ -43,14 +43,14 @@ export async function listenWeb(handler: WebHandler, options: WebListenOptions):
   const sessions = new Map<ServerHttp2Session, Promise<void>>();
   const idle = new IdleSockets(clock);
   const serve = (request: AnyRequest, response: AnyResponse): void => {
-    const plan = { handler, maxBodyBytes, reject, idle, ending: ending.signal };
+    const exchangeOptions = { handler, maxBodyBytes, reject, idle, ending: ending.signal };
     // After the response headers, an error can only be signalled by aborting the response.
-    const handled = exchange(request, response, plan).catch(() => void response.destroy())
+    const handled = exchange(request, response, exchangeOptions).catch(() => void response.destroy())
       .finally(() => running.delete(handled));
     running.add(handled);
   };
   const http1 = http.createServer(serve);
-  const { server: http2, front } = createMixedServer(
+  const { server: http2, acceptor } = createMixedServer(
     { tls },
     (socket) => void http1.emit("connection", socket),
   );
@@ -65,34 +65,34 @@ export async function listenWeb(handler: WebHandler, options: WebListenOptions):
     // session ends with its socket instead.
     session.close = () => {};
   });
-  front.on("connection", (socket) => {
+  acceptor.on("connection", (socket) => {
     sockets.add(socket);
     idle.add(socket);
     socket.setNoDelay(true);
     socket.on("error", () => {});
     socket.once("close", () => sockets.delete(socket));
   });
-  await bind(front, host, port);
+  await bind(acceptor, host, port);
   /** Waits for all of `work`, but no longer than `ms`. */
-  const allWithin = async (work: Iterable<Promise<void>>, ms: number): Promise<void> => {
-    const late = Promise.withResolvers<void>();
-    const timer = clock.timer(ms, late.resolve);
-    await Promise.race([Promise.all(work), late.promise]);
+  const waitForAll = async (work: Iterable<Promise<void>>, ms: number): Promise<void> => {
+    const timeout = Promise.withResolvers<void>();
+    const timer = clock.timer(ms, timeout.resolve);
+    await Promise.race([Promise.all(work), timeout.promise]);
     timer.cancel();
   };
   const finish = async (timeoutMs: number): Promise<void> => {
-    const closed = new Promise<void>((resolve) => void front.close(() => resolve()));
+    const closed = new Promise<void>((resolve) => void acceptor.close(() => resolve()));
     ending.abort();
-    await allWithin(running, timeoutMs);
+    await waitForAll(running, timeoutMs);
     // A client that writes to a closed connection may lose its unread responses, so send GOAWAY first.
-    for (const session of sessions.keys()) if (!session.destroyed) session.goaway(0, LAST_STREAM);
-    await allWithin(sessions.values(), GOAWAY_GRACE_MS);
+    for (const session of sessions.keys()) if (!session.destroyed) session.goaway(0, MAX_STREAM_ID);
+    await waitForAll(sessions.values(), GOAWAY_GRACE_MS);
     for (const socket of [...sockets]) socket.destroy();
     await closed;
   };
   let closing: Promise<void> | undefined;
   return {
-    address: addressOf(front.address() as AddressInfo),
+    address: addressOf(acceptor.address() as AddressInfo),
     close: (timeoutMs) => closing ??= finish(timeoutMs),
   };
 }
@@ -106,44 +106,50 @@ interface WebExchangeOptions {
 }
 
 /** Resolves when the response is sent or the client disconnects. */
-async function exchange(request: AnyRequest, response: AnyResponse, plan: WebExchangeOptions): Promise<void> {
-  const gone = new AbortController();
+async function exchange(
+  request: AnyRequest,
+  response: AnyResponse,
+  exchangeOptions: WebExchangeOptions,
+): Promise<void> {
+  const disconnect = new AbortController();
   const closed = new Promise<void>((resolve) => {
     response.on("close", () => {
-      gone.abort();
+      disconnect.abort();
       resolve();
     });
   });
   request.on("error", () => {});
   response.on("error", () => {});
-  const signal = AbortSignal.any([gone.signal, plan.ending]);
+  const signal = AbortSignal.any([disconnect.signal, exchangeOptions.ending]);
   const head = headOf(request);
-  const rejection = plan.reject?.(head);
+  const rejection = exchangeOptions.reject?.(head);
   // Read and discard a rejected request's body, so that the connection can be reused.
-  const body = await readBody(request, rejection === undefined ? plan.maxBodyBytes : 0);
-  if (body === "cut" || gone.signal.aborted) return;
+  const body = await readBody(request, rejection === undefined ? exchangeOptions.maxBodyBytes : 0);
+  if (body === "cut" || disconnect.signal.aborted) return;
   if (rejection === undefined) {
-    const release = plan.idle.hold(request.socket);
+    const release = exchangeOptions.idle.suspendTimeout(request.socket);
     // Only HTTP/1.1 restarts the idle timeout. An HTTP/2 client reuses a single connection, and closing it
     // could race with a write.
     if (request.httpVersionMajor === 1) void closed.then(release);
   }
   const result = rejection !== undefined
     ? rejection
-    : plan.ending.aborted
+    : exchangeOptions.ending.aborted
     ? new Response("The server is shutting down", { status: 503 })
     : body === "too large"
-    ? new Response(`The body has more than ${plan.maxBodyBytes} bytes`, { status: 413 })
-    : await responseOf(() => plan.handler(webRequest(request, { ...head, body, signal })));
-  if (gone.signal.aborted) return void await result.body?.cancel();
-  const fields: Record<string, string> = Object.fromEntries(result.headers);
+    ? new Response(`The body has more than ${exchangeOptions.maxBodyBytes} bytes`, { status: 413 })
+    : await responseOf(() => exchangeOptions.handler(webRequest(request, { ...head, body, signal })));
+  if (disconnect.signal.aborted) return void await result.body?.cancel();
+  const responseHeaders: Record<string, string> = Object.fromEntries(result.headers);
   // Only HTTP/1.1 announces the close in a header.
-  if (plan.ending.aborted && request.httpVersionMajor === 1) fields["connection"] = "close";
+  if (exchangeOptions.ending.aborted && request.httpVersionMajor === 1) {
+    responseHeaders["connection"] = "close";
+  }
   // The two response types have the same methods but no common type.
-  const out = response as ServerResponse;
-  out.writeHead(result.status, fields);
-  if (result.body !== null) await pipeBody(result.body, out, gone.signal);
-  out.end();
+  const serverResponse = response as ServerResponse;
+  serverResponse.writeHead(result.status, responseHeaders);
+  if (result.body !== null) await pipeBody(result.body, serverResponse, disconnect.signal);
+  serverResponse.end();
   await closed;
 }
 
@@ -152,34 +158,34 @@ async function responseOf(handle: () => Promise<Response>): Promise<Response> {
     return await handle();
   } catch (error) {
     // An invalid request target, or a handler error.
-    const isTarget = error instanceof TypeError && "code" in error && error.code === "ERR_INVALID_URL";
-    return new Response("Cannot serve the request", { status: isTarget ? 400 : 500 });
+    const isInvalidUrl = error instanceof TypeError && "code" in error && error.code === "ERR_INVALID_URL";
+    return new Response("Cannot serve the request", { status: isInvalidUrl ? 400 : 500 });
   }
 }
 
 async function pipeBody(
   body: ReadableStream<Uint8Array>,
-  out: ServerResponse,
-  gone: AbortSignal,
+  serverResponse: ServerResponse,
+  disconnect: AbortSignal,
 ): Promise<void> {
   const reader = body.getReader();
   const stop = (): void => void reader.cancel().catch(() => {});
-  gone.addEventListener("abort", stop);
+  disconnect.addEventListener("abort", stop);
   try {
-    for (let part = await reader.read(); part.value !== undefined; part = await reader.read()) {
-      if (out.write(part.value) || gone.aborted) continue;
+    for (let chunk = await reader.read(); chunk.value !== undefined; chunk = await reader.read()) {
+      if (serverResponse.write(chunk.value) || disconnect.aborted) continue;
       await new Promise<void>((resolve) => {
         const resume = (): void => {
-          out.removeListener("drain", resume);
-          gone.removeEventListener("abort", resume);
+          serverResponse.removeListener("drain", resume);
+          disconnect.removeEventListener("abort", resume);
           resolve();
         };
-        out.on("drain", resume);
-        gone.addEventListener("abort", resume);
+        serverResponse.on("drain", resume);
+        disconnect.addEventListener("abort", resume);
       });
     }
   } finally {
-    gone.removeEventListener("abort", stop);
+    disconnect.removeEventListener("abort", stop);
   }
 }
 
@@ -232,7 +238,7 @@ function webRequest(
 
 interface WebConnection {
   readonly socket: Socket;
-  holds: number;
+  activeRequests: number;
   timer?: Timer | undefined;
 }
 
@@ -252,7 +258,7 @@ class IdleSockets {
   /** Starts the timeout of an accepted socket. */
   add(socket: Socket): void {
     const peer = peerOf(socket);
-    const connection: WebConnection = { socket, holds: 0 };
+    const connection: WebConnection = { socket, activeRequests: 0 };
     this.#connections.set(peer, connection);
     this.#arm(connection);
     socket.once("close", () => {
@@ -262,18 +268,20 @@ class IdleSockets {
   }
 
   /** Suspends the timeout until the returned function is called. */
-  hold(socket: Socket): () => void {
+  suspendTimeout(socket: Socket): () => void {
     const connection = this.#connections.get(peerOf(socket));
     if (connection === undefined) return () => {};
-    connection.holds++;
+    connection.activeRequests++;
     connection.timer?.cancel();
     return () => {
-      if (--connection.holds === 0 && !connection.socket.destroyed) this.#arm(connection);
+      if (--connection.activeRequests === 0 && !connection.socket.destroyed) this.#arm(connection);
     };
   }
 
   #arm(connection: WebConnection): void {
-    connection.timer = this.#clock.timer(IDLE_MS, () => connection.socket.destroy(), { background: true });
+    connection.timer = this.#clock.timer(IDLE_TIMEOUT_MS, () => connection.socket.destroy(), {
+      background: true,
+    });
   }
 }
 
@@ -282,9 +290,9 @@ function peerOf({ remoteAddress, remotePort }: Socket): string {
 }
 
 /** Node's default `headersTimeout`. */
-const IDLE_MS = 60_000;
+const IDLE_TIMEOUT_MS = 60_000;
 
 /** The maximum stream ID, so that requests sent before the client receives GOAWAY are still served. */
-const LAST_STREAM = 2 ** 31 - 1;
+const MAX_STREAM_ID = 2 ** 31 - 1;
 
 const GOAWAY_GRACE_MS = 500;

@@ -67,30 +67,30 @@ export class WebSocketReader {
   #pending: Uint8Array = new Uint8Array(0);
   #mask: Uint8Array = new Uint8Array(4);
   #offset = 0;
-  #left = 0;
+  #remainingPayload = 0;
   #isFragmented = false;
 
   /** Throws for text, unmasked or malformed frames. */
   *read(chunk: Uint8Array): Generator<FramePart> {
-    let rest = this.#pending.length === 0 ? chunk : concatBytes(this.#pending, chunk);
-    while (rest.length > 0) {
+    let remaining = this.#pending.length === 0 ? chunk : concatBytes(this.#pending, chunk);
+    while (remaining.length > 0) {
       let opcode: number = OPCODE.BINARY;
-      if (this.#left === 0) {
-        const headBytes = this.#readHead(rest);
+      if (this.#remainingPayload === 0) {
+        const headBytes = this.#readHead(remaining);
         if (headBytes === undefined) break;
-        opcode = (rest[0] ?? 0) & 15 || OPCODE.BINARY;
-        rest = rest.subarray(headBytes);
+        opcode = (remaining[0] ?? 0) & 15 || OPCODE.BINARY;
+        remaining = remaining.subarray(headBytes);
       }
-      const payload = new Uint8Array(rest.subarray(0, this.#left));
+      const payload = new Uint8Array(remaining.subarray(0, this.#remainingPayload));
       for (let i = 0; i < payload.length; i++) {
         payload[i] = (payload[i] ?? 0) ^ (this.#mask[this.#offset + i & 3] ?? 0);
       }
       this.#offset = this.#offset + payload.length & 3;
-      this.#left -= payload.length;
-      rest = rest.subarray(payload.length);
+      this.#remainingPayload -= payload.length;
+      remaining = remaining.subarray(payload.length);
       yield { opcode, payload };
     }
-    this.#pending = new Uint8Array(rest);
+    this.#pending = new Uint8Array(remaining);
   }
 
   /** Returns the header's size, or undefined until the header (and a control frame's payload) is complete. */
@@ -99,19 +99,21 @@ export class WebSocketReader {
     if (second === undefined) return undefined;
     const opcode = first & 0x7f;
     const isFinal = first >= 0x80;
-    const short = second & 0x7f;
+    const shortLength = second & 0x7f;
     const isControl = opcode >= OPCODE.CLOSE && opcode <= OPCODE.PONG;
     const isValid = isControl
-      ? isFinal && short < 126
+      ? isFinal && shortLength < 126
       : opcode === (this.#isFragmented ? OPCODE.CONTINUATION : OPCODE.BINARY);
     if (!isValid || second < 0x80) throw new Error("expected masked binary WebSocket frames");
-    const maskAt = short < 126 ? 2 : short === 126 ? 4 : 10;
-    if (bytes.length < maskAt + 4 + (isControl ? short : 0)) return undefined;
-    this.#left = short < 126 ? short : bytes.subarray(2, maskAt).reduce((size, byte) => size * 256 + byte, 0);
-    this.#mask = new Uint8Array(bytes.subarray(maskAt, maskAt + 4));
+    const maskOffset = shortLength < 126 ? 2 : shortLength === 126 ? 4 : 10;
+    if (bytes.length < maskOffset + 4 + (isControl ? shortLength : 0)) return undefined;
+    this.#remainingPayload = shortLength < 126
+      ? shortLength
+      : bytes.subarray(2, maskOffset).reduce((size, byte) => size * 256 + byte, 0);
+    this.#mask = new Uint8Array(bytes.subarray(maskOffset, maskOffset + 4));
     this.#offset = 0;
     if (!isControl) this.#isFragmented = !isFinal;
-    return maskAt + 4;
+    return maskOffset + 4;
   }
 }
 

@@ -3,7 +3,7 @@
 import { type Clock, nextTurn, type Timer } from "../async/time/clock.ts";
 
 interface PendingTimer {
-  readonly at: number;
+  readonly dueAt: number;
   readonly order: number;
   readonly callback: () => void;
 }
@@ -40,7 +40,7 @@ export class ManualClock implements Clock {
   }
 
   timer(ms: number, callback: () => void): Timer {
-    const entry: PendingTimer = { at: this.#now + Math.max(0, ms), order: this.#order++, callback };
+    const entry: PendingTimer = { dueAt: this.#now + Math.max(0, ms), order: this.#order++, callback };
     this.#pending.splice(this.#indexOf(entry), 0, entry);
     return {
       cancel: (): void => {
@@ -63,7 +63,7 @@ export class ManualClock implements Clock {
 
   /** The due time of the next timer; undefined if none is pending. */
   get nextTimerAt(): number | undefined {
-    return this.#pending[0]?.at;
+    return this.#pending[0]?.dueAt;
   }
 
   /**
@@ -75,9 +75,9 @@ export class ManualClock implements Clock {
     await this.#settle();
     for (;;) {
       const next = this.#pending[0];
-      if (next === undefined || next.at > target) break;
+      if (next === undefined || next.dueAt > target) break;
       this.#pending.shift();
-      this.#now = Math.max(this.#now, next.at);
+      this.#now = Math.max(this.#now, next.dueAt);
       next.callback();
       await this.#settle();
     }
@@ -90,19 +90,19 @@ export class ManualClock implements Clock {
    */
   async run<T>(promise: Promise<T>, limitMs: number = 600_000): Promise<T> {
     let settled = false;
-    const done = (): void => {
+    const onSettled = (): void => {
       settled = true;
     };
-    promise.then(done, done);
+    promise.then(onSettled, onSettled);
     const limit = this.#now + limitMs;
     for (;;) {
       await this.#settle();
       if (settled) return await promise;
       const next = this.#pending[0];
       if (next === undefined) throw new Error("Cannot run: the promise is pending and no timer is left");
-      if (next.at > limit) throw new Error(`Cannot run: the promise is pending after ${limitMs} ms`);
+      if (next.dueAt > limit) throw new Error(`Cannot run: the promise is pending after ${limitMs} ms`);
       this.#pending.shift();
-      this.#now = Math.max(this.#now, next.at);
+      this.#now = Math.max(this.#now, next.dueAt);
       next.callback();
     }
   }
@@ -117,12 +117,12 @@ export class ManualClock implements Clock {
   }
 
   /** Binary search for a timer's index or insertion point. */
-  #indexOf({ at, order }: PendingTimer): number {
+  #indexOf({ dueAt, order }: PendingTimer): number {
     let [low, high] = [0, this.#pending.length];
     while (low < high) {
       const middle = (low + high) >>> 1;
       const other = this.#pending[middle];
-      if (other !== undefined && (other.at < at || (other.at === at && other.order < order))) {
+      if (other !== undefined && (other.dueAt < dueAt || (other.dueAt === dueAt && other.order < order))) {
         low = middle + 1;
       } else high = middle;
     }

@@ -5,10 +5,10 @@ import assert from "node:assert/strict";
 import { createServer } from "node:net";
 import { test } from "node:test";
 import { Playground } from "../../src/playground/mod.ts";
-import { type HeldPort, listenAndHold } from "../../src/server/held_ports.ts";
+import { listenAndHold, type PortReservation } from "../../src/server/held_ports.ts";
 import { bind } from "../../src/server/server.ts";
 
-const hold = (): Promise<HeldPort<number>> => listenAndHold((port) => Promise.resolve(port));
+const hold = (): Promise<PortReservation<number>> => listenAndHold((port) => Promise.resolve(port));
 const portOf = (address: string | undefined): number => Number(address?.split(":")[1]);
 
 test("the ports of a stopped store and of its former address stay reserved", async () => {

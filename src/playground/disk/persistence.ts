@@ -9,7 +9,7 @@ import { checkApiVersion } from "../../config/checks.ts";
 import { GRPC } from "../../rpc/grpc_status.ts";
 import type { ServerCall, ServerStatus, Service } from "../../rpc/server.ts";
 import { DataDirectory } from "../../server/data_directory.ts";
-import { planOf, type PlaygroundOptions, type PlaygroundPlan } from "../options.ts";
+import { type PlaygroundConfig, type PlaygroundOptions, resolveConfig } from "../options.ts";
 import type { Cluster } from "../state/cluster.ts";
 import { enumCodec, type RecordCodec, struct, U64, UINT } from "./codecs.ts";
 import type { StoredStore } from "./rows.ts";
@@ -24,7 +24,7 @@ type PersistencePhase =
 /** Persists a cluster in a data directory. */
 export class Persistence {
   /** The options, merged with the ones stored in the directory. */
-  readonly plan: PlaygroundPlan;
+  readonly config: PlaygroundConfig;
   readonly #directory: DataDirectory;
   /** The log records that follow the identity record. */
   readonly #records: Iterable<Uint8Array>;
@@ -38,13 +38,13 @@ export class Persistence {
     this.#directory = directory;
     if (directory.isNew) {
       this.#records = [];
-      this.plan = newPlan(options);
+      this.config = newConfig(options);
       return;
     }
     const records = this.#records = directory.wal.read();
     const { value: identityRecord } = records.next();
     if (identityRecord === undefined) throw new Error("the log has no records");
-    this.plan = resumedPlan(options, IDENTITY.read(new ProtoReader(identityRecord)));
+    this.config = resumedConfig(options, IDENTITY.read(new ProtoReader(identityRecord)));
   }
 
   /** Locks the directory and reads its identity. */
@@ -68,13 +68,13 @@ export class Persistence {
       this.#replay();
       if (!isNew) stored.finishReplay();
     } catch (error) {
-      throw directoryError("open", this.plan.dataDir, error);
+      throw directoryError("open", this.config.dataDir, error);
     }
     const log: DiskLog = (write) => this.#tryWrite(() => write(this.#pending));
-    const follow = (tables: readonly DiskTable[]): (() => void)[] =>
+    const startLogging = (tables: readonly DiskTable[]): (() => void)[] =>
       tables.flatMap((table) => table.startLogging(log) ?? []);
-    this.#dataPolls = follow(stored.dataTables);
-    this.#allPolls = [...this.#dataPolls, ...follow(stored.pdTables)];
+    this.#dataPolls = startLogging(stored.dataTables);
+    this.#allPolls = [...this.#dataPolls, ...startLogging(stored.pdTables)];
     stored.expireLeases();
     stored.migrateEtcd();
     return isNew ? undefined : stored.stores;
@@ -180,7 +180,7 @@ export class Persistence {
 
   *#snapshot(): Generator<Uint8Array, void> {
     const writer = new ProtoWriter(2 * SNAPSHOT_RECORD_BYTES);
-    IDENTITY.write(writer, this.plan);
+    IDENTITY.write(writer, this.config);
     yield writer.finish();
     for (const table of this.#tables) {
       for (const _ of table.snapshot(writer)) {
@@ -197,9 +197,9 @@ export class Persistence {
     try {
       step();
     } catch (cause) {
-      const error = directoryError("write to", this.plan.dataDir, cause);
+      const error = directoryError("write to", this.config.dataDir, cause);
       this.#phase = { kind: "failed", error };
-      if (kind === "open") this.plan.onStorageError?.(error);
+      if (kind === "open") this.config.onStorageError?.(error);
     }
   }
 }
@@ -213,7 +213,7 @@ function directoryError(action: "open" | "write to", dataDir: string | undefined
 }
 
 /** The options that are fixed when a data directory is created. They are the first record of its log. */
-export type Identity = Pick<PlaygroundPlan, "clusterId" | "apiVersion" | "stores" | "replicas">;
+export type Identity = Pick<PlaygroundConfig, "clusterId" | "apiVersion" | "stores" | "replicas">;
 
 const IDENTITY: RecordCodec<Identity> = struct<Identity>({
   clusterId: U64,
@@ -222,15 +222,15 @@ const IDENTITY: RecordCodec<Identity> = struct<Identity>({
   replicas: UINT,
 });
 
-function newPlan(options: PlaygroundOptions): PlaygroundPlan {
+function newConfig(options: PlaygroundOptions): PlaygroundConfig {
   // Use the system RNG, not the seeded one: directories created with the same seed must get different cluster
   // IDs.
   const clusterId = options.clusterId ?? (7n << 60n) + BigInt(Math.floor(systemRandom.next() * 2 ** 53));
-  return planOf({ ...options, clusterId });
+  return resolveConfig({ ...options, clusterId });
 }
 
 /** Resolves the options for an existing directory: any that are given must equal the stored ones. */
-function resumedPlan(options: PlaygroundOptions, stored: Identity): PlaygroundPlan {
+function resumedConfig(options: PlaygroundOptions, stored: Identity): PlaygroundConfig {
   const requested = { ...options, apiVersion: checkApiVersion(options.apiVersion) };
   for (const [name, label] of Object.entries(LABELS) as [keyof Identity, string][]) {
     if (options[name] === undefined || requested[name] === stored[name]) continue;
@@ -239,7 +239,7 @@ function resumedPlan(options: PlaygroundOptions, stored: Identity): PlaygroundPl
         "omit the option or use another directory",
     );
   }
-  return planOf({ ...options, ...stored });
+  return resolveConfig({ ...options, ...stored });
 }
 
 const LABELS: Readonly<Record<keyof Identity, string>> = {

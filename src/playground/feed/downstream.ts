@@ -40,10 +40,10 @@ export class Downstream {
   /** Sends the rows that pass the filter. */
   sendRows(rows: readonly FeedRow[], { isScan = false }: { readonly isScan?: boolean } = {}): void {
     if (this.#hasEnded || this.isFrozen) return;
-    const wanted = isScan && this.options.isRaw
+    const selected = isScan && this.options.isRaw
       ? rows
       : rows.filter((row) => passesFilter(this.options, row));
-    if (wanted.length > 0) this.options.send(this.#eventsOf(wanted.map(({ row }) => row)));
+    if (selected.length > 0) this.options.send(this.#eventsOf(selected.map(({ row }) => row)));
   }
 
   /** Sends INITIALIZED, which ends the incremental scan. */
@@ -169,11 +169,11 @@ function parseVersion(text: string): CdcVersion {
   return { numbers: match.slice(1, 4).map(Number), isPreRelease: match[4] !== undefined };
 }
 
-function isAtLeast(version: CdcVersion | undefined, wanted: readonly number[]): boolean {
+function isAtLeast(version: CdcVersion | undefined, selected: readonly number[]): boolean {
   if (version === undefined) return false;
   for (const [index, number] of version.numbers.entries()) {
-    const other = wanted[index] ?? 0;
-    if (number !== other) return number > other;
+    const requiredNumber = selected[index] ?? 0;
+    if (number !== requiredNumber) return number > requiredNumber;
   }
   return !version.isPreRelease;
 }

@@ -37,17 +37,17 @@ export interface CdcHost {
 
 /** Registers EventFeed and EventFeedV2. */
 export function addCdcService(table: ServiceTable, host: CdcHost): void {
-  const feeds = new CdcEndpoint(host);
+  const endpoint = new CdcEndpoint(host);
   const { eventFeed, eventFeedV2 } = ChangeData.method;
-  table.duplex(eventFeed, (stream) => feeds.open(stream, { isV2: false }));
-  table.duplex(eventFeedV2, (stream) => feeds.open(stream, { isV2: true }));
+  table.bidiStream(eventFeed, (stream) => endpoint.open(stream, { isV2: false }));
+  table.bidiStream(eventFeedV2, (stream) => endpoint.open(stream, { isV2: true }));
 }
 
 class CdcEndpoint {
   readonly #host: CdcHost;
   readonly #connections = new Set<Conn>();
   readonly #trackers = new Map<bigint, LockTracker>();
-  #endWatching: (() => void) | undefined;
+  #stopObserving: (() => void) | undefined;
 
   constructor(host: CdcHost) {
     this.#host = host;
@@ -61,11 +61,11 @@ class CdcEndpoint {
     const method = isV2 ? "EventFeedV2" : "EventFeed";
     cluster.counts.add(method, `store-${storeId}`);
     const features = isV2 ? stream.call.metadata["features"] : undefined;
-    const unknown = (features?.split(",") ?? []).map((name) => name.trim()).filter((name) =>
+    const unknownFeatures = (features?.split(",") ?? []).map((name) => name.trim()).filter((name) =>
       name !== MULTIPLEXING
     );
-    const rejection = unknown.length > 0
-      ? { code: GRPC.UNIMPLEMENTED, message: unknown.join(",") }
+    const rejection = unknownFeatures.length > 0
+      ? { code: GRPC.UNIMPLEMENTED, message: unknownFeatures.join(",") }
       : this.#faultOf(method);
     if (rejection !== undefined) {
       stream.end(rejection);
@@ -73,11 +73,11 @@ class CdcEndpoint {
     }
     const connection = new Conn(stream, features !== undefined);
     this.#connections.add(connection);
-    this.#watch();
+    this.#startObserving();
     const close = (): void => {
       if (!this.#connections.delete(connection)) return;
-      for (const downstream of connection.all()) this.#end(connection, downstream, undefined);
-      if (this.#connections.size === 0) this.#endWatching?.();
+      for (const downstream of connection.all()) this.#closeDownstream(connection, downstream, undefined);
+      if (this.#connections.size === 0) this.#stopObserving?.();
     };
     stream.call.signal.addEventListener("abort", close, { once: true });
     return {
@@ -146,7 +146,7 @@ class CdcEndpoint {
       checkRegion(cluster, storeId, context, { isWrite: false });
     } catch (error) {
       if (!(error instanceof RaftStoreError)) throw error;
-      return this.#end(connection, downstream, feedErrorOf(error, regionId));
+      return this.#closeDownstream(connection, downstream, feedErrorOf(error, regionId));
     }
     cluster.mvcc.syncMaxTs(storeId, region);
     if (!this.#trackers.has(regionId)) {
@@ -181,11 +181,11 @@ class CdcEndpoint {
     for (const downstream of connection.all()) {
       const { options } = downstream;
       if (options.requestId !== requestId || (regionId !== 0n && options.regionId !== regionId)) continue;
-      this.#end(connection, downstream, notFound(options.regionId));
+      this.#closeDownstream(connection, downstream, notFound(options.regionId));
     }
   }
 
-  #end(connection: Conn, downstream: Downstream, error: FeedErrorInit | undefined): void {
+  #closeDownstream(connection: Conn, downstream: Downstream, error: FeedErrorInit | undefined): void {
     const { regionId } = downstream.options;
     connection.remove(downstream);
     if (this.#downstreamsOf(regionId).length === 0) this.#trackers.delete(regionId);
@@ -193,10 +193,10 @@ class CdcEndpoint {
   }
 
   /** Observes writes and region changes and advances resolved timestamps, while a connection is open. */
-  #watch(): void {
-    if (this.#endWatching !== undefined) return;
+  #startObserving(): void {
+    if (this.#stopObserving !== undefined) return;
     const { cluster } = this.#host;
-    let isWatching = true;
+    let isObserving = true;
     const observer = {
       onWrite: (write: AppliedCommand) => this.#onWrite(write),
       onRawWrite: (region: Region, changes: readonly RawChange[]) => this.#onRawWrite(region, changes),
@@ -205,54 +205,54 @@ class CdcEndpoint {
     cluster.observers.add(observer);
     cluster.regions.watchers.add(onRegion);
     const tick = (): void => {
-      if (!isWatching) return;
+      if (!isObserving) return;
       this.#advanceResolvedTs();
       cluster.after(cluster.feedIntervalMs, tick);
     };
     cluster.after(cluster.feedIntervalMs, tick);
-    this.#endWatching = () => {
-      isWatching = false;
+    this.#stopObserving = () => {
+      isObserving = false;
       cluster.observers.delete(observer);
       cluster.regions.watchers.delete(onRegion);
-      this.#endWatching = undefined;
+      this.#stopObserving = undefined;
     };
   }
 
-  #onWrite({ region, changes: applied, isOnePc }: AppliedCommand): void {
-    const changes = applied.filter((change) => !isUnseenRawKey(change));
+  #onWrite({ region, changes: appliedChanges, isOnePc }: AppliedCommand): void {
+    const changes = appliedChanges.filter((change) => !isIgnoredRawChange(change));
     if (!isOnePc) this.#trackers.get(region.id)?.apply(changes);
-    const found = this.#downstreamsOf(region.id).filter(({ downstream }) => !downstream.options.isRaw);
-    if (found.length === 0) return;
+    const downstreams = this.#downstreamsOf(region.id).filter(({ downstream }) => !downstream.options.isRaw);
+    if (downstreams.length === 0) return;
     // `sink_put` treats a key that starts with `r` as raw in every API version, and then fails to decode it.
-    if (changes.some(({ key }) => key[0] === RAW_MODE)) {
+    if (changes.some(({ key }) => key[0] === RAW_KEY_PREFIX)) {
       return this.#failRegion(region.id, notFound(region.id));
     }
     const { cluster } = this.#host;
     const rows = liveRows(cluster.mvcc.cfs, changes, isOnePc);
-    for (const { downstream } of found) {
+    for (const { downstream } of downstreams) {
       downstream.sendRows(rows);
-      const repeated = rows.filter(({ row }) =>
+      const duplicateRows = rows.filter(({ row }) =>
         row.type === Event_LogType.PREWRITE && this.#shouldInject(cluster.feedFaults.repeats)
       );
       downstream.sendRows(
-        repeated.map(({ key, row }) => ({ key, row: { ...row, value: EMPTY } })),
+        duplicateRows.map(({ key, row }) => ({ key, row: { ...row, value: EMPTY } })),
       );
     }
   }
 
   /** On API V1, CDC parses a raw write as transactional, with the key's last 8 bytes as its timestamp. */
   #onRawWrite(region: Region, changes: readonly RawChange[]): void {
-    const found = this.#downstreamsOf(region.id);
-    if (found.length === 0) return;
+    const downstreams = this.#downstreamsOf(region.id);
+    if (downstreams.length === 0) return;
     if (this.#host.cluster.rules.version === "v2") {
-      for (const { downstream } of found) {
+      for (const { downstream } of downstreams) {
         if (downstream.options.isRaw) downstream.sendRows(changes.map(rawRow));
       }
       return;
     }
     for (const { key, value } of changes) {
       if (value === undefined) continue;
-      if (key[0] === RAW_MODE) return this.#failRegion(region.id, notFound(region.id));
+      if (key[0] === RAW_KEY_PREFIX) return this.#failRegion(region.id, notFound(region.id));
       if (key.length < TS_BYTES) {
         throw new Panic(`called \`Result::unwrap()\` on an \`Err\` value: KeyLength`);
       }
@@ -269,13 +269,13 @@ class CdcEndpoint {
         : { regionId: id, leader: peerMessage(leader) };
       return this.#failRegion(id, { notLeader });
     }
-    const currentRegions = change.kind === "split" ? change.parts.map(regionMessage) : [];
+    const currentRegions = change.kind === "split" ? change.newRegions.map(regionMessage) : [];
     for (const id of change.ids) this.#failRegion(id, { epochNotMatch: { currentRegions } });
   }
 
   #failRegion(regionId: bigint, error: FeedErrorInit): void {
     for (const { connection, downstream } of this.#downstreamsOf(regionId)) {
-      this.#end(connection, downstream, error);
+      this.#closeDownstream(connection, downstream, error);
     }
   }
 
@@ -296,11 +296,11 @@ class CdcEndpoint {
     const now = cluster.causalTs();
     cluster.mvcc.raiseMaxTs(storeId, now);
     for (const connection of this.#connections) {
-      const ofRequest = new Map<bigint, Downstream[]>();
+      const downstreamsByRequest = new Map<bigint, Downstream[]>();
       for (const downstream of connection.all()) {
         const { regionId, requestId, range } = downstream.options;
         if (this.#shouldInject(cluster.feedFaults.congestions)) {
-          this.#end(connection, downstream, { congested: { regionId } });
+          this.#closeDownstream(connection, downstream, { congested: { regionId } });
           continue;
         }
         if (this.#shouldInject(cluster.feedFaults.freezes)) downstream.isFrozen = true;
@@ -309,9 +309,9 @@ class CdcEndpoint {
         const resolved = this.#trackers.get(regionId)?.resolve(range, now) ?? now;
         if (resolved > downstream.resolvedTs) downstream.resolvedTs = resolved;
         const group = connection.isMultiplexed ? requestId : 0n;
-        ofRequest.set(group, [...ofRequest.get(group) ?? [], downstream]);
+        downstreamsByRequest.set(group, [...downstreamsByRequest.get(group) ?? [], downstream]);
       }
-      for (const [requestId, downstreams] of ofRequest) {
+      for (const [requestId, downstreams] of downstreamsByRequest) {
         this.#emitResolvedTs(connection, requestId, downstreams);
       }
     }
@@ -320,11 +320,15 @@ class CdcEndpoint {
   /** Sends the minimum resolved timestamp per group of regions: slowest first, in growing groups. */
   #emitResolvedTs(connection: Conn, requestId: bigint, downstreams: Downstream[]): void {
     downstreams.sort((a, b) => (a.resolvedTs < b.resolvedTs ? -1 : 1));
-    for (let from = 0, size = FIRST_GROUP; from < downstreams.length; from += size, size *= GROUP_GROWTH) {
-      const group = downstreams.slice(from, from + size);
+    for (
+      let groupStart = 0, size = INITIAL_GROUP_SIZE;
+      groupStart < downstreams.length;
+      groupStart += size, size *= GROUP_GROWTH
+    ) {
+      const group = downstreams.slice(groupStart, groupStart + size);
       const ts = group[0]?.resolvedTs ?? 0n;
       const regresses = this.#shouldInject(this.#host.cluster.feedFaults.fallbacks);
-      connection.sendResolvedTs(requestId, group, regresses ? ts - (FALLBACK_MS << 18n) : ts);
+      connection.sendResolvedTs(requestId, group, regresses ? ts - (REGRESSION_MS << 18n) : ts);
     }
   }
 
@@ -338,8 +342,8 @@ class CdcEndpoint {
  * Whether CDC skips a change to a key with the raw prefix `r`: it ignores lock CF deletes, and parses a write
  * record as raw data if its last byte is a valid raw flag.
  */
-function isUnseenRawKey(change: AppliedCommand["changes"][number]): boolean {
-  if (change.key[0] !== RAW_MODE) return false;
+function isIgnoredRawChange(change: AppliedCommand["changes"][number]): boolean {
+  if (change.key[0] !== RAW_KEY_PREFIX) return false;
   if (change.column === "lock") return change.lock === undefined;
   return change.column === "write" && (change.write?.shortValue?.at(-1) ?? Infinity) <= RAW_FLAGS;
 }
@@ -408,9 +412,9 @@ export class LockTracker {
 
 const MULTIPLEXING = "stream-multiplexing";
 const SLOW_SCAN_PIECES = 4;
-const FIRST_GROUP = 8;
+const INITIAL_GROUP_SIZE = 8;
 const GROUP_GROWTH = 4;
-const FALLBACK_MS = 2_500n;
-const RAW_MODE = 0x72;
+const REGRESSION_MS = 2_500n;
+const RAW_KEY_PREFIX = 0x72;
 const RAW_FLAGS = 0b11;
 const TS_BYTES = 8;

@@ -20,7 +20,7 @@ export interface FeedFaults {
 
 /** Validates the options, so that a typo cannot make a test pass vacuously. */
 export function checkFeedFaults(faults: FeedFaults): FeedFaults {
-  checkNames("the feed faults", faults, NAMES);
+  checkNames("the feed faults", faults, FAULT_NAMES);
   for (const [name, value = 0] of Object.entries(faults)) {
     const max = name === "scanMs" ? Infinity : 1;
     if (typeof value === "number" && value >= 0 && value <= max) continue;
@@ -29,7 +29,7 @@ export function checkFeedFaults(faults: FeedFaults): FeedFaults {
   return faults;
 }
 
-const NAMES = namesOf<FeedFaults>({
+const FAULT_NAMES = namesOf<FeedFaults>({
   scanMs: true,
   repeats: true,
   fallbacks: true,

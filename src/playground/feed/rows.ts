@@ -56,9 +56,9 @@ export function liveRows(
     } else if (column === "write") {
       if (change.write === undefined) continue;
       const row = rowOf(pending, key);
-      const own = writeRow(key, change.commitTs, change.write);
-      if (own === undefined) continue;
-      Object.assign(row, own);
+      const writeFields = writeRow(key, change.commitTs, change.write);
+      if (writeFields === undefined) continue;
+      Object.assign(row, writeFields);
       if (isOnePc) {
         row.type = Event_LogType.COMMITTED;
         row.oldValueTs = change.commitTs - 1n;
@@ -92,7 +92,7 @@ export function scanRows(cfs: ColumnFamilies, range: KeyRange, checkpointTs: big
     rows.set(key, [{ key, row }]);
   }
   for (const key of cfs.versionedKeys(range)) {
-    const ofKey = rows.get(key) ?? [];
+    const keyRows = rows.get(key) ?? [];
     for (const { commitTs, write } of cfs.versions(key).toReversed()) {
       if (commitTs <= checkpointTs) break;
       if (write.kind !== "put" && write.kind !== "delete") continue;
@@ -103,11 +103,11 @@ export function scanRows(cfs: ColumnFamilies, range: KeyRange, checkpointTs: big
         value,
         oldValue: valueAt(cfs, key, commitTs - 1n),
       };
-      ofKey.push({ key, row });
+      keyRows.push({ key, row });
     }
-    if (ofKey.length > 0) rows.set(key, ofKey);
+    if (keyRows.length > 0) rows.set(key, keyRows);
   }
-  return [...rows].sort(([a], [b]) => compareBytes(a, b)).flatMap(([, ofKey]) => ofKey);
+  return [...rows].sort(([a], [b]) => compareBytes(a, b)).flatMap(([, keyRows]) => keyRows);
 }
 
 /** A raw write needs no prewrite, so it is a single COMMITTED row. */

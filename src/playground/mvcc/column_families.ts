@@ -69,8 +69,8 @@ export class ColumnFamilies {
 
   /** Iterates over the keys that have versions. The data must not change during the iteration. */
   *versionedKeys(range: KeyRange, isReverse: boolean = false): Generator<Uint8Array, void> {
-    const walk = isReverse ? this.#versions.descending(range) : this.#versions.ascending(range);
-    for (const { key } of walk) yield key;
+    const iterator = isReverse ? this.#versions.descending(range) : this.#versions.ascending(range);
+    for (const { key } of iterator) yield key;
   }
 
   hasVersionsIn(range: KeyRange): boolean {

@@ -77,12 +77,12 @@ function commitKey(txn: MvccTxn, key: Uint8Array, commitTs: bigint, role: Commit
       mvcc: isPrimary(key, lock.primary) ? undefined : mvccInfoOf(cfs, key),
     });
   }
-  const rest = isShared(record) ? withoutSharedLock(record, startTs) : undefined;
-  if (lock.kind === "pessimistic") return txn.putSharedLocks(key, rest);
+  const remainingLocks = isShared(record) ? withoutSharedLock(record, startTs) : undefined;
+  if (lock.kind === "pessimistic") return txn.putSharedLocks(key, remainingLocks);
   const write = writeOfLock(lock);
-  const hidesRollback = lock.rollbackTs.includes(commitTs);
-  txn.putWrite(key, commitTs, hidesRollback ? { ...write, hasOverlappedRollback: true } : write);
-  txn.putSharedLocks(key, rest, commitTs);
+  const hasOverlappedRollback = lock.rollbackTs.includes(commitTs);
+  txn.putWrite(key, commitTs, hasOverlappedRollback ? { ...write, hasOverlappedRollback: true } : write);
+  txn.putSharedLocks(key, remainingLocks, commitTs);
 }
 
 /** Without the lock, a commit fails with TxnLockNotFound unless the key is already committed. */

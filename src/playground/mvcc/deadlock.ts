@@ -26,7 +26,7 @@ export interface Deadlock {
 interface Edge {
   readonly keys: { readonly hash: bigint; readonly key: Uint8Array }[];
   resourceGroupTag: Uint8Array;
-  seenAt: number;
+  lastDetectTime: number;
 }
 
 /** The wait-for graph. An edge expires unless it is renewed within the TTL. */
@@ -40,17 +40,17 @@ export class DetectTable {
 
   /** Adds the edge, or returns the cycle that it would close. */
   detect(edge: WaitEdge, now: number): Deadlock | undefined {
-    const known = this.#waits.get(edge.txn)?.get(edge.waitFor);
-    if (known !== undefined) {
-      if (!known.keys.some(({ hash }) => hash === edge.keyHash)) {
-        known.keys.push({ hash: edge.keyHash, key: edge.key });
+    const existingEdge = this.#waits.get(edge.txn)?.get(edge.waitFor);
+    if (existingEdge !== undefined) {
+      if (!existingEdge.keys.some(({ hash }) => hash === edge.keyHash)) {
+        existingEdge.keys.push({ hash: edge.keyHash, key: edge.key });
       }
-      known.seenAt = now;
-      known.resourceGroupTag = edge.resourceGroupTag;
+      existingEdge.lastDetectTime = now;
+      existingEdge.resourceGroupTag = edge.resourceGroupTag;
       return undefined;
     }
-    const found = this.#findCycle(edge, now);
-    if (found !== undefined) return found;
+    const deadlock = this.#findCycle(edge, now);
+    if (deadlock !== undefined) return deadlock;
     let waits = this.#waits.get(edge.txn);
     if (waits === undefined) {
       waits = new Map();
@@ -59,7 +59,7 @@ export class DetectTable {
     waits.set(edge.waitFor, {
       keys: [{ hash: edge.keyHash, key: edge.key }],
       resourceGroupTag: edge.resourceGroupTag,
-      seenAt: now,
+      lastDetectTime: now,
     });
     return undefined;
   }
@@ -87,10 +87,10 @@ export class DetectTable {
     for (let current = stack.pop(); current !== undefined; current = stack.pop()) {
       for (const [next, nextEdge] of this.#liveEdges(current, now)) {
         if (next === edge.txn) {
-          const last = entryOf(current, next, nextEdge);
+          const lastEntry = entryOf(current, next, nextEdge);
           return {
-            keyHash: last.keyHash ?? 0n,
-            waitChain: [...this.#chain(current, waiterOf), last, toWaitForEntry(edge)],
+            keyHash: lastEntry.keyHash ?? 0n,
+            waitChain: [...this.#waitChainTo(current, waiterOf), lastEntry, toWaitForEntry(edge)],
           };
         }
         if (waiterOf.has(next)) continue;
@@ -104,13 +104,15 @@ export class DetectTable {
   #liveEdges(txn: bigint, now: number): [bigint, Edge][] {
     const waits = this.#waits.get(txn);
     if (waits === undefined) return [];
-    for (const [waitFor, { seenAt }] of waits) if (now - seenAt >= this.#ttlMs) waits.delete(waitFor);
+    for (const [waitFor, { lastDetectTime }] of waits) {
+      if (now - lastDetectTime >= this.#ttlMs) waits.delete(waitFor);
+    }
     if (waits.size === 0) this.#waits.delete(txn);
     return [...waits];
   }
 
   /** The edges from the start of the search to `end`. */
-  #chain(end: bigint, waiterOf: ReadonlyMap<bigint, bigint | undefined>): WaitForEntryInit[] {
+  #waitChainTo(end: bigint, waiterOf: ReadonlyMap<bigint, bigint | undefined>): WaitForEntryInit[] {
     const chain: WaitForEntryInit[] = [];
     let current = end;
     for (let waiter = waiterOf.get(current); waiter !== undefined; waiter = waiterOf.get(current)) {
@@ -127,12 +129,12 @@ export function toWaitForEntry({ txn, waitFor, key, keyHash, resourceGroupTag }:
 }
 
 function entryOf(txn: bigint, waitForTxn: bigint, { keys, resourceGroupTag }: Edge): WaitForEntryInit {
-  const first = keys[0];
+  const firstKey = keys[0];
   return {
     txn,
     waitForTxn,
-    keyHash: first?.hash ?? 0n,
-    key: first?.key ?? new Uint8Array(0),
+    keyHash: firstKey?.hash ?? 0n,
+    key: firstKey?.key ?? new Uint8Array(0),
     resourceGroupTag,
   };
 }

@@ -24,17 +24,17 @@ export interface MvccEngineOptions {
 }
 
 /** Identifies a leader term of a region. max_ts must be synced again when it changes. */
-export interface Leadership {
+export interface LeaderTerm {
   readonly id: bigint;
   readonly version: bigint;
   readonly term: bigint;
 }
 
-interface StoreMemory {
+interface StoreTxnState {
   readonly maxTs: MaxTimestamp;
-  readonly statuses: StoreTxnStatusCache;
+  readonly txnStatusCache: StoreTxnStatusCache;
   /** The leader term of each region for which `maxTs` was last synced. */
-  readonly synced: Map<bigint, Leadership>;
+  readonly syncedTerms: Map<bigint, LeaderTerm>;
 }
 
 /**
@@ -49,7 +49,7 @@ export class MvccEngine {
   readonly #clock: Clock;
   readonly #nextTs: () => bigint;
   readonly #checkMaxTs: CheckMaxTs;
-  readonly #stores = new Map<bigint, StoreMemory>();
+  readonly #stores = new Map<bigint, StoreTxnState>();
 
   constructor({ clock, nextTs, detector, checkMaxTs = () => {} }: MvccEngineOptions) {
     this.#clock = clock;
@@ -87,16 +87,16 @@ export class MvccEngine {
    * Syncs max_ts from PD after a leader or epoch change, because another store may have served reads. Must
    * precede any commit timestamp that is derived from max_ts.
    */
-  syncMaxTs(storeId: bigint, { id, version, term }: Leadership): void {
-    const { synced, maxTs } = this.#storeOf(storeId);
-    const last = synced.get(id);
-    if (last !== undefined && last.version === version && last.term === term) return;
-    synced.set(id, { id, version, term });
+  syncMaxTs(storeId: bigint, { id, version, term }: LeaderTerm): void {
+    const { syncedTerms, maxTs } = this.#storeOf(storeId);
+    const syncedTerm = syncedTerms.get(id);
+    if (syncedTerm !== undefined && syncedTerm.version === version && syncedTerm.term === term) return;
+    syncedTerms.set(id, { id, version, term });
     maxTs.raise(this.#nextTs());
   }
 
-  statuses(storeId: bigint): StoreTxnStatusCache {
-    return this.#storeOf(storeId).statuses;
+  txnStatusCache(storeId: bigint): StoreTxnStatusCache {
+    return this.#storeOf(storeId).txnStatusCache;
   }
 
   nextTs(): bigint {
@@ -120,13 +120,13 @@ export class MvccEngine {
     losePessimisticLocks(this.cfs, range);
   }
 
-  #storeOf(storeId: bigint): StoreMemory {
+  #storeOf(storeId: bigint): StoreTxnState {
     let state = this.#stores.get(storeId);
     if (state === undefined) {
       state = {
         maxTs: new MaxTimestamp(this.#checkMaxTs),
-        statuses: new StoreTxnStatusCache(this.#clock),
-        synced: new Map(),
+        txnStatusCache: new StoreTxnStatusCache(this.#clock),
+        syncedTerms: new Map(),
       };
       this.#stores.set(storeId, state);
     }
@@ -135,7 +135,7 @@ export class MvccEngine {
 }
 
 /** `CACHE_ITEMS_REQUIRED_KEEP_TIME`. */
-const KEEP_MS = 30_000;
+const STATUS_CACHE_TTL_MS = 30_000;
 
 /**
  * A store's cache of recently committed transactions. A delayed duplicate prewrite of such a transaction is
@@ -143,7 +143,7 @@ const KEEP_MS = 30_000;
  */
 export class StoreTxnStatusCache {
   readonly #clock: Clock;
-  readonly #committed = new Map<bigint, { readonly commitTs: bigint; readonly at: number }>();
+  readonly #committed = new Map<bigint, { readonly commitTs: bigint; readonly addedAt: number }>();
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -152,9 +152,9 @@ export class StoreTxnStatusCache {
   add(startTs: bigint, commitTs: bigint): void {
     const now = this.#clock.now();
     this.#committed.delete(startTs);
-    this.#committed.set(startTs, { commitTs, at: now });
-    for (const [oldest, { at }] of this.#committed) {
-      if (now - at < KEEP_MS) break;
+    this.#committed.set(startTs, { commitTs, addedAt: now });
+    for (const [oldest, { addedAt }] of this.#committed) {
+      if (now - addedAt < STATUS_CACHE_TTL_MS) break;
       this.#committed.delete(oldest);
     }
   }

@@ -23,8 +23,8 @@ export interface FlashbackRequest {
 /** Rolls back all locks of the range and locks the first key that will change. */
 export function prepareFlashback(txn: MvccTxn, { range, version, startTs }: FlashbackRequest): void {
   for (const { key, value: record } of txn.cfs.locks.ascending(range)) {
-    const starts = isShared(record) ? [...record.locks.keys()] : [record.startTs];
-    for (const lockTs of starts) {
+    const lockStartTimestamps = isShared(record) ? [...record.locks.keys()] : [record.startTs];
+    for (const lockTs of lockStartTimestamps) {
       if (lockTs === startTs) continue;
       txn.startTs = lockTs;
       const current = txn.lock(key);
@@ -34,20 +34,20 @@ export function prepareFlashback(txn: MvccTxn, { range, version, startTs }: Flas
     }
   }
   txn.startTs = startTs;
-  const first = firstChangedKey(txn, range, version);
-  if (first === undefined || txn.lock(first) !== undefined) return;
-  const old = latestPut(txn.cfs, first, version);
-  if (old !== undefined && old.write.shortValue === undefined) {
-    txn.putValue(first, startTs, valueOf(txn.cfs, first, old.write));
+  const firstKey = firstChangedKey(txn, range, version);
+  if (firstKey === undefined || txn.lock(firstKey) !== undefined) return;
+  const oldVersion = latestPut(txn.cfs, firstKey, version);
+  if (oldVersion !== undefined && oldVersion.write.shortValue === undefined) {
+    txn.putValue(firstKey, startTs, valueOf(txn.cfs, firstKey, oldVersion.write));
   }
   txn.putLock(
-    first,
+    firstKey,
     makeLock({
-      kind: old === undefined ? "delete" : "put",
-      primary: first,
+      kind: oldVersion === undefined ? "delete" : "put",
+      primary: firstKey,
       startTs,
       ttlMs: 0n,
-      shortValue: old?.write.shortValue,
+      shortValue: oldVersion?.write.shortValue,
       txnSize: 1n,
     }),
     false,
@@ -62,48 +62,56 @@ export function finishFlashback(
 ): boolean {
   if (commitTs <= startTs) throw invalidTso(startTs, commitTs);
   const { cfs } = txn;
-  const first = firstChangedKey(txn, range, version);
-  if (first === undefined) return true;
-  const lock = lockOf(cfs.lock(first), startTs);
+  const firstKey = firstChangedKey(txn, range, version);
+  if (firstKey === undefined) return true;
+  const lock = lockOf(cfs.lock(firstKey), startTs);
   if (lock === undefined) {
-    const newest = cfs.seek(first, commitTs);
-    return cfs.lock(first) === undefined && newest?.commitTs === commitTs &&
+    const newest = cfs.seek(firstKey, commitTs);
+    return cfs.lock(firstKey) === undefined && newest?.commitTs === commitTs &&
       newest.write.startTs === startTs;
   }
   for (const key of cfs.versionedKeys(range)) {
-    if (equalBytes(key, first)) continue;
-    const latest = latestChange(txn, key);
-    if (latest !== undefined && latest > commitTs) {
+    if (equalBytes(key, firstKey)) continue;
+    const latestCommitTs = latestChangeTs(txn, key);
+    if (latestCommitTs !== undefined && latestCommitTs > commitTs) {
       throw new Panic("assertion failed: latest_commit_ts <= flashback_commit_ts");
     }
-    if (latest === undefined || latest <= version || latest === commitTs) continue;
+    if (latestCommitTs === undefined || latestCommitTs <= version || latestCommitTs === commitTs) continue;
     txn.putWrite(key, commitTs, rewriteOldVersion(txn, key, version, startTs));
   }
   if (lock.kind === "pessimistic") {
-    throw new MvccError({ kind: "lock-not-found", startTs, commitTs, key: rawKey(first), mvcc: undefined });
+    throw new MvccError({
+      kind: "lock-not-found",
+      startTs,
+      commitTs,
+      key: rawKey(firstKey),
+      mvcc: undefined,
+    });
   }
-  txn.putWrite(first, commitTs, writeOfLock(lock));
-  txn.unlock(first, commitTs);
+  txn.putWrite(firstKey, commitTs, writeOfLock(lock));
+  txn.unlock(firstKey, commitTs);
   return true;
 }
 
 function rewriteOldVersion(txn: MvccTxn, key: Uint8Array, version: bigint, startTs: bigint): Write {
-  const old = latestPut(txn.cfs, key, version);
-  if (old === undefined) return makeWrite({ kind: "delete", startTs });
-  if (old.write.shortValue === undefined) txn.putValue(key, startTs, valueOf(txn.cfs, key, old.write));
-  return makeWrite({ kind: "put", startTs, shortValue: old.write.shortValue });
+  const oldVersion = latestPut(txn.cfs, key, version);
+  if (oldVersion === undefined) return makeWrite({ kind: "delete", startTs });
+  if (oldVersion.write.shortValue === undefined) {
+    txn.putValue(key, startTs, valueOf(txn.cfs, key, oldVersion.write));
+  }
+  return makeWrite({ kind: "put", startTs, shortValue: oldVersion.write.shortValue });
 }
 
 function firstChangedKey(txn: MvccTxn, range: KeyRange, version: bigint): Uint8Array | undefined {
   for (const key of txn.cfs.versionedKeys(range)) {
-    const latest = latestChange(txn, key);
-    if (latest !== undefined && latest > version) return key;
+    const latestCommitTs = latestChangeTs(txn, key);
+    if (latestCommitTs !== undefined && latestCommitTs > version) return key;
   }
   return undefined;
 }
 
 /** The commit timestamp of the key's newest put or delete. */
-function latestChange({ cfs }: MvccTxn, key: Uint8Array): bigint | undefined {
+function latestChangeTs({ cfs }: MvccTxn, key: Uint8Array): bigint | undefined {
   let version = cfs.seek(key, MAX_TS);
   while (version !== undefined && version.write.kind !== "put" && version.write.kind !== "delete") {
     version = version.commitTs === 0n ? undefined : cfs.seek(key, version.commitTs - 1n);

@@ -20,17 +20,17 @@ export function collectGarbage(cfs: ColumnFamilies, range: KeyRange, safePoint: 
       }
       count++;
     };
-    let isCovered = false;
-    let covering: { readonly commitTs: bigint; readonly write: Write } | undefined;
+    let hasVisibleVersion = false;
+    let visibleVersion: { readonly commitTs: bigint; readonly write: Write } | undefined;
     for (const { commitTs, write } of [...cfs.versions(key)].reverse()) {
       if (commitTs > safePoint) continue;
-      if (isCovered || write.kind === "lock" || write.kind === "rollback") remove(commitTs, write);
+      if (hasVisibleVersion || write.kind === "lock" || write.kind === "rollback") remove(commitTs, write);
       else {
-        isCovered = true;
-        covering = { commitTs, write };
+        hasVisibleVersion = true;
+        visibleVersion = { commitTs, write };
       }
     }
-    if (covering?.write.kind === "delete") remove(covering.commitTs, covering.write);
+    if (visibleVersion?.write.kind === "delete") remove(visibleVersion.commitTs, visibleVersion.write);
   }
   cfs.apply(changes);
   return count;

@@ -15,22 +15,27 @@ export interface ReadView {
   readonly ts: bigint;
   readonly isolation: Isolation;
   /** `resolved_locks`: start timestamps of transactions that are rolled back or commit after `ts`. */
-  readonly bypass: ReadonlySet<bigint>;
+  readonly bypassLocks: ReadonlySet<bigint>;
   /** `committed_locks`: start timestamps of transactions that committed at or before `ts`. */
-  readonly access: ReadonlySet<bigint>;
+  readonly accessLocks: ReadonlySet<bigint>;
 }
 
 /** Throws KeyIsLocked, or WriteConflict under RcCheckTs, if the lock blocks the read. */
 export function checkTsConflict(key: Uint8Array, record: LockRecord, view: ReadView): void {
-  const { ts, isolation, bypass } = view;
+  const { ts, isolation, bypassLocks } = view;
   if (isolation === "read-committed" || isShared(record)) return;
   if (record.kind === "lock" || record.kind === "pessimistic") return;
   if (isolation === "read-committed-check-ts") {
-    if (bypass.has(record.startTs)) return;
-    const other = { startTs: record.startTs, commitTs: 0n };
-    throw writeConflict({ startTs: ts, primary: record.primary }, key, other, WriteConflict_Reason.RcCheckTs);
+    if (bypassLocks.has(record.startTs)) return;
+    const lockHolder = { startTs: record.startTs, commitTs: 0n };
+    throw writeConflict(
+      { startTs: ts, primary: record.primary },
+      key,
+      lockHolder,
+      WriteConflict_Reason.RcCheckTs,
+    );
   }
-  if (record.startTs > ts || record.minCommitTs > ts || bypass.has(record.startTs)) return;
+  if (record.startTs > ts || record.minCommitTs > ts || bypassLocks.has(record.startTs)) return;
   // A read at MAX_TS may ignore a 2PC primary lock, because the transaction has not committed yet. An async
   // commit or 1PC transaction may already be committed.
   const isUndecidedPrimary = equalBytes(rawKey(key), record.primary) && !record.usesAsyncCommit &&

@@ -49,12 +49,12 @@ export function isPrimary(encoded: Uint8Array, primary: Uint8Array): boolean {
 
 /** Converts a lock record to `LockInfo`. Shared locks are nested in one that has no start timestamp. */
 export function lockInfoOf(key: Uint8Array, record: LockRecord): LockInfoInit {
-  if (!isShared(record)) return ownLockInfo(rawKey(key), record);
-  const raw = rawKey(key);
+  if (!isShared(record)) return singleLockInfo(rawKey(key), record);
+  const userKey = rawKey(key);
   return {
     lockType: Op.SharedLock,
-    key: raw,
-    sharedLockInfos: [...record.locks.values()].map((lock) => ownLockInfo(raw, lock)),
+    key: userKey,
+    sharedLockInfos: [...record.locks.values()].map((lock) => singleLockInfo(userKey, lock)),
   };
 }
 
@@ -66,14 +66,18 @@ export function keyIsLocked(key: Uint8Array, record: LockRecord): MvccError {
 export function writeConflict(
   { startTs, primary }: Pick<Lock, "startTs" | "primary">,
   key: Uint8Array,
-  other: { readonly startTs: bigint; readonly commitTs: bigint },
+  conflictingTxn: { readonly startTs: bigint; readonly commitTs: bigint },
   reason: WriteConflict_Reason = WriteConflict_Reason.PessimisticRetry,
 ): MvccError {
-  const conflict = { conflictStartTs: other.startTs, conflictCommitTs: other.commitTs, reason };
+  const conflict = {
+    conflictStartTs: conflictingTxn.startTs,
+    conflictCommitTs: conflictingTxn.commitTs,
+    reason,
+  };
   return new MvccError({ kind: "write-conflict", startTs, primary, key: rawKey(key), ...conflict });
 }
 
-function ownLockInfo(key: Uint8Array, lock: Lock): LockInfoInit {
+function singleLockInfo(key: Uint8Array, lock: Lock): LockInfoInit {
   return {
     key,
     primaryLock: lock.primary,

@@ -55,10 +55,10 @@ export class LockManager {
       };
       this.#queueOf(request).push(waiter);
       waiter.timer = this.#clock.timer(Math.min(request.timeoutMs, WAIT_FOR_LOCK_TIMEOUT_MS), () => {
-        const sinceMs = waiter.updatedAt === undefined
+        const sinceUpdateMs = waiter.updatedAt === undefined
           ? 0
           : Math.max(1, this.#clock.now() - waiter.updatedAt);
-        const info = { ...waiter.lock, durationToLastUpdateMs: BigInt(Math.floor(sinceMs)) };
+        const info = { ...waiter.lock, durationToLastUpdateMs: BigInt(Math.floor(sinceUpdateMs)) };
         this.#finish(waiter, () => reject(new MvccError({ kind: "locked", lock: info })));
       }, { background: true });
       if (!request.params.isFirstLock) this.#detect(waiter);
@@ -68,20 +68,20 @@ export class LockManager {
   onReleased(storeId: bigint, released: readonly ReleasedLock[]): void {
     const queues = this.#stores.get(storeId);
     if (queues === undefined || queues.size === 0) return;
-    const resumed: LockWaiter[] = [];
+    const resumableWaiters: LockWaiter[] = [];
     for (const { key, startTs, commitTs } of released) {
       const queue = queues.get(key);
       if (queue === undefined) continue;
       queue.conflictStartTs = startTs;
       queue.conflictCommitTs = commitTs;
-      const woken = queue.pop();
-      const legacy = woken.filter(({ request }) => !request.params.allowsConflict);
-      if (legacy.length > 0 && !queue.isEmpty) this.#scheduleDelayedWakeUp(queue, storeId, key);
+      const wokenWaiters = queue.pop();
+      const legacyWaiters = wokenWaiters.filter(({ request }) => !request.params.allowsConflict);
+      if (legacyWaiters.length > 0 && !queue.isEmpty) this.#scheduleDelayedWakeUp(queue, storeId, key);
       this.#dropIfEmpty(storeId, key, queue);
-      for (const waiter of legacy) this.#wakeWithConflict(waiter, queue);
-      resumed.push(...woken.filter(({ request }) => request.params.allowsConflict));
+      for (const waiter of legacyWaiters) this.#wakeWithConflict(waiter, queue);
+      resumableWaiters.push(...wokenWaiters.filter(({ request }) => request.params.allowsConflict));
     }
-    for (const waiter of resumed) this.#resume(waiter);
+    for (const waiter of resumableWaiters) this.#resume(waiter);
   }
 
   /** Updates the waiters of keys that another transaction has just locked. */
@@ -115,7 +115,7 @@ export class LockManager {
   clear(): void {
     for (const queues of this.#stores.values()) {
       for (const queue of queues.values()) {
-        queue.delayed?.cancel();
+        queue.delayedWakeUp?.cancel();
         for (const { timer } of queue.waiters) timer?.cancel();
       }
     }
@@ -139,7 +139,7 @@ export class LockManager {
 
   #dropIfEmpty(storeId: bigint, key: Uint8Array, queue: LockWaitQueue): void {
     if (!queue.isEmpty) return;
-    queue.delayed?.cancel();
+    queue.delayedWakeUp?.cancel();
     this.#stores.get(storeId)?.delete(key);
   }
 
@@ -179,12 +179,12 @@ export class LockManager {
    * further wake-up on the key restarts the delay.
    */
   #scheduleDelayedWakeUp(queue: LockWaitQueue, storeId: bigint, key: Uint8Array): void {
-    queue.delayed?.cancel();
-    queue.delayed = this.#clock.timer(WAKE_UP_DELAY_MS, () => {
-      queue.delayed = undefined;
-      const overdue = queue.popOverdue();
+    queue.delayedWakeUp?.cancel();
+    queue.delayedWakeUp = this.#clock.timer(WAKE_UP_DELAY_MS, () => {
+      queue.delayedWakeUp = undefined;
+      const overdueWaiters = queue.popOverdue();
       this.#dropIfEmpty(storeId, key, queue);
-      for (const waiter of overdue) {
+      for (const waiter of overdueWaiters) {
         if (waiter.request.params.allowsConflict) this.#resume(waiter);
         else this.#wakeWithConflict(waiter, queue);
       }
@@ -192,14 +192,14 @@ export class LockManager {
   }
 
   #onBlockerChanged(waiter: LockWaiter, lock: LockInfoInit): void {
-    const before = waiter.lock;
+    const previousLock = waiter.lock;
     waiter.updatedAt = this.#clock.now();
-    const areBothShared = isSharedInfo(before) && isSharedInfo(lock);
-    if (!areBothShared && before.lockVersion === lock.lockVersion) return;
+    const areBothShared = isSharedInfo(previousLock) && isSharedInfo(lock);
+    if (!areBothShared && previousLock.lockVersion === lock.lockVersion) return;
     waiter.lock = lock;
     const { params } = waiter.request;
     if (params.isFirstLock || !params.allowsConflict) return;
-    this.#removeEdges(waiter, before);
+    this.#removeEdges(waiter, previousLock);
     this.#detect(waiter);
   }
 
@@ -209,15 +209,15 @@ export class LockManager {
     this.#detectorName = name;
     if (name === undefined) return;
     for (const edge of edgesOf(waiter, waiter.lock)) {
-      const found = this.#graph.detect(edge, this.#clock.now());
-      if (found === undefined) continue;
+      const deadlock = this.#graph.detect(edge, this.#clock.now());
+      if (deadlock === undefined) continue;
       const error = new MvccError({
         kind: "deadlock",
         startTs: edge.txn,
         lockTs: edge.waitFor,
         lockKey: edge.key,
-        keyHash: found.keyHash,
-        waitChain: found.waitChain,
+        keyHash: deadlock.keyHash,
+        waitChain: deadlock.waitChain,
       });
       return this.#finish(waiter, () => waiter.reject(error));
     }
@@ -235,7 +235,7 @@ function isSharedInfo({ sharedLockInfos }: LockInfoInit): boolean {
 /** The wait-for edges of a waiter: one per holder if the lock is shared. */
 function edgesOf(waiter: LockWaiter, lock: LockInfoInit): WaitEdge[] {
   return isSharedInfo(lock)
-    ? (lock.sharedLockInfos ?? []).map((inner) => edgeOf(waiter, inner))
+    ? (lock.sharedLockInfos ?? []).map((sharedLock) => edgeOf(waiter, sharedLock))
     : [edgeOf(waiter, lock)];
 }
 
@@ -288,7 +288,7 @@ export class LockWaitQueue {
   conflictStartTs = 0n;
   conflictCommitTs = 0n;
   /** The delayed wake-up, in case a woken legacy waiter never locks the key. */
-  delayed: Timer | undefined;
+  delayedWakeUp: Timer | undefined;
 
   get isEmpty(): boolean {
     return this.#waiters.length === 0;
@@ -329,14 +329,14 @@ export class LockWaitQueue {
    * will acquire the key and wake the rest on release.
    */
   popOverdue(): LockWaiter[] {
-    const overdue: LockWaiter[] = [];
+    const overdueWaiters: LockWaiter[] = [];
     for (let front = this.#waiters[0]; front !== undefined; front = this.#waiters[0]) {
       if ((front.legacyWakeUpIndex ?? 0) >= this.#legacyWakeUpIndex) break;
       this.#waiters.shift();
-      overdue.push(front);
+      overdueWaiters.push(front);
       if (front.request.params.allowsConflict) break;
     }
-    return overdue;
+    return overdueWaiters;
   }
 
   #shift(): LockWaiter | undefined {

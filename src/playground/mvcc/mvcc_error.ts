@@ -179,8 +179,8 @@ export function innerOf(error: unknown): ErrorInner {
 }
 
 function reasonName(reason: WriteConflict_Reason): string {
-  const found = Object.entries(WriteConflict_Reason).find(([, value]) => value === reason);
-  return found?.[0] ?? String(reason);
+  const entry = Object.entries(WriteConflict_Reason).find(([, value]) => value === reason);
+  return entry?.[0] ?? String(reason);
 }
 
 type DebugValue = bigint | Uint8Array | string | boolean | undefined;
@@ -194,8 +194,8 @@ function txnDebug(inner: string): string {
 }
 
 function debugOf(variant: string, fields: Readonly<Record<string, DebugValue>>): string {
-  const shown = Object.entries(fields).map(([name, value]) => `${name}: ${debugValue(value)}`);
-  return `${variant} { ${shown.join(", ")} }`;
+  const formattedFields = Object.entries(fields).map(([name, value]) => `${name}: ${debugValue(value)}`);
+  return `${variant} { ${formattedFields.join(", ")} }`;
 }
 
 function debugValue(value: DebugValue): string {

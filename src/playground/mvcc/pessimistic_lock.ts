@@ -113,25 +113,25 @@ function acquirePessimisticLock(txn: MvccTxn, target: LockKey, params: LockParam
     txn.raiseMaxTs(forUpdateTs, `pessimistic_lock-${startTs}`);
   }
   const record = txn.cfs.lock(key);
-  if (record === undefined) return lockFreeKey(txn, target, params, undefined);
+  if (record === undefined) return lockNewKey(txn, target, params, undefined);
   if (!isShared(record)) {
     if (target.isShared || record.startTs !== startTs) throw keyIsLocked(key, record);
-    return lockOwnKey(txn, target, params, record);
+    return relockKey(txn, target, params, record);
   }
   if (!target.isShared) {
     if (!record.isShrinkOnly) throw new NotInShrinkMode(record);
     throw keyIsLocked(key, record);
   }
-  const own = record.locks.get(startTs);
-  if (own !== undefined) {
-    if (forUpdateTs > own.forUpdateTs) {
-      const lock: Lock = { ...newLock(params, forUpdateTs), lastChange: own.lastChange };
+  const ownLock = record.locks.get(startTs);
+  if (ownLock !== undefined) {
+    if (forUpdateTs > ownLock.forUpdateTs) {
+      const lock: Lock = { ...newLock(params, forUpdateTs), lastChange: ownLock.lastChange };
       txn.putLock(key, withSharedLock(record, lock), false);
     }
     return resultOf(params, undefined, undefined);
   }
   if (record.isShrinkOnly) throw keyIsLocked(key, record);
-  return lockFreeKey(txn, target, params, record);
+  return lockNewKey(txn, target, params, record);
 }
 
 interface Conflict {
@@ -139,11 +139,11 @@ interface Conflict {
   readonly commitTs: bigint;
 }
 
-function lockFreeKey(
+function lockNewKey(
   txn: MvccTxn,
   target: LockKey,
   params: LockParameters,
-  joined: SharedLocks | undefined,
+  sharedLocks: SharedLocks | undefined,
 ): LockResult {
   const { cfs } = txn;
   const { key } = target;
@@ -151,55 +151,62 @@ function lockFreeKey(
   let { forUpdateTs } = params;
   let conflict: Conflict | undefined;
   let value: Uint8Array | undefined;
-  const newest = cfs.seek(key, MAX_TS);
-  if (newest !== undefined) {
-    const { commitTs, write } = newest;
+  const newestVersion = cfs.seek(key, MAX_TS);
+  if (newestVersion !== undefined) {
+    const { commitTs, write } = newestVersion;
     if (commitTs > forUpdateTs) {
       conflict = { startTs: write.startTs, commitTs };
       if (!params.allowsConflict) throw writeConflict(params, key, conflict);
       forUpdateTs = commitTs;
     }
-    checkRolledBack(txn, key, newest, startTs);
+    checkRolledBack(txn, key, newestVersion, startTs);
     try {
-      checkDataConstraint(cfs, key, newest, startTs, target.shouldNotExist);
+      checkDataConstraint(cfs, key, newestVersion, startTs, target.shouldNotExist);
     } catch (error) {
       // Report the conflict instead of AlreadyExist: the client must retry at a newer for_update_ts first.
       throw conflict === undefined ? error : writeConflict(params, key, conflict);
     }
     if (params.returnsValues || params.checksExistence || conflict !== undefined) {
-      const put = newestValue(txn, key, newest, startTs);
+      const put = newestValue(txn, key, newestVersion, startTs);
       if (put !== undefined) value = valueOf(cfs, key, put.write);
     }
   }
   const lock: Lock = {
     ...newLock(params, forUpdateTs),
-    lastChange: newest === undefined ? { kind: "not-exists" } : lastChangeAfter(cfs, key, newest),
+    lastChange: newestVersion === undefined
+      ? { kind: "not-exists" }
+      : lastChangeAfter(cfs, key, newestVersion),
     isLockedWithConflict: conflict !== undefined,
   };
-  if (target.isShared) txn.putLock(key, withSharedLock(joined, lock), joined === undefined);
+  if (target.isShared) txn.putLock(key, withSharedLock(sharedLocks, lock), sharedLocks === undefined);
   else if (!params.locksOnlyIfExists || value !== undefined) txn.putLock(key, lock, true);
   else if (conflict !== undefined) throw writeConflict(params, key, conflict);
   return resultOf(params, conflict?.commitTs, value);
 }
 
-function newestValue(txn: MvccTxn, key: Uint8Array, newest: Version, startTs: bigint): Version | undefined {
-  const { kind } = newest.write;
-  if (kind === "put") return isBeforeGcFence(newest.write, startTs) ? newest : undefined;
-  return kind === "delete" ? undefined : latestPut(txn.cfs, key, previousTs(newest.commitTs), startTs);
+function newestValue(
+  txn: MvccTxn,
+  key: Uint8Array,
+  newestVersion: Version,
+  startTs: bigint,
+): Version | undefined {
+  const { kind } = newestVersion.write;
+  if (kind === "put") return isBeforeGcFence(newestVersion.write, startTs) ? newestVersion : undefined;
+  return kind === "delete" ? undefined : latestPut(txn.cfs, key, previousTs(newestVersion.commitTs), startTs);
 }
 
 /** Handles a key on which the transaction already holds an exclusive lock. */
-function lockOwnKey(txn: MvccTxn, target: LockKey, params: LockParameters, own: Lock): LockResult {
+function relockKey(txn: MvccTxn, target: LockKey, params: LockParameters, ownLock: Lock): LockResult {
   const { cfs } = txn;
   const { key, shouldNotExist } = target;
   const { startTs } = params;
   let { forUpdateTs } = params;
-  if (own.kind !== "pessimistic") {
+  if (ownLock.kind !== "pessimistic") {
     throw mvccAbort("LockTypeNotMatch", { start_ts: startTs, key: rawKey(key), pessimistic: false });
   }
   let conflictTs: bigint | undefined;
-  if (params.allowsConflict && forUpdateTs < own.forUpdateTs) {
-    forUpdateTs = own.forUpdateTs;
+  if (params.allowsConflict && forUpdateTs < ownLock.forUpdateTs) {
+    forUpdateTs = ownLock.forUpdateTs;
     conflictTs = forUpdateTs;
   }
   let value: Uint8Array | undefined;
@@ -216,19 +223,19 @@ function lockOwnKey(txn: MvccTxn, target: LockKey, params: LockParameters, own: 
       value = valueOf(cfs, key, version.write);
     }
   }
-  if (forUpdateTs > own.forUpdateTs) {
+  if (forUpdateTs > ownLock.forUpdateTs) {
     txn.putLock(key, {
       ...newLock(params, forUpdateTs),
-      lastChange: own.lastChange,
-      isLockedWithConflict: own.isLockedWithConflict,
+      lastChange: ownLock.lastChange,
+      isLockedWithConflict: ownLock.isLockedWithConflict,
     }, false);
   }
   return resultOf(params, conflictTs, value);
 }
 
 /** Rejects a late request from a transaction that was already rolled back on the key. */
-function checkRolledBack({ cfs }: MvccTxn, key: Uint8Array, newest: Version, startTs: bigint): void {
-  const version = newest.commitTs > startTs ? cfs.seek(key, startTs) : newest;
+function checkRolledBack({ cfs }: MvccTxn, key: Uint8Array, newestVersion: Version, startTs: bigint): void {
+  const version = newestVersion.commitTs > startTs ? cfs.seek(key, startTs) : newestVersion;
   if (version?.commitTs !== startTs) return;
   if (version.write.kind !== "rollback" && !version.write.hasOverlappedRollback) return;
   throw mvccAbort("PessimisticLockRolledBack", { start_ts: startTs, key: rawKey(key) });

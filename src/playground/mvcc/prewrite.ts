@@ -34,7 +34,7 @@ export interface PrewriteResult {
 /** Above this many mutations, TiKV skips the constraint checks if their key range has no versions. */
 const FORWARD_MIN_MUTATIONS = 12;
 
-const ZERO_TS: Uint8Array = new Uint8Array(8).fill(0xff);
+const ENCODED_ZERO_TS: Uint8Array = new Uint8Array(8).fill(0xff);
 
 /** Checks and locks the keys of a transaction, or commits them with 1PC. */
 export function prewrite(txn: MvccTxn, request: PrewriteRequest): PrewriteResult {
@@ -45,13 +45,13 @@ export function prewrite(txn: MvccTxn, request: PrewriteRequest): PrewriteResult
       props = { ...props, mode: { ...props.mode, skipsConstraintCheck: true } };
     }
   }
-  const run = new Prewriter(txn, props, request.secondaries);
-  const locks = run.all(mutations);
+  const prewriter = new Prewriter(txn, props, request.secondaries);
+  const locks = prewriter.prewriteAll(mutations);
   if (locks.length > 0) {
     txn.clear();
-    return { locks, minCommitTs: run.asyncCommitTs(), onePcCommitTs: 0n };
+    return { locks, minCommitTs: prewriter.asyncCommitTs(), onePcCommitTs: 0n };
   }
-  return { locks, minCommitTs: run.asyncCommitTs(), onePcCommitTs: run.commitOnePc() };
+  return { locks, minCommitTs: prewriter.asyncCommitTs(), onePcCommitTs: prewriter.commitOnePc() };
 }
 
 /** Writes the locks of one flush of a pipelined transaction. Returns the conflicting locks. */
@@ -100,7 +100,7 @@ class Prewriter {
     this.#triesOnePc = props.commit.kind === "1pc";
   }
 
-  all(mutations: readonly PrewriteMutation[]): readonly ErrorInner[] {
+  prewriteAll(mutations: readonly PrewriteMutation[]): readonly ErrorInner[] {
     const locks: ErrorInner[] = [];
     let assertionFailure: MvccError | undefined;
     for (const mutation of mutations) {
@@ -184,5 +184,5 @@ function hasVersions(txn: MvccTxn, sorted: readonly PrewriteMutation[]): boolean
   const first = sorted[0];
   const last = sorted[sorted.length - 1];
   if (first === undefined || last === undefined) return false;
-  return txn.cfs.hasVersionsIn({ start: first.key, end: concatBytes(last.key, ZERO_TS) });
+  return txn.cfs.hasVersionsIn({ start: first.key, end: concatBytes(last.key, ENCODED_ZERO_TS) });
 }

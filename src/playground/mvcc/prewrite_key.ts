@@ -81,7 +81,7 @@ type LockStatus =
   | { readonly kind: "locked"; readonly minCommitTs: bigint }
   | { readonly kind: "pessimistic"; readonly forUpdateTs: bigint };
 
-const NONE: LockStatus = { kind: "none" };
+const NOT_LOCKED: LockStatus = { kind: "none" };
 
 /** Checks the key and buffers its lock. Returns min_commit_ts for async commit or 1PC, otherwise 0. */
 export function prewriteKey(context: PrewriteContext, mutation: PrewriteMutation): bigint {
@@ -95,7 +95,7 @@ export function prewriteKey(context: PrewriteContext, mutation: PrewriteMutation
 
   const record = txn.cfs.lock(key);
   let shared: SharedLocks | undefined;
-  let status = NONE;
+  let status = NOT_LOCKED;
   let isAmended = false;
   if (record === undefined) {
     if (mutation.action === "pessimistic-check") {
@@ -119,7 +119,7 @@ export function prewriteKey(context: PrewriteContext, mutation: PrewriteMutation
     checkAssertion(txn, props, mutation, {
       newest,
       isLoaded: !skipsChecks,
-      checkNewer: () => {
+      checkWriteConflict: () => {
         if (skipsChecks) checkForNewerVersion(context, mutation, draft);
       },
     });
@@ -134,11 +134,11 @@ export function prewriteKey(context: PrewriteContext, mutation: PrewriteMutation
 
 /** Returns this transaction's lock among the shared locks, or throws. */
 function sharedLockOf({ props }: PrewriteContext, { op, key }: PrewriteMutation, record: SharedLocks): Lock {
-  const own = record.locks.get(props.startTs);
-  if (own !== undefined && op !== "shared-lock") {
+  const ownLock = record.locks.get(props.startTs);
+  if (ownLock !== undefined && op !== "shared-lock") {
     throw otherAbort("use Op::SharedLock to prewrite on a shared lock");
   }
-  if (own !== undefined) return own;
+  if (ownLock !== undefined) return ownLock;
   if (op === "shared-lock") throw pessimisticLockNotFound(props, key, "LockMissingAmendFail");
   throw keyIsLocked(key, record);
 }
@@ -166,8 +166,8 @@ function checkOwnLock(
         pessimistic: true,
       });
     }
-    const expected = mutation.expectedForUpdateTs;
-    if (expected !== undefined && lock.forUpdateTs !== expected) {
+    const expectedTs = mutation.expectedForUpdateTs;
+    if (expectedTs !== undefined && lock.forUpdateTs !== expectedTs) {
       throw pessimisticLockNotFound(props, key, "LockForUpdateTsMismatch");
     }
     draft.ttlMs = max(draft.ttlMs, lock.ttlMs);
@@ -198,16 +198,18 @@ function checkForNewerVersion(
     const version = cfs.seek(key, seekTs);
     if (version === undefined) break;
     const { commitTs, write } = version;
-    const other = { startTs: write.startTs, commitTs };
+    const conflictingTxn = { startTs: write.startTs, commitTs };
     if (commitTs === startTs && (write.kind === "rollback" || write.hasOverlappedRollback)) {
-      throw writeConflict(props, key, other, WriteConflict_Reason.SelfRolledBack);
+      throw writeConflict(props, key, conflictingTxn, WriteConflict_Reason.SelfRolledBack);
     }
     if (seekTs === MAX_TS) draft.lastChange = lastChangeAfter(cfs, key, version);
     if (props.mode.kind === "optimistic") {
-      if (commitTs > startTs) throw writeConflict(props, key, other, WriteConflict_Reason.Optimistic);
+      if (commitTs > startTs) {
+        throw writeConflict(props, key, conflictingTxn, WriteConflict_Reason.Optimistic);
+      }
     } else {
       if (mutation.action === "constraint-check" && commitTs > startTs) {
-        throw writeConflict(props, key, other, WriteConflict_Reason.LazyUniquenessCheck);
+        throw writeConflict(props, key, conflictingTxn, WriteConflict_Reason.LazyUniquenessCheck);
       }
       if (commitTs > props.mode.forUpdateTs) {
         if (write.kind === "rollback") {
@@ -246,7 +248,7 @@ function amendPessimisticLock(
   draft.lastChange = newest === undefined
     ? { kind: "not-exists" }
     : lastChangeAfter(txn.cfs, mutation.key, newest);
-  checkAssertion(txn, props, mutation, { newest, isLoaded: true, checkNewer: () => {} });
+  checkAssertion(txn, props, mutation, { newest, isLoaded: true, checkWriteConflict: () => {} });
 }
 
 interface LockWrite {
@@ -262,7 +264,7 @@ function writeLock(context: PrewriteContext, mutation: PrewriteMutation, write: 
   const { draft, status } = write;
   const isShort = value !== undefined && value.length <= SHORT_VALUE_MAX_BYTES;
   if (value !== undefined && !isShort) txn.putValue(key, props.startTs, value);
-  const requested = props.mode.kind === "pessimistic" ? props.mode.forUpdateTs : 0n;
+  const requestForUpdateTs = props.mode.kind === "pessimistic" ? props.mode.forUpdateTs : 0n;
   const kind = op === "delete"
     ? "delete" as const
     : op === "put" || op === "insert"
@@ -274,7 +276,9 @@ function writeLock(context: PrewriteContext, mutation: PrewriteMutation, write: 
     startTs: props.startTs,
     ttlMs: draft.ttlMs,
     shortValue: isShort ? value : undefined,
-    forUpdateTs: status.kind === "pessimistic" ? max(requested, status.forUpdateTs) : requested,
+    forUpdateTs: status.kind === "pessimistic"
+      ? max(requestForUpdateTs, status.forUpdateTs)
+      : requestForUpdateTs,
     txnSize: props.txnSize,
     minCommitTs: draft.minCommitTs,
     lastChange: kind === "lock" ? draft.lastChange : undefined,
@@ -283,14 +287,14 @@ function writeLock(context: PrewriteContext, mutation: PrewriteMutation, write: 
   });
   let triesOnePc = props.commit.kind === "1pc";
   let minCommitTs = 0n;
-  let tooLarge: MvccError | undefined;
+  let commitTsTooLarge: MvccError | undefined;
   if (secondaries !== undefined || triesOnePc) {
     txn.assertMemoryLock(key);
-    minCommitTs = max(lock.minCommitTs, nextTs(max(max(txn.maxTs.value, props.startTs), requested)));
+    minCommitTs = max(lock.minCommitTs, nextTs(max(max(txn.maxTs.value, props.startTs), requestForUpdateTs)));
     const maxCommitTs = props.commit.kind === "2pc" ? 0n : props.commit.maxCommitTs;
     if (maxCommitTs !== 0n && minCommitTs > maxCommitTs) {
       // The lock is still written, as a 2PC lock.
-      tooLarge = new MvccError({ kind: "commit-ts-too-large", minCommitTs });
+      commitTsTooLarge = new MvccError({ kind: "commit-ts-too-large", minCommitTs });
       triesOnePc = false;
     } else {
       txn.lockInMemory(key);
@@ -306,7 +310,7 @@ function writeLock(context: PrewriteContext, mutation: PrewriteMutation, write: 
   if (write.shared !== undefined) putShared(context, write.shared, { key, lock, triesOnePc });
   else if (triesOnePc) txn.putOnePcLock({ key, lock, hadPessimisticLock: status.kind === "pessimistic" });
   else txn.putLock(key, lock, write.isNew);
-  if (tooLarge !== undefined) throw tooLarge;
+  if (commitTsTooLarge !== undefined) throw commitTsTooLarge;
   return minCommitTs;
 }
 
@@ -350,7 +354,7 @@ export interface AssertionInput {
   readonly newest: Version | undefined;
   readonly isLoaded: boolean;
   /** Runs the skipped constraint check, because a write conflict takes precedence over a failed assertion. */
-  readonly checkNewer: () => void;
+  readonly checkWriteConflict: () => void;
 }
 
 /** Throws AssertionFailed if the key contradicts the mutation's assertion (`check_assertion`). */
@@ -358,17 +362,17 @@ function checkAssertion(
   txn: MvccTxn,
   { startTs, assertionLevel }: PrewriteProperties,
   { assertion, key }: PrewriteMutation,
-  { newest, isLoaded, checkNewer }: AssertionInput,
+  { newest, isLoaded, checkWriteConflict }: AssertionInput,
 ): void {
   if (assertion === "none" || assertionLevel === "off") return;
   if (assertionLevel !== "strict" && !isLoaded) return;
-  const isCollected = newest?.write.gcFence !== undefined && newest.write.gcFence !== 0n;
-  let version = isCollected ? undefined : newest;
+  const isGcFenced = newest?.write.gcFence !== undefined && newest.write.gcFence !== 0n;
+  let version = isGcFenced ? undefined : newest;
   const isData = version === undefined || version.write.kind === "put" || version.write.kind === "delete";
   if (!isLoaded || !isData) version = latestPut(txn.cfs, key, version?.commitTs ?? MAX_TS, startTs);
   const exists = version !== undefined && version.write.kind === "put";
   if (assertion === "exist" ? exists : !exists) return;
-  checkNewer();
+  checkWriteConflict();
   throw new MvccError({
     kind: "assertion-failed",
     startTs,

@@ -45,8 +45,8 @@ export function readKey(
   needsCommitTs: boolean = false,
 ): ReadValue | undefined {
   const lock = cfs.lock(key);
-  const through = lock === undefined ? undefined : lockToReadThrough(key, lock, view, !needsCommitTs);
-  return through === undefined ? readCommitted(cfs, key, view) : readLock(cfs, key, through);
+  const readThroughLock = lock === undefined ? undefined : lockToReadThrough(key, lock, view, !needsCommitTs);
+  return readThroughLock === undefined ? readCommitted(cfs, key, view) : readLock(cfs, key, readThroughLock);
 }
 
 /** Scans a range in order. A locked key counts toward the limit. */
@@ -55,20 +55,22 @@ export function scanKeys(cfs: ColumnFamilies, request: MvccScanRequest, view: Re
   let rows = 0;
   if (request.limit === 0) return items;
   for (const { key, value: lock } of mergedKeys(cfs, request.range, request.isReverse)) {
-    let found: ReadValue | undefined;
+    let result: ReadValue | undefined;
     try {
-      const through = lock === undefined ? undefined : lockToReadThrough(key, lock, view, true);
-      found = through === undefined ? readCommitted(cfs, key, view) : readLock(cfs, key, through);
+      const readThroughLock = lock === undefined ? undefined : lockToReadThrough(key, lock, view, true);
+      result = readThroughLock === undefined
+        ? readCommitted(cfs, key, view)
+        : readLock(cfs, key, readThroughLock);
     } catch (error) {
       if (!(error instanceof MvccError) || error.inner.kind !== "locked") throw error;
       items.push({ kind: "error", error: error.inner });
       if (items.length >= request.limit) break;
       continue;
     }
-    if (found === undefined) continue;
+    if (result === undefined) continue;
     rows++;
     if (request.sampleStep > 0 && (rows - 1) % request.sampleStep !== 0) continue;
-    items.push({ kind: "pair", key: rawKey(key), value: request.keysOnly ? EMPTY : found.value });
+    items.push({ kind: "pair", key: rawKey(key), value: request.keysOnly ? EMPTY : result.value });
     if (items.length >= request.limit) break;
   }
   return items;
@@ -96,7 +98,7 @@ function lockToReadThrough(
     checkTsConflict(key, record, view);
     return undefined;
   } catch (error) {
-    if (mayReadThrough && !isShared(record) && view.access.has(record.startTs)) return record;
+    if (mayReadThrough && !isShared(record) && view.accessLocks.has(record.startTs)) return record;
     throw error;
   }
 }
@@ -108,13 +110,13 @@ function readLock(cfs: ColumnFamilies, key: Uint8Array, lock: Lock): ReadValue |
 }
 
 function readCommitted(cfs: ColumnFamilies, key: Uint8Array, view: ReadView): ReadValue | undefined {
-  if (view.isolation === "read-committed-check-ts") checkNothingNewer(cfs, key, view.ts);
+  if (view.isolation === "read-committed-check-ts") checkNoNewerVersion(cfs, key, view.ts);
   const version: Version | undefined = latestPut(cfs, key, view.ts, view.ts);
   if (version === undefined) return undefined;
   return { value: valueOf(cfs, key, version.write), commitTs: version.commitTs };
 }
 
-function checkNothingNewer(cfs: ColumnFamilies, key: Uint8Array, ts: bigint): void {
+function checkNoNewerVersion(cfs: ColumnFamilies, key: Uint8Array, ts: bigint): void {
   const newest = cfs.seek(key, MAX_TS);
   if (newest === undefined || newest.commitTs <= ts) return;
   const suffix = new Uint8Array(8);
@@ -164,24 +166,24 @@ export function scanLocks(
   maxTs: bigint,
   limit: number,
 ): LockInfoInit[] {
-  const found: LockInfoInit[] = [];
+  const result: LockInfoInit[] = [];
   let count = 0;
   for (const { key, value: record } of cfs.locks.ascending(range)) {
     if (!isShared(record)) {
       if (record.startTs > maxTs) continue;
-      found.push(lockInfoOf(key, record));
+      result.push(lockInfoOf(key, record));
       count++;
     } else {
-      const room = limit > 0 ? limit - count : record.locks.size;
+      const remainingLimit = limit > 0 ? limit - count : record.locks.size;
       const locks = [...record.locks.values()].filter(({ startTs }) => startTs <= maxTs)
-        .sort((a, b) => (a.startTs < b.startTs ? -1 : 1)).slice(0, room);
+        .sort((a, b) => (a.startTs < b.startTs ? -1 : 1)).slice(0, remainingLimit);
       if (locks.length === 0) continue;
-      found.push(lockInfoOf(key, { ...record, locks: new Map(locks.map((lock) => [lock.startTs, lock])) }));
+      result.push(lockInfoOf(key, { ...record, locks: new Map(locks.map((lock) => [lock.startTs, lock])) }));
       count += locks.length;
     }
     if (limit > 0 && count >= limit) break;
   }
-  return found;
+  return result;
 }
 
 /** The smallest start timestamp among the put and delete locks in the range. */

@@ -94,7 +94,7 @@ export interface Version {
 }
 
 /** The short value that marks a rollback as protected from collapsing. */
-const PROTECTED: Uint8Array = new Uint8Array([0x70]);
+const PROTECTED_ROLLBACK_VALUE: Uint8Array = new Uint8Array([0x70]);
 
 export function isShared(record: LockRecord): record is SharedLocks {
   return "locks" in record;
@@ -132,7 +132,11 @@ export function makeWrite(fields: Pick<Write, "kind" | "startTs"> & Partial<Writ
 }
 
 export function makeRollback(startTs: bigint, isProtected: boolean): Write {
-  return makeWrite({ kind: "rollback", startTs, shortValue: isProtected ? PROTECTED : undefined });
+  return makeWrite({
+    kind: "rollback",
+    startTs,
+    shortValue: isProtected ? PROTECTED_ROLLBACK_VALUE : undefined,
+  });
 }
 
 export function isProtectedRollback(write: Write): boolean {

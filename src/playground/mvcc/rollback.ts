@@ -30,7 +30,7 @@ export type MissingLockStatus =
 export type MissingLockAction = "rollback" | "protected-rollback" | "error";
 
 /** Removes the lock, which must be the transaction's, and writes a rollback record. */
-export function rollbackLock(txn: MvccTxn, key: Uint8Array, lock: Lock, collapses: boolean): void {
+export function rollbackLock(txn: MvccTxn, key: Uint8Array, lock: Lock, shouldCollapse: boolean): void {
   const record = commitRecordOf(txn.cfs, key, txn.startTs);
   assertNotCommitted(record, key, txn.startTs);
   if (record.kind === "none") {
@@ -38,7 +38,7 @@ export function rollbackLock(txn: MvccTxn, key: Uint8Array, lock: Lock, collapse
     // The primary's rollback decides the transaction, so it must not be collapsed.
     const isProtected = isPrimary(key, lock.primary) || lock.generation > 0n;
     putRollback(txn, key, isProtected, record);
-    if (collapses) collapsePrevRollback(txn, key);
+    if (shouldCollapse) collapsePrevRollback(txn, key);
   }
   txn.unlock(key);
 }
@@ -48,14 +48,14 @@ export function rollbackSharedLock(
   txn: MvccTxn,
   key: Uint8Array,
   shared: SharedLocks,
-  collapses: boolean,
+  shouldCollapse: boolean,
 ): void {
   if (!shared.locks.has(txn.startTs)) return;
   const record = commitRecordOf(txn.cfs, key, txn.startTs);
   assertNotCommitted(record, key, txn.startTs);
   if (record.kind === "none") {
     putRollback(txn, key, false, record);
-    if (collapses) collapsePrevRollback(txn, key);
+    if (shouldCollapse) collapsePrevRollback(txn, key);
   }
   txn.putSharedLocks(key, withoutSharedLock(shared, txn.startTs));
 }
@@ -65,18 +65,22 @@ export function cleanup(txn: MvccTxn, key: Uint8Array, currentTs: bigint, isProt
   const { startTs } = txn;
   const record = txn.lock(key);
   if (record !== undefined && isShared(record)) {
-    const own = record.locks.get(startTs);
-    if (own !== undefined) {
-      checkExpired(key, own, record, currentTs);
+    const ownLock = record.locks.get(startTs);
+    if (ownLock !== undefined) {
+      checkExpired(key, ownLock, record, currentTs);
       return rollbackSharedLock(txn, key, record, !isProtected);
     }
   } else if (record?.startTs === startTs) {
     checkExpired(key, record, record, currentTs);
     return rollbackLock(txn, key, record, !isProtected);
   }
-  const other = record === undefined || isShared(record) ? undefined : record;
+  const mismatchingLock = record === undefined || isShared(record) ? undefined : record;
   const action = isProtected ? "protected-rollback" : "rollback";
-  const status = checkTxnStatusMissingLock(txn, key, { other, action, isResolvingPessimisticLock: false });
+  const status = checkTxnStatusMissingLock(txn, key, {
+    mismatchingLock,
+    action,
+    isResolvingPessimisticLock: false,
+  });
   if (status.kind === "committed") {
     throw new MvccError({ kind: "committed", startTs, commitTs: status.commitTs, key: rawKey(key) });
   }
@@ -91,9 +95,9 @@ function checkExpired(key: Uint8Array, lock: Lock, record: Lock | SharedLocks, c
 export function checkTxnStatusMissingLock(
   txn: MvccTxn,
   key: Uint8Array,
-  { other, action, isResolvingPessimisticLock }: {
+  { mismatchingLock, action, isResolvingPessimisticLock }: {
     /** The lock of another transaction on the key. */
-    readonly other: Lock | undefined;
+    readonly mismatchingLock: Lock | undefined;
     readonly action: MissingLockAction;
     readonly isResolvingPessimisticLock: boolean;
   },
@@ -105,8 +109,8 @@ export function checkTxnStatusMissingLock(
   if (isResolvingPessimisticLock) return { kind: "do-nothing" };
   const isProtected = action === "protected-rollback";
   if (!isProtected) collapsePrevRollback(txn, key);
-  if (other !== undefined && record.overlapped === undefined) {
-    markRollbackOnMismatchingLock(txn, key, other, isProtected);
+  if (mismatchingLock !== undefined && record.overlapped === undefined) {
+    markRollbackOnMismatchingLock(txn, key, mismatchingLock, isProtected);
   }
   putRollback(txn, key, isProtected, record);
   return { kind: "lock-not-exist" };
@@ -146,16 +150,19 @@ export function putRollback(
     txn.putWrite(key, txn.startTs, makeRollback(txn.startTs, isProtected));
   } else if (isProtected) {
     const { write, gcFence } = overlapped;
-    const marked: Write = { ...write, hasOverlappedRollback: true, gcFence };
-    txn.putWrite(key, txn.startTs, marked);
+    const overlappedWrite: Write = { ...write, hasOverlappedRollback: true, gcFence };
+    txn.putWrite(key, txn.startTs, overlappedWrite);
   }
 }
 
 /** Deletes the previous rollback record unless it is protected; only the latest is needed. */
 export function collapsePrevRollback(txn: MvccTxn, key: Uint8Array): void {
-  const before = txn.cfs.seek(key, txn.startTs);
-  if (before === undefined || before.write.kind !== "rollback" || isProtectedRollback(before.write)) return;
-  txn.deleteWrite(key, before.commitTs);
+  const previousVersion = txn.cfs.seek(key, txn.startTs);
+  if (
+    previousVersion === undefined || previousVersion.write.kind !== "rollback" ||
+    isProtectedRollback(previousVersion.write)
+  ) return;
+  txn.deleteWrite(key, previousVersion.commitTs);
 }
 
 /**

@@ -46,14 +46,16 @@ export function checkTxnStatus(txn: MvccTxn, key: Uint8Array, request: StatusReq
   }
   if (record?.startTs === txn.startTs) return statusOfLock(txn, key, record, request);
   return checkTxnStatusMissingLock(txn, key, {
-    other: record,
+    mismatchingLock: record,
     action: request.rollsBackIfMissing ? "protected-rollback" : "error",
     isResolvingPessimisticLock: request.isResolvingPessimisticLock,
   });
 }
 
 function statusOfLock(txn: MvccTxn, key: Uint8Array, lock: Lock, request: StatusRequest): MvccTxnStatus {
-  if (request.verifiesPrimary && !isPrimary(key, lock.primary)) return mismatch(txn, key, lock, request);
+  if (request.verifiesPrimary && !isPrimary(key, lock.primary)) {
+    return handlePrimaryMismatch(txn, key, lock, request);
+  }
   if (lock.usesAsyncCommit && !request.forcesSyncCommit) {
     return { kind: "alive", lock, isMinCommitTsPushed: false };
   }
@@ -78,25 +80,30 @@ function statusOfLock(txn: MvccTxn, key: Uint8Array, lock: Lock, request: Status
     rollbackLock(txn, key, lock, true);
     return { kind: "expired" };
   }
-  let updated = lock;
+  let updatedLock = lock;
   if (lock.minCommitTs !== 0n && callerStartTs !== MAX_TS && callerStartTs >= lock.minCommitTs) {
     // Push min_commit_ts, so that the reader can ignore the lock: the transaction must commit after the read.
     const minCommitTs = callerStartTs + 1n < currentTs ? currentTs : callerStartTs + 1n;
-    updated = { ...lock, minCommitTs };
-    txn.putLock(key, updated, false);
+    updatedLock = { ...lock, minCommitTs };
+    txn.putLock(key, updatedLock, false);
   }
   const isMinCommitTsPushed = callerStartTs === MAX_TS ||
-    (callerStartTs !== 0n && updated.minCommitTs > callerStartTs);
-  return { kind: "alive", lock: updated, isMinCommitTsPushed };
+    (callerStartTs !== 0n && updatedLock.minCommitTs > callerStartTs);
+  return { kind: "alive", lock: updatedLock, isMinCommitTsPushed };
 }
 
 /** Handles a lock whose primary is another key, as after a primary change. */
-function mismatch(txn: MvccTxn, key: Uint8Array, lock: Lock, request: StatusRequest): MvccTxnStatus {
+function handlePrimaryMismatch(
+  txn: MvccTxn,
+  key: Uint8Array,
+  lock: Lock,
+  request: StatusRequest,
+): MvccTxnStatus {
   if (request.isResolvingPessimisticLock || lock.kind !== "pessimistic") {
     throw new MvccError({ kind: "primary-mismatch", lock: lockInfoOf(key, lock) });
   }
   const status = checkTxnStatusMissingLock(txn, key, {
-    other: undefined,
+    mismatchingLock: undefined,
     action: request.rollsBackIfMissing ? "protected-rollback" : "error",
     isResolvingPessimisticLock: false,
   });
@@ -142,14 +149,14 @@ export function checkSecondaryLocks(txn: MvccTxn, keys: readonly Uint8Array[]): 
   const locks: LockInfoInit[] = [];
   for (const key of keys) {
     const record = txn.cfs.lock(key);
-    const exclusive = record === undefined || isShared(record) ? undefined : record;
-    const own = exclusive?.startTs === txn.startTs ? exclusive : undefined;
-    if (own !== undefined && own.kind !== "pessimistic") {
-      locks.push(lockInfoOf(key, own));
+    const exclusiveLock = record === undefined || isShared(record) ? undefined : record;
+    const ownLock = exclusiveLock?.startTs === txn.startTs ? exclusiveLock : undefined;
+    if (ownLock !== undefined && ownLock.kind !== "pessimistic") {
+      locks.push(lockInfoOf(key, ownLock));
       continue;
     }
-    if (own !== undefined) txn.unlock(key);
-    const status = checkSecondaryWithoutLock(txn, key, own === undefined ? exclusive : undefined);
+    if (ownLock !== undefined) txn.unlock(key);
+    const status = checkSecondaryWithoutLock(txn, key, ownLock === undefined ? exclusiveLock : undefined);
     return status.kind === "committed" ? status : { kind: "rolled-back" };
   }
   return { kind: "locked", locks };
@@ -158,11 +165,11 @@ export function checkSecondaryLocks(txn: MvccTxn, keys: readonly Uint8Array[]): 
 function checkSecondaryWithoutLock(
   txn: MvccTxn,
   key: Uint8Array,
-  other: Lock | undefined,
+  mismatchingLock: Lock | undefined,
 ): MissingLockStatus {
   const record: CommitRecord = commitRecordOf(txn.cfs, key, txn.startTs);
   if (record.kind !== "none") return statusOfRecord(record);
-  if (other !== undefined) markRollbackOnMismatchingLock(txn, key, other, true);
+  if (mismatchingLock !== undefined) markRollbackOnMismatchingLock(txn, key, mismatchingLock, true);
   putRollback(txn, key, true, record);
   collapsePrevRollback(txn, key);
   return { kind: "rolled-back" };

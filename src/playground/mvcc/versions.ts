@@ -70,12 +70,12 @@ export function lastChangeAfter(cfs: ColumnFamilies, key: Uint8Array, version: V
   const { lastChange } = write;
   if (lastChange?.kind === "exists") return { ...lastChange, versions: lastChange.versions + 1n };
   if (lastChange?.kind === "not-exists") return lastChange;
-  const found = latestPut(cfs, key, commitTs);
-  if (found === undefined) return { kind: "not-exists" };
-  const between = cfs.versions(key).filter((other) =>
-    other.commitTs > found.commitTs && other.commitTs <= commitTs
+  const lastPut = latestPut(cfs, key, commitTs);
+  if (lastPut === undefined) return { kind: "not-exists" };
+  const laterVersions = cfs.versions(key).filter((candidate) =>
+    candidate.commitTs > lastPut.commitTs && candidate.commitTs <= commitTs
   );
-  return { kind: "exists", ts: found.commitTs, versions: BigInt(between.length) + 1n };
+  return { kind: "exists", ts: lastPut.commitTs, versions: BigInt(laterVersions.length) + 1n };
 }
 
 /** Throws AlreadyExist if `shouldNotExist` and the key exists as of its newest version. */
@@ -86,8 +86,8 @@ export function checkDataConstraint(
   startTs: bigint,
   shouldNotExist: boolean,
 ): void {
-  const isCollected = write.gcFence !== undefined && write.gcFence !== 0n;
-  if (!shouldNotExist || write.kind === "delete" || isCollected) return;
+  const isGcFenced = write.gcFence !== undefined && write.gcFence !== 0n;
+  if (!shouldNotExist || write.kind === "delete" || isGcFenced) return;
   const existing = write.kind === "put" ? write : latestPut(cfs, key, previousTs(commitTs), startTs)?.write;
   if (existing === undefined) return;
   throw new MvccError({ kind: "already-exists", key: rawKey(key), existingStartTs: existing.startTs });

@@ -14,7 +14,7 @@ import type { ErrorType } from "../../../gen/pdpb_pb.ts";
 import { GRPC } from "../../rpc/grpc_status.ts";
 import type { ServerCall } from "../../rpc/server.ts";
 import type { FaultTarget } from "../faults.ts";
-import { CONNECTION_LOST, CORRUPT, deliver, unarySink } from "../service/deliver.ts";
+import { CONNECTION_LOST, CORRUPT_MESSAGE, deliver, unarySink } from "../service/deliver.ts";
 import { GrpcStatusError, type ServiceTable } from "../service/table.ts";
 import type { Cluster, MemberState } from "../state/cluster.ts";
 import { keysOf } from "../store/command.ts";
@@ -101,35 +101,35 @@ export function pdStream<I extends DescMessage, O extends DescMessage>(
   open: (call: ServerCall) => (request: MessageShape<I>) => MessageShape<O> | Promise<MessageShape<O>>,
 ): void {
   const { cluster } = scope;
-  table.duplex(method, (stream) => {
+  table.bidiStream(method, (stream) => {
     const handler = open(stream.call);
     // After the client's half-close, end the stream only once all earlier requests have a response.
-    let pending = 0;
-    let isLast = false;
+    let pendingResponses = 0;
+    let isHalfClosed = false;
     const endIfDone = (): void => {
-      if (isLast && pending <= 0) stream.end();
+      if (isHalfClosed && pendingResponses <= 0) stream.end();
     };
     const respond = (send: () => void): void => {
       send();
-      pending--;
+      pendingResponses--;
       endIfDone();
     };
     const send = (message: Message): void => respond(() => stream.send(message as MessageShape<O>));
     return {
       onEnd: () => {
-        isLast = true;
+        isHalfClosed = true;
         endIfDone();
       },
       onRequest: (request) => {
-        pending++;
+        pendingResponses++;
         cluster.counts.add(method.name, scope.member.name);
         deliver(cluster, {
           target: () => targetOf(scope, method.name, request),
           output: method.output,
           sink: {
             reply: send,
-            misaddress: send,
-            corrupt: () => respond(() => void stream.call.send(CORRUPT)),
+            replyWithWrongId: send,
+            corrupt: () => respond(() => void stream.call.send(CORRUPT_MESSAGE)),
             end: (status) => stream.end(status),
             fail: (status) => stream.end(status),
             cut: () => {
@@ -166,11 +166,11 @@ export function validateRole(
 
 /** Rejects a header with a wrong or missing cluster ID. */
 export function checkCluster(cluster: Cluster, header: { readonly clusterId: bigint } | undefined): void {
-  const got = header?.clusterId ?? 0n;
-  if (got === cluster.clusterId) return;
+  const requestClusterId = header?.clusterId ?? 0n;
+  if (requestClusterId === cluster.clusterId) return;
   throw new GrpcStatusError(
     GRPC.FAILED_PRECONDITION,
-    `mismatch cluster id, need ${cluster.clusterId} but got ${got}`,
+    `mismatch cluster id, need ${cluster.clusterId} but got ${requestClusterId}`,
   );
 }
 
@@ -182,10 +182,10 @@ export function forwardedTo({ cluster }: PdScope, call: ServerCall): MemberState
   if (leader === undefined) throw new GrpcStatusError(GRPC.UNAVAILABLE, "not leader");
   if (host === leader.url) return leader;
   // Clients match "is not leader", regardless of the code, to detect a leader change.
-  const shown = JSON.stringify(host);
+  const quotedHost = JSON.stringify(host);
   throw new GrpcStatusError(
     GRPC.INVALID_ARGUMENT,
-    `forwarded host ${shown} is not a client URL of the PD leader: pd is not leader of cluster`,
+    `forwarded host ${quotedHost} is not a client URL of the PD leader: pd is not leader of cluster`,
   );
 }
 

@@ -59,7 +59,7 @@ export function addClusterMethods(table: ServiceTable, scope: PdScope): void {
       create(GetClusterInfoResponseSchema, {
         header: okHeader(cluster),
         serviceModes: [
-          cluster.services.isTsoSeparate ? ServiceMode.API_SVC_MODE : ServiceMode.PD_SVC_MODE,
+          cluster.services.hasTsoService ? ServiceMode.API_SVC_MODE : ServiceMode.PD_SVC_MODE,
         ],
         tsoUrls: cluster.services.running("tso").map(({ url }) => url),
       }),
@@ -72,7 +72,7 @@ export function addClusterMethods(table: ServiceTable, scope: PdScope): void {
         const header = errorHeader(cluster, ErrorType.UNKNOWN, `invalid store ID ${storeId}, not found`);
         return create(GetStoreResponseSchema, { header });
       }
-      const stats = cluster.reports.of(store);
+      const stats = cluster.heartbeats.of(store);
       return create(GetStoreResponseSchema, {
         header: okHeader(cluster),
         store: storeMessage(store, cluster.storeVersion),
@@ -84,12 +84,12 @@ export function addClusterMethods(table: ServiceTable, scope: PdScope): void {
     role: "leader",
     handler: ({ excludeTombstoneStores }) => {
       const stores = [...cluster.stores.values()];
-      const shown = excludeTombstoneStores
+      const listedStores = excludeTombstoneStores
         ? stores.filter(({ nodeState }) => nodeState !== "removed")
         : stores;
       return create(GetAllStoresResponseSchema, {
         header: okHeader(cluster),
-        stores: shown.map((store) => storeMessage(store, cluster.storeVersion)),
+        stores: listedStores.map((store) => storeMessage(store, cluster.storeVersion)),
       });
     },
   });
@@ -107,11 +107,15 @@ export function addClusterMethods(table: ServiceTable, scope: PdScope): void {
   pdUnary(table, scope, method.allocID, {
     role: "leader",
     handler: ({ count }) => {
-      const ids = cluster.version === "8.5" ? 1 : Math.max(1, count);
+      const idCount = cluster.version === "8.5" ? 1 : Math.max(1, count);
       let id = 0n;
-      for (let i = 0; i < ids; i++) id = cluster.allocateId();
+      for (let i = 0; i < idCount; i++) id = cluster.allocateId();
       // The response to a request for one ID has no count.
-      return create(AllocIDResponseSchema, { header: okHeader(cluster), id, count: ids > 1 ? ids : 0 });
+      return create(AllocIDResponseSchema, {
+        header: okHeader(cluster),
+        id,
+        count: idCount > 1 ? idCount : 0,
+      });
     },
   });
   pdUnary(table, scope, method.getClusterConfig, {
@@ -138,15 +142,15 @@ function addTimestamps(table: ServiceTable, scope: PdScope): void {
   const { cluster } = scope;
   const { method } = PD;
   pdStream(table, scope, method.tso, (call) => {
-    const inOrder = orderedResponder<TsoResponse>(cluster, () => cluster.oracle);
+    const respondInOrder = orderedResponder<TsoResponse>(cluster, () => cluster.oracle);
     // The serving member is fixed for the stream, and may later lose leadership.
-    let source: MemberState | undefined;
-    const take = (count: number): TsoResponse => {
+    let servingMember: MemberState | undefined;
+    const allocate = (count: number): TsoResponse => {
       // In microservice mode, any member forwards the request to the TSO service.
-      if (cluster.services.isTsoSeparate) checkTsoService(cluster, count);
+      if (cluster.services.hasTsoService) checkTsoService(cluster, count);
       else {
-        source ??= forwardedTo(scope, call) ?? scope.member;
-        if (cluster.leader !== source) throw new GrpcStatusError(GRPC.UNKNOWN, TSO_NOT_LEADER);
+        servingMember ??= forwardedTo(scope, call) ?? scope.member;
+        if (cluster.leader !== servingMember) throw new GrpcStatusError(GRPC.UNKNOWN, TSO_NOT_LEADER);
         if (count === 0) throw new GrpcStatusError(GRPC.UNKNOWN, TSO_NO_COUNT);
       }
       const timestamp = cluster.oracle.next(count);
@@ -154,14 +158,14 @@ function addTimestamps(table: ServiceTable, scope: PdScope): void {
     };
     return ({ header, count }) => {
       checkCluster(cluster, header);
-      return inOrder(() => take(count));
+      return respondInOrder(() => allocate(count));
     };
   });
   pdUnary(table, scope, method.getMinTS, {
     role: "leader",
     handler: () => {
       const header = okHeader(cluster);
-      if (!cluster.services.isTsoSeparate) {
+      if (!cluster.services.hasTsoService) {
         return create(GetMinTSResponseSchema, { header, timestamp: cluster.oracle.next(1) });
       }
       const timestamp = minTimestamp(cluster);
@@ -182,13 +186,13 @@ function addTimestamps(table: ServiceTable, scope: PdScope): void {
     role: "leader",
     handler: ({ timestamp }) => {
       const { physical, logical } = cluster.oracle.next(1);
-      const problem = timestamp > (physical << 18n) + logical
+      const errorMessage = timestamp > (physical << 18n) + logical
         ? "the external timestamp should not be larger than global ts"
         : timestamp <= cluster.externalTimestamp
         ? "the external timestamp should be larger than current external timestamp"
         : undefined;
-      if (problem !== undefined) {
-        const header = errorHeader(cluster, ErrorType.INVALID_VALUE, problem);
+      if (errorMessage !== undefined) {
+        const header = errorHeader(cluster, ErrorType.INVALID_VALUE, errorMessage);
         return create(SetExternalTimestampResponseSchema, { header });
       }
       cluster.externalTimestamp = timestamp;

@@ -68,9 +68,9 @@ function range(cluster: Cluster, request: Uint8Array): Uint8Array {
   const end = rangeEnd === undefined ? keyAfter(key) : isZero(rangeEnd) ? EMPTY : rangeEnd;
   const reply = header(cluster);
   let count = 0;
-  for (const { key: found, value } of cluster.meta.range({ start: key, end })) {
+  for (const { key: entryKey, value } of cluster.meta.range({ start: key, end })) {
     const pair = new ProtoWriter(MESSAGE_BYTES);
-    pair.tag(1, LENGTH_DELIMITED).bytes(found);
+    pair.tag(1, LENGTH_DELIMITED).bytes(entryKey);
     pair.tag(5, LENGTH_DELIMITED).bytes(value);
     reply.tag(2, LENGTH_DELIMITED).bytes(pair.finish());
     count++;
@@ -85,10 +85,10 @@ function put(cluster: Cluster, request: Uint8Array): Uint8Array {
 }
 
 function header(cluster: Cluster): ProtoWriter {
-  const inner = new ProtoWriter(MESSAGE_BYTES);
-  inner.tag(1, VARINT).varint64(cluster.clusterId);
-  inner.tag(3, VARINT).varint(1);
-  return new ProtoWriter(MESSAGE_BYTES).tag(1, LENGTH_DELIMITED).bytes(inner.finish());
+  const responseHeader = new ProtoWriter(MESSAGE_BYTES);
+  responseHeader.tag(1, VARINT).varint64(cluster.clusterId);
+  responseHeader.tag(3, VARINT).varint(1);
+  return new ProtoWriter(MESSAGE_BYTES).tag(1, LENGTH_DELIMITED).bytes(responseHeader.finish());
 }
 
 function isZero(bytes: Uint8Array): boolean {

@@ -70,7 +70,7 @@ export function addGcMethods(table: ServiceTable, scope: PdScope): void {
         gcStates: ids.map((id) => stateMessage(cluster, id, excludeGcBarriers)),
         globalGcBarriers: excludeGlobalGcBarriers
           ? []
-          : gc.globalBarriers().map((one) => barrierInfo(cluster, one)),
+          : gc.globalBarriers().map((gcBarrier) => barrierInfo(cluster, gcBarrier)),
       });
     },
   });
@@ -124,12 +124,15 @@ export function addGcMethods(table: ServiceTable, scope: PdScope): void {
       create(
         AdvanceTxnSafePointResponseSchema,
         withHeaderError(() => {
-          const { old, now, blocker } = gc.advanceTxnSafePoint(ownStateIdOf(cluster, keyspaceScope), target);
+          const { previous, newSafePoint, blocker } = gc.advanceTxnSafePoint(
+            managedStateIdOf(cluster, keyspaceScope),
+            target,
+          );
           return {
             header: header(),
-            oldTxnSafePoint: old,
-            newTxnSafePoint: now,
-            blockerDescription: blocker === undefined ? "" : describe(blocker),
+            oldTxnSafePoint: previous,
+            newTxnSafePoint: newSafePoint,
+            blockerDescription: blocker === undefined ? "" : formatBarrier(blocker),
           };
         }),
       ),
@@ -140,7 +143,7 @@ export function addGcMethods(table: ServiceTable, scope: PdScope): void {
       create(
         AdvanceGCSafePointResponseSchema,
         withHeaderError(() => {
-          const old = gc.advanceGcSafePoint(ownStateIdOf(cluster, keyspaceScope), target);
+          const old = gc.advanceGcSafePoint(managedStateIdOf(cluster, keyspaceScope), target);
           return { header: header(), oldGcSafePoint: old, newGcSafePoint: target };
         }),
       ),
@@ -192,8 +195,8 @@ function addLegacyMethods(table: ServiceTable, scope: PdScope): void {
           if (request.TTL !== FOREVER_SECONDS) {
             throw new GcError("TTL of gc_worker's service safe point must be infinity");
           }
-          const { now, blocker } = gc.advanceTxnSafePoint(NULL_KEYSPACE, request.safePoint);
-          return respond(blocker?.id ?? GC_WORKER_ID, now);
+          const { newSafePoint, blocker } = gc.advanceTxnSafePoint(NULL_KEYSPACE, request.safePoint);
+          return respond(blocker?.id ?? GC_WORKER_ID, newSafePoint);
         }
         if (request.TTL <= 0n) gc.deleteBarrier(NULL_KEYSPACE, id);
         else if (id === "" || request.safePoint >= gc.of(NULL_KEYSPACE).txnSafePoint) {
@@ -266,14 +269,14 @@ const KEYSPACE_LEVEL = "keyspace_level";
 /** A keyspace without keyspace-level GC shares the state of the null keyspace. */
 function stateIdOf(cluster: Cluster, scope: KeyspaceScope | undefined): number {
   const id = scope?.keyspace.case === "keyspaceId" ? scope.keyspace.value : NULL_KEYSPACE;
-  return ownsState(cluster, id) ? id : NULL_KEYSPACE;
+  return hasKeyspaceLevelGc(cluster, id) ? id : NULL_KEYSPACE;
 }
 
 /** Like {@linkcode stateIdOf}, for advancing safe points: rejects a keyspace without keyspace-level GC. */
-function ownStateIdOf(cluster: Cluster, scope: KeyspaceScope | undefined): number {
+function managedStateIdOf(cluster: Cluster, scope: KeyspaceScope | undefined): number {
   const id = scope?.keyspace.case === "keyspaceId" ? scope.keyspace.value : NULL_KEYSPACE;
   if (id > MAX_KEYSPACE_ID) return NULL_KEYSPACE;
-  if (ownsState(cluster, id)) return id;
+  if (hasKeyspaceLevelGc(cluster, id)) return id;
   const name = cluster.keyspaces.byId(id)?.name ?? "";
   throw new GcError(
     `[PD:gc:ErrGCOnInvalidKeyspace]trying to manage GC in keyspace ${name} (id: ${id}) ` +
@@ -281,7 +284,7 @@ function ownStateIdOf(cluster: Cluster, scope: KeyspaceScope | undefined): numbe
   );
 }
 
-function ownsState(cluster: Cluster, id: number): boolean {
+function hasKeyspaceLevelGc(cluster: Cluster, id: number): boolean {
   return cluster.keyspaces.byId(id)?.config[GC_MANAGEMENT] === KEYSPACE_LEVEL;
 }
 
@@ -291,15 +294,17 @@ function stateMessage(
   excludesBarriers: boolean,
 ): MessageInitShape<typeof GCStateSchema> {
   const scope = { keyspaceScope: { keyspace: { case: "keyspaceId" as const, value: keyspaceId } } };
-  const isOwn = ownsState(cluster, keyspaceId);
-  if (keyspaceId !== NULL_KEYSPACE && !isOwn) return { ...scope, isKeyspaceLevelGc: false };
+  const isKeyspaceLevel = hasKeyspaceLevelGc(cluster, keyspaceId);
+  if (keyspaceId !== NULL_KEYSPACE && !isKeyspaceLevel) return { ...scope, isKeyspaceLevelGc: false };
   const state = cluster.gc.of(keyspaceId);
   return {
     ...scope,
-    isKeyspaceLevelGc: isOwn,
+    isKeyspaceLevelGc: isKeyspaceLevel,
     txnSafePoint: state.txnSafePoint,
     gcSafePoint: state.gcSafePoint,
-    gcBarriers: excludesBarriers ? [] : [...state.barriers.values()].map((one) => barrierInfo(cluster, one)),
+    gcBarriers: excludesBarriers
+      ? []
+      : [...state.barriers.values()].map((gcBarrier) => barrierInfo(cluster, gcBarrier)),
   };
 }
 
@@ -310,7 +315,7 @@ function barrierInfo(
   return { barrierId: barrier.id, barrierTs: barrier.ts, ttlSeconds: cluster.gc.ttlSeconds(barrier) };
 }
 
-function describe({ id, ts }: GcBarrier): string {
+function formatBarrier({ id, ts }: GcBarrier): string {
   return `GCBarrier { BarrierID: "${id}", BarrierTS: ${ts} }`;
 }
 

@@ -17,13 +17,15 @@ export function addKeyspaceMethods(table: ServiceTable, scope: PdScope): void {
   const { cluster } = scope;
   const { keyspaces } = cluster;
   const { method } = KeyspaceService;
-  const missing = () => ({ header: errorHeader(cluster, ErrorType.ENTRY_NOT_FOUND, NOT_FOUND) });
-  const found = (keyspace: Keyspace | undefined) =>
-    keyspace === undefined ? missing() : { header: okHeader(cluster), keyspace: keyspaceMessage(keyspace) };
+  const notFoundResponse = () => ({ header: errorHeader(cluster, ErrorType.ENTRY_NOT_FOUND, NOT_FOUND) });
+  const keyspaceResponse = (keyspace: Keyspace | undefined) =>
+    keyspace === undefined
+      ? notFoundResponse()
+      : { header: okHeader(cluster), keyspace: keyspaceMessage(keyspace) };
 
   pdUnary(table, scope, method.loadKeyspace, {
     role: "leader",
-    handler: ({ name }) => create(LoadKeyspaceResponseSchema, found(keyspaces.byName(name))),
+    handler: ({ name }) => create(LoadKeyspaceResponseSchema, keyspaceResponse(keyspaces.byName(name))),
   });
   if (cluster.version !== "8.5") {
     pdUnary(table, scope, method.loadKeyspaceByID, {
@@ -31,7 +33,7 @@ export function addKeyspaceMethods(table: ServiceTable, scope: PdScope): void {
       handler: ({ keyspace }) =>
         create(
           LoadKeyspaceResponseSchema,
-          found(keyspaces.byId(keyspace.case === "id" ? keyspace.value : 0)),
+          keyspaceResponse(keyspaces.byId(keyspace.case === "id" ? keyspace.value : 0)),
         ),
     });
   }
@@ -47,9 +49,11 @@ export function addKeyspaceMethods(table: ServiceTable, scope: PdScope): void {
     role: "leader",
     handler: ({ keyspace, state }) => {
       const id = keyspace.case === "id" ? keyspace.value : 0;
-      if (keyspaces.byId(id) === undefined) return create(UpdateKeyspaceStateResponseSchema, missing());
-      const changed = keyspaces.setState(id, state);
-      if (changed === undefined) {
+      if (keyspaces.byId(id) === undefined) {
+        return create(UpdateKeyspaceStateResponseSchema, notFoundResponse());
+      }
+      const updatedKeyspace = keyspaces.setState(id, state);
+      if (updatedKeyspace === undefined) {
         const message = id === 0
           ? "this keyspace is protected and not allowed to be updated"
           : `keyspace ${id} cannot go to state ${state}`;
@@ -57,7 +61,7 @@ export function addKeyspaceMethods(table: ServiceTable, scope: PdScope): void {
           header: errorHeader(cluster, ErrorType.UNKNOWN, message),
         });
       }
-      return create(UpdateKeyspaceStateResponseSchema, found(changed));
+      return create(UpdateKeyspaceStateResponseSchema, keyspaceResponse(updatedKeyspace));
     },
   });
 }

@@ -51,11 +51,11 @@ export function addMetaMethods(table: ServiceTable, scope: PdScope): void {
         return create(GetResponseSchema, errorResponse(COMPACTED));
       }
       const entries = meta.range(metaRange(key, rangeEnd), revision === 0n ? undefined : revision);
-      const shown = limit > 0n ? entries.slice(0, Number(limit)) : entries;
+      const limitedEntries = limit > 0n ? entries.slice(0, Number(limit)) : entries;
       return create(GetResponseSchema, {
         header: header(),
-        kvs: shown.map(({ key, value }) => ({ key, value })),
-        more: shown.length < entries.length,
+        kvs: limitedEntries.map(({ key, value }) => ({ key, value })),
+        more: limitedEntries.length < entries.length,
         count: BigInt(entries.length),
       });
     },
@@ -94,13 +94,13 @@ export function addMetaMethods(table: ServiceTable, scope: PdScope): void {
       stream.send(create(WatchResponseSchema, { header: { ...header(), error }, compactRevision }));
       throw new GrpcStatusError(GRPC.UNKNOWN, COMPACTED);
     }
-    const stop = meta.watch(metaRange(request.key, request.rangeEnd), startRevision, (events) => {
+    const cancelWatch = meta.watch(metaRange(request.key, request.rangeEnd), startRevision, (events) => {
       stream.send(create(WatchResponseSchema, {
         header: header(),
         events: events.map((event) => eventMessage(event, request.prevKv)),
       }));
     });
-    stream.call.signal.addEventListener("abort", stop, { once: true });
+    stream.call.signal.addEventListener("abort", cancelWatch, { once: true });
   });
   addGlobalConfig(table, scope);
 }
@@ -113,9 +113,9 @@ function addGlobalConfig(table: ServiceTable, scope: PdScope): void {
   pdUnary(table, scope, method.storeGlobalConfig, {
     role: "any",
     handler: ({ changes, configPath }) => {
-      const folder = folderOf(configPath);
+      const configDir = configDirOf(configPath);
       meta.write(changes.map(({ name, kind, payload, value }) => {
-        const key = utf8Encode(`${folder}/${name}`);
+        const key = utf8Encode(`${configDir}/${name}`);
         if (kind === EventType.DELETE) return { key };
         return { key, value: value === "" ? payload : utf8Encode(value) };
       }));
@@ -125,13 +125,13 @@ function addGlobalConfig(table: ServiceTable, scope: PdScope): void {
   pdUnary(table, scope, method.loadGlobalConfig, {
     role: "any",
     handler: ({ names, configPath }) => {
-      const folder = folderOf(configPath);
+      const configDir = configDirOf(configPath);
       if (names.length === 0) {
-        const items = meta.range(folderRange(folder)).map((entry) => itemOf(entry));
+        const items = meta.range(configDirRange(configDir)).map((entry) => itemOf(entry));
         return create(LoadGlobalConfigResponseSchema, { items, revision: meta.revision });
       }
       const items = names.map((name) => {
-        const entry = meta.get(utf8Encode(`${folder}/${name}`));
+        const entry = meta.get(utf8Encode(`${configDir}/${name}`));
         return entry === undefined ? missingItem(name) : itemOf(entry, name);
       });
       return create(LoadGlobalConfigResponseSchema, { items });
@@ -139,13 +139,13 @@ function addGlobalConfig(table: ServiceTable, scope: PdScope): void {
   });
   table.serverStream(method.watchGlobalConfig, ({ configPath, revision }, stream) => {
     cluster.counts.add(method.watchGlobalConfig.name, scope.member.name);
-    const folder = folderOf(configPath);
+    const configDir = configDirOf(configPath);
     if (revision !== 0n && revision < meta.oldestRevision) {
       const error = { type: ErrorType.DATA_COMPACTED, message: compactedText(revision, meta) };
       stream.send(create(WatchGlobalConfigResponseSchema, { header: { ...okHeader(cluster), error } }));
       throw new GrpcStatusError(GRPC.UNKNOWN, COMPACTED);
     }
-    const stop = meta.watch(folderRange(folder), revision, (events) => {
+    const cancelWatch = meta.watch(configDirRange(configDir), revision, (events) => {
       const changes = events.flatMap(({ entry, previous }) => {
         if (entry !== undefined) return [itemOf(entry)];
         return previous === undefined ? [] : [{ ...itemOf(previous), kind: EventType.DELETE }];
@@ -155,7 +155,7 @@ function addGlobalConfig(table: ServiceTable, scope: PdScope): void {
         revision: meta.revision,
       }));
     });
-    stream.call.signal.addEventListener("abort", stop, { once: true });
+    stream.call.signal.addEventListener("abort", cancelWatch, { once: true });
   });
 }
 
@@ -170,18 +170,18 @@ function compactedText(revision: bigint, { oldestRevision }: MetaStorage): strin
 }
 
 /** The default config path (`globalConfigPath`). */
-const DEFAULT_FOLDER = "/global/config";
+const DEFAULT_CONFIG_PATH = "/global/config";
 
-function folderOf(configPath: string): string {
-  if (configPath === "") return DEFAULT_FOLDER;
+function configDirOf(configPath: string): string {
+  if (configPath === "") return DEFAULT_CONFIG_PATH;
   if (!configPath.startsWith("/")) {
     throw new GrpcStatusError(GRPC.INVALID_ARGUMENT, `global config path "${configPath}" is not allowed`);
   }
   return configPath.replace(/\/+$/, "");
 }
 
-function folderRange(folder: string): { readonly start: Uint8Array; readonly end: Uint8Array } {
-  const start = utf8Encode(`${folder}/`);
+function configDirRange(configDir: string): { readonly start: Uint8Array; readonly end: Uint8Array } {
+  const start = utf8Encode(`${configDir}/`);
   return { start, end: prefixEnd(start) };
 }
 
@@ -205,11 +205,11 @@ function entryMessage(entry: MetaEntry): MessageInitShape<typeof KeyValueSchema>
 
 function eventMessage(
   { key, revision, entry, previous }: MetaEvent,
-  showsPrevious: boolean,
+  includesPrevKv: boolean,
 ): MessageInitShape<typeof EventSchema> {
   return {
     type: entry === undefined ? Event_EventType.DELETE : Event_EventType.PUT,
     kv: entry === undefined ? { key, modRevision: revision } : entryMessage(entry),
-    ...(showsPrevious && previous !== undefined ? { prevKv: { key, value: previous.value } } : {}),
+    ...(includesPrevKv && previous !== undefined ? { prevKv: { key, value: previous.value } } : {}),
   };
 }

@@ -39,7 +39,7 @@ export function addRegionMethods(table: ServiceTable, scope: PdScope): void {
   pdUnary(table, scope, method.scanRegions, {
     role: "leader-or-follower",
     handler: ({ startKey, endKey, limit }) => {
-      const regions = regionsIn(cluster.knownRegions, { start: startKey, end: endKey }, limit);
+      const regions = regionsIn(cluster.pdRegions, { start: startKey, end: endKey }, limit);
       return create(ScanRegionsResponseSchema, {
         header: okHeader(cluster),
         regionMetas: regions.map(regionMessage),
@@ -65,11 +65,11 @@ export function addRegionMethods(table: ServiceTable, scope: PdScope): void {
     role: "leader",
     handler: ({ splitKeys }) => {
       const { ids, percentage } = splitAt(cluster, splitKeys);
-      const failed = scatterAll(cluster, ids);
+      const failedIds = scatterAll(cluster, ids);
       return create(SplitAndScatterRegionsResponseSchema, {
         header: okHeader(cluster),
         splitFinishedPercentage: percentage,
-        scatterFinishedPercentage: percentageOf(ids.length - failed.length, ids.length),
+        scatterFinishedPercentage: percentageOf(ids.length - failedIds.length, ids.length),
         regionsId: ids,
       });
     },
@@ -86,27 +86,27 @@ export function addRegionMethods(table: ServiceTable, scope: PdScope): void {
         }
         return create(ScatterRegionResponseSchema, { header: okHeader(cluster), finishedPercentage: 100n });
       }
-      const failed = scatterAll(cluster, ids);
+      const failedIds = scatterAll(cluster, ids);
       return create(ScatterRegionResponseSchema, {
         header: okHeader(cluster),
-        finishedPercentage: percentageOf(ids.length - failed.length, ids.length),
-        failedRegionsId: failed,
+        finishedPercentage: percentageOf(ids.length - failedIds.length, ids.length),
+        failedRegionsId: failedIds,
       });
     },
   });
   pdUnary(table, scope, method.getOperator, {
     role: "leader",
     handler: ({ regionId }) => {
-      const done = cluster.scheduling.operators.get(regionId);
-      if (done === undefined) {
+      const finished = cluster.scheduling.operators.get(regionId);
+      if (finished === undefined) {
         const header = errorHeader(cluster, ErrorType.REGION_NOT_FOUND, "Not Found");
         return create(GetOperatorResponseSchema, { header });
       }
       return create(GetOperatorResponseSchema, {
         header: okHeader(cluster),
         regionId,
-        desc: new TextEncoder().encode(done.description),
-        kind: new TextEncoder().encode(done.kind),
+        desc: new TextEncoder().encode(finished.description),
+        kind: new TextEncoder().encode(finished.kind),
         status: OperatorStatus.SUCCESS,
       });
     },
@@ -120,7 +120,7 @@ function addLookupMethods(
   { method, role }: { readonly method: typeof PD.method | typeof Router.method; readonly role: PdRole },
 ): void {
   const { cluster } = scope;
-  const one = (
+  const regionResponse = (
     region: Region | undefined,
     { isFollower, needBuckets }: Readonly<Record<string, boolean>>,
   ) => {
@@ -139,23 +139,23 @@ function addLookupMethods(
   pdUnary(table, scope, method.getRegion, {
     role,
     handler: ({ regionKey, needBuckets }, { isFollower }) =>
-      one(regionAt(cluster, regionKey), { isFollower, needBuckets }),
+      regionResponse(regionAt(cluster, regionKey), { isFollower, needBuckets }),
   });
   pdUnary(table, scope, method.getPrevRegion, {
     role,
     handler: ({ regionKey, needBuckets }, { isFollower }) =>
-      one(regionBefore(cluster, regionKey), { isFollower, needBuckets }),
+      regionResponse(regionBefore(cluster, regionKey), { isFollower, needBuckets }),
   });
   pdUnary(table, scope, method.getRegionByID, {
     role,
     handler: ({ regionId, needBuckets }, { isFollower }) =>
-      one(regionOfId(cluster, regionId), { isFollower, needBuckets }),
+      regionResponse(regionOfId(cluster, regionId), { isFollower, needBuckets }),
   });
   pdUnary(table, scope, method.batchScanRegions, {
     role,
     handler: ({ ranges, limit, needBuckets }) => {
       const regions = scanRanges(
-        cluster.knownRegions,
+        cluster.pdRegions,
         ranges.map(({ startKey, endKey }) => ({ start: startKey, end: endKey })),
         limit,
       );
@@ -189,18 +189,18 @@ function addLookupMethods(
 }
 
 function regionAt(cluster: Cluster, key: Uint8Array): Region | undefined {
-  const regions = cluster.knownRegions;
+  const regions = cluster.pdRegions;
   return regions[indexOfKey(regions, key)];
 }
 
 function regionBefore(cluster: Cluster, key: Uint8Array): Region | undefined {
-  const regions = cluster.knownRegions;
+  const regions = cluster.pdRegions;
   return regions[indexOfKey(regions, key) - 1];
 }
 
 function regionOfId(cluster: Cluster, id: bigint): Region | undefined {
-  if (cluster.knownRegions === cluster.regions.all()) return cluster.regions.byId(id);
-  return cluster.knownRegions.find((region) => region.id === id);
+  if (cluster.pdRegions === cluster.regions.all()) return cluster.regions.byId(id);
+  return cluster.pdRegions.find((region) => region.id === id);
 }
 
 function pdRegion(
@@ -209,11 +209,13 @@ function pdRegion(
   needBuckets: boolean = false,
 ): MessageInitShape<typeof PdRegionSchema> & MessageInitShape<typeof RegionResponseSchema> {
   const buckets = needBuckets ? cluster.bucketsOf(region) : undefined;
-  const down = region.peers.filter(({ storeId }) => cluster.stores.get(storeId)?.isReportedDown === true);
+  const downPeerList = region.peers.filter(({ storeId }) =>
+    cluster.stores.get(storeId)?.isReportedDown === true
+  );
   return {
     region: regionMessage(region),
     ...(region.reportedLeader === undefined ? {} : { leader: peerMessage(region.reportedLeader) }),
-    downPeers: down.map((peer) => ({ peer: peerMessage(peer), downSeconds: DOWN_SECONDS })),
+    downPeers: downPeerList.map((peer) => ({ peer: peerMessage(peer), downSeconds: DOWN_SECONDS })),
     ...(buckets === undefined
       ? {}
       : { buckets: { regionId: region.id, ...buckets, keys: [...buckets.keys] } }),
@@ -232,20 +234,21 @@ function scanRanges(
   const merged: KeyRange[] = [];
   for (const range of [...ranges].sort((a, b) => compareBytes(a.start, b.start))) {
     const last = merged.at(-1);
-    const touches = last !== undefined && (last.end.length === 0 || compareBytes(last.end, range.start) >= 0);
-    if (!touches) merged.push(range);
-    else merged[merged.length - 1] = { start: last.start, end: laterEnd(last.end, range.end) };
+    const isContiguous = last !== undefined &&
+      (last.end.length === 0 || compareBytes(last.end, range.start) >= 0);
+    if (!isContiguous) merged.push(range);
+    else merged[merged.length - 1] = { start: last.start, end: maxEndKey(last.end, range.end) };
   }
-  const found: Region[] = [];
+  const result: Region[] = [];
   for (const range of merged) {
-    const part = regionsIn(regions, range, limit);
-    found.push(...part[0]?.id === found.at(-1)?.id ? part.slice(1) : part);
-    if (limit > 0 && found.length >= limit) return found.slice(0, limit);
+    const rangeRegions = regionsIn(regions, range, limit);
+    result.push(...rangeRegions[0]?.id === result.at(-1)?.id ? rangeRegions.slice(1) : rangeRegions);
+    if (limit > 0 && result.length >= limit) return result.slice(0, limit);
   }
-  return found;
+  return result;
 }
 
-function laterEnd(a: Uint8Array, b: Uint8Array): Uint8Array {
+function maxEndKey(a: Uint8Array, b: Uint8Array): Uint8Array {
   return compareEnds(a, b) >= 0 ? a : b;
 }
 
@@ -270,23 +273,25 @@ function splitAt(cluster: Cluster, keys: readonly Uint8Array[]): { ids: bigint[]
 
 /** Distributes the leaders round-robin. Returns the IDs of regions that do not exist. */
 function scatter(cluster: Cluster, ids: readonly bigint[]): bigint[] {
-  const failed: bigint[] = [];
-  const running = [...cluster.stores.values()].filter((store) => store.isRunning).map((store) => store.id);
+  const failedIds: bigint[] = [];
+  const runningStoreIds = [...cluster.stores.values()].filter((store) => store.isRunning).map((store) =>
+    store.id
+  );
   ids.forEach((id, index) => {
     const region = cluster.regions.byId(id);
-    if (region === undefined) return failed.push(id);
-    const candidates = running.filter((storeId) => peerOn(region, storeId)?.role === "voter");
+    if (region === undefined) return failedIds.push(id);
+    const candidates = runningStoreIds.filter((storeId) => peerOn(region, storeId)?.role === "voter");
     const target = candidates[index % Math.max(1, candidates.length)];
     if (target !== undefined) cluster.regions.setLeader(id, target);
     return cluster.scheduling.operators.set(id, { description: "scatter-region", kind: "leader,region" });
   });
-  return failed;
+  return failedIds;
 }
 
 /** Scatters several regions; the call fails if none of them exists (`ScatterRegionsByID`). */
 function scatterAll(cluster: Cluster, ids: readonly bigint[]): bigint[] {
-  const failed = scatter(cluster, ids);
-  if (failed.length < ids.length) return failed;
+  const failedIds = scatter(cluster, ids);
+  if (failedIds.length < ids.length) return failedIds;
   throw new GrpcStatusError(GRPC.UNKNOWN, ids.length === 1 ? REGION_NOT_FOUND : EMPTY_REGION);
 }
 
@@ -294,6 +299,6 @@ function scatterAll(cluster: Cluster, ids: readonly bigint[]): bigint[] {
 const REGION_NOT_FOUND = "[PD:region:ErrRegionNotFound]region %v not found";
 const EMPTY_REGION = "[PD:scatter:ErrEmptyRegion]empty region";
 
-function percentageOf(done: number, all: number): bigint {
-  return all === 0 ? 0n : BigInt(Math.floor((100 * done) / all));
+function percentageOf(finished: number, total: number): bigint {
+  return total === 0 ? 0n : BigInt(Math.floor((100 * finished) / total));
 }

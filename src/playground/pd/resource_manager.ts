@@ -25,7 +25,7 @@ export function addResourceManagerMethods(
   { isService = false }: { readonly isService?: boolean } = {},
 ): void {
   const { cluster } = scope;
-  const check = (isWrite: boolean): void =>
+  const checkRole = (isWrite: boolean): void =>
     isService ? checkService(scope, isWrite) : checkPd(scope, isWrite);
   const { resourceGroups: groups } = cluster;
   const { method } = ResourceManager;
@@ -38,7 +38,7 @@ export function addResourceManagerMethods(
   };
 
   // This service checks leadership but not the cluster ID.
-  const add = <I extends DescMessage, O extends DescMessage>(
+  const addUnary = <I extends DescMessage, O extends DescMessage>(
     method: DescMethodUnary<I, O>,
     handler: (request: MessageShape<I>) => MessageShape<O>,
     isWrite: boolean = false,
@@ -46,7 +46,7 @@ export function addResourceManagerMethods(
     pdUnary(table, scope, method, {
       role: isService ? "any" : "leader-of-any-cluster",
       handler: (request) => {
-        check(isWrite);
+        checkRole(isWrite);
         try {
           return handler(request);
         } catch (error) {
@@ -57,46 +57,51 @@ export function addResourceManagerMethods(
       },
     });
 
-  add(method.listResourceGroups, ({ keyspaceId, withRuStats }) =>
-    create(ListResourceGroupsResponseSchema, {
-      groups: groups.list(idOf(keyspaceId)).map((group) => withStatsIf(idOf(keyspaceId), group, withRuStats)),
-    }));
-  add(
+  addUnary(
+    method.listResourceGroups,
+    ({ keyspaceId, withRuStats }) =>
+      create(ListResourceGroupsResponseSchema, {
+        groups: groups.list(idOf(keyspaceId)).map((group) =>
+          withStatsIf(idOf(keyspaceId), group, withRuStats)
+        ),
+      }),
+  );
+  addUnary(
     method.getResourceGroup,
     ({ keyspaceId, resourceGroupName, withRuStats }) =>
       create(GetResourceGroupResponseSchema, {
         group: withStatsIf(idOf(keyspaceId), groups.get(idOf(keyspaceId), resourceGroupName), withRuStats),
       }),
   );
-  add(method.addResourceGroup, ({ group = create(ResourceGroupSchema) }) => {
+  addUnary(method.addResourceGroup, ({ group = create(ResourceGroupSchema) }) => {
     groups.add(idOf(group.keyspaceId), group);
-    return create(PutResourceGroupResponseSchema, { body: DONE });
+    return create(PutResourceGroupResponseSchema, { body: SUCCESS_BODY });
   }, true);
-  add(method.modifyResourceGroup, ({ group = create(ResourceGroupSchema) }) => {
+  addUnary(method.modifyResourceGroup, ({ group = create(ResourceGroupSchema) }) => {
     groups.modify(idOf(group.keyspaceId), group);
-    return create(PutResourceGroupResponseSchema, { body: DONE });
+    return create(PutResourceGroupResponseSchema, { body: SUCCESS_BODY });
   }, true);
-  add(method.deleteResourceGroup, ({ keyspaceId, resourceGroupName }) => {
+  addUnary(method.deleteResourceGroup, ({ keyspaceId, resourceGroupName }) => {
     groups.delete(idOf(keyspaceId), resourceGroupName);
-    return create(DeleteResourceGroupResponseSchema, { body: DONE });
+    return create(DeleteResourceGroupResponseSchema, { body: SUCCESS_BODY });
   }, true);
 
   pdStream(table, scope, method.acquireTokenBuckets, () => (request) => {
     if (!isService && cluster.leader !== scope.member) {
       throw new GrpcStatusError(GRPC.UNAVAILABLE, NOT_LEADER);
     }
-    check(false);
+    checkRole(false);
     const { clientUniqueId: clientId, targetRequestPeriodMs } = request;
-    const responses = request.requests.flatMap((one) => {
-      const keyspaceId = idOf(one.keyspaceId);
+    const responses = request.requests.flatMap((bucketRequest) => {
+      const keyspaceId = idOf(bucketRequest.keyspaceId);
       // PD silently omits an unknown group from the response.
-      const group = groups.find(keyspaceId, one.resourceGroupName);
+      const group = groups.find(keyspaceId, bucketRequest.resourceGroupName);
       if (group === undefined) return [];
-      const { consumptionSinceLastRequest: used } = one;
-      if (used !== undefined) groups.consume(keyspaceId, group.name, used);
-      if (one.isBackground) return [];
-      const items = one.request.case === "ruItems" ? one.request.value.requestRU : [];
-      const granted = items.map(({ value: tokens }) => {
+      const { consumptionSinceLastRequest: consumption } = bucketRequest;
+      if (consumption !== undefined) groups.consume(keyspaceId, group.name, consumption);
+      if (bucketRequest.isBackground) return [];
+      const items = bucketRequest.request.case === "ruItems" ? bucketRequest.request.value.requestRU : [];
+      const grantedTokens = items.map(({ value: tokens }) => {
         const tokenRequest = { clientId, tokens, periodMs: Number(targetRequestPeriodMs) };
         const now = cluster.environment.clock.now();
         const grant = groups.grant(keyspaceId, group, { request: tokenRequest, now });
@@ -110,7 +115,7 @@ export function addResourceManagerMethods(
       return [{
         resourceGroupName: group.name,
         ...hasKeyspaces && { keyspaceId: { keyspace } },
-        grantedRUTokens: granted,
+        grantedRUTokens: grantedTokens,
       }];
     });
     return create(TokenBucketsResponseSchema, { responses });
@@ -128,13 +133,13 @@ function checkService({ cluster, member }: PdScope, isWrite: boolean): void {
 
 /** In microservice mode, PD proxies all but writes (`server/resource_group_proxy_service.go`). */
 function checkPd({ cluster: { services } }: PdScope, isWrite: boolean): void {
-  const isSeparate = services.servers.some(({ kind }) => kind === "resource_manager");
-  if (isWrite || !isSeparate || services.resourceManager !== undefined) return;
+  const isMicroservice = services.servers.some(({ kind }) => kind === "resource_manager");
+  if (isWrite || !isMicroservice || services.resourceManager !== undefined) return;
   throw new GrpcStatusError(GRPC.UNAVAILABLE, "resource manager service is not available");
 }
 
 const NOT_LEADER = "not leader";
-const DONE = "Success!";
+const SUCCESS_BODY = "Success!";
 
 /** The keyspace of a request (`ExtractKeyspaceID()` in PD's `pkg/mcs/resourcemanager/server/utils.go`). */
 function keyspaceOf(value: KeyspaceIDValue | undefined): number {

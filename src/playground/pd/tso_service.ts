@@ -31,17 +31,17 @@ export function tsoService(scope: PdScope): Service {
 
   pdStream(table, scope, method.tso, () => {
     let oracle = cluster.oracle;
-    const inOrder = orderedResponder<TsoResponse>(cluster, () => oracle);
+    const respondInOrder = orderedResponder<TsoResponse>(cluster, () => oracle);
     return ({ header, count }) => {
       checkCluster(cluster, header);
       const mismatch = calleeMismatch(scope, header);
       if (mismatch !== undefined) throw new GrpcStatusError(GRPC.FAILED_PRECONDITION, mismatch);
-      const found = groupFor(scope, header);
-      oracle = found.oracle;
-      return inOrder(() => {
+      const initialGroup = groupFor(scope, header);
+      oracle = initialGroup.oracle;
+      return respondInOrder(() => {
         // The group may have changed during a stall.
         const group = groupFor(scope, header);
-        if (group.isMerging) throw new GrpcStatusError(GRPC.UNKNOWN, merging(group));
+        if (group.isMerging) throw new GrpcStatusError(GRPC.UNKNOWN, mergingMessage(group));
         if (group.primary !== member.name) throw new GrpcStatusError(GRPC.UNKNOWN, TSO_NOT_LEADER);
         if (count === 0) throw new GrpcStatusError(GRPC.UNKNOWN, TSO_NO_COUNT);
         const timestamp = group.oracle.next(count);
@@ -63,7 +63,7 @@ export function tsoService(scope: PdScope): Service {
       }
       const mismatch = calleeMismatch(scope, header);
       if (mismatch !== undefined) return reject(ErrorType.INVALID_VALUE, mismatch);
-      if (modRevision > services.revision) return reject(ErrorType.INVALID_VALUE, STALE);
+      if (modRevision > services.revision) return reject(ErrorType.INVALID_VALUE, STALE_REVISION_MESSAGE);
       const group = services.groupOf(keyspace.case === "keyspaceId" ? keyspace.value : 0);
       // A server outside the group does not observe its elections.
       const isGroupMember = group.members.includes(member.name);
@@ -111,7 +111,7 @@ export function minTimestamp(cluster: Cluster): OracleTimestamp | undefined {
 export function checkTsoService({ services }: Cluster, count: number): void {
   if (count === 0) throw new GrpcStatusError(GRPC.UNKNOWN, TSO_NO_COUNT);
   const group = services.groupOf(0);
-  if (group.isMerging) throw new GrpcStatusError(GRPC.UNKNOWN, merging(group));
+  if (group.isMerging) throw new GrpcStatusError(GRPC.UNKNOWN, mergingMessage(group));
   if (services.primaryOf(group) === undefined) {
     throw new GrpcStatusError(GRPC.NOT_FOUND, "not found tso address");
   }
@@ -121,19 +121,19 @@ export function checkTsoService({ services }: Cluster, count: number): void {
 export function orderedResponder<T>(
   cluster: Cluster,
   oracle: () => TsoAllocator,
-): (take: () => T) => T | Promise<T> {
-  let last: Promise<unknown> | undefined;
-  return (take) => {
+): (respond: () => T) => T | Promise<T> {
+  let lastResponse: Promise<unknown> | undefined;
+  return (respond) => {
     const waitMs = oracle().waitMs();
-    if (waitMs === 0 && last === undefined) return take();
-    const before = last;
+    if (waitMs === 0 && lastResponse === undefined) return respond();
+    const previousResponse = lastResponse;
     const ownGroups: Promise<T> = new Promise<void>((resolve) => cluster.after(waitMs, resolve))
-      .then(() => before)
+      .then(() => previousResponse)
       .then(() => {
-        if (last === ownGroups) last = undefined;
-        return take();
+        if (lastResponse === ownGroups) lastResponse = undefined;
+        return respond();
       });
-    last = ownGroups;
+    lastResponse = ownGroups;
     return ownGroups;
   };
 }
@@ -164,8 +164,8 @@ function minNextTimestamp(
   { services }: Cluster,
   groups: readonly KeyspaceGroup[],
 ): OracleTimestamp | undefined {
-  const all = groups.flatMap(({ id }) => services.group(id)?.oracle.next(1) ?? []);
-  return all.sort((a, b) => Number(a.physical - b.physical) || Number(a.logical - b.logical))[0];
+  const timestamps = groups.flatMap(({ id }) => services.group(id)?.oracle.next(1) ?? []);
+  return timestamps.sort((a, b) => Number(a.physical - b.physical) || Number(a.logical - b.logical))[0];
 }
 
 function headerOf(
@@ -175,11 +175,12 @@ function headerOf(
   return { clusterId, keyspaceGroupId };
 }
 
-function merging({ id }: KeyspaceGroup): string {
+function mergingMessage({ id }: KeyspaceGroup): string {
   return `[PD:tso:ErrKeyspaceGroupIsMerging]the keyspace group ${id} is merging`;
 }
 
-const STALE = "[PD:keyspace:ErrKeyspaceGroupModRevisionStale]keyspace group mod revision is stale";
+const STALE_REVISION_MESSAGE =
+  "[PD:keyspace:ErrKeyspaceGroupModRevisionStale]keyspace group mod revision is stale";
 // Clients match "is not leader" to distinguish a leader change from other failures.
 export const TSO_NOT_LEADER =
   "[PD:tso:ErrGenerateTimestamp]generate timestamp failed, requested pd is not leader of cluster";

@@ -16,7 +16,7 @@ export interface ResponseSink {
   /** Sends an undecodable message. */
   corrupt(): void;
   /** Responds with a wrong request ID, if the call has IDs. */
-  misaddress(message: Message): void;
+  replyWithWrongId(message: Message): void;
   /** Ends the whole call with a status. */
   end(status: ServerStatus): void;
   /** Fails a command internally: a unary call ends with the status, a batched one gets no response. */
@@ -37,12 +37,12 @@ export interface Delivery {
 export function deliver(cluster: Cluster, delivery: Delivery): void {
   const plan = cluster.faults.plan(delivery.target);
   if (plan === undefined) return execute(delivery, (reply) => delivery.sink.reply(reply));
-  const act = (): void => perform(cluster, delivery, plan.effect);
-  if (plan.delayMs > 0) cluster.after(plan.delayMs, act);
-  else act();
+  const applyFault = (): void => applyEffect(cluster, delivery, plan.effect);
+  if (plan.delayMs > 0) cluster.after(plan.delayMs, applyFault);
+  else applyFault();
 }
 
-function perform(cluster: Cluster, delivery: Delivery, effect: FaultEffect | undefined): void {
+function applyEffect(cluster: Cluster, delivery: Delivery, effect: FaultEffect | undefined): void {
   const { output, sink } = delivery;
   switch (effect?.type) {
     case undefined:
@@ -50,14 +50,14 @@ function perform(cluster: Cluster, delivery: Delivery, effect: FaultEffect | und
       return execute(delivery, (reply) => sink.reply(reply));
     case "region-error": {
       const error = typeof effect.error === "function" ? effect.error(delivery.target()) : effect.error;
-      return finish(
+      return executeIf(
         delivery,
         effect.isExecuted === true,
         () => sink.reply(create(output, { regionError: error } as MessageInitShape<DescMessage>)),
       );
     }
     case "request-error":
-      return finish(
+      return executeIf(
         delivery,
         effect.isExecuted === true,
         () => sink.reply(stringErrorResponse(output, effect.message)),
@@ -67,7 +67,7 @@ function perform(cluster: Cluster, delivery: Delivery, effect: FaultEffect | und
       return sink.reply(create(output, { header } as MessageInitShape<DescMessage>));
     }
     case "status":
-      return finish(
+      return executeIf(
         delivery,
         effect.isExecuted,
         () => sink.end({ code: effect.code, message: effect.message }),
@@ -77,9 +77,9 @@ function perform(cluster: Cluster, delivery: Delivery, effect: FaultEffect | und
     case "drop-reply":
       return execute(delivery, () => {});
     case "fail-inside":
-      return finish(delivery, effect.isExecuted, () => sink.fail(NO_RESPONSE));
+      return executeIf(delivery, effect.isExecuted, () => sink.fail(NO_RESPONSE));
     case "cut":
-      return finish(delivery, effect.isExecuted, () => sink.cut());
+      return executeIf(delivery, effect.isExecuted, () => sink.cut());
     case "duplicate":
       return execute(delivery, (first) => {
         sink.reply(first);
@@ -88,23 +88,23 @@ function perform(cluster: Cluster, delivery: Delivery, effect: FaultEffect | und
     case "corrupt":
       return execute(delivery, () => sink.corrupt());
     case "pad":
-      return execute(delivery, (reply) => sink.reply(padded(reply, effect.bytes)));
+      return execute(delivery, (reply) => sink.reply(padResponse(reply, effect.bytes)));
     case "unknown-id":
-      return execute(delivery, (reply) => sink.misaddress(reply));
+      return execute(delivery, (reply) => sink.replyWithWrongId(reply));
   }
 }
 
-function finish(delivery: Delivery, isExecuted: boolean, then: () => void): void {
-  if (isExecuted) execute(delivery, then);
-  else then();
+function executeIf(delivery: Delivery, isExecuted: boolean, onDone: () => void): void {
+  if (isExecuted) execute(delivery, onDone);
+  else onDone();
 }
 
-function execute(delivery: Delivery, then: (reply: Message) => void): void {
+function execute(delivery: Delivery, onDone: (reply: Message) => void): void {
   try {
     const reply = delivery.execute();
     if (isPromise(reply)) {
-      reply.then(then).catch((error: unknown) => failWith(delivery, error));
-    } else then(reply);
+      reply.then(onDone).catch((error: unknown) => failWith(delivery, error));
+    } else onDone(reply);
   } catch (error) {
     failWith(delivery, error);
   }
@@ -129,7 +129,7 @@ export class InternalFailure extends Error {
 const PADDING_FIELD = 100_000;
 const LENGTH_DELIMITED = 2;
 
-function padded(reply: Message, bytes: number): Message {
+function padResponse(reply: Message, bytes: number): Message {
   const data = new ProtoWriter().bytes(new Uint8Array(bytes)).finish();
   reply.$unknown = [...reply.$unknown ?? [], { no: PADDING_FIELD, wireType: LENGTH_DELIMITED, data }];
   return reply;
@@ -147,10 +147,10 @@ export function unarySink(
   return {
     reply,
     corrupt: () => {
-      call.send(CORRUPT);
+      call.send(CORRUPT_MESSAGE);
       call.end();
     },
-    misaddress: reply,
+    replyWithWrongId: reply,
     end: (status) => call.end(status),
     fail: (status) => call.end(status),
     cut: () => {
@@ -162,7 +162,7 @@ export function unarySink(
 }
 
 /** A truncated varint tag, which no decoder accepts. */
-export const CORRUPT: Uint8Array = new Uint8Array([0xff]);
+export const CORRUPT_MESSAGE: Uint8Array = new Uint8Array([0xff]);
 
 /** The status of a call that the server drops without a response. */
 export const NO_RESPONSE: ServerStatus = { code: GRPC.CANCELLED, message: "" };

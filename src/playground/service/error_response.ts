@@ -10,7 +10,7 @@ import { GrpcStatusError } from "./table.ts";
 /** Converts a region or storage error to a response, and rethrows any other error. */
 export function errorResponse(output: DescMessage, error: unknown): Message {
   if (error instanceof RaftStoreError && hasField(output, "region_error")) {
-    return build(output, { regionError: error.error });
+    return buildResponse(output, { regionError: error.error });
   }
   if (error instanceof StorageError) return stringErrorResponse(output, error.message, error.debug);
   throw error;
@@ -19,9 +19,9 @@ export function errorResponse(output: DescMessage, error: unknown): Message {
 /** Builds a response with the message in `error` or, if there is no such field, in a single pair. */
 export function stringErrorResponse(output: DescMessage, message: string, debug: string = message): Message {
   const field = output.fields.find(({ name }) => name === "error");
-  if (field?.fieldKind === "scalar") return build(output, { error: message });
+  if (field?.fieldKind === "scalar") return buildResponse(output, { error: message });
   for (const name of ["kvs", "pairs"]) {
-    if (hasField(output, name)) return build(output, { [name]: [{ error: { abort: debug } }] });
+    if (hasField(output, name)) return buildResponse(output, { [name]: [{ error: { abort: debug } }] });
   }
   throw new GrpcStatusError(GRPC.UNKNOWN, message);
 }
@@ -37,6 +37,6 @@ function hasField(output: DescMessage, name: string): boolean {
   return output.fields.some((field) => field.name === name);
 }
 
-export function build(output: DescMessage, fields: Readonly<Record<string, unknown>>): Message {
+export function buildResponse(output: DescMessage, fields: Readonly<Record<string, unknown>>): Message {
   return create(output, fields as MessageInitShape<DescMessage>);
 }

@@ -33,13 +33,13 @@ export function addHealth(table: ServiceTable, cluster: Cluster, host: HealthHos
         (message) => toBinary(check.output, message as HealthCheckResponse),
         () => host.cut(),
       ),
-      execute: serving,
+      execute: servingResponse,
     });
   });
   // The status never changes: a server that stops drops its connections.
-  table.serverStream(watch, (_request, stream) => stream.send(serving()));
+  table.serverStream(watch, (_request, stream) => stream.send(servingResponse()));
 }
 
-function serving(): HealthCheckResponse {
+function servingResponse(): HealthCheckResponse {
   return create(HealthCheckResponseSchema, { status: HealthCheckResponse_ServingStatus.SERVING });
 }

@@ -42,23 +42,23 @@ export interface UnaryCall {
   readonly request: Message;
 }
 
-type Accept = (call: ServerCall) => ServerHandlers;
+type CallHandler = (call: ServerCall) => ServerHandlers;
 
 /** Routes calls to handlers by gRPC path. */
 export class ServiceTable {
-  readonly #methods = new Map<string, Accept>();
-  readonly #names = new Set<string>();
+  readonly #methods = new Map<string, CallHandler>();
+  readonly #serviceNames = new Set<string>();
 
   /** Registers a unary method whose handler sends the response itself. */
   call(method: DescMethodUnary, handler: (call: UnaryCall) => void): void {
     this.#add(method, (call) => {
-      let last: Uint8Array | undefined;
+      let lastMessage: Uint8Array | undefined;
       return {
         onMessage: (message) => {
-          last = message;
+          lastMessage = message;
         },
         onEnd: () => {
-          const request = decode(method.input, last, call);
+          const request = decode(method.input, lastMessage, call);
           if (request !== undefined) guard(call, () => handler({ call, method, request }));
         },
       };
@@ -77,7 +77,7 @@ export class ServiceTable {
     }));
   }
 
-  duplex<I extends DescMessage, O extends DescMessage>(
+  bidiStream<I extends DescMessage, O extends DescMessage>(
     method: DescMethodBiDiStreaming<I, O>,
     handler: (stream: ReplyStream<MessageShape<O>>) => RequestSink<MessageShape<I>>,
   ): void {
@@ -96,10 +96,10 @@ export class ServiceTable {
   /** Returns the service. An unregistered method fails with UNIMPLEMENTED. */
   service(): Service {
     return (call) => {
-      const accept = this.#methods.get(call.path);
-      if (accept !== undefined) return accept(call);
+      const callHandler = this.#methods.get(call.path);
+      if (callHandler !== undefined) return callHandler(call);
       const [, service = "", method = ""] = call.path.split("/");
-      const message = this.#names.has(service)
+      const message = this.#serviceNames.has(service)
         ? `unknown method ${method} for service ${service}`
         : `unknown service ${service}`;
       call.end({ code: GRPC.UNIMPLEMENTED, message });
@@ -109,10 +109,10 @@ export class ServiceTable {
 
   #add(
     method: { readonly parent: { readonly typeName: string }; readonly name: string },
-    accept: Accept,
+    callHandler: CallHandler,
   ): void {
-    this.#names.add(method.parent.typeName);
-    this.#methods.set(`/${method.parent.typeName}/${method.name}`, accept);
+    this.#serviceNames.add(method.parent.typeName);
+    this.#methods.set(`/${method.parent.typeName}/${method.name}`, callHandler);
   }
 }
 

@@ -66,27 +66,37 @@ export class ApiRules {
   }
 
   /** Throws if the request's API version or the mode of a key does not match the store's API version. */
-  checkKeys(command: string, mode: CommandMode, requested: number, keys: readonly Uint8Array[]): void {
+  checkKeys(command: string, mode: CommandMode, requestVersion: number, keys: readonly Uint8Array[]): void {
     this.#firstMode ??= mode;
-    const required = this.#requiredMode(command, mode, requested);
-    if (required === undefined) return;
+    const requiredMode = this.#requiredMode(command, mode, requestVersion);
+    if (requiredMode === undefined) return;
     for (const key of keys) {
-      if (keyModeOf(key) === required) continue;
-      const shown = hex(key).toUpperCase();
-      throw this.#keyModeError(command, `key: ${shown}`, `InvalidKeyMode`, `key: "${shown}"`);
+      if (keyModeOf(key) === requiredMode) continue;
+      const keyDescription = hex(key).toUpperCase();
+      throw this.#keyModeError(
+        command,
+        `key: ${keyDescription}`,
+        `InvalidKeyMode`,
+        `key: "${keyDescription}"`,
+      );
     }
   }
 
   /** Like {@linkcode checkKeys}, for ranges. */
-  checkRanges(command: string, mode: CommandMode, requested: number, ranges: readonly RequestRange[]): void {
+  checkRanges(
+    command: string,
+    mode: CommandMode,
+    requestVersion: number,
+    ranges: readonly RequestRange[],
+  ): void {
     this.#firstMode ??= mode;
-    const required = this.#requiredMode(command, mode, requested);
-    if (required === undefined) return;
+    const requiredMode = this.#requiredMode(command, mode, requestVersion);
+    if (requiredMode === undefined) return;
     for (const range of ranges) {
-      if (rangeModeOf(range) === required) continue;
+      if (rangeModeOf(range) === requiredMode) continue;
       const end = range.end === undefined ? "None" : `Some("${hex(range.end).toUpperCase()}")`;
-      const shown = `range: (Some("${hex(range.start).toUpperCase()}"), ${end})`;
-      throw this.#keyModeError(command, shown, `InvalidKeyRangeMode`, shown);
+      const keyDescription = `range: (Some("${hex(range.start).toUpperCase()}"), ${end})`;
+      throw this.#keyModeError(command, keyDescription, `InvalidKeyRangeMode`, keyDescription);
     }
   }
 
@@ -101,8 +111,8 @@ export class ApiRules {
   }
 
   /** The required key mode; undefined if any key is allowed. Throws on an API version mismatch. */
-  #requiredMode(command: string, mode: CommandMode, requested: number): ParsedKeyMode | undefined {
-    const request = VERSION_NAMES[requested] ?? String(requested);
+  #requiredMode(command: string, mode: CommandMode, requestVersion: number): ParsedKeyMode | undefined {
+    const request = VERSION_NAMES[requestVersion] ?? String(requestVersion);
     if (this.version === "v1" && request === "V1") return undefined;
     if (this.version === "v1ttl" && request === "V1" && mode === "raw") return undefined;
     if (this.version === "v2" && request === "V2") return mode;
@@ -115,10 +125,10 @@ export class ApiRules {
     );
   }
 
-  #keyModeError(command: string, shown: string, variant: string, debug: string): StorageError {
+  #keyModeError(command: string, keyDescription: string, variant: string, debug: string): StorageError {
     const storage = STORAGE_NAMES[this.version];
     return new StorageError(
-      `Key mode mismatched with the request mode, cmd: ${command}, storage: ${storage}, ${shown}`,
+      `Key mode mismatched with the request mode, cmd: ${command}, storage: ${storage}, ${keyDescription}`,
       `${variant} { cmd: ${command}, storage_api_version: ${storage}, ${debug} }`,
     );
   }
@@ -140,8 +150,10 @@ function keyModeOf(key: Uint8Array): ParsedKeyMode {
 
 /** A range has a mode if both bounds share it, or the end is the upper bound of the mode's prefix. */
 function rangeModeOf({ start, end }: RequestRange): ParsedKeyMode {
-  const first = start[0];
-  const last = end?.[0];
-  if (first === undefined || last === undefined || end === undefined) return "unknown";
-  return first === last || (end.length === 1 && last === first + 1) ? keyModeOf(start) : "unknown";
+  const startByte = start[0];
+  const endByte = end?.[0];
+  if (startByte === undefined || endByte === undefined || end === undefined) return "unknown";
+  return startByte === endByte || (end.length === 1 && endByte === startByte + 1)
+    ? keyModeOf(start)
+    : "unknown";
 }

@@ -43,7 +43,7 @@ export interface ClusterLimits {
 }
 
 /** The replication lag of a store's followers. */
-export interface Lag {
+export interface ReplicationLag {
   /** Replication lag; `Infinity` means paused. */
   readonly ms: number;
   /** When the lag began, and the timestamp up to which the followers had applied all commits at that time. */
@@ -80,7 +80,7 @@ export interface StoreState {
   /** Estimated read queue time. Reads with a lower busy threshold are rejected. */
   estimatedWaitMs: number;
   /** The replication lag; undefined if there is none. */
-  lag: Lag | undefined;
+  lag: ReplicationLag | undefined;
   /** The store labels. */
   labels: ReadonlyMap<string, string>;
   /** The store's TiKV version, if it differs from the cluster's. */
@@ -156,7 +156,7 @@ export class Cluster {
   readonly mvcc: MvccEngine;
   readonly faults: Faults;
   readonly counts: CallCounts = new CallCounts();
-  readonly reports: StoreHeartbeats;
+  readonly heartbeats: StoreHeartbeats;
   /** The store crashes caused by requests, in order. */
   readonly crashes: StoreCrash[] = [];
   readonly crashAction: CrashAction;
@@ -193,7 +193,7 @@ export class Cluster {
    * The lower bound of causal timestamps after a restart, because a restarted store discards its cached TSO
    * batch.
    */
-  #causalFloor: bigint | undefined;
+  #minCausalTs: bigint | undefined;
   #frozenRegions: readonly Region[] | undefined;
   readonly #timers = new Set<Timer>();
 
@@ -235,7 +235,7 @@ export class Cluster {
     this.gc = new GcStates(clock);
     this.scheduling = new Scheduling(clock, options.replicas);
     this.flows = new Flows(clock);
-    this.reports = new StoreHeartbeats({ clock, counts: this.counts, regions: this.regions });
+    this.heartbeats = new StoreHeartbeats({ clock, counts: this.counts, regions: this.regions });
   }
 
   /**
@@ -245,7 +245,7 @@ export class Cluster {
   causalTs(): bigint {
     const ageMs = this.rules.version === "v2" ? 3 * this.feedIntervalMs : 0;
     const ts = this.mvcc.nextTs() - (BigInt(ageMs) << 18n);
-    return this.#causalFloor === undefined || ts > this.#causalFloor ? ts : ++this.#causalFloor;
+    return this.#minCausalTs === undefined || ts > this.#minCausalTs ? ts : ++this.#minCausalTs;
   }
 
   /** Restores the counters stored in a data directory. */
@@ -259,7 +259,7 @@ export class Cluster {
     this.#mode ??= stored.mode;
     this.externalTimestamp = stored.externalTimestamp;
     this.oracle.resume(stored.physicalMs);
-    this.#causalFloor = this.mvcc.nextTs();
+    this.#minCausalTs = this.mvcc.nextTs();
   }
 
   /** The last ID that was allocated. */
@@ -303,12 +303,14 @@ export class Cluster {
   bucketsOf(region: Region): Buckets | undefined {
     const buckets = this.buckets.get(region.id);
     if (buckets === undefined) return undefined;
-    const inside = buckets.keys.filter((key) => compareBytes(key, region.start) > 0 && contains(region, key));
-    return { version: buckets.version, keys: [region.start, ...inside, region.end] };
+    const innerKeys = buckets.keys.filter((key) =>
+      compareBytes(key, region.start) > 0 && contains(region, key)
+    );
+    return { version: buckets.version, keys: [region.start, ...innerKeys, region.end] };
   }
 
   /** Encodes a user key as a region boundary. */
-  boundOf(key: Uint8Array): Uint8Array {
+  encodeBoundary(key: Uint8Array): Uint8Array {
     return this.mode === "txn" ? encodeBytes(key) : this.rules.encodeRawKey(key);
   }
 
@@ -317,14 +319,16 @@ export class Cluster {
   }
 
   /** PD's view of the regions, which is stale while heartbeats are frozen. */
-  get knownRegions(): readonly Region[] {
+  get pdRegions(): readonly Region[] {
     return this.#frozenRegions ?? this.regions.all();
   }
 
   /** The regions in PD's view that have a peer on the store. */
-  knownOn(storeId: bigint): readonly Region[] {
-    const frozen = this.#frozenRegions;
-    return frozen === undefined ? this.regions.on(storeId) : byStore(frozen).get(storeId) ?? [];
+  pdRegionsOn(storeId: bigint): readonly Region[] {
+    const frozenRegions = this.#frozenRegions;
+    return frozenRegions === undefined
+      ? this.regions.onStore(storeId)
+      : byStore(frozenRegions).get(storeId) ?? [];
   }
 
   /** Pauses or resumes region heartbeats to PD. */
@@ -360,23 +364,23 @@ export class Cluster {
   }
 
   /** Splits at an encoded key, unless a region already starts there. */
-  splitAt(bound: Uint8Array): void {
-    if (bound.length === 0) return;
-    const region = this.regions.byKey(bound);
-    if (compareBytes(region.start, bound) === 0) return;
+  splitAt(boundary: Uint8Array): void {
+    if (boundary.length === 0) return;
+    const region = this.regions.byKey(boundary);
+    if (compareBytes(region.start, boundary) === 0) return;
     this.#assertNoFlashback("split", region.id);
-    this.regions.split(region.id, [bound]);
+    this.regions.split(region.id, [boundary]);
   }
 
   /** Splits at the encoded keys, then distributes all regions across the stores round-robin. */
-  spreadRegions(bounds: readonly Uint8Array[]): void {
-    const sorted = [...bounds].sort(compareBytes);
-    for (let at = 0; at < sorted.length;) {
-      const region = this.regions.byKey(sorted[at] ?? EMPTY);
+  spreadRegions(boundaries: readonly Uint8Array[]): void {
+    const sorted = [...boundaries].sort(compareBytes);
+    for (let index = 0; index < sorted.length;) {
+      const region = this.regions.byKey(sorted[index] ?? EMPTY);
       const splitKeys: Uint8Array[] = [];
-      for (; at < sorted.length && contains(region, sorted[at] ?? EMPTY); at++) {
-        const bound = sorted[at] ?? EMPTY;
-        if (compareBytes(bound, region.start) !== 0) splitKeys.push(bound);
+      for (; index < sorted.length && contains(region, sorted[index] ?? EMPTY); index++) {
+        const boundary = sorted[index] ?? EMPTY;
+        if (compareBytes(boundary, region.start) !== 0) splitKeys.push(boundary);
       }
       this.regions.split(region.id, splitKeys);
     }
@@ -384,20 +388,20 @@ export class Cluster {
   }
 
   /** Merges the region that starts at this key into its left neighbor. */
-  mergeAt(bound: Uint8Array): void {
-    const region = this.regions.byKey(bound);
-    const before = this.regions.all()[this.regions.all().indexOf(region) - 1];
-    if (before === undefined || compareBytes(region.start, bound) !== 0) {
+  mergeAt(boundary: Uint8Array): void {
+    const region = this.regions.byKey(boundary);
+    const leftNeighbor = this.regions.all()[this.regions.all().indexOf(region) - 1];
+    if (leftNeighbor === undefined || compareBytes(region.start, boundary) !== 0) {
       throw new RangeError("Cannot merge: no region begins at the key");
     }
-    for (const { id } of [before, region]) this.#assertNoFlashback("merge", id);
-    this.regions.merge(region.id, before.id);
+    for (const { id } of [leftNeighbor, region]) this.#assertNoFlashback("merge", id);
+    this.regions.merge(region.id, leftNeighbor.id);
   }
 
   /** TiKV rejects other proposals during a flashback (`check_flashback_state`). */
-  #assertNoFlashback(what: "split" | "merge", id: bigint): void {
+  #assertNoFlashback(action: "split" | "merge", id: bigint): void {
     if (this.mvcc.flashbacks.has(id)) {
-      throw new RangeError(`Cannot ${what} region ${id}: a flashback is in progress`);
+      throw new RangeError(`Cannot ${action} region ${id}: a flashback is in progress`);
     }
   }
 

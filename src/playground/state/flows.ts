@@ -20,7 +20,7 @@ interface FlowWindow {
 }
 
 /** The statistics window, equal to TiKV's region heartbeat interval. */
-export const FLOW_MS = 60_000;
+export const FLOW_WINDOW_MS = 60_000;
 
 export class Flows {
   readonly #clock: Clock;
@@ -37,8 +37,8 @@ export class Flows {
     exchange: { readonly request: Message; readonly reply: Message },
   ): { readonly kind: FlowKind; readonly bytes: number } | undefined {
     if (regionId === 0n) return undefined;
-    const isRead = READS.test(method);
-    const { keys, bytes } = dataOf(isRead ? exchange.reply : exchange.request);
+    const isRead = READ_METHODS.test(method);
+    const { keys, bytes } = measureMessage(isRead ? exchange.reply : exchange.request);
     const flow = this.#current(regionId)[isRead ? "read" : "write"];
     flow.queries++;
     flow.keys += keys;
@@ -53,7 +53,7 @@ export class Flows {
   #current(regionId: bigint): FlowWindow {
     const now = this.#clock.now();
     let window = this.#windows.get(regionId);
-    if (window === undefined || now - window.sinceMs >= FLOW_MS) {
+    if (window === undefined || now - window.sinceMs >= FLOW_WINDOW_MS) {
       window = {
         sinceMs: now,
         read: { bytes: 0, keys: 0, queries: 0 },
@@ -65,10 +65,10 @@ export class Flows {
   }
 }
 
-const READS = /Get|Scan|Checksum|Coprocessor/;
+const READ_METHODS = /Get|Scan|Checksum|Coprocessor/;
 
 /** Counts the keys and bytes of a message, or of its pairs or mutations. */
-function dataOf(message: Message): { keys: number; bytes: number } {
+function measureMessage(message: Message): { keys: number; bytes: number } {
   const fields = message as unknown as Readonly<Record<string, unknown>>;
   const lists = [fields["pairs"], fields["kvs"], fields["mutations"]].filter((list) => Array.isArray(list));
   const items = lists.length > 0 ? lists.flat() as Readonly<Record<string, unknown>>[] : [fields];

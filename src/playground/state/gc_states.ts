@@ -20,8 +20,8 @@ export interface GcState {
 }
 
 export interface TxnSafePointAdvance {
-  readonly old: bigint;
-  readonly now: bigint;
+  readonly previous: bigint;
+  readonly newSafePoint: bigint;
   /** The barrier that kept the safe point below the target. */
   readonly blocker: GcBarrier | undefined;
 }
@@ -77,24 +77,24 @@ export class GcStates {
   /** The remaining TTL of a barrier. */
   ttlSeconds({ expiresAt }: GcBarrier): bigint {
     if (expiresAt === undefined) return FOREVER_SECONDS;
-    const left = expiresAt - unixSeconds(this.#clock);
-    return left > 0n ? left : 0n;
+    const remainingSeconds = expiresAt - unixSeconds(this.#clock);
+    return remainingSeconds > 0n ? remainingSeconds : 0n;
   }
 
   /** Advances as far as the barriers allow. The safe point never decreases. */
   advanceTxnSafePoint(keyspaceId: number, target: bigint): TxnSafePointAdvance {
     const state = this.of(keyspaceId);
-    const old = state.txnSafePoint;
-    if (target < old) {
+    const previous = state.txnSafePoint;
+    if (target < previous) {
       throw gcError(
         "DecreasingTxnSafePoint",
-        `trying to update txn safe point to a smaller value, current value: ${old}, given: ${target}`,
+        `trying to update txn safe point to a smaller value, current value: ${previous}, given: ${target}`,
       );
     }
     // One etcd transaction deletes the expired barriers and writes the safe point and a revision.
-    const expired = [...state.barriers.values(), ...this.globalBarriers()]
+    const expiredBarriers = [...state.barriers.values(), ...this.globalBarriers()]
       .filter((barrier) => this.ttlSeconds(barrier) === 0n);
-    if (expired.length + 2 > MAX_ETCD_TXN_OPS) {
+    if (expiredBarriers.length + 2 > MAX_ETCD_TXN_OPS) {
       throw new GcError("[PD:etcd:ErrEtcdTxnInternal]etcdserver: too many operations in txn request");
     }
     this.#expire(state.barriers);
@@ -103,38 +103,38 @@ export class GcStates {
     for (const barrier of [...state.barriers.values(), ...this.globalBarriers()]) {
       if (barrier.ts < (blocker?.ts ?? target)) blocker = barrier;
     }
-    const reachable = blocker?.ts ?? target;
-    state.txnSafePoint = reachable > old ? reachable : old;
+    const limit = blocker?.ts ?? target;
+    state.txnSafePoint = limit > previous ? limit : previous;
     this.onTxnSafePoint(keyspaceId, state.txnSafePoint);
-    return { old, now: state.txnSafePoint, blocker };
+    return { previous, newSafePoint: state.txnSafePoint, blocker };
   }
 
   /** Advances the GC safe point, which must not exceed the transaction safe point. Returns the old value. */
   advanceGcSafePoint(keyspaceId: number, target: bigint): bigint {
     const state = this.of(keyspaceId);
-    const old = state.gcSafePoint;
-    if (target < old) {
+    const previous = state.gcSafePoint;
+    if (target < previous) {
       throw gcError(
         "DecreasingGCSafePoint",
-        `trying to update GC safe point to a smaller value, current value: ${old}, given: ${target}`,
+        `trying to update GC safe point to a smaller value, current value: ${previous}, given: ${target}`,
       );
     }
     if (target > state.txnSafePoint) {
       throw gcError(
         "GCSafePointExceedsTxnSafePoint",
         "trying to update GC safe point to a too large value that exceeds the txn safe point, " +
-          `current value: ${old}, given: ${target}, current txn safe point: ${state.txnSafePoint}`,
+          `current value: ${previous}, given: ${target}, current txn safe point: ${state.txnSafePoint}`,
       );
     }
     state.gcSafePoint = target;
     this.onGcSafePoint(keyspaceId, target);
-    return old;
+    return previous;
   }
 
   setBarrier(keyspaceId: number | "global", id: string, ts: bigint, ttlSeconds: bigint): GcBarrier {
     if (ttlSeconds <= 0n) throw invalidArgument("ttl", `${ttlSeconds}s`);
     checkBarrierId(id, keyspaceId);
-    if (keyspaceId === "global") this.#assertAhead(ts);
+    if (keyspaceId === "global") this.#checkGlobalBarrierTs(ts);
     const { txnSafePoint } = this.of(keyspaceId === "global" ? NULL_KEYSPACE : keyspaceId);
     if (ts < txnSafePoint) {
       throw gcError(
@@ -157,7 +157,7 @@ export class GcStates {
   }
 
   /** A global barrier must not be below the transaction safe point of any keyspace. */
-  #assertAhead(ts: bigint): void {
+  #checkGlobalBarrierTs(ts: bigint): void {
     for (const [id, { txnSafePoint }] of this.states) {
       if (ts >= txnSafePoint) continue;
       const name = id === NULL_KEYSPACE ? "<null_keyspace>" : `{ id: ${id} }`;

@@ -72,8 +72,8 @@ export class Keyspaces {
 
   /** Lists keyspaces in ID order from `startId`. A `limit` of 0 is unlimited. */
   list(startId: number, limit: number): readonly Keyspace[] {
-    const found = [...this.all.values()].filter(({ id }) => id >= startId).sort((a, b) => a.id - b.id);
-    return limit > 0 ? found.slice(0, limit) : found;
+    const keyspaces = [...this.all.values()].filter(({ id }) => id >= startId).sort((a, b) => a.id - b.id);
+    return limit > 0 ? keyspaces.slice(0, limit) : keyspaces;
   }
 
   /** Changes the state of a keyspace; returns undefined if the transition is not allowed. */
@@ -82,9 +82,9 @@ export class Keyspaces {
     if (keyspace === undefined || id === 0) return undefined;
     if (TRANSITIONS[keyspace.state]?.includes(state) !== true) return undefined;
     if (keyspace.state === state) return keyspace;
-    const changed: Keyspace = { ...keyspace, state, stateChangedAt: unixSeconds(this.#clock) };
-    this.all.set(id, changed);
-    return changed;
+    const updatedKeyspace: Keyspace = { ...keyspace, state, stateChangedAt: unixSeconds(this.#clock) };
+    this.all.set(id, updatedKeyspace);
+    return updatedKeyspace;
   }
 
   #add(id: number, name: string, config: Readonly<Record<string, string>>): Keyspace {

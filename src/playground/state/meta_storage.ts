@@ -37,7 +37,7 @@ export class MetaStorage {
   /** The events since the last compaction, numbered from 0. */
   readonly history: WatchedMap<number, MetaEvent> = new WatchedMap();
   #revision = 1n;
-  #oldest = 0n;
+  #oldestRevision = 0n;
 
   get revision(): bigint {
     return this.#revision;
@@ -45,7 +45,7 @@ export class MetaStorage {
 
   /** The earliest revision that can still be read. */
   get oldestRevision(): bigint {
-    return this.#oldest;
+    return this.#oldestRevision;
   }
 
   /** The entries of a range in key order, at the given or current revision. */
@@ -84,8 +84,8 @@ export class MetaStorage {
     this.#revision = revision;
     for (const event of events) this.history.set(this.history.size, event);
     for (const [watcher, range] of [...this.#watchers]) {
-      const seen = events.filter(({ key }) => contains(range, key));
-      if (seen.length > 0) watcher(seen);
+      const matchingEvents = events.filter(({ key }) => contains(range, key));
+      if (matchingEvents.length > 0) watcher(matchingEvents);
     }
     return events;
   }
@@ -95,12 +95,12 @@ export class MetaStorage {
    * cancels the watch.
    */
   watch(range: KeyRange, fromRevision: bigint, watcher: Watcher): () => void {
-    const missed = fromRevision === 0n
+    const missedEvents = fromRevision === 0n
       ? []
       : [...this.history.values()].filter(({ key, revision }) =>
         revision >= fromRevision && contains(range, key)
       );
-    if (missed.length > 0) watcher(missed);
+    if (missedEvents.length > 0) watcher(missedEvents);
     this.#watchers.set(watcher, range);
     return () => {
       this.#watchers.delete(watcher);
@@ -109,14 +109,14 @@ export class MetaStorage {
 
   /** Discards the history before the current revision. */
   compact(): void {
-    this.#oldest = this.#revision;
+    this.#oldestRevision = this.#revision;
     this.history.clear();
   }
 
   /** Restores the revisions stored in a data directory. */
   resume(revision: bigint, oldestRevision: bigint): void {
     this.#revision = revision;
-    this.#oldest = oldestRevision;
+    this.#oldestRevision = oldestRevision;
   }
 
   #entriesAt(revision: bigint): SortedMap<MetaEntry> {
@@ -124,8 +124,8 @@ export class MetaStorage {
     for (const { key, value } of this.entries.ascending({ start: EMPTY, end: EMPTY })) {
       entries.set(key, value);
     }
-    for (const { key, previous, revision: at } of [...this.history.values()].reverse()) {
-      if (at <= revision) break;
+    for (const { key, previous, revision: eventRevision } of [...this.history.values()].reverse()) {
+      if (eventRevision <= revision) break;
       if (previous === undefined) entries.delete(key);
       else entries.set(key, previous);
     }

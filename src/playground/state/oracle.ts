@@ -30,14 +30,14 @@ export class TsoAllocator {
       this.#physical = now;
       this.#logical = 0n;
     }
-    const wanted = BigInt(count);
-    if (this.#logical + wanted >= LOGICAL_LIMIT) {
+    const batchSize = BigInt(count);
+    if (this.#logical + batchSize >= LOGICAL_LIMIT) {
       this.#physical += 1n;
       this.#logical = 0n;
     }
-    this.#logical += wanted;
-    const last = this.current();
-    if (last > this.#highest) this.#highest = last;
+    this.#logical += batchSize;
+    const lastTs = this.current();
+    if (lastTs > this.#highest) this.#highest = lastTs;
     return { physical: this.#physical, logical: this.#logical };
   }
 

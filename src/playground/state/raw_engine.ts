@@ -59,12 +59,12 @@ export class RawEngine {
   }
 
   get(family: ColumnFamily, key: Uint8Array): Uint8Array | undefined {
-    return this.#live(family, key)?.value;
+    return this.#getUnexpired(family, key)?.value;
   }
 
   /** The remaining TTL in seconds; 0 without a TTL, and undefined if the key does not exist. */
   ttl(family: ColumnFamily, key: Uint8Array): bigint | undefined {
-    const stored = this.#live(family, key);
+    const stored = this.#getUnexpired(family, key);
     if (stored === undefined) return undefined;
     return stored.expiresAt === undefined ? 0n : stored.expiresAt - unixSeconds(this.#clock);
   }
@@ -87,16 +87,16 @@ export class RawEngine {
   }
 
   scan(family: ColumnFamily, scan: RawScan): RawPair[] {
-    const found: RawPair[] = [];
-    if (scan.limit <= 0) return found;
+    const pairs: RawPair[] = [];
+    if (scan.limit <= 0) return pairs;
     const now = unixSeconds(this.#clock);
     const map = this.families[family];
     for (const { key, value } of scan.isReverse ? map.descending(scan.range) : map.ascending(scan.range)) {
       if (isExpired(value, now)) continue;
-      found.push({ key, value: scan.keysOnly ? EMPTY : value.value });
-      if (found.length >= scan.limit) break;
+      pairs.push({ key, value: scan.keysOnly ? EMPTY : value.value });
+      if (pairs.length >= scan.limit) break;
     }
-    return found;
+    return pairs;
   }
 
   /** Writes if the current value equals `expected`; undefined expects a missing key. */
@@ -110,10 +110,10 @@ export class RawEngine {
     },
   ): EngineSwapResult {
     const previous = this.get(family, pair.key);
-    const isSame = previous === undefined || options.expected === undefined
+    const isMatch = previous === undefined || options.expected === undefined
       ? previous === options.expected
       : equalBytes(previous, options.expected);
-    if (!isSame) return { previous, hasSwapped: false };
+    if (!isMatch) return { previous, hasSwapped: false };
     if (options.deletes) this.delete(family, pair.key);
     else this.put(family, pair, options.ttlSeconds);
     return { previous, hasSwapped: true };
@@ -127,10 +127,10 @@ export class RawEngine {
     const now = unixSeconds(this.#clock);
     for (const { key, value } of this.families.default.ascending(range)) {
       if (isExpired(value, now)) continue;
-      const both = concatBytes(decodeKey(key), value.value);
-      checksum ^= crc64(both);
+      const keyAndValue = concatBytes(decodeKey(key), value.value);
+      checksum ^= crc64(keyAndValue);
       pairs += 1n;
-      bytes += both.length;
+      bytes += keyAndValue.length;
     }
     return { checksum, pairs, bytes: BigInt(bytes) };
   }
@@ -143,7 +143,7 @@ export class RawEngine {
     }
   }
 
-  #live(family: ColumnFamily, key: Uint8Array): StoredRaw | undefined {
+  #getUnexpired(family: ColumnFamily, key: Uint8Array): StoredRaw | undefined {
     const stored = this.families[family].get(key);
     return stored === undefined || isExpired(stored, unixSeconds(this.#clock)) ? undefined : stored;
   }
@@ -151,8 +151,8 @@ export class RawEngine {
   /** TiKV's addition saturates (`ttl_to_expire_ts`), so the largest TTLs never expire. */
   expiryOf(ttlSeconds: bigint): bigint | undefined {
     if (ttlSeconds === 0n) return undefined;
-    const at = unixSeconds(this.#clock) + ttlSeconds;
-    return at > MAX_U64 ? MAX_U64 : at;
+    const expiresAt = unixSeconds(this.#clock) + ttlSeconds;
+    return expiresAt > MAX_U64 ? MAX_U64 : expiresAt;
   }
 }
 

@@ -71,9 +71,9 @@ export function checkRegion(
 export function checkKeyInRegion(
   region: Region,
   key: Uint8Array,
-  stored: () => Uint8Array = () => key,
+  storedKey: () => Uint8Array = () => key,
 ): void {
-  if (!contains(region, key)) throw keyNotInRegion(region, stored());
+  if (!contains(region, key)) throw keyNotInRegion(region, storedKey());
 }
 
 /**
@@ -88,10 +88,12 @@ export function checkReadInRegion(
 ): void {
   if (contains(region, key)) return;
   const bounds = `[${hex(region.start)}, ${hex(region.end)})`.toUpperCase();
-  const inner = `Key ${hex(key).toUpperCase()} is out of [region ${region.id}] ${bounds}`;
-  const engine = JSON.stringify(`[components/raftstore/src/store/region_snapshot.rs:283]: ${inner}`);
-  const wrapped = JSON.stringify(`[components/tikv_kv/src/raftstore_impls.rs:86]: ${engine}`);
-  throw new StorageError(`unknown error ${wrapped}`, wrap(`Kv(Error(Other(${wrapped})))`));
+  const rangeMessage = `Key ${hex(key).toUpperCase()} is out of [region ${region.id}] ${bounds}`;
+  const engineMessage = JSON.stringify(
+    `[components/raftstore/src/store/region_snapshot.rs:283]: ${rangeMessage}`,
+  );
+  const wrappedMessage = JSON.stringify(`[components/tikv_kv/src/raftstore_impls.rs:86]: ${engineMessage}`);
+  throw new StorageError(`unknown error ${wrappedMessage}`, wrap(`Kv(Error(Other(${wrappedMessage})))`));
 }
 
 /** Throws KeyNotInRegion unless a scan's start key is in the region or equals its end. */
@@ -135,9 +137,9 @@ export function peerMessage(peer: Peer): { id: bigint; storeId: bigint; role: Pe
 
 export function notLeader(region: Region): RaftStoreError {
   const { leader } = region;
-  const shown = leader === undefined ? "None" : `Some(id: ${leader.id} store_id: ${leader.storeId})`;
+  const leaderText = leader === undefined ? "None" : `Some(id: ${leader.id} store_id: ${leader.storeId})`;
   return new RaftStoreError({
-    message: `peer is not leader for region ${region.id}, leader may ${shown}`,
+    message: `peer is not leader for region ${region.id}, leader may ${leaderText}`,
     notLeader: leader === undefined
       ? { regionId: region.id }
       : { regionId: region.id, leader: peerMessage(leader) },
@@ -162,11 +164,12 @@ function checkEpoch(
   const epoch = context?.regionEpoch;
   if (epoch === undefined) throw new RaftStoreError({ message: `"missing epoch!"` });
   if (epoch.version === region.version) return;
-  const current = `conf_ver: ${region.confVer} version: ${region.version}`;
-  const sent = `conf_ver: ${epoch.confVer} version: ${epoch.version}`;
+  const currentEpoch = `conf_ver: ${region.confVer} version: ${region.version}`;
+  const requestEpoch = `conf_ver: ${epoch.confVer} version: ${epoch.version}`;
   const regions = [region, ...siblingsOf(cluster, storeId, region, epoch.version)];
   throw new RaftStoreError({
-    message: `EpochNotMatch current epoch of region ${region.id} is ${current}, but you sent ${sent}`,
+    message:
+      `EpochNotMatch current epoch of region ${region.id} is ${currentEpoch}, but you sent ${requestEpoch}`,
     epochNotMatch: { currentRegions: regions.map(regionMessage) },
   });
 }
@@ -175,22 +178,22 @@ function checkEpoch(
  * The left siblings that may have split off since the request's epoch (`collect_sibling_region` in TiKV's
  * `fsm/peer.rs`, for right-derived splits).
  */
-function siblingsOf(cluster: Cluster, storeId: bigint, region: Region, requested: bigint): Region[] {
+function siblingsOf(cluster: Cluster, storeId: bigint, region: Region, requestVersion: bigint): Region[] {
   let maxVersion = region.version;
-  if (requested >= maxVersion) return [];
-  let missing = maxVersion - requested;
-  const onStore = cluster.regions.on(storeId);
+  if (requestVersion >= maxVersion) return [];
+  let versionGap = maxVersion - requestVersion;
+  const storeRegions = cluster.regions.onStore(storeId);
   const siblings: Region[] = [];
-  for (let i = onStore.indexOf(region) - 1; i >= 0 && siblings.length < MAX_REGIONS_IN_ERROR; i--) {
-    const other = onStore[i];
-    if (other === undefined) break;
-    missing -= 1n;
-    if (other.version >= maxVersion) {
-      missing += other.version - maxVersion;
-      maxVersion = other.version;
+  for (let i = storeRegions.indexOf(region) - 1; i >= 0 && siblings.length < MAX_REGIONS_IN_ERROR; i--) {
+    const sibling = storeRegions[i];
+    if (sibling === undefined) break;
+    versionGap -= 1n;
+    if (sibling.version >= maxVersion) {
+      versionGap += sibling.version - maxVersion;
+      maxVersion = sibling.version;
     }
-    siblings.push(other);
-    if (missing === 0n) break;
+    siblings.push(sibling);
+    if (versionGap === 0n) break;
   }
   return siblings;
 }

@@ -44,7 +44,7 @@ export interface Region {
 
 export type RegionChange =
   /** `parts` are the regions after the split. */
-  | { readonly kind: "split"; readonly ids: readonly bigint[]; readonly parts: readonly Region[] }
+  | { readonly kind: "split"; readonly ids: readonly bigint[]; readonly newRegions: readonly Region[] }
   /** `ids` are the source and the target. */
   | { readonly kind: "merge"; readonly ids: readonly bigint[] }
   /** The region has a new leader, or none. */
@@ -66,7 +66,7 @@ export class RegionMap {
   /** A cache of all regions in key order, cleared by any change. */
   #all: readonly Region[] | undefined;
   /** The same cache, grouped by store. */
-  #onStores: ReadonlyMap<bigint, readonly Region[]> | undefined;
+  #regionsByStore: ReadonlyMap<bigint, readonly Region[]> | undefined;
 
   /** Starts with one region that has a voter on each store. `allocate` returns the cluster's next ID. */
   constructor(allocate: () => bigint, storeIds: readonly bigint[]) {
@@ -103,9 +103,9 @@ export class RegionMap {
   }
 
   /** The regions that have a peer on the store, in key order. */
-  on(storeId: bigint): readonly Region[] {
-    this.#onStores ??= byStore(this.all());
-    return this.#onStores.get(storeId) ?? [];
+  onStore(storeId: bigint): readonly Region[] {
+    this.#regionsByStore ??= byStore(this.all());
+    return this.#regionsByStore.get(storeId) ?? [];
   }
 
   /**
@@ -125,13 +125,13 @@ export class RegionMap {
     }
     if (splitKeys.length === 0) return [region];
     const version = region.version + BigInt(splitKeys.length);
-    const parts: Region[] = [];
+    const newRegions: Region[] = [];
     let start = region.start;
     for (const key of splitKeys) {
       const peers = region.peers.map((peer): Peer => ({ ...peer, id: this.#allocate() }));
       const leader = peers.find((peer) => peer.storeId === region.leader?.storeId);
       const id = this.#allocate();
-      parts.push({
+      newRegions.push({
         ...region,
         id,
         start,
@@ -144,10 +144,10 @@ export class RegionMap {
       });
       start = key;
     }
-    parts.push({ ...region, start, version });
-    this.#replace([region], parts);
-    this.#notify({ kind: "split", ids: [id], parts });
-    return parts;
+    newRegions.push({ ...region, start, version });
+    this.#replace([region], newRegions);
+    this.#notify({ kind: "split", ids: [id], newRegions });
+    return newRegions;
   }
 
   /**
@@ -196,11 +196,11 @@ export class RegionMap {
 
   addPeer(id: bigint, storeId: bigint, role: PeerRole = "voter"): Region {
     const region = this.#require(id);
-    const others = region.peers.filter((peer) => peer.storeId !== storeId);
+    const otherPeers = region.peers.filter((peer) => peer.storeId !== storeId);
     const existing = region.peers.find((peer) => peer.storeId === storeId);
     if (existing?.role === role) return region;
     const peer: Peer = { id: existing?.id ?? this.#allocate(), storeId, role };
-    return this.#update({ ...region, peers: [...others, peer], confVer: region.confVer + 1n });
+    return this.#update({ ...region, peers: [...otherPeers, peer], confVer: region.confVer + 1n });
   }
 
   removePeer(id: bigint, storeId: bigint): Region {
@@ -220,9 +220,9 @@ export class RegionMap {
   /** Distributes the peers across the stores round-robin; the first peer of each region is its leader. */
   spread(storeIds: readonly bigint[]): void {
     for (const [index, region] of this.all().entries()) {
-      const peers = region.peers.map((peer, at): Peer => ({
+      const peers = region.peers.map((peer, peerIndex): Peer => ({
         ...peer,
-        storeId: storeIds[(index + at) % storeIds.length] ?? peer.storeId,
+        storeId: storeIds[(index + peerIndex) % storeIds.length] ?? peer.storeId,
       }));
       const [leader] = peers;
       this.#replace([region], [{ ...region, peers, leader, reportedLeader: leader }]);
@@ -232,7 +232,7 @@ export class RegionMap {
   /** Rebuilds the indexes after `byStart` was filled from a data directory. */
   reindex(): void {
     this.#all = undefined;
-    this.#onStores = undefined;
+    this.#regionsByStore = undefined;
     this.#byId.clear();
     for (const region of this.all()) this.#byId.set(region.id, region);
   }
@@ -244,9 +244,9 @@ export class RegionMap {
   }
 
   #update(region: Region): Region {
-    const old = this.#require(region.id);
-    this.#replace([old], [region]);
-    if (old.leader?.id !== region.leader?.id) this.#notify({ kind: "leader", region });
+    const replaced = this.#require(region.id);
+    this.#replace([replaced], [region]);
+    if (replaced.leader?.id !== region.leader?.id) this.#notify({ kind: "leader", region });
     return region;
   }
 
@@ -255,34 +255,34 @@ export class RegionMap {
   }
 
   /** Replaces adjacent regions with new ones that cover the same range. */
-  #replace(old: readonly Region[], fresh: readonly Region[]): void {
+  #replace(replaced: readonly Region[], newRegions: readonly Region[]): void {
     this.#all = undefined;
-    this.#onStores = undefined;
-    for (const region of old) {
+    this.#regionsByStore = undefined;
+    for (const region of replaced) {
       // Do not delete and reinsert a surviving ID: a `Map` keeps scanning deleted entries until it is
       // rehashed.
-      if (!fresh.some(({ id }) => id === region.id)) this.#byId.delete(region.id);
+      if (!newRegions.some(({ id }) => id === region.id)) this.#byId.delete(region.id);
     }
-    for (const region of fresh) {
+    for (const region of newRegions) {
       this.byStart.set(region.start, region);
       this.#byId.set(region.id, region);
     }
     // The first new region overwrote the first old one; delete the start keys that a merge removed.
-    for (const { start } of old.slice(fresh.length)) this.byStart.delete(start);
+    for (const { start } of replaced.slice(newRegions.length)) this.byStart.delete(start);
   }
 }
 
 /** Groups regions by the stores that host their peers. */
 export function byStore(regions: readonly Region[]): ReadonlyMap<bigint, readonly Region[]> {
-  const found = new Map<bigint, Region[]>();
+  const result = new Map<bigint, Region[]>();
   for (const region of regions) {
     for (const { storeId } of region.peers) {
-      const list = found.get(storeId);
-      if (list === undefined) found.set(storeId, [region]);
+      const list = result.get(storeId);
+      if (list === undefined) result.set(storeId, [region]);
       else list.push(region);
     }
   }
-  return found;
+  return result;
 }
 
 /** The index of the region that contains the key, in a sorted list without gaps. */
@@ -299,14 +299,14 @@ export function indexOfKey(sorted: readonly Region[], key: Uint8Array): number {
 
 /** The regions that overlap the range. A `limit` of 0 is unlimited. */
 export function regionsIn(sorted: readonly Region[], range: KeyRange, limit: number): readonly Region[] {
-  const found: Region[] = [];
+  const result: Region[] = [];
   for (let i = indexOfKey(sorted, range.start); i < sorted.length; i++) {
     const region = regionAt(sorted, i);
     if (range.end.length > 0 && compareBytes(region.start, range.end) >= 0) break;
-    if (limit > 0 && found.length >= limit) break;
-    found.push(region);
+    if (limit > 0 && result.length >= limit) break;
+    result.push(region);
   }
-  return found;
+  return result;
 }
 
 /** Intersects a range with a region. If they are disjoint, `end` is at or before `start`. */

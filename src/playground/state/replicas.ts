@@ -35,24 +35,26 @@ export function safeTsOf(cluster: Cluster, region: Region, storeId: bigint): big
   const safeTs = resolve(cluster, region);
   const lag = cluster.stores.get(storeId)?.lag;
   if (lag === undefined || region.leader?.storeId === storeId) return safeTs;
-  const then = lag.ms === Infinity ? 0n : (cluster.oracle.physicalMs() - BigInt(Math.ceil(lag.ms))) << 18n;
-  const known = then > lag.sinceTs ? then : lag.sinceTs;
-  return known < safeTs ? known : safeTs;
+  const laggedTs = lag.ms === Infinity
+    ? 0n
+    : (cluster.oracle.physicalMs() - BigInt(Math.ceil(lag.ms))) << 18n;
+  const safeTsLimit = laggedTs > lag.sinceTs ? laggedTs : lag.sinceTs;
+  return safeTsLimit < safeTs ? safeTsLimit : safeTs;
 }
 
 /** Advances the safe timestamps of the regions that a store leads, before it loses leadership. */
 export function advanceStoreSafeTs(cluster: Cluster, storeId: bigint): void {
-  for (const region of cluster.regions.on(storeId)) {
+  for (const region of cluster.regions.onStore(storeId)) {
     if (region.leader?.storeId === storeId) resolve(cluster, region);
   }
 }
 
 /** The minimum safe timestamp of a store's regions that overlap the range; 0 if there are none. */
 export function storeSafeTs(cluster: Cluster, storeId: bigint, range: KeyRange): bigint {
-  const safe = cluster.regions.on(storeId)
+  const safeTimestamps = cluster.regions.onStore(storeId)
     .filter((region) => overlaps(region, range))
     .map((region) => safeTsOf(cluster, region, storeId));
-  return safe.reduce((least, ts) => least === 0n || ts < least ? ts : least, 0n);
+  return safeTimestamps.reduce((min, ts) => min === 0n || ts < min ? ts : min, 0n);
 }
 
 /**
@@ -96,16 +98,16 @@ async function waitUntilReady(
 ): Promise<void> {
   const { clock } = cluster.environment;
   const limitMs = Number(read.context?.maxExecutionDurationMs ?? 0);
-  const until = requestedAt + (limitMs === 0 ? DEFAULT_LIMIT_MS : limitMs);
+  const deadline = requestedAt + (limitMs === 0 ? DEFAULT_MAX_EXECUTION_MS : limitMs);
   while (!isReady(cluster, read, requestedAt)) {
-    const leftMs = until - clock.now();
-    if (leftMs <= 0) {
+    const remainingMs = deadline - clock.now();
+    if (remainingMs <= 0) {
       throw new RaftStoreError({
         message: "Deadline is exceeded",
         serverIsBusy: { reason: "deadline is exceeded" },
       });
     }
-    await new Promise<void>((resolve) => cluster.after(Math.min(leftMs, READ_INDEX_RETRY_MS), resolve));
+    await new Promise<void>((resolve) => cluster.after(Math.min(remainingMs, READ_INDEX_RETRY_MS), resolve));
     assertLeader(cluster.regions.byId(read.region.id) ?? read.region);
   }
 }
@@ -121,14 +123,14 @@ function assertLeader(region: Region): void {
  */
 function resolve(cluster: Cluster, region: Region): bigint {
   const { mvcc, safeTs } = cluster;
-  const before = safeTs.get(region.id) ?? 0n;
+  const previousSafeTs = safeTs.get(region.id) ?? 0n;
   const leaderId = region.leader?.storeId;
-  if (leaderId === undefined || cluster.stores.get(leaderId)?.isRunning !== true) return before;
+  if (leaderId === undefined || cluster.stores.get(leaderId)?.isRunning !== true) return previousSafeTs;
   const resolved = mvcc.resolvedTs(region);
   mvcc.raiseMaxTs(leaderId, resolved);
-  const known = resolved > before ? resolved : before;
-  safeTs.set(region.id, known);
-  return known;
+  const safeTsLimit = resolved > previousSafeTs ? resolved : previousSafeTs;
+  safeTs.set(region.id, safeTsLimit);
+  return safeTsLimit;
 }
 
 function overlaps(region: Region, { start, end }: KeyRange): boolean {
@@ -138,4 +140,4 @@ function overlaps(region: Region, { start, end }: KeyRange): boolean {
 
 const READ_INDEX_RETRY_MS = 100;
 // `max_read_duration` of TiKV.
-const DEFAULT_LIMIT_MS = 60_000;
+const DEFAULT_MAX_EXECUTION_MS = 60_000;

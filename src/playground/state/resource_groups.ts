@@ -39,7 +39,7 @@ export class ResourceGroups {
   find(keyspaceId: number, name: string): ResourceGroup | undefined {
     // PD creates the default group of a keyspace on first access.
     if (name === DEFAULT_GROUP || keyspaceId === NULL_KEYSPACE) this.#addDefault(keyspaceId);
-    const entry = this.#meta.get(pathOf(keyspaceId, name));
+    const entry = this.#meta.get(etcdKeyOf(keyspaceId, name));
     return entry === undefined ? undefined : fromBinary(ResourceGroupSchema, entry.value);
   }
 
@@ -61,38 +61,38 @@ export class ResourceGroups {
   add(keyspaceId: number, group: ResourceGroup): void {
     this.#addDefault(keyspaceId);
     const { length } = utf8Encode(group.name);
-    if (length === 0 || length > MAX_NAME_BYTES) throw invalid("the group name");
-    if (group.priority > MAX_PRIORITY) throw invalid("the group priority");
+    if (length === 0 || length > MAX_NAME_BYTES) throw invalidGroupError("the group name");
+    if (group.priority > MAX_PRIORITY) throw invalidGroupError("the group priority");
     // PD does not validate the mode, and fails with this internal error.
     if (group.mode !== GroupMode.RUMode) throw new ResourceGroupError("proto: Marshal called with nil");
-    this.#usage.delete(nameOf(keyspaceId, group.name));
+    this.#usage.delete(etcdPathOf(keyspaceId, group.name));
     this.#put(keyspaceId, group);
   }
 
   /** Replaces the settings of a group. The new tokens are added to the existing ones. */
-  modify(keyspaceId: number, changed: ResourceGroup): void {
-    if (changed.name === "") throw invalid("the group name");
-    const group = this.get(keyspaceId, changed.name);
-    if (changed.mode !== group.mode) {
+  modify(keyspaceId: number, newSettings: ResourceGroup): void {
+    if (newSettings.name === "") throw invalidGroupError("the group name");
+    const group = this.get(keyspaceId, newSettings.name);
+    if (newSettings.mode !== group.mode) {
       throw new ResourceGroupError(
         "only support reconfigure in same mode, maybe you should delete and create a new one",
       );
     }
-    if (changed.priority > MAX_PRIORITY) {
+    if (newSettings.priority > MAX_PRIORITY) {
       throw new ResourceGroupError("invalid resource group priority, the value should be in [0,16]");
     }
-    if (changed.rUSettings === undefined) {
+    if (newSettings.rUSettings === undefined) {
       throw new ResourceGroupError("invalid resource group settings, RU mode should set RU settings");
     }
-    const next = clone(ResourceGroupSchema, changed);
-    next.RUStats = undefined;
-    const [before, after] = [group.rUSettings?.rU, next.rUSettings?.rU];
-    if (after === undefined) next.rUSettings = group.rUSettings;
+    const updatedGroup = clone(ResourceGroupSchema, newSettings);
+    updatedGroup.RUStats = undefined;
+    const [oldBucket, newBucket] = [group.rUSettings?.rU, updatedGroup.rUSettings?.rU];
+    if (newBucket === undefined) updatedGroup.rUSettings = group.rUSettings;
     else {
-      after.settings ??= before?.settings;
-      after.tokens += before?.tokens ?? 0;
+      newBucket.settings ??= oldBucket?.settings;
+      newBucket.tokens += oldBucket?.tokens ?? 0;
     }
-    this.#put(keyspaceId, next);
+    this.#put(keyspaceId, updatedGroup);
   }
 
   delete(keyspaceId: number, name: string): void {
@@ -100,8 +100,8 @@ export class ResourceGroups {
       throw new ResourceGroupError("[PD:resourcemanager:ErrDeleteReservedGroup]cannot delete reserved group");
     }
     this.get(keyspaceId, name);
-    this.#usage.delete(nameOf(keyspaceId, name));
-    this.#meta.write([{ key: pathOf(keyspaceId, name) }]);
+    this.#usage.delete(etcdPathOf(keyspaceId, name));
+    this.#meta.write([{ key: etcdKeyOf(keyspaceId, name) }]);
   }
 
   /** The total consumption that clients have reported. */
@@ -109,11 +109,11 @@ export class ResourceGroups {
     return this.#usageOf(keyspaceId, name).consumption;
   }
 
-  consume(keyspaceId: number, name: string, used: Consumption): void {
+  consume(keyspaceId: number, name: string, delta: Consumption): void {
     const { consumption } = this.#usageOf(keyspaceId, name);
-    const [sum, more] = [consumption, used] as unknown as Record<string, number | bigint>[];
+    const [sum, increment] = [consumption, delta] as unknown as Record<string, number | bigint>[];
     for (const { localName } of ConsumptionSchema.fields) {
-      const [a, b]: (number | bigint | undefined)[] = [sum?.[localName], more?.[localName]];
+      const [a, b]: (number | bigint | undefined)[] = [sum?.[localName], increment?.[localName]];
       if (sum === undefined) continue;
       sum[localName] = typeof a === "bigint" ? a + BigInt(b ?? 0n) : Number(a) + Number(b ?? 0);
     }
@@ -129,7 +129,7 @@ export class ResourceGroups {
   }
 
   #usageOf(keyspaceId: number, name: string): Usage {
-    const path = nameOf(keyspaceId, name);
+    const path = etcdPathOf(keyspaceId, name);
     let usage = this.#usage.get(path);
     if (usage === undefined) {
       usage = { consumption: create(ConsumptionSchema), bucket: new TokenBucket() };
@@ -139,13 +139,13 @@ export class ResourceGroups {
   }
 
   #entries(keyspaceId: number): ResourceGroup[] {
-    const start = pathOf(keyspaceId, "");
+    const start = etcdKeyOf(keyspaceId, "");
     return this.#meta.range({ start, end: prefixEnd(start) })
       .map(({ value }) => fromBinary(ResourceGroupSchema, value));
   }
 
   #addDefault(keyspaceId: number): void {
-    if (this.#meta.get(pathOf(keyspaceId, DEFAULT_GROUP)) !== undefined) return;
+    if (this.#meta.get(etcdKeyOf(keyspaceId, DEFAULT_GROUP)) !== undefined) return;
     const settings = { fillRate: 0x7fff_ffffn, burstLimit: -1n };
     this.#put(
       keyspaceId,
@@ -160,13 +160,16 @@ export class ResourceGroups {
 
   #put(keyspaceId: number, group: ResourceGroup): void {
     group.keyspaceId = create(KeyspaceIDValueSchema, { keyspace: { case: "value", value: keyspaceId } });
-    this.#meta.write([{ key: pathOf(keyspaceId, group.name), value: toBinary(ResourceGroupSchema, group) }]);
+    this.#meta.write([{
+      key: etcdKeyOf(keyspaceId, group.name),
+      value: toBinary(ResourceGroupSchema, group),
+    }]);
   }
 }
 
-function invalid(what: string): ResourceGroupError {
+function invalidGroupError(field: string): ResourceGroupError {
   return new ResourceGroupError(
-    `[PD:resourcemanager:ErrInvalidGroup]invalid group settings, please check ${what}`,
+    `[PD:resourcemanager:ErrInvalidGroup]invalid group settings, please check ${field}`,
   );
 }
 
@@ -176,11 +179,11 @@ interface Usage {
 }
 
 /** The etcd key of a group (`pkg/utils/keypath`). */
-function pathOf(keyspaceId: number, name: string): Uint8Array {
-  return utf8Encode(nameOf(keyspaceId, name));
+function etcdKeyOf(keyspaceId: number, name: string): Uint8Array {
+  return utf8Encode(etcdPathOf(keyspaceId, name));
 }
 
-function nameOf(keyspaceId: number, name: string): string {
+function etcdPathOf(keyspaceId: number, name: string): string {
   return keyspaceId === NULL_KEYSPACE
     ? `resource_group/settings/${name}`
     : `resource_group/keyspace/settings/${keyspaceId}/${name}`;
@@ -235,19 +238,22 @@ export class TokenBucket {
     this.#filledAt = now;
   }
 
-  #grant({ tokens: wanted, periodMs }: TokenRequest, rate: number): Grant {
-    const share = Math.max(0, this.#tokens ?? 0) / this.#clients.size;
-    if (share >= wanted) {
-      this.#tokens = (this.#tokens ?? 0) - wanted;
-      return { tokens: wanted, trickleMs: 0 };
+  #grant({ tokens: requestedTokens, periodMs }: TokenRequest, rate: number): Grant {
+    const availableTokens = Math.max(0, this.#tokens ?? 0) / this.#clients.size;
+    if (availableTokens >= requestedTokens) {
+      this.#tokens = (this.#tokens ?? 0) - requestedTokens;
+      return { tokens: requestedTokens, trickleMs: 0 };
     }
-    const ofPeriod = rate * periodMs / 1_000;
+    const periodTokens = rate * periodMs / 1_000;
     const debt = Math.max(0, -(this.#tokens ?? 0));
-    const lent = Math.min(wanted - share, Math.max(0, ofPeriod - debt));
+    const loanTokens = Math.min(requestedTokens - availableTokens, Math.max(0, periodTokens - debt));
     // Always grant a minimum number of tokens, even if the bucket's balance is negative.
-    const tokens = Math.max(share + lent, Math.min(wanted, ofPeriod * MIN_SHARE));
+    const tokens = Math.max(
+      availableTokens + loanTokens,
+      Math.min(requestedTokens, periodTokens * MIN_GRANT_FRACTION),
+    );
     this.#tokens = (this.#tokens ?? 0) - tokens;
-    const trickleMs = share > 0 ? Math.min(periodMs, Math.ceil(tokens / rate * 1_000)) : periodMs;
+    const trickleMs = availableTokens > 0 ? Math.min(periodMs, Math.ceil(tokens / rate * 1_000)) : periodMs;
     return { tokens, trickleMs };
   }
 }
@@ -257,7 +263,7 @@ const MODERATED = -2;
 const MODERATED_RATE = 10_000;
 /** The initial tokens of a group; the second request caps them at the burst limit. */
 const INITIAL_TOKENS = 100_000;
-const MIN_SHARE = 0.5;
+const MIN_GRANT_FRACTION = 0.5;
 const CLIENT_EXPIRY_MS = 600_000;
 
 const MAX_NAME_BYTES = 32;

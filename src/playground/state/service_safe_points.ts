@@ -18,7 +18,7 @@ export interface ServiceUpdate {
 /** Applies an update unless it is below the minimum, and returns the new minimum. */
 export function updateServiceSafePoint(cluster: Cluster, { id, ts, ttlSeconds }: ServiceUpdate): GcBarrier {
   if (ttlSeconds <= 0n) removeServiceSafePoint(cluster, id);
-  const minimum = loadMinimum(cluster);
+  const minimum = loadMinServiceSafePoint(cluster);
   if (ttlSeconds <= 0n || ts < minimum.ts) return minimum;
   const now = unixSeconds(cluster.environment.clock);
   const expiresAt = FOREVER_SECONDS - now <= ttlSeconds ? undefined : now + ttlSeconds;
@@ -27,7 +27,7 @@ export function updateServiceSafePoint(cluster: Cluster, { id, ts, ttlSeconds }:
     throw new GcError("TTL of gc_worker's service safe point must be infinity");
   }
   const state = cluster.gc.of(NULL_KEYSPACE);
-  const { path, name } = locate(cluster, id);
+  const { path, name } = serviceKeyOf(cluster, id);
   if (name === undefined) {
     const value = `{"service_id":${JSON.stringify(id)},"expired_at":${
       expiresAt ?? FOREVER_SECONDS
@@ -35,7 +35,7 @@ export function updateServiceSafePoint(cluster: Cluster, { id, ts, ttlSeconds }:
     cluster.meta.write([{ key: utf8Encode(path), value: utf8Encode(value) }]);
   } else if (name === GC_WORKER_ID) state.txnSafePoint = ts;
   else state.barriers.set(name, { id, ts, expiresAt });
-  return id === minimum.id ? loadMinimum(cluster) : minimum;
+  return id === minimum.id ? loadMinServiceSafePoint(cluster) : minimum;
 }
 
 /**
@@ -45,12 +45,12 @@ export function updateServiceSafePoint(cluster: Cluster, { id, ts, ttlSeconds }:
 function removeServiceSafePoint(cluster: Cluster, id: string): void {
   if (id === GC_WORKER_ID) throw new GcError("cannot remove service safe point of gc_worker");
   const state = cluster.gc.of(NULL_KEYSPACE);
-  const { path, name } = locate(cluster, id);
+  const { path, name } = serviceKeyOf(cluster, id);
   if (path === gcSafePointPath(cluster)) state.gcSafePoint = 0n;
   if (name === undefined) cluster.meta.write([{ key: utf8Encode(path) }]);
   else if (name !== GC_WORKER_ID) state.barriers.delete(name);
   // PD recreates the `gc_worker` safe point at the minimum of the remaining service safe points.
-  else state.txnSafePoint = lowest([...state.barriers.values()])?.ts ?? 0n;
+  else state.txnSafePoint = minSafePoint([...state.barriers.values()])?.ts ?? 0n;
 }
 
 /**
@@ -66,24 +66,24 @@ export function loadGcSafePoint(cluster: Cluster): bigint {
 
 /** Advances the GC safe point, ignoring service safe points, and returns its new value. */
 export function updateGcSafePoint(cluster: Cluster, target: bigint): bigint {
-  const old = loadGcSafePoint(cluster);
-  if (target <= old) return old;
+  const currentSafePoint = loadGcSafePoint(cluster);
+  if (target <= currentSafePoint) return currentSafePoint;
   cluster.gc.of(NULL_KEYSPACE).gcSafePoint = target;
   cluster.gc.onGcSafePoint(NULL_KEYSPACE, target);
   return target;
 }
 
 /** Deletes the expired service safe points and returns the lowest one; among equals, the first by key. */
-function loadMinimum(cluster: Cluster): GcBarrier {
+function loadMinServiceSafePoint(cluster: Cluster): GcBarrier {
   const { barriers, txnSafePoint } = cluster.gc.of(NULL_KEYSPACE);
   const now = unixSeconds(cluster.environment.clock);
   for (const [name, { expiresAt = now }] of barriers) if (expiresAt < now) barriers.delete(name);
-  const worker: GcBarrier = { id: GC_WORKER_ID, ts: txnSafePoint, expiresAt: undefined };
-  const byKey = [...barriers, [GC_WORKER_ID, worker] as const].sort(([a], [b]) => a < b ? -1 : 1);
-  return lowest(byKey.map(([, barrier]) => barrier)) ?? worker;
+  const gcWorker: GcBarrier = { id: GC_WORKER_ID, ts: txnSafePoint, expiresAt: undefined };
+  const byKey = [...barriers, [GC_WORKER_ID, gcWorker] as const].sort(([a], [b]) => a < b ? -1 : 1);
+  return minSafePoint(byKey.map(([, barrier]) => barrier)) ?? gcWorker;
 }
 
-function lowest(barriers: readonly GcBarrier[]): GcBarrier | undefined {
+function minSafePoint(barriers: readonly GcBarrier[]): GcBarrier | undefined {
   return barriers.reduce<GcBarrier | undefined>((a, b) => a === undefined || b.ts < a.ts ? b : a, undefined);
 }
 
@@ -91,15 +91,18 @@ function lowest(barriers: readonly GcBarrier[]): GcBarrier | undefined {
  * Returns the etcd key of a service, cleaned as by Go's `path.Join`. `name` is undefined if the cleaned key
  * is outside the service prefix.
  */
-function locate(cluster: Cluster, id: string): { readonly path: string; readonly name: string | undefined } {
-  const folder = `${gcSafePointPath(cluster)}/service/`;
+function serviceKeyOf(
+  cluster: Cluster,
+  id: string,
+): { readonly path: string; readonly name: string | undefined } {
+  const servicePrefix = `${gcSafePointPath(cluster)}/service/`;
   const segments: string[] = [];
-  for (const segment of (folder + id).split("/")) {
+  for (const segment of (servicePrefix + id).split("/")) {
     if (segment === "..") segments.pop();
     else if (segment !== "" && segment !== ".") segments.push(segment);
   }
   const path = `/${segments.join("/")}`;
-  return { path, name: path.startsWith(folder) ? path.slice(folder.length) : undefined };
+  return { path, name: path.startsWith(servicePrefix) ? path.slice(servicePrefix.length) : undefined };
 }
 
 function gcSafePointPath({ clusterId }: Cluster): string {

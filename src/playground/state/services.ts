@@ -81,7 +81,7 @@ export class Services {
   }
 
   /** Whether the TSO microservice allocates timestamps. PD takes over when no TSO server is running. */
-  get isTsoSeparate(): boolean {
+  get hasTsoService(): boolean {
     return this.running("tso").length > 0;
   }
 
@@ -145,8 +145,8 @@ export class Services {
   /** Transfers a group's TSO primary to the named member, or the next one. */
   movePrimary(groupId: number, to: string | undefined): void {
     const group = this.#groupOfId(groupId);
-    const next = to ?? this.nextOf(groupId);
-    if (next === undefined || !this.#runningOf(group).includes(next)) {
+    const next = to ?? this.nextMember(groupId);
+    if (next === undefined || !this.#runningMembers(group).includes(next)) {
       throw new RangeError(
         `Cannot move group ${groupId} to ${next ?? "another server"}: it is not a running member`,
       );
@@ -155,9 +155,9 @@ export class Services {
   }
 
   /** The next running member after the group's primary. */
-  nextOf(groupId: number): string | undefined {
+  nextMember(groupId: number): string | undefined {
     const group = this.#groupOfId(groupId);
-    const running = this.#runningOf(group);
+    const running = this.#runningMembers(group);
     return running[(running.indexOf(group.primary ?? "") + 1) % running.length];
   }
 
@@ -173,15 +173,15 @@ export class Services {
   split(keyspaces: readonly number[]): number {
     const id = this.#nextGroup++;
     const oracle = new TsoAllocator(this.#options.clock);
-    const all = this.servers.filter(({ kind }) => kind === "tso").map(({ name }) => name);
+    const tsoServers = this.servers.filter(({ kind }) => kind === "tso").map(({ name }) => name);
     for (const keyspace of keyspaces) {
       const source = this.#groups.get(this.groupOf(keyspace).id);
       source?.keyspaces.delete(keyspace);
       if (source !== undefined) oracle.advancePast(source.oracle.highest);
     }
     const members = Array.from(
-      { length: Math.min(REPLICAS, all.length) },
-      (_, index) => all[(id + index) % all.length] ?? "",
+      { length: Math.min(REPLICAS, tsoServers.length) },
+      (_, index) => tsoServers[(id + index) % tsoServers.length] ?? "",
     );
     const group = {
       id,
@@ -214,7 +214,7 @@ export class Services {
     this.#groupOfId(0).isMerging = false;
   }
 
-  #runningOf({ members }: KeyspaceGroup): readonly string[] {
+  #runningMembers({ members }: KeyspaceGroup): readonly string[] {
     return members.filter((name) => this.#server(name)?.isRunning === true);
   }
 
@@ -223,9 +223,9 @@ export class Services {
     const running = this.running("tso").map(({ name }) => name);
     for (const group of this.#groups.values()) {
       // PD replaces group members that are down (`allocNodesToAllKeyspaceGroups`).
-      const alive = this.#runningOf(group);
-      if (alive.length < REPLICAS && running.length > alive.length) {
-        group.members = [...new Set([...alive, ...running])].slice(0, REPLICAS);
+      const runningMembers = this.#runningMembers(group);
+      if (runningMembers.length < REPLICAS && running.length > runningMembers.length) {
+        group.members = [...new Set([...runningMembers, ...running])].slice(0, REPLICAS);
         this.revision++;
       }
       if (group.primary === undefined) {

@@ -9,7 +9,7 @@ import { unixSeconds } from "./oracle.ts";
 import type { RegionMap } from "./regions.ts";
 
 /** The store state that a heartbeat reports. */
-interface Reporter {
+interface ReportingStore {
   readonly id: bigint;
   readonly isRunning: boolean;
   readonly slowScore: number;
@@ -23,7 +23,7 @@ interface Counts {
 }
 
 /** The total key and value bytes since the store started. */
-type Bytes = Readonly<Record<FlowKind, bigint>>;
+type ByteTotals = Readonly<Record<FlowKind, bigint>>;
 
 /** The fields of `pdpb.QueryStats`. */
 type QueryKind =
@@ -38,13 +38,13 @@ type QueryKind =
   | "Commit"
   | "Rollback";
 
-type Queries = Record<QueryKind, bigint>;
+type QueryCounts = Record<QueryKind, bigint>;
 
 interface HeartbeatRecord {
   readonly atSeconds: bigint;
   /** Since the start of the store. */
-  readonly totals: Queries;
-  readonly bytes: Bytes;
+  readonly totals: QueryCounts;
+  readonly bytes: ByteTotals;
   readonly stats: MessageInitShape<typeof StoreStatsSchema>;
 }
 
@@ -53,8 +53,8 @@ export class StoreHeartbeats {
   readonly #counts: Counts;
   readonly #regions: RegionMap;
   readonly #startSeconds: bigint;
-  readonly #last = new Map<bigint, HeartbeatRecord>();
-  readonly #bytes = new Map<bigint, Bytes>();
+  readonly #lastHeartbeats = new Map<bigint, HeartbeatRecord>();
+  readonly #bytes = new Map<bigint, ByteTotals>();
 
   constructor({ clock, counts, regions }: {
     readonly clock: Clock;
@@ -69,53 +69,55 @@ export class StoreHeartbeats {
 
   record(storeId: bigint, flow: { readonly kind: FlowKind; readonly bytes: number } | undefined): void {
     if (flow === undefined) return;
-    const before = this.#bytes.get(storeId) ?? NOTHING;
-    this.#bytes.set(storeId, { ...before, [flow.kind]: before[flow.kind] + BigInt(flow.bytes) });
+    const totalBytes = this.#bytes.get(storeId) ?? ZERO_BYTES;
+    this.#bytes.set(storeId, { ...totalBytes, [flow.kind]: totalBytes[flow.kind] + BigInt(flow.bytes) });
   }
 
   /** The latest heartbeat of a store. A stopped store sends no new ones. */
-  of(store: Reporter): HeartbeatRecord["stats"] | undefined {
-    const last = this.#last.get(store.id);
+  of(store: ReportingStore): HeartbeatRecord["stats"] | undefined {
+    const lastHeartbeat = this.#lastHeartbeats.get(store.id);
     const now = unixSeconds(this.#clock);
-    if (!store.isRunning || (last !== undefined && now - last.atSeconds < HEARTBEAT_SECONDS)) {
-      return last?.stats;
+    if (
+      !store.isRunning || (lastHeartbeat !== undefined && now - lastHeartbeat.atSeconds < HEARTBEAT_SECONDS)
+    ) {
+      return lastHeartbeat?.stats;
     }
     const totals = mapQueries((methods) =>
       methods.reduce((sum, method) => sum + BigInt(this.#counts.get(method, `store-${store.id}`)), 0n)
     );
-    const bytes = this.#bytes.get(store.id) ?? NOTHING;
-    const { read, write } = last?.bytes ?? NOTHING;
+    const bytes = this.#bytes.get(store.id) ?? ZERO_BYTES;
+    const { read, write } = lastHeartbeat?.bytes ?? ZERO_BYTES;
     const stats = {
       storeId: store.id,
       capacity: CAPACITY,
       available: store.isFull ? 0n : CAPACITY / 10n * 9n,
       bytesRead: bytes.read - read,
       bytesWritten: bytes.write - write,
-      regionCount: this.#regions.on(store.id).length,
-      interval: { startTimestamp: last?.atSeconds ?? this.#startSeconds, endTimestamp: now },
+      regionCount: this.#regions.onStore(store.id).length,
+      interval: { startTimestamp: lastHeartbeat?.atSeconds ?? this.#startSeconds, endTimestamp: now },
       // The delta is negative if a test has reset the call counts.
       queryStats: mapQueries((_, kind) => {
-        const more = totals[kind] - (last?.totals[kind] ?? 0n);
-        return more < 0n ? totals[kind] : more;
+        const delta = totals[kind] - (lastHeartbeat?.totals[kind] ?? 0n);
+        return delta < 0n ? totals[kind] : delta;
       }),
       slowScore: BigInt(store.slowScore),
       isBusy: store.estimatedWaitMs > 0,
     };
-    this.#last.set(store.id, { atSeconds: now, totals, bytes, stats });
+    this.#lastHeartbeats.set(store.id, { atSeconds: now, totals, bytes, stats });
     return stats;
   }
 }
 
-function mapQueries(countOf: (methods: readonly string[], kind: keyof Queries) => bigint): Queries {
+function mapQueries(countOf: (methods: readonly string[], kind: keyof QueryCounts) => bigint): QueryCounts {
   return Object.fromEntries(
-    Object.entries(METHODS).map(([kind, methods]) => [kind, countOf(methods, kind as keyof Queries)]),
-  ) as Queries;
+    Object.entries(METHODS).map(([kind, methods]) => [kind, countOf(methods, kind as keyof QueryCounts)]),
+  ) as QueryCounts;
 }
 
 /** A fifth of TiKV's interval, so that monitoring a playground shows changes sooner. */
 const HEARTBEAT_SECONDS = 2n;
 
-const NOTHING: Bytes = { read: 0n, write: 0n };
+const ZERO_BYTES: ByteTotals = { read: 0n, write: 0n };
 /** Matches the capacity in PD's HTTP API. */
 const CAPACITY = 100n * 2n ** 30n;
 

@@ -34,8 +34,10 @@ export const ADMIN_COMMANDS: readonly StoreCommand[] = [
       const leader = region.leader === undefined ? {} : { leader: peerMessage(region.leader) };
       throw new RaftStoreError({ message: `peer is not leader`, notLeader: { regionId, ...leader } });
     }
-    const wanted = request.splitKey.length > 0 ? [request.splitKey] : request.splitKeys;
-    const keys = wanted.map((key) => request.isRawKv ? cluster.rules.encodeRawKey(key) : encodeBytes(key));
+    const requestedKeys = request.splitKey.length > 0 ? [request.splitKey] : request.splitKeys;
+    const keys = requestedKeys.map((key) =>
+      request.isRawKv ? cluster.rules.encodeRawKey(key) : encodeBytes(key)
+    );
     if (keys.length === 0) throw new RaftStoreError({ message: "no split key is specified" });
     for (const key of keys) {
       if (key.length === 0) throw new RaftStoreError({ message: "split key should not be empty" });
@@ -48,15 +50,15 @@ export const ADMIN_COMMANDS: readonly StoreCommand[] = [
       });
     }
     checkFlashback(scope, region, 0n);
-    const inside = keys.filter((key) => compareBytes(key, region.start) !== 0);
-    if (inside.length === 0) throw new RaftStoreError({ message: "no valid key found for split" });
-    const parts = cluster.regions.split(regionId, inside).map(regionMessage);
-    const [left, right] = parts;
+    const validKeys = keys.filter((key) => compareBytes(key, region.start) !== 0);
+    if (validKeys.length === 0) throw new RaftStoreError({ message: "no valid key found for split" });
+    const newRegions = cluster.regions.split(regionId, validKeys).map(regionMessage);
+    const [left, right] = newRegions;
     return create(
       SplitRegionResponseSchema,
-      parts.length === 2 && left !== undefined && right !== undefined
-        ? { left, right, regions: parts }
-        : { regions: parts },
+      newRegions.length === 2 && left !== undefined && right !== undefined
+        ? { left, right, regions: newRegions }
+        : { regions: newRegions },
     );
   }),
 

@@ -10,10 +10,16 @@ import {
   BatchCommandsResponseSchema,
 } from "../../../gen/tikvpb_pb.ts";
 import { GRPC } from "../../rpc/grpc_status.ts";
-import { CONNECTION_LOST, CORRUPT, deliver, NO_RESPONSE, type ResponseSink } from "../service/deliver.ts";
+import {
+  CONNECTION_LOST,
+  CORRUPT_MESSAGE,
+  deliver,
+  NO_RESPONSE,
+  type ResponseSink,
+} from "../service/deliver.ts";
 import type { ReplyStream, RequestSink } from "../service/table.ts";
 import { healthFeedback } from "./admin.ts";
-import { isForOtherCluster, type StoreCommand, type StoreScope } from "./command.ts";
+import { isClusterIdMismatch, type StoreCommand, type StoreScope } from "./command.ts";
 import { isUndecodable, lacksCommand } from "./release.ts";
 
 /** The store that serves a stream. */
@@ -47,16 +53,16 @@ export function serveBatch(
 ): RequestSink<BatchCommandsRequest> {
   const { cluster } = host.scope;
   // Responses that become ready while a message is being handled are sent in one batch.
-  let ready: BatchResponse[] = [];
+  let readyResponses: BatchResponse[] = [];
   let isHandling = false;
   let lastFeedbackAt = -Infinity;
-  let pending = 0;
+  let pendingCommands = 0;
   let hasEnded = false;
 
   const flush = (): void => {
-    if (ready.length === 0) return;
-    const responses = ready;
-    ready = [];
+    if (readyResponses.length === 0) return;
+    const responses = readyResponses;
+    readyResponses = [];
     const now = cluster.environment.clock.now();
     const isFeedbackDue = now - lastFeedbackAt >= FEEDBACK_INTERVAL_MS;
     if (isFeedbackDue) lastFeedbackAt = now;
@@ -67,12 +73,12 @@ export function serveBatch(
     }));
   };
   const push = (entry: BatchResponse): void => {
-    ready.push(entry);
+    readyResponses.push(entry);
     if (!isHandling) flush();
   };
   const settle = (): void => {
-    pending--;
-    if (hasEnded && pending === 0) stream.end();
+    pendingCommands--;
+    if (hasEnded && pendingCommands === 0) stream.end();
   };
 
   const sinkOf = (id: bigint, batchCase: string): ResponseSink => {
@@ -83,9 +89,9 @@ export function serveBatch(
         push({ id, response: responseOf(message) });
         settle();
       },
-      misaddress: (message) => push({ id: id + WRONG_ID_OFFSET, response: responseOf(message) }),
+      replyWithWrongId: (message) => push({ id: id + WRONG_ID_OFFSET, response: responseOf(message) }),
       corrupt: () => {
-        stream.call.send(CORRUPT);
+        stream.call.send(CORRUPT_MESSAGE);
       },
       end: (status) => {
         flush();
@@ -101,8 +107,8 @@ export function serveBatch(
     };
   };
 
-  const accept = (id: bigint, cmd: BatchCommandsRequest["requests"][number]["cmd"]): void => {
-    pending++;
+  const handleCommand = (id: bigint, cmd: BatchCommandsRequest["requests"][number]["cmd"]): void => {
+    pendingCommands++;
     const command = host.commands.get(cmd.case ?? "");
     if (cmd.case === undefined || (command !== undefined && lacksCommand(host.scope, command))) {
       // A command that the release lacks gets an empty response.
@@ -125,7 +131,7 @@ export function serveBatch(
       return stream.end({ code: GRPC.UNIMPLEMENTED, message: `command ${cmd.case} is not implemented` });
     }
     const request: Message = cmd.value;
-    if (isForOtherCluster(cluster, request)) {
+    if (isClusterIdMismatch(cluster, request)) {
       // TiKV builds a status and message for a cluster ID mismatch, but drops both and cancels the stream.
       return stream.end(NO_RESPONSE);
     }
@@ -146,7 +152,7 @@ export function serveBatch(
       }
       isHandling = true;
       try {
-        batch.requests.forEach(({ cmd }, index) => accept(batch.requestIds[index] ?? 0n, cmd));
+        batch.requests.forEach(({ cmd }, index) => handleCommand(batch.requestIds[index] ?? 0n, cmd));
       } finally {
         isHandling = false;
       }
@@ -154,7 +160,7 @@ export function serveBatch(
     },
     onEnd: () => {
       hasEnded = true;
-      if (pending === 0) stream.end();
+      if (pendingCommands === 0) stream.end();
     },
   };
 }

@@ -76,9 +76,9 @@ export function checkKeySizes({ cluster: { limits } }: StoreScope, keys: readonl
   }
 }
 
-export function isForOtherCluster({ clusterId }: Cluster, request: Message): boolean {
-  const wanted = contextOf(request)?.clusterId ?? 0n;
-  return wanted !== 0n && wanted !== clusterId;
+export function isClusterIdMismatch({ clusterId }: Cluster, request: Message): boolean {
+  const requestClusterId = contextOf(request)?.clusterId ?? 0n;
+  return requestClusterId !== 0n && requestClusterId !== clusterId;
 }
 
 /** Rejects a read with ServerIsBusy if the estimated wait exceeds its `busy_threshold_ms`. */

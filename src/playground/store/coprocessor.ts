@@ -22,8 +22,8 @@ import { scanRange } from "./txn_read.ts";
 
 export const COPROCESSOR: readonly StoreCommand[] = [
   readPoolCommand(Tikv.method.coprocessor, "Coprocessor", (scope, { context, tp, data, ranges, startTs }) => {
-    if (tp !== CHECKSUM) {
-      const hint = tp === TIDB_QUERY || tp === TIDB_STATISTICS ? ", the playground knows no columns" : "";
+    if (tp !== REQ_TYPE_CHECKSUM) {
+      const hint = tp === REQ_TYPE_DAG || tp === REQ_TYPE_ANALYZE ? ", the playground knows no columns" : "";
       return create(ResponseSchema, { otherError: `unsupported tp ${tp}${hint}` });
     }
     return checksum(scope, context, { rule: ruleOf(data), ranges, startTs });
@@ -48,8 +48,8 @@ function checksum(
   const read = { ts: startTs, source: "coprocessor", isExact: false, isAllowedInFlashback: true };
   const { region } = openForRead(scope, context, read);
   const buckets = scope.cluster.bucketsOf(region);
-  const known = context?.bucketsVersion ?? 0n;
-  if (buckets !== undefined && known !== 0n && known < buckets.version) {
+  const requestBucketsVersion = context?.bucketsVersion ?? 0n;
+  if (buckets !== undefined && requestBucketsVersion !== 0n && requestBucketsVersion < buckets.version) {
     // As in `handle_unary_request_impl` (`src/coprocessor/endpoint.rs`), a request without a buckets version
     // is served.
     const keys = [...buckets.keys];
@@ -61,8 +61,8 @@ function checksum(
     for (const { start, end } of ranges) {
       // Here an empty end is the smallest key, not unbounded.
       const range = scanRange(region, encodeBytes(start), encodeBytes(end));
-      const all = { range, limit: Infinity, isReverse: false, keysOnly: false, sampleStep: 0 };
-      for (const item of scanKeys(scope.cluster.mvcc.cfs, all, viewOf(context, startTs))) {
+      const scanRequest = { range, limit: Infinity, isReverse: false, keysOnly: false, sampleStep: 0 };
+      for (const item of scanKeys(scope.cluster.mvcc.cfs, scanRequest, viewOf(context, startTs))) {
         if (item.kind === "error") throw new MvccError(item.error);
         if (!startsWith(item.key, newPrefix)) {
           return create(ResponseSchema, { otherError: `Wrong prefix expect: [${newPrefix.join(", ")}]` });
@@ -75,10 +75,10 @@ function checksum(
     }
   } catch (error) {
     if (!(error instanceof MvccError)) throw error;
-    const { inner } = error;
+    const { inner: innerTag } = error;
     return create(
       ResponseSchema,
-      inner.kind === "locked" ? { locked: inner.lock } : { otherError: error.message },
+      innerTag.kind === "locked" ? { locked: innerTag.lock } : { otherError: error.message },
     );
   }
   const data = new ProtoWriter(32).tag(1, 0).varint64(sum).tag(2, 0).varint(entries).tag(3, 0).varint(size)
@@ -96,19 +96,19 @@ function ruleOf(data: Uint8Array): RewriteRule {
       reader.skip(tag);
       continue;
     }
-    const outer = reader.enter();
+    const outerEnd = reader.enter();
     while (reader.pos < reader.end) {
-      const inner = reader.tag();
-      if (inner >>> 3 === 1) oldPrefix = reader.ownBytes();
-      else if (inner >>> 3 === 2) newPrefix = reader.ownBytes();
-      else reader.skip(inner);
+      const innerTag = reader.tag();
+      if (innerTag >>> 3 === 1) oldPrefix = reader.ownBytes();
+      else if (innerTag >>> 3 === 2) newPrefix = reader.ownBytes();
+      else reader.skip(innerTag);
     }
-    reader.leave(outer);
+    reader.leave(outerEnd);
   }
   return { oldPrefix, newPrefix };
 }
 
 // `REQ_TYPE_*` in `src/coprocessor/mod.rs`.
-const TIDB_QUERY = 103n;
-const TIDB_STATISTICS = 104n;
-const CHECKSUM = 105n;
+const REQ_TYPE_DAG = 103n;
+const REQ_TYPE_ANALYZE = 104n;
+const REQ_TYPE_CHECKSUM = 105n;

@@ -18,7 +18,7 @@ import { type BatchHost, serveBatch } from "./batch.ts";
 import {
   checkBusy,
   contextOf,
-  isForOtherCluster,
+  isClusterIdMismatch,
   keysOf,
   type StoreCommand,
   type StoreScope,
@@ -26,7 +26,7 @@ import {
 import { COPROCESSOR } from "./coprocessor.ts";
 import { RAW_READS } from "./raw_read.ts";
 import { RAW_WRITES } from "./raw_write.ts";
-import { asReadByRelease, isUndecodable, lacksCommand } from "./release.ts";
+import { dropUnsupportedFields, isUndecodable, lacksCommand } from "./release.ts";
 import { isTiFlash, tiflashService } from "./tiflash.ts";
 import { TXN_LOCKS } from "./txn_lock.ts";
 import { TXN_RANGES } from "./txn_range.ts";
@@ -44,7 +44,7 @@ const COMMANDS: readonly StoreCommand[] = [
   ...ADMIN_COMMANDS,
 ];
 
-const BATCHED: ReadonlyMap<string, StoreCommand> = new Map(
+const BATCH_COMMANDS: ReadonlyMap<string, StoreCommand> = new Map(
   COMMANDS.flatMap((command) =>
     command.batchCase === undefined ? [] : [[command.batchCase, command] as const]
   ),
@@ -68,22 +68,22 @@ export interface StoreProcesses {
 }
 
 export function storeService(cluster: Cluster, storeId: bigint, processes: StoreProcesses): Service {
-  const own = tableOf(hostOf({ cluster, storeId }, processes));
-  const flash = tiflashService(cluster, storeId, own);
-  const forwarded = new Map<bigint, Service>();
+  const localService = tableOf(hostOf({ cluster, storeId }, processes));
+  const tiflash = tiflashService(cluster, storeId, localService);
+  const forwardedServices = new Map<bigint, Service>();
   return (call) => {
-    if (isTiFlash(cluster.stores.get(storeId)?.labels)) return flash(call);
+    if (isTiFlash(cluster.stores.get(storeId)?.labels)) return tiflash(call);
     const host = call.metadata[FORWARDED_HOST];
     const target = host === undefined ? undefined : storeAt(cluster, host);
-    if (host === undefined || target?.id === storeId) return own(call);
+    if (host === undefined || target?.id === storeId) return localService(call);
     if (target === undefined || !target.isRunning) {
       call.end({ code: GRPC.UNAVAILABLE, message: `cannot forward to ${host}` });
       return { onMessage: () => {} };
     }
-    let service = forwarded.get(target.id);
+    let service = forwardedServices.get(target.id);
     if (service === undefined) {
       service = tableOf(hostOf({ cluster, storeId: target.id }, processes));
-      forwarded.set(target.id, service);
+      forwardedServices.set(target.id, service);
     }
     return service(call);
   };
@@ -98,10 +98,10 @@ function hostOf(scope: StoreScope, processes: StoreProcesses): BatchHost {
   const { cluster, storeId } = scope;
   return {
     scope,
-    commands: BATCHED,
+    commands: BATCH_COMMANDS,
     cut: () => processes.cut(storeId),
     run: (command, request) => {
-      const failed = (error: unknown): Message => {
+      const toErrorResponse = (error: unknown): Message => {
         if (error instanceof Panic) {
           const status = crash(scope, processes, { method: command.method.name, error });
           if (status === undefined) return stringErrorResponse(command.method.output, error.message);
@@ -109,26 +109,26 @@ function hostOf(scope: StoreScope, processes: StoreProcesses): BatchHost {
         }
         return errorResponse(command.method.output, error);
       };
-      const stopped = (error: unknown): Message | Promise<Message> =>
-        error instanceof Hang ? new Promise(() => {}) : failed(error);
+      const onError = (error: unknown): Message | Promise<Message> =>
+        error instanceof Hang ? new Promise(() => {}) : toErrorResponse(error);
       // A delayed command does not run after the store has stopped.
       if (cluster.stores.get(storeId)?.isRunning === false) {
         throw new GrpcStatusError(CONNECTION_LOST.code, CONNECTION_LOST.message);
       }
       try {
         checkBusy(scope, command, request);
-        const reply = command.run(scope, asReadByRelease(scope, request));
+        const reply = command.run(scope, dropUnsupportedFields(scope, request));
         const recordFlow = (reply: Message): Message => {
           const regionId = contextOf(request)?.regionId ?? 0n;
-          cluster.reports.record(
+          cluster.heartbeats.record(
             storeId,
             cluster.flows.record(command.method.name, regionId, { request, reply }),
           );
           return reply;
         };
-        return isPromise(reply) ? reply.then(recordFlow, stopped) : recordFlow(reply);
+        return isPromise(reply) ? reply.then(recordFlow, onError) : recordFlow(reply);
       } catch (error) {
-        return stopped(error);
+        return onError(error);
       }
     },
     target: (command, request) => () => targetOf(storeId, command, request),
@@ -141,9 +141,9 @@ function crash(
   processes: StoreProcesses,
   { method, error }: { readonly method: string; readonly error: Panic },
 ): GrpcStatusError | undefined {
-  const crashed: StoreCrash = { storeId, method, reason: error.message };
-  cluster.crashes.push(crashed);
-  cluster.onCrash?.(crashed);
+  const storeCrash: StoreCrash = { storeId, method, reason: error.message };
+  cluster.crashes.push(storeCrash);
+  cluster.onCrash?.(storeCrash);
   if (cluster.crashAction === "refuse") return undefined;
   if (cluster.crashAction === "stop") processes.stop(storeId);
   else processes.cut(storeId);
@@ -169,7 +169,7 @@ function tableOf(host: BatchHost): Service {
       if (isUndecodable(host.scope, request)) {
         return call.end({ code: GRPC.INTERNAL, message: "Failed to deserialize response message" });
       }
-      if (!SKIPS_CLUSTER_ID_CHECK.has(command.method.name) && isForOtherCluster(cluster, request)) {
+      if (!SKIPS_CLUSTER_ID_CHECK.has(command.method.name) && isClusterIdMismatch(cluster, request)) {
         const message = "the cluster id of the request does not match the TiKV cluster";
         return call.end({ code: GRPC.INVALID_ARGUMENT, message });
       }
@@ -182,7 +182,7 @@ function tableOf(host: BatchHost): Service {
       });
     });
   }
-  table.duplex(Tikv.method.batchCommands, (stream) => serveBatch(host, stream));
+  table.bidiStream(Tikv.method.batchCommands, (stream) => serveBatch(host, stream));
   addCdcService(table, { cluster, storeId, cut: host.cut });
   addHealth(table, cluster, { storeId, member: undefined, cut: host.cut });
   return table.service();

@@ -34,7 +34,7 @@ export const RAW_READS: readonly StoreCommand[] = [
   readPoolCommand(Tikv.method.rawGet, "RawGet", (scope, { context, cf, key }) => {
     const { rules, raw } = scope.cluster;
     rules.checkKeys("raw_get", "raw", context?.apiVersion ?? 0, [key]);
-    const region = read(scope, context);
+    const region = checkRegionForRead(scope, context);
     const family = rules.columnFamily(cf);
     const encoded = rules.encodeRawKey(key);
     checkRawReadInRegion(rules, region, encoded);
@@ -45,7 +45,7 @@ export const RAW_READS: readonly StoreCommand[] = [
   readPoolCommand(Tikv.method.rawBatchGet, "RawBatchGet", (scope, { context, cf, keys }) => {
     const { rules, raw } = scope.cluster;
     rules.checkKeys("raw_batch_get", "raw", context?.apiVersion ?? 0, keys);
-    const region = read(scope, context);
+    const region = checkRegionForRead(scope, context);
     const family = rules.columnFamily(cf);
     const pairs: RawPairInit[] = [];
     for (const key of keys) {
@@ -68,7 +68,7 @@ export const RAW_READS: readonly StoreCommand[] = [
     const { rules } = scope.cluster;
     const range: RequestRange = { start: startKey, end: endKey.length === 0 ? undefined : endKey };
     rules.checkRanges("raw_scan", "raw", context?.apiVersion ?? 0, [range]);
-    const region = read(scope, context);
+    const region = checkRegionForRead(scope, context);
     const scan = { family: rules.columnFamily(cf), limit, keysOnly: keyOnly, isReverse: reverse };
     return create(RawScanResponseSchema, { kvs: scanRange(scope, region, range, scan) });
   }),
@@ -77,7 +77,7 @@ export const RAW_READS: readonly StoreCommand[] = [
     const { context, cf, ranges, eachLimit, keyOnly, reverse } = request;
     const { rules } = scope.cluster;
     rules.checkRanges("raw_batch_scan", "raw", context?.apiVersion ?? 0, ranges.map(rangeOf));
-    const region = read(scope, context);
+    const region = checkRegionForRead(scope, context);
     const scan = { family: rules.columnFamily(cf), limit: eachLimit, keysOnly: keyOnly, isReverse: reverse };
     checkBatchRanges(ranges, reverse);
     const kvs = ranges.flatMap((range, index) => {
@@ -91,7 +91,7 @@ export const RAW_READS: readonly StoreCommand[] = [
   readPoolCommand(Tikv.method.rawGetKeyTTL, undefined, (scope, { context, cf, key }) => {
     const { rules, raw } = scope.cluster;
     rules.checkKeys("raw_get_key_ttl", "raw", context?.apiVersion ?? 0, [key]);
-    const region = read(scope, context);
+    const region = checkRegionForRead(scope, context);
     const family = rules.columnFamily(cf);
     if (!rules.hasTtl) throw new Panic("get ttl on non-ttl store");
     const encoded = rules.encodeRawKey(key);
@@ -109,16 +109,19 @@ export const RAW_READS: readonly StoreCommand[] = [
       );
     }
     rules.checkRanges("raw_checksum", "raw", context?.apiVersion ?? 0, ranges.map(rangeOf));
-    const region = read(scope, context);
+    const region = checkRegionForRead(scope, context);
     const total = { checksum: 0n, totalKvs: 0n, totalBytes: 0n };
     for (const { startKey, endKey } of ranges) {
       const start = rules.encodeRawKey(startKey);
       checkSeekInRegion(region, start);
       const end = endKey.length === 0 ? EMPTY : rules.encodeRawKey(endKey);
-      const part = raw.checksum(clampToRegion(region, { start, end }), (key) => rules.decodeRawKey(key));
-      total.checksum ^= part.checksum;
-      total.totalKvs += part.pairs;
-      total.totalBytes += part.bytes;
+      const rangeChecksum = raw.checksum(
+        clampToRegion(region, { start, end }),
+        (key) => rules.decodeRawKey(key),
+      );
+      total.checksum ^= rangeChecksum.checksum;
+      total.totalKvs += rangeChecksum.pairs;
+      total.totalBytes += rangeChecksum.bytes;
     }
     return create(RawChecksumResponseSchema, total);
   }),
@@ -137,7 +140,7 @@ interface RawPairInit {
   readonly error?: { readonly abort: string };
 }
 
-interface ScanShape {
+interface RawScanOptions {
   readonly family: "default" | "lock" | "write";
   readonly limit: number;
   readonly keysOnly: boolean;
@@ -150,22 +153,25 @@ export function checkRawReadInRegion({ version }: ApiRules, region: Region, key:
   else checkReadInRegion(region, key);
 }
 
-function read(scope: StoreScope, context: Context | undefined): Region {
+function checkRegionForRead(scope: StoreScope, context: Context | undefined): Region {
   return checkRegion(scope.cluster, scope.storeId, context, { isWrite: false });
 }
 
 /** Scans one range, clamped to the region. A reverse scan goes from `start` down to `end`. */
-function scanRange(scope: StoreScope, region: Region, range: RequestRange, scan: ScanShape): RawPair[] {
+function scanRange(scope: StoreScope, region: Region, range: RequestRange, scan: RawScanOptions): RawPair[] {
   const { rules, raw } = scope.cluster;
   if (scan.limit === 0) return [];
   const start = rules.encodeRawKey(range.start);
   checkSeekInRegion(region, start);
-  const bound = range.end === undefined ? EMPTY : rules.encodeRawKey(range.end);
+  const endBound = range.end === undefined ? EMPTY : rules.encodeRawKey(range.end);
   // No key precedes the empty key, so a reverse scan from it is empty.
   if (scan.isReverse && start.length === 0) return [];
-  const span = clampToRegion(region, scan.isReverse ? { start: bound, end: start } : { start, end: bound });
-  if (span.end.length > 0 && compareBytes(span.start, span.end) >= 0) return [];
-  const pairs = raw.scan(scan.family, { range: span, ...scan });
+  const clampedRange = clampToRegion(
+    region,
+    scan.isReverse ? { start: endBound, end: start } : { start, end: endBound },
+  );
+  if (clampedRange.end.length > 0 && compareBytes(clampedRange.start, clampedRange.end) >= 0) return [];
+  const pairs = raw.scan(scan.family, { range: clampedRange, ...scan });
   return pairs.map(({ key, value }) => ({ key: rules.decodeRawKey(key), value }));
 }
 

@@ -46,20 +46,20 @@ export const RAW_WRITES: readonly StoreCommand[] = [
     );
     const family = cluster.rules.columnFamily(cf);
     if (!forCas) checkKeySizes(scope, keys);
-    const each = spreadTtls(ttls, pairs.length);
-    checkTtlAllowed(cluster, each);
-    if (cluster.rules.hasTtl && each.length !== pairs.length) {
+    const pairTtls = expandTtls(ttls, pairs.length);
+    checkTtlAllowed(cluster, pairTtls);
+    if (cluster.rules.hasTtl && pairTtls.length !== pairs.length) {
       throw new StorageError(
         "The length of ttls does not equal to the length of pairs",
         "TtlLenNotEqualsToPairs",
       );
     }
-    assertPairs(pairs, forCas);
+    assertNotEmpty(pairs, forCas);
     put(
       scope,
       context,
       family,
-      pairs.map(({ key, value }, index) => ({ key, value, ttl: each[index] ?? 0n })),
+      pairs.map(({ key, value }, index) => ({ key, value, ttl: pairTtls[index] ?? 0n })),
     );
     return create(RawBatchPutResponseSchema);
   }),
@@ -84,7 +84,7 @@ export const RAW_WRITES: readonly StoreCommand[] = [
     );
     const family = cluster.rules.columnFamily(cf);
     if (!forCas) checkKeySizes(scope, keys);
-    assertPairs(keys, forCas);
+    assertNotEmpty(keys, forCas);
     remove(scope, context, family, keys);
     return create(RawBatchDeleteResponseSchema);
   }),
@@ -98,7 +98,7 @@ export const RAW_WRITES: readonly StoreCommand[] = [
       end: endKey,
     }]);
     const family = rules.columnFamily(cf);
-    const region = write(scope, context);
+    const region = checkRegionForWrite(scope, context);
     const start = rules.encodeRawKey(startKey);
     const end = endKey.length === 0 ? endKey : rules.encodeRawKey(endKey);
     if (end.length > 0 && compareBytes(start, end) >= 0) {
@@ -118,7 +118,7 @@ export const RAW_WRITES: readonly StoreCommand[] = [
     rules.checkKeys("raw_compare_and_swap", "raw", context?.apiVersion ?? 0, [key]);
     const family = rules.columnFamily(request.cf);
     checkTtlAllowed(cluster, [ttl]);
-    const region = write(scope, context);
+    const region = checkRegionForWrite(scope, context);
     const encoded = rules.encodeRawKey(key);
     checkRawReadInRegion(rules, region, encoded);
     checkEntrySize(cluster, region, entryBytes(cluster, [{ key: encoded, value }]));
@@ -153,7 +153,7 @@ const ENTRY_OVERHEAD_BYTES = 16;
 /** The bytes that a store appends to each pair: an expiry time, or a timestamp and flags. */
 const SUFFIX_BYTES = { v1: 0, v1ttl: 8, v2: 9 } as const;
 
-function write(scope: StoreScope, context: Context | undefined): Region {
+function checkRegionForWrite(scope: StoreScope, context: Context | undefined): Region {
   return checkRegion(scope.cluster, scope.storeId, context, { isWrite: true });
 }
 
@@ -165,22 +165,22 @@ function put(
   pairs: readonly RawWrite[],
 ): void {
   const { cluster } = scope;
-  const region = write(scope, context);
+  const region = checkRegionForWrite(scope, context);
   const encoded = pairs.map((pair) => ({ ...pair, key: cluster.rules.encodeRawKey(pair.key) }));
   checkEntrySize(cluster, region, entryBytes(cluster, encoded));
-  for (const { key } of encoded) checkWritten(cluster, region, key);
+  for (const { key } of encoded) checkWriteKeyInRegion(cluster, region, key);
   for (const pair of encoded) cluster.raw.put(family, pair, pair.ttl);
   if (family === "default") notifyObservers(cluster, region, encoded);
 }
 
 /** On API V2, the key in a KeyNotInRegion error includes its inverted timestamp suffix. */
-function checkWritten({ rules, mvcc }: Cluster, region: Region, key: Uint8Array): void {
+function checkWriteKeyInRegion({ rules, mvcc }: Cluster, region: Region, key: Uint8Array): void {
   checkKeyInRegion(region, key, () => {
     if (rules.version !== "v2") return key;
-    const stored = new Uint8Array(key.length + 8);
-    stored.set(key);
-    new DataView(stored.buffer).setBigUint64(key.length, ~mvcc.nextTs());
-    return stored;
+    const storedKey = new Uint8Array(key.length + 8);
+    storedKey.set(key);
+    new DataView(storedKey.buffer).setBigUint64(key.length, ~mvcc.nextTs());
+    return storedKey;
   });
 }
 
@@ -195,16 +195,16 @@ function notifyObservers(
   }[],
 ): void {
   const { observers, rules, rawLog, raw } = cluster;
-  const isTimed = rules.version === "v2";
-  if (!isTimed && observers.size === 0) return;
-  const ts = isTimed ? cluster.causalTs() : 0n;
+  const hasCausalTs = rules.version === "v2";
+  if (!hasCausalTs && observers.size === 0) return;
+  const ts = hasCausalTs ? cluster.causalTs() : 0n;
   const changes = pairs.map(({ key, value, ttl }) => ({
     key,
     value,
     expiresAt: raw.expiryOf(ttl) ?? 0n,
     ts,
   }));
-  if (isTimed) rawLog.add(changes);
+  if (hasCausalTs) rawLog.add(changes);
   for (const observer of observers) observer.onRawWrite(region, changes);
 }
 
@@ -215,9 +215,9 @@ function remove(
   keys: readonly Uint8Array[],
 ): void {
   const { cluster } = scope;
-  const region = write(scope, context);
+  const region = checkRegionForWrite(scope, context);
   const encoded = keys.map((key) => cluster.rules.encodeRawKey(key));
-  for (const key of encoded) checkWritten(cluster, region, key);
+  for (const key of encoded) checkWriteKeyInRegion(cluster, region, key);
   for (const key of encoded) cluster.raw.delete(family, key);
   if (family === "default") {
     notifyObservers(cluster, region, encoded.map((key) => ({ key, value: undefined, ttl: 0n })));
@@ -225,7 +225,7 @@ function remove(
 }
 
 /** Rejects an empty request. An atomic one panics, because the scheduler requires a key to latch. */
-function assertPairs({ length }: { readonly length: number }, isAtomic: boolean): void {
+function assertNotEmpty({ length }: { readonly length: number }, isAtomic: boolean): void {
   if (length > 0) return;
   if (isAtomic) throw new Panic("write lock is expected for command kv::command::atomic_store");
   throw new StorageError("an empty request", "EmptyRequest");
@@ -246,7 +246,7 @@ function checkTtlAllowed({ rules }: Cluster, ttls: readonly bigint[]): void {
 }
 
 /** An empty list means no TTL, and a single TTL applies to all pairs (`future_raw_batch_put`). */
-function spreadTtls(ttls: readonly bigint[], pairs: number): readonly bigint[] {
+function expandTtls(ttls: readonly bigint[], pairs: number): readonly bigint[] {
   const first = ttls[0];
   if (first === undefined) return new Array<bigint>(pairs).fill(0n);
   return ttls.length === 1 ? new Array<bigint>(pairs).fill(first) : ttls;

@@ -15,7 +15,7 @@ export function lacksCommand(scope: StoreScope, { method }: StoreCommand): boole
 /** Whether the request has an enum value that the release lacks, so that decoding the message fails. */
 export function isUndecodable(scope: StoreScope, request: Message): boolean {
   const { mutations } = request as { readonly mutations?: readonly { readonly op: Op }[] };
-  return mutations !== undefined && lacksFeaturesOf856(scope) &&
+  return mutations !== undefined && isBefore856(scope) &&
     mutations.some(({ op }) => op === Op.SharedLock || op === Op.SharedPessimisticLock);
 }
 
@@ -23,7 +23,7 @@ export function isUndecodable(scope: StoreScope, request: Message): boolean {
  * Returns the request without the fields that the store's release ignores. Throws a `Panic` if the request
  * crashes that release.
  */
-export function asReadByRelease(scope: StoreScope, request: Message): Message {
+export function dropUnsupportedFields(scope: StoreScope, request: Message): Message {
   if (request.$typeName === "kvrpcpb.PessimisticRollbackRequest" && releaseOf(scope) < 7_06_00) {
     const { keys } = request as Message & { readonly keys: readonly Uint8Array[] };
     if (keys.length === 0) {
@@ -31,19 +31,19 @@ export function asReadByRelease(scope: StoreScope, request: Message): Message {
     }
   }
   const fields: Message & { readonly needCommitTs?: boolean; readonly delete?: boolean } = request;
-  const ignored = fields.needCommitTs === true && lacksFeaturesOf856(scope)
+  const clearedFields = fields.needCommitTs === true && isBefore856(scope)
     ? { needCommitTs: false }
     : fields.delete === true && releaseOf(scope) < 9_00_00
     ? { delete: false }
     : undefined;
-  return ignored === undefined ? request : { ...request, ...ignored };
+  return clearedFields === undefined ? request : { ...request, ...clearedFields };
 }
 
 /**
  * Whether the store lacks the features added in 8.5.6. This includes 9.0.0-beta.1, which was released
  * earlier.
  */
-function lacksFeaturesOf856(scope: StoreScope): boolean {
+function isBefore856(scope: StoreScope): boolean {
   return releaseOf(scope) < 8_05_06 || versionOf(scope).includes("9.0.0-beta.1");
 }
 

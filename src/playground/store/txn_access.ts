@@ -22,7 +22,7 @@ import type { MaxTsUpdate } from "../mvcc/max_timestamp.ts";
 import { extractKeyError, type KeyErrorInit, MvccError } from "../mvcc/mvcc_error.ts";
 import type { MvccTxn } from "../mvcc/mvcc_txn.ts";
 import { MAX_TS } from "../mvcc/records.ts";
-import { build } from "../service/error_response.ts";
+import { buildResponse } from "../service/error_response.ts";
 import { StorageError } from "../state/api_version.ts";
 import { checkEntrySize, checkReadInRegion, checkRegion } from "../state/region_check.ts";
 import { peerOn, type Region } from "../state/regions.ts";
@@ -70,8 +70,8 @@ export function readCommand<
     const context = contextOf(request);
     if (context?.replicaRead !== true) return run(scope, request);
     const region = checkRegion(cluster, storeId, context, { isWrite: false });
-    const waiting = waitForReadIndex(cluster, { region, storeId, context, ts: tsOf(request) });
-    return waiting === undefined ? run(scope, request) : waiting.then(() => run(scope, request));
+    const readIndexWait = waitForReadIndex(cluster, { region, storeId, context, ts: tsOf(request) });
+    return readIndexWait === undefined ? run(scope, request) : readIndexWait.then(() => run(scope, request));
   });
   return { ...command, usesReadPool: true };
 }
@@ -99,7 +99,7 @@ export function openForRead(
   const region = checkRegion(cluster, storeId, context, { isWrite: false });
   if (read.isAllowedInFlashback !== true) checkFlashback(scope, region, ts);
   if (context?.staleRead === true) {
-    checkResolved(scope, region, ts);
+    checkSafeTs(scope, region, ts);
   } else {
     // A follower read sends ReadIndex to the leader, which updates the leader's max_ts.
     const leaderId = region.leader?.storeId ?? storeId;
@@ -174,8 +174,8 @@ export function viewOf(context: Context | undefined, ts: bigint): ReadView {
   return {
     ts,
     isolation: ISOLATIONS[context?.isolationLevel ?? IsolationLevel.SI] ?? "snapshot",
-    bypass: new Set(context?.resolvedLocks),
-    access: new Set(context?.committedLocks),
+    bypassLocks: new Set(context?.resolvedLocks),
+    accessLocks: new Set(context?.committedLocks),
   };
 }
 
@@ -219,7 +219,7 @@ export function checkFlashback({ cluster }: StoreScope, region: Region, readTs: 
 }
 
 /** A follower rejects a stale read above its safe timestamp. The leader serves it as a normal read. */
-function checkResolved({ cluster, storeId }: StoreScope, region: Region, ts: bigint): void {
+function checkSafeTs({ cluster, storeId }: StoreScope, region: Region, ts: bigint): void {
   if (region.leader?.storeId === storeId) return;
   const safeTs = safeTsOf(cluster, region, storeId);
   if (ts <= safeTs && ts !== MAX_TS) return;
@@ -236,9 +236,12 @@ function keyErrorResponse(output: DescMessage, error: unknown): Message {
     ? extractKeyError(error.inner)
     : { abort: error.debug };
   const fields = new Map(output.fields.map((field) => [field.name, field]));
-  if (fields.has("errors")) return build(output, { errors: [keyError] });
-  if (fields.get("error")?.fieldKind !== "message") return build(output, { error: error.message });
+  if (fields.has("errors")) return buildResponse(output, { errors: [keyError] });
+  if (fields.get("error")?.fieldKind !== "message") return buildResponse(output, { error: error.message });
   // Old clients read the error from the first pair.
-  const isOldForm = output.name === "ScanResponse" || output.name === "BatchGetResponse";
-  return build(output, { error: keyError, ...(isOldForm ? { pairs: [{ error: keyError }] } : {}) });
+  const hasLegacyPairError = output.name === "ScanResponse" || output.name === "BatchGetResponse";
+  return buildResponse(output, {
+    error: keyError,
+    ...(hasLegacyPairError ? { pairs: [{ error: keyError }] } : {}),
+  });
 }

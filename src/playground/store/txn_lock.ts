@@ -61,9 +61,9 @@ export const TXN_LOCKS: readonly StoreCommand[] = [
     const outcome = acquirePessimisticLocks(txn, targets, params);
     applyWrites(region, txn, { isInMemory: true });
     if (outcome.kind === "locked") return lockReply(params, outcome.results);
-    if (outcome.kind === "shrunk") throw locked(outcome.lock);
+    if (outcome.kind === "shrunk") throw keyIsLockedError(outcome.lock);
     // A negative timeout means no wait, and 0 means the store's default.
-    if (waitTimeout < 0n) return failedReply(params, locked(outcome.lock));
+    if (waitTimeout < 0n) return failedReply(params, keyIsLockedError(outcome.lock));
     const timeoutMs = waitTimeout === 0n ? WAIT_FOR_LOCK_TIMEOUT_MS : Number(waitTimeout);
     const target = outcome.key;
     const resume = () => resumeLock(scope, request, target, params);
@@ -116,7 +116,7 @@ export const TXN_LOCKS: readonly StoreCommand[] = [
     });
     applyWrites(target, txn);
     if (status.kind === "committed") {
-      scope.cluster.mvcc.statuses(scope.storeId).add(request.lockTs, status.commitTs);
+      scope.cluster.mvcc.txnStatusCache(scope.storeId).add(request.lockTs, status.commitTs);
     }
     return statusReply(status);
   }),
@@ -133,7 +133,7 @@ export const TXN_LOCKS: readonly StoreCommand[] = [
       case "locked":
         return create(CheckSecondaryLocksResponseSchema, { locks: [...status.locks] });
       case "committed":
-        scope.cluster.mvcc.statuses(scope.storeId).add(startVersion, status.commitTs);
+        scope.cluster.mvcc.txnStatusCache(scope.storeId).add(startVersion, status.commitTs);
         return create(CheckSecondaryLocksResponseSchema, { commitTs: status.commitTs });
       case "rolled-back":
         return create(CheckSecondaryLocksResponseSchema);
@@ -159,9 +159,9 @@ function resumeLock(
   const txn = scope.cluster.mvcc.begin(scope.storeId, startVersion);
   const outcome = acquirePessimisticLocks(txn, [target], params);
   // A resumed request does not mark shared locks shrink-only; the client must retry for that.
-  if (outcome.kind === "shrunk") throw locked(outcome.lock);
+  if (outcome.kind === "shrunk") throw keyIsLockedError(outcome.lock);
   if (outcome.kind === "blocked") {
-    if ((outcome.lock.sharedLockInfos ?? []).length > 0) throw locked(outcome.lock);
+    if ((outcome.lock.sharedLockInfos ?? []).length > 0) throw keyIsLockedError(outcome.lock);
     return { kind: "blocked", lock: outcome.lock };
   }
   applyWrites(region, txn, { isInMemory: true });
@@ -196,7 +196,7 @@ function targetsOf({ mutations }: PessimisticLockRequest): LockKey[] {
   });
 }
 
-function locked(lock: LockInfoInit): MvccError {
+function keyIsLockedError(lock: LockInfoInit): MvccError {
   return new MvccError({ kind: "locked", lock });
 }
 

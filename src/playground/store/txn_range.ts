@@ -86,7 +86,7 @@ export const TXN_RANGES: readonly StoreCommand[] = [
       if (isCompleted && !rolledBack && commitTs === 0n) {
         throw new Panic("assertion failed: matches!(txn_state, Committed | RolledBack)");
       }
-      if (commitTs !== 0n) cluster.mvcc.statuses(storeId).add(startTs, commitTs);
+      if (commitTs !== 0n) cluster.mvcc.txnStatusCache(storeId).add(startTs, commitTs);
     }
     return create(BroadcastTxnStatusResponseSchema);
   }),

@@ -47,15 +47,15 @@ export const TXN_READS: readonly StoreCommand[] = [
       const startedAt = scope.cluster.environment.clock.now();
       const encoded = encodeBytes(key);
       checkTxnKeys(scope, "get", context, [encoded]);
-      const { region } = openForRead(scope, context, readAt(version, "get"));
+      const { region } = openForRead(scope, context, maxTsUpdateFor(version, "get"));
       checkTxnReadInRegion(region, encoded);
       const { cfs } = scope.cluster.mvcc;
-      const found = readKey(cfs, encoded, viewOf(context, version), needCommitTs);
+      const result = readKey(cfs, encoded, viewOf(context, version), needCommitTs);
       const versions = cfs.versions(encoded).length;
-      const execDetailsV2 = detailsOf(scope, { pairs: [[key, found?.value]], versions, startedAt });
-      if (found === undefined) return create(GetResponseSchema, { notFound: true, execDetailsV2 });
-      const commitTs = needCommitTs ? found.commitTs ?? 0n : 0n;
-      return create(GetResponseSchema, { value: found.value, commitTs, execDetailsV2 });
+      const execDetailsV2 = detailsOf(scope, { pairs: [[key, result?.value]], versions, startedAt });
+      if (result === undefined) return create(GetResponseSchema, { notFound: true, execDetailsV2 });
+      const commitTs = needCommitTs ? result.commitTs ?? 0n : 0n;
+      return create(GetResponseSchema, { value: result.value, commitTs, execDetailsV2 });
     },
   }),
 
@@ -64,20 +64,20 @@ export const TXN_READS: readonly StoreCommand[] = [
     run: (scope, { context, keys, version, needCommitTs }) => {
       const startedAt = scope.cluster.environment.clock.now();
       const encoded = keys.map((key) => ({ key, encoded: encodeBytes(key) }));
-      checkTxnKeys(scope, "batch_get", context, encoded.map((one) => one.encoded));
-      const { region } = openForRead(scope, context, readAt(version, "batch_get"));
+      checkTxnKeys(scope, "batch_get", context, encoded.map((entry) => entry.encoded));
+      const { region } = openForRead(scope, context, maxTsUpdateFor(version, "batch_get"));
       const { cfs } = scope.cluster.mvcc;
       const view = viewOf(context, version);
       const pairs: PairInit[] = [];
       let versions = 0;
-      for (const { key, encoded: at } of encoded) {
-        versions += cfs.versions(at).length;
+      for (const { key, encoded: encodedKey } of encoded) {
+        versions += cfs.versions(encodedKey).length;
         try {
-          checkTxnReadInRegion(region, at);
-          const found = readKey(cfs, at, view, needCommitTs);
-          if (found === undefined) continue;
-          const commitTs = needCommitTs ? found.commitTs ?? 0n : 0n;
-          pairs.push({ key, value: found.value, commitTs });
+          checkTxnReadInRegion(region, encodedKey);
+          const result = readKey(cfs, encodedKey, view, needCommitTs);
+          if (result === undefined) continue;
+          const commitTs = needCommitTs ? result.commitTs ?? 0n : 0n;
+          pairs.push({ key, value: result.value, commitTs });
         } catch (error) {
           pairs.push({ error: pairError(error) });
         }
@@ -95,13 +95,13 @@ export const TXN_READS: readonly StoreCommand[] = [
       const { rules, mvcc } = scope.cluster;
       const end = endKey.length === 0 ? undefined : endKey;
       rules.checkRanges("scan", "txn", context?.apiVersion ?? 0, [{ start: startKey, end }]);
-      const { region } = openForRead(scope, context, readAt(version, "scan"));
-      const first = encodeBytes(startKey);
-      const last = end === undefined ? undefined : encodeBytes(end);
+      const { region } = openForRead(scope, context, maxTsUpdateFor(version, "scan"));
+      const encodedStart = encodeBytes(startKey);
+      const encodedEnd = end === undefined ? undefined : encodeBytes(end);
       // A reverse scan starts at its upper bound.
-      const [lower, upper] = reverse ? [last, first] : [first, last];
+      const [lower, upper] = reverse ? [encodedEnd, encodedStart] : [encodedStart, encodedEnd];
       const range = scanRange(region, lower, upper);
-      checkSeekInRegion(region, first);
+      checkSeekInRegion(region, encodedStart);
       const isReverse = reverse;
       const items = scanKeys(
         mvcc.cfs,
@@ -117,7 +117,7 @@ export const TXN_READS: readonly StoreCommand[] = [
     run: (scope, { context, keys, version }) => {
       const encoded = sortedUnique(keys.map((key) => encodeBytes(key)));
       checkTxnKeys(scope, "buffer_batch_get", context, encoded);
-      const { region } = openForRead(scope, context, readAt(version, "buffer_batch_get"));
+      const { region } = openForRead(scope, context, maxTsUpdateFor(version, "buffer_batch_get"));
       const pairs = encoded.flatMap((key): PairInit[] => {
         try {
           checkTxnReadInRegion(region, key);
@@ -159,7 +159,7 @@ export const TXN_READS: readonly StoreCommand[] = [
   }),
 ];
 
-function readAt(ts: bigint, command: string): MaxTsUpdate {
+function maxTsUpdateFor(ts: bigint, command: string): MaxTsUpdate {
   return { ts, source: `prepare_snap_ctx-${command}-${ts}`, isExact: false };
 }
 
@@ -172,12 +172,12 @@ export function scanRange(
   const isBefore = lower !== undefined && compareBytes(lower, region.start) < 0;
   const isAfter = upper !== undefined && region.end.length > 0 && compareBytes(upper, region.end) > 0;
   if (isBefore || isAfter) {
-    const shown = [lower, upper, region.start, region.end].map((key) =>
+    const formattedKeys = [lower, upper, region.start, region.end].map((key) =>
       key === undefined ? "None" : `Some([${[...key].join(", ")}])`
     );
-    const debug = `InvalidReqRange { start: ${shown[0]}, end: ${shown[1]}, lower_bound: ${
-      shown[2]
-    }, upper_bound: ${shown[3]} }`;
+    const debug = `InvalidReqRange { start: ${formattedKeys[0]}, end: ${formattedKeys[1]}, lower_bound: ${
+      formattedKeys[2]
+    }, upper_bound: ${formattedKeys[3]} }`;
     throw new MvccError({ kind: "abort", debug: `Error(Txn(Error(${debug})))` });
   }
   return { start: lower ?? region.start, end: upper ?? region.end };
@@ -212,8 +212,8 @@ function detailsOf(
   },
 ): MessageInitShape<typeof ExecDetailsV2Schema> {
   const ns = BigInt(Math.round((cluster.environment.clock.now() - startedAt) * 1_000_000));
-  const found = pairs.filter(([, value]) => value !== undefined);
-  const size = found.reduce((sum, [key, value]) => sum + key.length + (value?.length ?? 0), 0);
+  const result = pairs.filter(([, value]) => value !== undefined);
+  const size = result.reduce((sum, [key, value]) => sum + key.length + (value?.length ?? 0), 0);
   return {
     timeDetail: {
       processWallTimeMs: ns / 1_000_000n,
@@ -222,7 +222,7 @@ function detailsOf(
     },
     timeDetailV2: { processWallTimeNs: ns, kvReadWallTimeNs: ns, totalRpcWallTimeNs: ns },
     scanDetailV2: {
-      processedVersions: BigInt(found.length),
+      processedVersions: BigInt(result.length),
       processedVersionsSize: BigInt(size),
       totalVersions: BigInt(versions),
     },

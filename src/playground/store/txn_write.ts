@@ -54,16 +54,16 @@ export const TXN_WRITES: readonly StoreCommand[] = [
     const isPessimistic = request.forUpdateTs !== 0n;
     const mutations = mutationsOf(request, isPessimistic);
     checkWriteKeys(scope, "prewrite", request, mutations);
-    const target = openForWrite(scope, context, mutations.map(({ key }) => key));
-    const statuses = mvcc.statuses(scope.storeId);
-    const isLate = isPessimistic && statuses.commitTs(startVersion) !== undefined;
+    const regionScope = openForWrite(scope, context, mutations.map(({ key }) => key));
+    const statuses = mvcc.txnStatusCache(scope.storeId);
+    const isAlreadyCommitted = isPessimistic && statuses.commitTs(startVersion) !== undefined;
     const txn = mvcc.begin(scope.storeId, startVersion);
     const result = prewrite(txn, {
-      props: propertiesOf(request, (context?.isRetryRequest ?? false) || isLate),
+      props: propertiesOf(request, (context?.isRetryRequest ?? false) || isAlreadyCommitted),
       mutations,
       secondaries: useAsyncCommit ? request.secondaries.map(copyBytes) : undefined,
     });
-    applyWrites(target, txn, { isOnePc: result.onePcCommitTs !== 0n });
+    applyWrites(regionScope, txn, { isOnePc: result.onePcCommitTs !== 0n });
     if (result.onePcCommitTs !== 0n) statuses.add(startVersion, result.onePcCommitTs);
     return create(PrewriteResponseSchema, {
       errors: result.locks.map(extractKeyError),
@@ -77,7 +77,7 @@ export const TXN_WRITES: readonly StoreCommand[] = [
     const { context, startTs, primaryKey, generation, lockTtl } = request;
     const mutations = request.mutations.map((mutation) => mutationOf(mutation, "skip"));
     checkWriteKeys(scope, "flush", request, mutations);
-    const target = openForWrite(scope, context, mutations.map(({ key }) => key));
+    const regionScope = openForWrite(scope, context, mutations.map(({ key }) => key));
     const txn = scope.cluster.mvcc.begin(scope.storeId, startTs);
     const locks = flush(
       txn,
@@ -97,7 +97,7 @@ export const TXN_WRITES: readonly StoreCommand[] = [
       generation,
     );
     // Unlike a prewrite, a flush that encounters locks still writes its other keys.
-    applyWrites(target, txn);
+    applyWrites(regionScope, txn);
     return create(FlushResponseSchema, { errors: locks.map(extractKeyError) });
   }),
 
@@ -105,17 +105,17 @@ export const TXN_WRITES: readonly StoreCommand[] = [
     const { context, startVersion, commitVersion, commitRole } = request;
     const keys = encodeKeys(request.keys);
     assertKeys("commit", keys);
-    const target = openForWrite(scope, context, keys);
+    const regionScope = openForWrite(scope, context, keys);
     const txn = scope.cluster.mvcc.begin(scope.storeId, startVersion);
     commitKeys(txn, keys, commitVersion, roleOf(commitRole));
-    applyWrites(target, txn);
-    scope.cluster.mvcc.statuses(scope.storeId).add(startVersion, commitVersion);
+    applyWrites(regionScope, txn);
+    scope.cluster.mvcc.txnStatusCache(scope.storeId).add(startVersion, commitVersion);
     return create(CommitResponseSchema, { commitVersion, execDetailsV2: writeDetailsOf(txn) });
   }),
 
   txnCommand(Tikv.method.kvCleanup, "Cleanup", (scope, { context, key, startVersion, currentTs }) => {
     const encoded = encodeBytes(key);
-    const target = openForWrite(scope, context, [encoded]);
+    const regionScope = openForWrite(scope, context, [encoded]);
     const txn = scope.cluster.mvcc.begin(scope.storeId, startVersion, { isExact: needsExactTs(context) });
     txn.raiseMaxTs(startVersion, "cleanup");
     try {
@@ -124,39 +124,39 @@ export const TXN_WRITES: readonly StoreCommand[] = [
       if (!(error instanceof MvccError) || error.inner.kind !== "committed") throw error;
       return create(CleanupResponseSchema, { commitVersion: error.inner.commitTs });
     }
-    applyWrites(target, txn);
+    applyWrites(regionScope, txn);
     return create(CleanupResponseSchema);
   }),
 
   txnCommand(Tikv.method.kvBatchRollback, "BatchRollback", (scope, { context, keys, startVersion }) => {
     const encoded = encodeKeys(keys);
     assertKeys("rollback", encoded);
-    const target = openForWrite(scope, context, encoded);
+    const regionScope = openForWrite(scope, context, encoded);
     const txn = scope.cluster.mvcc.begin(scope.storeId, startVersion);
     rollbackKeys(txn, encoded);
-    applyWrites(target, txn);
+    applyWrites(regionScope, txn);
     return create(BatchRollbackResponseSchema);
   }),
 
   txnCommand(Tikv.method.kvResolveLock, "ResolveLock", (scope, request) => {
     const { context, startVersion, commitVersion } = request;
     const { mvcc } = scope.cluster;
-    const statuses = mvcc.statuses(scope.storeId);
+    const statuses = mvcc.txnStatusCache(scope.storeId);
     const keys = encodeKeys(request.keys);
     if (keys.length > 0 && startVersion === 0n) throw new Panic("assertion failed: !start_ts.is_zero()");
-    const target = openForWrite(scope, context, keys);
+    const regionScope = openForWrite(scope, context, keys);
     const txn = mvcc.begin(scope.storeId, startVersion);
     if (keys.length > 0) {
       resolveKeys(txn, keys, commitVersion);
-      applyWrites(target, txn);
+      applyWrites(regionScope, txn);
       if (commitVersion !== 0n) statuses.add(startVersion, commitVersion);
       return create(ResolveLockResponseSchema);
     }
     const txnStatus = startVersion > 0n
       ? new Map([[startVersion, commitVersion]])
       : new Map(request.txnInfos.map((info) => [info.txn, info.status]));
-    const committed = resolveRange(txn, target.region, txnStatus);
-    applyWrites(target, txn, { isSplit: true });
+    const committed = resolveRange(txn, regionScope.region, txnStatus);
+    applyWrites(regionScope, txn, { isSplit: true });
     for (const [startTs, commitTs] of committed) statuses.add(startTs, commitTs);
     return create(ResolveLockResponseSchema);
   }),

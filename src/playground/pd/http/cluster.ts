@@ -8,7 +8,7 @@ import type { Cluster, MemberState, StoreState } from "../../state/cluster.ts";
 import { GC_WORKER_ID, NULL_KEYSPACE } from "../../state/gc_states.ts";
 import { DEFAULT_KEYSPACE, type Keyspace } from "../../state/keyspaces.ts";
 import { storeSafeTs } from "../../state/replicas.ts";
-import { numberOf } from "./regions.ts";
+import { parseUint } from "./regions.ts";
 import { type ApiRoutes, PdApiError } from "./router.ts";
 
 export const CLUSTER_ROUTES: ApiRoutes = {
@@ -51,9 +51,9 @@ export const CLUSTER_ROUTES: ApiRoutes = {
   "GET /pd/api/v1/cluster/status": () => ({ is_initialized: true, replication_status: "" }),
 
   "GET /pd/api/v1/stores": ({ text }, cluster) => {
-    const wanted = text("state");
+    const requested = text("state");
     const stores = [...cluster.stores.values()].filter(({ nodeState }) =>
-      wanted === "" ? nodeState !== "removed" : String(STATES[nodeState].number) === wanted
+      requested === "" ? nodeState !== "removed" : String(STATES[nodeState].number) === requested
     );
     return { count: stores.length, stores: stores.map((store) => storeJson(cluster, store)) };
   },
@@ -77,11 +77,11 @@ export const CLUSTER_ROUTES: ApiRoutes = {
   },
 
   "GET /pd/api/v1/min-resolved-ts": ({ text }, cluster) => {
-    const serving = [...cluster.stores.values()].filter(({ nodeState }) => nodeState !== "removed");
+    const liveStores = [...cluster.stores.values()].filter(({ nodeState }) => nodeState !== "removed");
     const scope = text("scope");
     const ids = scope === "" || scope === "cluster"
-      ? serving.map(({ id }) => id)
-      : scope.split(",").map((id) => numberOf(id));
+      ? liveStores.map(({ id }) => id)
+      : scope.split(",").map((id) => parseUint(id));
     const stores = ids.map((id): [string, bigint] => [
       String(id),
       cluster.stores.has(id) ? storeSafeTs(cluster, id, ALL_KEYS) : MAX_U64,
@@ -89,23 +89,27 @@ export const CLUSTER_ROUTES: ApiRoutes = {
     const interval = cluster.scheduling.settings["pd-server"]?.["min-resolved-ts-persistence-interval"];
     return {
       is_real_time: interval === "0s" ? undefined : true,
-      min_resolved_ts: stores.reduce((least, [, ts]) => ts < least ? ts : least, MAX_U64),
+      min_resolved_ts: stores.reduce((min, [, ts]) => ts < min ? ts : min, MAX_U64),
       persist_interval: interval,
       stores_min_resolved_ts: scope === "" ? null : Object.fromEntries(stores),
     };
   },
   "GET /pd/api/v1/gc/safepoint": (_, { gc }) => {
     const { txnSafePoint, gcSafePoint, barriers } = gc.of(NULL_KEYSPACE);
-    const points = [...barriers.values()].map(({ id, ts, expiresAt = MAX_I64 }) => ({
+    const barrierSafePoints = [...barriers.values()].map(({ id, ts, expiresAt = MAX_I64 }) => ({
       service_id: id,
       expired_at: expiresAt,
       safe_point: ts,
     }));
-    const all = [...points, { service_id: "gc_worker", expired_at: MAX_I64, safe_point: txnSafePoint }];
+    const safePoints = [...barrierSafePoints, {
+      service_id: "gc_worker",
+      expired_at: MAX_I64,
+      safe_point: txnSafePoint,
+    }];
     return {
-      service_gc_safe_points: all,
-      min_service_gc_safe_point: all.reduce(
-        (least, { safe_point: ts }) => ts < least ? ts : least,
+      service_gc_safe_points: safePoints,
+      min_service_gc_safe_point: safePoints.reduce(
+        (min, { safe_point: ts }) => ts < min ? ts : min,
         txnSafePoint,
       ),
       gc_safe_point: gcSafePoint,
@@ -170,7 +174,7 @@ function leaderJson(cluster: Cluster): unknown {
 }
 
 function storeOf(cluster: Cluster, id: unknown): StoreState {
-  const store = cluster.stores.get(numberOf(id));
+  const store = cluster.stores.get(parseUint(id));
   if (store === undefined) throw new PdApiError(404, `[PD:core:ErrStoreNotFound]store ${id} not found`);
   return store;
 }
@@ -178,9 +182,9 @@ function storeOf(cluster: Cluster, id: unknown): StoreState {
 function storeJson(cluster: Cluster, store: StoreState): unknown {
   const { id, address, statusAddress, nodeState, labels, isRunning } = store;
   const { number, name, node } = STATES[nodeState];
-  const own = cluster.knownOn(id);
-  const led = own.filter(({ reportedLeader }) => reportedLeader?.storeId === id);
-  const mib = (regions: typeof own): number => {
+  const storeRegions = cluster.pdRegionsOn(id);
+  const leaderRegions = storeRegions.filter(({ reportedLeader }) => reportedLeader?.storeId === id);
+  const sizeMib = (regions: typeof storeRegions): number => {
     const bytes = regions.reduce((sum, region) => sum + cluster.sizeOf(region).bytes, 0);
     return Math.max(regions.length, Math.ceil(bytes / 2 ** 20));
   };
@@ -199,14 +203,14 @@ function storeJson(cluster: Cluster, store: StoreState): unknown {
       capacity: "100GiB",
       available: store.isFull ? "0B" : "90GiB",
       used_size: "10GiB",
-      leader_count: led.length,
+      leader_count: leaderRegions.length,
       leader_weight: 1,
-      leader_score: led.length,
-      leader_size: mib(led),
-      region_count: own.length,
+      leader_score: leaderRegions.length,
+      leader_size: sizeMib(leaderRegions),
+      region_count: storeRegions.length,
       region_weight: 1,
-      region_score: own.length,
-      region_size: mib(own),
+      region_score: storeRegions.length,
+      region_size: sizeMib(storeRegions),
       slow_score: store.slowScore,
       last_heartbeat_ts: new Date(cluster.environment.clock.wallNow()).toISOString(),
     },
@@ -250,8 +254,8 @@ function keyspaceRequest(
   return { name: String(name ?? ""), config: Object.fromEntries(settings) };
 }
 
-function keyspaceJson(wanted: unknown, keyspace: Keyspace | undefined): unknown {
-  if (keyspace === undefined) throw new PdApiError(500, `keyspace ${wanted} does not exist`);
+function keyspaceJson(requested: unknown, keyspace: Keyspace | undefined): unknown {
+  if (keyspace === undefined) throw new PdApiError(500, `keyspace ${requested} does not exist`);
   const { id, name, state, createdAt, stateChangedAt, config } = keyspace;
   return {
     id,

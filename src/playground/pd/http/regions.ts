@@ -4,7 +4,7 @@
 import { compareBytes } from "../../../bytes/compare.ts";
 import { hex, parseHex } from "../../../bytes/hex.ts";
 import type { Cluster } from "../../state/cluster.ts";
-import { type Flow, FLOW_MS, type FlowKind } from "../../state/flows.ts";
+import { type Flow, FLOW_WINDOW_MS, type FlowKind } from "../../state/flows.ts";
 import { indexOfKey, type Peer, peerOn, type Region, regionsIn } from "../../state/regions.ts";
 import { type ApiRoutes, PdApiError } from "./router.ts";
 
@@ -12,56 +12,58 @@ export const REGION_ROUTES: ApiRoutes = {
   "GET /pd/api/v1/region/id/{id}": ({ vars }, cluster) =>
     regionJson(cluster, regionOfId(cluster, vars["id"])),
   "GET /pd/api/v1/region/key/{key}": ({ key }, cluster) => {
-    const region = cluster.knownRegions[indexOfKey(cluster.knownRegions, key("key"))];
+    const region = cluster.pdRegions[indexOfKey(cluster.pdRegions, key("key"))];
     if (region === undefined) throw notFound("");
     return regionJson(cluster, region);
   },
-  "GET /pd/api/v1/regions": (_, cluster) => listJson(cluster, cluster.knownRegions),
-  "GET /pd/api/v1/regions/count": (_, cluster) => ({ count: cluster.knownRegions.length, regions: null }),
+  "GET /pd/api/v1/regions": (_, cluster) => listJson(cluster, cluster.pdRegions),
+  "GET /pd/api/v1/regions/count": (_, cluster) => ({ count: cluster.pdRegions.length, regions: null }),
   "GET /pd/api/v1/regions/key": ({ key, text }, cluster) => {
     const limit = Math.min(text("limit") === "" ? DEFAULT_LIMIT : Number(text("limit")), MAX_LIMIT);
     return listJson(
       cluster,
-      regionsIn(cluster.knownRegions, { start: key("key"), end: key("end_key") }, limit),
+      regionsIn(cluster.pdRegions, { start: key("key"), end: key("end_key") }, limit),
     );
   },
   "GET /pd/api/v1/regions/store/{id}": ({ vars }, cluster) => {
-    const id = numberOf(vars["id"]);
-    return listJson(cluster, cluster.knownOn(id));
+    const id = parseUint(vars["id"]);
+    return listJson(cluster, cluster.pdRegionsOn(id));
   },
   "GET /pd/api/v1/regions/sibling/{id}": ({ vars }, cluster) => {
-    const regions = cluster.knownRegions;
+    const regions = cluster.pdRegions;
     const index = regions.indexOf(regionOfId(cluster, vars["id"]));
     return listJson(
       cluster,
-      regions.slice(Math.max(0, index - 1), index + 2).filter((_, i, all) => all[i] !== regions[index]),
+      regions.slice(Math.max(0, index - 1), index + 2).filter((_, i, items) => items[i] !== regions[index]),
     );
   },
   "GET /pd/api/v1/regions/replicated": ({ text }, cluster) => {
     const range = { start: parseHex(text("startKey")), end: parseHex(text("endKey")) };
-    const wanted = Number(cluster.scheduling.settings["replication"]?.["max-replicas"]);
-    const isReplicated = regionsIn(cluster.knownRegions, range, 0).every(({ peers }) =>
-      peers.filter(({ role }) => role === "voter").length >= wanted
+    const requested = Number(cluster.scheduling.settings["replication"]?.["max-replicas"]);
+    const isReplicated = regionsIn(cluster.pdRegions, range, 0).every(({ peers }) =>
+      peers.filter(({ role }) => role === "voter").length >= requested
     );
     return isReplicated ? "REPLICATED" : "INPROGRESS";
   },
   "GET /pd/api/v1/regions/check/empty-region": (_, cluster) =>
-    listJson(cluster, cluster.knownRegions.filter((region) => sizeOf(cluster, region).mib <= EMPTY_MIB)),
+    listJson(cluster, cluster.pdRegions.filter((region) => sizeOf(cluster, region).mib <= EMPTY_REGION_MIB)),
   "GET /pd/api/v1/regions/check/down-peer": (_, cluster) =>
-    listJson(cluster, cluster.knownRegions.filter((region) => downPeers(cluster, region).length > 0)),
+    listJson(cluster, cluster.pdRegions.filter((region) => downPeers(cluster, region).length > 0)),
   "GET /pd/api/v1/regions/check/learner-peer": (_, cluster) =>
     listJson(
       cluster,
-      cluster.knownRegions.filter(({ peers }) => peers.some(({ role }) => role === "learner")),
+      cluster.pdRegions.filter(({ peers }) => peers.some(({ role }) => role === "learner")),
     ),
   "POST /pd/api/v1/regions/accelerate-schedule": () =>
     "Accelerate regions scheduling in a given range successfully.",
   "POST /pd/api/v1/regions/accelerate-schedule/batch": () =>
     "Accelerate regions scheduling in given ranges successfully.",
-  "GET /pd/api/v1/stats/region": ({ key, has }, cluster) => {
-    const regions = regionsIn(cluster.knownRegions, { start: key("start_key"), end: key("end_key") }, 0);
+  "GET /pd/api/v1/stats/region": ({ key, has: peerCount }, cluster) => {
+    const regions = regionsIn(cluster.pdRegions, { start: key("start_key"), end: key("end_key") }, 0);
     // With `count`, PD returns only the number of regions.
-    return has("count") ? { ...statsOf(cluster, []), count: regions.length } : statsOf(cluster, regions);
+    return peerCount("count")
+      ? { ...statsOf(cluster, []), count: regions.length }
+      : statsOf(cluster, regions);
   },
   "GET /pd/api/v1/hotspot/regions/read": (_, cluster) => hotJson(cluster, "read"),
   "GET /pd/api/v1/hotspot/regions/write": (_, cluster) => hotJson(cluster, "write"),
@@ -69,14 +71,14 @@ export const REGION_ROUTES: ApiRoutes = {
 
 /** Finds a region by the ID in a request, or throws a 404. */
 export function regionOfId(cluster: Cluster, id: unknown): Region {
-  const wanted = numberOf(id);
-  const region = cluster.knownRegions.find((region) => region.id === wanted);
-  if (region === undefined) throw notFound(String(wanted));
+  const requested = parseUint(id);
+  const region = cluster.pdRegions.find((region) => region.id === requested);
+  if (region === undefined) throw notFound(String(requested));
   return region;
 }
 
 /** Parses an unsigned integer parameter, or throws a 400. */
-export function numberOf(text: unknown): bigint {
+export function parseUint(text: unknown): bigint {
   if (!/^\d+$/.test(String(text))) {
     throw new PdApiError(400, `strconv.ParseUint: parsing ${JSON.stringify(text)}: invalid syntax`);
   }
@@ -94,7 +96,7 @@ function listJson(cluster: Cluster, regions: readonly Region[]): unknown {
 function regionJson(cluster: Cluster, region: Region): unknown {
   const { read, write } = cluster.flows.of(region.id);
   const size = sizeOf(cluster, region);
-  const down = downPeers(cluster, region);
+  const downPeerList = downPeers(cluster, region);
   return {
     id: region.id,
     start_key: hex(region.start).toUpperCase(),
@@ -102,9 +104,9 @@ function regionJson(cluster: Cluster, region: Region): unknown {
     epoch: { conf_ver: region.confVer, version: region.version },
     peers: region.peers.map(peerJson),
     leader: region.reportedLeader === undefined ? { role_name: "Voter" } : peerJson(region.reportedLeader),
-    down_peers: down.length === 0
+    down_peers: downPeerList.length === 0
       ? undefined
-      : down.map((peer) => ({ down_seconds: DOWN_SECONDS, peer: peerJson(peer) })),
+      : downPeerList.map((peer) => ({ down_seconds: DOWN_SECONDS, peer: peerJson(peer) })),
     cpu_usage: 0,
     written_bytes: write.bytes,
     read_bytes: read.bytes,
@@ -141,52 +143,53 @@ function downPeers(cluster: Cluster, { peers }: Region): Peer[] {
 
 function sizeOf(cluster: Cluster, region: Region): { mib: number; keys: number } {
   const { keys, bytes } = cluster.sizeOf(region);
-  return { mib: Math.max(EMPTY_MIB, Math.ceil(bytes / 2 ** 20)), keys };
+  return { mib: Math.max(EMPTY_REGION_MIB, Math.ceil(bytes / 2 ** 20)), keys };
 }
 
 function statsOf(cluster: Cluster, regions: readonly Region[]): object {
   const sizes = regions.map((region) => sizeOf(cluster, region));
-  const sum = (numbers: readonly number[]): number => numbers.reduce((all, one) => all + one, 0);
+  const sum = (numbers: readonly number[]): number => numbers.reduce((items, value) => items + value, 0);
   const perStore = (
-    part: (region: Region, index: number, storeId: bigint) => number,
+    measure: (region: Region, index: number, storeId: bigint) => number,
   ): Record<string, number> => {
     const total: Record<string, number> = {};
     for (const { id } of cluster.stores.values()) {
-      const one = sum(regions.map((region, i) => part(region, i, id)));
-      if (one > 0) total[String(id)] = one;
+      const value = sum(regions.map((region, i) => measure(region, i, id)));
+      if (value > 0) total[String(id)] = value;
     }
     return total;
   };
-  const has = (region: Region, storeId: bigint): number => Number(peerOn(region, storeId) !== undefined);
+  const peerCount = (region: Region, storeId: bigint): number =>
+    Number(peerOn(region, storeId) !== undefined);
   return {
     count: regions.length,
-    empty_count: sizes.filter(({ mib }) => mib <= EMPTY_MIB).length,
+    empty_count: sizes.filter(({ mib }) => mib <= EMPTY_REGION_MIB).length,
     storage_size: sum(sizes.map(({ mib }) => mib)),
     storage_keys: sum(sizes.map(({ keys }) => keys)),
     store_leader_count: perStore(({ reportedLeader }, _, id) => Number(reportedLeader?.storeId === id)),
-    store_peer_count: perStore((region, _, id) => has(region, id)),
-    store_peer_size: perStore((region, i, id) => has(region, id) * (sizes[i]?.mib ?? 0)),
-    store_peer_keys: perStore((region, i, id) => has(region, id) * (sizes[i]?.keys ?? 0)),
+    store_peer_count: perStore((region, _, id) => peerCount(region, id)),
+    store_peer_size: perStore((region, i, id) => peerCount(region, id) * (sizes[i]?.mib ?? 0)),
+    store_peer_keys: perStore((region, i, id) => peerCount(region, id) * (sizes[i]?.keys ?? 0)),
   };
 }
 
 /** The hot regions by store. Writes count for every peer, reads only for the leader. */
 function hotJson(cluster: Cluster, kind: FlowKind): unknown {
-  const hot = cluster.knownRegions
+  const hotRegions = cluster.pdRegions
     .map((region) => ({ region, flow: cluster.flows.of(region.id)[kind] }))
     .filter(({ flow }) => flow.queries > 0)
     .sort((a, b) => b.flow.bytes - a.flow.bytes);
-  const grouped = (isOn: (region: Region, storeId: bigint) => boolean): unknown =>
+  const groupByStore = (belongsToStore: (region: Region, storeId: bigint) => boolean): unknown =>
     Object.fromEntries(
       [...cluster.stores.keys()].map((storeId) => {
-        const statistics = hot.filter(({ region }) => isOn(region, storeId))
+        const statistics = hotRegions.filter(({ region }) => belongsToStore(region, storeId))
           .map(({ region, flow }) => hotPeerJson(cluster, { region, flow, storeId }));
         return [String(storeId), { regions_count: statistics.length, statistics }];
       }),
     );
   return {
-    as_peer: kind === "read" ? {} : grouped((region, id) => peerOn(region, id) !== undefined),
-    as_leader: grouped((region, id) => region.reportedLeader?.storeId === id),
+    as_peer: kind === "read" ? {} : groupByStore((region, id) => peerOn(region, id) !== undefined),
+    as_leader: groupByStore((region, id) => region.reportedLeader?.storeId === id),
   };
 }
 
@@ -194,7 +197,7 @@ function hotPeerJson(
   cluster: Cluster,
   { region, flow, storeId }: { readonly region: Region; readonly flow: Flow; readonly storeId: bigint },
 ): unknown {
-  const rate = (total: number): number => total / (FLOW_MS / 1000);
+  const rate = (total: number): number => total / (FLOW_WINDOW_MS / 1000);
   return {
     store_id: storeId,
     stores: region.peers.map((peer) => peer.storeId),
@@ -211,7 +214,7 @@ function hotPeerJson(
 }
 
 /** Whether `second` starts where `first` ends. */
-export function isBefore(first: Region, second: Region): boolean {
+export function isLeftNeighbor(first: Region, second: Region): boolean {
   return first.end.length > 0 && compareBytes(first.end, second.start) === 0;
 }
 
@@ -219,5 +222,5 @@ export function isBefore(first: Region, second: Region): boolean {
 const DEFAULT_LIMIT = 16;
 const MAX_LIMIT = 10_240;
 /** `EmptyRegionApproximateSize`. */
-const EMPTY_MIB = 1;
+const EMPTY_REGION_MIB = 1;
 const DOWN_SECONDS = 600;

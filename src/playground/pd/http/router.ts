@@ -63,10 +63,10 @@ export function withHttpApi(scope: PdScope, handlers: ApiRoutes, next: Service):
         body = message;
       },
       onEnd: () => {
-        const found = find(routes, call.path);
-        const handler = found === undefined ? undefined : handlers[found.name];
-        if (found === undefined || handler === undefined) return respond(call, 404, "404 page not found\n");
-        serve(scope, call, { name: found.name, run: () => handler(requestOf(found, body), scope.cluster) });
+        const match = matchRoute(routes, call.path);
+        const handler = match === undefined ? undefined : handlers[match.name];
+        if (match === undefined || handler === undefined) return respond(call, 404, "404 page not found\n");
+        serve(scope, call, { name: match.name, run: () => handler(requestOf(match, body), scope.cluster) });
       },
     };
   };
@@ -92,7 +92,7 @@ function serve(
     output: AnySchema,
     sink: {
       reply,
-      misaddress: reply,
+      replyWithWrongId: reply,
       corrupt: () => respond(call, 200, "{"),
       end,
       fail: end,
@@ -102,7 +102,7 @@ function serve(
       },
     },
     execute: async () => {
-      if (!LOCAL.has(name) && !await hasLeader(cluster)) return messageOf(503, NO_LEADER);
+      if (!LOCAL_ROUTES.has(name) && !await hasLeader(cluster)) return messageOf(503, NO_LEADER);
       try {
         const value = await run();
         return messageOf(200, value instanceof PlainText ? value.text : `${formatBigJson(value)}\n`);
@@ -120,18 +120,18 @@ function serve(
 
 /** A follower redirects a request to the leader, and waits for a running election. */
 async function hasLeader(cluster: Cluster): Promise<boolean> {
-  for (let waitedMs = 0; cluster.leader === undefined && waitedMs < ELECTION_MS; waitedMs += POLL_MS) {
+  for (let waitedMs = 0; cluster.leader === undefined && waitedMs < ELECTION_WAIT_MS; waitedMs += POLL_MS) {
     await new Promise<void>((resolve) => cluster.after(POLL_MS, resolve));
   }
   return cluster.leader !== undefined;
 }
 
-const ELECTION_MS = 3_000;
+const ELECTION_WAIT_MS = 3_000;
 const POLL_MS = 100;
 const NO_LEADER = "[PD:apiutil:ErrRedirectNoLeader]redirect finds no leader\n";
 
 /** The routes that each member serves locally (`localOnlyPaths` in PD's `middleware.go`). */
-const LOCAL: ReadonlySet<string> = new Set([
+const LOCAL_ROUTES: ReadonlySet<string> = new Set([
   "GET /pd/api/v1/status",
   "GET /pd/api/v1/health",
   "GET /pd/api/v1/ping",
@@ -151,7 +151,7 @@ function respond(call: ServerCall, status: number, body: string | Uint8Array): v
 interface Route {
   readonly name: string;
   readonly method: string;
-  readonly parts: readonly string[];
+  readonly segments: readonly string[];
 }
 
 interface RouteMatch {
@@ -164,13 +164,13 @@ interface RouteMatch {
 
 function routeOf(name: string): Route {
   const [method = "", path = ""] = name.split(" ");
-  return { name, method, parts: path.split("/") };
+  return { name, method, segments: path.split("/") };
 }
 
-function find(routes: readonly Route[], path: string): RouteMatch | undefined {
+function matchRoute(routes: readonly Route[], path: string): RouteMatch | undefined {
   const [method, target = ""] = path.split(" ");
   const [pathname = "", search = ""] = target.split("?");
-  const parts = pathname.split("/");
+  const segments = pathname.split("/");
   const query = new Map(
     search.split("&").filter((pair) => pair !== "").map((pair) => {
       const [name = "", value = ""] = pair.split("=");
@@ -178,24 +178,26 @@ function find(routes: readonly Route[], path: string): RouteMatch | undefined {
     }),
   );
   for (const route of routes) {
-    if (route.method !== method || route.parts.length !== parts.length) continue;
+    if (route.method !== method || route.segments.length !== segments.length) continue;
     const rawVars: Record<string, string> = {};
-    const fits = route.parts.every((part, i) => {
-      const seen = parts[i] ?? "";
-      if (!part.startsWith("{")) return part === seen;
-      rawVars[part.slice(1, -1)] = seen;
-      return seen !== "";
+    const isMatch = route.segments.every((pattern, i) => {
+      const segment = segments[i] ?? "";
+      if (!pattern.startsWith("{")) return pattern === segment;
+      rawVars[pattern.slice(1, -1)] = segment;
+      return segment !== "";
     });
-    if (!fits) continue;
+    if (!isMatch) continue;
     const vars = Object.fromEntries(Object.entries(rawVars).map(([name, raw]) => [name, decodeText(raw)]));
     // PD routes on the decoded path, except for the routes in `ESCAPED`.
-    if (!ESCAPED.test(route.name) && Object.values(vars).some((value) => value.includes("/"))) continue;
+    if (!ESCAPED_PATH_ROUTES.test(route.name) && Object.values(vars).some((value) => value.includes("/"))) {
+      continue;
+    }
     return { name: route.name, vars, rawVars, query };
   }
   return undefined;
 }
 
-const ESCAPED = /region-label\/rule|region\/key/;
+const ESCAPED_PATH_ROUTES = /region-label\/rule|region\/key/;
 
 function requestOf({ vars, rawVars, query }: RouteMatch, body: Uint8Array): ApiRequest {
   const text = (name: string): string => decodeText(query.get(name) ?? "");

@@ -36,14 +36,14 @@ export const RULE_ROUTES: ApiRoutes = {
     return "Update rule successfully.";
   },
   "DELETE /pd/api/v1/config/rule/{group}/{id}": ({ vars }, { scheduling }) => {
-    commit(scheduling, () => scheduling.deleteRule(vars["group"] ?? "", vars["id"] ?? ""));
+    applyRuleChange(scheduling, () => scheduling.deleteRule(vars["group"] ?? "", vars["id"] ?? ""));
     return "Delete rule successfully.";
   },
   "POST /pd/api/v1/config/rules/batch": ({ json }, { scheduling }) => {
-    const steps = json() as (PlacementRule & { action: string; delete_by_id_prefix?: boolean })[];
-    for (const { action, ...rule } of steps) if (action === "add") checkRule(scheduling, rule);
-    commit(scheduling, () => {
-      for (const { action, delete_by_id_prefix: byPrefix, ...rule } of steps) {
+    const operations = json() as (PlacementRule & { action: string; delete_by_id_prefix?: boolean })[];
+    for (const { action, ...rule } of operations) if (action === "add") checkRule(scheduling, rule);
+    applyRuleChange(scheduling, () => {
+      for (const { action, delete_by_id_prefix: byPrefix, ...rule } of operations) {
         if (action === "add") scheduling.setRule(rule);
         else if (byPrefix !== true) scheduling.deleteRule(rule.group_id, rule.id);
         else {
@@ -80,7 +80,7 @@ export const RULE_ROUTES: ApiRoutes = {
     const rules = bundles.flatMap(({ group_id, rules }) =>
       (rules ?? []).map((rule) => checkRule(scheduling, { ...rule, group_id: rule.group_id || group_id }))
     );
-    commit(scheduling, () => {
+    applyRuleChange(scheduling, () => {
       // Only the presence of `partial` matters, not its value.
       const isReplaced = (id: string): boolean =>
         !has("partial") || bundles.some(({ group_id }) => group_id === id);
@@ -164,15 +164,15 @@ function groupJson({ group_id: id, group_index: index, group_override: override 
 }
 
 /** Applies a change, and reverts it if some key is left without a voter rule (`checkApplyRules`). */
-function commit(scheduling: Scheduling, change: () => void): void {
-  const before = { rules: new Map(scheduling.rules), groups: new Map(scheduling.groups) };
+function applyRuleChange(scheduling: Scheduling, change: () => void): void {
+  const savedState = { rules: new Map(scheduling.rules), groups: new Map(scheduling.groups) };
   change();
   const isCovered = [...scheduling.rules.values()].some(({ start_key, end_key, role }) =>
     start_key === "" && end_key === "" && role !== "learner"
   );
   if (isCovered || coversAll(scheduling)) return;
-  refill(scheduling.rules, before.rules);
-  refill(scheduling.groups, before.groups);
+  refill(scheduling.rules, savedState.rules);
+  refill(scheduling.groups, savedState.groups);
   const reason = 'no rule for range {"", ""}';
   throw new PdApiError(500, `[PD:placement:ErrBuildRuleList]build rule list failed, ${reason}`);
 }
@@ -182,48 +182,58 @@ function coversAll(scheduling: Scheduling): boolean {
   const ranges = [...scheduling.rules.values()].filter(({ role }) => role !== "learner")
     .map(({ start_key, end_key }) => ({ start: parseHex(start_key), end: parseHex(end_key) }))
     .sort((a, b) => compareBytes(a.start, b.start));
-  let reached: Uint8Array = new Uint8Array(0);
+  let coveredEnd: Uint8Array = new Uint8Array(0);
   for (const { start, end } of ranges) {
-    if (compareBytes(start, reached) > 0) return false;
+    if (compareBytes(start, coveredEnd) > 0) return false;
     if (end.length === 0) return true;
-    if (compareBytes(end, reached) > 0) reached = end;
+    if (compareBytes(end, coveredEnd) > 0) coveredEnd = end;
   }
   return false;
 }
 
 function checkRule(scheduling: Scheduling, rule: PlacementRule): PlacementRule {
-  const bad = (reason: string): PdApiError =>
+  const invalidRule = (reason: string): PdApiError =>
     new PdApiError(400, `[PD:placement:ErrRuleContent]invalid rule content, ${reason}`);
   const [start, end] = [bytesOf(rule.start_key), bytesOf(rule.end_key)];
-  if (end.length > 0 && compareBytes(end, start) <= 0) throw bad("endKey should be greater than startKey");
+  if (end.length > 0 && compareBytes(end, start) <= 0) {
+    throw invalidRule("endKey should be greater than startKey");
+  }
   const keyType = scheduling.settings["pd-server"]?.["key-type"];
   if (keyType !== "raw") {
     for (const [name, key] of [["start", start], ["end", end]] as const) {
       try {
         if (key.length > 0) decodeBytes(key);
       } catch {
-        throw bad(`${name} key should be encoded in ${keyType} mode: insufficient bytes to decode value`);
+        throw invalidRule(
+          `${name} key should be encoded in ${keyType} mode: insufficient bytes to decode value`,
+        );
       }
     }
   }
-  if (!rule.group_id) throw bad("group ID should not be empty");
-  if (!rule.id) throw bad("ID should not be empty");
-  if (!["voter", "leader", "follower", "learner"].includes(rule.role)) throw bad(`invalid role ${rule.role}`);
-  if (!(rule.count > 0)) throw bad(`invalid count ${rule.count}`);
-  if (rule.role === "leader" && rule.count > 1) throw bad(`define multiple leaders by count ${rule.count}`);
+  if (!rule.group_id) throw invalidRule("group ID should not be empty");
+  if (!rule.id) throw invalidRule("ID should not be empty");
+  if (!["voter", "leader", "follower", "learner"].includes(rule.role)) {
+    throw invalidRule(`invalid role ${rule.role}`);
+  }
+  if (!(rule.count > 0)) throw invalidRule(`invalid count ${rule.count}`);
+  if (rule.role === "leader" && rule.count > 1) {
+    throw invalidRule(`define multiple leaders by count ${rule.count}`);
+  }
   return rule;
 }
 
 function checkLabel(rule: LabelRule): void {
-  const bad = (reason: string): PdApiError =>
+  const invalidRule = (reason: string): PdApiError =>
     new PdApiError(400, `[PD:region:ErrRegionRuleContent]invalid region rule content, ${reason}`);
-  if (!rule.id) throw bad("empty rule id");
-  if (!rule.labels?.length) throw bad("no region labels");
-  if (rule.rule_type !== "key-range") throw bad(`invalid rule type: ${rule.rule_type}`);
-  if (!rule.data?.length) throw bad("no key ranges");
+  if (!rule.id) throw invalidRule("empty rule id");
+  if (!rule.labels?.length) throw invalidRule("no region labels");
+  if (rule.rule_type !== "key-range") throw invalidRule(`invalid rule type: ${rule.rule_type}`);
+  if (!rule.data?.length) throw invalidRule("no key ranges");
   for (const { start_key, end_key } of rule.data) {
     const [start, end] = [bytesOf(start_key), bytesOf(end_key)];
-    if (end.length > 0 && compareBytes(end, start) <= 0) throw bad("endKey should be greater than startKey");
+    if (end.length > 0 && compareBytes(end, start) <= 0) {
+      throw invalidRule("endKey should be greater than startKey");
+    }
   }
 }
 

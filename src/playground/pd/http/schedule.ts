@@ -4,22 +4,22 @@
 import { hex, parseHex } from "../../../bytes/hex.ts";
 import type { Cluster } from "../../state/cluster.ts";
 import { peerOn, type Region } from "../../state/regions.ts";
-import { isBefore, numberOf, regionOfId } from "./regions.ts";
+import { isLeftNeighbor, parseUint, regionOfId } from "./regions.ts";
 import { type ApiRoutes, PdApiError } from "./router.ts";
 
-type Input = Readonly<Record<string, unknown>>;
+type RequestBody = Readonly<Record<string, unknown>>;
 
 export const SCHEDULE_ROUTES: ApiRoutes = {
   // Operators finish immediately, so none is ever pending.
   "GET /pd/api/v1/operators": () => [],
   "GET /pd/api/v1/operators/{region_id}": ({ vars }, cluster) => {
-    const regionId = numberOf(vars["region_id"]);
-    const done = cluster.scheduling.operators.get(regionId);
-    if (done === undefined) throw new PdApiError(500, OPERATOR_NOT_FOUND);
-    return `status: SUCCESS, operator: ${done.description} {} (kind:${done.kind}, region:${regionId}(1, 1)) finished`;
+    const regionId = parseUint(vars["region_id"]);
+    const operator = cluster.scheduling.operators.get(regionId);
+    if (operator === undefined) throw new PdApiError(500, OPERATOR_NOT_FOUND);
+    return `status: SUCCESS, operator: ${operator.description} {} (kind:${operator.kind}, region:${regionId}(1, 1)) finished`;
   },
   "POST /pd/api/v1/operators": ({ json }, cluster) => {
-    const input = json() as Input;
+    const input = json() as RequestBody;
     const name = input["name"];
     if (typeof name !== "string") throw new PdApiError(400, "missing operator name");
     const action = Object.hasOwn(OPERATORS, name) ? OPERATORS[name] : undefined;
@@ -40,7 +40,7 @@ export const SCHEDULE_ROUTES: ApiRoutes = {
     return text("status") === "paused" ? names.filter((name) => scheduling.isPaused(name)) : names;
   },
   "POST /pd/api/v1/schedulers": ({ json }, { scheduling }) => {
-    const { name } = json() as Input;
+    const { name } = json() as RequestBody;
     if (typeof name !== "string") throw new PdApiError(400, "missing scheduler name");
     if (!/^[a-z-]+-scheduler$/.test(name)) throw new PdApiError(400, "unknown scheduler");
     if (scheduling.schedulers.has(name)) {
@@ -50,7 +50,7 @@ export const SCHEDULE_ROUTES: ApiRoutes = {
     return "The scheduler is created.";
   },
   "POST /pd/api/v1/schedulers/{name}": ({ vars, json }, cluster) => {
-    const delay = (json() as Input)["delay"];
+    const delay = (json() as RequestBody)["delay"];
     if (typeof delay !== "number") throw new PdApiError(400, "missing pause time");
     const names = vars["name"] === "all" ? [...cluster.scheduling.schedulers.keys()] : [vars["name"] ?? ""];
     for (const name of names) {
@@ -70,7 +70,7 @@ const OPERATOR_NOT_FOUND = "[PD:operator:ErrOperatorNotFound]operator not found"
 const SCHEDULER_NOT_FOUND = "[PD:scheduler:ErrSchedulerNotFound]scheduler not found";
 
 /** The operators by name. Each returns the IDs of the regions involved. */
-const OPERATORS: Readonly<Record<string, (cluster: Cluster, input: Input) => bigint[]>> = {
+const OPERATORS: Readonly<Record<string, (cluster: Cluster, input: RequestBody) => bigint[]>> = {
   "transfer-leader": (cluster, input) => {
     const region = requireRegion(cluster, input, "region_id");
     const storeId = idOf(input, "to_store_id", "missing store id to transfer leader to");
@@ -82,12 +82,12 @@ const OPERATORS: Readonly<Record<string, (cluster: Cluster, input: Input) => big
   },
   "transfer-peer": (cluster, input) => {
     const region = requireRegion(cluster, input, "region_id");
-    const from = idOf(input, "from_store_id", "invalid store id to transfer peer from");
-    const to = idOf(input, "to_store_id", "invalid store id to transfer peer to");
-    const role = requirePeer(region, from).role;
-    checkStore(cluster, to);
-    cluster.regions.addPeer(region.id, to, role);
-    cluster.removePeer(region.id, from);
+    const fromStoreId = idOf(input, "from_store_id", "invalid store id to transfer peer from");
+    const toStoreId = idOf(input, "to_store_id", "invalid store id to transfer peer to");
+    const role = requirePeer(region, fromStoreId).role;
+    checkStore(cluster, toStoreId);
+    cluster.regions.addPeer(region.id, toStoreId, role);
+    cluster.removePeer(region.id, fromStoreId);
     return [region.id];
   },
   "add-peer": (cluster, input) => addPeer(cluster, input, "voter"),
@@ -102,7 +102,7 @@ const OPERATORS: Readonly<Record<string, (cluster: Cluster, input: Input) => big
   "merge-region": (cluster, input) => {
     const source = requireRegion(cluster, input, "source_region_id");
     const target = requireRegion(cluster, input, "target_region_id");
-    if (!isBefore(source, target) && !isBefore(target, source)) {
+    if (!isLeftNeighbor(source, target) && !isLeftNeighbor(target, source)) {
       throw new PdApiError(500, "[PD:region:ErrRegionNotAdjacent]two regions are not adjacent");
     }
     // During a flashback PD creates the operator, but TiKV rejects its steps until it times out.
@@ -131,7 +131,7 @@ const OPERATORS: Readonly<Record<string, (cluster: Cluster, input: Input) => big
   },
 };
 
-function addPeer(cluster: Cluster, input: Input, role: "voter" | "learner"): bigint[] {
+function addPeer(cluster: Cluster, input: RequestBody, role: "voter" | "learner"): bigint[] {
   const region = requireRegion(cluster, input, "region_id");
   const storeId = idOf(input, "store_id", "invalid store id to transfer peer to");
   if (peerOn(region, storeId) !== undefined) {
@@ -142,7 +142,7 @@ function addPeer(cluster: Cluster, input: Input, role: "voter" | "learner"): big
   return [region.id];
 }
 
-function requireRegion(cluster: Cluster, input: Input, name: string): Region {
+function requireRegion(cluster: Cluster, input: RequestBody, name: string): Region {
   const id = idOf(
     input,
     name,
@@ -156,9 +156,9 @@ function requireRegion(cluster: Cluster, input: Input, name: string): Region {
   }
 }
 
-function idOf(input: Input, name: string, missing: string): bigint {
+function idOf(input: RequestBody, name: string, errorMessage: string): bigint {
   const value = input[name];
-  if (typeof value !== "number" && typeof value !== "bigint") throw new PdApiError(400, missing);
+  if (typeof value !== "number" && typeof value !== "bigint") throw new PdApiError(400, errorMessage);
   return BigInt(value);
 }
 

@@ -156,7 +156,7 @@ class Model {
   }
 
   #read(key: string, ts: bigint): string {
-    const view: ReadView = { ts, isolation: "snapshot", bypass: new Set(), access: new Set() };
+    const view: ReadView = { ts, isolation: "snapshot", bypassLocks: new Set(), accessLocks: new Set() };
     for (let attempt = 0; attempt < 10; attempt++) {
       const found = this.run(ts, () => readKey(this.engine.cfs, encoded(key), view)?.value);
       if (!(found instanceof MvccError)) return found === undefined ? "" : text(found);
