@@ -81,11 +81,6 @@ export class SortedMap<V> {
     return keys.length;
   }
 
-  clear(): void {
-    this.#chunks = [[]];
-    this.#size = 0;
-  }
-
   /** Iterates over the range in ascending order. The map must not change during the iteration. */
   *ascending(range: KeyRange): Generator<SortedEntry<V>, void> {
     const first = this.#chunkIndexOf(range.start);

@@ -127,12 +127,7 @@ function sentAtOf({ events }: RecordedSpan): number | undefined {
   return events.find(({ name }) => name === "sent")?.at;
 }
 
-interface NestedSpan {
-  readonly span: RecordedSpan;
-  readonly depth: number;
-}
-
-function withDepth(span: RecordedSpan, depth: number): NestedSpan[] {
+function withDepth(span: RecordedSpan, depth: number): Row[] {
   return [{ span, depth }, ...span.children.flatMap((child) => withDepth(child, depth + 1))];
 }
 

@@ -47,11 +47,3 @@ test(`SortedMap matches a sorted list model under random operations (seed ${SEED
   }
   assert.deepEqual([...map.ascending({ start: EMPTY, end: EMPTY })], expected(EMPTY, EMPTY));
 });
-
-test("SortedMap.clear() removes all entries", () => {
-  const map = new SortedMap<number>();
-  for (let i = 0; i < 2_000; i++) map.set(Uint8Array.from([i >> 8, i & 0xff]), i);
-  map.clear();
-  assert.equal(map.size, 0);
-  assert.deepEqual([...map.ascending({ start: EMPTY, end: EMPTY })], []);
-});
