@@ -20,14 +20,11 @@ import { scanLocks } from "../txn/locks/lock_scan.ts";
 import { sendToKey } from "../plan/dispatch.ts";
 import type { CallOptions, Timestamp } from "../types.ts";
 import { hasLock } from "../txn/snapshot/snapshot_checksum.ts";
-import type { TxnLayers } from "./txn_layers.ts";
 import { admittedSession } from "../observe/lifecycle.ts";
 import { openSnapshot } from "../txn/snapshot/snapshot.ts";
+import type { RangeContext } from "./context.ts";
 
-export interface FlashbackRangeContext {
-  readonly deps: TxnLayers;
-  /** The keyspace prefix of stored keys. */
-  readonly keyPrefix: Uint8Array;
+export interface FlashbackRangeContext extends RangeContext {
   readonly range: KeyRange;
   /** The number of regions processed concurrently. */
   readonly concurrency: number;
@@ -72,7 +69,7 @@ export async function hasWriteLocks(
   await forEachRegion(regions, async (region, range, regionOperation) => {
     const result = isLocked ||
       await hasLock(
-        regions.deps.session,
+        regions.session,
         { region, range, keyPrefix: regions.keyPrefix, ts },
         regionOperation,
       );
@@ -142,7 +139,7 @@ export async function restoreRegions(
     }
     // The region was either restored earlier or had its flashback cancelled; compare the data to find out.
     const readOptions = { signal: operation.deadline.signal, timeoutMs: REGION_TIMEOUT_MS };
-    const isRestored = await hasSameEntries(regions.deps, { range, at: [to, commitTs] }, readOptions).catch(
+    const isRestored = await hasSameEntries(regions, { range, at: [to, commitTs] }, readOptions).catch(
       (error) => {
         if (isRegionError(error, "FlashbackInProgress")) return false;
         throw error;
@@ -162,7 +159,7 @@ export async function exitFlashbackState(
   regions: FlashbackRangeContext & { readonly onFlashbackFound?: ((startTs: bigint) => void) | undefined },
   operation: Operation,
 ): Promise<number> {
-  const { oracle } = regions.deps.session;
+  const { oracle } = regions.session;
   const cancelledRegionIds = new Set<bigint>();
   await forEachRegion(regions, async (region, range, regionOperation) => {
     for (let round = 0;; round++) {
@@ -200,7 +197,7 @@ export async function exitFlashbackState(
 
 /** Returns the startTs of the region's in-progress flashback, or undefined if there is none. */
 async function getFlashbackStartTs(
-  { deps: { session: { oracle, routing: { sender } } } }: FlashbackRangeContext,
+  { session: { oracle, routing: { sender } } }: FlashbackRangeContext,
   { region, range: { start } }: { readonly region: Region; readonly range: KeyRange },
   operation: Operation,
 ): Promise<bigint | Stale | undefined> {
@@ -231,7 +228,7 @@ async function getFlashbackStartTs(
  * TiKV), and that key's region may still be in the flashback state.
  */
 async function rollBackFlashbackLocks(
-  { deps: { session: { oracle, routing }, locks }, keyPrefix }: FlashbackRangeContext,
+  { session: { oracle, routing }, locks, keyPrefix }: FlashbackRangeContext,
   range: KeyRange,
   operation: Operation,
 ): Promise<void> {
@@ -259,7 +256,7 @@ async function rollBackFlashbackLocks(
  * abandoned Prepare request could put a region back into the flashback state after the cleanup.
  */
 async function forEachRegion(
-  { deps: { session }, range, concurrency, onDone }: FlashbackRangeContext,
+  { session, range, concurrency, onDone }: FlashbackRangeContext,
   work: (region: Region, range: KeyRange, operation: Operation) => Promise<Stale | undefined>,
   operation: Operation,
 ): Promise<void> {
@@ -288,7 +285,7 @@ async function forEachRegion(
  * where the failed attempt stopped.
  */
 async function sendWithRetry<I, O extends { readonly error: string }>(
-  { deps: { session: { routing: { sender } } } }: FlashbackRangeContext,
+  { session: { routing: { sender } } }: FlashbackRangeContext,
   { region, command, body }: {
     readonly region: Region;
     readonly command: Descriptor<I, O>;
@@ -309,13 +306,13 @@ async function sendWithRetry<I, O extends { readonly error: string }>(
  * equal changes cancel out.
  */
 async function hasSameEntries(
-  deps: TxnLayers,
+  context: RangeContext,
   { range, at }: { readonly range: KeyRange; readonly at: readonly [Timestamp, Timestamp] },
   defaults: CallOptions,
 ): Promise<boolean> {
-  const session = admittedSession(deps.session);
+  const session = admittedSession(context.session);
   const scanAt = async (ts: Timestamp) => {
-    const snapshot = await openSnapshot({ ...deps, session }, { ts, cacheBytes: 0 }, {
+    const snapshot = await openSnapshot({ ...context, session }, { ts, cacheBytes: 0 }, {
       defaults,
       timestamp: (operation) => session.oracle.timestamp(operation),
     });

@@ -13,7 +13,7 @@ import { serverError } from "../plan/server_error.ts";
 import { runOperation } from "../observe/lifecycle.ts";
 import * as COMMANDS from "../rpc/commands/descriptors.ts";
 import type { CallOptions, Timestamp } from "../types.ts";
-import type { TxnSession } from "../txn/session.ts";
+import type { AdminContext } from "./context.ts";
 
 /** An MVCC version of a key. */
 export interface KeyVersion {
@@ -57,14 +57,9 @@ export interface KeyHistory {
   readonly lock: KeyLock | undefined;
 }
 
-export interface KeyHistoryContext {
-  readonly session: TxnSession;
-  readonly defaults: CallOptions;
-}
-
 /** Sends MvccGetByKey to the leader of the key's region. */
 export async function readKeyHistory(
-  { session, defaults }: KeyHistoryContext,
+  { session, defaults }: AdminContext,
   input: KeyInput,
   options?: CallOptions,
 ): Promise<KeyHistory> {

@@ -9,7 +9,7 @@ import { SnapshotContext } from "../txn/snapshot/snapshot_context.ts";
 import { computeChecksum } from "../txn/snapshot/snapshot_checksum.ts";
 import { checkReadTs, transactionReads } from "../txn/snapshot/snapshot_options.ts";
 import type { CallOptions, Timestamp } from "../types.ts";
-import type { TxnLayers } from "./txn_layers.ts";
+import type { RangeContext } from "./context.ts";
 
 /** Options of {@linkcode Ranges.checksum}. */
 export interface RangeChecksumOptions extends CallOptions {
@@ -42,26 +42,19 @@ export interface RangeChecksum {
   readonly ts: Timestamp;
 }
 
-export interface ChecksumContext {
-  readonly parts: TxnLayers;
-  readonly defaults: CallOptions;
-  /** The keyspace prefix, which the checksum excludes. */
-  readonly keyPrefix: Uint8Array;
-}
-
 /** Implements {@linkcode Ranges.checksum}. */
 export async function checksumRange(
-  { parts, defaults, keyPrefix }: ChecksumContext,
+  context: RangeContext,
   input: RangeInput,
   options: RangeChecksumOptions = {},
 ): Promise<RangeChecksum> {
   const { ts: requestedTs } = OPTIONS.ofCall(options);
   const range = toRange(input);
-  const { session } = parts;
+  const { session, defaults, keyPrefix } = context;
   const start = startOfLongCall(session, { name: "ranges.checksum", options, defaults });
   return await runOperation(session, start, async (operation) => {
     const ts = requestedTs ?? await session.oracle.timestamp(operation);
-    const snapshot = new SnapshotContext(parts, ts, transactionReads(undefined, undefined));
+    const snapshot = new SnapshotContext(context, ts, transactionReads(undefined, undefined));
     snapshot.assertFixedTs("checksum a range");
     return withJson({ ...await computeChecksum(snapshot, { range, keyPrefix }, operation), ts });
   });

@@ -28,7 +28,7 @@ import {
   restoreRegions,
 } from "./flashback_regions.ts";
 import { splitAt } from "./range_split.ts";
-import type { TxnLayers } from "./txn_layers.ts";
+import type { RangeContext } from "./context.ts";
 
 /** Options of {@linkcode Ranges.reopen}. */
 export interface ReopenRangeOptions extends CallOptions {
@@ -83,16 +83,7 @@ export interface ReopenedRange {
   readonly regions: number;
 }
 
-export interface FlashbackContext {
-  readonly deps: TxnLayers;
-  readonly defaults: CallOptions;
-  /** The keyspace prefix of stored keys. */
-  readonly keyPrefix: Uint8Array;
-  /** Identifies the cluster and keyspace, so that a cursor from another one is rejected. */
-  readonly scopeId: string;
-}
-
-interface FlashbackRun extends FlashbackContext {
+interface FlashbackRun extends RangeContext {
   readonly range: KeyRange;
   readonly concurrency: number;
   readonly to: Timestamp;
@@ -114,11 +105,11 @@ interface PreparedFlashback extends FlashbackCheckpoint {
 
 /** Implements {@linkcode Ranges.flashback}. */
 export async function flashbackRange(
-  context: FlashbackContext,
+  context: RangeContext,
   input: RangeInput,
   options: FlashbackOptions,
 ): Promise<FlashbackResult> {
-  const { deps: { session, clock }, defaults } = context;
+  const { session, clock, defaults } = context;
   const { to, cursor, onProgress, concurrency = session.routing.concurrency } = FLASHBACK_OPTIONS_SCHEMA
     .ofCall(options);
   const range = boundedRange(input, "flash back");
@@ -140,11 +131,11 @@ export async function flashbackRange(
 
 /** Implements {@linkcode Ranges.reopen}. */
 export async function cancelFlashback(
-  { deps, defaults, keyPrefix }: Omit<FlashbackContext, "scopeId">,
+  context: RangeContext,
   input: RangeInput,
   options: ReopenRangeOptions = {},
 ): Promise<ReopenedRange> {
-  const { session } = deps;
+  const { session, defaults, barriers } = context;
   const { concurrency = session.routing.concurrency } = CANCEL_OPTIONS_SCHEMA.ofCall(options);
   const range = toRange(input);
   const start = startOfLongCall(session, { name: "ranges.reopen", options, defaults });
@@ -156,12 +147,12 @@ export async function cancelFlashback(
     try {
       return {
         regions: await exitFlashbackState(
-          { deps, keyPrefix, range, concurrency, onFlashbackFound },
+          { ...context, range, concurrency, onFlashbackFound },
           operation,
         ),
       };
     } finally {
-      for (const id of cancelledStartTs) await deps.barriers.cleanUp(barrierName(id));
+      for (const id of cancelledStartTs) await barriers.cleanUp(barrierName(id));
     }
   });
 }
@@ -192,11 +183,11 @@ function acquireResumeBarrier(run: FlashbackRun, id: Timestamp, operation: Opera
 }
 
 function acquireBarrier(
-  { deps }: FlashbackRun,
+  { barriers }: FlashbackRun,
   request: BarrierRequest,
   operation: Operation,
 ): Promise<BarrierRef> {
-  return deps.barriers.acquire(
+  return barriers.acquire(
     request,
     operation.fork({ deadline: operation.deadline.within(BARRIER_TIMEOUT_MS) }),
   );
@@ -213,7 +204,7 @@ function barrierName(id: bigint): string {
  * cancelled.
  */
 async function prepareWithoutLocks(run: FlashbackRun, operation: Operation): Promise<PreparedFlashback> {
-  const { deps: { session: { oracle } }, range } = run;
+  const { session: { oracle }, range } = run;
   for (let round = 0; round < MAX_ROUNDS; round++) {
     await resolveRangeLocks(run, operation);
     // Split at the bounds, so that adjacent keys stay available.
@@ -251,7 +242,7 @@ async function prepareWithoutLocks(run: FlashbackRun, operation: Operation): Pro
 
 /** Runs the flashback's prewrite on the prepared regions, and returns its timestamps. */
 async function prewrite(run: FlashbackRun, operation: Operation): Promise<PreparedFlashback> {
-  const { to, deps: { session: { oracle } } } = run;
+  const { to, session: { oracle } } = run;
   for (let round = 0; round < MAX_ROUNDS; round++) {
     const startTs = await oracle.timestamp(operation);
     if (!await prewriteRegions(run, { to, startTs }, operation)) continue;
@@ -266,7 +257,7 @@ async function prewrite(run: FlashbackRun, operation: Operation): Promise<Prepar
         hold: await acquireResumeBarrier(run, startTs, operation),
       };
     } catch (error) {
-      await run.deps.barriers.cleanUp(barrierName(startTs));
+      await run.barriers.cleanUp(barrierName(startTs));
       throw error;
     }
   }
@@ -275,7 +266,7 @@ async function prewrite(run: FlashbackRun, operation: Operation): Promise<Prepar
 
 /** Force-resolves the transactions that have locks in the range. */
 async function resolveRangeLocks(
-  { deps: { session: { oracle, routing, settings }, locks }, range, concurrency }: FlashbackRun,
+  { session: { oracle, routing, settings }, locks, range, concurrency }: FlashbackRun,
   operation: Operation,
 ): Promise<void> {
   const maxTs = await oracle.timestamp(operation);
@@ -301,7 +292,7 @@ async function resolveRangeLocks(
  * Cancels the flashback without changing data. Uses a new deadline, because the caller's may have expired.
  */
 async function cancelAfterFailure(run: FlashbackRun, reason: unknown): Promise<void> {
-  const { environment, observe } = run.deps.session.settings;
+  const { environment, observe } = run.session.settings;
   const deadline = Deadline.after(environment.clock, CANCEL_TIMEOUT_MS);
   const operation = new Operation("ranges.reopen", { deadline, environment, observer: observe });
   try {
@@ -344,7 +335,7 @@ async function restore(
     const detail = error instanceof Error ? error.message : String(error);
     const isCancelled = error instanceof FlashbackCancelledError;
     if (isCancelled) await releaseBarrier(run, prepared.hold);
-    else run.deps.barriers.drop(prepared.hold);
+    else run.barriers.drop(prepared.hold);
     throw new UnfinishedFlashbackError(
       isCancelled
         ? `Flashback cannot be finished: ${detail}`
@@ -362,7 +353,7 @@ async function restore(
   return regions;
 }
 
-async function releaseBarrier({ deps: { barriers } }: FlashbackRun, hold: BarrierRef): Promise<void> {
+async function releaseBarrier({ barriers }: FlashbackRun, hold: BarrierRef): Promise<void> {
   barriers.drop(hold);
   await barriers.cleanUp(hold.name);
 }

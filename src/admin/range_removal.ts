@@ -16,7 +16,8 @@ import { textErrorOf } from "../region/failure/reply_error.ts";
 import * as COMMANDS from "../rpc/commands/descriptors.ts";
 import type { CallOptions } from "../types.ts";
 import type { TxnSession } from "../txn/session.ts";
-import { type BackupAccess, guardBackups } from "./backup_guard.ts";
+import { guardBackups } from "./backup_guard.ts";
+import type { RangeContext } from "./context.ts";
 
 /** Options of {@linkcode Ranges.unsafeDestroy}. */
 export interface DestroyRangeOptions extends CallOptions {
@@ -64,16 +65,9 @@ export interface DestroyedRange extends DeletedRange {
   readonly stores: number;
 }
 
-export interface RemovalContext {
-  readonly session: TxnSession;
-  readonly stores: StoreTargets;
-  readonly defaults: CallOptions;
-  readonly backups: BackupAccess;
-}
-
 /** Sends DeleteRange to each region, which applies it through Raft. */
 export async function deleteRange(
-  { session, defaults, backups }: Omit<RemovalContext, "stores">,
+  { session, defaults, backups }: RangeContext,
   input: RangeInput,
   options: DeleteRangeOptions = {},
 ): Promise<DeletedRange> {
@@ -91,7 +85,7 @@ export async function deleteRange(
 
 /** Sends UnsafeDestroyRange to every store, bypassing Raft. */
 export async function destroyRange(
-  { session, stores, defaults, backups }: RemovalContext,
+  { session, stores, defaults, backups }: RangeContext,
   input: RangeInput,
   options: DestroyRangeOptions = {},
 ): Promise<DestroyedRange> {
@@ -111,7 +105,7 @@ export async function destroyRange(
 
 /** Returns the number of stores. */
 async function destroyOnAllStores(
-  { session, stores }: Pick<RemovalContext, "session" | "stores">,
+  { session, stores }: Pick<RangeContext, "session" | "stores">,
   { range, concurrency }: { readonly range: KeyRange; readonly concurrency: number },
   operation: Operation,
 ): Promise<number> {

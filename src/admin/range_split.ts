@@ -15,7 +15,7 @@ import { openSnapshot } from "../txn/snapshot/snapshot.ts";
 import type { CallOptions, Entry, RegionId } from "../types.ts";
 import { waitForScatter } from "./region_splitter.ts";
 import { splitOnStores } from "./store_split.ts";
-import type { TxnLayers } from "./txn_layers.ts";
+import type { AdminContext } from "./context.ts";
 
 /** How to split: into a number of regions with similar entry counts, or into regions of a given size. */
 export type SplitTarget =
@@ -58,14 +58,9 @@ export interface SplitRange extends ScatteredRange {
   readonly borders: readonly Uint8Array[];
 }
 
-export interface SplitContext {
-  readonly deps: TxnLayers;
-  readonly defaults: CallOptions;
-}
-
 /** Implements {@linkcode Ranges.split}. */
 export async function splitRange(
-  context: SplitContext,
+  context: AdminContext,
   input: RangeInput,
   into: SplitTarget,
   options: SplitRangeOptions = {},
@@ -73,7 +68,7 @@ export async function splitRange(
   const { scatter: isScattered } = SPLIT_OPTIONS_SCHEMA.ofCall(options);
   const range = toRange(input);
   const target = checkTarget(into);
-  const { deps: { session }, defaults } = context;
+  const { session, defaults } = context;
   const start = startOfLongCall(session, { name: "ranges.split", options, defaults });
   return await runOperation(session, start, async (operation) => {
     if (isEmptyRange(range)) {
@@ -98,13 +93,13 @@ export async function splitRange(
 
 /** Implements {@linkcode Ranges.scatter}. */
 export async function scatterRange(
-  context: SplitContext,
+  context: AdminContext,
   input: RangeInput,
   options: ScatterRangeOptions = {},
 ): Promise<ScatteredRange> {
   SCATTER_OPTIONS_SCHEMA.ofCall(options);
   const range = toRange(input);
-  const { deps: { session, meta }, defaults } = context;
+  const { session, meta, defaults } = context;
   const start = startOfLongCall(session, { name: "ranges.scatter", options, defaults });
   return await runOperation(session, start, async (operation) => {
     const failedRegionIds: RegionId[] = [];
@@ -130,13 +125,13 @@ export async function scatterRange(
 
 /** Samples all regions of a range, and returns the segments in key order. */
 async function sampleRange(
-  { deps, defaults }: SplitContext,
+  context: AdminContext,
   { range, isBySize }: { readonly range: KeyRange; readonly isBySize: boolean },
   operation: Operation,
 ): Promise<readonly Segment[]> {
-  const { session } = deps;
+  const { session, defaults } = context;
   const { routing: { regions, concurrency }, settings } = session;
-  const layers = { ...deps, session: admittedSession(session) };
+  const layers = { ...context, session: admittedSession(session) };
   let samples: { readonly start: Uint8Array; segments: readonly Segment[] }[] = [];
   let segmentCount = 0;
   await runSubranges(regions, {
@@ -171,7 +166,7 @@ async function sampleRange(
 
 /** Splits regions at the keys, and returns the IDs of the regions that start there. */
 export function splitAt(
-  { deps: { session, meta, regions } }: SplitContext,
+  { session, meta, regions }: AdminContext,
   keys: readonly Uint8Array[],
   operation: Operation,
 ): Promise<RegionId[]> {
@@ -180,7 +175,7 @@ export function splitAt(
 
 /** Scatters regions and waits for PD's operators. Returns the regions that PD could not scatter. */
 async function scatterRegions(
-  context: SplitContext,
+  context: AdminContext,
   ids: readonly RegionId[],
   operation: Operation,
 ): Promise<RegionId[]> {
@@ -190,12 +185,12 @@ async function scatterRegions(
     const { failedRegionIds } = await pdStep(
       operation,
       STEP_TIMEOUT_MS,
-      (call) => context.deps.meta.scatterRegions(page, call),
+      (call) => context.meta.scatterRegions(page, call),
     );
     for (const id of failedRegionIds) failed.add(id as RegionId);
   }
   const operatorOf = (id: RegionId): Promise<PdOperator | undefined> =>
-    pdStep(operation, STEP_TIMEOUT_MS, (call) => context.deps.meta.operator(id, call));
+    pdStep(operation, STEP_TIMEOUT_MS, (call) => context.meta.operator(id, call));
   for (const id of ids) {
     if (!failed.has(id)) await waitForScatter(operatorOf, id, operation);
   }
@@ -276,18 +271,18 @@ function joinPairs(segments: readonly Segment[]): Segment[] {
 }
 
 /** Returns split keys for `count` subranges of similar weight; fewer if there are too few segments. */
-function splitKeysByCount(segments: readonly Segment[], deps: number): Uint8Array[] {
+function splitKeysByCount(segments: readonly Segment[], regionCount: number): Uint8Array[] {
   const totalWeight = segments.reduce((sum, { weight }) => sum + weight, 0);
   const splitKeys: Uint8Array[] = [];
   let cumulativeWeight = 0;
   let part = 1;
   for (const [index, { key, weight }] of segments.entries()) {
     // Split before or after this segment, whichever is closer to the target.
-    const isPastTarget = cumulativeWeight + weight / 2 > (totalWeight * part) / deps;
+    const isPastTarget = cumulativeWeight + weight / 2 > (totalWeight * part) / regionCount;
     if (isPastTarget && index > 0) splitKeys.push(key);
-    while (part < deps && cumulativeWeight + weight / 2 > (totalWeight * part) / deps) part++;
+    while (part < regionCount && cumulativeWeight + weight / 2 > (totalWeight * part) / regionCount) part++;
     cumulativeWeight += weight;
-    if (splitKeys.length === deps - 1) break;
+    if (splitKeys.length === regionCount - 1) break;
   }
   return splitKeys;
 }

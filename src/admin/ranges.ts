@@ -19,7 +19,6 @@ import type { TxnLayers } from "./txn_layers.ts";
 import { checksumRange, type RangeChecksum, type RangeChecksumOptions } from "./range_checksum.ts";
 import {
   cancelFlashback,
-  type FlashbackContext,
   type FlashbackOptions,
   flashbackRange,
   type FlashbackResult,
@@ -35,6 +34,7 @@ import {
   type SplitRangeOptions,
   type SplitTarget,
 } from "./range_split.ts";
+import type { RangeContext } from "./context.ts";
 
 /**
  * Operations on whole key ranges. Keys are raw or transactional according to the client's `dataMode` or, if
@@ -222,33 +222,22 @@ export function createRanges(
   // A cursor is valid for one cluster and keyspace.
   const scopeIdOf = ({ settings: { keyspace = "", apiVersion } }: Session): string =>
     `${deps.clusterId}/${apiVersion}/${keyspace}`;
-  const flashbackContext = (): FlashbackContext => {
+  const context = (): RangeContext => {
     const txn = deps.txn();
     const scopeId = scopeIdOf(txn.session);
-    return { deps: txn, defaults, keyPrefix: deps.txnKeyPrefix(), scopeId };
+    return { ...txn, defaults, backups, stores: deps.storeTargets, keyPrefix: deps.txnKeyPrefix(), scopeId };
   };
   const unsafeDestroy: Ranges["unsafeDestroy"] = async (range, options) =>
-    await destroyRange(
-      { session: deps.txn().session, stores: deps.storeTargets, defaults, backups },
-      range,
-      options,
-    );
+    await destroyRange(context(), range, options);
   return {
-    flashback: async (range, options) => await flashbackRange(flashbackContext(), range, options),
-    reopen: async (range, options) => await cancelFlashback(flashbackContext(), range, options),
+    flashback: async (range, options) => await flashbackRange(context(), range, options),
+    reopen: async (range, options) => await cancelFlashback(context(), range, options),
     unsafeDestroy,
     destroy: unsafeDestroy,
-    delete: async (range, options) =>
-      await deleteRange({ session: deps.txn().session, defaults, backups }, range, options),
-    checksum: async (range, options) => {
-      const context = { parts: deps.txn(), defaults, keyPrefix: deps.txnKeyPrefix() };
-      return await checksumRange(context, range, options);
-    },
-
-    split: async (range, into, options) =>
-      await splitRange({ deps: deps.txn(), defaults }, range, into, options),
-    scatter: async (range, options) => await scatterRange({ deps: deps.txn(), defaults }, range, options),
-
+    delete: async (range, options) => await deleteRange(context(), range, options),
+    checksum: async (range, options) => await checksumRange(context(), range, options),
+    split: async (range, into, options) => await splitRange(context(), range, into, options),
+    scatter: async (range, options) => await scatterRange(context(), range, options),
     run: async (range, work, options) => {
       const session = deps.anySession();
       return await runOnRange(

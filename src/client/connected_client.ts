@@ -26,6 +26,7 @@ import type { CallOptions, Timestamp } from "../types.ts";
 import type { Client } from "./client.ts";
 import { ConnectedTxnClient, defaultsOfView } from "./txn_client.ts";
 import { loadModule } from "../async/time/clock.ts";
+import type { AdminContext } from "../admin/context.ts";
 
 /** Implements {@linkcode Client} by delegating each call to its layer. */
 export class ConnectedClient extends ConnectedTxnClient implements Client {
@@ -56,8 +57,7 @@ export class ConnectedClient extends ConnectedTxnClient implements Client {
   }
 
   async holdHistory(options?: HoldHistoryOptions): Promise<HeldHistory> {
-    const { session, clock, barriers } = this.#layers.txn();
-    return await holdHistory({ session, clock, defaults: this.#defaults, barriers }, options);
+    return await holdHistory(this.#adminContext(), options);
   }
 
   changes(range?: RangeInput, options?: ChangesOptions): Changes {
@@ -78,15 +78,11 @@ export class ConnectedClient extends ConnectedTxnClient implements Client {
   }
 
   async keyHistory(key: KeyInput, options?: CallOptions): Promise<KeyHistory> {
-    const { session } = this.#layers.txn();
-    return await readKeyHistory({ session, defaults: this.#defaults }, key, options);
+    return await readKeyHistory(this.#adminContext(), key, options);
   }
 
   async gc(upTo: Timestamp | GcKeep, options?: GcOptions): Promise<GcResult> {
-    const { session, clock, barriers, gc } = this.#layers.txn();
-    const { gcSpace: spaceOf } = this.#layers;
-    const context = { session, clock, defaults: this.#defaults, gc, barriers, spaceOf };
-    return await collectGarbage(context, upTo, options);
+    return await collectGarbage({ ...this.#adminContext(), spaceOf: this.#layers.gcSpace }, upTo, options);
   }
 
   plan<I, O>(command: Command<I, O>, body: Partial<I>): PlanStart<I, O> {
@@ -108,6 +104,10 @@ export class ConnectedClient extends ConnectedTxnClient implements Client {
     return isServing(this.#layers, { options, defaults: this.#defaults });
   }
 
+  #adminContext(): AdminContext {
+    return { ...this.#layers.txn(), defaults: this.#defaults };
+  }
+
   #startFeeds(mode: ChangesOptions["dataMode"]): Promise<FeedStart> {
     return startFeeds(this.#layers, { mode, defaults: this.#defaults });
   }
@@ -127,19 +127,18 @@ async function startFeeds(
   const { clusterId, session: { settings } } = layers;
   const { feedStartOf } = await loadModule(settings.environment.clock, import("../changes/reader.ts"));
   const feed = await layers.feeds(mode ?? (settings.dataMode === "raw" ? "raw" : "txn"));
-  const { clock, barriers, gcSafePoint: safePoint } = layers.txn();
+  const txn = layers.txn();
   const context = {
+    ...txn,
     session: feed.session,
-    clock,
     defaults: { ...defaults, signal: undefined },
-    barriers,
     releasesLazily: true,
   };
   return feedStartOf({
     feed,
     clusterId,
     defaults,
-    safePoint,
+    safePoint: txn.gcSafePoint,
     acquireBarrier: (options) => holdHistory(context, options),
   });
 }

@@ -35,11 +35,9 @@ import { pdStep } from "../../pd/runner.ts";
 import { runSubranges } from "../../plan/range_task.ts";
 import { runOperation, startOfLongCall } from "../../observe/lifecycle.ts";
 import { type CallOptions, physicalMsOf, type Timestamp, timestampOf } from "../../types.ts";
-import type { LockClock } from "../../txn/locks/lock_clock.ts";
-import type { TxnSession } from "../../txn/session.ts";
-import type { GcBarriers } from "./barriers.ts";
 import { forceResolveRange, type LockSpace } from "../../txn/locks/lock_scan.ts";
 import { type ApiKeyCodec, v1Codec } from "../../codec/keyspace.ts";
+import type { AdminContext } from "../context.ts";
 
 /** A GC target given as a retention period. */
 export interface GcKeep {
@@ -103,19 +101,12 @@ export interface GcSpace extends LockSpace {
   close(): void;
 }
 
-export interface GcContext {
-  readonly session: TxnSession;
-  readonly clock: Pick<LockClock, "assertPast">;
-  readonly defaults: CallOptions;
-  readonly gc: GcSteps;
-  readonly barriers: GcBarriers;
-  /** Opens the key space that a GC state covers. */
-  readonly spaceOf: (state: PdGcState) => GcSpace;
-}
-
 /** Implements `client.gc()`. */
 export async function collectGarbage(
-  { session, clock, defaults, gc, barriers, spaceOf }: GcContext,
+  { session, clock, defaults, gc, barriers, spaceOf }: AdminContext & {
+    /** Opens the key space that a GC state covers. */
+    readonly spaceOf: (state: PdGcState) => GcSpace;
+  },
   upTo: Timestamp | GcKeep,
   options: GcOptions = {},
 ): Promise<GcResult> {
@@ -143,7 +134,7 @@ export async function collectGarbage(
     );
     const limit = limitByKeyspaces(target, state.keyspaceId === undefined ? clusterState.states : []);
     // A concurrent run may have advanced further; with `keepMs`, adopt its safe point.
-    const advanceScope = { ...scope, staysIfLater: typeof upTo !== "bigint" || limit.ts < target };
+    const advanceScope = { ...scope, ignoresIfBehind: typeof upTo !== "bigint" || limit.ts < target };
     const { now: safePoint, blocker = limit.blocker } = await callPd((call) =>
       calls.advanceTxnSafePoint(limit.ts, advanceScope, call)
     );

@@ -7,10 +7,9 @@ import * as schema from "../../config/schema.ts";
 import { checkBarrierName, checkGcTs } from "../../pd/api/gc.ts";
 import { admittedSession, runOperation } from "../../observe/lifecycle.ts";
 import { type CallOptions, MAX_TS, type Timestamp } from "../../types.ts";
-import type { LockClock } from "../../txn/locks/lock_clock.ts";
-import type { TxnSession } from "../../txn/session.ts";
 import { checkReadTs } from "../../txn/snapshot/snapshot_options.ts";
-import { type BarrierRef, type GcBarriers, warnBarrierLeaked } from "./barriers.ts";
+import { type BarrierRef, warnBarrierLeaked } from "./barriers.ts";
+import type { AdminContext } from "../context.ts";
 
 /** Options of `client.holdHistory()`. */
 export interface HoldHistoryOptions extends CallOptions {
@@ -61,11 +60,7 @@ export interface HeldHistory extends AsyncDisposable {
   release(options?: CallOptions): Promise<void>;
 }
 
-export interface HistoryContext {
-  readonly session: TxnSession;
-  readonly clock: Pick<LockClock, "assertPast">;
-  readonly defaults: CallOptions;
-  readonly barriers: GcBarriers;
+interface HistoryContext extends AdminContext {
   /**
    * While the barrier has other references, defer the PD update of a release to the next renewal. Saves
    * requests when there are many.

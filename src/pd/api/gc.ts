@@ -81,7 +81,7 @@ export interface GcScope {
 
 export interface AdvanceScope extends GcScope {
   /** Succeeds instead of throwing if the safe point is already past the target. */
-  readonly staysIfLater?: boolean | undefined;
+  readonly ignoresIfBehind?: boolean | undefined;
 }
 
 interface StateScope extends GcScope {
@@ -258,12 +258,12 @@ export class GcCalls {
   /** Advances the transaction safe point as far as barriers allow. */
   async advanceTxnSafePoint(
     target: Timestamp,
-    { keyspaceId, staysIfLater = false }: AdvanceScope,
+    { keyspaceId, ignoresIfBehind = false }: AdvanceScope,
     call: PdCall,
   ): Promise<PdSafePointAdvance> {
     const { header } = this.#link;
     const isAlreadyPast = (current: Timestamp): boolean => {
-      if (!staysIfLater) assertNotBehind(target, current);
+      if (!ignoresIfBehind) assertNotBehind(target, current);
       return current > target;
     };
     const writeCall = { ...call, isWrite: true };
