@@ -20,7 +20,7 @@ function errorOf(action: () => void): string | undefined {
   }
 }
 
-test("[RAW-022] a store accepts the same API versions and key modes as TiKV", () => {
+test("[RAW-022] a store accepts the same combinations of API version and key mode as TiKV", () => {
   const rows: readonly (readonly [ApiVersionName, number, CommandMode, string, boolean])[] = [
     ["v1", V1, "raw", "k", true],
     ["v1", V1, "txn", "k", true],

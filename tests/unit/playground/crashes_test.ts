@@ -16,7 +16,9 @@ const { method } = Tikv;
 /** A method name and its request, loosely typed so that all methods fit in one table. */
 type Request = readonly [keyof typeof method, Readonly<Record<string, unknown>>];
 
-/** Sends the request to the region leader and returns whether it responded without an error string. */
+/**
+ * Sends the request to the region leader. Returns true if a response arrives and its `error` string is empty.
+ */
 async function responds(cluster: Playground, [name, request]: Request): Promise<boolean> {
   const region = cluster.regionOf("k");
   const address = leaderAddress(cluster, region);
@@ -120,7 +122,7 @@ test("a crashed store can be restarted", async () => {
   assert.equal(await responds(cluster, ["rawGet", { key: bytes("k") }]), true);
 });
 
-test("crashAction can keep the store available, and onCrash reports the crash", async () => {
+test('a store stays available after a crash if crashAction is "restart" or "refuse", and onCrash reports the crash', async () => {
   for (const crashAction of ["restart", "refuse"] as const) {
     const reported: StoreCrash[] = [];
     await using cluster = await start({ crashAction, onCrash: (crash) => reported.push(crash) });
@@ -217,7 +219,7 @@ for (const { rpc, isExact, requestAt } of MAX_TS_REQUESTS) {
       [now + (1_000n << 18n), {}, !isExact],
       [now + DRIFT + (1_000n << 18n), {}, false],
       [LATEST, {}, true],
-      // Only requests from TiDB are always allowed the drift.
+      // A request from TiDB may be ahead of PD by up to the drift, even if its RPC has `isExact`.
       [now + (1_000n << 18n), { requestOrigin: 1 }, true],
       [now + DRIFT + (1_000n << 18n), { requestOrigin: 1 }, false],
     ];
@@ -262,11 +264,12 @@ test('maxTsAction "error" rejects a future timestamp, and "log" accepts it', asy
   }
 });
 
-test("rolling back a lock of a transaction already committed on the key crashes the store", async () => {
+test("the store crashes on a rollback if the key has both a lock and a commit record of the transaction", async () => {
   await using db = await MvccFixture.start();
   await db.prewrite({ k: "1" }, at(1));
   await db.commit(["k"], at(1), at(2));
-  // A delayed request, or another client with the same startTs.
+  // The committed transaction locks the key again, as a delayed request or another client with the same
+  // startTs would.
   assert.equal(errorsOf(await db.lock(["k"], at(1), at(3))), "ok");
   const rollback = {
     context: contextFor(db.cluster.regionOf("k")),

@@ -68,7 +68,7 @@ test("disposing of a rule removes it", () => {
   assert.equal(faults.plan(target()), undefined);
 });
 
-test("probability hits about that share of calls, deterministically per seed", () => {
+test("a rule with a probability matches about that fraction of calls, deterministically for a seed", () => {
   const run = () => {
     const faults = newFaults();
     const rule = faults.add({ probability: 0.3 }, fault.dropReply());
@@ -79,7 +79,7 @@ test("probability hits about that share of calls, deterministically per seed", (
   assert.equal(run() > 250 && run() < 350, true);
 });
 
-test("delays accumulate and combine with the first other effect", () => {
+test("the delays of all matching rules add up, and only the first non-delay fault is applied", () => {
   const faults = newFaults();
   faults.add({}, fault.delay(5));
   const first = faults.add({}, fault.staleCommand());
@@ -91,7 +91,7 @@ test("delays accumulate and combine with the first other effect", () => {
   assert.deepEqual([first.hits, second.hits], [1, 0]);
 });
 
-test("every region error in errorpb has a fault", () => {
+test("every region error in errorpb can be injected as a fault", () => {
   const made = new Set<string>();
   for (const make of Object.values(fault) as (() => unknown)[]) {
     const effect = make();
@@ -108,7 +108,7 @@ test("every region error in errorpb has a fault", () => {
   assert.deepEqual([...made].sort(), wanted.sort());
 });
 
-test("[TST-010] unary calls can inject region, request and gRPC errors, and corrupt or lost responses", async () => {
+test("[TST-010] faults inject region errors, request errors, gRPC errors and corrupt or lost responses into unary calls", async () => {
   await using cluster = await Playground.start({ clock: new ManualClock() });
   const { transport } = cluster.connectOptions();
   const region = cluster.regionOf("k");

@@ -44,12 +44,12 @@ async function assertStatus(
   assert.equal((await http(cluster, request, body)).status, status, request);
 }
 
-/** A memcomparable hex key, as placement rules use in a transactional cluster. */
+/** Encodes a key as memcomparable hex, the format of placement rules in a transactional cluster. */
 function bound(key: string): string {
   return hex(encodeBytes(bytes(key)));
 }
 
-test("every member reports the leader, and an unknown path returns 404", async () => {
+test("every PD member returns the current leader, and an unknown path returns 404", async () => {
   await using cluster = await Playground.start({ pdMembers: 3, clock });
   for (const member of [0, 1, 2]) {
     const { body } = await http(cluster, "GET members", undefined, member);
@@ -177,7 +177,7 @@ test("a region label rule applies only to regions that it covers entirely", asyn
   await assertStatus(404, cluster, "DELETE config/region-label/rule/x");
 });
 
-test("operators merge adjacent regions and move leaders and peers immediately, and are recorded", async () => {
+test("merge-region, transfer-leader and transfer-peer operators take effect immediately, and a finished operator can be queried", async () => {
   await using cluster = await Playground.start({ stores: 4, replicas: 3, dataMode: "raw", clock });
   for (const key of ["b", "c"]) await cluster.split(key);
   const idOf = (key: string) => cluster.regionOf(key).id;

@@ -12,7 +12,7 @@ import { startPd } from "./pd_fixture.ts";
 const ADDRESS = "pd-1.playground:2379";
 const NULL_KEYSPACE = { keyspace: { case: "keyspaceId", value: 0xffff_ffff } };
 
-test("[PD-077] meta storage keeps revisions, previous values and ranges", async () => {
+test("[PD-077] meta storage supports put, range get and delete, and returns previous values", async () => {
   await using pd = await startPd();
   const { put, get, delete: remove } = MetaStorage.method;
   const first = await pd.call(put, { key: bytes("/a/1"), value: bytes("x"), prevKv: true });
@@ -131,7 +131,7 @@ test("[PD-071] a global GC barrier blocks the transaction safe point until it is
   assert.equal(await advance(), 9n);
 });
 
-test("[PD-074] the legacy safe point RPCs return the minimum and never move backward", async () => {
+test("[PD-074] UpdateServiceGCSafePoint returns the minimum service safe point, and the GC safe point never decreases", async () => {
   await using pd = await startPd();
   const { updateServiceGCSafePoint, updateGCSafePoint, getGCSafePoint } = PD.method;
   const service = async (id: string, safePoint: bigint, ttl: bigint) =>

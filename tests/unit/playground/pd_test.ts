@@ -15,7 +15,7 @@ function start(options: PlaygroundOptions = {}): Promise<PdFixture> {
   return startPd({ stores: 3, pdMembers: 3, dataMode: "raw", ...options });
 }
 
-test("[PD-006] GetMembers needs no cluster ID and returns the same members and leader everywhere", async () => {
+test("[PD-006] GetMembers needs no cluster ID, and every member returns the same member list and leader", async () => {
   await using pd = await start();
   await pd.cluster.movePdLeader("pd-2");
   for (const member of ["pd-1", "pd-2", "pd-3"]) {
@@ -62,7 +62,7 @@ test("[PD-012] a follower rejects requests unless follower handling or forwardin
   assert.equal((await pd.call(method.getStore, { storeId: 1n }, { ...at, metadata })).store?.id, 1n);
 });
 
-test("stopping the PD leader elects another member, until none is left", async () => {
+test("stopping the PD leader triggers an election, and there is no leader once all members are stopped", async () => {
   await using pd = await start();
   await pd.cluster.stopPd("pd-1");
   assert.equal(pd.cluster.pdLeader, "pd-2");
@@ -163,7 +163,7 @@ test("[PD-056] [PD-058] ScatterRegion moves leaders, records an operator and lis
   assert.equal(new Set(leaders).size, 3);
 });
 
-test("[PD-055] stores are listed with address and state, tombstones optionally; an unknown ID is an error", async () => {
+test("[PD-055] GetAllStores can exclude tombstone stores, and GetStore returns the address and state or fails for an unknown ID", async () => {
   await using pd = await start();
   await pd.cluster.removeStore(2n);
   const removed = await pd.call(method.getStore, { storeId: 2n });
@@ -202,7 +202,7 @@ test("[PD-032] Tso returns the last timestamp of a batch and advances physical t
   assert.equal((await allocate(1))[0] < now, true);
 });
 
-test("[PD-034] [TST-008] a stalled TSO responds late and in order", async () => {
+test("[PD-034] [TST-008] a stalled TSO delays its responses and keeps their order", async () => {
   await using pd = await start();
   const { transport } = pd.cluster.connectOptions();
   const stream = openStream(transport, "pd-1.playground:2379", method.tso);
@@ -245,7 +245,7 @@ test('[PD-035] forwarding to a former PD leader fails with a "not leader" error'
   stream.send({ header, count: 1 });
   await stream.until(1);
   await pd.cluster.movePdLeader("pd-2");
-  // The target was the leader when the stream opened.
+  // The forwarding target was the leader when the stream was opened.
   stream.send({ header, count: 1 });
   const ended = await stream.closed;
   assert.equal(ended.code, 2);
@@ -273,7 +273,7 @@ test("[PD-035] a TSO service without a primary closes the stream with NOT_FOUND"
   assert.deepEqual([status.code, status.message], [5, "not found tso address"]);
 });
 
-test("movePdLeader() with an election leaves PD without a leader for that time", async () => {
+test("movePdLeader() with electionMs leaves PD leaderless until the election completes", async () => {
   await using pd = await start();
   const moved = pd.cluster.movePdLeader("pd-3", { electionMs: 200 });
   assert.equal((await pd.call(method.getMembers, {}, { member: "pd-1" })).leader, undefined);
@@ -292,7 +292,7 @@ test("[PD-079] [TXN-009] [ORA-010] the external timestamp is monotonic and canno
   assert.equal((await pd.call(method.getExternalTimestamp)).timestamp, 100n);
 });
 
-test("[KS-013] [PD-075] keyspaces load by name and ID, unknown ones are ENTRY_NOT_FOUND, and state transitions follow PD", async () => {
+test("[KS-013] [PD-075] LoadKeyspace and LoadKeyspaceByID return ENTRY_NOT_FOUND for unknown keyspaces, and UpdateKeyspaceState validates transitions as PD does", async () => {
   await using pd = await start({ apiVersion: "v2", keyspaces: ["orders"] });
   const keyspaces = KeyspaceService.method;
   const load = async (name: string) => await pd.call(keyspaces.loadKeyspace, { name });
@@ -325,7 +325,7 @@ test("[KS-005] a keyspace has dedicated regions with encoded boundaries", async 
   assert.deepEqual([region?.startKey, region?.endKey], [encoded(0x72, 1), encoded(0x72, 2)]);
 });
 
-test("AllocID returns unique IDs from the sequence that regions use", async () => {
+test("AllocID returns unique IDs from the same ID allocator as region IDs", async () => {
   await using pd = await start();
   const first = await pd.call(method.allocID, { count: 3 });
   const second = await pd.call(method.allocID, { count: 1 });
@@ -333,7 +333,7 @@ test("AllocID returns unique IDs from the sequence that regions use", async () =
   assert.equal(pd.cluster.regions().some(({ id }) => id >= first.id - 2n), false);
 });
 
-test("an unknown method returns UNIMPLEMENTED with its name", async () => {
+test("an unknown method returns UNIMPLEMENTED with the method name in the message", async () => {
   await using pd = await start();
   await assert.rejects(pd.call(method.putStore), {
     code: 12,

@@ -26,7 +26,7 @@ const callsOf = (cluster: Playground) => {
   };
 };
 
-test("version 8.5 reports 8.5.7, and has neither GC states nor routers", async () => {
+test("a version 8.5 playground reports 8.5.7 and supports neither GetGCState nor the router service", async () => {
   await using cluster = await Playground.start({ version: "8.5", services: {} });
   await using client = await connect(cluster);
   assert.deepEqual((await client.pd.members()).map(({ version }) => version), [""]);
@@ -38,7 +38,7 @@ test("version 8.5 reports 8.5.7, and has neither GC states nor routers", async (
   await assert.rejects(Playground.start({ version: "8.1" as never }), /expected one of 8.5, latest/);
 });
 
-test("PD 8.5 keeps gc_worker at a blocked target, and ignores updates below the minimum", async () => {
+test("PD 8.5 stores the gc_worker safe point even if another service blocks it, and ignores updates below the minimum", async () => {
   const clock = new ManualClock();
   await using cluster = await Playground.start({ version: "8.5", clock });
   const { update, collect } = callsOf(cluster);
@@ -49,7 +49,7 @@ test("PD 8.5 keeps gc_worker at a blocked target, and ignores updates below the 
   assert.deepEqual([await collect(70n), await collect(60n)], [70n, 70n]);
 });
 
-test("PD 8.5 cleans a service ID as a path", async () => {
+test("PD 8.5 normalizes a service ID as a path", async () => {
   await using cluster = await Playground.start({ version: "8.5" });
   const { update, collect, safePoint } = callsOf(cluster);
   await update("../outside", 10n);

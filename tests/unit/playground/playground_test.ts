@@ -108,7 +108,7 @@ test("[TST-001] data survives splits, merges and leader transfers", async () => 
   for (const key of ["a", "k", "z"]) assert.equal(await get(cluster, key), key);
 });
 
-test("merge() rejects a key that is not a boundary, and moveLeader() an unknown store", async () => {
+test("merge() rejects a key that is not a region boundary, and moveLeader() rejects an unknown store", async () => {
   await using cluster = await start(1);
   await cluster.split("k");
   await assert.rejects(cluster.merge("m"), RangeError);
@@ -141,14 +141,14 @@ test("stopping the only store leaves regions leaderless until it restarts", asyn
   assert.equal(await get(cluster, "k"), "k");
 });
 
-test("a store may stop without an election, with its peers reported as down", async () => {
+test("stopStore() can skip leader elections and report the store as down", async () => {
   await using cluster = await start(3);
   await cluster.stopStore(1n, { electsLeaders: false, isReportedDown: true });
   assert.equal(cluster.regionOf("k").leader?.storeId, 1n);
   assert.equal(cluster.stores()[0]?.isReportedDown, true);
 });
 
-test("[RAW-024] a readdressed store responds only at its new address", async () => {
+test("[RAW-024] after readdressStore(), a store responds only at its new address", async () => {
   await using cluster = await start(1);
   await put(cluster, "k");
   await cluster.readdressStore(1n);
@@ -160,7 +160,7 @@ test("[RAW-024] a readdressed store responds only at its new address", async () 
   });
 });
 
-test("[RAW-024] addStore() adds peers, and removeStore() is permanent", async () => {
+test("[RAW-024] addStore() adds peers on the new store, and a removed store cannot be restarted", async () => {
   await using cluster = await start(1);
   await put(cluster, "k");
   await assert.rejects(cluster.removeStore(1n), RangeError);
@@ -218,7 +218,7 @@ test("[TST-005] calls are counted by method and server", async () => {
   assert.equal(cluster.calls.get("RawPut"), 0);
 });
 
-test("the same seed creates the same cluster on a supplied network", async () => {
+test("the same seed creates the same cluster on a caller-supplied network", async () => {
   const clock = new ManualClock();
   const environment = { clock, random: new SeededRandom(1) };
   const network = new MemoryNetwork(environment);

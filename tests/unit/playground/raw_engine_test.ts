@@ -52,7 +52,7 @@ test("[RAW-019] an expired pair is invisible to get, ttl, scan and checksum", as
   assert.equal(engine.checksum(ALL, (key) => key).pairs, 3n);
 });
 
-test("the maximum TTL never expires", async () => {
+test("a pair with the maximum TTL never expires", async () => {
   const clock = new ManualClock();
   const engine = new RawEngine(clock);
   engine.put("default", { key: bytes("k"), value: bytes("v") }, 0xffff_ffff_ffff_ffffn);
@@ -60,7 +60,7 @@ test("the maximum TTL never expires", async () => {
   assert.notEqual(engine.get("default", bytes("k")), undefined);
 });
 
-test("scan() supports both directions, a limit and keys only", () => {
+test("scan() supports both directions, a limit and keysOnly", () => {
   const engine = filled();
   const keys = (isReverse: boolean, limit: number, start = "", end = "") =>
     engine.scan("default", {
@@ -96,7 +96,7 @@ test("[RAW-016] compareAndSwap() writes only if the value matches, and returns t
   assert.equal(engine.get("default", bytes("n")), undefined);
 });
 
-test("[RAW-015] checksum() is the XOR of the CRC-64 of every key with its value", () => {
+test("[RAW-015] checksum() is the XOR of the CRC-64 of every key-value pair", () => {
   const engine = new RawEngine(new ManualClock());
   engine.put("default", { key: bytes("a"), value: bytes("1") }, 0n);
   engine.put("default", { key: bytes("b"), value: bytes("2") }, 0n);

@@ -31,7 +31,7 @@ async function read(
   return await unary(transport, address, Tikv.method.rawGet, request);
 }
 
-/** Reads "k" with the context of a region as it was earlier. */
+/** Reads "k" with the Context of `region`, which may be stale. */
 function readAt(cluster: Playground, region: Region): Promise<RawGetResponse> {
   const { transport } = cluster.connectOptions();
   const request = { context: contextFor(region), key: bytes("k") };
@@ -109,7 +109,7 @@ test("a follower serves a replica read", () =>
     assert.notEqual((await read(cluster, { peer }, at)).regionError?.notLeader, undefined);
   }));
 
-test("a stale epoch returns EpochNotMatch with the region and those split from it", () =>
+test("a stale epoch returns EpochNotMatch with the current region and the regions split from it", () =>
   withCluster(async (cluster) => {
     const before = cluster.regionOf("k");
     await cluster.split("b");
@@ -171,7 +171,7 @@ test("a missing epoch returns a region error with only a message", () =>
     assert.equal(error.epochNotMatch, undefined);
   }));
 
-test("a request two terms behind returns StaleCommand; one term behind is accepted", () =>
+test("a request whose Raft term is two behind returns StaleCommand, and one term behind is accepted", () =>
   withCluster(async (cluster) => {
     const { term } = cluster.regionOf("k");
     await cluster.moveLeader("k", 2n);

@@ -15,7 +15,7 @@ function bounds(regions: readonly Region[]): string[] {
   return regions.map(({ start, end }) => `${text(start)}..${text(end)}`);
 }
 
-test("RegionMap starts with one region over all keys, led by the first store", () => {
+test("RegionMap starts with one region that covers all keys and has its leader on the first store", () => {
   const map = newMap();
   const [region] = map.all();
   assert.deepEqual(bounds(map.all()), [".."]);
@@ -24,7 +24,7 @@ test("RegionMap starts with one region over all keys, led by the first store", (
   assert.deepEqual(region?.peers.map(({ storeId }) => storeId), [1n, 2n, 3n]);
 });
 
-test("[TST-002] split() keeps the ID on the right and increases the version by the number of split keys", () => {
+test("[TST-002] split() gives the original ID to the rightmost region and increases the version by the number of split keys", () => {
   const map = newMap();
   const old = map.byKey(bytes("x"));
   const parts = map.split(old.id, [bytes("m"), bytes("c")]);
@@ -65,7 +65,7 @@ test("split() rejects keys outside the region or equal to its start", () => {
   assert.deepEqual(bounds(map.all()), ["..m", "m.."]);
 });
 
-test("[TST-002] merge() keeps the target and raises its version above both", () => {
+test("[TST-002] merge() keeps the target's ID and sets a version above that of both regions", () => {
   const map = newMap();
   map.split(map.byKey(bytes("")).id, [bytes("m")]);
   const [left, right] = map.all();
@@ -107,7 +107,7 @@ test("setLeader() changes only the leader, the term and the leader reported to P
   assert.throws(() => map.setLeader(before.id, 9n), RangeError);
 });
 
-test("addPeer() and removePeer() raise conf_ver, and a removed leader leaves none", () => {
+test("addPeer() and removePeer() increment conf_ver, and removing the leader leaves the region leaderless", () => {
   const map = newMap([1n, 2n]);
   const id = map.byKey(bytes("k")).id;
   assert.equal(map.addPeer(id, 3n, "learner").confVer, 2n);

@@ -129,7 +129,7 @@ test("[TXN-150] a lagging follower responds once it reaches the read index", asy
   assert.equal(text((await reading).value), "1");
 });
 
-test("[TXN-150] a read on a stalled follower fails at maxExecutionDurationMs, or waits without one", async () => {
+test("[TXN-150] a read on a stalled follower fails after maxExecutionDurationMs, or keeps waiting if that is unset", async () => {
   await using group = await RaftGroup.start();
   const { clock, cluster } = group.txn;
   const follower = first(group.followers);
@@ -256,7 +256,7 @@ test("[TXN-151] a follower's safe-ts trails by its replication lag", async () =>
   assert.ok((await stale(follower, 4_999)).regionError?.dataIsNotReady !== undefined);
   assert.ok(await group.storeSafeTs(follower) >= then);
   assert.ok(await group.storeSafeTs(follower) < await group.storeSafeTs(group.followers[1] ?? follower));
-  // A leader has no lag.
+  // Replication lag does not apply once the follower becomes the leader.
   await cluster.moveLeader("k", follower.storeId);
   assert.equal(text((await stale(follower, 0)).value), "1");
 });

@@ -135,7 +135,7 @@ test("a fault affects only the matching command in a batch", async () => {
   assert.deepEqual([rule.hits, rule.isActive], [1, false]);
 });
 
-test("[TST-010] dropRequest() skips execution and the response; dropReply() only the response", async () => {
+test("[TST-010] dropRequest() skips execution and the response, and dropReply() drops only the response", async () => {
   await using store = await start();
   store.fail("RawPut", fault.dropRequest(), "a");
   store.fail("RawPut", fault.dropReply(), "b");
@@ -156,7 +156,7 @@ test("an internal failure in a batch gets no response, whether or not the comman
     store.get("b"),
   ]);
   assert.deepEqual(summarize(await store.stream.until(1)), ["4:RawGet=", "5:RawGet=2"]);
-  // The stream closes without waiting for them.
+  // The stream closes without waiting for the commands that got no response.
   store.stream.wire.end();
   assert.equal((await store.stream.closed).code, 0);
 });
@@ -173,7 +173,7 @@ test("a unary call returns CANCELLED on an internal failure, and KvGC returns UN
   await assert.rejects(unary(transport, address, Tikv.method.kvGC, { context }), { code: 12 });
 });
 
-test("delay() lets later commands overtake", async () => {
+test("delay() lets later commands complete before the delayed one", async () => {
   await using store = await start();
   store.fail("RawPut", fault.delay(30), "a");
   store.send([1n, store.put("a", "1")], [2n, store.get("a")]);
@@ -182,7 +182,7 @@ test("delay() lets later commands overtake", async () => {
   assert.deepEqual(summarize(await store.stream.until(2)), ["2:RawGet=", "1:RawPut"]);
 });
 
-test("duplicate() executes and responds twice", async () => {
+test("duplicate() executes a command twice and sends both responses", async () => {
   await using store = await start();
   store.fail("RawGet", fault.duplicate());
   store.send([1n, store.get("a")], [2n, store.get("a")]);

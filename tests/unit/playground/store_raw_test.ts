@@ -74,7 +74,7 @@ test("[RAW-005] RawBatchGet omits missing keys and reports out-of-region keys pe
   ]);
 });
 
-test("[RAW-012] RawScan stays in its region, [start, end), up to the limit", async () => {
+test("[RAW-012] RawScan returns the keys in [start, end) within its region, up to the limit", async () => {
   await using store = await filled();
   const scan = async (at: string, request: Record<string, unknown>) => {
     const reply = await store.call(method.rawScan, at, { limit: 10, ...request });
@@ -91,7 +91,7 @@ test("[RAW-012] RawScan stays in its region, [start, end), up to the limit", asy
   assert.equal(await scan("b", { startKey: bytes("a") }), "region error");
 });
 
-test("[RAW-013] RawScan in reverse goes down from the exclusive start to the inclusive end", async () => {
+test("[RAW-013] a reverse RawScan runs from the exclusive start key down to the inclusive end key", async () => {
   await using store = await filled();
   const scan = async (at: string, startKey: string, endKey: string) => {
     const request = { reverse: true, limit: 10, startKey: bytes(startKey), endKey: bytes(endKey) };
@@ -141,7 +141,7 @@ test("[RAW-011] RawDeleteRange rejects a range that extends beyond its region", 
   assert.deepEqual(left.map(({ notFound }) => notFound), [false, true, false, false, true]);
 });
 
-test("[RAW-008] RawBatchPut takes one TTL for all pairs, or one for each", async () => {
+test("[RAW-008] RawBatchPut accepts one TTL for all pairs or one TTL per pair", async () => {
   await using store = await start({ apiVersion: "v1ttl" });
   const pairs = ["a", "b"].map((key) => ({ key: bytes(key), value: bytes("v") }));
   const put = async (ttls: bigint[]) => (await store.call(method.rawBatchPut, "a", { pairs, ttls })).error;
@@ -264,7 +264,7 @@ test("[RAW-023] in API V2, keys and checksums include the keyspace prefix, and r
   assert.match((await store.call(method.rawPut, "a", { key: bytes("a") })).error, /Key mode mismatched/);
 });
 
-test("an unsupported command returns UNIMPLEMENTED with its name", async () => {
+test("an unsupported command returns UNIMPLEMENTED with the method name in the message", async () => {
   await using store = await start();
   await assert.rejects(store.call(method.kvGC, "k", {}), { code: 12, message: /KvGC/ });
 });

@@ -57,7 +57,7 @@ test("every transactional command rejects a stale epoch and a wrong peer ID", as
   }
 });
 
-test("an out-of-region key returns an abort error, per pair in BatchGet", async () => {
+test("a key outside the region returns an abort error, which BatchGet reports per pair", async () => {
   await using db = await MvccFixture.start();
   await db.cluster.split("m");
   const got = await db.call(method.kvGet, "a", { key: bytes("z"), version: at(1) });

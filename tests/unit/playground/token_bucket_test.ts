@@ -8,7 +8,7 @@ import { TokenBucket } from "../../../src/playground/state/resource_groups.ts";
 
 const PERIOD = { periodMs: 5_000 };
 
-test("[RC-010] an empty bucket lends future tokens, and lends less as the debt grows", () => {
+test("[RC-010] an empty token bucket grants tokens on loan, and grants fewer as its debt grows", () => {
   const bucket = new TokenBucket();
   const settings = create(TokenLimitSettingsSchema, { fillRate: 100n, burstLimit: 100n });
   const request = (tokens: number, now: number, clientId = 1n) =>

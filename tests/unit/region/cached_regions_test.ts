@@ -46,7 +46,7 @@ describe("CachedRegions", () => {
     assert.equal(bad.mustExpire, true);
   });
 
-  it("[REG-007] [OBS-009] an invalidated region is not returned, keeps its first reason and emits one event", async () => {
+  it("[REG-007] [OBS-009] an invalidated region is no longer returned, and invalidating it again changes no reason and emits no event", async () => {
     await using fixture = new RegionFixture();
     const found = await fixture.locate("k");
     fixture.regions.invalidate(found, "region-not-found");
@@ -69,7 +69,7 @@ describe("CachedRegions", () => {
     assert.equal(old.isValid, false);
   });
 
-  it("[REG-004] starts with the next peer if PD still reports the leader that failed", async () => {
+  it("[REG-004] a reloaded region uses the next peer as its leader if PD still reports the leader that failed", async () => {
     await using fixture = new RegionFixture();
     fixture.regions.invalidate(await fixture.locate("k"), "no-leader");
     assert.equal((await fixture.locate("k")).leader.storeId, 2n);
@@ -100,7 +100,7 @@ describe("CachedRegions", () => {
     );
     await fixture.regions.refresh(new AbortController().signal);
     assert.equal(fixture.regions.size, 20_000);
-    // The TTL with jitter, plus one full sweep.
+    // Advance by the TTL with maximum jitter, plus one full sweep.
     await fixture.clock.advance(660_000 + 301_000);
     assert.equal(fixture.regions.size, 0);
   });
@@ -115,7 +115,7 @@ describe("CachedRegions", () => {
     assert.equal(found.mustExpire, true);
   });
 
-  it("[REG-006] a delayed reload is due after the next sweep", async () => {
+  it("[REG-006] a region marked for a delayed reload is reloaded after the next sweep", async () => {
     await using fixture = new RegionFixture();
     const found = await fixture.locate("k");
     found.reload = "delayed";
@@ -125,7 +125,7 @@ describe("CachedRegions", () => {
     assert.notEqual(await fixture.locate("k"), found);
   });
 
-  it("evicts the least recently used regions above regionCacheBytes", async () => {
+  it("evicts the least recently used regions when the cache exceeds regionCacheBytes", async () => {
     await using fixture = new RegionFixture({ regionCacheBytes: 2_100 });
     splitInto(fixture, 20);
     for (let i = 0; i < 4; i++) await load(fixture, i);

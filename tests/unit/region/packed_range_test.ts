@@ -48,7 +48,7 @@ describe("PackedRange", () => {
     assert.equal(first.sharesEnd(long), false);
   });
 
-  it("compares like a plain KeyRange after moveTo()", () => {
+  it("lookups and comparisons match those of a plain KeyRange after moveTo()", () => {
     const random = new SeededRandom(5);
     const key = (): Uint8Array => Uint8Array.from({ length: random.int(4) }, () => random.int(3));
     const memory = new Uint8Array(8_000);

@@ -17,7 +17,7 @@ function messagesOf(error: unknown): string[] {
 }
 
 for (const revealKeys of [false, true]) {
-  test(`[OBS-073] a region error's message ${revealKeys ? "has" : "has no"} keys with revealKeys ${revealKeys}`, async () => {
+  test(`[OBS-073] a region error's message ${revealKeys ? "includes" : "redacts"} keys if revealKeys is ${revealKeys}`, async () => {
     const clock = new ManualClock();
     await using cluster = await Playground.start({ stores: 1, clock, dataMode: "txn" });
     const client = await clock.run(connect(cluster, { revealKeys, timeoutMs: 2_000 }));

@@ -89,7 +89,7 @@ describe("RegionCache.locate()", () => {
     assert.equal(fixture.meta.count("regionByKey"), 4);
   });
 
-  it("[PD-051] batches the remaining lookups once an uncached range turns out to have several regions", async () => {
+  it("[PD-051] batches the remaining lookups if an uncached range spans several regions", async () => {
     await using fixture = new RegionFixture();
     split(fixture);
     assert.deepEqual(await locateAll(fixture), [1n, 2n, 3n, 4n, 1n, 2n, 3n, 4n]);
@@ -125,7 +125,7 @@ describe("RegionCache.locate()", () => {
     assert.equal((await fixture.locate("f")).version, 9n);
   });
 
-  it("[PD-051] a batch lookup has at most 10,000 keys and omits keys that were cached in the meantime", async () => {
+  it("[PD-051] a batch lookup has at most 10,000 keys and omits keys whose region is already cached", async () => {
     await using fixture = new RegionFixture();
     split(fixture);
     const batchSizes: number[] = [];
@@ -190,7 +190,7 @@ describe("RegionCache.locate()", () => {
     assert.deepEqual(operation.backoffs.causes().map(({ reason }) => reason), ["pdRPC"]);
   });
 
-  it("[REG-009] [KS-006] fails without a retry on undecodable boundaries", async () => {
+  it("[REG-009] [KS-006] fails without a retry if the region boundaries cannot be decoded", async () => {
     await using fixture = new RegionFixture();
     fixture.meta.script.push(fail("codec"));
     await assert.rejects(fixture.locate("k"), kind("codec"));
@@ -198,14 +198,14 @@ describe("RegionCache.locate()", () => {
     assert.deepEqual(fixture.retries, []);
   });
 
-  it("[REG-009] fails without a retry on a region without peers", async () => {
+  it("[REG-009] fails without a retry if the region has no peers", async () => {
     await using fixture = new RegionFixture();
     fixture.meta.regions = [regionMeta(1n, "", "", { peers: [], leader: -1 })];
     await assert.rejects(fixture.locate("k"), kind("protocol"));
     assert.equal(fixture.meta.count("regionByKey"), 1);
   });
 
-  it("[REG-009] uses the first peer of a region without a leader", async () => {
+  it("[REG-009] uses the first peer as the leader if PD reports none", async () => {
     await using fixture = new RegionFixture();
     fixture.meta.regions = [regionMeta(1n, "", "", { leader: -1 })];
     assert.equal((await fixture.locate("k")).leader.storeId, 1n);

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Each entry of REGION_ERRORS: its retry decision and its effect on the caches.
+// Checks the retry decision and the cache effects of each entry of REGION_ERRORS.
 
 import assert from "node:assert/strict";
 import { describe, it } from "node:test";
@@ -300,7 +300,7 @@ const DEAD_LEADER = { liveness: "unreachable" as "reachable" | "unreachable" };
 describe("Region error handling", () => {
   for (const name of Object.keys(REGION_ERRORS) as RegionErrorName[]) {
     const row = ROWS[name];
-    it(`[REG-057] [OBS-074] ${name}: ${REGION_ERRORS[name].next}`, async () => {
+    it(`[REG-057] [OBS-074] the retry decision for ${name} is ${REGION_ERRORS[name].next}`, async () => {
       await using fixture = new RegionFixture();
       const region = await fixture.locate("k");
       if (name === "notLeaderHintUnreachable") bind(region, 1, DEAD_HINT, "reachable");
@@ -322,7 +322,7 @@ describe("Region error handling", () => {
     });
   }
 
-  it('classifies "Deadline is exceeded" only for reads with a timeout', () => {
+  it('"Deadline is exceeded" is classified as deadlineExceeded only for reads with a timeout', () => {
     const facts = {
       isWrite: false,
       isTimedRead: false,
@@ -342,7 +342,7 @@ describe("Region error handling", () => {
   });
 });
 
-/** Makes a store's liveness read from `to.liveness`. */
+/** Overrides a store's `liveness` with a getter that returns `source.liveness`. */
 function bind(
   region: Region,
   index: number,
@@ -364,7 +364,7 @@ describe("Side effects of region errors", () => {
     assert.deepEqual(fixture.net.storeIds, [1n, 3n, 3n]);
   });
 
-  it("[REG-014] [BO-009] epochNotMatch caches the current regions with the responding store as leader and the old buckets", async () => {
+  it("[REG-014] [BO-009] epochNotMatch caches the current regions, with the leader on the responding store and the buckets inherited", async () => {
     await using fixture = new RegionFixture();
     const buckets = { version: 3n, keys: [bytes(""), bytes("")] };
     fixture.meta.regions = [regionMeta(1n, "", "", { buckets, leader: 1 })];
@@ -427,7 +427,7 @@ describe("Side effects of region errors", () => {
     assert.notEqual(region.leader.storeId, 1n);
   });
 
-  it("[REG-075] [REG-074] two serverIsBusy errors without an estimate trigger a leader probe on another peer", async () => {
+  it("[REG-075] [REG-074] two serverIsBusy errors without an estimated wait trigger a leader probe on another peer", async () => {
     await using fixture = new RegionFixture();
     const busy = regionError({ serverIsBusy: {} });
     const elsewhere: StoreStep = (call) => notLeader(call.storeId === 2n ? 3n : 2n)(call);
@@ -477,7 +477,7 @@ describe("Side effects of region errors", () => {
     assert.ok(fixture.net.calls.length < 100, `${fixture.net.calls.length} requests in two seconds`);
   });
 
-  it("persistent serverIsBusy or diskFull fails with server-busy by the deadline", async () => {
+  it("persistent serverIsBusy or diskFull errors fail the request with server-busy within its deadline", async () => {
     await using fixture = new RegionFixture();
     for (const init of [{ serverIsBusy: { estimatedWaitMs: 1 } }, { diskFull: {} }]) {
       const start = fixture.clock.now();
@@ -499,7 +499,7 @@ describe("Side effects of region errors", () => {
   });
 });
 
-it("a probed follower that reports a flashback does not fail the request", async () => {
+it("FlashbackInProgress from a probed follower does not fail the request", async () => {
   await using fixture = new RegionFixture();
   const flashback = regionError({ FlashbackInProgress: { regionId: 1n } });
   const { result } = await send(fixture, [regionError({ notLeader: {} }), flashback]);

@@ -89,7 +89,7 @@ describe("RegionIndex", () => {
     assert.equal(index.findByEnd(bytes("m")), whole);
   });
 
-  it("gapAt() returns the range between neighbors, or that of the containing region", () => {
+  it("gapAt() returns the uncached range around a key, or the range of the region that contains it", () => {
     const index = indexOf(region(1n, "c", "e"), region(2n, "g", "i"));
     assert.deepEqual(index.gapAt(bytes("a")), { start: bytes(""), end: bytes("c") });
     assert.deepEqual(index.gapAt(bytes("f")), { start: bytes("e"), end: bytes("g") });
@@ -102,7 +102,7 @@ describe("RegionIndex", () => {
     assert.deepEqual(index.gapAt(bytes("b")), { start: bytes("a"), end: bytes("m") });
   });
 
-  it("clear() resets known epochs, so that an older version can be inserted", () => {
+  it("clear() discards the cached epochs, so that an older version can be inserted", () => {
     const index = indexOf(region(1n, "a", "c", { version: 3n }));
     index.clear();
     assert.equal(index.byId(1n), undefined);

@@ -15,7 +15,7 @@ describe("RegionLoader", () => {
     await using fixture = new RegionFixture();
     const peers = [1n, 2n, 3n, 4n].map((storeId) => peerMeta(1n, storeId));
     fixture.meta.storeList.set(3n, { ...storeMeta(3n), address: "" });
-    // Store 4 is unknown to PD, as a removed one is.
+    // PD has no record of store 4, as if it had been removed.
     fixture.meta.regions = [regionMeta(1n, "", "", { peers, downPeers: [11n], leader: 1 })];
     const found = await fixture.locate("k");
     assert.deepEqual(found.peers.map(({ storeId }) => storeId), [2n]);
@@ -61,7 +61,7 @@ describe("RegionLoader", () => {
     assert.equal(found.leader.storeId, 3n);
   });
 
-  it("[REG-002] an omitted leader is replaced by the first peer", async () => {
+  it("[REG-002] uses the first remaining peer as the leader if the leader is down", async () => {
     await using fixture = new RegionFixture();
     fixture.meta.regions = [regionMeta(1n, "", "", { downPeers: [11n] })];
     const found = await fixture.locate("k");
@@ -96,7 +96,7 @@ describe("RegionLoader", () => {
     assert.equal(isComplete, true);
   });
 
-  it("[REG-020] [OBS-009] [OBS-010] [OBS-011] emits region-load with the reason and region count", async () => {
+  it("[REG-020] [OBS-009] [OBS-010] [OBS-011] emits a region-load event with the reason and the region count", async () => {
     await using fixture = new RegionFixture();
     await fixture.locate("k");
     assert.deepEqual(

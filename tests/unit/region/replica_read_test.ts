@@ -47,7 +47,7 @@ describe("Replica reads", () => {
     assert.equal(second, "1 plain");
   });
 
-  it("[REG-071] [TXN-150] mixed reads spread over all replicas, follower reads over all but the leader", async () => {
+  it("[REG-071] [TXN-150] mixed reads are spread over all replicas, and follower reads exclude the leader", async () => {
     await using fixture = new RegionFixture();
     for (const mode of ["mixed", "follower"] as const) {
       const seen = new Set<bigint | undefined>();
@@ -199,7 +199,7 @@ describe("Replica reads", () => {
       ["tikvRPC", failure(), "tikvRPC"],
     ] as const
   ) {
-    it(`[REG-074] [TXN-150] ${name}: the next replica is tried without backoff until all have failed`, async () => {
+    it(`[REG-074] [TXN-150] after ${name}, the next replica is tried without backoff until all have failed`, async () => {
       await using fixture = new RegionFixture();
       const route = routeOf({ mode: "follower" });
       const { result } = await send(fixture, [error], TXN_GET, undefined, { route });
@@ -249,7 +249,7 @@ describe("Replica reads", () => {
     assert.deepEqual(pathOf(fixture), ["2 replica busy", "1 plain"]);
   });
 
-  it("[REG-057] a NotLeader hint retries the read as a leader read", async () => {
+  it("[REG-057] after a NotLeader hint, the read is retried on the hinted peer as a leader read", async () => {
     await using fixture = new RegionFixture();
     const { region } = await send(fixture, [notLeader(3n)], TXN_GET, undefined, { route: near(1n) });
     assert.deepEqual(pathOf(fixture), ["1 plain", "3 plain"]);
@@ -289,7 +289,7 @@ describe("Stale reads", () => {
     assert.equal(fixture.clock.now(), START);
   });
 
-  it("[REG-071] [TXN-151] the leader gets one normal read, then followers get replica reads", async () => {
+  it("[REG-071] [TXN-151] a stale read that starts on the leader is sent as a normal read, then retried on followers as replica reads", async () => {
     await using fixture = new RegionFixture();
     const unknown = regionError({ message: "something new" });
     await send(fixture, [unknown, unknown, unknown], TXN_GET, undefined, {
@@ -312,7 +312,7 @@ describe("Stale reads", () => {
     assert.deepEqual(pathOf(fixture), ["2 stale", "3 stale"]);
   });
 
-  it("[REG-071] DataIsNotReady allows two attempts per follower and one on the leader", async () => {
+  it("[REG-071] repeated DataIsNotReady errors allow two attempts per follower and one on the leader", async () => {
     await using fixture = new RegionFixture();
     const { result } = await send(fixture, Array(9).fill(dataIsNotReady), TXN_GET, undefined, {
       route: routeOf({ isStale: true }),
@@ -333,7 +333,7 @@ describe("Load-based replica reads", () => {
     assert.equal(pathOf(fixture)[0], "1 plain busy");
     assert.match(pathOf(fixture)[1] ?? "", /^[23] replica busy$/);
     assert.equal(fixture.clock.now(), START);
-    // The estimated wait applies to later reads until it has elapsed.
+    // Later reads also avoid the leader until its estimated wait has elapsed.
     await send(fixture, [], TXN_GET, undefined, { route });
     assert.match(pathOf(fixture)[2] ?? "", /^[23] replica busy$/);
     await fixture.clock.advance(450);

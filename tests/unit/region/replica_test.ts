@@ -82,7 +82,7 @@ describe("ReplicaSelector", () => {
     }
   });
 
-  it("[REG-071] a leader of unknown liveness is only probed, like the other peers", () => {
+  it("[REG-071] a leader whose liveness is unknown gets a single probe, like the other peers", () => {
     const { region, selector } = setup();
     for (const index of [0, 1, 2]) storeOf(region, index).liveness = "unknown";
     const targets = Array.from({ length: 4 }, () => shown(selector.next()));
@@ -104,7 +104,7 @@ describe("ReplicaSelector", () => {
     ]);
   });
 
-  it("[REG-070] after a leader timeout, only a timed read falls back to a replica read", () => {
+  it("[REG-070] after a leader timeout, only a read with a timeout falls back to a replica read", () => {
     for (const isTimedRead of [true, false]) {
       const { selector } = setup({ isTimedRead });
       next(selector).replica.isTimedOut = true;
@@ -115,7 +115,7 @@ describe("ReplicaSelector", () => {
     }
   });
 
-  it("onLeaderOnly() stops replica reads and clears the leader's timeout", () => {
+  it("onLeaderOnly() stops replica reads and makes a timed-out leader eligible again", () => {
     const { selector } = setup({ isTimedRead: true });
     next(selector).replica.isTimedOut = true;
     assert.equal(next(selector).state, "replica-read");
@@ -123,7 +123,7 @@ describe("ReplicaSelector", () => {
     assert.equal(shown(selector.next()), "leader 1");
   });
 
-  it("onLeaderKnown() gives an exhausted hinted peer one more attempt", () => {
+  it("onLeaderKnown() gives the hinted peer one more attempt after its attempts are exhausted", () => {
     const { region, selector } = setup();
     for (let i = 0; i < 10; i++) next(selector);
     assert.equal(next(selector).state, "probe");
@@ -189,7 +189,7 @@ describe("ReplicaSelector", () => {
     assert.equal(region.proxyIndex, -1);
   });
 
-  it("again() retries the same replica until its store epoch changes", () => {
+  it("retry() selects the same replica until its store epoch changes", () => {
     const { region, selector } = setup();
     const first = next(selector);
     assert.equal(selector.retry(first), first);
@@ -198,7 +198,7 @@ describe("ReplicaSelector", () => {
     assert.match(shown(selector.retry(first)), /^probe/);
   });
 
-  it("exhausted is terminal, and every other state is reachable and leads to it", () => {
+  it("exhausted is a terminal state, and every other state is reachable and has a transition to it", () => {
     assert.deepEqual(SELECTOR_TRANSITIONS.exhausted, []);
     const states = Object.keys(SELECTOR_TRANSITIONS) as SelectorState[];
     for (const state of states.filter((one) => one !== "exhausted")) {

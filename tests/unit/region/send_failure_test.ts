@@ -26,7 +26,7 @@ describe("Send errors", () => {
     assert.deepEqual(fixture.retries, ["tikvRPC", "tikvRPC"]);
   });
 
-  it("[REG-057] CANCELLED closes only the connection version that failed", async () => {
+  it("[REG-057] CANCELLED closes only the failed connection, identified by its version", async () => {
     await using fixture = new RegionFixture();
     await send(fixture, [failure("connection", { code: 1 })]);
     assert.deepEqual(fixture.net.closed, [{ address: "store-1:20160", version: 7 }]);
@@ -140,7 +140,7 @@ describe("Send errors", () => {
     assert.deepEqual(rejected.result, OK);
   });
 
-  it("[REG-070] [REG-077] a transactional read that times out is retried on a follower without a probe", async () => {
+  it("[REG-070] [REG-077] a transactional read that times out is retried on a follower without a liveness probe", async () => {
     await using fixture = new RegionFixture();
     const { region, result } = await send(fixture, [failure("timeout")], TXN_GET);
     assert.deepEqual(result, OK);

@@ -44,7 +44,7 @@ describe("RegionSender.send()", () => {
     assert.equal(long?.context.maxExecutionDurationMs, 60_000n);
   });
 
-  it("[REG-051] max_execution_duration_ms is set after a request with extra Context fields", async () => {
+  it("[REG-051] max_execution_duration_ms is still set on the request that follows one with extra Context fields", async () => {
     await using fixture = new RegionFixture();
     await send(fixture, [], GET, undefined, { context: { requestSource: "import" } });
     await send(fixture, []);
@@ -65,7 +65,7 @@ describe("RegionSender.send()", () => {
     assert.equal(fixture.net.calls.at(-1)?.context.maxExecutionDurationMs, 50n);
   });
 
-  it("[TXN-017] [TXN-155] a resource tagger is called per request, and its failure only omits the tag", async () => {
+  it("[TXN-017] [TXN-155] a resource tagger is called per request, and the request is sent without a tag if the tagger fails", async () => {
     await using fixture = new RegionFixture();
     const region = await fixture.locate("k");
     const seen: unknown[] = [];
@@ -92,7 +92,7 @@ describe("RegionSender.send()", () => {
     assert.equal(fixture.events.filter(({ type }) => type === "warning").length, 2);
   });
 
-  it("[REG-052] is_retry_request is set from a request's second attempt on", async () => {
+  it("[REG-052] is_retry_request is set on every attempt of a request except the first", async () => {
     await using fixture = new RegionFixture();
     const region = await fixture.locate("k");
     const again = request(fixture);
@@ -148,7 +148,7 @@ describe("RegionSender.send()", () => {
     assert.deepEqual(fixture.net.calls, []);
   });
 
-  it("lateHandler receives lost responses and those still pending at the caller's deadline", async () => {
+  it("lateHandler receives the attempts whose response was lost or is still pending at the caller's deadline", async () => {
     await using fixture = new RegionFixture();
     const taken: Promise<unknown>[] = [];
     const lateHandler = {
@@ -165,7 +165,7 @@ describe("RegionSender.send()", () => {
       (error) => TikvError.is(error) && error.kind === "connection",
     );
     assert.deepEqual(await fixture.clock.run(response ?? Promise.resolve()), OK);
-    // The store gets the caller's deadline, not the longer one for late responses.
+    // max_execution_duration_ms reflects the caller's deadline, not lateHandler's longer timeout.
     const last = fixture.net.calls.at(-1);
     assert.ok(last !== undefined && (last.context.maxExecutionDurationMs ?? 0n) <= 500n);
     assert.ok(last.options.deadline.at >= 9_000);

@@ -8,7 +8,10 @@ import { routeOf, send, TXN_GET } from "./sending.ts";
 
 const TICK = 15_000;
 
-/** Records `count` reads of `ms` each per interval, and returns whether the store is slow after each. */
+/**
+ * Records `count` reads of `ms` each in every interval, and returns whether the store is slow after each
+ * interval.
+ */
 function slowAfterEach(intervals: readonly (readonly [count: number, ms: number])[]): boolean[] {
   const scores = new SlowScores(0);
   return intervals.map(([count, ms], index) => {
@@ -55,7 +58,7 @@ describe("SlowScores", () => {
     assert.equal(scores.isSlow(8 * TICK), false);
   });
 
-  it("[REG-037] [REG-038] a reported score of 80 is slow, and reports within 100 ms of the last are ignored", () => {
+  it("[REG-037] [REG-038] a reported score of 80 marks a store as slow, and a report within 100 ms of the previous one is ignored", () => {
     const scores = new SlowScores(0);
     scores.report(79, 0);
     assert.equal(scores.isSlow(1), false);
@@ -111,7 +114,7 @@ describe("StoreCache.isSlow()", () => {
     assert.equal(fixture.scoreRequests.length, 4);
   });
 
-  it("[REG-037] a healthy store allocates no scores", async () => {
+  it("[REG-037] no SlowScores are allocated for a healthy store", async () => {
     await using fixture = new RegionFixture();
     const { leader: { store } } = await fixture.locate("k");
     fixture.stores.onSlowScore(1n, 1);

@@ -40,7 +40,7 @@ describe("StoreCache", () => {
     await assert.rejects(get(fixture, 2n), (error) => TikvError.is(error) && error.kind === "tls");
   });
 
-  it("[REG-031] a store that is unknown to PD is a permanent tombstone", async () => {
+  it("[REG-031] a store that PD does not have is cached permanently as a tombstone", async () => {
     await using fixture = new RegionFixture();
     const gone = await get(fixture, 9n);
     assert.equal(gone.state, "tombstone");
@@ -70,7 +70,7 @@ describe("StoreCache", () => {
     }
   });
 
-  it("[REG-032] a refresh adopts a new address, keeps the epoch and closes the old connections", async () => {
+  it("[REG-032] a refresh updates the address, keeps the store epoch and closes the old connections", async () => {
     await using fixture = new RegionFixture();
     const store = await get(fixture, 1n);
     fixture.meta.storeList.set(1n, { ...storeMeta(1n, "new:1"), labels: new Map([["zone", "b"]]) });
@@ -206,7 +206,7 @@ describe("StoreCache", () => {
     assert.equal(fixture.clock.pendingTimers, 0);
   });
 
-  it("[REG-042] matches() requires all labels", async () => {
+  it("[REG-042] matches() is true only if the store has all requested labels", async () => {
     await using fixture = new RegionFixture();
     fixture.meta.storeList.set(1n, { ...storeMeta(1n), labels: new Map([["zone", "a"], ["engine", "x"]]) });
     const store = await get(fixture, 1n);

@@ -130,7 +130,7 @@ describe("Region request tracing", () => {
     );
   });
 
-  it("a traced write that was never sent times out instead of being undetermined", async () => {
+  it("a traced write that was never sent fails with a timeout error, not an undetermined error", async () => {
     await using fixture = new RegionFixture();
     await traced(fixture);
     const region = await fixture.locate("k");

@@ -142,7 +142,7 @@ describe("API V2 codec", () => {
     it(`[KS-007] [KS-009] ${name}: prefixes every request key without mutating the request`, () => {
       const { input } = messagesOf(name);
       const { user, cluster } = pairOf(input, new SeededRandom(1));
-      // Only pairs in responses have errors.
+      // `KvPair.error` is only set in responses, so remove it from the request.
       for (const body of [user, cluster]) {
         for (const pair of (body as { pairs?: { error?: unknown }[] }).pairs ?? []) delete pair.error;
       }
@@ -204,7 +204,7 @@ describe("API V2 codec", () => {
     assert.deepEqual(V2.encodeRequest(command("GetStoreSafeTS"), {}), {});
   });
 
-  it("[KS-008] rejects a key of another keyspace in a keyed response", () => {
+  it("[KS-008] rejects a response that contains a key of another keyspace", () => {
     throwsKind(
       () => V2.decodeReply(command("RawScan"), { kvs: [{ key: FOREIGN, value: FOREIGN }] }),
       "codec",
@@ -226,7 +226,7 @@ describe("API V2 codec", () => {
     });
   });
 
-  it("[KS-008] clamps or drops the regions of an EpochNotMatch error by keyspace", () => {
+  it("[KS-008] clamps the regions of an EpochNotMatch error to the keyspace and drops those outside it", () => {
     const boundary = (prefix: Uint8Array, key = "") => encodeBytes(concatBytes(prefix, bytes(key)));
     const regionError = create(ErrorSchema, {
       epochNotMatch: {
@@ -279,7 +279,7 @@ describe("API V1 codec", () => {
     }
   });
 
-  it("[KS-002] [RAW-022] sets API V1 and the null keyspace in the Context, also for V1TTL", () => {
+  it("[KS-002] [RAW-022] sets API V1 and the null keyspace in the Context for both V1 and V1TTL", () => {
     assert.deepEqual(createApiCodec(v1Codec("raw")).context, { apiVersion: 0, keyspaceId: 0xffff_ffff });
     assert.deepEqual(createApiCodec(v1TtlCodec()).context, { apiVersion: 0, keyspaceId: 0xffff_ffff });
   });

@@ -18,13 +18,13 @@ test("supports() compares versions numerically and handles backports per major v
   assert.deepEqual(found, [...having, ...later]);
 });
 
-test("an unknown version lacks only the capabilities whose requests crash older stores", () => {
+test("an unknown version is assumed to support every capability except those whose requests crash older stores", () => {
   for (const version of [undefined, "", "None"]) {
     assert.deepEqual([supports(version, SHARED_LOCKS), supports(version, REGION_ROLLBACK)], [true, false]);
   }
 });
 
-test("requirement() names the first release of the server's own major version", () => {
+test("requirement() reports the minimum version for the server's major version", () => {
   assert.deepEqual(
     ["7.5.1", "8.5.5", "9.0.0-beta.1"].map((version) =>
       requirement(SHARED_LOCKS, { node: "store 4", version })
@@ -37,7 +37,7 @@ test("requirement() names the first release of the server's own major version", 
   );
 });
 
-test("exactly the store RPCs that 7.5 lacks have a minimum version", () => {
+test("the store RPCs that TiKV 7.5 lacks, and no others, have a minimum version", () => {
   const newer = Object.values(COMMANDS).flatMap(({ name, since }) =>
     since === undefined ? [] : [[name, since]]
   );

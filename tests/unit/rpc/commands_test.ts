@@ -24,7 +24,7 @@ test("[RPC-028] every command is a unary method of the Tikv service with the sam
   }
 });
 
-test("[RPC-009] each batch tag is the BatchCommands field with the method's request type", () => {
+test("[RPC-009] each batch tag is the number of the BatchCommands field that has the method's request type", () => {
   const methods = new Map(tikv.Tikv.methods.map((method) => [method.name, method]));
   const fields = new Map(
     tikv.BatchCommandsRequest_RequestSchema.fields.map((field) => [field.number, field]),

@@ -72,7 +72,7 @@ test("unary() sends the message, metadata and timeout, and decodes the response"
   assert.deepEqual(seen, ["/pdpb.PD/GetStore", "1", 700, 2n ** 63n]);
 });
 
-test("unary() rejects with an RpcError of the peer's status", async () => {
+test("unary() rejects with an RpcError that has the peer's status code", async () => {
   const { client } = setUp(() => undefined);
   await assert.rejects(client.getStore({}), (error) => {
     assert.ok(error instanceof RpcError);
@@ -82,7 +82,7 @@ test("unary() rejects with an RpcError of the peer's status", async () => {
   });
 });
 
-test("unary() rejects with the signal's own reason when aborted before or during the call", async () => {
+test("unary() rejects with the abort reason if aborted before or during the call", async () => {
   const { client, network } = setUp(() => ({ onMessage: () => {} }));
   const reason = new Error("enough");
   await assert.rejects(
@@ -119,7 +119,7 @@ test("unary() rejects with a protocol error if the response is not valid protobu
   await assert.rejects(client.getStore({}), (error) => TikvError.is(error) && error.kind === "protocol");
 });
 
-test("stream() yields messages in order and ends when the peer does", async () => {
+test("stream() yields messages in order and ends when the peer closes the stream", async () => {
   const calls: ServerCall[] = [];
   const { client, network } = setUp(tsoService(calls));
   const seen: number[] = [];
@@ -169,7 +169,7 @@ test("stream() cancels the call and the input when its consumer exits early", as
   assert.equal(isReturned, true);
 });
 
-test("stream() rejects with the signal's own reason when aborted while reading", async () => {
+test("stream() rejects with the abort reason if aborted during a read", async () => {
   const { network, connect } = setUp(tsoService([]));
   const controller = new AbortController();
   const reason = new Error("enough");

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// The HTTP/2 client of the edge transport, frame by frame. `TIKV_TRANSPORT=edge` runs the tests of whole calls.
+// Frame-level tests of the edge transport's HTTP/2 client. `TIKV_TRANSPORT=edge` runs the end-to-end call
+// tests over it.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -106,7 +107,7 @@ test("HPACK decodes Huffman strings and evicts from the dynamic table as in RFC 
   assert.throws(() => decoder.decode(Uint8Array.of(0x80 | 65)), /invalid index/);
 });
 
-test("HPACK encodes values of every length around the integer boundaries, pseudo-headers first", () => {
+test("HPACK encodes pseudo-headers first and handles value lengths at the integer encoding boundaries", () => {
   for (const length of [0, 126, 127, 128, 254, 255, 256, 16_510, 16_511, 70_000]) {
     const value = "v".repeat(length);
     assert.deepEqual(new HpackDecoder().decode(encodeHeaders({ ":path": "/", "1": value })), [
@@ -144,7 +145,7 @@ test("headers for a cancelled stream still update the dynamic table", () => {
   assert.deepEqual(client.events, [{ ":status": 200, "a": "b" }]);
 });
 
-test("large request headers continue in CONTINUATION frames", () => {
+test("large request headers are split into HEADERS and CONTINUATION frames", () => {
   const { connection } = new Client();
   const value = "x".repeat(40_000);
   connection.request({ a: value });
@@ -156,7 +157,7 @@ test("large request headers continue in CONTINUATION frames", () => {
   ]]);
 });
 
-test("DATA respects both windows, also when SETTINGS makes one negative", () => {
+test("DATA frames respect the stream and connection windows, even if SETTINGS makes a window negative", () => {
   const client = new Client();
   const stream = client.open();
   stream.end(new Uint8Array(100_000));
@@ -178,7 +179,7 @@ test("a small request is not queued behind a large one", () => {
   assert.deepEqual(client.sent(FRAME.DATA).map(({ streamId }) => streamId), [1, 3, 1, 1]);
 });
 
-test("padding and DATA for closed streams are returned to the connection's window", () => {
+test("padding and DATA on closed streams are credited back to the connection window", () => {
   const client = new Client();
   client.open().close(H2_ERROR.CANCEL);
   for (let i = 0; i < 64; i++) {
@@ -212,29 +213,29 @@ const block = (...parts: ArrayLike<number>[]): Uint8Array =>
   frame(FRAME.HEADERS, FLAG.END_HEADERS, 1, ...parts);
 const repeated = (count: number, bytes: Uint8Array): Uint8Array[] => Array(count).fill(bytes);
 const VIOLATIONS: Readonly<Record<string, readonly [code: number, ...Uint8Array[]]>> = {
-  "the head of an oversized frame": [
+  "the header of an oversized frame": [
     FRAME_SIZE_ERROR,
     encodeFrameHeader({ type: 0, flags: 0, streamId: 1 }, 16_385),
   ],
   "a short PING": [FRAME_SIZE_ERROR, frame(FRAME.PING, 0, 0, [1])],
   "padding beyond the frame": [PROTOCOL_ERROR, frame(FRAME.DATA, FLAG.PADDED, 1, [1])],
   "DATA on an idle stream": [PROTOCOL_ERROR, frame(FRAME.DATA, 0, 3)],
-  "a push": [PROTOCOL_ERROR, frame(FRAME.PUSH_PROMISE, FLAG.END_HEADERS, 1, [0, 0, 0, 2])],
+  "a PUSH_PROMISE frame": [PROTOCOL_ERROR, frame(FRAME.PUSH_PROMISE, FLAG.END_HEADERS, 1, [0, 0, 0, 2])],
   "a stray CONTINUATION": [PROTOCOL_ERROR, frame(FRAME.CONTINUATION, FLAG.END_HEADERS, 1)],
   "a frame inside a header block": [PROTOCOL_ERROR, frame(FRAME.HEADERS, 0, 1), frame(0xfa, 0, 1)],
   "a frame size below the minimum": [PROTOCOL_ERROR, settings(5, 100)],
   "a window overflow": [FLOW_CONTROL_ERROR, windowUpdate(1, 2 ** 31 - 1)],
-  "an endless integer": [COMPRESSION_ERROR, block(Array(9).fill(0xff))],
+  "an unterminated HPACK integer": [COMPRESSION_ERROR, block(Array(9).fill(0xff))],
   "a Huffman string with EOS": [COMPRESSION_ERROR, block([0x08, 0x84, 0xff, 0xff, 0xff, 0xff])],
   "Huffman padding with a zero": [COMPRESSION_ERROR, block([0x08, 0x81, 0x00])],
-  "a larger dynamic table": [COMPRESSION_ERROR, block([0x3f, 0xe2, 0x1f])],
+  "a dynamic table size update above the limit": [COMPRESSION_ERROR, block([0x3f, 0xe2, 0x1f])],
   "an HPACK bomb": [ENHANCE_YOUR_CALM, block([0x41, 126], Array(126).fill(97), Array(2000).fill(0x80 | 62))],
-  "endless CONTINUATION": [
+  "a CONTINUATION flood": [
     ENHANCE_YOUR_CALM,
     frame(1, 0, 1),
     ...repeated(30_000, frame(FRAME.CONTINUATION, 0, 1)),
   ],
-  "pings without reading": [
+  "a PING flood": [
     ENHANCE_YOUR_CALM,
     ...repeated(10_001, frame(FRAME.PING, 0, 0, new Uint8Array(8))),
   ],

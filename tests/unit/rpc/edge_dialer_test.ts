@@ -14,7 +14,7 @@ import { within } from "../../helpers/wire.ts";
 
 const PD = { address: "pd.invalid:2379", kind: "pd" } as const;
 
-/** A peer that ignores its input and sends these chunks. */
+/** Returns a dialer whose peer ignores its input and sends `chunks`. */
 function sending(chunks: readonly unknown[]): Dialer {
   return () => ({
     readable: new ReadableStream({
@@ -27,7 +27,7 @@ function sending(chunks: readonly unknown[]): Dialer {
   });
 }
 
-test("a dialer whose chunks are not Uint8Arrays fails with unsupported", async () => {
+test("a call fails with an unsupported error if the dialer's chunks are not Uint8Arrays", async () => {
   for (const chunk of [new ArrayBuffer(9), "text"]) {
     const transport = streamTransport(sending([chunk]))();
     await assert.rejects(transport.unary(PD, "/test/A", new Uint8Array(0), within()), {

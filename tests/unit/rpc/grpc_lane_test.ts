@@ -15,7 +15,7 @@ test("[RPC-004] redialBackoffMs() is 0 after the first failure, then grows from 
   assert.ok(Math.abs(redialBackoffMs(2, { next: () => 1 }) - 120) < 1e-9);
 });
 
-test("session states only move toward closed", () => {
+test("a session moves from connecting to ready to draining, and can close from any state", () => {
   assert.deepEqual(SESSION_TRANSITIONS, {
     connecting: ["ready", "closed"],
     ready: ["draining", "closed"],

@@ -80,7 +80,7 @@ function guardError(name: CommandName, body: unknown): string | undefined {
   return COMMANDS[name].guard?.(body as never, undefined);
 }
 
-test("guards flag the requests that crash TiKV, and no others", () => {
+test("guards reject the requests that crash TiKV and accept the others", () => {
   for (const [name, body] of HARMFUL) assert.notEqual(guardError(name, body), undefined, name);
   for (const [name, body] of HARMLESS) assert.equal(guardError(name, body), undefined, name);
 });

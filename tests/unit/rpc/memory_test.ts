@@ -131,7 +131,7 @@ test("a service receives the metadata, path, address and remaining timeout", asy
   assert.equal(call?.timeoutMs, undefined);
 });
 
-test("a call to an unbound or refusing address is reported as not executed", async () => {
+test("a call is reported as not executed if the address has no listener or refuses connections", async () => {
   const net = setup();
   const unbound = open(net, {}, { address: "unbound:1", kind: "store" });
   unbound.stream.send(new Uint8Array(1));
@@ -163,7 +163,7 @@ test("cut() fails all calls of an address on both sides and drops in-flight mess
   assert.equal(await unary(net), 7);
 });
 
-test("a silent link holds messages until it is up again", async () => {
+test('a blackholed ("silent") link buffers messages until it is up again', async () => {
   const net = setup();
   const early = open(net);
   early.stream.send(new Uint8Array([1]));
@@ -230,7 +230,7 @@ test("an oversized message fails the call and aborts the service's signal", asyn
   assert.deepEqual([(status().cause as RpcError).kind, signal?.aborted], ["too-large", true]);
 });
 
-test("send() returns false when the window is full, and onDrain follows", async () => {
+test("send() returns false when the window is full, and onDrain is called once there is capacity", async () => {
   const net = setup(echo, { windowMessages: 2 });
   const { stream, received } = open(net);
   const sent = [1, 2, 3].map((byte) => stream.send(new Uint8Array([byte])));
@@ -292,7 +292,7 @@ test("closeAddress() keeps connections newer than the given version", async () =
   assert.deepEqual([fresh.status().connection?.version, other.status().connection?.version], [2, 3]);
 });
 
-test("an address has one listener, and closing it fails its calls and frees the address", async () => {
+test("an address allows only one listener, and closing the listener fails its calls and frees the address", async () => {
   const clock = new ManualClock();
   const network = new MemoryNetwork({ clock, random: new SeededRandom(1) });
   const net = { clock, network, transport: network.transport() };

@@ -9,7 +9,7 @@ import { TimeoutError } from "../../../src/errors.ts";
 import type { InterceptedCall, Interceptor } from "../../../src/observe/interceptor.ts";
 import { ADDRESS, ScriptedStore } from "../../helpers/scripted_store.ts";
 
-test("[RPC-020] [RPC-021] interceptors see each attempt before it is batched, the first one outermost", async () => {
+test("[RPC-020] [RPC-021] interceptors run for each attempt before it is batched, with the first interceptor outermost", async () => {
   const log: string[] = [];
   const calls: InterceptedCall[] = [];
   const interceptor = (name: string): Interceptor => async (call, next) => {
@@ -33,7 +33,7 @@ test("[RPC-020] [RPC-021] interceptors see each attempt before it is batched, th
   assert.equal(call.request, plain);
 });
 
-test("[RPC-021] an interceptor's result or error becomes that of the attempt", async () => {
+test("[RPC-021] an interceptor can short-circuit an attempt with its own result or error", async () => {
   const error = new Error("no");
   const failing: Interceptor = () => {
     throw error;
@@ -47,7 +47,7 @@ test("[RPC-021] an interceptor's result or error becomes that of the attempt", a
   assert.deepEqual([store.streams.length, shortCircuited.streams.length], [0, 0]);
 });
 
-test("[RPC-021] an interceptor can send another body, and send more than once", async () => {
+test("[RPC-021] an interceptor can replace the request body and send it more than once", async () => {
   const twice: Interceptor = async (call, next) => {
     await next(call);
     return await next({ ...call, request: { key: new Uint8Array([42]) } });
@@ -84,7 +84,7 @@ test("[RPC-019] identical concurrent ResolveLock requests to a region are collap
   await again;
 });
 
-test("[RPC-020] interceptors see a collapsed request once, and its callers time out independently", async () => {
+test("[RPC-020] interceptors run once for a collapsed request, and its callers time out independently", async () => {
   const seen: string[] = [];
   const store = new ScriptedStore({
     interceptors: [(call, next) => {
@@ -145,7 +145,7 @@ test("[RPC-001] [REG-034] probe() maps the health check status to a liveness sta
   }
 });
 
-test("probe() reports a refusing or unresponsive store as unreachable within a second", async () => {
+test("probe() reports a store as unreachable within a second if it refuses connections or does not respond", async () => {
   const store = health(1);
   store.network.setLink(ADDRESS, "refusing");
   assert.equal(await probe(store), "unreachable");

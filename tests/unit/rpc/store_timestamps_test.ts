@@ -135,7 +135,7 @@ test("timestamps set by an interceptor are validated too", async () => {
   assert.equal(physicalMsOf(LAST as Timestamp), 1_790_000_000_000);
 });
 
-test("a request is not sent, and not undetermined, if PD cannot validate its timestamp", async () => {
+test("a request fails as not executed if PD is unavailable to validate its timestamp", async () => {
   const outage = new TikvError("timeout", "PD is unavailable");
   const time: ClusterTime = { last: LAST, timestamp: () => Promise.reject(outage) };
   const store = new ScriptedStore({ autoRespond: true, time });

@@ -65,7 +65,7 @@ test("[TXN-170] resolve() with readTs returns the transactions to ignore and to 
   assert.deepEqual(result, { waitMs: 0, ignored: [alive], readThrough: [finished] });
 });
 
-test("[TXN-170] resolve() with lite leaves the other locks of a large transaction", async () => {
+test("[TXN-170] resolve() with lite resolves only the listed locks of a large transaction", async () => {
   await using fixture = await SnapshotFixture.start();
   const locks = locksOf(fixture);
   const startTs = await fixture.ts();
@@ -82,7 +82,7 @@ test("[TXN-170] resolve() with lite leaves the other locks of a large transactio
   assert.deepEqual(await fixture.lockedKeys(), ["t"]);
 });
 
-test("[TXN-170] outcome() returns a commit, waits for a live transaction and rolls back an unknown one", async () => {
+test("[TXN-170] outcome() returns the commitTs of a committed transaction, waits for a live one and rolls back an unknown one", async () => {
   await using fixture = await SnapshotFixture.start();
   const locks = locksOf(fixture);
   const committed = await fixture.ts();
@@ -178,7 +178,7 @@ test("[KV-011] [KV-019] [TXN-163] [TXN-170] locks in a keyspace are resolved and
   await using cluster = await Playground.start({ stores: 1, apiVersion: "v2", keyspaces: ["orders"], clock });
   const client = await clock.run(connect(cluster, { keyspace: "orders" }));
   await cluster.split("m", { keyspace: "orders" });
-  // Only the primary's Commit arrives.
+  // Drop every Commit request except the primary's.
   using _lost = cluster.faults.add({ method: "KvCommit", skip: 1 }, fault.dropRequest());
   const txn = await clock.run(client.begin({ commit: "2pc" }));
   txn.put("a", "1");

@@ -24,7 +24,7 @@ function beats(client: RecordingClient): [string | undefined, bigint][] {
   ) => [text(primaryLock), adviseLockTtl]);
 }
 
-test("[TXN-123] heartbeats start with the primary lock and each extends its TTL by 18 s", async () => {
+test("[TXN-123] heartbeats start once the primary is locked, and each sets the lock to expire 18 s later", async () => {
   await using fixture = await startRecording();
   const { client, clock } = fixture;
   const txn = await begin(fixture, client);
@@ -160,7 +160,7 @@ test("[TXN-123] heartbeats stop after prolonged failures, and the next lock call
   await clock.run(txn.rollback());
 });
 
-test("[TXN-123] a heartbeat that finds no primary lock aborts the transaction at its next lock call", async () => {
+test("[TXN-123] if a heartbeat finds no primary lock, the next lock call aborts the transaction", async () => {
   await using fixture = await startRecording();
   const { client, clock, cluster } = fixture;
   let attempts = 0;

@@ -7,7 +7,7 @@ import { utf8Encode } from "../../../src/bytes/utf8.ts";
 import { ManualClock, SeededRandom } from "../../../src/testing/mod.ts";
 import { KeyQueue, LEASE_MS, type Permit } from "../../../src/txn/contention/key_queue.ts";
 
-/** Upper-case letters are writes, and lower-case letters reads of the same keys. */
+/** In the key strings of these tests, an upper-case letter writes a key and a lower-case letter reads it. */
 function setUp(): {
   clock: ManualClock;
   queue: KeyQueue;
@@ -25,7 +25,7 @@ function setUp(): {
   return { clock, queue, enter, sleep };
 }
 
-test("random conflicting claims with timeouts never overlap, and all finish", async () => {
+test("conflicting acquire() calls never hold permits concurrently, and every call completes or times out", async () => {
   const { clock, queue, enter, sleep } = setUp();
   const random = new SeededRandom(1);
   const running = new Set<{ letters: string }>();
@@ -53,7 +53,7 @@ test("random conflicting claims with timeouts never overlap, and all finish", as
   assert.deepEqual([queue.isIdle, clock.pendingTimers], [true, 0]);
 });
 
-test("a claim of several keys is overtaken a bounded number of times", async () => {
+test("a multi-key waiter is overtaken a bounded number of times and does not starve", async () => {
   const { clock, enter, sleep } = setUp();
   let [isDone, turns] = [false, 0];
   const stream = async (letters: string, offsetMs: number): Promise<void> => {
@@ -68,7 +68,7 @@ test("a claim of several keys is overtaken a bounded number of times", async () 
   assert.ok(turns > 10 && turns < 60, `${turns} turns`);
 });
 
-test("a waiter is not overtaken on a key that other clients compete for", async () => {
+test("a waiter is not overtaken on a key that is contended by other clients", async () => {
   for (const [isRemotelyContended, expected] of [[false, ["B", "AB"]], [true, ["AB", "B"]]] as const) {
     const { clock, queue, enter, sleep } = setUp();
     if (isRemotelyContended) queue.markRemotelyContended(utf8Encode("b"));
@@ -95,7 +95,7 @@ test("a permit that is not released expires", async () => {
   next.release();
 });
 
-test("a remote key is forgotten after three uncontended locks or 2 s", async () => {
+test("a key is no longer marked as remotely contended after three uncontended locks or 2 s", async () => {
   const { clock, queue } = setUp();
   const [a, b] = [utf8Encode("a"), utf8Encode("b")];
   for (const key of [a, b]) queue.markRemotelyContended(key);

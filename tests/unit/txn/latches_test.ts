@@ -66,7 +66,8 @@ test("[TXN-088] acquire() fails if the key was committed after startTs, and succ
   const alsoEarly = take("k", at(3));
   const states = [early, late, alsoEarly].map((promise) => stateOf(clock, promise));
   holder.release(at(4));
-  // Stale waiters fail without waiting for the holder queued ahead of them.
+  // Waiters with a startTs below the commitTs fail immediately, even if another waiter is ahead of them in
+  // the queue.
   assert.deepEqual(await Promise.all(states), ["local-latch", "held", "local-latch"]);
   const error: unknown = await take("ak", at(2)).catch((thrown) => thrown);
   assert.ok(error instanceof WriteConflictError);
@@ -74,11 +75,11 @@ test("[TXN-088] acquire() fails if the key was committed after startTs, and succ
     [error.kind, error.retry, error.startTs, error.conflictTs, error.conflictCommitTs, error.key],
     ["write-conflict", "transaction", at(2), 0n, at(4), utf8Encode("k")],
   );
-  // The failed call released its other latch.
+  // The failed call released its latch on "a".
   assert.equal(await stateOf(clock, take("a", at(2))), "held");
 });
 
-test("[T-68] [TXN-088] a release without a commitTs makes no waiter stale", async () => {
+test("[T-68] [TXN-088] releasing a latch without a commitTs causes no write conflict for its waiters", async () => {
   const { clock, take, latches } = setUp();
   const failed = await take("k", at(1));
   const waiting = take("k", at(0));
@@ -89,7 +90,7 @@ test("[T-68] [TXN-088] a release without a commitTs makes no waiter stale", asyn
   assert.equal(await stateOf(clock, take("k", at(0))), "held");
 });
 
-test("[TXN-088] release() records no commitTs for keys that were only checked", async () => {
+test("[TXN-088] release() records no commitTs for keys that were checked but not written", async () => {
   const { clock, take } = setUp();
   const hold = await take("ab", at(1));
   hold.release(at(5), new KeySet(["b"]));
@@ -100,7 +101,7 @@ test("[TXN-088] release() records no commitTs for keys that were only checked", 
   assert.equal(await stateOf(clock, take("a", at(6))), "held");
 });
 
-test("[TXN-088] a later release with a lower commitTs keeps the higher one", async () => {
+test("[TXN-088] a later release with a lower commitTs does not decrease the key's recorded commitTs", async () => {
   const { clock, take } = setUp();
   (await take("k", at(1))).release(at(8));
   (await take("k", at(9))).release(at(7));
@@ -138,7 +139,7 @@ test("[TXN-088] an abort or timeout cancels a wait, and the latch passes to the 
   assert.equal(clock.pendingTimers, 0);
 });
 
-test("[TXN-088] old commits are evicted by TSO time, and held or recent ones are kept", async () => {
+test("[TXN-088] old latch entries are evicted by TSO time, and held or recent entries are kept", async () => {
   const { clock, take, latches } = setUp(1);
   for (const key of "abcd") (await take(key, at(1))).release(at(2));
   const inUse = await take("u", at(1));

@@ -90,7 +90,7 @@ function setUp(
   };
 }
 
-test("each attempt gets a new handle after the failed one is abandoned", async () => {
+test("each attempt begins a new transaction after the failed one is abandoned", async () => {
   const { run, steps, retries, plans } = setUp();
   const seen: number[] = [];
   const value = await run((attempt) => {
@@ -216,7 +216,7 @@ test("the backoff between attempts grows and has jitter", async () => {
   assert.ok(Math.max(...waits.slice(10)) > 500);
 });
 
-test("after pessimisticAfter conflicts, attempts are pessimistic and receive the conflictKeys keys", async () => {
+test("after pessimisticAfter conflicts, attempts are pessimistic and receive the conflicting keys in conflictKeys", async () => {
   const { run, plans } = setUp();
   const errors = [
     conflict("a"),
@@ -242,7 +242,7 @@ test("after pessimisticAfter conflicts, attempts are pessimistic and receive the
   );
 });
 
-test("an explicitly pessimistic transaction locks no keys up front on retry", async () => {
+test("an explicitly pessimistic transaction does not pre-lock conflicting keys on retry", async () => {
   const { run, plans } = setUp();
   await run((attempt) => {
     if (attempt === 1) throw conflict("a");
@@ -264,7 +264,7 @@ test("[T-01] an undetermined commit is never retried, even if its cause is retry
   assert.equal(plans.length, 1);
 });
 
-test("[T-01] a callback that has committed is never retried, even after a conflict", async () => {
+test("[T-01] a callback that has already committed its transaction is never retried, even after a conflict", async () => {
   const { run, plans } = setUp({ isUndone: false });
   const error = conflict("k");
   await assert.rejects(

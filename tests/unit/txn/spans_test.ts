@@ -26,7 +26,7 @@ function recorder(): { readonly spans: Span[]; readonly tracer: TracerLike } {
   };
 }
 
-test("[CFG-028] [OBS-050] each transaction call and scan page has a span without keys", async () => {
+test("[CFG-028] [OBS-050] each transaction call and scan page has a span, and no span contains a key", async () => {
   await using fixture = await startTxnFixture();
   const { clock } = fixture;
   const { spans, tracer } = recorder();
@@ -43,7 +43,7 @@ test("[CFG-028] [OBS-050] each transaction call and scan page has a span without
     "txn.get",
     "txn.getForUpdate",
     "txn.scan",
-    // An extra span reads the locked key's latest value for its page.
+    // The page with the locked key has an extra span, for reading that key's latest value.
     "txn.scan",
     "txn.scan",
     "txn.commit",

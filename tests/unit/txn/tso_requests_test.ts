@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The number of TSO requests on each path.
+// Counts the TSO requests of each commit protocol and kind of read.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -133,7 +133,7 @@ test("[TXN-021] [TXN-010] [ORA-009] a transaction with the startTs option makes 
   await fixture.clock.run(txn.rollback());
 });
 
-test("[TXN-021] [TXN-007] [ORA-006] one timestamp serves the expiry checks of all locks in a batch", async () => {
+test("[TXN-021] [TXN-007] [ORA-006] the expiry checks of all locks in a batch get share one TSO timestamp", async () => {
   await using fixture = await SnapshotFixture.start();
   const startTs = await fixture.ts();
   const keys = Array.from({ length: 20 }, (_, index) => `k${index}`);

@@ -36,7 +36,7 @@ test("WriteQueue rejects only the write that throws", async () => {
   assert.deepEqual(await Promise.all(results), ["a", "ab", "TypeError", "abc", "abcd"]);
 });
 
-test("WriteQueue fails its whole backlog after two timeouts, and then recovers", async () => {
+test("WriteQueue rejects all queued writes after two timeouts, and then accepts new ones", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
   let attempts = 0;

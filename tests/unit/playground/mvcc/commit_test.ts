@@ -65,7 +65,7 @@ const COMMITS: readonly Case[] = [
 ];
 
 for (const { name, before, commitTs = at(20), expect, writes } of COMMITS) {
-  test(`[TXN-079] commit on a key with ${name}: ${expect}`, async () => {
+  test(`[TXN-079] commit on a key with ${name} returns ${expect}`, async () => {
     await using db = await MvccFixture.start();
     await before(db);
     const reply = await db.commit(["k"], at(10), commitTs);
@@ -75,7 +75,7 @@ for (const { name, before, commitTs = at(20), expect, writes } of COMMITS) {
   });
 }
 
-test("[TXN-079] CommitTsExpired carries the lock's minCommitTs", async () => {
+test("[TXN-079] CommitTsExpired includes the lock's minCommitTs", async () => {
   await using db = await MvccFixture.start();
   await db.prewrite({ p: "1", k: "1" }, at(10), { minCommitTs: at(21) });
   const { error } = await db.commit(["p"], at(10), at(20));
@@ -135,7 +135,7 @@ test("a protected rollback at another transaction's commitTs sets hasOverlappedR
   assert.equal(errorsOf(await db.prewrite({ k: "2" }, at(20))), "conflict:SelfRolledBack");
 });
 
-test("a rollback recorded on an async commit lock overlaps a commit at the same timestamp", async () => {
+test("a commit gets hasOverlappedRollback if its async commit lock recorded a rollback at the commitTs", async () => {
   await using db = await MvccFixture.start({ stores: 1 });
   const { minCommitTs } = await db.prewrite({ k: "1" }, at(10), { useAsyncCommit: true });
   await db.call(method.kvCheckSecondaryLocks, "k", { keys: [bytes("k")], startVersion: minCommitTs + 5n });
@@ -159,7 +159,7 @@ test("Cleanup rolls back only after the TTL expires, and returns the commitTs if
   assert.equal(await cleanup(at(20), 0n), at(30));
 });
 
-test("[TXN-163] ResolveLock resolves given keys, a whole region, or a batch of transactions", async () => {
+test("[TXN-163] ResolveLock resolves the listed keys, a whole region, or a batch of transactions", async () => {
   await using db = await MvccFixture.start();
   await db.cluster.split("m");
   const resolve = async (key: string, fields: Record<string, unknown>) =>
@@ -204,7 +204,7 @@ test("[TXN-188] MvccGetByStartTs finds a transaction's write record", async () =
   assert.deepEqual([missing.key.length, missing.info?.writes], [0, []]);
 });
 
-test("rollbacks of missing locks collapse, and rollbacks of flushed locks are protected", async () => {
+test("rollback records of missing locks are collapsed, and those of flushed locks are protected", async () => {
   await using db = await MvccFixture.start();
   await db.rollback(["k"], at(10));
   await db.rollback(["k"], at(20));

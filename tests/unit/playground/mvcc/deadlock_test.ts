@@ -39,7 +39,7 @@ test("[TXN-120] a wait-for edge on two keys remains until both are removed", () 
   assert.equal(table.detect(edge(2, 1), 0), undefined);
 });
 
-test("[TXN-120] [TST-009] an edge is rejected exactly when it closes a cycle, and the wait chain is that cycle", () => {
+test("[TXN-120] [TST-009] an edge is reported as a deadlock if and only if it creates a cycle, and the wait chain is that cycle", () => {
   const pair = fc.tuple(fc.integer({ min: 1, max: 6 }), fc.integer({ min: 1, max: 6 })).filter(([a, b]) =>
     a !== b
   );

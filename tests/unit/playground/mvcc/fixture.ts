@@ -33,7 +33,7 @@ const { method } = Tikv;
 type Fields = Record<string, unknown>;
 type ContextFields = Omit<Partial<Context>, "$typeName">;
 
-/** A timestamp with this physical time. */
+/** Returns a timestamp with physical time `ms`. */
 export function at(ms: number, logical: number = 0): bigint {
   return (BigInt(ms) << 18n) + BigInt(logical);
 }
@@ -157,7 +157,7 @@ export class MvccFixture implements AsyncDisposable {
     });
   }
 
-  /** The value, `undefined`, or the name of the error in angle brackets. */
+  /** Returns the value, `undefined` for a missing key, or the name of the key error in angle brackets. */
   async get(
     key: string,
     version: bigint,
@@ -168,7 +168,7 @@ export class MvccFixture implements AsyncDisposable {
     return reply.notFound ? undefined : text(reply.value);
   }
 
-  /** A scan as `key=value`, with errors in angle brackets. */
+  /** Returns the scanned pairs as `key=value`, with key errors in angle brackets. */
   async scan(
     start: string,
     fields: Fields = {},

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Property tests: MVCC invariants hold wherever a client crashes.
+// Property tests: MVCC invariants hold at every point where a client can crash.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -213,7 +213,7 @@ function play(plans: readonly Plan[]): { readonly model: Model; readonly outcome
 
 const PLANS = fc.array(PLAN, { minLength: 1, maxLength: 8 });
 
-test("[TXN-165] a transaction is atomic wherever its client crashes", () => {
+test("[TXN-165] a transaction is atomic regardless of when its client crashes", () => {
   fc.assert(
     fc.property(PLANS, fc.nat(100), (plans, back) => {
       const { model, outcomes } = play(plans);
@@ -227,7 +227,10 @@ test("[TXN-165] a transaction is atomic wherever its client crashes", () => {
   );
 });
 
-/** The transaction's commitTs on each key that it no longer locks, or 0 if not committed. */
+/**
+ * Returns the transaction's commitTs on each key, or 0 if it did not commit there. Keys that it still locks
+ * are omitted.
+ */
 function commitsOf(model: Model, startTs: bigint, keys: readonly string[]): bigint[] {
   return keys.flatMap((key) => {
     const { cfs } = model.engine;

@@ -17,7 +17,7 @@ interface Pending {
   readonly isDone: () => boolean;
 }
 
-/** Lets a request reach the store and tracks its completion. */
+/** Waits until the request has reached the store, and tracks its completion. */
 async function begin(db: MvccFixture, reply: Promise<PessimisticLockResponse>): Promise<Pending> {
   let isDone = false;
   const settled = reply.then((value) => {
@@ -70,7 +70,7 @@ test("[TXN-117] waiters get PessimisticRetry when the lock is released, even if 
   assert.equal(errorsOf(await third.reply), "conflict:PessimisticRetry");
 });
 
-test("[TXN-117] a fair waiter that times out reports the time since the lock last changed owner", async () => {
+test("[TXN-117] a fair-locking waiter that times out receives the time since the lock last changed owner", async () => {
   await using db = await MvccFixture.start();
   await db.lock(["k"], at(10), at(10));
   const first = await waiting(db, ["k"], 20, FAIR);
@@ -83,7 +83,7 @@ test("[TXN-117] a fair waiter that times out reports the time since the lock las
   assert.deepEqual([error?.locked?.lockVersion, error?.locked?.durationToLastUpdateMs], [at(20), 400n]);
 });
 
-test("the oldest transaction is woken first, the others 20 ms later", async () => {
+test("the waiter with the oldest startTs is woken first, and the others 20 ms later", async () => {
   await using db = await MvccFixture.start();
   await db.lock(["k"], at(10), at(10));
   const [c, a, b] = [
@@ -126,7 +126,7 @@ test("each wake-up extends the delay for the remaining waiters", async () => {
   assert.equal(c.isDone(), true);
 });
 
-test("[TXN-121] a fair waiter acquires the lock on wake-up, and the next one keeps waiting", async () => {
+test("[TXN-121] a fair-locking waiter acquires the lock on wake-up, and the next waiter keeps waiting", async () => {
   await using db = await MvccFixture.start();
   await db.lock(["k"], at(10), at(10));
   const first = await waiting(db, ["k"], 20, { ...FAIR, returnValues: true });
@@ -149,7 +149,7 @@ test("[TXN-121] a fair waiter acquires the lock on wake-up, and the next one kee
   assert.equal((await second.reply).results[0]?.lockedWithConflictTs, at(50));
 });
 
-test("[TXN-121] a fair waiter gets a failed result and EpochNotMatch after a split", async () => {
+test("[TXN-121] a fair-locking waiter gets LockResultFailed and EpochNotMatch after a split", async () => {
   await using db = await MvccFixture.start();
   await db.lock(["k"], at(10), at(10));
   const pending = await waiting(db, ["k"], 20, FAIR);
@@ -223,7 +223,7 @@ test("[TXN-120] detects a deadlock across stores and reports the wait chain's ke
   assert.deepEqual([errorsOf(await one.reply), errorsOf(await two.reply)], ["locked", "locked"]);
 });
 
-test("[TXN-120] isFirstLock skips deadlock detection, and edges are removed when the wait ends", async () => {
+test("[TXN-120] isFirstLock skips deadlock detection, and wait-for edges are removed when the wait ends", async () => {
   await using db = await MvccFixture.start();
   await db.lock(["a"], at(10), at(10));
   await db.lock(["b"], at(20), at(20));
@@ -287,7 +287,7 @@ test("a delayed wake-up skips waiters that arrived after it was scheduled", asyn
   assert.equal(errorsOf(await late.reply), "locked");
 });
 
-test("a fair waiter in a delayed wake-up acquires the lock, and later waiters keep waiting", async () => {
+test("a fair-locking waiter acquires the lock in a delayed wake-up, and later waiters keep waiting", async () => {
   await using db = await MvccFixture.start();
   await db.lock(["k"], at(10), at(10));
   await waiting(db, ["k"], 20);

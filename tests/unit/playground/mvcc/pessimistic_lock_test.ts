@@ -76,7 +76,7 @@ const CASES: readonly Case[] = [
 ];
 
 for (const { name, before, fields = {}, expect } of CASES) {
-  test(`[TXN-111] pessimistic lock with ${name}: ${expect}`, async () => {
+  test(`[TXN-111] a pessimistic lock request with ${name} returns ${expect}`, async () => {
     await using db = await MvccFixture.start();
     await before(db);
     assert.equal(errorsOf(await db.lock(["k"], at(30), at(40), fields)), expect);
@@ -140,7 +140,7 @@ function result({ results: [one], errors }: PessimisticLockResponse): unknown[] 
   ];
 }
 
-test("[TXN-121] fair locking locks despite a newer version and returns LockedWithConflict", async () => {
+test("[TXN-121] fair locking acquires the lock despite a newer version and returns LockedWithConflict", async () => {
   await using db = await MvccFixture.start();
   await db.put({ k: "new" }, at(31), at(45));
   const conflict = ["LockResultLockedWithConflict", true, "new", 45n, "ok"];
@@ -177,7 +177,7 @@ test("[TXN-121] fair locking reports a failure as LockResultFailed plus the key 
   assert.match(errorsOf(two), /^abort/);
 });
 
-test("[TXN-122] CheckTxnStatus removes a stale force lock of a committed transaction", async () => {
+test("[TXN-122] CheckTxnStatus removes a stale ForceLock pessimistic lock of a committed transaction", async () => {
   await using db = await MvccFixture.start();
   await db.put({ k: "1" }, at(30), at(40));
   await db.lock(["k"], at(30), at(35), FAIR);

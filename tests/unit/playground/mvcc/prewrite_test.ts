@@ -82,14 +82,14 @@ const CASES: readonly Case[] = [
 ];
 
 for (const { name, before, op = "2", fields = {}, expect } of CASES) {
-  test(`[TXN-076] prewrite with ${name}: ${expect}`, async () => {
+  test(`[TXN-076] prewrite with ${name} returns ${expect}`, async () => {
     await using db = await MvccFixture.start();
     await before(db);
     assert.equal(errorsOf(await db.prewrite({ k: op }, at(30), fields)), expect);
   });
 }
 
-test("[TXN-076] a conflict names both transactions, the key, the primary and the reason", async () => {
+test("[TXN-076] a write conflict includes the timestamps of both transactions, the key, the primary and the reason", async () => {
   await using db = await MvccFixture.start();
   await db.put({ k: "1" }, at(31), at(40));
   const { errors: [error] } = await db.prewrite({ k: "2" }, at(30));
@@ -107,7 +107,7 @@ test("[TXN-076] a conflict names both transactions, the key, the primary and the
   assert.match(error?.retryable ?? "", /WriteConflict/);
 });
 
-test("[TXN-076] KeyIsLocked describes the lock, with a TTL of 0 for pessimistic transactions", async () => {
+test("[TXN-076] KeyIsLocked includes the lock's details, and a pessimistic prewrite receives a TTL of 0", async () => {
   await using db = await MvccFixture.start();
   await db.prewrite({ p: "1", k: "1" }, at(20), { lockTtl: 77n, txnSize: 2n, minCommitTs: at(21) });
   const { errors: [error] } = await db.prewrite({ k: "2" }, at(30));
@@ -160,7 +160,7 @@ test("[TXN-093] [TXN-094] async commit picks minCommitTs above max_ts, and falls
   assert.equal((await db.locks())[1]?.useAsyncCommit, false);
 });
 
-test("[TXN-094] a repeated async prewrite returns the same minCommitTs, or 0 for a 2PC lock", async () => {
+test("[TXN-094] a repeated async commit prewrite returns the same minCommitTs, or 0 for a 2PC lock", async () => {
   await using db = await MvccFixture.start({ stores: 1 });
   const fields = { useAsyncCommit: true, secondaries: [] };
   const start = BigInt(db.clock.wallNow()) << 18n;
@@ -264,7 +264,7 @@ test("a lost pessimistic lock is amended if the key has no newer write", async (
   );
 });
 
-test("[TXN-086] assertions are skipped at level Off, checked at Fast if versions are read, and always at Strict", async () => {
+test("[TXN-086] assertions are skipped at level Off, checked at Fast only if the prewrite reads the key's versions, and always checked at Strict", async () => {
   await using db = await MvccFixture.start();
   await db.put({ k: "1" }, at(10), at(20));
   const asserts = async (key: string, assertion: number, assertionLevel: AssertionLevel, fields = {}) =>

@@ -9,7 +9,7 @@ import { at, bytes, errorName, MvccFixture, Op, text } from "./fixture.ts";
 const { method } = Tikv;
 const LATEST = 0xffff_ffff_ffff_ffffn;
 
-/** Three versions of `a`, a deleted `b`, and `c` with Lock and Rollback records. */
+/** Starts a cluster with three versions of `a`, a deleted `b`, and `c` with Lock and Rollback records. */
 async function filled(): Promise<MvccFixture> {
   const db = await MvccFixture.start();
   await db.put({ a: "a1", b: "b1", c: "c1" }, at(10), at(11));
@@ -104,7 +104,7 @@ const LOCKS: readonly LockCase[] = [
 ];
 
 for (const { name, before, version = at(2_000_000), context = {}, expect } of LOCKS) {
-  test(`[TXN-149] get on a key locked by ${name}: ${expect}`, async () => {
+  test(`[TXN-149] get on a key locked by ${name} returns ${expect}`, async () => {
     await using db = await MvccFixture.start();
     await db.put({ k: "0" }, at(4), at(5));
     await before(db);
@@ -204,7 +204,7 @@ test("[TXN-183] ScanLock returns locks up to maxVersion in key order, up to the 
   assert.equal(await scan({ maxVersion: at(9) }), "");
 });
 
-test("[TXN-094] every kind of read advances max_ts, so async commits go above it", async () => {
+test("[TXN-094] every kind of read advances max_ts, so a later async commit gets a larger minCommitTs", async () => {
   for (const read of ["get", "scan", "batchGet", "scanLock", "checkTxnStatus", "lock"] as const) {
     await using db = await MvccFixture.start({ stores: 1 });
     await db.prewrite({ s: "1" }, at(1), { useAsyncCommit: true });

@@ -161,7 +161,7 @@ const CASES: readonly Case[] = [
 ];
 
 for (const { name, before, fields = {}, expect, writes, locks = 0 } of CASES) {
-  test(`[TXN-160] CheckTxnStatus on ${name}: ${expect}`, async () => {
+  test(`[TXN-160] CheckTxnStatus on ${name} returns ${expect}`, async () => {
     await using db = await MvccFixture.start();
     await before(db);
     assert.equal(shown(await db.status("k", at(10), fields)), expect);
@@ -181,7 +181,7 @@ test("[TXN-160] CheckTxnStatus returns a live async commit lock with its seconda
   ]);
 });
 
-test("[TXN-149] after minCommitTs is pushed, the reader bypasses the lock and the commit must be later", async () => {
+test("[TXN-149] after minCommitTs is pushed, the reader bypasses the lock and a commit below minCommitTs fails", async () => {
   await using db = await MvccFixture.start();
   await db.prewrite({ k: "1" }, at(10), { minCommitTs: at(11) });
   assert.equal(await db.get("k", at(50)), "<locked>");
@@ -207,7 +207,7 @@ test("[TXN-123] a heartbeat never shortens the TTL", async () => {
   assert.equal(await beat(20_000n, at(11)), "txn-not-found");
 });
 
-test("[TXN-165] CheckSecondaryLocks returns all locks, or the outcome if any key is committed or missing", async () => {
+test("[TXN-165] CheckSecondaryLocks returns all locks, or the transaction status if any key is committed or has no lock", async () => {
   await using db = await MvccFixture.start();
   const check = async (keys: string[]) => {
     const reply = await db.call(method.kvCheckSecondaryLocks, "k", {

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Large messages are assembled in shared buffers and delivered in slices, across microtasks.
+// Large messages are assembled in pooled buffers, and their responses are delivered a few at a time across
+// microtasks.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -65,7 +66,7 @@ function respond(handlers: StreamHandlers, ids: readonly number[]): void {
 const range = (from: number, to: number): number[] =>
   Array.from({ length: to - from + 1 }, (_, i) => from + i);
 
-test("a message keeps its buffer until its last slice is delivered, even if more arrive and the stream ends", async () => {
+test("a message's buffer is not reused until all its responses are delivered, even if more messages arrive and the stream closes", async () => {
   const { lanes, results, handlers } = await sendGets(24);
   for (const ids of [range(1, 8), range(9, 16), [17], range(18, 24)]) respond(handlers, ids);
   assert.ok(lanes.live > 0, "everything was decoded at once");
@@ -74,7 +75,7 @@ test("a message keeps its buffer until its last slice is delivered, even if more
   assert.equal(lanes.live, 0);
 });
 
-test("a caller can abort between slices", async () => {
+test("an abort during the delivery of a large message rejects the calls that are still pending", async () => {
   const controller = new AbortController();
   const { lanes, results, handlers } = await sendGets(8, controller.signal);
   respond(handlers, range(1, 8));
@@ -84,7 +85,7 @@ test("a caller can abort between slices", async () => {
   assert.deepEqual([lanes.live, lanes.inFlight], [0, 0]);
 });
 
-test("a message in the transport's own memory is decoded before onMessage returns", async () => {
+test("a message in a transport-owned buffer is decoded before onMessage returns", async () => {
   const { results, handlers } = await sendGets(8);
   const message = messageOf(range(1, 8));
   handlers.onMessage(message);
@@ -92,7 +93,7 @@ test("a message in the transport's own memory is decoded before onMessage return
   assert.deepEqual(await Promise.all(results), range(1, 8).map((id) => [id]));
 });
 
-test("a pooled buffer has one user at a time, and an oversized one is not pooled", () => {
+test("a pooled buffer is never handed out twice concurrently, and an oversized buffer is not pooled", () => {
   const size = 4 * 1024 * 1024;
   const first = takeBuffer(size);
   returnBuffer(first);

@@ -39,7 +39,7 @@ test("EntryTable behaves like a Map under ID collisions", () => {
   }
 });
 
-test("delete() needs few probes at any table size, also with strided IDs", () => {
+test("delete() averages fewer than five probes at any table size, even with strided IDs", () => {
   for (const [count, stride] of [[200, 1], [2_000, 1], [20_000, 1], [2_000, 2], [2_000, 4]] as const) {
     const table = new EntryTable();
     const ids = Array.from({ length: count }, (_, index) => 1 + index * stride);

@@ -11,7 +11,7 @@ import { ManualClock } from "../../../../src/testing/manual_clock.ts";
 import { fullGc } from "../../../helpers/heap.ts";
 
 const NOTHING = new Uint8Array(0);
-// At module level, because a closure created next to the promise would retain it.
+// Declared at module level, because a closure created in the promise's scope would keep the promise alive.
 const OWNER = { address: "store-1:20160", onSettled: () => {} };
 
 /** Creates an entry that holds the only strong reference to its caller's promise. */

@@ -10,7 +10,7 @@ import { hasKind } from "../../../helpers/error_kind.ts";
 
 const LIMIT = 300;
 
-/** Feeds a message to `LargeBatch` in chunks whose sizes come from `pieces`. */
+/** Feeds a message to `LargeBatch` in chunks whose sizes come from `nextChunkSize`. */
 function read(message: Uint8Array, pieces: () => number): ReducedBatch {
   let result: ReducedBatch | undefined;
   const batch = new LargeBatch(message.length, LIMIT, (reduced) => {

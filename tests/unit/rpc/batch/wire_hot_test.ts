@@ -37,7 +37,7 @@ const hot = Object.entries(HOT).map(([name, [request, reply]]) => ({
   reply,
 }));
 
-// Only pairs in responses have an error or a commit timestamp.
+// Clears each pair's `error` and `commitTs`, which are only set in responses.
 function asBody(message: Message): Message {
   for (const pair of (message as { pairs?: Partial<kvrpc.KvPair>[] }).pairs ?? []) {
     delete pair.error;
@@ -46,7 +46,7 @@ function asBody(message: Message): Message {
   return message;
 }
 
-test("[RPC-033] exactly the hot-path commands have hand-written codecs", () => {
+test("[RPC-033] the hot-path commands, and no others, have hand-written codecs", () => {
   const byHand = Object.values(COMMANDS).filter(({ decodeFrom }) => decodeFrom !== undefined);
   assert.deepEqual(byHand.map(({ name }) => name).sort(), Object.keys(HOT).sort());
 });
@@ -76,7 +76,7 @@ for (const { command, request, reply } of hot) {
     }));
   });
 
-  test(`decodeFrom() of ${command.name} stays within its message`, () => {
+  test(`decodeFrom() of ${command.name} does not read beyond its message`, () => {
     fc.assert(fc.property(arbitraryMessage(reply), (message) => {
       const bytes = toBinary(reply, message);
       const reader = new ProtoReader(concatBytes(new Uint8Array(3), bytes, new Uint8Array([0xff, 0xff])));

@@ -19,7 +19,7 @@ const LIMITS = { maxEntryBytes: 9, maxTotalBytes: 60, maxKeys: 12 };
 
 interface Cell {
   readonly flags: number;
-  /** Hex of a value; `null` is a tombstone, `undefined` flags only. */
+  /** The value in hex; `null` is a tombstone, and `undefined` marks a flags-only key. */
   readonly value: string | null | undefined;
 }
 type Cells = ReadonlyMap<string, Cell>;

@@ -37,7 +37,7 @@ test("[TXN-052] cleanup() undoes the values, tombstones and new keys of a stage 
   assert.equal(buffer.depth, 0);
 });
 
-test("[TXN-052] release() keeps a stage's writes, and cleanup() of a nested stage keeps the outer stage's", () => {
+test("[TXN-052] release() keeps a stage's writes, and cleanup() of a nested stage keeps the outer stage's writes", () => {
   const buffer = new WriteBuffer();
   const outer = buffer.stage();
   buffer.put(A, b("outer"));
@@ -50,7 +50,7 @@ test("[TXN-052] release() keeps a stage's writes, and cleanup() of a nested stag
   assert.equal(buffer.depth, 0);
 });
 
-test("[TXN-052] only the innermost stage can be closed, and cleanup() ignores 0 and closed stages", () => {
+test("[TXN-052] only the innermost stage can be closed, and cleanup() ignores handle 0 and closed stages", () => {
   const buffer = new WriteBuffer();
   for (const handle of [0, 1]) throwsKind(() => buffer.release(handle), "misuse");
   const outer = buffer.stage();
@@ -89,7 +89,7 @@ test("[TXN-052] cleanup() keeps a new key only if it has persistent flags", () =
   }
 });
 
-test("[TXN-052] a locked key that survived an inner cleanup() is removed by the outer one once unlocked", () => {
+test("[TXN-052] a key that survives an inner cleanup() because it is locked is removed by the outer cleanup() after it is unlocked", () => {
   const buffer = new WriteBuffer();
   buffer.stage();
   buffer.stage();
@@ -194,7 +194,7 @@ test("[TXN-053] revert() works inside a stage but not across the start of an ope
   assert.equal(buffer.keyCount, 0);
 });
 
-test("[TXN-053] revert() rejects a checkpoint that was reverted past or belongs to another buffer", () => {
+test("[TXN-053] revert() rejects a checkpoint that an earlier revert() discarded or that belongs to another buffer", () => {
   const buffer = new WriteBuffer();
   const first = buffer.checkpoint();
   buffer.put(A, b("v1"));

@@ -97,7 +97,7 @@ test("[TXN-051] a write above a limit throws too-large and changes nothing", () 
   }
 });
 
-test("[TXN-051] a write exactly at a limit is accepted, as is one that shrinks a full buffer", () => {
+test("[TXN-051] a write exactly at a limit is accepted, and so is a write that shrinks a full buffer", () => {
   const buffer = new WriteBuffer({ maxEntryBytes: 5, maxTotalBytes: 6, maxKeys: 2 });
   buffer.put(A, b("1234"));
   buffer.delete(B);

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// `WriteBuffer` snapshots, change lists, holds and memory accounting.
+// `WriteBuffer` snapshots, `changes()`, `hold()` and memory accounting.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -22,7 +22,7 @@ function show(write: PendingWrite | undefined): string | undefined {
 const shown = (entries: Iterable<BufferEntry>): string[] =>
   [...entries].map(({ key, write }) => `${utf8Decode(key)} ${show(write)}`);
 
-test("[TXN-056] snapshot() shows the buffer at the start of the outermost stage, ignoring later writes", () => {
+test("[TXN-056] snapshot() reads the buffer as of the start of the outermost stage and ignores later writes", () => {
   const buffer = new WriteBuffer();
   buffer.put(A, b("1"));
   buffer.delete(B);
@@ -104,7 +104,7 @@ test("[TXN-054] changes() yields each key written in a stage once, with its curr
   throwsKind(() => [...buffer.changes(outer)], "misuse");
 });
 
-test("[TXN-058] presume-not-exists can be unmarked, and cleanup() restores it", () => {
+test("[TXN-058] the presume-not-exists flag can be cleared, and cleanup() restores it", () => {
   const buffer = new WriteBuffer();
   buffer.put(A, b("1"), ["presume-not-exists"]);
   const handle = buffer.stage();
@@ -114,7 +114,7 @@ test("[TXN-058] presume-not-exists can be unmarked, and cleanup() restores it", 
   assert.equal(buffer.flags(A), KEY_FLAG.presumeNotExists);
 });
 
-test("[TXN-059] discardValues() frees values, keeps keys and flags, and makes value access a misuse", () => {
+test("[TXN-059] discardValues() frees the values and keeps keys and flags, and later value access throws a misuse error", () => {
   const buffer = new WriteBuffer();
   buffer.put(A, new Uint8Array(100_000).fill(1), ["locked"]);
   const before = buffer.memoryBytes;
@@ -133,7 +133,7 @@ test("[TXN-059] discardValues() frees values, keeps keys and flags, and makes va
   assert.equal(buffer.flags(A), KEY_FLAG.locked | KEY_FLAG.assertExist);
 });
 
-test("[TXN-061] [T-73] a held buffer rejects every change until all holds are released", () => {
+test("[TXN-061] [T-73] hold() makes the buffer read-only until every hold is released", () => {
   const buffer = new WriteBuffer();
   buffer.put(A, b("1"));
   const checkpoint = buffer.checkpoint();
@@ -186,7 +186,7 @@ test("[TXN-041] repeated overwrites use bounded memory", () => {
   assert.deepEqual(first?.write, valueOf("first"));
 });
 
-test("[TXN-041] [TXN-052] repeatedly undone stages use bounded memory", () => {
+test("[TXN-041] [TXN-052] repeated stage() and cleanup() calls use bounded memory", () => {
   const buffer = new WriteBuffer();
   buffer.put(B, b("stays"));
   const walk = buffer.entries();

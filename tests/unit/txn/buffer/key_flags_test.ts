@@ -38,7 +38,7 @@ const EFFECTS: Readonly<Record<FlagChange, readonly [sets: FlagName[], clears: F
 };
 
 for (const [change, [sets, clears]] of Object.entries(EFFECTS)) {
-  test(`[TXN-057] the change "${change}" affects only its own flags`, () => {
+  test(`[TXN-057] the flag change "${change}" sets and clears only the expected flags`, () => {
     const only = [change as FlagChange];
     assert.deepEqual(namesOf(applyFlagChanges(0, only)).toSorted(), sets.toSorted());
     assert.deepEqual(namesOf(ALL & ~applyFlagChanges(ALL, only)).toSorted(), clears.toSorted());

@@ -97,7 +97,7 @@ test("[TXN-050] maximum-length keys are distinguished by their last byte", () =>
   assert.ok(index.compare(1, 65_534, keys[1] ?? EMPTY) < 0);
 });
 
-test("[TXN-050] keys inserted between ordered reads are merged into the order", () => {
+test("[TXN-050] keys inserted between ordered reads appear in sorted order", () => {
   const random = new SeededRandom(SEED);
   const keys: Uint8Array[] = [];
   const index = new KeyIndex();
@@ -126,7 +126,7 @@ test("[TXN-050] keys inserted between ordered reads are merged into the order", 
   }
 });
 
-test("[TXN-050] random keys after a sorted bulk load are distinguished from the loaded keys", () => {
+test("[TXN-050] find() and insert() handle random keys after a sorted bulk load", () => {
   const numbered = (number: number): Uint8Array => utf8Encode(`row/${String(number).padStart(8, "0")}`);
   const load = Array.from({ length: 2000 }, (_, i) => numbered(i * 10));
   for (const ordered of [load, load.toReversed()]) {
@@ -166,7 +166,10 @@ test("[TXN-050] ascending keys have under 40 bytes of overhead each", () => {
 
 const SEED = 20_261_124;
 
-/** Returns keys whose hashes collide for any seed: each flipped word is canceled by the next. */
+/**
+ * Returns keys whose hashes collide for any seed: the bits flipped in one word are canceled by those flipped
+ * in the next.
+ */
 function collidingKeys(pairs: number): Uint8Array[] {
   return Array.from({ length: 2 ** pairs }, (_, bits) => {
     const key = new Uint8Array(pairs * 8);

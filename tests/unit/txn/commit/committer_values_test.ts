@@ -10,7 +10,7 @@ import { type CommitMutation, CommitRun } from "../../../../src/txn/commit/run.t
 import { MinCommitTs } from "../../../../src/txn/commit/limits.ts";
 import { CommitFixture } from "../../../helpers/commit_fixture.ts";
 
-test("[TXN-059] a commit drops its values after the prewrite, while secondaries are still committing", async () => {
+test("[TXN-059] a commit frees its mutation values after the prewrite, before the secondaries are committed", async () => {
   await using fixture = await CommitFixture.start();
   const { session, locks } = fixture.base;
   const mutations = ["a", "z"].map((key): CommitMutation => ({

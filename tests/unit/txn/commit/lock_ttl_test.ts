@@ -6,7 +6,7 @@ import { lockTtlMs } from "../../../../src/txn/commit/prewrite.ts";
 
 const MIB = 1024 * 1024;
 
-test("[TXN-075] lockTtlMs() grows with the square root of the size, from 16 KiB and 3 s up to 20 s", () => {
+test("[TXN-075] lockTtlMs() grows with the square root of the transaction size, between 3 s and 20 s", () => {
   const ttls = [0, 16 * 1024 - 1, 16 * 1024, 256 * 1024, MIB, 4 * MIB, 11 * MIB, 12 * MIB, 1024 * MIB];
   assert.deepEqual(
     ttls.map((size) => lockTtlMs(size, 0)),

@@ -102,7 +102,7 @@ test("[TXN-190] every write conflict reason has a name, including unknown ones",
   ]);
 });
 
-test("[TXN-120] a deadlock carries its wait chain", () => {
+test("[TXN-120] a DeadlockError includes the wait chain", () => {
   const error = errorOf({
     deadlock: {
       lockTs: 5n,
@@ -128,7 +128,7 @@ test("[TXN-120] a deadlock carries its wait chain", () => {
   );
 });
 
-test("[TXN-086] a failed assertion carries the existing version's timestamps", () => {
+test("[TXN-086] an AssertionFailedError includes the existing version's timestamps", () => {
   const error = errorOf({
     assertionFailed: {
       key: secret,
@@ -170,7 +170,7 @@ test("[TXN-191] neither messages nor enumerable properties expose keys without r
   assert.match(errorOf({ alreadyExist: { key: bytes("k") } }, true).message, /6b/);
 });
 
-test("[TXN-190] key errors map to their classes, and startTs is undefined if TiKV omits it", () => {
+test("[TXN-190] key errors map to their error classes, and startTs is undefined if TiKV omits it", () => {
   const gone = errorOf({ txnLockNotFound: { key: secret } });
   assert.ok(gone instanceof TxnAbortedError && gone.startTs === undefined);
   const lost = errorOf({ txnNotFound: { startTs: 8n } });

@@ -74,7 +74,7 @@ test("[TXN-111] a PessimisticLock request has the expected keys, primary, timest
     lockTtl: 21_000n,
     // A request with two keys can be part of a deadlock.
     isFirstLock: false,
-    // A batch does not wait; a key that blocks it is then requested alone.
+    // A multi-key request does not wait for locks; a blocked key is then requested on its own.
     waitTimeout: -1n,
     returnValues: false,
     checkExistence: true,
@@ -127,7 +127,7 @@ test("[TXN-112] a locked key is not locked again, and reads return its latest va
   await seed(fixture, client, { a: "new" });
   await clock.run(txn.lock(["a"]));
   client.sent.length = 0;
-  // Newer than the snapshot, and stable while the lock is held.
+  // The value is newer than the snapshot, and cannot change while the lock is held.
   assert.equal(text(await clock.run(txn.getForUpdate("a"))), "new");
   assert.equal(text(await clock.run(txn.get("a"))), "new");
   assert.equal(await clock.run(txn.hasForUpdate("a")), true);
@@ -157,7 +157,7 @@ test("[TXN-112] insert() throws immediately if a lock call found that the key ex
   assert.equal(await valueOf(fixture, client, "b"), "2");
 });
 
-test("[TXN-114] getForUpdate() requests values, and hasForUpdate() only existence", async () => {
+test("[TXN-114] getForUpdate() sets return_values, and hasForUpdate() sets only check_existence", async () => {
   await using fixture = await startRecording();
   const { client, clock } = fixture;
   await seed(fixture, client, { a: "1", b: "2" });
@@ -227,7 +227,7 @@ test("[TXN-115] [T-37] with onlyIfExists, the first existing key of a batch beco
   const found = await clock.run(txn.batchGetForUpdate(["a", "b", "c", "d", "e"], { onlyIfExists: true }));
   assert.deepEqual([...found].map(([, value]) => text(value)), ["3", "4", "5"]);
   const sent = client.bodies("KvPessimisticLock").map((body) => [keysOf(body), text(body.primaryLock)]);
-  // One key per request until there is a primary, then the rest in one batch.
+  // Keys are locked one per request until one becomes the primary; the remaining keys are then batched.
   assert.deepEqual(sent, [[["a"], "a"], [["b"], "b"], [["c"], "c"], [["d", "e"], "c"]]);
   assert.deepEqual(await locksIn(fixture, client), ["c", "d", "e"].map((key) => `${key}@${txn.startTs}`));
   await clock.advance(15_000);

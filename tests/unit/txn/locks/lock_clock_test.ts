@@ -80,7 +80,7 @@ test("[TXN-007] [ORA-006] timestamp() updates the cached timestamp, which never 
   const operation = operationOn(clock);
   assert.equal(await locks.timestamp(operation), T(5_000n));
   assert.deepEqual([await now(), requests()], [T(5_000n), 1]);
-  // `timestamp()` returns PD's value unchanged; `now()` returns the maximum.
+  // `timestamp()` returns PD's value unchanged; `now()` returns the largest timestamp received so far.
   assert.equal(await locks.timestamp(operation), T(3_000n));
   assert.equal(await now(), T(5_000n));
 });

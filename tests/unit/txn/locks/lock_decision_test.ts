@@ -48,7 +48,7 @@ const ALIVE: TxnStatus = {
 const ASYNC: TxnStatus = { ...ALIVE, asyncPrimary: lock({ useAsyncCommit: true }) };
 const FRESH: CaseConditions = { isLockExpired: false, isPrimaryExpired: false, isSyncForced: false };
 
-test("[TXN-160] [TXN-162] [TXN-163] classifyLock() maps each lock type and primary status to its step", () => {
+test("[TXN-160] [TXN-162] [TXN-163] classifyLock() maps each lock type and primary status to a resolution step", () => {
   const rows: [LockInfo, PrimaryStatus, Partial<CaseConditions>, LockStep][] = [
     [PUT, { state: "missing" }, {}, "poll"],
     [PESSIMISTIC, { state: "missing" }, {}, "wait-own"],
@@ -83,7 +83,7 @@ test("[T-24] a missing primary is not rolled back before the lock expires", () =
   }
 });
 
-test("[T-22] [TXN-007] [ORA-006] remainingMs() keeps a lock alive through its last millisecond", () => {
+test("[T-22] [TXN-007] [ORA-006] remainingMs() is positive up to and including the last millisecond of the TTL", () => {
   const startTs = 1_000n << 18n;
   const at = (ms: bigint): bigint => (ms << 18n) + 5n;
   assert.equal(remainingMs(startTs, 3_000, at(1_000n)), 3_001);
@@ -91,7 +91,7 @@ test("[T-22] [TXN-007] [ORA-006] remainingMs() keeps a lock alive through its la
   assert.equal(remainingMs(startTs, 3_000, at(4_001n)), 0);
 });
 
-test("[TXN-149] [T-50] readActionOf() reads through earlier commits and ignores later or rolled-back ones", () => {
+test("[TXN-149] [T-50] readActionOf() reads through locks committed at or before readTs, and ignores locks committed later or rolled back", () => {
   const rows: [TxnStatus, bigint, string][] = [
     [ALIVE, 10n, "wait"],
     [{ ...ALIVE, isMinCommitTsPushed: true }, 10n, "ignore"],
@@ -105,7 +105,7 @@ test("[TXN-149] [T-50] readActionOf() reads through earlier commits and ignores 
   }
 });
 
-test("[TXN-163] [T-76] small transactions are resolved by key and large ones by region, skipping a resolved primary", () => {
+test("[TXN-163] [T-76] small transactions are resolved by key (resolve lock lite) and large ones by region, and an already resolved primary is skipped", () => {
   const primary = { key: bytes("p") };
   const modes = [
     resolveModeOf(lock({ txnSize: 511n }), 512),
@@ -190,7 +190,7 @@ test("[TXN-165] SecondaryStatuses reaches the same outcome in any response order
   assert.deepEqual(rolledBack.outcome(), { state: "rolled-back" });
 });
 
-test("[T-28] a secondary lock without use_async_commit forces the 2PC path", () => {
+test("[T-28] a secondary lock without use_async_commit makes lock resolution fall back to 2PC", () => {
   const secondaries = new SecondaryStatuses(lock({ minCommitTs: 10n, useAsyncCommit: true }));
   secondaries.add({ locks: [lock({ useAsyncCommit: true, minCommitTs: 12n })], commitTs: 0n }, 1);
   secondaries.add({ locks: [lock({ minCommitTs: 0n })], commitTs: 0n }, 1);

@@ -144,7 +144,7 @@ test("[TXN-165] an async commit with a missing secondary is rolled back on all k
   assert.equal(late.length, 1);
 });
 
-test("[T-28] an async commit with a 2PC secondary is decided by its primary alone", async () => {
+test("[T-28] the status of an async commit with a 2PC secondary lock is determined by its primary alone", async () => {
   await using fixture = await SnapshotFixture.start();
   const startTs = await fixture.ts();
   await fixture.prewrite(["p"], { startTs, primary: "p", secondaries: ["s"], ttlMs: 1_000n });
@@ -194,7 +194,7 @@ test("[TXN-167] [T-26] [T-27] an expired pessimistic lock is released without af
   assert.deepEqual(await fixture.prewrite(["u"], { startTs, primary: "u" }), []);
 });
 
-test("[TXN-160] [T-25] a pessimistic lock with a stale primary is released, and the other locks stay", async () => {
+test("[TXN-160] [T-25] a pessimistic lock with a stale primary is rolled back, and the transaction's other locks are kept", async () => {
   await using fixture = await SnapshotFixture.start();
   const startTs = await fixture.ts();
   await fixture.lockPessimistically(["real"], { startTs, primary: "real", ttlMs: 60_000n });
@@ -310,7 +310,7 @@ test("[TXN-161] transactions with the same startTs but different primaries have 
   }
 });
 
-test("[TXN-169] a lock wait is listed only while it lasts", async () => {
+test("[TXN-169] a lock wait is listed while the reader is blocked and removed afterward", async () => {
   await using fixture = await SnapshotFixture.start();
   const startTs = await fixture.ts();
   await fixture.prewrite(["p", "s"], { startTs, secondaries: ["s"], ttlMs: 2_000n });

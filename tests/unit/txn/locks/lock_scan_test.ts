@@ -23,7 +23,10 @@ interface Seen {
   readonly awaited: string[];
 }
 
-/** Resolves the locks of two regions split at "m". `isChanged` simulates a region error for a page. */
+/**
+ * Resolves the locks of two regions split at "m". `isChanged` selects the pages whose resolution gets a
+ * region error.
+ */
 async function run(
   respond: (start: string, attempt: number) => unknown,
   { isChanged = () => false }: { readonly isChanged?: (page: number) => boolean } = {},
@@ -62,7 +65,7 @@ function locksFrom(from: number, to: number): LockInfo[] {
   return Array.from({ length: to - from }, (_, index) => lock(`a${String(from + index).padStart(5, "0")}`));
 }
 
-test("[TXN-183] a full ScanLock page is followed by another in the same region", async () => {
+test("[TXN-183] ScanLock requests another page in the same region after a full page", async () => {
   const { count, scanned, resolved } = await run((start) => {
     if (start === "") return { locks: locksFrom(0, 1024) };
     return { locks: start.startsWith("a") ? locksFrom(1024, 1030) : [lock("z")] };
@@ -71,7 +74,7 @@ test("[TXN-183] a full ScanLock page is followed by another in the same region",
   assert.deepEqual([count, resolved.length, new Set(resolved).size], [1031, 1031, 1031]);
 });
 
-test("[TXN-183] [T-34] shared locks count toward the page limit, and a page that ends in them rescans that key", async () => {
+test("[TXN-183] [T-34] shared locks count toward the page limit, and the next page rescans the key if a page ends in shared locks", async () => {
   const shared = (key: string, count: number): LockInfo =>
     create(LockInfoSchema, {
       key: utf8Encode(key),

@@ -26,7 +26,7 @@ function takeRequests({ client }: PessimisticLocksFixture): string[][] {
   return keys;
 }
 
-/** Returns the locked keys after background releases have finished. */
+/** Returns the locked keys after background pessimistic rollbacks have finished. */
 async function lockedNow(fixture: TxnFixture, { client }: PessimisticLocksFixture): Promise<string[]> {
   await fixture.clock.advance(500);
   return (await locksIn(fixture, client)).map((lock) => lock.split("@")[0] as string);
@@ -49,7 +49,7 @@ test("[TXN-121] fair locking locks a single key despite a newer version and retu
   assert.equal(locks.forUpdateTs, locked.conflictTs);
   const [body] = client.bodies("KvPessimisticLock");
   assert.equal(body?.wakeUpMode, PessimisticLockWakeUpMode.WakeUpModeForceLock);
-  // Held by the statement; the transaction takes it over in `doneFair()`.
+  // The statement owns the lock until `doneFair()` transfers it to the transaction.
   const lock = { exists: true, isShared: false, forUpdateTs: locked.conflictTs };
   assert.deepEqual(locks.heldLock(utf8Encode("a")), lock);
   assert.deepEqual(fair.held, []);
@@ -89,7 +89,7 @@ test("[TXN-121] [T-40] a retry reuses the previous attempt's locks and releases 
   await fair.lock(["c"]);
   assert.deepEqual(takeRequests(fair), [["a"], ["b"], ["c"]]);
   locks.retryFair();
-  // Kept in case the retry needs them.
+  // The previous attempt's locks are kept in case the retry needs them.
   assert.deepEqual(await lockedNow(fixture, fair), ["a", "b", "c"]);
   assert.equal(locks.heldLock(utf8Encode("a")), undefined);
   takeRequests(fair);
@@ -110,7 +110,7 @@ test("[TXN-121] [T-40] a retry reuses the previous attempt's locks and releases 
   assert.deepEqual(await lockedNow(fixture, fair), []);
 });
 
-test("[TXN-121] [T-40] a retry locks a key again if it needs existence or a value that is not cached", async () => {
+test("[TXN-121] [T-40] a retry locks a key again if it needs an existence check or a value that is not cached", async () => {
   await using fixture = await startTxnFixture();
   const other = await openRecording(fixture);
   await seed(fixture, other, { a: "1" });
@@ -140,7 +140,7 @@ test("[TXN-121] [T-40] a retry locks a key again if it needs existence or a valu
   assert.deepEqual(await lockedNow(fixture, fair), []);
 });
 
-test("[TXN-121] [T-40] a lock acquired with a conflict caches the value for the retry", async () => {
+test("[TXN-121] [T-40] a LockedWithConflict result caches the value for the retry", async () => {
   await using fixture = await startTxnFixture();
   const fair = await openLocks(fixture);
   const { locks } = fair;
@@ -386,7 +386,7 @@ test("[TXN-121] [T-42] an insert checks existence against a lock reused from the
   assert.deepEqual(await lockedNow(fixture, fair), []);
 });
 
-test("[TXN-121] [T-42] an insert that finds a newer version retries before it reports that the key exists", async () => {
+test("[TXN-121] [T-42] an insert that finds a newer version fails with a write conflict, and the retry fails with KeyExistsError", async () => {
   await using fixture = await startTxnFixture();
   const fair = await openLocks(fixture);
   const { locks } = fair;

@@ -45,7 +45,7 @@ test("[TXN-116] [TXN-118] [T-35] a lock call that fails on one key releases all 
   assert.equal(await valueOf(fixture, client, "b"), "1");
 });
 
-test("[TXN-116] [T-35] a key locked with a conflict is released at the conflict timestamp", async () => {
+test("[TXN-116] [T-35] the pessimistic rollback of a key locked with a conflict uses the conflict timestamp", async () => {
   await using fixture = await startRecording();
   const { client, clock } = fixture;
   const other = await openRecording(fixture);
@@ -131,7 +131,7 @@ test("[TXN-116] [T-70] a single key is released if its lock response is lost", a
   await clock.run(txn.rollback());
 });
 
-test("[TXN-116] a key is not locked again until its pending release completes", async () => {
+test("[TXN-116] a key is not locked again until its pending pessimistic rollback completes", async () => {
   await using fixture = await startTxnFixture({ splitKeys: ["m"] });
   const { clock } = fixture;
   const order: string[] = [];
@@ -200,7 +200,7 @@ test("[TXN-116] [T-42] an insert whose lock timed out is still checked at commit
   assert.equal(await valueOf(fixture, client, "a"), "1");
 });
 
-test("[TXN-120] [TXN-116] a deadlock error carries the wait chain and fails only one transaction", async () => {
+test("[TXN-120] [TXN-116] a deadlock error includes the wait chain and fails only one of the transactions", async () => {
   await using fixture = await startTxnFixture();
   const { clock } = fixture;
   const tag = new Uint8Array([7]);

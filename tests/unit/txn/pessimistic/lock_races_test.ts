@@ -79,7 +79,7 @@ test("[TXN-116] a failed lock call keeps the keys locked by a concurrent call", 
   await clock.run(holder.rollback());
 });
 
-test("[TXN-112] an insert fails the commit if an in-flight lock finds that the key exists", async () => {
+test("[TXN-112] the commit fails with KeyExistsError if an in-flight lock call finds that an inserted key exists", async () => {
   await using fixture = await startRecording();
   const { client, clock } = fixture;
   await seed(fixture, client, { a: "1" });
@@ -95,7 +95,7 @@ test("[TXN-112] an insert fails the commit if an in-flight lock finds that the k
   }
 });
 
-test("a write during an in-flight shared lock of the key fails the commit", async () => {
+test("the commit fails if a key is written while its shared lock request is in flight", async () => {
   await using fixture = await startRecording();
   const { client, clock } = fixture;
   const txn = await begin(fixture, client);
@@ -108,7 +108,7 @@ test("a write during an in-flight shared lock of the key fails the commit", asyn
   assert.deepEqual(await locksIn(fixture, client), []);
 });
 
-test("[TXN-121] a statement's earlier lock is released if the call that reuses it times out", async () => {
+test("[TXN-121] a lock from a statement's previous attempt is released if the call that reuses it times out", async () => {
   await using fixture = await startTxnFixture();
   const { clock, cluster } = fixture;
   const { lock, locks, client, operation } = await openLocks(fixture);
@@ -117,7 +117,7 @@ test("[TXN-121] a statement's earlier lock is released if the call that reuses i
   await lock(["c"]);
   locks.retryFair();
   await lock(["a"]);
-  // "c" was unused for two attempts, so it is being released, slowly.
+  // "c" was unused for two attempts, so the retry rolls it back. The fault delays that PessimisticRollback.
   using _slow = cluster.faults.add({ method: "KVPessimisticRollback", times: 1 }, fault.delay(3_000));
   locks.retryFair();
   await assert.rejects(
@@ -140,7 +140,7 @@ test("[TXN-121] a statement's earlier lock is released if the call that reuses i
   assert.deepEqual(await locksIn(fixture, client), []);
 });
 
-test("[TXN-116] [T-70] a timed-out callback also releases keys whose lock response was lost", async () => {
+test("[TXN-116] [T-70] a transaction whose callback times out also rolls back the locks whose response was lost", async () => {
   await using fixture = await startRecording();
   const { client, clock, cluster } = fixture;
   const lost = cluster.faults.add({ method: "KvPessimisticLock" }, fault.dropReply());

@@ -37,7 +37,7 @@ function statusChecks({ sent }: RecordingClient): bigint[] {
     .map(({ body }) => (body as CheckTxnStatusRequest).lockTs);
 }
 
-test("[TXN-113] [T-32] waitMs 0 sends a wait_timeout of -1 and fails immediately, naming the holder", async () => {
+test("[TXN-113] [T-32] waitMs 0 sends a wait_timeout of -1 and fails immediately with the lock holder's startTs in the error", async () => {
   await using fixture = await startTxnFixture();
   const { clock } = fixture;
   for (const fairLocking of [true, false]) {
@@ -61,7 +61,7 @@ test("[TXN-113] [T-32] waitMs 0 sends a wait_timeout of -1 and fails immediately
   }
 });
 
-test("[TXN-113] [T-32] waitMs is split into store waits of at most 1 s, and never 0", async () => {
+test("[TXN-113] [T-32] waitMs is split across requests whose wait_timeout is at most 1 s and never 0", async () => {
   await using fixture = await startTxnFixture();
   const { clock } = fixture;
   for (const fairLocking of [true, false]) {
@@ -96,7 +96,7 @@ test("[TXN-113] without waitMs, a lock wait ends at the call's timeout", async (
   assert.ok(TikvError.is(error));
   assert.equal(error.kind, "timeout");
   assert.equal(tookMs, 1_400);
-  // The last waits are shortened so that the holder is known before the timeout.
+  // The last waits are shortened so that the store reports the lock holder before the call times out.
   const waits = client.bodies("KvPessimisticLock").map(({ waitTimeout }) => waitTimeout);
   assert.deepEqual(waits, [1_000n, 300n, 50n, 50n]);
   const waiting = txn.lock(["a"]);
@@ -197,7 +197,7 @@ function freshLocks(ms: bigint): Interceptor {
   };
 }
 
-test("[TXN-117] [T-33] a lock updated less than 300 ms ago is waited for without a status check", async () => {
+test("[TXN-117] [T-33] a waiter skips CheckTxnStatus if the lock was updated less than 300 ms ago", async () => {
   await using fixture = await startTxnFixture();
   const { clock } = fixture;
   const holder = await begin(fixture, await openRecording(fixture));
@@ -210,14 +210,14 @@ test("[TXN-117] [T-33] a lock updated less than 300 ms ago is waited for without
     assert.ok(error instanceof LockWaitTimeoutError);
     assert.equal(tookMs >= 2_000 && tookMs < 2_200, true, `${tookMs}`);
     assert.equal(statusChecks(client).length > 0, isChecked, `${ms}`);
-    // The store does the waiting, so the client sends few requests.
+    // The wait happens in the store, so the client sends few requests.
     assert.ok(client.bodies("KvPessimisticLock").length <= 4);
     await clock.run(txn.rollback());
   }
   await clock.run(holder.rollback());
 });
 
-test("[TXN-117] [T-34] each holder of a shared lock is checked, never the wrapper", async () => {
+test("[TXN-117] [T-34] CheckTxnStatus is sent for each holder of a shared lock, never for the wrapper LockInfo", async () => {
   await using fixture = await startTxnFixture();
   const { clock } = fixture;
   const dead = await openRecording(fixture, {
@@ -280,7 +280,7 @@ test("[TXN-113] [TXN-117] a waiter reads the value committed by the previous hol
   }
 });
 
-test("[TXN-113] a lock call's timeout error names the blocking transaction", async () => {
+test("[TXN-113] a lock call's timeout error includes the blocking transaction's startTs", async () => {
   await using fixture = await startTxnFixture();
   const { clock } = fixture;
   const client = await openRecording(fixture, { revealKeys: true });

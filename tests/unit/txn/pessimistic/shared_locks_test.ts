@@ -20,7 +20,7 @@ import { hasKind } from "../../../helpers/error_kind.ts";
 
 const SHARED = { shared: true };
 
-/** Begins a transaction with the primary `own` and a shared lock on "s". */
+/** Begins a transaction with the primary key `primary` and a shared lock on "s". */
 async function sharer(fixture: TxnFixture, client: RecordingClient, own: string): Promise<Transaction> {
   const txn = await begin(fixture, client);
   await fixture.clock.run(txn.lock([own]));
@@ -32,7 +32,7 @@ async function lockedS(fixture: TxnFixture, client: RecordingClient): Promise<st
   return (await locksIn(fixture, client)).filter((lock) => lock.startsWith("s@"));
 }
 
-test("[TXN-124] a shared lock admits other shared locks and blocks exclusive ones", async () => {
+test("[TXN-124] a shared lock is compatible with other shared locks and blocks exclusive locks", async () => {
   await using fixture = await startRecording();
   const { client, clock } = fixture;
   const one = await sharer(fixture, client, "a");
@@ -94,7 +94,7 @@ test("[TXN-124] [TXN-112] a share-locked key cannot be upgraded or written", asy
   assert.throws(() => txn.put("s", "1"), hasKind("misuse"));
   assert.throws(() => txn.insert("s", "1"), hasKind("misuse"));
   assert.throws(() => txn.delete("s"), hasKind("misuse"));
-  // A shared lock is a no-op on an exclusively locked key, and a misuse on a written key.
+  // Requesting a shared lock is a no-op on an exclusively locked key, and a misuse error on a written key.
   await clock.run(txn.lock(["a"], SHARED));
   txn.put("b", "1");
   await assert.rejects(clock.run(txn.lock(["b"], SHARED)), hasKind("misuse"));
@@ -103,7 +103,7 @@ test("[TXN-124] [TXN-112] a share-locked key cannot be upgraded or written", asy
   assert.equal(await valueOf(fixture, client, "b"), "1");
 });
 
-test("[TXN-124] a transaction with a shared lock commits with 2PC and releases only its share", async () => {
+test("[TXN-124] a transaction with a shared lock commits with 2PC and keeps other transactions' shared locks on the key", async () => {
   await using fixture = await startRecording();
   const { client, clock } = fixture;
   await seed(fixture, client, { s: "0" });
@@ -128,7 +128,7 @@ test("[TXN-124] a transaction with a shared lock commits with 2PC and releases o
   assert.deepEqual(await locksIn(fixture, client), []);
 });
 
-test("[TXN-124] [TXN-119] a rollback releases only its own share of a lock", async () => {
+test("[TXN-124] [TXN-119] a rollback keeps other transactions' shared locks on the key", async () => {
   await using fixture = await startRecording();
   const { client, clock } = fixture;
   const one = await sharer(fixture, client, "a");

@@ -16,7 +16,7 @@ function rangesOf(...parts: readonly (readonly [regionId: number, first: string,
   return ranges.merged().map(({ start, end }) => `${utf8Decode(start)}-${utf8Decode(end.subarray(0, -1))}`);
 }
 
-test("[TXN-135] each region has one range, from its first key to its last", () => {
+test("[TXN-135] each region has one range, from its smallest flushed key to its largest", () => {
   assert.deepEqual(rangesOf(), []);
   assert.deepEqual(rangesOf([1, "b", "b"]), ["b-b"]);
   assert.deepEqual(rangesOf([1, "c", "d"], [2, "x", "y"], [1, "b", "c"], [2, "y", "z"], [1, "c", "c"]), [

@@ -80,7 +80,7 @@ test('[TXN-150] [TXN-152] [REG-042] [REG-076] "closest" sends every read to the 
   assert.deepEqual(fixture.takeCounts(), [0, 1, 0]);
 });
 
-test("[TXN-150] batches, scans and transaction reads also use replicas", async () => {
+test("[TXN-150] batch gets, scans and reads in a transaction also use replicas", async () => {
   await using fixture = await Fixture.start({ labels: { zone: "c" } });
   const { client, clock, cluster } = fixture;
   await fixture.put("a", "1");
@@ -103,7 +103,7 @@ test("[TXN-150] batches, scans and transaction reads also use replicas", async (
   assert.equal(await fixture.get("c", {}), "3");
 });
 
-test("[TXN-151] [ORA-004] [ORA-005] a stale read stays on an up-to-date replica and needs no TSO request", async () => {
+test("[TXN-151] [ORA-004] [ORA-005] a stale read is served by an up-to-date replica and needs no TSO request", async () => {
   await using fixture = await Fixture.start({ labels: { zone: "c" } });
   const { clock, cluster } = fixture;
   await fixture.put("k", "old");
@@ -139,7 +139,7 @@ test("[TXN-151] a stale read falls back to the leader if the replica lags", asyn
   assert.deepEqual(fixture.takeCounts(), [0, 0, 1]);
 });
 
-test("[TXN-011] [TXN-151] [KV-007] maxStaleMs reads at the nearby replicas' safe timestamp, within the bound", async () => {
+test("[TXN-011] [TXN-151] [KV-007] maxStaleMs reads at the safe timestamp of the closest replicas, but no further back than the limit", async () => {
   await using fixture = await Fixture.start({ labels: { zone: "c" } });
   const { clock, cluster, client } = fixture;
   await fixture.put("k", "v");
@@ -191,7 +191,7 @@ test("[T-56] [TXN-151] a stale read that hits a lock resolves it and retries on 
     client.with({ timeoutMs: 500 }).transaction((txn) => txn.put("k", "new"), { commit: "2pc" }),
   );
   await assert.rejects(lost);
-  // Keeps the writer's own cleanup from removing it.
+  // Prevents the writer's background cleanup from removing the lock.
   const outage = cluster.faults.add({ method: "KvCheckTxnStatus" }, fault.dropRequest());
   await clock.advance(30_000);
   outage.remove();
@@ -200,7 +200,7 @@ test("[T-56] [TXN-151] a stale read that hits a lock resolves it and retries on 
   assert.deepEqual(fixture.takeCounts(), [2, 0, 1]);
 });
 
-test("[TXN-151] a stale read on the leader is sent as a normal read, so later commits stay above it", async () => {
+test("[TXN-151] a stale read on the leader is sent as a normal read, so later commits get a larger commitTs", async () => {
   await using fixture = await Fixture.start({ labels: { zone: "a" } });
   const { clock, cluster, client } = fixture;
   await fixture.put("k", "old");
@@ -272,7 +272,7 @@ test("[TXN-150] [TXN-151] replicas serve stale reads while the leader is down", 
   for (let i = 0; i < 5; i++) assert.notEqual(await clock.run(past.get("k")), undefined);
 });
 
-test("[TXN-150] [TXN-151] replica and leader reads agree at one timestamp under random cluster changes", async () => {
+test("[TXN-150] [TXN-151] replica and leader reads return the same data at the same timestamp under random cluster changes", async () => {
   for (const seed of [1, 2, 3, 4, 5]) {
     await using fixture = await Fixture.start({ labels: { zone: "b" } });
     const { cluster, clock, client } = fixture;

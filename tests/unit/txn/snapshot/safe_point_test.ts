@@ -38,7 +38,7 @@ async function setSafePoint(fixture: SnapshotFixture, target: bigint, isCollecti
   if (isCollecting) await fixture.run(unary(transport, address, PD.method.advanceGCSafePoint, request));
 }
 
-test("[TXN-012] [T-55] every kind of read below the safe point fails, and newer snapshots do not", async () => {
+test("[TXN-012] [T-55] every kind of read fails below the safe point, and a snapshot at the safe point can still read", async () => {
   await using fixture = await SnapshotFixture.start();
   await fixture.put("a");
   const old = await fixture.snapshot({ cacheBytes: 0 });
@@ -47,7 +47,7 @@ test("[TXN-012] [T-55] every kind of read below the safe point fails, and newer 
   await fixture.put("a");
   const safe = await fixture.snapshot();
   await setSafePoint(fixture, safe.ts);
-  // The cached safe point stays valid for a while, because GC waits before it deletes.
+  // The client may use its cached safe point for a while, because GC waits before it deletes old versions.
   assert.equal(await fixture.run(old.has("a")), true);
   await fixture.clock.advance(90_000);
   await assert.rejects(fixture.run(old.get("a")), isTooOld);

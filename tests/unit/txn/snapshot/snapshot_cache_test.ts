@@ -9,7 +9,7 @@ import { SnapshotCache, type Versioned } from "../../../../src/txn/snapshot/snap
 import { bytes, text } from "../../../helpers/fake_store.ts";
 import { SnapshotFixture } from "../../../helpers/snapshot_fixture.ts";
 
-test("[TXN-144] a value cached without a commitTs is a miss for versioned reads, but a cached absence is a hit", () => {
+test("[TXN-144] for versioned reads, a value cached without a commitTs is a miss, but a cached not-found result is a hit", () => {
   const cache = new SnapshotCache(1_000_000);
   cache.set(bytes("plain"), { value: bytes("v"), commitTs: 0n });
   cache.set(bytes("versioned"), { value: bytes("v"), commitTs: 7n });
@@ -118,7 +118,7 @@ test("[TXN-144] setAll() is equivalent to set() for each key", async () => {
       else for (const [key, read] of reads) cache.set(key, read);
       for (const [key, read] of reads) {
         model.set(key, read);
-        // The cache must have copied them.
+        // Zero the inputs to verify that the cache copied them.
         key.fill(0);
         read?.value.fill(0);
       }

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Snapshot scans and batches checked against a sorted list, with locks in every state.
+// Checks snapshot scans and batch gets against a sorted list, with locks in every state.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -10,7 +10,7 @@ import { SnapshotFixture } from "../../../helpers/snapshot_fixture.ts";
 const SEEDS = 12;
 const KEYS = Array.from({ length: 40 }, (_, index) => `k${String(index).padStart(2, "0")}`);
 
-/** Leaves random committed data and locks, and returns the keys that a later snapshot must see. */
+/** Writes random committed data and leftover locks, and returns the keys that a later snapshot must see. */
 async function leaveLocks(fixture: SnapshotFixture, pick: (bound: number) => number): Promise<Set<string>> {
   const visible = new Set<string>();
   const base = KEYS.filter(() => pick(100) < 60);
@@ -46,7 +46,7 @@ async function leaveLocks(fixture: SnapshotFixture, pick: (bound: number) => num
   return visible;
 }
 
-test("[TXN-146] [TXN-147] [T-52] [T-53] [T-54] scans and batches return exactly the committed keys despite leftover locks", async () => {
+test("[TXN-146] [TXN-147] [T-52] [T-53] [T-54] scans and batch gets return exactly the committed keys despite leftover locks", async () => {
   for (let seed = 1; seed <= SEEDS; seed++) {
     await using fixture = await SnapshotFixture.start();
     const random = new SeededRandom(seed);
@@ -83,7 +83,7 @@ test("[TXN-146] [TXN-147] [T-52] [T-53] [T-54] scans and batches return exactly 
   }
 });
 
-test("[TXN-142] batchGet() splits keys into requests of 5120", async () => {
+test("[TXN-142] batchGet() sends at most 5120 keys per request", async () => {
   await using fixture = await SnapshotFixture.start();
   const keys = Array.from({ length: 12_000 }, (_, index) => `n${String(index).padStart(5, "0")}`);
   await fixture.put("n00000", "n11999");
@@ -128,7 +128,7 @@ test("[TXN-147] sampleStep returns every n-th key, and invalid scan options are 
   assert.throws(() => snapshot.scan({}, { limit: 0 }), RangeError);
 });
 
-test("[TXN-148] [TXN-142] [TXN-146] read-committed batches and scans ignore locks", async () => {
+test("[TXN-148] [TXN-142] [TXN-146] read-committed batch gets and scans ignore locks", async () => {
   await using fixture = await SnapshotFixture.start();
   await fixture.put("a", "b");
   await fixture.prewrite(["a", "c"], { startTs: await fixture.ts(), ttlMs: 60_000n });

@@ -84,7 +84,7 @@ test("[TXN-146] [T-52] a scan rereads locked keys individually and continues aft
   }
 });
 
-test("[TXN-144] [TXN-154] [REG-058] [OBS-064] values and absences are cached, and ReadDetails counts the hits", async () => {
+test("[TXN-144] [TXN-154] [REG-058] [OBS-064] values and not-found results are cached, and ReadDetails counts the hits", async () => {
   await using fixture = await SnapshotFixture.start();
   await fixture.put("a", "b");
   const details = new ReadDetails();
@@ -190,7 +190,7 @@ test("[TXN-012] [T-55] SafePoint.check() rejects a timestamp below the safe poin
   assert.equal(moved.check(kept.ts, operation), undefined);
 });
 
-test("[TXN-155] views of a snapshot share its cache", async () => {
+test("[TXN-155] sub() views of a snapshot share its cache", async () => {
   await using fixture = await SnapshotFixture.start();
   await fixture.put("user/ada");
   const snapshot = await fixture.snapshot();
@@ -202,7 +202,7 @@ test("[TXN-155] views of a snapshot share its cache", async () => {
   assert.deepEqual((await fixture.run(users.scanKeys({}).toArray())).map(text), ["ada"]);
 });
 
-test("[TXN-142] a batch within one cached region is one request of up to 5120 keys, and survives a split", async () => {
+test("[TXN-142] batchGet() sends one request for up to 5120 keys in a cached region, and is retried after a split", async () => {
   await using fixture = await SnapshotFixture.start();
   const keys = Array.from({ length: 5_121 }, (_, index) => `n${String(index).padStart(4, "0")}`);
   await fixture.put("n0000", "n5119");
@@ -222,7 +222,7 @@ test("[TXN-142] a batch within one cached region is one request of up to 5120 ke
   assert.equal(await requestsFor(spread), 2);
 });
 
-test("[TXN-155] the result of a typed batch has the view's keys, and leaves the cache undecoded", async () => {
+test("[TXN-155] batchGet() on a typed sub() view returns the view's keys, and the cache keeps the raw bytes", async () => {
   await using fixture = await SnapshotFixture.start();
   await fixture.put("user/", "user/ada");
   const snapshot = await fixture.snapshot();
@@ -236,7 +236,7 @@ test("[TXN-155] the result of a typed batch has the view's keys, and leaves the 
   assert.deepEqual(await fixture.run(snapshot.get("user/ada")), bytes("user/ada!"));
 });
 
-test("[TXN-142] a batch waits for keys whose promise is not an instance of the global Promise", async () => {
+test("[TXN-142] a batch get awaits a promise of keys that is not an instance of the global Promise", async () => {
   await using fixture = await SnapshotFixture.start();
   await fixture.put("a");
   const reads = new SnapshotReads(
@@ -244,7 +244,8 @@ test("[TXN-142] a batch waits for keys whose promise is not an instance of the g
     await fixture.ts(),
     checkSnapshotOptions({}, new Map()),
   );
-  // As is the promise of every async function once a library has replaced `globalThis.Promise`.
+  // A promise from another realm fails `instanceof Promise`, as native promises do once a library replaces
+  // `globalThis.Promise`.
   const keys: Promise<Uint8Array[]> = runInNewContext("Promise.resolve(keys)", { keys: [bytes("a")] });
   const found = await fixture.run(reads.batchGetVersioned(keys, fixture.operation()));
   assert.equal(shown(found.get("a")?.value), "a!");

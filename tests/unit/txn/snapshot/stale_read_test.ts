@@ -92,11 +92,11 @@ test("[TXN-009] [ORA-007] ago() extrapolates from one cached timestamp", async (
   assert.equal(fixture.requests, 1);
 });
 
-test("[TXN-009] [TXN-008] [ORA-007] [ORA-008] ago() refreshes its timestamp in the background, and waits if it is too old", async () => {
+test("[TXN-009] [TXN-008] [ORA-007] [ORA-008] ago() refreshes its cached timestamp in the background, and waits for the refresh if the timestamp is too old", async () => {
   const fixture = new Fixture();
   await fixture.ago(5_000);
   await fixture.clock.advance(2_501);
-  // Older than half the staleness: still usable, but triggers a refresh.
+  // The cached timestamp is older than half the staleness, so it is still used but triggers a refresh.
   assert.equal(await fixture.ago(5_000), at(-2_499));
   await fixture.clock.advance(0);
   assert.equal(fixture.requests, 2);

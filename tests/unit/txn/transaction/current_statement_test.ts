@@ -29,7 +29,7 @@ import { hasKind } from "../../../helpers/error_kind.ts";
 const CURRENT = { current: true };
 const FAIR = [true, false] as const;
 
-test("[TXN-121] a current-read statement reads the latest data, and other reads stay at startTs", async () => {
+test("[TXN-121] a current-read statement reads the latest data, and reads outside it use startTs", async () => {
   await using fixture = await startRecording();
   const { client, clock } = fixture;
   await seed(fixture, client, { a: "1", b: "1" });
@@ -211,7 +211,7 @@ test("[TXN-121] a statement is retried even if its callback swallows or replaces
   }
 });
 
-test("[TXN-121] a statement that exceeds maxRuns retries the whole transaction", async () => {
+test("[TXN-121] the whole transaction is retried if a statement exceeds maxRuns", async () => {
   await using fixture = await startTxnFixture();
   const { clock } = fixture;
   const other = await openRecording(fixture);
@@ -344,7 +344,7 @@ test("[TXN-121] current-read statements cannot nest or run in an optimistic tran
   assert.equal(await valueOf(fixture, client, "kept"), "1");
 });
 
-test("[TXN-121] a current-read statement inside a plain statement is undone with it", async () => {
+test("[TXN-121] a current-read statement is rolled back if its enclosing plain statement fails", async () => {
   await using fixture = await startRecording();
   const { client, clock } = fixture;
   const txn = await begin(fixture, client);
@@ -402,7 +402,7 @@ test("[TXN-121] an insert in a statement fails with key-exists if the key was cr
   assert.deepEqual([await valueOf(fixture, client, "a"), await valueOf(fixture, client, "b")], ["1", "2"]);
 });
 
-test("[TXN-121] [TXN-125] a statement does not lock lazy inserts or inserts that it deleted", async () => {
+test("[TXN-121] [TXN-125] a statement does not lock lazy inserts or keys that it inserted and then deleted", async () => {
   await using fixture = await startRecording();
   const { client, clock } = fixture;
   const txn = await begin(fixture, client);

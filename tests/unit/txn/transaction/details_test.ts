@@ -29,7 +29,7 @@ function recordAll(
   }
 }
 
-test("[TXN-042] requests are aggregated per RPC: count, regions, total, busy and slowest time", () => {
+test("[TXN-042] requests are aggregated per RPC into a count, a region count, total time, busy time and the slowest request", () => {
   const details = new TransactionDetails();
   recordAll(details, [
     ["KvPrewrite", 0, 10, 1n],

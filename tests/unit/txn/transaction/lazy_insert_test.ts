@@ -57,7 +57,7 @@ test("[TXN-125] a transaction with only lazy inserts commits in one request", as
   assert.equal(await valueOf(fixture, client, "b"), "1");
 });
 
-test("[TXN-125] a lazy insert fails with key-exists on an old key and a write conflict on a concurrent one", async () => {
+test("[TXN-125] a lazy insert fails with key-exists if the key existed at startTs, and with a write conflict if it was created later", async () => {
   await using fixture = await startRecording();
   const { client, clock } = fixture;
   await seed(fixture, client, { old: "1" });
@@ -91,7 +91,7 @@ test("[TXN-125] a lazy insert fails with key-exists on an old key and a write co
   assert.equal(attempts, 2);
 });
 
-test("[TXN-125] a lazy insert that is also locked or overwritten gets a pessimistic check instead", async () => {
+test("[TXN-125] a lazy insert that is also locked or overwritten gets a pessimistic check instead of a constraint check", async () => {
   await using fixture = await startRecording();
   const { client, clock } = fixture;
   const txn = await begin(fixture, client);
@@ -196,7 +196,7 @@ test("[TXN-125] a lazy insert resolves the expired lock of a crashed transaction
   assert.equal(await valueOf(fixture, client, "a"), "mine");
 });
 
-test("[TXN-125] [TXN-123] the primary stays alive while lazy inserts wait for successive locks", async () => {
+test("[TXN-125] [TXN-123] the primary lock does not expire while lazy inserts wait for several locks in sequence", async () => {
   await using fixture = await startRecording({ splitKeys: ["m", "z"] });
   const { client, clock } = fixture;
   const [first, second] = [await begin(fixture, client), await begin(fixture, client)];

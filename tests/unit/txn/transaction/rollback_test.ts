@@ -31,7 +31,7 @@ test("[TXN-119] an optimistic rollback sends no request", async () => {
   await clock.run(txn.rollback());
 });
 
-test("[TXN-118] [TXN-119] a pessimistic rollback releases every lock before it resolves", async () => {
+test("[TXN-118] [TXN-119] rollback() of a pessimistic transaction releases every lock before it returns", async () => {
   await using fixture = await startRecording({ splitKeys: ["m"] });
   const { client, clock } = fixture;
   const txn = await begin(fixture, client);
@@ -40,7 +40,7 @@ test("[TXN-118] [TXN-119] a pessimistic rollback releases every lock before it r
   txn.put("c", "1");
   client.sent.length = 0;
   await clock.run(txn.rollback());
-  // Checked without waiting for background tasks.
+  // The locks must be gone without waiting for background tasks.
   assert.deepEqual(await locksIn(fixture, client, ["a", "z"]), []);
   const releases = client.bodies("KVPessimisticRollback");
   assert.deepEqual(releases.map(({ keys }) => keys.map(utf8Decode).sort()).sort(), [["a", "b"], ["z"]]);
@@ -72,7 +72,7 @@ test("[TXN-118] [TXN-119] an aborted or timed-out rollback continues in the back
     const controller = new AbortController();
     clock.timer(300, () => controller.abort(new Error("canceled")));
     const options = how === "abort" ? { signal: controller.signal } : { timeoutMs: 300 };
-    // Resolves normally, because the caller could not act on the failure.
+    // `rollback()` does not reject, because the caller could not act on the failure.
     await clock.run(txn.rollback(options));
     assert.equal(txn.state, "rolled-back");
     cluster.faults.clear();
@@ -109,7 +109,7 @@ test("[TXN-119] a rollback also releases a lock whose response is still in fligh
   assert.deepEqual(client.bodies("KvTxnHeartBeat"), []);
 });
 
-test("[TXN-119] disposal and an exception in the callback both roll back", async () => {
+test("[TXN-119] a transaction is rolled back when it is disposed or its callback throws", async () => {
   await using fixture = await startRecording();
   const { client, clock } = fixture;
   const txn = await begin(fixture, client);

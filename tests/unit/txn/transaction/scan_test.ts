@@ -217,7 +217,7 @@ test("[TXN-030] [TXN-031] buffered keys are not requested from the store, and ba
   await fixture.clock.run(txn.rollback());
 });
 
-test("[TXN-032] a limited scan over many deleted keys doubles its page size", async () => {
+test("[TXN-032] a scan with a limit doubles its page size while it skips deleted keys", async () => {
   await using fixture = await startTxnFixture();
   const requested: number[] = [];
   const { txns } = await fixture.open({
@@ -325,7 +325,7 @@ test("[TXN-032] scans are rejected while a commit is in flight", async () => {
   assert.notEqual((await fixture.clock.run(committing)).commitTs, undefined);
 });
 
-test("[TXN-032] scans handle an empty range, an empty buffer and buffered keys only", async () => {
+test("[TXN-032] scans handle an empty range, an empty buffer and keys that exist only in the buffer", async () => {
   await using fixture = await startTxnFixture();
   const { txns } = await fixture.open();
   const txn = await fixture.clock.run(txns.begin());

@@ -63,7 +63,7 @@ for (const from of Object.values(STATES)) {
         assert.equal(transition(from, to), to);
       });
     } else {
-      test(`transition() rejects ${move} with a misuse error that names both states`, () => {
+      test(`transition() rejects ${move} with a misuse error that includes both states`, () => {
         assert.throws(() => transition(from, to), (error: unknown) => {
           assert.ok(TikvError.is(error));
           assert.equal(error.kind, "misuse");
