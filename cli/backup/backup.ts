@@ -31,7 +31,7 @@ export function backup(args: CommandLine): ClientWork {
   if (isEmptyRange(toRange(rangeOf(args) ?? {}))) throw new UsageError("the range is empty");
   const settings = {
     isOnce: args.values.once === true,
-    wantsSnapshot: args.values.snapshot === true,
+    isSnapshotRequested: args.values.snapshot === true,
     retainMs: durationOf(args, "retain") ?? Infinity,
     snapshotEveryMs: durationOf(args, "snapshot-every") ?? DAY_MS,
     barrierTtlMs: durationOf(args, "hold-gc") ?? DAY_MS,

@@ -29,7 +29,7 @@ import { allFilesOfChain, chainTo, latestTs } from "./windows.ts";
 
 export interface RunSettings {
   readonly isOnce: boolean;
-  readonly wantsSnapshot: boolean;
+  readonly isSnapshotRequested: boolean;
   readonly retainMs: number;
   readonly snapshotEveryMs: number;
   /** The TTL of the GC barrier; below a second, the barrier is released on exit. */
@@ -62,7 +62,7 @@ export class BackupRun {
   readonly #signal: AbortSignal;
   /** The background task: a snapshot or retention. */
   #task: Promise<void> | undefined;
-  #wantsSnapshot: boolean;
+  #isSnapshotRequested: boolean;
   /** The scan of the pending snapshot is complete, so its timestamp no longer needs GC protection. */
   #isScanned = false;
   /** With `--once`: the run is complete when the log reaches this timestamp and no snapshot is needed. */
@@ -84,7 +84,7 @@ export class BackupRun {
     this.#backup = backup;
     this.#settings = settings;
     this.#signal = AbortSignal.any([signal, this.#abortController.signal]);
-    this.#wantsSnapshot = settings.wantsSnapshot;
+    this.#isSnapshotRequested = settings.isSnapshotRequested;
     this.#log = new BackupLogWriter(backup);
     this.#barrier = new BackupBarrier(client, {
       name: backup.manifest.barrier,
@@ -126,7 +126,7 @@ export class BackupRun {
   async #prepare(): Promise<void> {
     const [backup, signal] = [this.#backup, this.#signal];
     // Discard an interrupted snapshot: it may predate the problem that --snapshot is meant to fix.
-    if (this.#wantsSnapshot) backup.set({ pendingTs: undefined });
+    if (this.#isSnapshotRequested) backup.set({ pendingTs: undefined });
     await backup.recover();
     await this.#retention.apply(signal);
     if (this.#needsSnapshot) return;
@@ -149,7 +149,7 @@ export class BackupRun {
       this.#barrierTs = this.#oldestNeededTs;
       return;
     }
-    if (snapshots.length > 0 && !this.#settings.wantsSnapshot) {
+    if (snapshots.length > 0 && !this.#settings.isSnapshotRequested) {
       throw new InputError(
         `GC has passed the end of the log at ${
           showTimestamp(fromTs)
@@ -298,7 +298,7 @@ export class BackupRun {
       )
     ) {
       warn(`${message}: taking a new snapshot`);
-      this.#wantsSnapshot = true;
+      this.#isSnapshotRequested = true;
     }
     this.#filesCheckedAt = performance.now();
   }
@@ -307,7 +307,7 @@ export class BackupRun {
   get #needsSnapshot(): boolean {
     const { manifest } = this.#backup;
     const ts = manifest.snapshots.at(-1)?.ts;
-    return this.#wantsSnapshot || manifest.pendingTs !== undefined || ts === undefined ||
+    return this.#isSnapshotRequested || manifest.pendingTs !== undefined || ts === undefined ||
       this.#retention.damaged.has(ts) || gapsAfter(manifest, ts).length > 0;
   }
 
@@ -394,11 +394,11 @@ export class BackupRun {
       return await this.#discardSnapshot();
     }
     await writer.commit({ isChecked });
-    this.#wantsSnapshot = false;
+    this.#isSnapshotRequested = false;
   }
 
   async #discardSnapshot(): Promise<void> {
-    this.#wantsSnapshot = true;
+    this.#isSnapshotRequested = true;
     await this.#backup.save({ pendingTs: undefined });
     await this.#backup.removeOrphans();
   }
