@@ -84,7 +84,8 @@ export interface InsertOptions {
   /**
    * Defers the existence check to commit in a pessimistic transaction. This saves a lock request, but a key
    * written since the transaction began is a `write-conflict`. The key is locked only if another transaction
-   * holds it, after waiting. Rules out async commit, but not 1PC. No effect in optimistic transactions.
+   * holds it, after waiting; a retry on hot keys fails with `write-conflict` instead. A commit of several keys
+   * that may wait uses 1PC or 2PC, not async commit. No effect in optimistic transactions.
    *
    * @default {false}
    */
