@@ -189,15 +189,18 @@ export class ContentionManager implements AttemptHooks {
     const canFailFast = this.#reservation === undefined && locks.size === 0 &&
       settings.filter === undefined &&
       !settings.failsOnLock;
-    const [key] =
-      keys.find(([key, access]) => canFailFast && this.#queue.isQueued({ key, isWrite: isWrite(access) })) ??
-        [];
+    // Under snapshot isolation, the only key that is not in the buffer is the sentinel key of a scanned range.
+    // An append that bypassed its lock would keep winning against the lock holder, and starve it.
+    const mustQueue = ([key, access]: [Uint8Array, Access]): boolean =>
+      this.#queue.isQueued({ key, isWrite: isWrite(access) }) ||
+      (!settings.isSerializable && buffer.flags(key) === undefined && this.#queue.isRemotelyContended(key));
+    const [key] = (canFailFast ? keys.find(mustQueue) : undefined) ?? [];
     if (key === undefined) {
       return !data.commitsLocked && keys.some(([key]) => this.#queue.isRemotelyContended(key));
     }
     const redactedKey = shortKey(key, session.settings.revealKeys);
     throw this.#localConflictError = new WriteConflictError(
-      `Write conflict on key ${redactedKey}: other transactions of this client are queued for it`,
+      `Write conflict on key ${redactedKey}: other transactions are queued for it`,
       { key, startTs, conflictTs: 0n as Timestamp, conflictCommitTs: 0n as Timestamp, reason: "optimistic" },
     );
   }

@@ -70,6 +70,11 @@ test("overlapping scans from eight clients keep the p99 within three times that 
   assert.ok(p99Of(result) <= 3_000 * 64 / serial, `p99 ${p99Of(result)} ms`);
 });
 
+test("appends under snapshot isolation do not starve with one caller per client", async () => {
+  const result = await runVirtual(snapshotAppend, { ...LOAD, callers: 8, clients: 8, calls: 480, seed: 3 });
+  assert.equal(result.failures, 0);
+});
+
 function increment(client: Client, options?: TransactionOptions): Promise<bigint> {
   return client.transaction((txn) => txn.sub("", CODECS).increment("hot"), options);
 }
