@@ -100,7 +100,7 @@ export async function prewriteRegions(
         regionOperation,
       );
     } finally {
-      if (regionOperation.pastUncertainty === "open") noResponseLost = false;
+      if (regionOperation.pastUncertainty === "in-flight") noResponseLost = false;
     }
   }, operation);
   return noResponseLost;

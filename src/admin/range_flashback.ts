@@ -100,7 +100,7 @@ interface FlashbackCheckpoint extends FlashbackTimestamps {
 }
 
 interface PreparedFlashback extends FlashbackCheckpoint {
-  readonly hold: BarrierRef;
+  readonly gcBarrier: BarrierRef;
 }
 
 /** Implements {@linkcode Ranges.flashback}. */
@@ -123,7 +123,7 @@ export async function flashbackRange(
     const run: FlashbackRun = { ...context, range, concurrency, to, onProgress };
     const prepared = checkpoint === undefined
       ? await prepare(run, operation)
-      : { ...checkpoint, hold: await acquireResumeBarrier(run, checkpoint.id, operation) };
+      : { ...checkpoint, gcBarrier: await acquireResumeBarrier(run, checkpoint.id, operation) };
     const regions = await restore(run, prepared, operation);
     return withJsonWithin({ regions, beforeTs: prepared.commitTs - 1n as Timestamp });
   });
@@ -159,7 +159,7 @@ export async function cancelFlashback(
 
 /** The prepare phase. It cannot be resumed, so the client's shared GC barrier is enough to block GC. */
 async function prepare(run: FlashbackRun, operation: Operation): Promise<PreparedFlashback> {
-  const hold = await acquireBarrier(
+  const gcBarrier = await acquireBarrier(
     run,
     { name: undefined, ts: run.to, ttlMs: PREPARE_BARRIER_TTL_MS },
     operation,
@@ -169,7 +169,7 @@ async function prepare(run: FlashbackRun, operation: Operation): Promise<Prepare
   } catch (error) {
     throw operation.deadline.isAbortReason(error) ? error : unchangedDataError(error);
   } finally {
-    await releaseBarrier(run, hold);
+    await releaseBarrier(run, gcBarrier);
   }
 }
 
@@ -254,7 +254,7 @@ async function prewrite(run: FlashbackRun, operation: Operation): Promise<Prepar
         startTs,
         commitTs,
         id: startTs,
-        hold: await acquireResumeBarrier(run, startTs, operation),
+        gcBarrier: await acquireResumeBarrier(run, startTs, operation),
       };
     } catch (error) {
       await run.barriers.cleanUp(barrierName(startTs));
@@ -334,8 +334,8 @@ async function restore(
   } catch (error) {
     const detail = error instanceof Error ? error.message : String(error);
     const isCancelled = error instanceof FlashbackCancelledError;
-    if (isCancelled) await releaseBarrier(run, prepared.hold);
-    else run.barriers.drop(prepared.hold);
+    if (isCancelled) await releaseBarrier(run, prepared.gcBarrier);
+    else run.barriers.drop(prepared.gcBarrier);
     throw new UnfinishedFlashbackError(
       isCancelled
         ? `Flashback cannot be finished: ${detail}`
@@ -349,13 +349,13 @@ async function restore(
       },
     );
   }
-  await releaseBarrier(run, prepared.hold);
+  await releaseBarrier(run, prepared.gcBarrier);
   return regions;
 }
 
-async function releaseBarrier({ barriers }: FlashbackRun, hold: BarrierRef): Promise<void> {
-  barriers.drop(hold);
-  await barriers.cleanUp(hold.name);
+async function releaseBarrier({ barriers }: FlashbackRun, gcBarrier: BarrierRef): Promise<void> {
+  barriers.drop(gcBarrier);
+  await barriers.cleanUp(gcBarrier.name);
 }
 
 type FlashbackScope = Pick<FlashbackRun, "scopeId" | "range" | "to">;

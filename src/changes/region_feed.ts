@@ -411,7 +411,7 @@ async function clearLocksIn(
         oldestLockTs = lockVersion;
       }
     }
-    if (page.locks.length > 0) await locks.resolveLocks(page.locks, { startTs: 0n }, operation);
+    if (page.locks.length > 0) await locks.resolveForWrite(page.locks, { startTs: 0n }, operation);
     remainingRange = page.rest;
   }
   // TiKV's lock tracker drops a lock only when it sees a write record (`pop_lock` in `delegate.rs`). None is

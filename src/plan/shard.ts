@@ -232,7 +232,7 @@ class ShardRun<P> {
     if (this.#failure === undefined) return;
     // On timeout or abort, any shard's write may have been applied. Otherwise the first failure decides the
     // error, and shards that it canceled do not make it undetermined.
-    if (this.#isUndetermined && this.#parent.deadline.isExpired()) this.#parent.markUndetermined("open");
+    if (this.#isUndetermined && this.#parent.deadline.isExpired()) this.#parent.markUndetermined("in-flight");
     throw this.#failure.error;
   }
 
@@ -297,7 +297,7 @@ class ShardRun<P> {
       } else this.#add(replacements);
     } catch (error) {
       if (operation.isUndetermined) this.#isUndetermined = true;
-      if (operation.isUndetermined && this.#failure === undefined) this.#parent.markUndetermined("open");
+      if (operation.isUndetermined && this.#failure === undefined) this.#parent.markUndetermined("in-flight");
       this.#fail(error);
     }
     this.#parent.join(operation);

@@ -75,7 +75,7 @@ export function createStoreTargets(options: StoreTargetsOptions): StoreTargets {
         return api.decodeReply(command, reply);
       } catch (error) {
         const isUndetermined = operation.deadline.isAbortReason(error) || mayHaveApplied(error);
-        if (command.isWrite && isUndetermined) operation.markUndetermined("open");
+        if (command.isWrite && isUndetermined) operation.markUndetermined("in-flight");
         throw error;
       }
     },

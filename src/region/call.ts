@@ -20,11 +20,11 @@
 //
 // A write is undetermined when it may have been applied but no response confirms it. Reads never are. The
 // state is kept on the `Operation`, so it survives `STALE`. It is set as:
-// - `open` (may still be applied later), if an attempt that may have reached the store gets no response
+// - `in-flight` (may still be applied later), if an attempt that may have reached the store gets no response
 //   (timeout, lost connection, abort), or TiKV returns UndeterminedResult, which also ends the request. An
 //   `RpcError` with `isMaybeExecuted` false does not set it.
-// - `decided` (already applied or dropped), on StaleCommand or RegionNotFound, which TiKV also returns for
-//   writes that it had proposed to Raft. Other region errors mean that this attempt was not applied.
+// - `lost-proposal` (already applied or dropped), on StaleCommand or RegionNotFound, which TiKV also returns
+//   for writes that it had proposed to Raft. Other region errors mean that this attempt was not applied.
 //
 // An idempotent write is then retried. A non-idempotent one, such as RawCompareAndSwap, throws
 // `UndeterminedError` instead, except after an early RegionNotFound (see `onLostProposal()`).
@@ -32,7 +32,7 @@
 // This layer clears the state in one place, `settleByResponse()`: a later attempt gets a response without a
 // region error. A region error or an error string on the retry does not describe the earlier attempt, so it
 // does not clear it, and a response that the earlier attempt may have caused (`maySeeOwnWrite`) throws. A key
-// error does clear it, although an `open` attempt may still be in flight, so prewrite checks
+// error does clear it, although an `in-flight` attempt may still be applied, so prewrite checks
 // `pastUncertainty` and sets it again where needed. If the operation fails with the state set,
 // `Operation.fail()` converts the error to an `UndeterminedError`.
 
@@ -256,7 +256,7 @@ export class RegionCall<I, O> {
     const { command } = request;
     const { deadline } = operation;
     const isResponseLost = command.isWrite && (deadline.isAbortReason(error) || isMaybeExecuted(error));
-    if (isResponseLost) operation.markUndetermined("open");
+    if (isResponseLost) operation.markUndetermined("in-flight");
     // After an abort or an expired deadline, neither retry nor probe the store.
     if (deadline.isAborted) throw deadline.signal?.reason;
     if (isResponseLost && !command.isIdempotent) {
@@ -349,7 +349,7 @@ export class RegionCall<I, O> {
       onLostProposal({ command, mayBeCommitted, elapsedMs, cause, context }, operation);
     }
     if (row.next === "fatal") {
-      if (row.kind === "undetermined") operation.markUndetermined("open");
+      if (row.kind === "undetermined") operation.markUndetermined("in-flight");
       throw cause;
     }
     // A replica read tries another replica instead of waiting out a transient error on this one.

@@ -49,7 +49,7 @@ export interface WriteLockResolver {
    * Resolves the locks of finished or expired transactions.
    * @returns milliseconds until the first live lock expires; 0 to retry immediately
    */
-  resolveLocks(
+  resolveForWrite(
     locks: readonly LockInfo[],
     caller: LockCaller,
     operation: Operation,

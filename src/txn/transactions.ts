@@ -211,8 +211,8 @@ export class Transactions {
         return safePoint.checkCommit(readTs, ageMs, commitOperation);
       },
       runSeparately: (body) => this.#runSeparately(body),
-      resolveOutcome: (primary, options) => this.#queryOutcome({ startTs, primary }, options),
-      forceOutcome: (primary, operation) => this.#abandon({ startTs, primary }, operation),
+      resolveOutcome: (primary, options) => this.#resolveOutcome({ startTs, primary }, options),
+      forceOutcome: (primary, operation) => this.#forceOutcome({ startTs, primary }, operation),
     };
     return new TransactionCore({
       txn,
@@ -241,15 +241,15 @@ export class Transactions {
     });
   }
 
-  async #queryOutcome(
+  async #resolveOutcome(
     txn: { readonly startTs: bigint; readonly primary: Uint8Array },
     options: CallOptions | undefined,
   ): Promise<WriteOutcome> {
     const start = { name: "resolve", options, defaults: { timeoutMs: this.#defaults.timeoutMs } };
-    return await runOperation(this.#admitted, start, (operation) => this.#abandon(txn, operation));
+    return await runOperation(this.#admitted, start, (operation) => this.#forceOutcome(txn, operation));
   }
 
-  async #abandon(
+  async #forceOutcome(
     txn: { readonly startTs: bigint; readonly primary: Uint8Array },
     operation: Operation,
   ): Promise<WriteOutcome> {

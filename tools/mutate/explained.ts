@@ -112,7 +112,7 @@ export const EXPLAINED: readonly Explained[] = [
   {
     why: "both values are below every real startTs",
     file: "src/changes/region_feed.ts",
-    code: "if (page.locks.length > 0) await locks.resolveLocks(page.locks, { startTs: 0n }, operation);",
+    code: "if (page.locks.length > 0) await locks.resolveForWrite(page.locks, { startTs: 0n }, operation);",
     change: "0n → 1n",
   },
   {

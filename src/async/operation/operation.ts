@@ -42,10 +42,11 @@ export interface ForkOptions {
 
 /**
  * Why the outcome of a write is unknown.
- * - `open`: the response was lost, so the write may still be applied later.
- * - `decided`: the store lost track of the Raft proposal. A retry's response reflects its outcome.
+ * - `in-flight`: no conclusive response arrived, so the write may still be applied, even after a retry.
+ * - `lost-proposal`: the store lost track of the Raft proposal. The write is applied before any retry or
+ *   never, so a retry's response reflects its outcome.
  */
-export type Uncertainty = "open" | "decided";
+export type Uncertainty = "in-flight" | "lost-proposal";
 
 /** The state of one public call: its deadline, attempts, backoffs, and whether a write is undetermined. */
 export class Operation {
@@ -112,8 +113,8 @@ export class Operation {
 
   /** Records that a write may have been applied. Propagates to the parent unless the fork is isolated. */
   markUndetermined(uncertainty: Uncertainty): void {
-    if (this.#uncertainty !== "open") this.#uncertainty = uncertainty;
-    if (this.#pastUncertainty !== "open") this.#pastUncertainty = uncertainty;
+    if (this.#uncertainty !== "in-flight") this.#uncertainty = uncertainty;
+    if (this.#pastUncertainty !== "in-flight") this.#pastUncertainty = uncertainty;
     if (!this.#isolatesUndetermined) this.#parent?.markUndetermined(uncertainty);
   }
 

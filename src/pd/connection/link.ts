@@ -219,7 +219,7 @@ export class PdLink {
     } catch (error) {
       // The scope rejects on timeout or abort without waiting for the attempt in flight.
       if (attempt.isOpen && call.isWrite === true && call.operation !== undefined) {
-        call.operation.markUndetermined("open");
+        call.operation.markUndetermined("in-flight");
       }
       throw error;
     }
@@ -336,7 +336,7 @@ export class PdLink {
       }
       if (deadline.isAborted) throw deadline.signal?.reason;
       call.attempt.isOpen = false;
-      if (call.isWrite === true && mayHaveApplied(error)) operation.markUndetermined("open");
+      if (call.isWrite === true && mayHaveApplied(error)) operation.markUndetermined("in-flight");
       this.noteFailure(route, error);
       if (deadline.isExpired()) throw deadline.timeoutError(description, error);
       if (call.isOnce === true) throw error;

@@ -24,7 +24,7 @@ export interface LostProposal {
  */
 export function onLostProposal(proposal: LostProposal, operation: Operation): void {
   const { command, mayBeCommitted, elapsedMs, cause, context } = proposal;
-  operation.markUndetermined("decided");
+  operation.markUndetermined("lost-proposal");
   if (command.isIdempotent || (mayBeCommitted === "late" && elapsedMs < MIN_ELECTION_TIMEOUT_MS)) return;
   throw new UndeterminedError(
     `Outcome of ${command.name} is undetermined: the region could not confirm the write`,

@@ -13,7 +13,7 @@ export interface LatchGuard {
    * Releases the latches; only the first call has an effect. With `commitTs`, transactions that started
    * before it fail on these keys. Omit it if the commit failed or is undetermined.
    *
-   * @param unwritten keys of which the commit has left nothing
+   * @param unwritten keys that the commit only checked, which record no commitTs
    */
   release(commitTs?: Timestamp, unwritten?: KeySet): void;
 }
@@ -41,7 +41,7 @@ export class Latches {
   /**
    * Each slot holds the latches of a few keys.
    *
-   * @param slots rounded up to a power of two; each remembers a few keys
+   * @param slots the number of slots, rounded up to a power of two
    */
   constructor(slots: number) {
     this.#mask = 2 ** Math.ceil(Math.log2(slots)) - 1;

@@ -53,7 +53,7 @@ export async function prewriteAll(run: CommitRun, operation: Operation): Promise
     if (child.isUndetermined && run.isDecidedByPrewrite && run.unsentKeys === 0) {
       // After a lost proposal, the 1PC request cannot be applied later than a new request, so CheckTxnStatus
       // gives the final outcome. That does not hold for a request that may still be in flight.
-      if (run.triesOnePc && child.uncertainty === "decided" && !operation.deadline.isExpired()) {
+      if (run.triesOnePc && child.uncertainty === "lost-proposal" && !operation.deadline.isExpired()) {
         run.onePcCommitTs = await queryOnePcCommitTs(run, operation);
         if (run.onePcCommitTs !== 0n) return;
         throw error;
@@ -188,7 +188,7 @@ async function prewriteBatch(
         onPrewritten(run, batch, reply);
         return undefined;
       }
-      const { failure, assertion, locks: blockingLocks, isFinal, isUnapplied } = classifyKeyErrors(
+      const { failure, assertion, locks: blockingLocks, isPermanent, provesNotApplied } = classifyKeyErrors(
         run,
         reply.errors,
       );
@@ -196,7 +196,7 @@ async function prewriteBatch(
       // This response has cleared the undetermined state of any earlier attempt. Restore it unless the key
       // error rules that attempt out. An attempt in flight can still succeed unless the error is permanent. A
       // lost proposal is already applied or dropped, so it is enough that the error shows it was not applied.
-      const isRuledOut = pastUncertainty === "open" ? isFinal : isUnapplied;
+      const isRuledOut = pastUncertainty === "in-flight" ? isPermanent : provesNotApplied;
       if (pastUncertainty !== undefined && !isRuledOut) operation.markUndetermined(pastUncertainty);
       if (failure !== undefined) throw failure;
       if (assertion !== undefined) run.assertionError ??= assertion;
@@ -211,7 +211,7 @@ async function prewriteBatch(
         run.blockedBatches++;
       }
       lockWait.update(blockingLocks);
-      const waitMs = await locks.resolveLocks(
+      const waitMs = await locks.resolveForWrite(
         blockingLocks,
         { startTs, context, releasesRegion: true },
         operation,
@@ -262,7 +262,7 @@ async function sendPrewrite(
       run.unsentKeys -= batch.mutations.length;
     }
     // An earlier attempt may have been applied: set is_retry_request.
-    if (operation.attempts > attempts + 1 || operation.pastUncertainty === "open") batch.isRetry = true;
+    if (operation.attempts > attempts + 1 || operation.pastUncertainty === "in-flight") batch.isRetry = true;
   }
 }
 

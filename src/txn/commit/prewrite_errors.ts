@@ -15,12 +15,12 @@ export interface PrewriteErrors {
   /** Locks to resolve before the request is retried. */
   readonly locks: readonly LockInfo[];
   /** Whether the error is permanent: no attempt with these keys can succeed, even one still in flight. */
-  readonly isFinal: boolean;
+  readonly isPermanent: boolean;
   /**
    * Whether the error proves that no earlier attempt has been applied: TiKV would have found its lock or
    * commit record instead.
    */
-  readonly isUnapplied: boolean;
+  readonly provesNotApplied: boolean;
 }
 
 export function classifyKeyErrors(run: CommitRun, errors: readonly KeyError[]): PrewriteErrors {
@@ -31,8 +31,8 @@ export function classifyKeyErrors(run: CommitRun, errors: readonly KeyError[]): 
     if (error.locked === undefined) {
       const failure = failureOf(run, error);
       if (failure.kind !== "assertion-failed") {
-        const isFinal = isPermanent(run, error);
-        return { failure, assertion, locks, isFinal, isUnapplied: isFinal };
+        const isPermanent = isPermanentError(run, error);
+        return { failure, assertion, locks, isPermanent, provesNotApplied: isPermanent };
       }
       assertion ??= failure;
       continue;
@@ -41,14 +41,20 @@ export function classifyKeyErrors(run: CommitRun, errors: readonly KeyError[]): 
       // Do not wait for a younger transaction: its commit would be a write conflict anyway.
       if (failsOnLock || (!isPessimistic && lock.lockVersion > txn.startTs)) {
         const failure = conflictWithLock(txn, lock);
-        return { failure, assertion, locks, isFinal: false, isUnapplied: writesLockOn(run, lock.key) };
+        return {
+          failure,
+          assertion,
+          locks,
+          isPermanent: false,
+          provesNotApplied: writesLockOn(run, lock.key),
+        };
       }
       locks.push(lock);
     }
   }
-  const isFinal = locks.length === 0;
-  const isUnapplied = isFinal || locks.some(({ key }) => writesLockOn(run, key));
-  return { failure: undefined, assertion, locks, isFinal, isUnapplied };
+  const isPermanent = locks.length === 0;
+  const provesNotApplied = isPermanent || locks.some(({ key }) => writesLockOn(run, key));
+  return { failure: undefined, assertion, locks, isPermanent, provesNotApplied };
 }
 
 function failureOf(run: CommitRun, error: KeyError): TikvError {
@@ -75,7 +81,7 @@ function failureOf(run: CommitRun, error: KeyError): TikvError {
  * applied. The exception is a conflict on a CheckNotExists key: it is not locked, so another transaction may
  * have written it after that attempt.
  */
-function isPermanent(run: CommitRun, { conflict, alreadyExist }: KeyError): boolean {
+function isPermanentError(run: CommitRun, { conflict, alreadyExist }: KeyError): boolean {
   if (alreadyExist !== undefined) return true;
   return conflict !== undefined && mutationOf(run, conflict.key)?.op !== "check-not-exists";
 }

@@ -53,7 +53,7 @@ export class LockClock implements Oracle {
   /**
    * Rejects a timestamp that PD has not allocated yet. A read at it would not be repeatable, and would push
    * later commits past it. Contacts PD only if `ts` exceeds every timestamp seen.
-   * @param action the action, for the error message
+   * @param action a verb phrase for the error message
    */
   assertIssued(ts: Timestamp, operation: Operation, action: string): void | Promise<void> {
     if (this.#last !== undefined && ts <= this.#last.ts) return;

@@ -127,13 +127,13 @@ export class LockResolver {
   /**
    * Shorthand for `resolve()` in write mode. Returns only the milliseconds to wait; 0 to retry immediately.
    */
-  async resolveLocks(
+  async resolveForWrite(
     locks: readonly LockInfo[],
     caller: LockCaller,
     operation: Operation,
   ): Promise<number> {
-    const { startTs: callerTs, ...rest } = caller;
-    return (await this.resolve(locks, { callerTs, mode: "write", isRepeated: true, ...rest }, operation))
+    const { startTs: callerTs, ...options } = caller;
+    return (await this.resolve(locks, { callerTs, mode: "write", isRepeated: true, ...options }, operation))
       .waitMs;
   }
 

@@ -20,7 +20,7 @@ import type { LockResolver } from "./lock_resolver.ts";
 
 export interface LockSpace {
   readonly routing: Routing;
-  readonly locks: Pick<LockResolver, "forceResolve" | "resolveLocks">;
+  readonly locks: Pick<LockResolver, "forceResolve" | "resolveForWrite">;
 }
 
 export interface LockScan {
@@ -47,7 +47,7 @@ export interface LockScanPage {
 /** Reads the first page of locks in a range, from one region. */
 export async function scanLocks(
   { routing: { regions, sender }, locks }: Pick<LockSpace, "routing"> & {
-    readonly locks: Pick<LockResolver, "resolveLocks">;
+    readonly locks: Pick<LockResolver, "resolveForWrite">;
   },
   { range, maxTs, limit = PAGE_LOCKS }: LockScan,
   operation: Operation,
@@ -71,7 +71,7 @@ export async function scanLocks(
       }
       // TiKV returns an in-memory lock of an async commit or 1PC as an error (`scan_lock` in
       // `src/storage/mod.rs`). It is persisted or released shortly.
-      const maxMs = await locks.resolveLocks([locked], { startTs: 0n }, operation);
+      const maxMs = await locks.resolveForWrite([locked], { startTs: 0n }, operation);
       const cause = new TikvError("timeout", `Transaction ${locked.lockVersion} is being written`);
       await operation.backoffs.wait("txnLock", cause, { maxMs: Math.max(1, maxMs) });
       continue;

@@ -8,7 +8,7 @@
 // A key is in one of these states:
 //
 // - Undetermined: a request was sent, and the key may or may not be locked. If the caller stops waiting,
-//   `AbandonedLockRequests` awaits the response and rolls the lock back (`lock_releases.ts`).
+//   `AbandonedLockRequests` awaits the response and rolls the lock back (`pessimistic_rollback.ts`).
 // - Provisional: locked by a statement that may run again (`fair_locking.ts`). A retry reuses the lock.
 //   `doneFair()` makes it held; `cancelFair()`, or a run that does not request it, releases it.
 // - Held: locked until the transaction ends.

@@ -350,7 +350,7 @@ async function handleKeyErrors(
   for (const { lockVersion } of staleLocks) blockers.startTs.add(lockVersion);
   blockers.blocker = locks[0];
   blockers.watch.update(locks);
-  const remainingTtlMs = staleLocks.length === 0 ? undefined : await txn.locks.resolveLocks(
+  const remainingTtlMs = staleLocks.length === 0 ? undefined : await txn.locks.resolveForWrite(
     staleLocks,
     { startTs: 0n, context: txn.context, releasesRegion: true, resolvesRegion },
     operation,

@@ -104,7 +104,7 @@ async function flushBatch(
       lockWait ??= txn.locks.waits.watch(txn.startTs);
       lockWait.update(locks);
       const { startTs, context } = txn;
-      const waitMs = await txn.locks.resolveLocks(locks, { startTs, context }, operation);
+      const waitMs = await txn.locks.resolveForWrite(locks, { startTs, context }, operation);
       const [blocker] = locks;
       if (waitMs > 0 && blocker !== undefined) {
         // TiKV does not detect deadlocks between flushes, so the wait is bounded.

@@ -95,11 +95,11 @@ export function batchGetFromStores(
   const region = keys[0] && regions.peek(keys[0]);
   const isOneRequest = region !== undefined && keys.length <= KEYS_PER_REQUEST &&
     keys.every((key) => regions.peek(key) === region);
-  const parts = isOneRequest
+  const batches = isOneRequest
     ? [{ region, items: keys }]
     : new ItemsSource({ regions, items: keys, keyOf, maxSize: KEYS_PER_REQUEST, sizeOf });
   return runShards<KeyBatch>(
-    parts,
+    batches,
     (batch, batchOperation) =>
       readBatch(snapshot, isRetry ? { ...batch, isRetry } : batch, { read, operation: batchOperation }),
     { operation, concurrency },
@@ -113,8 +113,8 @@ async function regroup(
   operation: Operation,
 ): Promise<KeyBatch[]> {
   const { regions } = snapshot.deps.session.routing;
-  const parts = await shardItems(keys, { regions, operation, keyOf, cut: (items) => [items] });
-  return parts.map((batch) => ({ ...batch, isRetry: true }));
+  const batches = await shardItems(keys, { regions, operation, keyOf, cut: (items) => [items] });
+  return batches.map((batch) => ({ ...batch, isRetry: true }));
 }
 
 function keyOf(key: Uint8Array): Uint8Array {

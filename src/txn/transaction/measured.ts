@@ -36,10 +36,10 @@ export function measuredLocks(
   const { clock } = session.settings.environment;
   return {
     waits: locks.waits,
-    resolveLocks: async (blockingLocks, caller, operation) => {
+    resolveForWrite: async (blockingLocks, caller, operation) => {
       const startedAt = clock.now();
       try {
-        return await locks.resolveLocks(blockingLocks, caller, operation);
+        return await locks.resolveForWrite(blockingLocks, caller, operation);
       } finally {
         details.addLocks(blockingLocks.length, clock.now() - startedAt);
       }

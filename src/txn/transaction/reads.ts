@@ -53,10 +53,10 @@ export class TransactionReads {
   #ts: Timestamp;
   #newestTs: Timestamp;
 
-  constructor(parts: TransactionReadsOptions) {
-    this.#options = parts;
-    this.#ts = this.#newestTs = parts.readTs;
-    this.#snapshot = parts.snapshotAt(parts.readTs);
+  constructor(options: TransactionReadsOptions) {
+    this.#options = options;
+    this.#ts = this.#newestTs = options.readTs;
+    this.#snapshot = options.snapshotAt(options.readTs);
   }
 
   /** The read timestamp: startTs, unless the `startTs` option or `lockAhead()` changed it. */
@@ -136,18 +136,18 @@ export class TransactionReads {
       if (pending?.kind === "value") buffered.set(key, pending.value);
       else if (pending?.kind !== "tombstone") (this.isNewerByLock(key) ? locked : snapshotKeys).push(key);
     }
-    const parts: SourceBatch[] = [];
-    if (locked.length > 0) parts.push({ source: this.atLocks(), keys: locked });
-    if (snapshotKeys.length > 0) parts.push({ source: await this.source(operation), keys: snapshotKeys });
+    const batches: SourceBatch[] = [];
+    if (locked.length > 0) batches.push({ source: this.atLocks(), keys: locked });
+    if (snapshotKeys.length > 0) batches.push({ source: await this.source(operation), keys: snapshotKeys });
     const results: KeyMap<Uint8Array>[] = [buffered];
-    await runShards(parts, async (batch, batchOperation) => {
+    await runShards(batches, async (batch, batchOperation) => {
       const values = await batch.source.batchGet(batch.keys, batchOperation);
       results.push(values);
       if (log === undefined) return undefined;
       const { ts } = batch.source;
       for (const key of batch.keys) log.addKey(keyReadOf(key, { value: values.get(key), validates, ts }));
       return undefined;
-    }, { operation, concurrency: parts.length });
+    }, { operation, concurrency: batches.length });
     const nonEmptyResults = results.filter(({ size }) => size > 0);
     if (nonEmptyResults.length <= 1) return nonEmptyResults[0] ?? buffered;
     const merged = new KeyMap<Uint8Array>();

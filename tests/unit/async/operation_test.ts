@@ -44,7 +44,7 @@ test("fail() adds the operation's context without overwriting the error's", asyn
 
 test("fail() passes through errors other than TikvError", () => {
   const { operation } = setup();
-  operation.markUndetermined("open");
+  operation.markUndetermined("in-flight");
   const error = new TypeError("x");
   assert.equal(operation.fail(error), error);
 });
@@ -61,7 +61,7 @@ test("fail() wraps the error in an UndeterminedError after a write's response wa
   for (const kind of kinds) {
     const { operation } = setup();
     operation.attempts = 2;
-    operation.markUndetermined("open");
+    operation.markUndetermined("in-flight");
     const cause = kind === "timeout" ? new TimeoutError("late") : new TikvError(kind, "no");
     const error = operation.fail(cause);
     assert.ok(error instanceof UndeterminedError, kind);
@@ -73,12 +73,12 @@ test("fail() wraps the error in an UndeterminedError after a write's response wa
 test("fail() keeps definitive transaction errors and an existing UndeterminedError", () => {
   for (const kind of ["write-conflict", "key-exists", "deadlock", "assertion-failed"] as const) {
     const { operation } = setup();
-    operation.markUndetermined("open");
+    operation.markUndetermined("in-flight");
     const error = new TikvError(kind, "no");
     assert.equal(operation.fail(error), error);
   }
   const { operation } = setup();
-  operation.markUndetermined("open");
+  operation.markUndetermined("in-flight");
   const error = new UndeterminedError("no");
   assert.equal(operation.fail(error), error);
 });
@@ -89,7 +89,7 @@ test("[BO-004] fail() returns the abort reason unchanged unless a write is undet
   const reason = new Error("stop");
   controller.abort(reason);
   assert.equal(operation.fail(reason), reason);
-  operation.markUndetermined("open");
+  operation.markUndetermined("in-flight");
   const error = operation.fail(reason);
   assert.ok(error instanceof UndeterminedError);
   assert.equal(error.cause, reason);
@@ -104,7 +104,7 @@ test("forks propagate attempts and undetermined state to the parent; clearing af
   assert.equal(operation.attempts, 4);
   first.clearUndetermined();
   assert.equal(operation.isUndetermined, false);
-  first.markUndetermined("open");
+  first.markUndetermined("in-flight");
   assert.deepEqual([operation.isUndetermined, second.isUndetermined], [true, false]);
   first.clearUndetermined();
   assert.deepEqual([first.isUndetermined, operation.isUndetermined], [false, true]);
@@ -133,7 +133,7 @@ test("a fork can have an earlier deadline and isolate its undetermined state", (
   const { clock, operation } = setup();
   const deadline = operation.deadline.within(5);
   const part = operation.fork({ deadline, isolatesUndetermined: true });
-  part.markUndetermined("open");
+  part.markUndetermined("in-flight");
   assert.equal(operation.isUndetermined, false);
   assert.equal(part.deadline.at, clock.now() + 5);
 });

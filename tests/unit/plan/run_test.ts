@@ -72,7 +72,7 @@ test("runShards() throws the first failure, even if it leaves a cancelled shard 
   const work = async (shard: string, child: Operation): Promise<undefined> => {
     if (shard === "bad") throw new TikvError("unsupported", "no TTL here");
     await untilAborted(child).catch((error) => {
-      child.markUndetermined("open");
+      child.markUndetermined("in-flight");
       throw error;
     });
     return undefined;
@@ -89,7 +89,7 @@ test("runShards() is undetermined if any shard is undetermined at the deadline",
   const operation = operationOn(clock, { timeoutMs: 100 });
   const work = async (shard: string, child: Operation): Promise<undefined> => {
     await untilAborted(child).catch((error) => {
-      if (shard === "written") child.markUndetermined("open");
+      if (shard === "written") child.markUndetermined("in-flight");
       throw error;
     });
     return undefined;

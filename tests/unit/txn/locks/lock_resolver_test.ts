@@ -302,7 +302,7 @@ test("[TXN-161] transactions with the same startTs but different primaries have 
       assert.equal(await fixture.run(fixture.locks.forceResolve(locks, region, { operation })), true);
     } else {
       for (const lock of locks) {
-        await fixture.run(fixture.locks.resolveLocks([lock], { startTs: 0n }, operation));
+        await fixture.run(fixture.locks.resolveForWrite([lock], { startTs: 0n }, operation));
       }
     }
     assert.deepEqual(await fixture.lockedKeys(), []);

@@ -48,7 +48,7 @@ async function run(
       seen.resolved.push(...keysOf(found));
       return Promise.resolve(true);
     },
-    resolveLocks: (found: readonly LockInfo[]) => {
+    resolveForWrite: (found: readonly LockInfo[]) => {
       seen.awaited.push(...keysOf(found));
       return Promise.resolve(0);
     },
