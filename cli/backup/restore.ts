@@ -111,14 +111,14 @@ async function assertKeyspaceChosen(args: CommandLine, { keyspace = "DEFAULT" }:
   );
 }
 
-interface KeyMapping {
+interface RestoreKeyMapping {
   readonly source: KeyRange;
   readonly target: KeyRange;
   /** Maps a backup key to its target key. */
   rename(key: Uint8Array): Uint8Array;
 }
 
-function mappingOf(args: CommandLine, manifest: Manifest): KeyMapping {
+function mappingOf(args: CommandLine, manifest: Manifest): RestoreKeyMapping {
   const input = rangeOf(args);
   const source = toRange(input ?? manifest.range);
   if (isEmptyRange(source) || !covers(manifest.range, source)) {
@@ -137,7 +137,7 @@ function mappingOf(args: CommandLine, manifest: Manifest): KeyMapping {
   };
 }
 
-interface RunOptions extends KeyMapping {
+interface RunOptions extends RestoreKeyMapping {
   readonly client: Client;
   readonly args: CommandLine;
   readonly backup: Backup;

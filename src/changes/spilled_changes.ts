@@ -8,7 +8,7 @@ import { runtimeModule } from "../async/runtime.ts";
 import { TikvError } from "../errors.ts";
 import { messageOf } from "./feed_error.ts";
 
-interface SortedRun {
+interface SpilledRun {
   readonly file: SpillFile;
   readonly position: number;
   readonly length: number;
@@ -18,7 +18,7 @@ interface SortedRun {
 export class SpilledChanges {
   readonly #createFile: () => SpillFile;
   /** In descending order of their next commitTs. */
-  readonly #runs: SortedRun[] = [];
+  readonly #runs: SpilledRun[] = [];
   /** Oldest first. A file is closed, which frees its space, when its runs have been read. */
   readonly #files = new Set<SpillFile>();
 
@@ -87,7 +87,7 @@ export class SpilledChanges {
     this.#runs.length = 0;
   }
 
-  #insert(run: SortedRun): void {
+  #insert(run: SpilledRun): void {
     let low = 0;
     for (let high = this.#runs.length; low < high;) {
       const middle = (low + high) >>> 1;
@@ -103,7 +103,7 @@ function lengthOf({ key, value, oldValue }: RowChange): number {
 }
 
 /** Appends the record's rows and returns the rest of the run. */
-function readRecord({ file, position, length, commitTs }: SortedRun, rows: RowChange[]): SortedRun {
+function readRecord({ file, position, length, commitTs }: SpilledRun, rows: RowChange[]): SpilledRun {
   const bytes = file.read(position, length);
   const view = new DataView(bytes.buffer);
   let offset = 0;

@@ -36,7 +36,7 @@ export function withDefaultResourceGroup(sender: RequestSender, resourceGroup: s
   };
 }
 
-export interface ResourceControlOptions {
+export interface ControlledSenderOptions {
   readonly observe?: Observer | undefined;
   /** The client's availability zone. */
   readonly zone?: string | undefined;
@@ -47,7 +47,7 @@ export interface ResourceControlOptions {
 export function withResourceControl(
   sender: RequestSender,
   groupControllers: ResourceGroupsController,
-  { observe = noObserver, zone, ruV2Weights }: ResourceControlOptions,
+  { observe = noObserver, zone, ruV2Weights }: ControlledSenderOptions,
 ): RequestSender {
   return {
     request: (command, body, options) => {

@@ -19,7 +19,7 @@ import { type StorageCalls, storageKey, storageRange } from "../api/storage_call
 import type { ServiceModeCache } from "./service_mode.ts";
 
 /** A PD microservice whose servers register in MetaStorage. */
-export interface ServiceKind {
+export interface MicroserviceKind {
   /** The registry path, relative to `/ms/{clusterId}/`. */
   readonly path: string;
   /** Whether the path is a single key or a prefix. */
@@ -29,14 +29,14 @@ export interface ServiceKind {
 }
 
 /** The router service. Any of its servers can serve region lookups. */
-export const ROUTERS: ServiceKind = {
+export const ROUTERS: MicroserviceKind = {
   path: "router/registry/",
   isKey: false,
   urlOf: (value) => (JSON.parse(utf8Decode(value)) as { readonly "service-addr"?: string })["service-addr"],
 };
 
 /** The resource manager service. Only its primary grants tokens. */
-export const RESOURCE_MANAGERS: ServiceKind = {
+export const RESOURCE_MANAGERS: MicroserviceKind = {
   path: "resource_manager/primary",
   isKey: true,
   urlOf: (value) => fromBinary(compact.resource_manager_Participant, value).listenUrls[0],
@@ -50,7 +50,7 @@ export class ServiceNodes {
   readonly #link: PdLink;
   readonly #mode: ServiceModeCache;
   readonly #storage: StorageCalls;
-  readonly #kind: ServiceKind;
+  readonly #kind: MicroserviceKind;
   #addresses: readonly string[] = [];
   #refreshedAt = -Infinity;
   /** The time until which each failed server is skipped. Cleared when the server responds. */
@@ -60,7 +60,7 @@ export class ServiceNodes {
   constructor(link: PdLink, { mode, storage, kind }: {
     readonly mode: ServiceModeCache;
     readonly storage: StorageCalls;
-    readonly kind: ServiceKind;
+    readonly kind: MicroserviceKind;
   }) {
     this.#link = link;
     this.#mode = mode;

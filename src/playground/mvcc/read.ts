@@ -14,7 +14,7 @@ import { type ErrorInner, type LockInfoInit, MvccError } from "./mvcc_error.ts";
 import { isShared, type Lock, type LockRecord, MAX_TS, type Version } from "./records.ts";
 import { latestPut, valueOf } from "./versions.ts";
 
-export interface ReadValue {
+export interface MvccValue {
   readonly value: Uint8Array;
   /** Undefined if the value came from a committed transaction's lock. */
   readonly commitTs: bigint | undefined;
@@ -43,7 +43,7 @@ export function readKey(
   key: Uint8Array,
   view: ReadView,
   needsCommitTs: boolean = false,
-): ReadValue | undefined {
+): MvccValue | undefined {
   const lock = cfs.lock(key);
   const readThroughLock = lock === undefined ? undefined : lockToReadThrough(key, lock, view, !needsCommitTs);
   return readThroughLock === undefined ? readCommitted(cfs, key, view) : readLock(cfs, key, readThroughLock);
@@ -55,7 +55,7 @@ export function scanKeys(cfs: ColumnFamilies, request: MvccScanRequest, view: Re
   let rows = 0;
   if (request.limit === 0) return items;
   for (const { key, value: lock } of mergedKeys(cfs, request.range, request.isReverse)) {
-    let result: ReadValue | undefined;
+    let result: MvccValue | undefined;
     try {
       const readThroughLock = lock === undefined ? undefined : lockToReadThrough(key, lock, view, true);
       result = readThroughLock === undefined
@@ -103,13 +103,13 @@ function lockToReadThrough(
   }
 }
 
-function readLock(cfs: ColumnFamilies, key: Uint8Array, lock: Lock): ReadValue | undefined {
+function readLock(cfs: ColumnFamilies, key: Uint8Array, lock: Lock): MvccValue | undefined {
   if (lock.kind === "delete") return undefined;
   const value = lock.shortValue ?? cfs.value(key, lock.startTs);
   return value === undefined ? undefined : { value, commitTs: undefined };
 }
 
-function readCommitted(cfs: ColumnFamilies, key: Uint8Array, view: ReadView): ReadValue | undefined {
+function readCommitted(cfs: ColumnFamilies, key: Uint8Array, view: ReadView): MvccValue | undefined {
   if (view.isolation === "read-committed-check-ts") checkNoNewerVersion(cfs, key, view.ts);
   const version: Version | undefined = latestPut(cfs, key, view.ts, view.ts);
   if (version === undefined) return undefined;

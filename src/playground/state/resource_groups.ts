@@ -120,7 +120,7 @@ export class ResourceGroups {
   }
 
   grant(keyspaceId: number, group: ResourceGroup, { request, now }: {
-    readonly request: TokenRequest;
+    readonly request: TokenGrantRequest;
     readonly now: number;
   }): Grant {
     const settings = group.rUSettings?.rU?.settings;
@@ -196,7 +196,7 @@ export interface Grant {
   readonly trickleMs: number;
 }
 
-export interface TokenRequest {
+export interface TokenGrantRequest {
   readonly clientId: bigint;
   readonly tokens: number;
   /** The period that the tokens should cover (`target_request_period_ms`). */
@@ -215,7 +215,7 @@ export class TokenBucket {
   readonly #clients = new Map<bigint, number>();
 
   /** Grants tokens under the group's current settings. */
-  request(request: TokenRequest, settings: TokenLimitSettings, now: number): Grant {
+  request(request: TokenGrantRequest, settings: TokenLimitSettings, now: number): Grant {
     const burst = Number(settings.burstLimit);
     if (burst === UNLIMITED || request.tokens <= 0) {
       if (request.tokens <= 0) this.#clients.delete(request.clientId);
@@ -238,7 +238,7 @@ export class TokenBucket {
     this.#filledAt = now;
   }
 
-  #grant({ tokens: requestedTokens, periodMs }: TokenRequest, rate: number): Grant {
+  #grant({ tokens: requestedTokens, periodMs }: TokenGrantRequest, rate: number): Grant {
     const availableTokens = Math.max(0, this.#tokens ?? 0) / this.#clients.size;
     if (availableTokens >= requestedTokens) {
       this.#tokens = (this.#tokens ?? 0) - requestedTokens;

@@ -11,14 +11,14 @@ import type { SlowScores } from "./slow_score.ts";
  * - `needs-check`: the address may be outdated, and stays in use while it is reloaded.
  * - `tombstone`: PD reports the store as removed. Terminal.
  */
-export type StoreState = "unresolved" | "resolved" | "needs-check" | "tombstone";
+export type CachedStoreState = "unresolved" | "resolved" | "needs-check" | "tombstone";
 
 const TRANSITIONS = {
   "unresolved": ["resolved", "tombstone"],
   "resolved": ["needs-check", "tombstone"],
   "needs-check": ["resolved", "tombstone"],
   "tombstone": [],
-} as const satisfies Record<StoreState, readonly StoreState[]>;
+} as const satisfies Record<CachedStoreState, readonly CachedStoreState[]>;
 
 /** A peer without its ID, so that all regions with the same role on a store can share the object. */
 export interface RegionPeer {
@@ -38,7 +38,7 @@ export function isStale(peer: RegionPeer): boolean {
 /** A store, shared by all regions that have a peer on it. */
 export class CachedStore {
   readonly id: bigint;
-  #state: StoreState = "unresolved";
+  #state: CachedStoreState = "unresolved";
   #address = "";
   #labels: ReadonlyMap<string, string> = new Map();
   #busyUntilMs = 0;
@@ -60,7 +60,7 @@ export class CachedStore {
     this.id = id;
   }
 
-  get state(): StoreState {
+  get state(): CachedStoreState {
     return this.#state;
   }
 
@@ -78,8 +78,8 @@ export class CachedStore {
   }
 
   /** Changes state if `TRANSITIONS` allows it, and returns whether it did. */
-  moveTo(state: StoreState): boolean {
-    const allowed: readonly StoreState[] = TRANSITIONS[this.#state];
+  moveTo(state: CachedStoreState): boolean {
+    const allowed: readonly CachedStoreState[] = TRANSITIONS[this.#state];
     if (!allowed.includes(state)) return false;
     this.#state = state;
     return true;
