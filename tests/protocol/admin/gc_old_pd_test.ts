@@ -36,7 +36,7 @@ function withFixture(
   });
 }
 
-test("[KV-006] a safe point that TiDB announces in etcd stops older reads and commits", () =>
+test("[KV-006] reads and commits below the safe point that TiDB saves in etcd fail with snapshot-too-old", () =>
   withFixture(async ({ client, sleep }) => {
     const txn = await client.begin();
     await txn.get("a");
@@ -48,7 +48,7 @@ test("[KV-006] a safe point that TiDB announces in etcd stops older reads and co
     await assert.rejects(txn.commit(), hasKind("snapshot-too-old"));
   }));
 
-test("a malformed announcement does not fail reads, and gc() replaces it", () =>
+test("a malformed saved_safe_point in etcd does not fail reads, and gc() overwrites it", () =>
   withFixture(async ({ client }) => {
     await client.pd.storage.put(ANNOUNCEMENT, "yesterday");
     assert.equal(await (await client.snapshot()).get("a"), undefined);
@@ -66,14 +66,14 @@ test("gc() does not follow a gc_worker safe point that is ahead of its target", 
     assert.equal((await client.pd.safePoints.state()).gcSafePoint, ts);
   }));
 
-test("gc() stops at a barrier even if a later safe point was announced", () =>
+test("gc() stops at a GC barrier even if saved_safe_point in etcd is later", () =>
   withFixture(async ({ client }) => {
     await using history = await client.holdHistory();
     await client.pd.storage.put(ANNOUNCEMENT, String(await client.pd.timestamp()));
     assert.equal((await client.gc({ keepMs: 3_600_000 }, NOW)).safePoint, history.ts);
   }));
 
-test("concurrent collectors never leave the announcement below a granted safe point", () =>
+test("concurrent GC runs never leave saved_safe_point below a safe point that PD has granted", () =>
   withFixture(async ({ client, cluster, sleep }) => {
     const [early, late] = [await client.pd.timestamp(), await client.pd.timestamp()];
     const rule = cluster.faults.add({ method: "Put", times: 1 }, fault.delay(500));
@@ -85,7 +85,7 @@ test("concurrent collectors never leave the announcement below a granted safe po
     assert.equal((await client.pd.safePoints.state()).txnSafePoint, late);
   }));
 
-test("gc() announces and waits again if its announcement was overwritten during the wait", () =>
+test("gc() rewrites saved_safe_point and waits again if the key was overwritten during the wait", () =>
   withFixture(async ({ client, sleep }) => {
     const wanted = await client.pd.timestamp();
     const run = client.gc(wanted);
@@ -97,7 +97,7 @@ test("gc() announces and waits again if its announcement was overwritten during 
     assert.equal((await run).safePoint, wanted);
   }));
 
-test("a rejected setBarrier() leaves the barrier of that name in place", () =>
+test("a rejected setBarrier() does not remove the existing barrier with the same name", () =>
   withFixture(async ({ client: { pd } }) => {
     const [early, announced, ts] = [await pd.timestamp(), await pd.timestamp(), await pd.timestamp()];
     await pd.safePoints.setBarrier({ name: "job", ts, ttlMs: Infinity });
@@ -126,7 +126,7 @@ test("deleteBarrier() removes a barrier whose path-like name was stored unescape
     assert.deepEqual((await pd.safePoints.state()).barriers.map(({ name }) => name), ["other"]);
   }));
 
-test("state() measures TTLs by the clock of PD, and lists expired barriers separately", () =>
+test("state() computes remaining TTLs from PD's clock, and lists expired barriers separately", () =>
   withFixture(async ({ client: { pd }, cluster }) => {
     const ts = await pd.timestamp();
     await pd.safePoints.setBarrier({ name: "short", ts, ttlMs: 10_000 });
@@ -137,7 +137,7 @@ test("state() measures TTLs by the clock of PD, and lists expired barriers separ
     assert.deepEqual(expiredBarriers, [{ name: "short", ts, ttlMs: 0 }]);
   }));
 
-test("without HTTP access to PD, GC works and state() warns that it lists no barriers", () =>
+test("without HTTP access to PD, gc() succeeds and state() warns that it cannot list barriers", () =>
   withFixture(async ({ cluster }) => {
     const { transport, pd, environment } = cluster.connectOptions();
     const warnings: string[] = [];
@@ -160,7 +160,7 @@ test("without HTTP access to PD, GC works and state() warns that it lists no bar
   }));
 
 for (const version of ["8.5", "latest"] as const) {
-  test(`a read waits for the safe point through a PD election until its own timeout (${version})`, () =>
+  test(`a read retries the safe point lookup during a PD election until the read times out (${version})`, () =>
     withFixture(async ({ client, cluster, clock, sleep }) => {
       const snapshot = await client.snapshot();
       await snapshot.get("a");
@@ -183,7 +183,7 @@ test("a read fails immediately if PD denies access to the safe point", () =>
     assert.ok(clock.now() - start < 1_000);
   }));
 
-test("a reader uses GC states again after PD was upgraded", () =>
+test("a reader switches to GetGCState after PD is upgraded", () =>
   withFixture(async ({ client, cluster, sleep }) => {
     const old = cluster.faults.add({ method: "GetGCState" }, fault.grpcStatus(GRPC.UNIMPLEMENTED));
     await (await client.snapshot()).get("a");

@@ -52,7 +52,7 @@ async function ageInMinutes({ pd }: Client): Promise<number> {
     MINUTE;
 }
 
-test("many clients run GC about once per interval, and the last open client continues", () =>
+test("eight clients together run GC about once per interval, and GC continues when only one remains", () =>
   withFixture({}, async ({ cluster, warnings, open, pass }) => {
     const reader = await open();
     const clients = await Promise.all(Array.from({ length: 8 }, () => open({ gcSchedule: GC })));
@@ -69,7 +69,7 @@ test("many clients run GC about once per interval, and the last open client cont
     assert.deepEqual(warnings, []);
   }));
 
-test("short jobs that start GC and exit do not starve the scheduled GC of a service", () =>
+test("short-lived jobs that exit in the middle of GC do not starve another client's scheduled GC", () =>
   withFixture({}, async ({ open, pass }) => {
     const gc = { ...GC, everyMs: 3 * MINUTE };
     const reader = await open();
@@ -84,7 +84,7 @@ test("short jobs that start GC and exit do not starve the scheduled GC of a serv
   }));
 
 for (const version of ["8.5", "latest"] as const) {
-  test(`blocked and failed scheduled runs are reported and retried (${version})`, () =>
+  test(`a blocked or failed scheduled GC run emits a warning and is retried (${version})`, () =>
     withFixture({ version }, async ({ cluster, warnings, open, pass }) => {
       cluster.faults.add(
         { method: version === "8.5" ? "UpdateGCSafePoint" : "AdvanceGCSafePoint", times: 1 },

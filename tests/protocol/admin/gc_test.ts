@@ -169,7 +169,7 @@ test("[TXN-184] [PD-070] holdHistory() blocks gc(), which reports the blocker", 
     assert.equal((await client.gc(wanted, NOW)).safePoint, wanted);
   }));
 
-test("[TXN-184] close() releases held history", () =>
+test("[TXN-184] close() deletes the GC barrier of holdHistory()", () =>
   withCluster(async (client, cluster) => {
     const other = await connect(cluster, { dataMode: "txn" });
     const history = await other.holdHistory({ name: "export" });
@@ -196,7 +196,7 @@ test("[TXN-184] a failed release() rejects and can be retried, and the barrier e
     assert.deepEqual((await client.pd.safePoints.state()).barriers, []);
   }));
 
-test("[TXN-184] disposing of held history releases it and reports a failure as a warning", async () => {
+test("[TXN-184] disposing of a holdHistory() handle deletes its GC barrier, and emits a warning if that fails", async () => {
   await using cluster = await Playground.start({ stores: 1 });
   const warnings: string[] = [];
   const observe = (event: ClientEvent): void => {
@@ -348,7 +348,7 @@ test("[TXN-183] gc() is undetermined if PD's response is lost, and a retry compl
   }
 });
 
-test("[KS-014] [TXN-183] keyspaces with unified GC are collected together", async () => {
+test("[KS-014] [TXN-183] gc() resolves locks in all keyspaces and advances the shared safe point under unified GC", async () => {
   const cluster = await Playground.start({ stores: 1, apiVersion: 2, keyspaces: ["one", "two"] });
   cluster.createKeyspace("own", { config: { gc_management_type: "keyspace_level" } });
   const clients = await Promise.all(
@@ -374,7 +374,7 @@ test("[KS-014] [TXN-183] keyspaces with unified GC are collected together", asyn
   }
 });
 
-test("[KS-014] [TXN-183] a client without a keyspace collects for all keyspaces", async () => {
+test("[KS-014] [TXN-183] gc() on a client without a keyspace resolves locks and advances the safe point for all keyspaces", async () => {
   await using cluster = await Playground.start({ stores: 1, apiVersion: 2, keyspaces: ["one"] });
   await using one = await connect(cluster, { keyspace: "one", dataMode: "txn" });
   const { pd, transport, environment } = cluster.connectOptions();
@@ -386,7 +386,7 @@ test("[KS-014] [TXN-183] a client without a keyspace collects for all keyspaces"
   assert.equal((await one.pd.safePoints.state()).gcSafePoint, safePoint);
 });
 
-test("[KS-014] [PD-072] a keyspace with keyspace-level GC is collected independently", async () => {
+test("[KS-014] [PD-072] gc() in a keyspace with keyspace-level GC does not affect other keyspaces", async () => {
   await using cluster = await Playground.start({ stores: 1, apiVersion: 2, keyspaces: ["two"] });
   cluster.createKeyspace("one", { config: { gc_management_type: "keyspace_level" } });
   await using one = await connect(cluster, { keyspace: "one", dataMode: "txn" });

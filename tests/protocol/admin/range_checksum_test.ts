@@ -30,7 +30,7 @@ async function fill(client: Client): Promise<void> {
   });
 }
 
-test("checksum() matches the entries across splits, merges and leader transfers", async () => {
+test("checksum() matches the checksum of the scanned entries after splits, merges and leader transfers", async () => {
   await using cluster = await Playground.start({ stores: 3 });
   await using client = await connect(cluster, { dataMode: "txn" });
   await fill(client);
@@ -54,7 +54,7 @@ test("checksum() matches the entries across splits, merges and leader transfers"
   }
 });
 
-test("[KS-007] checksum() is the same in every keyspace and on API V1", async () => {
+test("[KS-007] checksum() of the same data is equal in every keyspace and on API V1", async () => {
   const plain = await Playground.start({ stores: 1 });
   const spaces = await Playground.start({ stores: 1, apiVersion: 2, keyspaces: ["one", "two"] });
   const clients = await Promise.all([

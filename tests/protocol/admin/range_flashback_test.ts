@@ -118,7 +118,7 @@ test("[TXN-187] a range in flashback serves only older snapshots, and adjacent r
   assert.equal(await fixture.read(), RESTORED.replace("a=2", "a=3").replace("z=2", "z=3"));
 });
 
-test("[TXN-187] flashback() survives lost responses, leader transfers and region splits", async () => {
+test("[TXN-187] flashback() succeeds despite lost responses, leader transfers and region splits", async () => {
   await using fixture = await setUp();
   const { client, cluster, run } = fixture;
   const to = await changed(fixture);
@@ -136,7 +136,7 @@ test("[TXN-187] flashback() survives lost responses, leader transfers and region
   assert.equal(await fixture.read(), RESTORED);
 });
 
-test("[TXN-187] a flashback request retried after a lost response keeps later writes to the region", async () => {
+test("[TXN-187] a flashback request retried after a lost response does not overwrite later writes to the region", async () => {
   await using fixture = await setUp();
   const { client, cluster, run, put } = fixture;
   const to = await changed(fixture);
@@ -146,13 +146,13 @@ test("[TXN-187] a flashback request retried after a lost response keeps later wr
   );
   const flashback = client.ranges.flashback(RANGE, { to, concurrency: 1 });
   while (lost.hits === 0) await run(client.pd.timestamp());
-  // Sorts before all changed keys, so the store's idempotency check does not see the restored ones.
+  // This key sorts before all restored keys, so the store's idempotency check misses the earlier flashback.
   await put({ "r/0": "later" });
   await run(flashback);
   assert.equal(await fixture.read(), RESTORED.replace("r/1", "r/0=later r/1"));
 });
 
-test("[TXN-187] an interrupted flashback resumes from its cursor and keeps later writes", async () => {
+test("[TXN-187] an interrupted flashback resumes from its cursor without overwriting later writes", async () => {
   await using fixture = await setUp();
   const { client, cluster, run, put } = fixture;
   const to = await changed(fixture);
@@ -207,7 +207,7 @@ test("[TXN-187] reopen() unlocks the regions of an abandoned flashback, whose cu
   assert.equal(await fixture.read(), RESTORED);
 });
 
-test("[TXN-187] a flashback that fails in the prepare phase changes no data and reopens its regions", async () => {
+test("[TXN-187] a flashback that fails in the prepare phase changes no data and unlocks its regions", async () => {
   await using fixture = await setUp();
   const { client, cluster, run } = fixture;
   const to = await changed(fixture);
@@ -221,7 +221,8 @@ test("[TXN-187] a flashback that fails in the prepare phase changes no data and 
   await fixture.put({ "r/1": "2", "r/8": "2" });
   assert.equal(await fixture.read(), CHANGED);
 
-  // An in-flight prepare is not canceled: it could lock its region after the others were reopened.
+  // An in-flight prepare request is not canceled, because it could then lock its region after the other
+  // regions were unlocked.
   const leaving = new AbortController();
   const wasAborted: boolean[] = [];
   const other = await run(connect(cluster, {
@@ -251,7 +252,7 @@ test("[TXN-187] a flashback that fails in the prepare phase changes no data and 
   assert.deepEqual(await fixture.barriers(), []);
 });
 
-test("[TXN-187] flashback() fully restores a transaction committed before the target with secondaries still locked", async () => {
+test("[TXN-187] flashback() preserves a transaction that committed before the target timestamp but still has secondary locks", async () => {
   await using fixture = await setUp();
   const { client, cluster, run } = fixture;
   await run(client.pd.splitRegions(["r/5"]));

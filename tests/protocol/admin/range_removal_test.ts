@@ -28,7 +28,7 @@ async function keysOf(client: Client): Promise<string> {
   return (await (await client.snapshot()).scanKeys({}).toArray()).map((key) => utf8Decode(key)).join("");
 }
 
-test("[TXN-182] [KV-012] unsafeDestroy() removes data and locks on every store and notifies the regions", () =>
+test("[TXN-182] [KV-012] unsafeDestroy() removes data and locks on every store and sends DeleteRange to each region", () =>
   withCluster(async (client, cluster) => {
     const left = await client.begin({ mode: "pessimistic" });
     await left.getForUpdate("c");
@@ -73,7 +73,7 @@ test("[TXN-181] [TXN-182] an unbounded range or invalid option is rejected befor
   }
 });
 
-test("[TXN-182] unsafeDestroy() names the store that failed, still reaches the others, and can be retried", () =>
+test("[TXN-182] if one store fails, unsafeDestroy() reports it in the error, still calls the other stores, and can be retried", () =>
   withCluster(async (client, cluster) => {
     const range = { start: "b", end: "f" };
     const rule = cluster.faults.add(
@@ -134,7 +134,7 @@ test("[TXN-181] [TXN-182] range deletion affects only its keyspace and is unsupp
     await other.close();
   }, { apiVersion: 2, keyspaces: ["other"] }));
 
-test("close() lets a range deletion that has started finish without a warning", async () => {
+test("close() waits for an in-flight range deletion and emits no warning", async () => {
   for (const method of ["delete", "destroy"] as const) {
     const warnings: unknown[] = [];
     await withCluster(
@@ -148,7 +148,7 @@ test("close() lets a range deletion that has started finish without a warning", 
   }
 });
 
-test("empty, corrupt or log-less backup records in PD do not block a deletion", () =>
+test("a backup record in PD that is empty, corrupt or has no log backup does not block a range deletion", () =>
   withCluster(async (client) => {
     const heldUntilTs = `${await client.pd.timestamp() * 2n}`;
     const early = { name: "early", startHex: "", endHex: "", checkpointTs: "0", seenTs: "0", heldUntilTs };
@@ -159,7 +159,7 @@ test("empty, corrupt or log-less backup records in PD do not block a deletion", 
     assert.equal(await keysOf(client), "acdef");
   }));
 
-test("a deletion proceeds without PD's meta storage only if it is unimplemented or ignoreBackups is set", () =>
+test("if PD's meta storage fails, a range deletion proceeds only on UNIMPLEMENTED or with ignoreBackups", () =>
   withCluster(async (client, cluster) => {
     const rule = cluster.faults.add({ method: "Get" }, fault.grpcStatus(GRPC.UNIMPLEMENTED));
     await client.ranges.delete({ prefix: "a" });

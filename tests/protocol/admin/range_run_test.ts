@@ -59,7 +59,7 @@ test("[TXN-180] regionsPerTask groups regions, and an empty range has no tasks",
     assert.deepEqual({ tasks: none.tasks, cursor: none.cursor }, { tasks: 0, cursor: undefined });
   }));
 
-test("[TXN-180] the first failure aborts the other tasks, and the cursor resumes after the completed prefix", () =>
+test("[TXN-180] the first task failure aborts the other tasks, and the cursor resumes at the first incomplete task", () =>
   withRegions(async (client) => {
     const failure = new Error("the disk is full");
     const aborted: unknown[] = [];

@@ -22,7 +22,7 @@ interface Fixture {
   readonly cluster: Playground;
   readonly client: Client;
   readonly warnings: string[];
-  /** Messages to PD; requests sent and bytes received on change feed streams. */
+  /** Counts messages sent to PD, and the requests sent and bytes received on change feed streams. */
   readonly traffic: { pd: number; requests: number; bytes: number };
   put(key: string, value: string): Promise<void>;
   sleep(ms: number): Promise<void>;
@@ -79,7 +79,7 @@ async function writeBacklog({ put }: Fixture, count: number): Promise<string[]> 
   return written;
 }
 
-test("watchers share one barrier, one subscription per region, and their PD requests", async () => {
+test("watchers share one GC barrier and one subscription per region, so requests do not grow with their number", async () => {
   const trafficOf = (count: number): Promise<Fixture["traffic"]> =>
     withFixture({}, async ({ cluster, client, traffic, sleep }) => {
       const keys = Array.from({ length: count }, (_, i) => `k${i % 10}/${i}`);
@@ -222,7 +222,7 @@ test("a backlog larger than the buffer emits a warning if there is no spill dire
   });
 });
 
-test("regions are scanned concurrently, 32 at a time", async () => {
+test("at most 32 regions run their incremental scan concurrently", async () => {
   const splitKeys = Array.from({ length: 41 }, (_, i) => `a${10 + i}`);
   await withFixture({ splitKeys }, async ({ cluster, client, traffic, sleep }) => {
     cluster.setFeedFaults({ scanMs: 2_000 });
@@ -234,7 +234,7 @@ test("regions are scanned concurrently, 32 at a time", async () => {
   });
 });
 
-test('frequent writes to an "r" key do not starve the feeds of its region', async () => {
+test('frequent writes to a key that starts with "r" do not stall the resolved timestamps of its region', async () => {
   await withFixture({}, async ({ client, put, sleep }) => {
     const feed = await started(client.changes({ prefix: "q" }));
     let events = 0;
@@ -271,7 +271,7 @@ const STALLS: readonly (readonly [RegExp, (fixture: Fixture) => unknown])[] = [
 ];
 
 for (const [cause, stall] of STALLS) {
-  test(`a stall is reported once for all readers, with region, lag and cause: ${cause.source}`, async () => {
+  test(`a stalled feed emits one warning for all readers, with the region, lag and cause: ${cause.source}`, async () => {
     await withFixture({}, async (fixture) => {
       const { cluster, client, warnings, sleep } = fixture;
       await Promise.all(["a", "b"].map((prefix) => started(client.changes({ prefix }))));
@@ -285,7 +285,7 @@ for (const [cause, stall] of STALLS) {
   });
 }
 
-test("a stale lock is cleared although another subscriber stays registered", async () => {
+test("a feed clears a stale lock even if another subscriber remains registered on the region", async () => {
   await withFixture({}, async ({ cluster, client, warnings }) => {
     openFeed(cluster).register("s");
     const feed = await started(client.changes({ prefix: "s" }));
@@ -295,7 +295,7 @@ test("a stale lock is cleared although another subscriber stays registered", asy
   });
 });
 
-test("a stale lock on an unknown key is reported, and does not block watch()", async () => {
+test("a stale lock on an unknown key emits a warning and does not block watch()", async () => {
   await withFixture({}, async ({ cluster, client, warnings, put, sleep }) => {
     const foreign = openFeed(cluster);
     foreign.register("s");
@@ -319,7 +319,7 @@ test("a stale lock on an unknown key is reported, and does not block watch()", a
   });
 });
 
-test("on TiKV versions that a feed can crash, watch() polls and changes() warns", async () => {
+test("on TiKV versions where a change feed can crash the store, watch() polls and changes() warns", async () => {
   const versions = { "8.5.0": true, "v8.5.3": true, "9.0.0-beta.1": true, "8.5.4": false, "8.5.10": false };
   for (const [storeVersion, isUnsafe] of Object.entries(versions)) {
     await withFixture({ storeVersion }, async ({ client, traffic, warnings, put }) => {

@@ -69,7 +69,7 @@ test("changes() starts at the current timestamp by default, and a snapshot at a 
   });
 });
 
-test("a cursor resumes after its event, and is rejected for another range", async () => {
+test("a feed resumes after the event of its cursor, and rejects a cursor from another range", async () => {
   await withVirtualCluster(async ({ client }) => {
     const { ts } = await client.snapshot();
     for (const value of ["1", "2", "3"]) await put(client, { a: value });
@@ -85,7 +85,7 @@ test("a cursor resumes after its event, and is rejected for another range", asyn
   });
 });
 
-test("a start before the GC safe point is rejected, and an open feed blocks GC", async () => {
+test("a feed cannot start below the GC safe point, and an open feed blocks GC", async () => {
   await withVirtualCluster(async ({ client, sleep }) => {
     const { ts } = await client.snapshot();
     await put(client, { a: "1" });
@@ -129,7 +129,7 @@ test("a feed fails instead of skipping changes if GC ran after its barrier expir
   });
 });
 
-test("a feed whose barrier expired fails with a message that names garbage collection", async () => {
+test("if a feed's barrier expires, the error message reports that garbage collection has passed its position", async () => {
   await withVirtualCluster(async ({ cluster, client, sleep }) => {
     const iterator = client.changes({ prefix: "a" }, { historyTtlMs: 10_000 })[Symbol.asyncIterator]();
     await iterator.next();
@@ -211,7 +211,7 @@ test("a flashback is delivered as one transaction", async () => {
   }, { splitKeys: ["m"] });
 });
 
-test("a key that a pipelined transaction writes twice has its last value, even if the incremental scan is slow", async () => {
+test("if a pipelined transaction writes twice to a key during a slow incremental scan, the feed delivers the last value", async () => {
   await withVirtualCluster(async ({ cluster, client, sleep }) => {
     const { ts } = await client.snapshot();
     let events: Promise<ChangeEvent[]> | undefined;
@@ -220,7 +220,7 @@ test("a key that a pipelined transaction writes twice has its last value, even i
       await sleep(100);
       cluster.setFeedFaults({ scanMs: 4_000 });
       const reading = take(client.changes({ prefix: "a" }, { since: ts }), 1);
-      await sleep(500); // The store has scanned the lock and sends it in 500 ms.
+      await sleep(500); // The incremental scan has read the first lock and sends its row in 500 ms.
       txn.put("a", "second");
       await sleep(5_000);
       events = reading;
@@ -229,7 +229,7 @@ test("a key that a pipelined transaction writes twice has its last value, even i
   });
 });
 
-test("changes() follows raw data on API V2 and rejects a raw-only API V1 client", async () => {
+test("changes() streams raw writes on API V2, and is unsupported for a raw client on API V1", async () => {
   await withVirtualCluster(async ({ cluster, client, sleep }) => {
     const ts = await client.pd.timestamp();
     await client.raw.batchPut([["a/1", "1"], ["a/2", "1"], ["b", "1"]]);

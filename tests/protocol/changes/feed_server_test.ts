@@ -66,7 +66,7 @@ test("a PREWRITE row has the old and new values, and its COMMIT row has no old v
   assert.equal(feed.rows[2]?.startTs, txn.startTs);
 });
 
-test("a prewrite lock holds the resolved timestamp at its startTs until the commit", async () => {
+test("a prewrite lock keeps the resolved timestamp at the lock's startTs until the commit", async () => {
   await using fixture = await startVirtualCluster();
   const { clock, cluster, client } = fixture;
   const feed = openFeed(cluster, { storeId: cluster.regionOf("a").leader?.storeId });
@@ -77,7 +77,7 @@ test("a prewrite lock holds the resolved timestamp at its startTs until the comm
   txn.put("a", "1");
   const commit = txn.commit();
   await clock.advance(2_400);
-  // A heartbeat rewrites the lock, which repeats its row.
+  // A heartbeat rewrites the lock, so the store sends the PREWRITE row again.
   assert.deepEqual(new Set(feed.rows.slice(1).map(format)), new Set(["PREWRITE a >1"]));
   assert.deepEqual(feed.resolved.map(({ ts }) => ts), [txn.startTs, txn.startTs]);
   await clock.run(commit);

@@ -11,7 +11,7 @@ import { inVirtualTime } from "../../helpers/virtual_cluster.ts";
 const ALL = { prefix: "k/" };
 const text = (reader: Reader) => reader.sub("k/", { key: codec.utf8, value: codec.utf8 });
 
-/** Applies `"a=1"` and `"-a"` in one transaction. */
+/** Applies changes in one transaction: `"a=1"` is a put and `"-a"` is a delete. */
 function write(client: Client, ...changes: string[]): Promise<void> {
   return client.transaction((txn) => {
     for (const [key = "", value] of changes.map((change) => change.split("="))) {
@@ -52,7 +52,7 @@ const READS: readonly [string, (reader: Reader) => Promise<unknown>, ignored: st
   ];
 
 for (const [name, read, ignored, noticed] of READS) {
-  test(`live: a query of ${name} reruns only when what it read changes`, () =>
+  test(`live: a query that uses ${name} reruns only when its read set changes`, () =>
     inVirtualTime({ splitKeys: ["k/c"] }, async ({ client, sleep }) => {
       await write(client, "b=1", "c=1", "d=1");
       let runs = 0;
@@ -69,7 +69,7 @@ for (const [name, read, ignored, noticed] of READS) {
     }));
 }
 
-test("live: the top of a collection's index ignores records outside its page, in a keyspace", () =>
+test("live: a top-N index query in a keyspace ignores changes to records outside the top N", () =>
   inVirtualTime({ apiVersion: 2 }, async ({ client, sleep }) => {
     const scores = defineCollection({
       prefix: "score/",
@@ -126,7 +126,7 @@ test("live: a result computed despite a failed read is discarded and retried", (
   }));
 
 for (const [name, filler] of [["few", 0], ["too many to keep", 5]] as const) {
-  test(`live: commits during a run are checked against that run's read set, when they are ${name}`, () =>
+  test(`live: commits during a run are checked against that run's read set (buffered commits: ${name})`, () =>
     inVirtualTime({}, async ({ client, sleep }) => {
       await write(client, "pointer=a", "a=1", "b=1");
       let runs = 0;
@@ -147,7 +147,7 @@ for (const [name, filler] of [["few", 0], ["too many to keep", 5]] as const) {
     }));
 }
 
-test("live: 1,000 subscribers, by object or by key, cost one run per change", () =>
+test("live: 1,000 subscribers that share a query object or query key cause one run per change", () =>
   inVirtualTime({}, async ({ client, sleep }) => {
     let runs = 0;
     const read = (reader: Reader) => (runs++, text(reader).get("a"));
@@ -183,7 +183,7 @@ test("live: reruns are rate-limited, and a slow consumer gets the latest result"
     await slow.return?.();
   }));
 
-test("live: a query stops with its last subscriber, and starts again with the next", () =>
+test("live: a query stops when its last subscriber leaves, and restarts for the next subscriber", () =>
   inVirtualTime({}, async ({ client, sleep }) => {
     let runs = 0;
     const read = (reader: Reader) => (runs++, text(reader).get("a"));
@@ -218,7 +218,7 @@ test("live: an error from the callback ends every iteration with that error", ()
     for (const seen of all) assert.ok(seen.error === error && seen.values.length === 1);
   }));
 
-test("live: while the feed is stalled, the reads are repeated and the callback runs only after a change", () =>
+test("live: while the feed is stalled, a query polls its read set and reruns the callback only after a change", () =>
   inVirtualTime({}, async ({ client, cluster, sleep }) => {
     cluster.setFeedFaults({ busy: 1 });
     const seen = collect(live(client, ALL, (reader) => text(reader).scanKeys({}).toArray()));
@@ -228,7 +228,7 @@ test("live: while the feed is stalled, the reads are repeated and the callback r
     assert.deepEqual(seen, { values: [[], ["a"]] });
   }));
 
-test("live: invalid arguments are rejected at the call, and an unsupported range at the first read", () =>
+test("live: invalid arguments throw synchronously, and an unsupported range fails the first read", () =>
   inVirtualTime({}, async ({ client }) => {
     assert.throws(() => live({} as never, ALL, () => 1), TypeError);
     assert.throws(() => live(client, "k/" as never, () => 1), TypeError);
@@ -238,7 +238,7 @@ test("live: invalid arguments are rejected at the call, and an unsupported range
     await assert.rejects(live(client, {}, () => 1)[Symbol.asyncIterator]().next(), { kind: "unsupported" });
   }));
 
-test("live: a query survives a flashback of its range and a long idle period", () =>
+test("live: a query keeps updating after a flashback of its range and a long idle period", () =>
   inVirtualTime({ splitKeys: ["k/m"] }, async ({ client, cluster, open, sleep }) => {
     await write(client, "a=old", "z=old");
     const { ts } = await client.snapshot();

@@ -12,7 +12,7 @@ const valuesOf = (entries: readonly { value: string }[]): string[] => entries.ma
 const MODES = ["optimistic", "pessimistic"] as const;
 
 for (const mode of MODES) {
-  test(`log: ${mode} appends keep 1PC within a region and async commit across regions`, () =>
+  test(`log: ${mode} appends still use 1PC within a region and async commit across regions`, () =>
     inVirtualTime({ splitKeys: ["m"] }, async ({ client, sleep }) => {
       const paths = [];
       for (const key of [undefined, "a", "z"]) {
@@ -32,7 +32,7 @@ for (const mode of MODES) {
     }));
 
   for (const [commit, method] of [["1pc"], ["async"], ["2pc"], ["2pc", "KvCommit"]] as const) {
-    test(`log: ${mode} ${commit} commit whose ${method ?? "prewrite"} arrives after a reader passed is retried`, () =>
+    test(`log: ${mode} ${commit} commit is retried if its ${method ?? "prewrite"} arrives after a reader has passed its log position`, () =>
       inVirtualTime({}, async ({ client, cluster, sleep }) => {
         await client.transaction((txn) => log.in(txn).append("first"));
         cluster.faults.add({ method: method ?? "KvPrewrite", times: 1 }, fault.delay(1_500));
@@ -116,7 +116,7 @@ for (const [delayMs, outcome, wanted] of [[0, "commits", ["crashed"]], [1_500, "
     }));
 }
 
-test("log: a rerun statement appends once, after the transaction that it waited for", () =>
+test("log: a retried statement appends once, ordered after the transaction that it conflicted with", () =>
   inVirtualTime({}, async ({ client, sleep }) => {
     let runs = 0;
     await client.transaction((txn) =>
@@ -135,7 +135,7 @@ test("log: a rerun statement appends once, after the transaction that it waited 
     assert.deepEqual([runs, valuesOf(await log.read(client))], [2, ["wrote 1", "saw 1"]]);
   }));
 
-test("log: a lock wait at commit does not count against the window", () =>
+test("log: time spent waiting for a lock at commit does not count toward windowMs", () =>
   inVirtualTime({}, async ({ client, sleep }) => {
     const holder = await client.begin({ mode: "pessimistic" });
     await holder.lock(["k"]);
@@ -150,7 +150,7 @@ test("log: a lock wait at commit does not count against the window", () =>
     assert.deepEqual(valuesOf(await log.read(client)), ["waited"]);
   }));
 
-test("log: contended increments that retry and switch to locks appear once each, in order", () =>
+test("log: contended increments that retry in pessimistic mode are each appended once, in commit order", () =>
   inVirtualTime({}, async ({ client, sleep }) => {
     const modes = new Set<string>();
     await Promise.all(Array.from({ length: 16 }, () =>
@@ -192,7 +192,7 @@ test("log: an append fails and writes nothing if windowMs is below the commit la
     ]);
   }));
 
-test("log: a writer with another window is rejected until the header is deleted", () =>
+test("log: a writer with a different windowMs is rejected until the log header is deleted", () =>
   inVirtualTime({}, async ({ client, sleep }) => {
     const slower = defineLog({ prefix: "log/", value: codec.utf8, windowMs: 3_000 });
     await client.transaction((txn) => log.in(txn).append("a"));
@@ -204,7 +204,7 @@ test("log: a writer with another window is rejected until the header is deleted"
     assert.deepEqual(valuesOf(await log.read(client)), ["a", "b"]);
   }));
 
-test("log: a lost response to the header's write does not make the append undetermined", () =>
+test("log: an append is aborted, not undetermined, if the response to the log header write is lost", () =>
   inVirtualTime({}, async ({ client, cluster, sleep }) => {
     const txn = await client.with({ timeoutMs: 1_000 }).begin();
     log.in(txn).append("a");
@@ -216,7 +216,7 @@ test("log: a lost response to the header's write does not make the append undete
     assert.deepEqual(valuesOf(await log.read(client)), ["b"]);
   }));
 
-test("log: a position survives GC, and a reader behind a trim fails instead of skipping entries", () =>
+test("log: a position stays valid after GC, and reading from a trimmed position fails instead of skipping entries", () =>
   inVirtualTime({}, async ({ client, sleep }) => {
     await client.transaction((txn) => {
       for (let i = 0; i < 600; i++) log.in(txn).append(String(i));
@@ -238,7 +238,7 @@ test("log: a position survives GC, and a reader behind a trim fails instead of s
     await assert.rejects(behind.next(), { kind: "snapshot-too-old" });
   }));
 
-test("log: a follower that started on an empty log fails if a trim overtakes it", () =>
+test("log: follow() started on an empty log fails if unread entries are trimmed", () =>
   inVirtualTime({}, async ({ client, sleep }) => {
     const next = log.follow(client, { pollMs: 5_000 })[Symbol.asyncIterator]().next();
     const failing = assert.rejects(next, { kind: "snapshot-too-old" });
@@ -248,7 +248,7 @@ test("log: a follower that started on an empty log fails if a trim overtakes it"
     await failing;
   }));
 
-test("log: follow() paginates, survives an outage, and ends on return, abort and close", () =>
+test("log: follow() paginates, resumes after an outage, and ends on return(), abort or close()", () =>
   inVirtualTime({}, async ({ client, cluster, warnings, open, sleep }) => {
     const wanted = Array.from({ length: 300 }, (_, i) => i === 0 ? "" : String(i));
     await client.transaction((txn) => wanted.forEach((value) => log.in(txn.sub("t/1/")).append(value)));
@@ -274,7 +274,7 @@ test("log: follow() paginates, survives an outage, and ends on return, abort and
     assert.equal((await pending).done, true);
   }));
 
-test("log: invalid arguments and oversized entries are rejected at the call", () =>
+test("log: invalid arguments and oversized entries are rejected immediately", () =>
   inVirtualTime({}, async ({ client }) => {
     assert.throws(() => defineLog({ prefix: "l/" } as never), TypeError);
     assert.throws(() => defineLog({ value: codec.utf8 } as never), TypeError);
@@ -329,7 +329,7 @@ test("log: a writer with a shorter window is rejected until the earlier entries 
     assert.deepEqual(valuesOf(await log.read(client)), ["cause", "effect"]);
   }));
 
-test("log: optimistic increments of several clients that lock ahead appear once each, in order", () =>
+test("log: increments from several clients that pre-lock a hot key are each appended once, in commit order", () =>
   inVirtualTime({}, async ({ client, open, sleep }) => {
     let locks = 0;
     const count: Interceptor = (call, next) => (call.method === "KvPessimisticLock" && locks++, next(call));

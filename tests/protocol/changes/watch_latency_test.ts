@@ -24,12 +24,12 @@ test("watch() reports each commit immediately, even while another commit in its 
       assert.ok(clock.now() - startedAt < 50);
     }
     await stuck;
-    // The resolved events of the same commits yield nothing further.
+    // The later resolved timestamp events for these commits must not yield them again.
     assert.equal(await Promise.race([states.next(), sleep(5_000)]), undefined);
     await states.return?.();
   }));
 
-test("watch() shows a transaction whole when only one of its regions has reported it", () =>
+test("watch() yields all writes of a transaction even if only one of its regions has reported the commit", () =>
   inVirtualTime({ splitKeys: ["m"] }, async ({ client, cluster, sleep }) => {
     const states = client.watch(["a", "z"])[Symbol.asyncIterator]();
     await states.next();
@@ -40,7 +40,7 @@ test("watch() shows a transaction whole when only one of its regions has reporte
     await states.return?.();
   }));
 
-test("watch() falls back to the resolved event if its early read fails", () =>
+test("watch() waits for the resolved timestamp if the read triggered by a commit event fails", () =>
   inVirtualTime({}, async ({ open, cluster, warnings }) => {
     const client = await open({ timeoutMs: 500 });
     const states = client.watch({ prefix: "k/" })[Symbol.asyncIterator]();
@@ -65,7 +65,7 @@ test("watch() polls while its feed is stalled and delivers no rows", () =>
   }));
 
 for (const [name, count, bytes] of [["entries", 1_001, 1], ["bytes", 3, 400_000]] as const) {
-  test(`watch() applies resolved events instead of rereading a range with too many ${name}`, () =>
+  test(`watch() applies changes from the feed instead of rescanning a range with too many ${name}`, () =>
     inVirtualTime({}, async ({ client, cluster, warnings }) => {
       await client.transaction((txn) => {
         for (let i = 0; i < count; i++) txn.put(`k/${i}`, "x".repeat(bytes));
@@ -106,7 +106,7 @@ test("kv.watch() reports another client's write immediately", () =>
     await Promise.all([kv.close(), other.close()]);
   }));
 
-test("watch() survives a flashback whose rows arrive while a watched region still rejects reads", () =>
+test("watch() yields the restored values if flashback events arrive while a watched region still rejects reads", () =>
   inVirtualTime({ splitKeys: ["k/m"] }, async ({ client, cluster, sleep }) => {
     const put = (value: string): Promise<void> =>
       client.transaction((txn) => ["k/a", "k/z"].forEach((key) => txn.put(key, value)));

@@ -174,7 +174,7 @@ for (
     ["closeTimeoutMs", { closeTimeoutMs: 1_000 }, undefined],
   ] as const
 ) {
-  test(`close() cancels in-flight calls after the timeout from ${name}`, async () => {
+  test(`close() cancels in-flight calls once ${name} has elapsed`, async () => {
     await using fixture = await start(options);
     const { clock, cluster, client } = fixture;
     await clock.run(client.raw.get("a"));

@@ -79,7 +79,7 @@ test("batched and unary calls to a store of another cluster fail immediately wit
   assert.ok(fixture.clock.now() - before < 100, `it took ${fixture.clock.now() - before} ms`);
 });
 
-test("a store is found at its new address after another cluster takes over the old one", async () => {
+test("the client reaches a store at its new address after another cluster takes over the old address", async () => {
   await using fixture = await Fixture.start();
   const { client, cluster } = fixture;
   await fixture.run(client.raw.put("k", "1"));

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// A common mistake fails with a message that names its remedy.
+// Common mistakes fail with an error message that explains the fix.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -114,7 +114,7 @@ const MISTAKES: readonly Mistake[] = [
 ];
 
 for (const [what, make, message] of MISTAKES) {
-  test(`${what} fails with a message that names the cause`, () =>
+  test(`${what} fails with an error message that explains the cause`, () =>
     withClient((client, cluster) => assert.rejects(async () => await make(client, cluster), { message })));
 }
 

@@ -6,7 +6,7 @@ import type { CallOptions, Client } from "../../../mod.ts";
 import { fault } from "../../../src/playground/mod.ts";
 import { startClientFixture } from "../txn/client_fixture.ts";
 
-/** An AbortSignal lookalike, as from a polyfill or another realm. */
+/** An AbortSignal-compatible object, such as one from a polyfill or another realm. */
 class ForeignSignal extends EventTarget {
   aborted = false;
   reason: unknown;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// A client without calls drops its timers and streams, and resumes with the next call.
+// An idle client cancels its timers and closes its streams, and reconnects on the next call.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -100,7 +100,7 @@ for (const [name, layout] of [["PD", {}], ["PD microservices", { services: {} }]
   });
 }
 
-test("a raw client, a client that was never used and a PD client become idle", async () => {
+test("a raw client, an unused client and a PD client all close their timers and streams when idle", async () => {
   await using fixture = await start({}, { dataMode: "raw" });
   await fixture.becomeIdle();
   await fixture.clock.run(fixture.client.raw.put("k", "v"));
@@ -112,7 +112,7 @@ test("a raw client, a client that was never used and a PD client become idle", a
   await fixture.clock.run(pd.close());
 });
 
-test("a call that starts just before, as or just after the client becomes idle succeeds without a retry", async () => {
+test("a call that races with the idle timeout succeeds without a retry", async () => {
   await using fixture = await start();
   for (const offsetMs of [-2, -1, -0.1, 0, 0.1, 1, 2]) {
     await fixture.get("k");
@@ -123,7 +123,7 @@ test("a call that starts just before, as or just after the client becomes idle s
   assert.deepEqual(fixture.events.filter(({ type }) => type === "retry" || type === "warning"), []);
 });
 
-test("the first call after regions, stores and the PD leader have changed reads current data", async () => {
+test("the first call after an idle period reads current data even if regions, stores and the PD leader have changed", async () => {
   await using fixture = await start();
   const { clock, cluster } = fixture;
   await fixture.put("z", "old");
@@ -174,7 +174,7 @@ test("a snapshot is rejected if the GC safe point passed it while the client was
   await assert.rejects(clock.run(snapshot.get("other")), { kind: "snapshot-too-old" });
 });
 
-test("an open transaction keeps the client awake and its locks alive", async () => {
+test("an open transaction prevents the idle shutdown and keeps its locks alive", async () => {
   await using fixture = await start();
   const { clock, client } = fixture;
   for (const mode of ["optimistic", "pessimistic"] as const) {
@@ -209,7 +209,7 @@ test("a background commit that takes longer than idleCloseMs completes", async (
   assert.deepEqual(outcomes(), [false]);
 });
 
-test("a change feed and a PD watch keep the client awake until they are closed", async () => {
+test("a change feed or a PD watch prevents the idle shutdown until it is closed", async () => {
   await using fixture = await start();
   const { clock, client } = fixture;
   const watches = [
@@ -230,7 +230,7 @@ test("a change feed and a PD watch keep the client awake until they are closed",
   }
 });
 
-test("a client of a resource group becomes idle, and acquires tokens again afterwards", async () => {
+test("a client with resource control shuts down when idle, and acquires tokens again on the next call", async () => {
   await using fixture = await start({ resourceControl: true, resourceGroup: "default" });
   await fixture.put("k", "v");
   await fixture.becomeIdle();
@@ -241,7 +241,7 @@ test("a client of a resource group becomes idle, and acquires tokens again after
   assert.ok(fixture.events.some((event) => event.type === "rpc" && event.method === "AcquireTokenBuckets"));
 });
 
-test("periodic region refresh or GC keeps the client awake", async () => {
+test("periodic region refresh or scheduled GC prevents the idle shutdown", async () => {
   for (
     const options of [{ regionsRefreshMs: 100_000 }, { gc: { keepMs: 600_000 } }]
   ) {
@@ -254,7 +254,7 @@ test("periodic region refresh or GC keeps the client awake", async () => {
   }
 });
 
-test("holdHistory() keeps the client awake, so that barrier renewals follow PD membership changes", async () => {
+test("holdHistory() prevents the idle shutdown, so that barrier renewals follow PD membership changes", async () => {
   await using fixture = await start();
   const { clock, client } = fixture;
   for (const end of ["release", "detach"] as const) {

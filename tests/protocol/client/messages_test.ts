@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The most common errors and log lines name the condition first, then its cause.
+// The most common errors and log lines state the condition first, then its cause.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -14,7 +14,7 @@ function withLog(
   return withVirtualCluster((fixture) => body({ ...fixture, log }), { stores: 1 }, { logger });
 }
 
-test("a write conflict names both timestamps and redacts the key", () =>
+test("a write conflict error includes both timestamps and redacts the key", () =>
   withLog(async ({ client }) => {
     const loser = await client.begin();
     await loser.get("a");
@@ -28,7 +28,7 @@ test("a write conflict names both timestamps and redacts the key", () =>
     });
   }));
 
-test("a deadlock names the other transaction", () =>
+test("a deadlock error includes the other transaction's startTs", () =>
   withLog(async ({ client }) => {
     const first = await client.begin({ mode: "pessimistic" });
     const second = await client.begin({ mode: "pessimistic" });
@@ -44,7 +44,7 @@ test("a deadlock names the other transaction", () =>
     await first.rollback();
   }));
 
-test("the error and the log name an unreachable store", () =>
+test("the error message and the log include the ID of an unreachable store", () =>
   withLog(async ({ cluster, client, log }) => {
     await client.raw.get("a");
     const id = cluster.regionOf("a").leader?.storeId ?? 0n;

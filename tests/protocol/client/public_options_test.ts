@@ -155,7 +155,7 @@ test("[RPC-029] [KS-004] [TXN-017] [TXN-020] [OBS-053] [OBS-067] [OBS-068] [RC-0
   assert.deepEqual([resourceGroupName, overridePriority], ["reports", 3n]);
 });
 
-test("[TXN-035] [TXN-074] [TXN-097] an async prewrite names the first key as primary, and lists the others once", async () => {
+test("[TXN-035] [TXN-074] [TXN-097] an async commit prewrite uses the first key as the primary, and lists the secondaries only in the primary's batch", async () => {
   await using fixture = await start({ maxBatchSize: 0, dataMode: "txn" }, { splitKeys: ["m"] });
   const txn = await fixture.clock.run(fixture.client.begin());
   for (const key of ["z", "a", "b"]) txn.put(key, "v");
@@ -251,7 +251,7 @@ test("[OBS-002] [OBS-004] [OBS-007] [OBS-019] [OBS-033] [OBS-038] [RPC-027] [RPC
 });
 
 test("[OBS-005] network latency is recorded if the store reports its processing time", async () => {
-  // On the system clock, because no virtual time passes inside a store.
+  // Uses the system clock, because virtual time does not advance while a store processes a request.
   await using cluster = await Playground.start();
   const metrics = createMetrics({ prefix: "" });
   await using client = await connect(cluster, { observe: metrics.observe });

@@ -75,7 +75,7 @@ async function stackOf(fixture: ClientFixture, call: Call): Promise<string> {
 }
 
 for (const [what, injected] of Object.entries(FAULTS)) {
-  test(`the stack of an error names the caller's function: ${what}`, async () => {
+  test(`the error's stack trace includes the calling function: ${what}`, async () => {
     await using fixture = await startClientFixture({ dataMode: "mixed" }, { stores: 1, dataMode: undefined });
     fixture.cluster.faults.add({ storeId: 1n }, injected);
     const missing: string[] = [];
@@ -87,7 +87,7 @@ for (const [what, injected] of Object.entries(FAULTS)) {
   });
 }
 
-test("the stacks of write-conflict, key-exists and undetermined errors name the caller's function", async () => {
+test("the stack traces of write-conflict, key-exists and undetermined errors include the calling function", async () => {
   await using fixture = await startClientFixture();
   const { client, cluster, run } = fixture;
   await run(client.transaction((txn) => txn.put("k", "v")));
@@ -104,7 +104,7 @@ test("the stacks of write-conflict, key-exists and undetermined errors name the 
   assert.match(await stackOf(fixture, lost), /^UndeterminedError: [^]*loadOrders/);
 });
 
-test("the stack of a DecodeError names the caller's function", async () => {
+test("the stack trace of a DecodeError includes the calling function", async () => {
   await using fixture = await startClientFixture({ dataMode: "raw" }, { dataMode: "raw" });
   await fixture.run(fixture.client.raw.put("k", "no json"));
   const view = fixture.client.raw.sub("", { value: codec.json() });

@@ -215,7 +215,7 @@ const ROWS:
     ];
 
 for (const [name, body, samples, options] of ROWS) {
-  test(`${name}: updates its metrics`, async () => {
+  test(`${name}: the expected metrics are updated`, async () => {
     const clock = new ManualClock();
     const cluster = await Playground.start({ clock, stores: 3 });
     const metrics = createMetrics({ prefix: "" });
@@ -234,7 +234,7 @@ for (const [name, body, samples, options] of ROWS) {
   });
 }
 
-test("[REG-043] [CFG-026] [OBS-044] the series of a store's old address are removed when its address changes", async () => {
+test("[REG-043] [CFG-026] [OBS-044] the metric series for a store's old address are removed when its address changes", async () => {
   const clock = new ManualClock();
   const cluster = await Playground.start({ clock });
   const metrics = createMetrics();

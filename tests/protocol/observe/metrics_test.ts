@@ -33,7 +33,7 @@ test("[OBS-003] [OBS-006] [OBS-009] [OBS-010] [OBS-011] clients that share a met
   assert.doesNotMatch(text, /^tikv_client_go_request_seconds.*type="GET /m);
 });
 
-test("a call event has the duration and error kind, and transaction() also emits one for its commit", async () => {
+test("a call event includes the duration and error kind, and transaction() emits a separate event for its commit", async () => {
   await using cluster = await Playground.start();
   const calls: string[] = [];
   const observe = (event: ClientEvent): void => {

@@ -25,7 +25,7 @@ async function start(options: ConnectOptions = {}): Promise<Fixture> {
   };
 }
 
-test("[REG-059] a slow successful call emits slow-call with a latency breakdown and no keys", async () => {
+test("[REG-059] a slow successful call emits a slow-call event with a latency breakdown and no keys", async () => {
   await using fixture = await start({ slowCallMs: 300 });
   const { clock, cluster, client, eventsOf } = fixture;
   await clock.run(client.raw.put("secret", "1"));
@@ -49,7 +49,7 @@ test("[REG-059] a slow successful call emits slow-call with a latency breakdown 
   assert.doesNotMatch(JSON.stringify({ slow }), /secret|736563/);
 });
 
-test("[REG-059] [OBS-066] a slow transaction emits one slow-call that covers its requests and TSO waits", async () => {
+test("[REG-059] [OBS-066] a slow transaction emits one slow-call event that includes its requests and TSO waits", async () => {
   await using fixture = await start({ slowCallMs: 300 });
   const { clock, cluster, client, eventsOf } = fixture;
   await clock.run(client.transaction((txn) => txn.put("k", "0")));
@@ -154,7 +154,7 @@ test("[REG-059] a timeout error lists the failed requests and their durations, e
   assert.ok(requests.reduce((sum, { totalMs }) => sum + totalMs, 0) >= 2_000);
 });
 
-test("a PD call emits call, and slow-call if it exceeds slowCallMs", async () => {
+test("a PD call emits a call event, and a slow-call event if it exceeds slowCallMs", async () => {
   await using fixture = await start({ slowCallMs: 50 });
   const { clock, cluster, client, eventsOf } = fixture;
   await clock.run(client.pd.timestamp());

@@ -59,7 +59,7 @@ async function reset(client: Client, mode: "raw" | "txn", size: number): Promise
 
 for (const [mode, group] of [["raw", "RAW_CALLS"], ["txn", "TXN_CALLS"]] as const) {
   for (const name of Object.keys(table[group])) {
-    test(`buffer ownership: ${name}`, { timeout: 120_000 }, async () => {
+    test(`${name} is unaffected if the caller reuses its buffers`, { timeout: 120_000 }, async () => {
       const clock = new ManualClock();
       // API V2 would hide a missing copy, because it copies each key to add the keyspace prefix.
       const apiVersion = mode === "raw" ? "v1ttl" : "v1";
@@ -78,7 +78,8 @@ for (const [mode, group] of [["raw", "RAW_CALLS"], ["txn", "TXN_CALLS"]] as cons
         try {
           await c.read(library[group][name]?.(c, cold ?? warm));
         } catch (error) {
-          // Some calls reject empty input; they must do so for every caller.
+          // Some calls reject empty input. The error is logged, so it must be the same for every buffer
+          // usage.
           if (size > 0) {
             throw new Error(`${JSON.stringify(usage)}, ${size} bytes: ${error}`, { cause: error });
           }
@@ -111,7 +112,7 @@ for (const [mode, group] of [["raw", "RAW_CALLS"], ["txn", "TXN_CALLS"]] as cons
   }
 }
 
-test("a batch that is encoded in time slices copies its bytes before it returns", async () => {
+test("a batch call copies its input before it returns, even if encoding yields to the event loop", async () => {
   let now = 0;
   await using cluster = await Playground.start({ clock: { ...systemClock, now: () => now += 5 } });
   await using client = await connect(cluster, { timeoutMs: 1e6, attemptTimeoutMs: 1e6 });
@@ -132,7 +133,7 @@ test("a batch that is encoded in time slices copies its bytes before it returns"
   assert.deepEqual(c.log, names);
 });
 
-test("a detached array is rejected instead of being read as empty", async () => {
+test("a Uint8Array with a detached buffer is rejected instead of being treated as empty", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
   await client.raw.put("a", "1");

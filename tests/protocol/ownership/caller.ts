@@ -5,7 +5,7 @@ import { createContext, runInContext } from "node:vm";
 
 const ForeignBytes: typeof Uint8Array = runInContext("Uint8Array", createContext());
 
-/** How a caller allocates its arguments. */
+/** Allocators for argument buffers, by buffer type. */
 const ALLOCATORS = {
   "Uint8Array": (length: number) => new Uint8Array(length),
   "Buffer": (length: number) => Buffer.alloc(length),
@@ -16,7 +16,9 @@ const ALLOCATORS = {
 
 export interface BufferUsage {
   readonly input: keyof typeof ALLOCATORS | "string";
-  /** What happens to an argument once the call has returned, and to a result once it has been read. */
+  /**
+   * The action applied to an argument buffer after the call returns, and to a result buffer after it is read.
+   */
   readonly after: "keep" | "overwrite" | "transfer";
 }
 
@@ -58,7 +60,7 @@ export class Caller {
     return bytes;
   }
 
-  /** Wraps a call: reuses its arguments without waiting for its promise. */
+  /** Reuses the call's argument buffers immediately, without awaiting `result`. */
   call<T>(result: T): T {
     for (const bytes of this.#passed.splice(0)) this.#reuse(bytes);
     return result;

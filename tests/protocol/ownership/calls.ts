@@ -23,7 +23,7 @@ export { connect } from "../../../mod.ts";
 export type Call<T = Client> = (c: Caller, target: T) => unknown;
 type Calls<T = Client> = Readonly<Record<string, Call<T>>>;
 
-/** Prefixes the names of calls and supplies their target. */
+/** Prefixes each call's name with `name`, and runs the call on the target that `open` provides. */
 function on<T>(
   name: string,
   calls: Calls<T>,

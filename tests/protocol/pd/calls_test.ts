@@ -40,7 +40,7 @@ test("a call switches to the new leader without backoff if the old one refuses c
   }
 });
 
-test("[PD-006] a GetMembers response that names a new leader overrides one that names the dead leader", async () => {
+test("[PD-006] a GetMembers response with a new leader takes precedence over one with the unreachable old leader", async () => {
   const { clock, network, cluster, pd } = await pdSetup({ addresses: THREE });
   network.isolate("pd-1:2379");
   const stale = cluster.membersResponse();
@@ -392,7 +392,7 @@ test("[PD-019] [REG-019] pdCircuitBreaker suspends region lookups while PD is ov
   await cluster.close();
 });
 
-test("previously released internal members of Pd still work", async () => {
+test("internal members of Pd that earlier releases exposed still work", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster, { dataMode: "txn" });
   const { pd } = client;

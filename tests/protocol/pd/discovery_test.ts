@@ -67,7 +67,7 @@ test("[PD-007] a GetMembers response with another cluster ID is ignored", async 
   await pd.close();
 });
 
-test("[PD-002] connect() waits for a cluster that is being started", async () => {
+test("[PD-002] connect() with waitForPd retries while the cluster starts up", async () => {
   const { clock, network, cluster, options } = pdNetwork();
   network.setLink("pd-1:2379", "refusing");
   const connecting = Pd.connect("pd-1:2379", { ...options, waitForPd: true });
@@ -123,7 +123,7 @@ test("a connect() timeout lists the error of each address", async () => {
   assert.equal(clock.pendingTimers, 0);
 });
 
-test("connect() rejects with the reason of its signal before and while it connects", async () => {
+test("connect() rejects with the abort reason if its signal is aborted before or during the call", async () => {
   const { clock, network, options } = pdNetwork();
   network.setLink("pd-1:2379", "silent");
   const reason = new Error("enough");
@@ -139,7 +139,7 @@ test("connect() rejects with the reason of its signal before and while it connec
   assert.equal(network.openCalls("pd-1:2379"), 0);
 });
 
-test("connect() to a non-PD server fails immediately and suggests that it is a store", async () => {
+test("connect() to a non-PD server fails immediately with a hint that the address may be a store's", async () => {
   const { clock, network, options } = pdNetwork();
   network.listen("store:20160", () => undefined);
   const before = clock.now();

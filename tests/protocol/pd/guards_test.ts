@@ -11,7 +11,7 @@ import { Playground } from "../../../src/playground/mod.ts";
 import { rejectsKind } from "../../helpers/error_kind.ts";
 
 for (const apiVersion of [1, 2] as const) {
-  test(`pd.split() without a mode needs a cluster with raw data only (API V${apiVersion})`, async () => {
+  test(`pd.splitRegions() without a data mode is rejected unless the cluster has only raw data (API V${apiVersion})`, async () => {
     await using cluster = await Playground.start({ stores: 1, apiVersion });
     await using client = await connect(cluster);
     assert.match((await rejectsKind(client.pd.splitRegions(["m"]), "misuse")).message, /"dataMode"/);
@@ -29,7 +29,7 @@ test("a standalone Pd does not mistake PD's keyspace boundaries for transactiona
     await using cluster = await Playground.start({ stores: 1, apiVersion });
     const { pd: addresses, transport } = cluster.connectOptions();
     await using pd = await Pd.connect(addresses, { transport });
-    // A real PD creates these for the default keyspace in every API version.
+    // A real PD creates these region boundaries for the default keyspace in every API version.
     await pd.with({ keys: v1Codec("txn") }).splitRegions(["x\0\0\0", "x\0\0\x01"]);
     await using client = await connect(cluster);
     if (txnKey !== undefined) await client.transaction((txn) => txn.put(txnKey, "1"));
@@ -38,7 +38,7 @@ test("a standalone Pd does not mistake PD's keyspace boundaries for transactiona
   }
 });
 
-test("pd.split() of an API V1 client needs no mode on stores with TTL, which have no transactions", async () => {
+test("pd.splitRegions() needs no data mode on API V1TTL stores, which do not support transactions", async () => {
   await using cluster = await Playground.start({ stores: 1, apiVersion: "v1ttl" });
   await using client = await connect(cluster, { apiVersion: 1 });
   await client.pd.splitRegions(["m"]);

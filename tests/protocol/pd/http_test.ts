@@ -71,7 +71,7 @@ test("[PD-080] rpc events use the route template, without keys or region IDs", a
   await client.close();
 });
 
-test("[PD-080] a lost response is undetermined for POST and a timeout for GET", async () => {
+test("[PD-080] a lost response makes a POST undetermined and a GET time out", async () => {
   const clock = new ManualClock();
   await using cluster = await Playground.start({ clock });
   const client = await clock.run(connect(cluster, { timeoutMs: 5_000 }));

@@ -37,7 +37,7 @@ const CALLS: Readonly<Record<string, Call>> = {
   "keyspaces.list": (pd, options) => drain(pd.keyspaces.list(options)),
   "resourceGroups.list": (pd, options) => pd.resourceGroups.list(options),
   "resourceGroups.get": (pd, options) => pd.resourceGroups.get("a", options),
-  // Reads before it writes.
+  // This call reads before it writes, so a failure is not undetermined.
   "resourceGroups.delete": (pd, options) => pd.resourceGroups.delete("a", options),
   "storage.get": (pd, options) => pd.storage.get("/a", options),
   "storage.list": (pd, options) => pd.storage.list({}, options),
@@ -85,7 +85,7 @@ for (const [name, call] of Object.entries(ALL)) {
     assert.equal(network.openCalls("pd-1:2379") + network.openCalls("pd-2:2379"), 0);
   });
 
-  test(`${name}() rejects with the reason of its signal, before and during the call`, async () => {
+  test(`${name}() rejects with the abort reason if its signal is aborted before or during the call`, async () => {
     const { clock, network, pd } = await pdSetup();
     const reason = new Error("enough");
     await assert.rejects(call(pd, { signal: AbortSignal.abort(reason) }), (error) => error === reason);

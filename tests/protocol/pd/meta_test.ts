@@ -374,7 +374,7 @@ test("[PD-056] [PD-058] scatterRegions() returns its progress, and operator() th
 test("[PD-075] [KS-013] keyspaces are loaded by name, by ID and as a list", async () => {
   const { clock, cluster, pd } = await pdSetup();
   const all = Array.from({ length: 250 }, (_, id) => ({
-    // An old PD leaves out the id of the default keyspace.
+    // An old PD omits the ID of the default keyspace.
     ...(id === 0 ? {} : { keyspace: { case: "id", value: id } }),
     name: id === 0 ? "DEFAULT" : `ks${id}`,
     state: id % 4,
@@ -471,7 +471,7 @@ test("[TRAP-37] a keyspace with an API V3 identity is unsupported", async () => 
   await pd.close();
 });
 
-test("[PD-079] [TXN-009] [ORA-010] [ORA-002] the external timestamp is read and set", async () => {
+test("[PD-079] [TXN-009] [ORA-010] [ORA-002] externalTimestamp() and setExternalTimestamp() read and write PD's external timestamp", async () => {
   const { clock, cluster, pd } = await pdSetup();
   const now = await clock.run(pd.timestamp());
   await clock.run(pd.setExternalTimestamp(now));
@@ -486,7 +486,7 @@ test("[PD-079] [TXN-009] [ORA-010] [ORA-002] the external timestamp is read and 
   await pd.close();
 });
 
-test("[PD-078] the global configuration is loaded and stored", async () => {
+test("[PD-078] config.load() and config.store() read and write PD's global config", async () => {
   const { clock, cluster, pd } = await pdSetup();
   cluster.on["LoadGlobalConfig"] = ({ request }) => {
     if (request.names.length === 0) {

@@ -260,7 +260,7 @@ test("[RC-009] [RC-017] a call that cannot get tokens before its deadline fails 
   await inGroup({ resourceGroup: "slow" }, async (fixture) => {
     const { client, cluster, clock } = fixture;
     await putMany(fixture, 500);
-    // Costs more tokens than the group gets in two seconds.
+    // This write costs more tokens than the group's bucket refills in two seconds.
     await clock.run(client.raw.put("large", new Uint8Array(1_000_000), { timeoutMs: 600_000 }));
     const [before, writes] = [clock.now(), cluster.calls.get("RawPut")];
     await rejectsKind(clock.run(client.raw.put("small", "1", { timeoutMs: 1_000 })), "overloaded");

@@ -63,7 +63,7 @@ async function withServices(
   assert.equal(clock.pendingTimers, 0);
 }
 
-test("[PD-014] [PD-015] [PD-030] timestamps come directly from the TSO service's primary, also after it changes", () =>
+test("[PD-014] [PD-015] [PD-030] the client fetches timestamps directly from the TSO service's primary, even after a failover", () =>
   withServices(async ({ clock, cluster, pd, nextTimestamp, tsoRequests }) => {
     const { serviceModes, tsoUrls } = await clock.run(pd.clusterInfo());
     assert.deepEqual([serviceModes, tsoUrls.length], [["api"], 2]);
@@ -87,7 +87,7 @@ test("[PD-014] [PD-015] [PD-030] timestamps come directly from the TSO service's
     assert.deepEqual(tsoRequests(), { "tso-1": 1 });
   }));
 
-test("[PD-015] a timestamp waits for a TSO primary election and is unaffected by the loss of the PD leader", () =>
+test("[PD-015] a TSO request waits for a primary election, and succeeds while the PD leader is down", () =>
   withServices(async ({ clock, cluster, nextTimestamp, tsoRequests }) => {
     for (let i = 0; i < 4; i++) await nextTimestamp();
     const stopped = cluster.services.stop("tso-1", { electionMs: 3_000 });
@@ -104,7 +104,7 @@ test("[PD-015] a timestamp waits for a TSO primary election and is unaffected by
     assert.deepEqual(tsoRequests(), { "tso-2": 3 });
   }));
 
-test("[PD-015] TSO requests go through PD while the primary is unreachable, then directly again", () =>
+test("[PD-015] TSO requests go through PD while the TSO primary is unreachable, and directly to the primary once it recovers", () =>
   withServices(async ({ clock, cluster, nextTimestamp, tsoRequests }) => {
     for (let i = 0; i < 4; i++) await nextTimestamp();
     const address = addressOf(cluster, "tso-1");

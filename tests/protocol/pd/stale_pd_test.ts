@@ -18,7 +18,7 @@ const READS: Readonly<Record<string, (client: Client) => Promise<unknown>>> = {
 for (const [name, read] of Object.entries(READS)) {
   for (const regionCacheBytes of [undefined, 1]) {
     const cache = regionCacheBytes === undefined ? "" : ", with a cache of one region";
-    test(`${name} backs off while PD returns the region that a store has rejected${cache}`, async () => {
+    test(`${name} backs off while PD keeps returning a stale region${cache}`, async () => {
       const clock = new ManualClock();
       await using cluster = await Playground.start({ clock, seed: 1, stores: 1, dataMode: "txn" });
       let requests = 0;

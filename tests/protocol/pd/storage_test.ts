@@ -71,7 +71,7 @@ test("[PD-077] compacted or future revisions, unknown leases and invalid argumen
   assert.equal(text(await clock.run(storage.get("/a"))), "2");
 });
 
-test("[PD-077] put() after a lost response is undetermined with withPrevious, and retried without it", async () => {
+test("[PD-077] after a lost response, put() is undetermined if withPrevious is set, and is retried otherwise", async () => {
   await using fixture = await startVirtualCluster({ stores: 1, pdMembers: 3 });
   const { clock, cluster, client: { pd: { storage } } } = fixture;
   await clock.run(storage.put("/a", "1"));
@@ -156,7 +156,7 @@ test("[PD-077] a slow consumer receives every change after its buffer overflows"
   await changes.return?.();
 });
 
-test("[PD-077] a watch from a compacted revision fails, but an idle watch survives compaction", async () => {
+test("[PD-077] a watch from a compacted revision fails, but an idle watch continues after compaction", async () => {
   await using fixture = await startVirtualCluster({ stores: 1, pdMembers: 3 });
   const { clock, cluster, client: { pd: { storage } } } = fixture;
   const { revision } = await clock.run(storage.put("/w/1", "1"));

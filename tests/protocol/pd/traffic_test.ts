@@ -27,7 +27,7 @@ async function withClock(
 
 const NOW = { waitMs: 0 };
 
-test("300 feeds share one barrier and their safe point queries", () =>
+test("300 change feeds share one GC barrier and a few GetGCState requests", () =>
   withClock(async (client, { calls }) => {
     const feeds = Array.from(
       { length: 300 },
@@ -39,7 +39,7 @@ test("300 feeds share one barrier and their safe point queries", () =>
     assert.ok(calls.get("GetGCState") <= 5, `${calls.get("GetGCState")} queries`);
   }));
 
-test("advance() reaches PD with the next renewal, even with a long TTL", () =>
+test("advance() updates the GC barrier in PD at the next renewal, even with a long TTL", () =>
   withClock(async (client, _, sleep) => {
     const history = await client.holdHistory({ ttlMs: 86_400_000 });
     const first = history.ts;
@@ -51,7 +51,7 @@ test("advance() reaches PD with the next renewal, even with a long TTL", () =>
     await assert.rejects(history.detach(), TypeError);
   }));
 
-test("a hold before the safe point is rejected without affecting other holds on the shared barrier", () =>
+test("holdHistory() below the safe point is rejected without affecting other users of the shared GC barrier", () =>
   withClock(async (client) => {
     const ts = await client.pd.timestamp();
     await client.gc(await client.pd.timestamp(), NOW);
@@ -61,7 +61,7 @@ test("a hold before the safe point is rejected without affecting other holds on 
     assert.equal((await client.gc(await client.pd.timestamp(), NOW)).safePoint, history.ts);
   }));
 
-test("a hold added while the shared barrier advances past it moves the barrier back", () =>
+test("holdHistory() moves the shared GC barrier back if it is concurrently advancing past the requested timestamp", () =>
   withClock(async (client, cluster, sleep) => {
     const first = await client.holdHistory();
     await client.holdHistory();
@@ -73,7 +73,7 @@ test("a hold added while the shared barrier advances past it moves the barrier b
     assert.deepEqual((await client.pd.safePoints.state()).barriers.map(({ ts }) => ts), [first.ts]);
   }));
 
-test("a hold that times out leaves no barrier", () =>
+test("a holdHistory() call that times out leaves no GC barrier", () =>
   withClock(async (client, cluster, sleep) => {
     cluster.faults.add({ method: "SetGCBarrier" }, fault.dropReply());
     await rejectsKind(client.holdHistory({ timeoutMs: 500 }), "undetermined");
@@ -81,7 +81,7 @@ test("a hold that times out leaves no barrier", () =>
     assert.deepEqual((await client.pd.safePoints.state()).barriers, []);
   }));
 
-test("gc() keeps an expired barrier that its owner renews during the cleanup", () =>
+test("gc() does not delete an expired barrier that is renewed during the cleanup", () =>
   withClock(async (client, cluster, sleep) => {
     const ts = await client.pd.timestamp();
     for (let i = 0; i < 130; i++) await client.pd.safePoints.setBarrier({ name: `b${i}`, ts, ttlMs: 1_000 });

@@ -25,7 +25,7 @@ test("[PD-031] concurrent callers share one TSO request", async () => {
   await pd.close();
 });
 
-test("[PD-032] [ORA-001] [TRAP-24] the response's timestamp is the last of the batch", async () => {
+test("[PD-032] [ORA-001] [TRAP-24] the timestamp in a TSO response is the largest of its batch", async () => {
   const { clock, cluster, pd } = await pdSetup();
   cluster.onTso = () => ({ timestamp: { physical: 1_234_567n, logical: 10n } });
   const got = await clock.run(Promise.all([pd.timestamp(), pd.timestamp(), pd.timestamp()]));
@@ -112,7 +112,7 @@ test("[PD-003] tsoBatchWaitMs delays a request to batch more callers", async () 
   await assert.rejects(pdSetup({ pd: { tsoBatchWaitMs: 11 } }), RangeError);
 });
 
-test("[PD-032] a wrong count fails its batch only, with a protocol error", async () => {
+test("[PD-032] a TSO response with the wrong count fails only its batch, with a protocol error", async () => {
   const { clock, cluster, pd } = await pdSetup();
   let responses = 0;
   cluster.onTso = () =>
@@ -230,7 +230,8 @@ test("[PD-036] timestamps come from the new leader without backoff and keep incr
   got.push(await clock.run(pd.timestamp()));
   assert.equal(clock.now(), before);
   cluster.leader = "pd-1:2379";
-  // A member refresh finds the change while idle and closes the stream to the old leader.
+  // A membership refresh detects the leader change while no request is pending, and closes the stream to the
+  // old leader.
   await clock.run(pd.members());
   got.push(await clock.run(pd.timestamp()));
   assert.equal(cluster.tsoStreams, 3);
@@ -274,7 +275,7 @@ test("[TRAP-25] [PD-042] [ORA-002] one caller's timeout or abort does not affect
   assert.equal(clock.pendingTimers, 0);
 });
 
-test("a timestamp timeout has the last connection error as its cause", async () => {
+test("a TSO timeout error has the last connection error as its cause", async () => {
   const { clock, network, pd } = await pdSetup();
   network.isolate("pd-1:2379");
   const before = clock.now();
@@ -285,7 +286,7 @@ test("a timestamp timeout has the last connection error as its cause", async () 
   await pd.close();
 });
 
-test("a stream is kept until idleCloseMs, and one that ended while idle is replaced without an error", async () => {
+test("a TSO stream stays open until idleCloseMs, and is reopened without an error if it breaks while idle", async () => {
   const { clock, network, cluster, pd } = await pdSetup({ pd: { idleCloseMs: 300_001 } });
   await clock.run(pd.timestamp());
   await clock.advance(300_000);

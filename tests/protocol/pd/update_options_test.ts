@@ -21,7 +21,7 @@ test("[PD-003] connect() accepts tsoBatchWaitMs", async () => {
   await clock.run(client.close());
 });
 
-test("[PD-003] updateOptions() changes TSO batching, and keeps the options that are not given", async () => {
+test("[PD-003] updateOptions() changes TSO batching and leaves unspecified options unchanged", async () => {
   const { clock, network, cluster, pd } = await pdSetup();
   await clock.run(pd.timestamp());
   /** Returns the batch sizes for four callers, 1 ms apart, while PD does not respond. */
@@ -51,10 +51,10 @@ test("[PD-003] updateOptions() changes TSO batching, and keeps the options that 
   await pd.close();
 });
 
-test("[PD-003] updateOptions() moves the timestamps and region lookups of a client to followers and back", async () => {
+test("[PD-003] updateOptions() enables and disables follower handling of TSO requests and region lookups", async () => {
   const clock = new ManualClock();
   await using cluster = await Playground.start({ clock, pdMembers: 3 });
-  // With 0, the random member is the first follower.
+  // A random value of 0 selects the first follower.
   const client = await clock.run(connect(cluster, { environment: { clock, random: { next: () => 0 } } }));
   const followers = cluster.members().map(({ name }) => name).filter((name) => name !== cluster.pdLeader);
   let last = 0n;

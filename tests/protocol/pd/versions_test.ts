@@ -20,7 +20,7 @@ async function connectTo(version: string): Promise<Pick<PdNetwork, "clock" | "cl
   return { clock, cluster, pd: await clock.run(Pd.connect(cluster.addresses, options)) };
 }
 
-test("an RPC that PD lacks fails with the required and the actual version", async () => {
+test("the error for an RPC that PD does not implement includes the required and actual PD versions", async () => {
   const { clock, cluster, pd } = await connectTo("v7.5.7");
   cluster.on["Delete"] = () => ({ grpc: GRPC.UNIMPLEMENTED, text: "unknown method Delete" });
   const error = await rejectsKind(clock.run(pd.storage.delete("/app/a")), "unsupported");
@@ -44,7 +44,7 @@ test("resource group fields that an older PD would ignore are rejected without a
   await clock.run(pd.close());
 });
 
-test("pd.regions() loads the buckets per region from a PD without batch scans", async () => {
+test("pd.regions() loads buckets one region at a time if BatchScanRegions is unimplemented", async () => {
   const { clock, cluster, pd } = await pdSetup();
   const region = { id: 10n, regionEpoch: { confVer: 1n, version: 1n }, peers: [{ id: 11n, storeId: 1n }] };
   const buckets = { version: 5n, keys: ["", "c", ""].map((key) => utf8Encode(key)) };

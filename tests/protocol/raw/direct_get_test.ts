@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// `raw.get()` has a direct path, and a general one for a client with an observer. Both must behave the same.
+// `raw.get()` has a fast path, and a general path for clients with an observer. Both must behave the same.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -73,7 +73,7 @@ const SCENARIOS: Record<string, [expected: object, Scenario]> = {
 };
 
 for (const [name, [expected, scenario]] of Object.entries(SCENARIOS)) {
-  test(`both paths of raw.get() agree on ${name}`, async () => {
+  test(`the fast and general paths of raw.get() behave the same for ${name}`, async () => {
     const direct = await outcomeOf(scenario, {});
     assert.deepEqual(direct, { ...direct, ...expected });
     assert.deepEqual(direct, await outcomeOf(scenario, { observe: () => {} }));

@@ -55,7 +55,7 @@ for (const [method, write] of Object.entries(WRITES)) {
 const AMBIGUOUS_ERRORS = { staleCommand: fault.staleCommand, regionNotFound: fault.regionNotFound } as const;
 
 for (const [name, regionError] of Object.entries(AMBIGUOUS_ERRORS)) {
-  test(`an applied compare-and-swap is undetermined, not reported as unswapped (${name})`, async () => {
+  test(`an applied compare-and-swap is undetermined, not swapped: false, after an ambiguous region error (${name})`, async () => {
     await using fixture = await startVirtualCluster();
     const { client, cluster } = fixture;
     cluster.faults.add({ method: "RawCompareAndSwap", times: 1 }, regionError({ isExecuted: true }));

@@ -7,7 +7,7 @@ import { connect } from "../../../mod.ts";
 import { utf8Decode } from "../../../src/bytes/utf8.ts";
 import { startVirtualCluster, type VirtualCluster } from "../../helpers/virtual_cluster.ts";
 
-/** Starts two regions; the first has three buckets. */
+/** Starts a cluster with two regions; the first has three buckets. */
 async function withBuckets(
   dataMode: "raw" | "txn",
   work: (fixture: VirtualCluster) => Promise<void>,
@@ -64,7 +64,8 @@ test("[REG-015] responses refresh a region's cached buckets", async () => {
     await cluster.splitBuckets("a", ["c"]);
     assert.ok(await countRequests() > 3);
     assert.equal(await countRequests(), 3);
-    // A region cached without buckets is not rejected; the client reloads it in the background.
+    // The store accepts requests for a region cached without buckets, and the client reloads that region in
+    // the background.
     await cluster.splitBuckets("z", ["p", "r"]);
     assert.equal(await countRequests(), 3);
     await clock.advance(2_000);

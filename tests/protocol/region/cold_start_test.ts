@@ -97,18 +97,18 @@ const STARTS: Readonly<Record<string, readonly [number, Start]>> = {
     prepare: (cluster) => splitInto(cluster, 129),
     read: txnGet,
   }],
-  "a transactional get beyond the first 128 regions, next to warmUp()": [3, {
+  "a transactional get beyond the first 128 regions, concurrent with warmUp()": [3, {
     mode: "txn",
     prepare: (cluster) => splitInto(cluster, 200),
     read: (client) => Promise.all([client.warmUp({ ranges: [{ prefix: "z" }] }), txnGet(client)]),
   }],
-  "a raw get in a keyspace of a known cluster": [3, { ...KNOWN, mode: "raw", read: rawGet }],
-  "a transactional get in a keyspace of a known cluster": [3, KNOWN],
-  "a get in a keyspace of a known cluster, given only PD followers": [4, {
+  "a raw get in a keyspace with expectClusterId": [3, { ...KNOWN, mode: "raw", read: rawGet }],
+  "a transactional get in a keyspace with expectClusterId": [3, KNOWN],
+  "a get in a keyspace with expectClusterId, given only PD followers": [4, {
     ...KNOWN,
     seeds: (members) => members.slice(1),
   }],
-  "a get in a keyspace of a known cluster whose first lookup fails": [4, {
+  "a get in a keyspace with expectClusterId, after one failed LoadKeyspace": [4, {
     ...KNOWN,
     seeds: (members) => members.slice(0, 1),
     prepare: (cluster) => cluster.faults.add({ method: "LoadKeyspace", times: 1 }, fault.grpcStatus()),
@@ -131,11 +131,11 @@ for (const method of ["GetAllStores", "BatchScanRegions"]) {
   });
 }
 
-test("connect() to a known cluster rejects an unknown keyspace", async () => {
+test("connect() with expectClusterId rejects an unknown keyspace", async () => {
   await rejectsKind(roundTrips({ ...KNOWN, keyspace: "other" }), "keyspace-not-found");
 });
 
-test("connect() with a keyspace rejects another cluster than the expected one", async () => {
+test("connect() with a keyspace rejects a cluster whose ID differs from expectClusterId", async () => {
   await using cluster = await Playground.start({ apiVersion: "v2" });
   const { pd, transport } = cluster.connectOptions();
   const options = { transport, keyspace: "DEFAULT", expectClusterId: cluster.clusterId + 1n };

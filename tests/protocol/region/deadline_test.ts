@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Backoff is capped so that a call retries just before its deadline, and a timeout names what blocked the
-// call.
+// Backoff is capped so that the last retry happens just before the deadline. Timeout errors report what
+// blocked the call.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -81,7 +81,7 @@ test("a transaction commits if PD restarts 3 s into a 4 s timeout", async () => 
   await clock.run(client.transaction((txn) => txn.put("k", "v")));
 });
 
-test("a commit timeout names the blocking transaction and its start time", async () => {
+test("a commit timeout error includes the blocking transaction's startTs and start time", async () => {
   await using fixture = await start();
   const { clock, client } = fixture;
   const { startTs, release } = await fixture.hold("secret");
@@ -98,7 +98,7 @@ test("a commit timeout names the blocking transaction and its start time", async
   await clock.run(release());
 });
 
-test("a transaction timeout names the blocking lock, and shows its key only with revealKeys", async () => {
+test("a transaction timeout error includes the blocking lock, and redacts the key unless revealKeys is set", async () => {
   for (const [revealKeys, shown] of [[false, "<redacted> (1 byte)"], [true, "6b"]] as const) {
     await using fixture = await start({ revealKeys });
     const { clock, client } = fixture;
@@ -117,7 +117,7 @@ test("a transaction timeout names the blocking lock, and shows its key only with
   }
 });
 
-test("a timeout reports that the callback awaits a nested transaction blocked by its own lock", async () => {
+test("a timeout error reports a self-deadlock between a transaction and its nested transaction", async () => {
   await using fixture = await start();
   const { clock, client } = fixture;
   let inner = 0n;
@@ -140,7 +140,7 @@ test("a timeout reports that the callback awaits a nested transaction blocked by
   );
 });
 
-test("a nested commit blocked by the outer transaction's lock times out and names that transaction", async () => {
+test("a nested commit blocked by the outer transaction's lock times out with the outer startTs in the error", async () => {
   await using fixture = await start();
   const { clock, client } = fixture;
   let outer = 0n;
@@ -155,7 +155,7 @@ test("a nested commit blocked by the outer transaction's lock times out and name
   assert.match(error.message, new RegExp(`locked by transaction ${outer} `));
 });
 
-test("a transaction timeout names the unfinished call or callback", async () => {
+test("a transaction timeout error reports the pending call or callback", async () => {
   await using fixture = await start();
   const { clock, client, cluster } = fixture;
   cluster.faults.add({ method: "KvGet" }, fault.dropRequest());
@@ -171,7 +171,7 @@ test("a transaction timeout names the unfinished call or callback", async () => 
   );
 });
 
-test("[REG-059] [BO-007] a request timeout includes the last retried error", async () => {
+test("[REG-059] [BO-007] a request timeout error includes the last retryable error", async () => {
   await using fixture = await start();
   const { clock, client, cluster } = fixture;
   cluster.faults.add({ method: "RawGet", times: 2 }, fault.serverIsBusy({ reason: "compaction" }));

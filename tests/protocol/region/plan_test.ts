@@ -57,7 +57,7 @@ test("[KV-012] UnsafeDestroyRange with an empty bound is rejected, because it cr
   assert.equal(cluster.calls.get("UnsafeDestroyRange"), 0);
 });
 
-test("a command built from the public properties keeps the guard of its RPC", async () => {
+test("a custom command copied from a built-in RPC is subject to the same safety checks", async () => {
   await using fixture = await start();
   const { cluster, client } = fixture;
   const { name, path, batchTag, hasContext, isWrite, isIdempotent, encode, decode } = Rpc.unsafeDestroyRange;

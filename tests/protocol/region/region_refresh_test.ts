@@ -64,7 +64,7 @@ test("[REG-018] refreshed regions do not expire after regionCacheTtlMs", async (
   });
 });
 
-test("[REG-018] refresh starts after the first region is used, and recovers from a PD outage", async () => {
+test("[REG-018] region cache refresh starts after the first region lookup, and recovers from a PD outage", async () => {
   await withClient({ regionsRefreshMs: 10_000 }, async ({ clock, cluster, client, warnings }) => {
     cluster.calls.clear();
     await clock.advance(30_000);

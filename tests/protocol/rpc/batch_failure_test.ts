@@ -32,7 +32,7 @@ test("[RPC-014] a broken stream immediately fails its commands, and not those of
 });
 
 test("[RPC-014] a lost connection fails the commands of all its streams", async () => {
-  // In client-go only the first stream to detect it fails its commands; the others time out.
+  // In client-go, only the first stream that detects the disconnect fails its commands; the others time out.
   const store = new ScriptedStore();
   const calls = [rpcError(store.get(1)), rpcError(store.get(2, { forwardedHost: "store-9:20160" }))];
   await store.settle();
@@ -55,7 +55,7 @@ test("[RPC-014] the next call after a disconnect opens a new stream", async () =
   assert.equal(await next, 2);
 });
 
-test("[RPC-003] a late failure of an old connection does not close its successor", async () => {
+test("[RPC-003] a late failure of an old connection does not close the new connection", async () => {
   const store = new ScriptedStore();
   const lost = rpcError(store.get(1));
   await store.settle();
@@ -83,7 +83,7 @@ test("a command is reported as not executed if the connection is refused", async
   assert.deepEqual([error.kind, error.isMaybeExecuted], ["connection", false]);
 });
 
-test("every stream status is a retryable connection error, except for authentication and permission errors", async () => {
+test("every final stream status is a retryable connection error, except for authentication and permission errors", async () => {
   const kinds = [
     [GRPC.OK, "connection"],
     [GRPC.CANCELLED, "connection"],
@@ -102,7 +102,7 @@ test("every stream status is a retryable connection error, except for authentica
   }
 });
 
-test("a write may have been executed if authentication fails on a stream that has had responses", async () => {
+test("a write is reported as possibly executed if authentication fails on a stream that has already received responses", async () => {
   const store = new ScriptedStore();
   const first = store.get(1);
   await store.settle();
@@ -162,7 +162,7 @@ test("a malformed response within a batch fails only its command", async () => {
   assert.equal(store.stream(0).call.signal.aborted, false);
 });
 
-test("an empty response to a command that the store predates is unsupported and not executed", async () => {
+test("an empty response to a command that is newer than the store is reported as unsupported and not executed", async () => {
   const store = new ScriptedStore();
   const key = new Uint8Array([1]);
   const mutations = [{ op: Op.Put, key, value: key }];
@@ -224,7 +224,7 @@ function withoutDeletes(call: ServerCall): void {
 const PAIR = { key: new Uint8Array(1), value: new Uint8Array(1) };
 const UNKNOWN_COMMAND = { code: GRPC.UNIMPLEMENTED, message: "" };
 
-test("an unimplemented command fails alone, and is sent as a unary call from then on", async () => {
+test("an unimplemented command does not fail the other commands in its batch, and is sent as a unary RPC afterwards", async () => {
   const store = new ScriptedStore({ unary: withoutDeletes });
   const first = store.get(1);
   await store.settle();
@@ -256,7 +256,7 @@ test("an unimplemented command in the first batch does not disable batching", as
   assert.equal(store.client.stats()[0]?.isBatching, true);
 });
 
-test("a non-idempotent command is undetermined if UNIMPLEMENTED ends a shared stream, and resent if it was alone", async () => {
+test("if UNIMPLEMENTED ends the stream, a non-idempotent command is resent only if it was the only command in flight", async () => {
   const store = new ScriptedStore({ unary: withoutDeletes });
   const once = () => {
     const command = { ...COMMANDS.RawPut, isIdempotent: false };

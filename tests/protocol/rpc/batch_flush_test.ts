@@ -10,7 +10,7 @@ import { ScriptedStore } from "../../helpers/scripted_store.ts";
 const range = (count: number): number[] => Array.from({ length: count }, (_, index) => index);
 const sizes = (batches: readonly (readonly unknown[])[]): number[] => batches.map(({ length }) => length);
 
-test("[RPC-014] commands of one event loop turn are sent in one message", async () => {
+test("[RPC-014] commands issued in one event loop turn are sent in one message", async () => {
   const store = new ScriptedStore({ autoRespond: true });
   const first = [1, 2, 3].map((key) => store.get(key));
   assert.deepEqual(await Promise.all(first), [1, 2, 3]);
@@ -113,7 +113,7 @@ test("[RPC-002] the least loaded connection is used when all are full", async ()
   await Promise.all(calls);
 });
 
-test("large commands have their own stream, and those above 1 MiB are unary calls", async () => {
+test("large commands use a separate stream, and commands above 1 MiB use unary RPCs", async () => {
   const store = new ScriptedStore({ autoRespond: true });
   const put = (length: number) =>
     store.send("RawPut", { key: new Uint8Array(1), value: new Uint8Array(length) });
@@ -122,7 +122,7 @@ test("large commands have their own stream, and those above 1 MiB are unary call
   assert.deepEqual(store.unaryCalls.map(({ call }) => call.path), ["/tikvpb.Tikv/RawPut"]);
 });
 
-test("large commands that do not fit in the queue are unary calls instead of failing", async () => {
+test("large commands that do not fit in the queue are sent as unary RPCs instead of failing", async () => {
   const store = new ScriptedStore({ autoRespond: true, settings: { maxQueuedBytes: 250_000 } });
   const body = { key: new Uint8Array(1), value: new Uint8Array(100_000) };
   await Promise.all(range(5).map(() => store.send("RawPut", body)));
@@ -138,7 +138,7 @@ test("a batch holds at most 1 MiB of commands", async () => {
   assert.deepEqual(sizes(store.stream(0).batches), [17, 3]);
 });
 
-test("[RPC-009] a command is a unary call if it cannot be batched or batching is off", async () => {
+test("[RPC-009] a command is sent as a unary RPC if it cannot be batched or batching is disabled", async () => {
   const batching = new ScriptedStore({ autoRespond: true });
   await batching.send("RawCompareAndSwap", { key: new Uint8Array(1) });
   assert.deepEqual(batching.unaryCalls.map(({ call }) => call.path), ["/tikvpb.Tikv/RawCompareAndSwap"]);

@@ -31,7 +31,7 @@ test("[RPC-008] an idle store's streams are closed, and reopened on the next cal
   const store = new ScriptedStore({ autoRespond: true, settings: { idleCloseMs: 60_000 } });
   await store.get(1);
   await store.clock.advance(60_000);
-  // Used since the last idle check, so it is kept for another period.
+  // The stream was used since the last idle check, so it stays open for another period.
   assert.equal(store.stream(0).isEnded, false);
   await store.get(2);
   await store.clock.advance(60_000);

@@ -43,7 +43,7 @@ test("[RPC-015] [CFG-008] commands are not delayed by default, or by the overloa
   assert.deepEqual(await batchSizes({ batchPolicy: "overload", maxBatchWaitMs: 10 }, 1), SINGLES);
 });
 
-test("[RPC-015] [CFG-008] [CFG-010] a wait ends at batchWaitSize, maxBatchSize or maxBatchWaitMs", async () => {
+test("[RPC-015] [CFG-008] [CFG-010] a batch is flushed when it reaches batchWaitSize or maxBatchSize, or after maxBatchWaitMs", async () => {
   const always = { batchPolicy: "always", maxBatchWaitMs: 100 } as const;
   assert.deepEqual(await batchSizes(always, 1), [8, 8, 8, 8, 8]);
   assert.deepEqual(await batchSizes({ ...always, batchWaitSize: 15 }, 1), [15, 15, 10]);
@@ -51,16 +51,16 @@ test("[RPC-015] [CFG-008] [CFG-010] a wait ends at batchWaitSize, maxBatchSize o
   assert.deepEqual(await batchSizes({ ...always, maxBatchWaitMs: 3.5 }, 1), Array(10).fill(4));
 });
 
-test("[RPC-015] [CFG-008] the adaptive policy waits only for frequent, concurrent requests", async () => {
+test("[RPC-015] [CFG-008] the adaptive policy delays a batch only if requests are frequent and concurrent", async () => {
   const adaptive = { batchPolicy: "adaptive", maxBatchWaitMs: 10 } as const;
   assert.deepEqual(await batchSizes(adaptive, 1), [...Array(7).fill(1), 8, 8, 8, 8, 1]);
   assert.deepEqual(await batchSizes(adaptive, 11), SINGLES);
 });
 
-test("[CFG-008] a custom policy waits according to its parameters", async () => {
+test("[CFG-008] a custom batch policy delays batches according to its parameters", async () => {
   const sizes = (batchPolicy: ClientOptions["batchPolicy"], gapMs: number) =>
     batchSizes({ batchPolicy, maxBatchWaitMs: 10 }, gapMs);
-  // The put counts as an arrival too.
+  // The initial put also counts as a request arrival.
   const afterSingles = (singles: number, rest: number[]): number[] => [...Array(singles).fill(1), ...rest];
   assert.deepEqual(await sizes({ strategy: "interval" }, 1), await sizes("adaptive", 1));
   assert.deepEqual(await sizes({ strategy: "interval", weight: 1 }, 1), afterSingles(1, [8, 8, 8, 8, 7]));
@@ -104,7 +104,7 @@ test("[RPC-015] [CFG-010] commands wait while the store reports a load above the
   assert.equal(await isHeldAfter(0n), false);
 });
 
-test("[RPC-015] a high-priority command ends the wait", async () => {
+test("[RPC-015] a high-priority command flushes the pending batch immediately", async () => {
   const store = new ScriptedStore({ autoRespond: true, settings: { batchPolicy: "always" } });
   const waiting = store.get(1);
   await store.settle();
@@ -113,7 +113,7 @@ test("[RPC-015] a high-priority command ends the wait", async () => {
   assert.deepEqual(sizesOf(store), [2]);
 });
 
-test("[RPC-015] a waiting command that is aborted or closed is not sent, and leaves no timer", async () => {
+test("[RPC-015] a delayed command is not sent and leaks no timer after an abort or close()", async () => {
   const store = new ScriptedStore({ autoRespond: true, settings: { batchPolicy: "always" } });
   const controller = new AbortController();
   const aborted = store.get(1, { signal: controller.signal });
@@ -128,7 +128,7 @@ test("[RPC-015] a waiting command that is aborted or closed is not sent, and lea
   assert.deepEqual([store.clock.pendingTimers, sizesOf(store)], [0, []]);
 });
 
-test("[CFG-008] [CFG-010] invalid wait options are rejected", async () => {
+test("[CFG-008] [CFG-010] invalid batch wait options are rejected", async () => {
   await using cluster = await Playground.start();
   for (const options of [{ batchPolicy: "turbo" }, { maxBatchWaitMs: 0 }, { batchWaitSize: 1.5 }]) {
     await assert.rejects(connect(cluster, options as never), new RegExp(`"${Object.keys(options)}"`));

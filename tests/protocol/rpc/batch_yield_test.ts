@@ -52,7 +52,7 @@ async function runWithConcurrentGet<T>({ client, sent }: Fixture, large: () => P
   return done;
 }
 
-test("[RAW-005] [RAW-008] [RAW-010] another call is sent during a large raw batch", async () => {
+test("[RAW-005] [RAW-008] [RAW-010] a large raw batch yields to the event loop, so a concurrent call is sent before it finishes", async () => {
   await using fixture = await start();
   const { raw } = fixture.client;
   await runWithConcurrentGet(fixture, () => raw.batchPut(NAMES.map((name) => [name, name] as const)));
@@ -64,7 +64,7 @@ test("[RAW-005] [RAW-008] [RAW-010] another call is sent during a large raw batc
   assert.equal((await raw.batchGet(NAMES)).size, 0);
 });
 
-test("[TXN-071] [TXN-142] another call is sent during a large commit or batchGet()", async () => {
+test("[TXN-071] [TXN-142] a large commit or batchGet() yields to the event loop, so a concurrent call is sent before it finishes", async () => {
   await using fixture = await start();
   const { client } = fixture;
   for (const mode of ["optimistic", "pessimistic"] as const) {
@@ -89,7 +89,7 @@ test("a burst of calls yields to the event loop, and all calls complete", async 
   assert.deepEqual((await all).map((value) => new TextDecoder().decode(value)), NAMES);
 });
 
-test("[RAW-008] no part of a large batch is sent if its last entry is invalid", async () => {
+test("[RAW-008] a large batch sends no request if its last entry is invalid", async () => {
   await using fixture = await start({ maxEntryBytes: 100 });
   const { client: { raw }, sent } = fixture;
   await raw.get("warm");

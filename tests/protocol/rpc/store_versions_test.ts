@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Clusters with older stores, alone and during a rolling upgrade.
+// Clusters with older stores, including mixed versions during a rolling upgrade.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -100,7 +100,7 @@ test("a connected client uses shared locks once the last replica is upgraded", a
   await share();
 });
 
-test("getVersioned() depends on the version of the store that serves it", async () => {
+test("getVersioned() is unsupported if the store that serves it is older than 8.5.6", async () => {
   await using fixture = await start(["8.5.7", "8.5.5", "8.5.5"]);
   const { clock, cluster } = fixture;
   const client = await fixture.open();

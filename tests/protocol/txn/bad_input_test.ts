@@ -120,7 +120,7 @@ for (const mode of ["optimistic", "pessimistic"] as const) {
   }
 }
 
-test("[TXN-033] [T-74] writing an empty value throws a RangeError, also if a codec produced it", async () => {
+test("[TXN-033] [T-74] writing an empty value throws a RangeError, even if a codec produced the value", async () => {
   await using fixture = await startClientFixture();
   const { client, run } = fixture;
   await run(client.transaction((txn) => txn.put("k", "old")));
@@ -137,7 +137,7 @@ test("[TXN-033] [T-74] writing an empty value throws a RangeError, also if a cod
   assert.equal(await fixture.valueOf("k"), "old");
 });
 
-test("an object value or a RawKV option throws a TypeError that names the alternative", async () => {
+test("an object value or a RawKV option throws a TypeError that suggests the alternative", async () => {
   await using fixture = await startClientFixture();
   const { client, run } = fixture;
   const txn = await run(client.begin());
@@ -152,7 +152,7 @@ test("an object value or a RawKV option throws a TypeError that names the altern
   await run(txn.rollback());
 });
 
-test("a codec that returns no Uint8Array throws a TypeError and writes nothing", async () => {
+test("a write throws a TypeError and buffers nothing if its codec does not return a Uint8Array", async () => {
   await using fixture = await startClientFixture();
   const { client, run } = fixture;
   for (const wrong of ["text", undefined, 7, new ArrayBuffer(3)]) {
@@ -208,7 +208,7 @@ for (const [name, options, write] of TOO_LARGE) {
   });
 }
 
-test("[TXN-051] size limits apply by default, and Infinity disables one", async () => {
+test("[TXN-051] size limits apply by default, and can be disabled with Infinity", async () => {
   await using fixture = await startClientFixture({ maxEntryBytes: 1_000 });
   const { client, run } = fixture;
   const MIB = 1024 * 1024;
@@ -376,7 +376,7 @@ test("[TXN-053] [T-75] rollbackTo() undoes a same-length overwrite and rejects a
   assert.equal(await fixture.valueOf("new"), undefined);
 });
 
-test("[TXN-004] invalid options are rejected by name before any request", async () => {
+test("[TXN-004] an invalid option is rejected before any request, with its name in the error message", async () => {
   await using fixture = await startClientFixture();
   const { client, calls, run } = fixture;
   const types: readonly Record<string, unknown>[] = [

@@ -80,7 +80,7 @@ test("[TXN-002] close() waits for secondary commits, releases locks and leaks no
   await clock.run(other.close());
 });
 
-test("[TXN-002] a commit in flight during close() settles with an outcome that matches the data", async () => {
+test("[TXN-002] a commit in flight during close() reports an outcome that is consistent with the stored data", async () => {
   await using fixture = await startClientFixture();
   const { cluster, clock, run } = fixture;
   for (const delayMs of [100, 10_000]) {
@@ -140,7 +140,7 @@ test("[TXN-003] background tasks beyond the limit are dropped with a warning", a
   assert.deepEqual(failures, ["txn.releaseLocks"]);
 });
 
-test("[TXN-005] begin() waits out a TSO outage, bounded by its timeout and signal", async () => {
+test("[TXN-005] begin() retries during a TSO outage until it times out or is aborted", async () => {
   await using fixture = await startClientFixture();
   const { client, cluster, clock, run } = fixture;
   const before = await run(client.begin());
@@ -172,7 +172,7 @@ test("[TXN-006] timestamps convert losslessly to and from physical and logical p
   assert.deepEqual([physicalMsOf(ts), logicalOf(ts)], [ms, 42]);
   assert.equal(logicalOf(timestampOf(1n, 0x3ffffn)), 262_143);
   assert.equal(new Date(physicalMsOf(ts)).getTime(), ms);
-  // The first timestamp of the last hour.
+  // The timestamp of one hour earlier, with a logical part of 0.
   const oldest = timestampOf(BigInt(physicalMsOf(ts) - 3_600_000), 0n);
   assert.equal(physicalMsOf(ts) - physicalMsOf(oldest), 3_600_000);
   assert.ok(oldest < ts);
@@ -254,7 +254,7 @@ for (const [name, error] of Object.entries(FINAL)) {
   });
 }
 
-test("[KV-004] [KV-021] [TXN-186] [TXN-016] [TXN-019] [REG-050] [RPC-028] a plan sends a raw command to every transactional region at a given timestamp", async () => {
+test("[KV-004] [KV-021] [TXN-186] [TXN-016] [TXN-019] [REG-050] [RPC-028] a plan sends a low-level KvScan to every transactional region at a given timestamp", async () => {
   await using fixture = await startClientFixture({}, { splitKeys: ["m"] });
   const { client, run } = fixture;
   await run(client.transaction((txn) => (txn.put("a", "1"), txn.put("z", "2"))));
@@ -272,7 +272,7 @@ test("[KV-004] [KV-021] [TXN-186] [TXN-016] [TXN-019] [REG-050] [RPC-028] a plan
   assert.equal(client.clusterId, fixture.cluster.clusterId);
 });
 
-test("[TXN-020] a request carries its attempt timeout as max_execution_duration_ms and is retried after it", async () => {
+test("[TXN-020] a request sends its attempt timeout as max_execution_duration_ms, and is retried when that timeout expires", async () => {
   await using fixture = await CommitFixture.start({ client: { attemptTimeoutMs: 700, timeoutMs: 10_000 } });
   const txn = await fixture.beginWithWrites(["a"], { commit: "2pc" });
   fixture.fault("KvPrewrite", fault.dropRequest());

@@ -47,7 +47,7 @@ for (const keyspace of [undefined, "DEFAULT"]) {
   });
 }
 
-test("collections and expiry work with connectTxn(), which reports a sweeper's failure", async () => {
+test("collections and expiring keys work with connectTxn(), and a sweeper failure emits a warning", async () => {
   await using cluster = await Playground.start({ dataMode: "txn" });
   const warnings: string[] = [];
   await using client = await connectTxn(cluster, {

@@ -8,7 +8,7 @@ import { bytes, text } from "../../helpers/fake_store.ts";
 import { CommitFixture } from "../../helpers/commit_fixture.ts";
 import { startClientFixture } from "./client_fixture.ts";
 
-test("[TXN-042] [ORA-012] [OBS-027] [OBS-066] [OBS-001] [OBS-060] [OBS-062] details record a transaction's steps, requests and regions, including background commits", async () => {
+test("[TXN-042] [ORA-012] [OBS-027] [OBS-066] [OBS-001] [OBS-060] [OBS-062] TransactionDetails records a transaction's steps, requests and regions, including background commits", async () => {
   await using fixture = await startClientFixture({}, { splitKeys: ["m"] });
   const { client, cluster, clock, run } = fixture;
   using _far = cluster.faults.add({}, fault.delay(2));
@@ -39,7 +39,7 @@ test("[TXN-042] [ORA-012] [OBS-027] [OBS-066] [OBS-001] [OBS-060] [OBS-062] deta
   assert.ok((details.steps.get("lock")?.totalMs ?? 0) > 0);
 });
 
-test("[TXN-042] [OBS-062] details accumulate attempts, backoffs and encountered locks across retries", async () => {
+test("[TXN-042] [OBS-062] TransactionDetails accumulates attempts, backoffs and encountered locks across retries", async () => {
   await using fixture = await startClientFixture();
   const { client, cluster, run } = fixture;
   const details = new TransactionDetails();
@@ -64,7 +64,7 @@ test("[TXN-042] [OBS-062] details accumulate attempts, backoffs and encountered 
   assert.ok((details.waits.get("txnLock")?.count ?? 0) >= 1);
 });
 
-test("[TXN-042] details record the wait for a local latch as a step", async () => {
+test("[TXN-042] TransactionDetails records the wait for a local latch as a step", async () => {
   await using fixture = await startClientFixture({ localLatches: 16 });
   const { client, cluster, run } = fixture;
   const details = new TransactionDetails();

@@ -45,7 +45,7 @@ test("[TXN-160] the outcome of a transaction below the safe point is unknown, no
     assert.equal((await run(error.resolve())).state, wanted);
     const query = { startTs: txn.startTs, primary: "k" };
     assert.equal((await run(later.locks.outcome(query))).state, wanted);
-    // The first check writes a rollback record, which must not be taken as proof.
+    // The first check writes a rollback record, which the second check must not treat as proof of a rollback.
     assert.equal((await run(later.locks.outcome(query))).state, wanted);
     const never = await run(client.pd.timestamp());
     assert.deepEqual(await run(later.locks.outcome({ startTs: never, primary: "k" })), {
@@ -85,7 +85,7 @@ test("[TXN-160] resolve() returns the outcome of a recent transaction even witho
 });
 
 for (const mode of ["optimistic", "pessimistic"] as const) {
-  test(`[TXN-012] [TXN-083] a transaction below the safe point cannot overwrite a collected delete (${mode})`, async () => {
+  test(`[TXN-012] [TXN-083] a transaction below the safe point cannot overwrite a key whose delete was garbage-collected (${mode})`, async () => {
     for (const isOlder of [false, true]) {
       await using fixture = await startClientFixture();
       const { client, run, clock } = fixture;
@@ -106,7 +106,7 @@ for (const mode of ["optimistic", "pessimistic"] as const) {
   });
 }
 
-test("[TXN-012] [TXN-083] a transaction suspended past the safe point cannot overwrite a collected delete", async () => {
+test("[TXN-012] [TXN-083] a transaction suspended past the safe point cannot overwrite a key whose delete was garbage-collected", async () => {
   await using fixture = await startClientFixture();
   const { client, run, clock } = fixture;
   await run(client.transaction((txn) => txn.put("licence", "valid")));

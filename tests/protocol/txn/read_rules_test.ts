@@ -111,7 +111,7 @@ test("[TXN-010] [ORA-009] a future timestamp is rejected when the snapshot opens
   await assert.rejects(snapshot({ ts: future }), RangeError);
   assert.equal(timestamps.requests, 1);
   const now = await snapshot();
-  // A timestamp below one already seen needs no TSO request.
+  // A timestamp below the last cached timestamp needs no TSO request.
   assert.equal(timestamps.requests, 1);
   const ahead = now.at(future);
   await assert.rejects(clock.run(ahead.get("k")), RangeError);

@@ -167,7 +167,7 @@ test("[TXN-007] [ORA-006] lock expiry uses the last known timestamp while PD is 
   assert.ok(!events.some((event) => event.type === "warning" && /background/.test(event.message)));
 });
 
-test("[TXN-012] the safe point is cached, refreshed in the background, and awaited once it is too stale", async () => {
+test("[TXN-012] the safe point is cached and refreshed in the background, and reads block on the refresh once it is too stale", async () => {
   const { snapshot, clock, safePoint } = scriptedFixture(() => FOUND);
   const one = await snapshot({ cacheBytes: 0 });
   await clock.run(Promise.all([one.get("a"), one.get("b"), one.get("c")]));
@@ -177,7 +177,8 @@ test("[TXN-012] the safe point is cached, refreshed in the background, and await
   assert.equal(safePoint.requests, 1);
   await clock.advance(2_000);
   safePoint.fails = true;
-  // Stale but usable: the read neither waits for PD nor fails with it.
+  // The cached safe point is stale but usable, so the read neither waits for PD nor fails if the refresh
+  // does.
   await clock.run(one.get("a"));
   assert.equal(safePoint.requests, 2);
   await clock.advance(90_000);

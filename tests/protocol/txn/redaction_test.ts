@@ -9,7 +9,7 @@ import { startClientFixture } from "./client_fixture.ts";
 const SECRET = "secret-customer-4711";
 const OTHER = "secret-customer-4712";
 
-/** Provokes each kind of error that names a key. */
+/** Triggers each kind of error that includes a key. */
 const WAYS: Readonly<Record<string, (client: Client) => Promise<unknown>>> = {
   "write-conflict": async (client) => {
     const txn = await client.begin();
@@ -57,7 +57,7 @@ const WAYS: Readonly<Record<string, (client: Client) => Promise<unknown>>> = {
 
 for (const [kind, way] of Object.entries(WAYS)) {
   for (const revealKeys of [false, true]) {
-    test(`[TXN-191] [OBS-073] a "${kind}" error shows keys only with revealKeys (${revealKeys})`, async () => {
+    test(`[TXN-191] [OBS-073] a "${kind}" error redacts keys unless revealKeys is set (revealKeys: ${revealKeys})`, async () => {
       const events: ClientEvent[] = [];
       await using fixture = await startClientFixture({ revealKeys, observe: (event) => events.push(event) });
       await fixture.run(fixture.client.transaction((txn) => txn.put(SECRET, "before")));

@@ -68,7 +68,7 @@ test("[TXN-152] matchLabels, matchStores and busyThresholdMs are part of the rou
   });
 });
 
-test("[TXN-150] a replicaRead function chooses per request by the number of keys", async () => {
+test("[TXN-150] a replicaRead function receives each request's key count and selects its replica", async () => {
   const keyCounts: number[] = [];
   const replicaRead = (keys: number): "leader" | "closest" => {
     keyCounts.push(keys);
@@ -112,7 +112,7 @@ test("[T-56] [TXN-151] a stale get retries on the leader after a lock, without t
   const routes = regions.optionsOfAll("KvGet").map(({ route }) => route);
   assert.deepEqual(routes.map((route) => route?.isStale), [true, undefined]);
   assert.equal(routes[1], undefined);
-  // The next read is stale again.
+  // The next read is a stale read again.
   await clock.run(one.get("k"));
   assert.equal(regions.optionsOfAll("KvGet")[2]?.route?.isStale, true);
 });
@@ -158,7 +158,7 @@ test("[TXN-150] a follower read stays on followers after a lock", async () => {
   assert.deepEqual(regions.optionsOfAll("KvGet").map(({ route }) => route?.mode), ["follower", "follower"]);
 });
 
-test("[TXN-151] at() on a stale snapshot stays stale and rejects the maximum timestamp", async () => {
+test("[TXN-151] at() on a stale-read snapshot still uses stale reads, and rejects the maximum timestamp", async () => {
   const { snapshot, clock, regions } = scriptedFixture(() => FOUND);
   const one = await snapshot({ staleRead: true });
   await clock.run(one.at(LOCK_TS).get("k"));

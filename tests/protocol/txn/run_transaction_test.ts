@@ -20,7 +20,7 @@ import { hasKind } from "../../helpers/error_kind.ts";
 
 const numbers = { key: codec.utf8, value: codec.uint64 };
 
-test("a write conflict reruns the callback in a new transaction, and the old one reports the conflict", async () => {
+test("a write conflict reruns the callback in a new transaction, and calls on the old transaction report the conflict", async () => {
   await using fixture = await startClientFixture();
   const { client, run } = fixture;
   const handles: Transaction[] = [];
@@ -192,7 +192,7 @@ const AWAITED = {
 } satisfies Record<string, (txn: Transaction) => Promise<unknown>>;
 
 for (const [forgotten, call] of Object.entries(AWAITED)) {
-  test(`a missing await of ${forgotten} fails with a misuse error that names it, and writes nothing`, async () => {
+  test(`a missing await of ${forgotten} writes nothing and fails with a misuse error that includes the method name`, async () => {
     await using fixture = await startClientFixture();
     const { client, run } = fixture;
     await run(client.transaction((txn) => txn.put("k", "old")));
@@ -316,7 +316,7 @@ test("[TXN-002] close() releases the locks of an open transaction", async () => 
   await assert.rejects(run(txn.commit()), { kind: "misuse" });
 });
 
-test("[TXN-110] after a conflict the retry locks the keys up front and does not conflict again", async () => {
+test("[TXN-110] after a conflict, the retry pre-locks the keys and does not conflict again", async () => {
   await using fixture = await startClientFixture();
   const { client, clock, calls, run } = fixture;
   const other = await fixture.open();
@@ -336,7 +336,7 @@ test("[TXN-110] after a conflict the retry locks the keys up front and does not 
   const end = await run(client.snapshot());
   assert.equal(await run(end.sub("n/", numbers).get("k")), 12n);
   assert.ok(modes.filter((mode) => mode === "pessimistic").length >= 11);
-  // One optimistic and one pessimistic attempt each; a third would mean that locking up front failed.
+  // Each call makes one optimistic and one pessimistic attempt; a third would mean that pre-locking failed.
   assert.ok(modes.length <= 24, `${modes.length} runs`);
   assert.ok(calls.some(({ method }) => method === "KvPessimisticLock"));
   assert.deepEqual(await fixture.lockedKeys(), []);
@@ -397,7 +397,7 @@ for (const commit of ["1pc", "async"] as const) {
     }, { onCommit: ({ commitTs }) => theirs = commitTs ?? 0n }));
     const seen = await run(txn.statement(() => txn.get("a"), { current: true }));
     assert.equal(new TextDecoder().decode(seen), "theirs");
-    // This key's store has seen none of the later timestamps.
+    // This key's store has a max_ts below all the later timestamps.
     txn.put("z", "after it");
     const { commitTs = 0n } = await run(txn.commit());
     assert.ok(commitTs > theirs, `${commitTs} is not after ${theirs}`);

@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { connect } from "../../../mod.ts";
 import { ManualClock, Playground } from "../../../src/playground/mod.ts";
 
-test("[CFG-023] heartbeats keep the locks of a transaction until maxTransactionTtlMs", async () => {
+test("[CFG-023] heartbeats keep a transaction's locks alive until maxTransactionTtlMs", async () => {
   const clock = new ManualClock();
   await using cluster = await Playground.start({ clock });
   const client = await clock.run(connect(cluster, { maxTransactionTtlMs: 120_000 }));

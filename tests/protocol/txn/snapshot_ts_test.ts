@@ -64,7 +64,7 @@ test("[TXN-004] transactions with the same read timestamp do not share an exclus
   await run(two.rollback());
 });
 
-test("[TXN-004] the lock TTL counts from the real start, not from the read timestamp", async () => {
+test("[TXN-004] the lock TTL counts from the transaction's startTs, not from its older read timestamp", async () => {
   await using fixture = await startClientFixture();
   const { client, clock, run } = fixture;
   const startTs = await seedOldData(fixture);
@@ -79,7 +79,7 @@ test("[TXN-004] the lock TTL counts from the real start, not from the read times
   assert.equal(await fixture.valueOf("k"), "one");
 });
 
-/** Changes by other transactions between the read timestamp and the start. */
+/** Changes that other transactions make between the read timestamp and startTs. */
 const CHANGES: Readonly<Record<string, (client: Client) => Promise<unknown>>> = {
   "wrote it": (client) => client.transaction((txn) => txn.put("k", "new")),
   "deleted it": (client) => client.transaction((txn) => txn.delete("k")),
@@ -126,7 +126,7 @@ for (const [change, make] of Object.entries(CHANGES)) {
   }
 }
 
-test("[TXN-004] keys unchanged since the read timestamp commit, including inserts and assertions", async () => {
+test("[TXN-004] writes, inserts and assertions commit if their keys are unchanged since the read timestamp", async () => {
   for (const mode of MODES) {
     await using fixture = await startClientFixture({ localLatches: 64 }, { splitKeys: ["n"] });
     const { client, run } = fixture;
@@ -159,7 +159,7 @@ test("[TXN-004] keys unchanged since the read timestamp commit, including insert
   }
 });
 
-test("[TXN-004] a write committed before the start is detected even if the pessimistic lock was lost", async () => {
+test("[TXN-004] a write committed between the read timestamp and startTs is detected even if the pessimistic lock was lost", async () => {
   for (const mode of MODES) {
     await using fixture = await startClientFixture();
     const { client, cluster, run, clock } = fixture;

@@ -156,7 +156,7 @@ for (const commit of ["2pc", "async", "1pc"] as const) {
   });
 }
 
-test("[TXN-070] transaction() does not retry because of a retryable abort reason", async () => {
+test("[TXN-070] transaction() does not retry after an abort, even if the abort reason is a retryable error", async () => {
   for (const reason of abortReasons()) {
     await using fixture = await CommitFixture.start(PLAIN);
     const caller = new AbortController();

@@ -22,8 +22,8 @@ async function count(point: Point): Promise<number> {
 }
 
 /**
- * Step to the next crash point, `distance` requests after the event. A client that waits for a leader retries
- * more than 100 times, so only every seventh of those is tested.
+ * Returns the step to the next crash point, given its `distance` in requests from the event. A client that
+ * waits for a leader retries more than 100 times, so only every seventh retry is tested.
  */
 function stepAfter(distance: number): number {
   return distance < 30 ? 1 : 7;
@@ -32,7 +32,7 @@ function stepAfter(distance: number): number {
 for (const path of Object.keys(PATHS)) {
   for (const event of Object.keys(EVENTS) as EventName[]) {
     if (!isInShard()) continue;
-    test(`[T-01] [T-02] [T-03] [T-20] [T-21] ${path} is atomic wherever the client crashes (${event})`, async () => {
+    test(`[T-01] [T-02] [T-03] [T-20] [T-21] ${path} is atomic at every client crash point (${event})`, async () => {
       const isOfRequest = !("act" in EVENTS[event]);
       const all = await count({ path, crashesAfter: Infinity, event: "nothing", eventAt: 0 });
       assert.ok(all > 0);
@@ -52,7 +52,7 @@ for (const path of Object.keys(PATHS)) {
   }
 }
 
-test("the fault points are numerous and cover every outcome", () => {
+test("more than 1,000 fault points were run, covering every commit outcome", () => {
   console.log(
     `${pointCount} fault points were run, ${committed} were committed: ${JSON.stringify([...outcomes])}`,
   );

@@ -150,7 +150,7 @@ test("[TXN-080] [T-17] secondaries are still committed after the caller aborts",
   assert.deepEqual(await fixture.locked(), []);
 });
 
-test("[TXN-079] [TXN-078] [T-19] CommitTsExpired on the primary retries with a new commitTs, which all keys use", async () => {
+test("[TXN-079] [TXN-078] [T-19] after CommitTsExpired on the primary, the commit retries with a new commitTs and uses it for all keys", async () => {
   await using fixture = await CommitFixture.start();
   const txn = await fixture.beginWithWrites(["a", "x"], { commit: "2pc" });
   let reading: Promise<unknown> | undefined;
@@ -499,7 +499,7 @@ test("[TXN-040] [TXN-080] [T-31] a commit succeeds without background tasks whil
   assert.deepEqual(await fixture.read("a", "x"), ["a", "x"]);
 });
 
-test("[TXN-073] a large transaction pre-splits and scatters the regions that it writes heavily", async () => {
+test("[TXN-073] a large transaction pre-splits and scatters the regions that receive many mutations", async () => {
   const limits = { preSplitKeys: 6, preSplitBytes: 20 };
   await using fixture = await CommitFixture.start({ limits });
   const txn = await fixture.beginWithWrites([], { commit: "2pc" });

@@ -77,7 +77,7 @@ test("[TXN-078] repeated commitAfter() calls use the largest timestamp and the l
   assert.ok(commitTs !== undefined && commitTs > untilTs);
 });
 
-test("[TXN-078] a lag above the commit wait timeout fails immediately and writes nothing", async () => {
+test("[TXN-078] a commit fails immediately and writes nothing if the TSO lags by more than the commit wait timeout", async () => {
   await using fixture = await CommitFixture.start();
   for (const [timeoutMs, gapMs] of [[0, 1], [undefined, 1_001], [200, 201]] as const) {
     for (const commit of ["2pc", "async"] as const) {

@@ -74,7 +74,7 @@ export const EVENTS = {
   "twice": { effect: fault.duplicate() },
   // The request arrives after all timeouts and TTLs have expired.
   "late": { effect: fault.delay(45_000) },
-  // The rival resolves the locks before the request is retried or arrives.
+  // The competing transaction resolves the locks before the request is retried or arrives.
   "lost-reply-rival": { act: startRival, effect: fault.dropReply() },
   "lost-request-rival": { act: startRival, effect: fault.dropRequest() },
   "late-rival": { act: startRival, effect: fault.delay(4_000) },
@@ -238,7 +238,7 @@ export async function runPoint(point: Point): Promise<PointResult> {
     await runHelper(fixture, { helper, keys, ...point.helper });
   }
 
-  // Taken before a reader resolves any lock. Skipped with a rival, which may still be running.
+  // Sampled before a reader resolves any lock. Skipped if a competing transaction may still be running.
   const locksBefore = isDead || rival.isStarted ? undefined : await lockedKeys(fixture, reader.parts);
 
   // A new reader must see one outcome within a bounded time.
@@ -413,7 +413,7 @@ async function runHelper(
     }
   })();
   await clock.run(Promise.race([work.catch(() => {}), helper.died]), 120_000);
-  // Its background tasks may still reach the crash point.
+  // The second client's background tasks may still reach the crash point.
   await clock.run(Promise.race([helper.died, new Promise<void>((resolve) => clock.timer(100, resolve))]));
 }
 
@@ -423,7 +423,7 @@ function pathOf({ path }: Point): { readonly keys: readonly string[]; readonly o
   return found;
 }
 
-/** The longest that a client may be blocked: the lock TTL plus any time without a leader. */
+/** Returns the maximum time that a client may be blocked: the lock TTL plus any time without a leader. */
 function boundOf({ path, helper, event }: Point): number {
   const { mode, pipelined } = pathOf({ path } as Point).options;
   // Pessimistic and pipelined transactions send heartbeats and have a longer TTL.
@@ -471,7 +471,9 @@ async function readInBatch(txns: Transactions, keys: readonly string[]): Promise
   return values;
 }
 
-/** Events without a rival that end before the commit timeout, so the commit must succeed. */
+/**
+ * Faults that involve no competing transaction and end before the commit timeout, so the commit must succeed.
+ */
 const TRANSIENT_FAULTS: ReadonlySet<EventName> = new Set<EventName>([
   "nothing",
   "split",

@@ -67,7 +67,7 @@ test("[TXN-088] with localLatches, commits of one key queue locally instead of c
   await using fixture = await startClientFixture({ localLatches: 64 });
   assert.equal(await countersAfter(fixture, []), 30n);
   const { calls } = fixture;
-  // One prewrite per successful commit, and none for stale attempts.
+  // One prewrite per successful commit; attempts that conflict on the latch send none.
   assert.equal(calls.filter(({ method }) => method === "KvPrewrite").length, 30);
 });
 

@@ -93,7 +93,7 @@ test("[TXN-090] [TXN-091] acceptsCommitTs or a shared lock forces 2PC", async ()
   assert.equal((await fixture.run(shared.commit())).path, "2pc");
 });
 
-test("[TXN-091] [T-06] 1PC falls back permanently if the region splits", async () => {
+test("[TXN-091] [T-06] 1PC falls back to 2PC and is not attempted again after the region splits", async () => {
   await using fixture = await CommitFixture.start();
   const txn = await fixture.beginWithWrites(["a", "f"], { commit: "1pc" });
   await fixture.cluster.split("e");
@@ -107,7 +107,7 @@ test("[TXN-091] [T-06] 1PC falls back permanently if the region splits", async (
   assert.equal((await fixture.run(again.commit())).path, "2pc");
 });
 
-test("[TXN-092] [T-10] async commit and 1PC commit above every earlier read timestamp", async () => {
+test("[TXN-092] [T-10] async commit and 1PC fetch min_commit_ts from the TSO to guarantee linearizability", async () => {
   await using fixture = await CommitFixture.start();
   for (const commit of ["async", "1pc"] as const) {
     const txn = await fixture.beginWithWrites(["a"], { commit });
@@ -179,13 +179,14 @@ test("[TXN-085] [TXN-093] [T-11] a failed schema check aborts async commit and 1
   }
 });
 
-test("[TXN-083] [T-14] async commit and 1PC abort a transaction that is too old before the prewrite", async () => {
+test("[TXN-083] [T-14] async commit and 1PC abort before the prewrite if the transaction exceeds its maximum lifetime", async () => {
   await using fixture = await CommitFixture.start();
   for (const commit of ["async", "1pc"] as const) {
     for (const causalConsistency of [false, true]) {
       const txn = await fixture.beginWithWrites(["a"], { commit, causalConsistency });
       fixture.cluster.jumpTso(24 * 3_600_000);
-      // Causal consistency fetches no timestamp, so the age comes from the last one seen.
+      // With causal consistency, commit skips the TSO request, so the transaction's age is computed from the
+      // last cached timestamp.
       if (causalConsistency) await fixture.begin();
       fixture.clearSent();
       await assert.rejects(fixture.run(txn.commit()), { kind: "txn-aborted", startTs: txn.startTs });
@@ -265,14 +266,14 @@ test("[TXN-095] 1PC uses the store's commitTs and sends only the prewrite", asyn
     await fixture.settle();
     assert.deepEqual([path, fixture.order()], ["1pc", ["Prewrite"]]);
     assert.deepEqual([await fixture.read("a"), await fixture.locked()], [[mode], []]);
-    // The version is visible exactly from commitTs on.
+    // The version is visible at commitTs but not before.
     const at = await fixture.base.snapshot({ ts: commitTs });
     const before = await fixture.base.snapshot({ ts: (commitTs ?? 0n) - 1n as Timestamp });
     assert.notDeepEqual(await fixture.run(at.get("a")), await fixture.run(before.get("a")));
   }
 });
 
-test("[TXN-095] [T-07] a 1PC fallback goes to 2PC, not to async commit", async () => {
+test("[TXN-095] [T-07] a 1PC that the store declines falls back to 2PC, not to async commit", async () => {
   await using fixture = await CommitFixture.start({ limits: { safeWindowMs: -1_000_000 } });
   const txn = await fixture.beginWithWrites(["a", "b"], { commit: "auto" });
   const { path } = await fixture.run(txn.commit());
@@ -293,7 +294,7 @@ test("[TXN-095] a 1PC fallback response with a min_commit_ts is a protocol error
   assert.deepEqual(await fixture.locked(), []);
 });
 
-test("[TXN-095] an unrequested one_pc_commit_ts is undetermined and is not rolled back", async () => {
+test("[TXN-095] an unexpected one_pc_commit_ts in the response returns an undetermined error without a rollback", async () => {
   await using fixture = await withPrewriteResponse(() => ({ onePcCommitTs: 7n }));
   const txn = await fixture.beginWithWrites(["a"], { commit: "2pc" });
   await assert.rejects(fixture.run(txn.commit()), { kind: "undetermined" });

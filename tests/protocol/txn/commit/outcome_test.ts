@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// `UndeterminedError.resolve()`.
+// Tests `UndeterminedError.resolve()` for each commit protocol.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -13,7 +13,7 @@ import { hasKind } from "../../../helpers/error_kind.ts";
 
 const KEYS = ["a", "z"];
 
-/** Drops the deciding request of a commit, or its response, until the commit times out. */
+/** Drops the request that is the commit point, or its response, until the commit times out. */
 async function loseCommit(
   fixture: TxnFixture,
   { options, method, isExecuted }: {

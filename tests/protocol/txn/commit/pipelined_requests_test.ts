@@ -167,7 +167,7 @@ test("[T-61] if heartbeats to the primary fail, no status is broadcast and the c
   assert.equal(fixture.sent("Flush").length, 0);
 });
 
-test("[TXN-135] ResolveLock reaches exactly the regions with flushed keys, even after a split", async () => {
+test("[TXN-135] ResolveLock is sent only to the regions with flushed keys, even after a split", async () => {
   for (const end of ["commit", "rollback"] as const) {
     await using fixture = await CommitFixture.start({ cluster: { splitKeys: ["d", "h", "m", "t"] } });
     const txn = await fixture.beginWithWrites(["b", "c", "m"], {

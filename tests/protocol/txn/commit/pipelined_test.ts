@@ -92,7 +92,7 @@ test("[TXN-131] a pipelined transaction that never flushes commits like a regula
   assert.deepEqual(await fixture.all(), { a: "1" });
 });
 
-test("[TXN-131] [TXN-143] [T-59] reads see the transaction's flushed puts and deletes over the snapshot", async () => {
+test("[TXN-131] [TXN-143] [T-59] reads merge the transaction's flushed puts and deletes with the snapshot", async () => {
   await using fixture = await startFixture();
   await fixture.run(fixture.txns.run((txn) => ["a", "b", "c", "x"].forEach((key) => txn.put(key, "old"))));
   const txn = await fixture.run(fixture.txns.begin(EACH));
@@ -290,7 +290,7 @@ test("[TXN-134] a commit that fails acceptsCommitTs or the commit wait rolls bac
   }
 });
 
-test("[TXN-135] [T-62] rollback removes all locks, also for a single key or a last key that starts a region", async () => {
+test("[TXN-135] [T-62] rollback removes all locks, even if there is only one key or the last key is a region's start key", async () => {
   for (const keys of [["a"], ["a", "m"], ["m"], ["a", "b", "m", "z"]]) {
     await using fixture = await startFixture();
     const txn = await fixture.run(fixture.txns.begin(EACH));
@@ -303,7 +303,7 @@ test("[TXN-135] [T-62] rollback removes all locks, also for a single key or a la
   }
 });
 
-test("[TXN-135] [T-62] commit resolves the region that starts at the last flushed key", async () => {
+test("[TXN-135] [T-62] commit resolves the lock on the last flushed key even if it is a region's start key", async () => {
   for (const keys of [["m"], ["a", "m"]]) {
     await using fixture = await startFixture();
     const txn = await fixture.run(fixture.txns.begin(EACH));
@@ -332,7 +332,7 @@ test("[T-61] a transaction that was rolled back by another client stops flushing
   await using fixture = await startFixture();
   const txn = await fixture.run(fixture.txns.begin(EACH));
   await flushed(fixture, txn, () => txn.put("a", "1"));
-  // Rolls it back despite its TTL, as GC does.
+  // Rolls back the transaction despite its TTL, as GC does.
   assert.equal(await fixture.run(forceRollback(fixture, txn)), "rolled-back");
   await fixture.clock.advance(15_000);
   const flushes = fixture.cluster.calls.get("KvFlush");
@@ -385,7 +385,7 @@ test("close() rolls back a pipelined transaction", async () => {
   assert.equal(txn.state, "rolled-back");
 });
 
-test("[TXN-130] an unreachable pipelined transaction is rolled back, but not one that a view references", async () => {
+test("[TXN-130] a garbage-collected pipelined transaction is rolled back, but one that a view still references is not", async () => {
   await using cluster = await Playground.start({ stores: 1 });
   const warnings: string[] = [];
   const observe = (event: ClientEvent): void =>
@@ -516,7 +516,7 @@ test("[TXN-131] random reads and writes match an in-memory model across flushes"
   }
 });
 
-test("[TXN-086] an assertion applies to a write of the key after the next flush", async () => {
+test("[TXN-086] an assertion still applies if its key is written after the next flush", async () => {
   await using fixture = await startFixture();
   const txn = await fixture.run(fixture.txns.begin({ ...EACH, assertions: "strict" }));
   txn.assertExists("z");

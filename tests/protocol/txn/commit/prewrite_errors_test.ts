@@ -109,7 +109,7 @@ test("[TXN-076] [T-34] a prewrite checks each shared lock on a key against that 
   assert.deepEqual(await fixture.read("s"), ["s"]);
 });
 
-test("[TXN-076] [TXN-086] a failed assertion lets other batches finish and is reported if they succeed", async () => {
+test("[TXN-076] [TXN-086] a failed assertion does not cancel the other prewrite batches, and is reported if they succeed", async () => {
   await using fixture = await CommitFixture.start();
   const txn = await fixture.beginWithWrites(["a", "x"], { commit: "2pc" });
   txn.assertExists("a");
@@ -219,7 +219,7 @@ test("[TXN-035] [TXN-082] [T-13] [T-15] a CheckNotExists key is neither the prim
       [Op.Put, Op.Put, Op.Put, Op.CheckNotExists].sort(),
     );
     assert.deepEqual(new Set(prewrites.map(({ primaryLock }) => textOf([primaryLock])[0])), new Set(["b"]));
-    // Async commit is disabled, because recovery could not tell whether the check passed.
+    // Async commit is disabled, because recovery could not determine whether the check passed.
     assert.deepEqual(prewrites.map((one) => [one.useAsyncCommit, one.secondaries]), [[false, []], [
       false,
       [],
@@ -357,7 +357,7 @@ test("[TXN-123] heartbeats keep the primary alive during a slow commit and stop 
   }
 });
 
-test("[TXN-123] a commit that waits for a lock sends no heartbeats, so a deadlock ends with its TTL", async () => {
+test("[TXN-123] a commit that waits for a lock sends no heartbeats, so a deadlock ends when its lock TTL expires", async () => {
   for (const commit of ["auto", "2pc"] as const) {
     await using fixture = await CommitFixture.start();
     const locking = await fixture.begin({ mode: "pessimistic" });
@@ -385,7 +385,7 @@ test("[TXN-076] [T-36] of two transactions that prewrite each other's keys, the 
   const older = await fixture.beginWithWrites(["a", "x"], { commit: "2pc" });
   const younger = await fixture.begin({ commit: "2pc" });
   for (const key of ["a", "x"]) younger.put(key, "younger");
-  // Each locks one key and encounters the other's lock on the second.
+  // Each transaction locks one key and encounters the other's lock on the second key.
   const [first, second] = ["a", "x"].map((key) => fixture.cluster.regionOf(key).id);
   fixture.fault({ method: "KvPrewrite", regionId: second, times: 1 }, fault.delay(1_000));
   fixture.fault({ method: "KvPrewrite", regionId: first, skip: 1, times: 1 }, fault.delay(1_000));

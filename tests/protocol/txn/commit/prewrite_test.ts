@@ -191,7 +191,7 @@ test("[TXN-074] [T-16] txn_size is the number of the transaction's keys in the r
   }
 });
 
-test("[TXN-074] [T-16] txn_size is the maximum if a split divides a batch", async () => {
+test("[TXN-074] [T-16] txn_size is set to the maximum uint64 if a region split divides a batch", async () => {
   await using fixture = await CommitFixture.start();
   const txn = await fixture.beginWithWrites(["a", "b", "f"], { commit: "2pc" });
   await fixture.cluster.split("e");

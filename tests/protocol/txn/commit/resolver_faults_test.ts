@@ -15,7 +15,7 @@ const LEAVE_LOCKS = [
 ];
 const KINDS: readonly HelperKind[] = ["reads", "writes", "locks"];
 
-/** Crash points tested at each end of the second client's requests. */
+/** The number of crash points tested at the start and at the end of the second client's requests. */
 const EDGE = 10;
 
 const isInShard = sharding();
@@ -26,7 +26,7 @@ for (const path of LEAVE_LOCKS) {
   for (const kind of KINDS) {
     if (!isInShard()) continue;
     sweeps++;
-    test(`[T-21] [T-28] [T-29] ${path} is atomic if the next client, which ${kind}, also crashes`, async () => {
+    test(`[T-21] [T-28] [T-29] ${path} is atomic even if a second client crashes while resolving its locks (second client ${kind})`, async () => {
       const whole = { path, event: "nothing", eventAt: 0 } as const;
       const { requests } = await runPoint({ ...whole, crashesAfter: Infinity });
       for (let crashesAfter = 0; crashesAfter < requests; crashesAfter++) {
@@ -47,7 +47,7 @@ for (const path of LEAVE_LOCKS) {
   }
 }
 
-test("the fault points with two clients are numerous", () => {
+test("enough two-client fault points were run for this shard", () => {
   console.log(`${pointCount} fault points were run`);
   // More than 300 across all shards.
   assert.ok(pointCount > 300 * sweeps / (LEAVE_LOCKS.length * KINDS.length));

@@ -89,7 +89,7 @@ async function conflictOf(commit: Promise<unknown>): Promise<WriteConflictError>
   return error;
 }
 
-test("a transaction that only reads, or writes all that it reads, is not validated", () =>
+test("read validation is skipped if a transaction is read-only or writes every key that it reads", () =>
   withFixture({}, async (fixture) => {
     for (const mode of ["optimistic", "pessimistic"] as const) {
       const reader = await fixture.client.begin({ mode, maxReadSetBytes: 1 });
@@ -102,7 +102,7 @@ test("a transaction that only reads, or writes all that it reads, is not validat
     }
   }));
 
-test("validation is one round trip to the leaders of all regions", () =>
+test("read validation takes one round trip to the leaders of all regions", () =>
   withFixture({}, async (fixture) => {
     await fixture.other.transaction((txn) => ["a", "b", "i", "q"].forEach((key) => txn.put(key, "1")));
     const txn = await fixture.client.begin({ replicaRead: "follower" });
@@ -116,7 +116,7 @@ test("validation is one round trip to the leaders of all regions", () =>
   }));
 
 for (const mode of ["optimistic", "pessimistic"] as const) {
-  test(`readers wait for a validated ${mode} commit, and do not push it`, () =>
+  test(`readers wait for a validated ${mode} commit instead of pushing its min_commit_ts`, () =>
     withFixture({}, async (fixture) => {
       const txn = await fixture.client.begin({ mode });
       await txn.get("q");
@@ -132,7 +132,7 @@ for (const mode of ["optimistic", "pessimistic"] as const) {
     }));
 }
 
-test("of two commits that wait for each other's locks, the younger one succeeds", () =>
+test("if two serializable commits wait for each other's locks, the younger one succeeds", () =>
   withFixture({}, async ({ client }) => {
     const [older, younger] = [await client.begin(), await client.begin()];
     await Promise.all([older.get("a"), younger.get("q")]);
@@ -142,7 +142,7 @@ test("of two commits that wait for each other's locks, the younger one succeeds"
     assert.equal(error.conflictTs, younger.startTs);
   }));
 
-test("validation does not wait for a younger commit whose primary is blocked by its own lock", () =>
+test("read validation does not wait for a younger transaction whose primary is blocked by the validating transaction", () =>
   withFixture({}, async ({ cluster, client, other, clock }) => {
     const [older, younger] = [await client.begin(), await other.begin({ commit: "2pc" })];
     await older.get("q");
@@ -168,10 +168,10 @@ test("validation stops waiting for the lock of a stalled older commit", () =>
     await committing;
   }));
 
-test("a validated commit is above a version whose timestamp PD has not allocated yet", () => {
+test("a validated commit's commitTs exceeds a conflicting version's, even if that version is ahead of the TSO", () => {
   let ahead = 0n;
   return withFixture({
-    // As if the key had been committed in one phase at a timestamp ahead of PD.
+    // Simulates a key that 1PC committed at a timestamp ahead of the TSO.
     interceptors: [async (call, next) => {
       const reply = await next(call);
       if (call.method !== "KvPessimisticLock") return reply;
@@ -190,7 +190,7 @@ test("a validated commit is above a version whose timestamp PD has not allocated
   });
 });
 
-test("an insert followed by a delete is validated", () =>
+test("read validation covers a key that was inserted and then deleted", () =>
   withFixture({}, async ({ cluster, client, other, clock }) => {
     const txn = await client.begin();
     txn.insert("q", "1");
@@ -203,7 +203,7 @@ test("an insert followed by a delete is validated", () =>
     assert.equal(utf8Decode((await failing).key), "q");
   }));
 
-test("a conflict names its key and range, redacted unless keys are revealed", async () => {
+test("a serialization conflict error includes the key and range, redacted unless revealKeys is set", async () => {
   for (const revealKeys of [false, true]) {
     await withFixture({ revealKeys }, async ({ client, other }) => {
       const txn = await client.begin();
@@ -239,7 +239,7 @@ test("a read set above its limit fails the commit before any write; repeated rea
     assert.deepEqual(sent.map(({ method }) => method), ["KvGet", "KvGet"]);
   }));
 
-test("unsupported combinations are rejected, and a transaction overrides the client's default", () =>
+test("unsupported option combinations are rejected, and a transaction can override the client's isolation level", () =>
   withFixture({}, async ({ cluster, client, other }) => {
     await assert.rejects(client.begin({ pipelined: true }), /"pipelined" in a serializable transaction/);
     await assert.rejects(
@@ -262,7 +262,7 @@ test("unsupported combinations are rejected, and a transaction overrides the cli
     assert.equal((await txn.unvalidated().scanForUpdate({}, { limit: 1, skipLocked: true })).length, 1);
   }));
 
-test("a slow writer of a range is not starved by a stream of fast ones", () =>
+test("a slow writer to a range is not starved by continuous fast writers", () =>
   withFixture({}, async ({ client, clock }) => {
     let [id, isDone] = [0, false];
     const extend = (ms: number): Promise<void> =>
@@ -279,7 +279,7 @@ test("a slow writer of a range is not starved by a stream of fast ones", () =>
     assert.ok(id > 10);
   }));
 
-test("the library's own transactions ignore a serializable default", () => {
+test("the library's internal transactions ignore a default isolation level of serializable", () => {
   const events: string[] = [];
   return withFixture({ observe: ({ type }) => void events.push(type) }, async ({ client }) => {
     const kv = openKv(client, { sweepEveryMs: 0 });
@@ -303,7 +303,7 @@ test("the library's own transactions ignore a serializable default", () => {
   });
 });
 
-test("metrics, spans and details show validation", () => {
+test("read validation is recorded in metrics, spans and TransactionDetails", () => {
   const metrics = createMetrics();
   const tracer = new SpanRecorder();
   return withFixture({ observe: metrics.observe, tracer }, async ({ client, other }) => {

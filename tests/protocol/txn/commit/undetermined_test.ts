@@ -36,7 +36,7 @@ function ofRegion(
   return { method: "KvPrewrite", regionId: fixture.cluster.regionOf(key).id };
 }
 
-/** Asserts that the key's first version starts at `around`, and returns it. */
+/** Asserts that the key's first version was committed at `around`, and returns that timestamp. */
 async function versionOf(fixture: CommitFixture, key: string, around: Timestamp): Promise<bigint> {
   const valueAt = async (ts: bigint): Promise<Uint8Array | undefined> =>
     await fixture.run((await fixture.base.snapshot({ ts: ts as Timestamp })).get(key));
@@ -155,7 +155,7 @@ test("[TXN-096] a 2PC prewrite that never gets a response fails and rolls back",
 });
 
 for (const commit of ["async", "1pc"] as const) {
-  test(`[TXN-096] [T-71] UndeterminedResult on the deciding prewrite makes the commit undetermined (${commit})`, async () => {
+  test(`[TXN-096] [T-71] UndeterminedResult on the prewrite that is the commit point makes the commit undetermined (${commit})`, async () => {
     await using fixture = await CommitFixture.start();
     const txn = await fixture.beginWithWrites(["a"], { commit });
     fixture.fault("KvPrewrite", fault.undeterminedResult());
@@ -164,7 +164,7 @@ for (const commit of ["async", "1pc"] as const) {
   });
 
   for (const [what, effect] of [["response", fault.dropReply()], ["request", fault.dropRequest()]] as const) {
-    test(`[TXN-096] [T-03] commit is undetermined but resolvable if every ${what} of the deciding prewrite is lost (${commit})`, async () => {
+    test(`[TXN-096] [T-03] commit is undetermined but resolvable if every ${what} of the primary's prewrite is lost (${commit})`, async () => {
       await using fixture = await CommitFixture.start(SHORT_ATTEMPTS);
       const txn = await fixture.beginWithWrites(commit === "async" ? ["a", "x"] : ["a", "b"], { commit });
       const rule = fixture.fault(ofRegion(fixture, "a"), effect);
@@ -186,10 +186,11 @@ for (const commit of ["async", "1pc"] as const) {
     assert.equal(await versionOf(fixture, "a", commitTs), commitTs);
   });
 
-  test(`[TXN-096] [T-03] a lock that blocks the retry leaves the first prewrite undetermined (${commit})`, async () => {
+  test(`[TXN-096] [T-03] commit is undetermined if a lock blocks the retry of a delayed prewrite (${commit})`, async () => {
     await using fixture = await CommitFixture.start(SHORT_ATTEMPTS);
     const txn = await fixture.beginWithWrites(["a"], { commit });
-    // The first request is delayed. The retry hits a lock that is gone when the first arrives.
+    // The first request is delayed. The retry encounters a lock, which is removed before the first request
+    // arrives.
     const lockTs = txn.startTs - 1n;
     fixture.fault("KvPrewrite", fault.delay(6_000));
     const caller = new AbortController();
@@ -226,7 +227,7 @@ for (const commit of ["async", "1pc"] as const) {
   });
 }
 
-test("[TXN-096] [T-03] a conflict on a CheckNotExists key on the retry leaves 1PC undetermined", async () => {
+test("[TXN-096] [T-03] 1PC is undetermined if its retry conflicts on a CheckNotExists key", async () => {
   await using fixture = await CommitFixture.start(SHORT_ATTEMPTS);
   const txn = await fixture.beginWithWrites(["b"], { commit: "1pc" });
   txn.insert("a", "1");
@@ -241,7 +242,7 @@ test("[TXN-096] [T-03] a conflict on a CheckNotExists key on the retry leaves 1P
   assert.equal(outcome.state, "committed");
 });
 
-test("[TXN-096] [T-03] a missing pessimistic lock on the retry leaves 1PC undetermined", async () => {
+test("[TXN-096] [T-03] 1PC is undetermined if its retry finds the pessimistic lock missing", async () => {
   await using fixture = await CommitFixture.start(SHORT_ATTEMPTS);
   const txn = await fixture.begin({ mode: "pessimistic", commit: "1pc" });
   await fixture.run(txn.lock(["a"]));
@@ -290,7 +291,7 @@ test("[TXN-096] [T-04] async commit is a definite failure if one batch was never
   assert.deepEqual([txn.state, await fixture.locked()], ["rolled-back", []]);
 });
 
-test("[TXN-091] [TXN-095] [T-06] 1PC detects its commit if the response is lost and the region then splits", async () => {
+test("[TXN-091] [TXN-095] [T-06] 1PC detects that it committed if the response is lost and the region then splits", async () => {
   await using fixture = await CommitFixture.start(SHORT_ATTEMPTS);
   const txn = await fixture.beginWithWrites(["a", "f"], { commit: "1pc" });
   fixture.fault("KvPrewrite", fault.dropReply());

@@ -77,7 +77,7 @@ const WAYS: Readonly<Record<string, (context: Context, fairLocking: boolean) => 
     fixture.clock.timer(100, () => controller.abort(new TikvError("misuse", "of the caller")));
     return txns.run((txn) => txn.lock(["a", "b"]), { ...OPTIONS, fairLocking, signal: controller.signal });
   },
-  "a commit that locks what was written": ({ client: { txns } }, fairLocking) =>
+  "a commit that times out while locking its written keys": ({ client: { txns } }, fairLocking) =>
     txns.run((txn) => txn.put("a", "1"), { ...SOON, fairLocking }),
   "a current-read statement": ({ client: { txns } }, fairLocking) =>
     txns.run((txn) =>
@@ -85,13 +85,16 @@ const WAYS: Readonly<Record<string, (context: Context, fairLocking: boolean) => 
         await txn.get("a");
         await txn.lock(["a"]);
       }, { current: true }), { ...SOON, fairLocking }),
-  "a call in a transaction that is rolled back": async ({ client: { txns } }, fairLocking) => {
+  "a timed-out lock call in a transaction that is rolled back": async ({ client: { txns } }, fairLocking) => {
     const txn = await txns.begin({ ...OPTIONS, fairLocking });
     const error = await txn.lock(["a"], { timeoutMs: 100 }).catch((error) => error);
     await txn.rollback();
     throw error;
   },
-  "a call in a transaction that commits something else": async ({ client: { txns } }, fairLocking) => {
+  "a timed-out lock call in a transaction that commits other keys": async (
+    { client: { txns } },
+    fairLocking,
+  ) => {
     const txn = await txns.begin({ ...OPTIONS, fairLocking });
     const error = await txn.lock(["a"], { timeoutMs: 100 }).catch((error) => error);
     await txn.lock(["x"]);
@@ -147,7 +150,7 @@ test("delayed lock requests of several closed clients acquire no lock", async ()
   const other = await openRecording(fixture);
   cluster.faults.add({ method: "KvPessimisticLock" }, fault.delay(12_000));
   for (let i = 0; i < 3; i++) {
-    // Each leaves a rollback record, which must not collapse the previous one.
+    // Each client leaves a rollback record, which must not collapse the previous rollback record.
     await assert.rejects(
       clock.run(
         WAYS["a client that is closed"]?.({ fixture, client: await openRecording(fixture) }, true) as Promise<
@@ -195,7 +198,7 @@ for (const commit of ["1pc", "async", "2pc"] as const) {
     const error = await rejectsKind(clock.run(txn.commit({ timeoutMs: 300 })), "undetermined", "timeout");
     await clock.advance(1_000);
     const isCommitted = await valueOf(fixture, await openRecording(fixture), "a") === "mine";
-    // 2PC needs the client to send Commit, and it has timed out.
+    // 2PC commits only if the client sends Commit, and the client has already timed out.
     assert.equal(isCommitted, commit !== "2pc");
     if (error instanceof UndeterminedError) {
       assert.equal((await clock.run(error.resolve())).state, "committed");
@@ -204,7 +207,7 @@ for (const commit of ["1pc", "async", "2pc"] as const) {
 }
 
 for (const fairLocking of [true, false]) {
-  test(`an abandoned lock request does not block the transaction's own write of the key (${fairLocking})`, async () => {
+  test(`an abandoned lock request does not block the transaction's own write of the key (fairLocking: ${fairLocking})`, async () => {
     await using fixture = await startRecording();
     const { client, clock, cluster } = fixture;
     const txn = await begin(fixture, client, { fairLocking });

@@ -12,7 +12,7 @@ interface Load {
   readonly callers: number;
   readonly calls: number;
   readonly callbackMs: number;
-  /** Also the period over which the callers start. */
+  /** The transaction timeout. The callers' start times are spread over this period too. */
   readonly timeoutMs?: number;
 }
 
@@ -43,13 +43,13 @@ async function run(
 }
 
 for (const clients of [1, 2]) {
-  test(`callbacks of over a second all commit at about the serial rate (clients: ${clients})`, async () => {
+  test(`hot-key transactions with callbacks over 1 s all commit at about the serial throughput (clients: ${clients})`, async () => {
     const { failures, ofSerial } = await run({ clients, callers: 8, calls: 24, callbackMs: 1_200 });
     assert.deepEqual(failures, []);
     assert.ok(ofSerial > 0.8, `${ofSerial} of the serial rate`);
   });
 
-  test(`a queue that is longer than the timeout keeps committing (clients: ${clients})`, async () => {
+  test(`hot-key transactions keep committing when the queueing delay exceeds their timeout (clients: ${clients})`, async () => {
     const load = { clients, callers: 60, calls: 300, callbackMs: 50, timeoutMs: 1_000 };
     const { failures, ofSerial } = await run(load);
     assert.ok(ofSerial > 0.7, `${ofSerial} of the serial rate`);

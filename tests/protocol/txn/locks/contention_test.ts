@@ -30,7 +30,7 @@ const LOAD = { callers: 32, calls: 96, clients: 1, regions: 2, seed: 1 } as cons
 const transfer = (variant: keyof typeof VARIANTS) => (pick: Pick): Call =>
   VARIANTS[variant](PLANS.transfer(pick));
 
-test("transfers among eight accounts keep up with hand-ordered locking", async () => {
+test("transfers among eight accounts reach at least 80% of the throughput of manually ordered locking", async () => {
   const ordered = rateOf(await runVirtual(transfer("hand-ordered"), LOAD));
   for (const [variant, least] of [["default", 0.8], ["batchGetForUpdate", 0.9]] as const) {
     const rate = rateOf(await runVirtual(transfer(variant), LOAD));
@@ -49,7 +49,7 @@ for (
     "scan 8, write 1": SERIALIZABLE["scan 8, write 1"],
   })
 ) {
-  test(`${name}: contending callers keep the serial rate, with bounded attempts and latency`, async () => {
+  test(`${name}: contending callers achieve near-serial throughput, with bounded attempts and latency`, async () => {
     const serial = rateOf(await runVirtual(next, { ...LOAD, callers: 1, calls: 12 }));
     for (const [clients, least] of [[1, 0.9], [4, 0.6]] as const) {
       const result = await runVirtual(next, { ...LOAD, clients });
@@ -61,7 +61,7 @@ for (
   });
 }
 
-test("overlapping scans from eight clients keep the p99 within three times that of a FIFO queue", async () => {
+test("overlapping scans from eight clients keep p99 latency within three times that of a FIFO queue", async () => {
   const next = SERIALIZABLE["scan any 8, write 1"];
   const serial = rateOf(await runVirtual(next, { ...LOAD, callers: 1, calls: 80 }));
   const result = await runVirtual(next, { ...LOAD, callers: 64, calls: 320, clients: 8 });
@@ -96,7 +96,7 @@ async function whileHot(work: (fixture: ClientFixture) => Promise<bigint | void>
   assert.deepEqual(await fixture.lockedKeys(), []);
 }
 
-/** Increments "hot", and runs `body` in attempts that locked it up front. */
+/** Increments "hot", and runs `body` only in attempts that pre-locked the key. */
 async function lockedAhead(
   { client }: ClientFixture,
   body: (txn: Transaction) => unknown,
@@ -109,7 +109,7 @@ async function lockedAhead(
   return 1n;
 }
 
-test("an attempt that locks up front still appears optimistic to its callback", () =>
+test("an attempt that pre-locks hot keys still appears optimistic to its callback", () =>
   whileHot(async (fixture) => {
     let seen: unknown;
     await lockedAhead(fixture, async (txn) => {
@@ -123,7 +123,7 @@ test("an attempt that locks up front still appears optimistic to its callback", 
     return 1n;
   }));
 
-test("an attempt that locks up front detects a lost update of a key that it reads and then locks", () =>
+test("an attempt that pre-locks hot keys detects a lost update on a key that it reads and then locks", () =>
   whileHot(async (fixture) => {
     let runs = 0;
     await lockedAhead(fixture, async (txn) => {
@@ -138,7 +138,7 @@ test("an attempt that locks up front detects a lost update of a key that it read
   }));
 
 for (const conflict of ["written", "locked"] as const) {
-  test(`an attempt that locks up front is retried if an unpredicted key was ${conflict} concurrently`, () =>
+  test(`an attempt that pre-locks hot keys is retried if another key that it writes was ${conflict} concurrently`, () =>
     whileHot(async (fixture) => {
       const rival = await fixture.client.begin({ mode: "pessimistic" });
       let runs = 0;
@@ -159,7 +159,7 @@ for (const conflict of ["written", "locked"] as const) {
     }));
 }
 
-test("inserting an existing key that was locked up front fails the commit, even if it is then deleted", () =>
+test("inserting an existing pre-locked key fails the commit, even if the key is then deleted", () =>
   whileHot(async (fixture) => {
     for (const isDeleted of [false, true]) {
       const inserting = lockedAhead(fixture, (txn) => {
@@ -172,7 +172,7 @@ test("inserting an existing key that was locked up front fails the commit, even 
   }));
 
 for (const lazy of [false, true]) {
-  test(`an attempt that locks up front cannot insert an existing key that it locks (${lazy ? "lazily" : "in a scanned range"})`, () =>
+  test(`an attempt that pre-locks hot keys cannot insert an existing key that it has locked (${lazy ? "lazily" : "in a scanned range"})`, () =>
     whileHot(async (fixture) => {
       await fixture.client.transaction((txn) => txn.put("row/1", "original"));
       const inserting = lockedAhead(fixture, async (txn) => {
@@ -184,7 +184,7 @@ for (const lazy of [false, true]) {
     }));
 }
 
-test("an attempt that locks up front and writes nothing commits nothing", () =>
+test("an attempt that pre-locks hot keys but writes nothing skips the commit", () =>
   whileHot(async (fixture) => {
     let result: unknown;
     await lockedAhead(fixture, async (txn) => result = (await txn.commit()).path);
@@ -222,7 +222,7 @@ test('calls with mode "optimistic" or a single attempt neither queue nor lock', 
     return added;
   }));
 
-test("after contention has ended, a call runs once and sends the requests of an uncontended one", async () => {
+test("after contention ends, a transaction runs once and sends no extra requests", async () => {
   await using fixture = await startClientFixture();
   const clients = [fixture.client, await fixture.open()];
   await fixture.run(
@@ -236,7 +236,7 @@ test("after contention has ended, a call runs once and sends the requests of an 
   ]);
 });
 
-test("the next attempt in the queue reads through its predecessor's locks, and commits after they are gone", async () => {
+test("the next queued attempt reads through the previous transaction's locks, and commits after they are removed", async () => {
   await using fixture = await startClientFixture({}, { splitKeys: ["m"] });
   const { client, cluster, run } = fixture;
   cluster.faults.add({ method: "KvCommit" }, fault.delay(200));
@@ -254,7 +254,7 @@ test("the next attempt in the queue reads through its predecessor's locks, and c
   assert.ok(fixture.calls.every(({ method }) => method !== "KvPessimisticLock"));
 });
 
-test("keys that a pessimistic retry has only read are not locked beyond maxKeys", async () => {
+test("a pessimistic retry does not pre-lock its read set if that would exceed maxKeys", async () => {
   await using fixture = await startClientFixture();
   const rival = await fixture.open();
   let runs = 0;
@@ -269,7 +269,7 @@ test("keys that a pessimistic retry has only read are not locked beyond maxKeys"
   assert.equal(await fixture.valueOf("total"), "1");
 });
 
-test("a lock call that waits for a key holds no later key", async () => {
+test("lock() acquires keys in order, and locks no later key while it waits", async () => {
   await using fixture = await startClientFixture({}, { splitKeys: ["h", "p"] });
   const { client, run } = fixture;
   const [holder, waiter] = [
@@ -298,7 +298,7 @@ for (const [isolation, outcome] of [["serializable", "write-conflict"], ["snapsh
     await run(reader.lock(["z"]));
     const startedAt = clock.now();
     const committing = writer.commit().then(() => "committed", (error: TikvError) => error.kind);
-    // A current read is above the prewrite's min_commit_ts, so it cannot ignore the lock.
+    // A current read's timestamp is above the prewrite's min_commit_ts, so the read cannot ignore the lock.
     const reading = fixture.sleep(50).then(() => reader.statement(() => reader.get("a"), { current: true }))
       .finally(() => reader.rollback());
     assert.deepEqual(await run(Promise.all([committing, reading])), [outcome, undefined]);
@@ -306,7 +306,7 @@ for (const [isolation, outcome] of [["serializable", "write-conflict"], ["snapsh
   });
 }
 
-test("a reader does not wait for the TTL of a lock that is gone while its primary has no record", async () => {
+test("a reader does not wait for the TTL of a rolled-back lock whose primary has no rollback record", async () => {
   await using fixture = await startClientFixture({}, { splitKeys: ["m"] });
   const { client, cluster, clock, run } = fixture;
   const [loser, next] = [await run(client.begin()), await run(client.begin())];

@@ -175,13 +175,13 @@ let pointCount = 0;
 
 for (const [name, path] of Object.entries(PATHS)) {
   for (const event of Object.keys(EVENTS) as EventName[]) {
-    test(`[TXN-116] [TXN-121] [T-35] [T-38] [T-39] [T-70] locking ${name} is atomic with a fault at each request (${event})`, async () => {
+    test(`[TXN-116] [TXN-121] [T-35] [T-38] [T-39] [T-70] pessimistic locking is atomic with a fault at each request (${name}, ${event})`, async () => {
       const all = await runPoint({ path, event, eventAt: 0, crashesAfter: Infinity });
       assert.ok(all > 0);
       for (let eventAt = 0; eventAt < (event === "nothing" ? 1 : all); eventAt++) {
         const requests = await runPoint({ path, event, eventAt, crashesAfter: Infinity });
         pointCount++;
-        // Crashes after every request without an event, and after every fourth with one.
+        // Without an event, the client crashes after every request; with an event, after every fourth.
         const step = event === "nothing" ? 1 : 4;
         for (let crashesAfter = eventAt % step; crashesAfter < requests; crashesAfter += step) {
           await runPoint({ path, event, eventAt, crashesAfter });
@@ -192,7 +192,7 @@ for (const [name, path] of Object.entries(PATHS)) {
   }
 }
 
-test("the fault points are numerous", () => {
+test("more than 500 fault points were run", () => {
   console.log(`${pointCount} fault points were run`);
   assert.ok(pointCount > 500);
 });

@@ -95,7 +95,7 @@ const ROWS: readonly Row[] = [
     result: { ignored: [OLD_TS] },
   },
   {
-    what: "primary missing, pessimistic lock expired: releases only that lock",
+    what: "primary missing, pessimistic lock expired: sends PessimisticRollback for that key only",
     ids: "[TXN-162] [T-24] [TXN-167] [T-26]",
     lock: lockOf({ ...OLD, ...PESSIMISTIC }),
     responses: [MISSING, NOTHING_DONE],
@@ -119,7 +119,7 @@ const ROWS: readonly Row[] = [
     result: { readThrough: [LOCK_TS] },
   },
   {
-    what: "PrimaryMismatch, pessimistic lock: releases only that lock",
+    what: "PrimaryMismatch, pessimistic lock: sends PessimisticRollback for that key only",
     ids: "[TXN-167] [T-26] [T-25]",
     lock: lockOf(PESSIMISTIC),
     responses: [MISMATCH],
@@ -279,7 +279,7 @@ const ROWS: readonly Row[] = [
     result: "protocol",
   },
   {
-    what: "TTLExpirePessimisticRollback, pessimistic lock: releases only that lock",
+    what: "TTLExpirePessimisticRollback, pessimistic lock: sends PessimisticRollback for that key only",
     ids: "[TXN-167] [T-26]",
     lock: lockOf(PESSIMISTIC),
     responses: [RELEASED],
@@ -287,7 +287,7 @@ const ROWS: readonly Row[] = [
     result: {},
   },
   {
-    what: "committed, pessimistic lock: releases the lock instead of committing it",
+    what: "committed, pessimistic lock: sends PessimisticRollback instead of committing the lock",
     ids: "[TXN-167]",
     lock: lockOf(PESSIMISTIC),
     responses: [COMMITTED],
@@ -296,7 +296,8 @@ const ROWS: readonly Row[] = [
     result: {},
   },
   {
-    what: "rolled back, pessimistic lock without for_update_ts: releases at the maximum timestamp",
+    what:
+      "rolled back, pessimistic lock without for_update_ts: sends PessimisticRollback with the maximum timestamp",
     ids: "[TXN-167] [T-27]",
     lock: lockOf({ ...PESSIMISTIC, lockForUpdateTs: 0n }),
     responses: [ROLLED_BACK],
@@ -304,7 +305,7 @@ const ROWS: readonly Row[] = [
     result: { ignored: [LOCK_TS] },
   },
   {
-    what: "rolled back, pessimistic lock, releasesRegion: releases the whole region",
+    what: "rolled back, pessimistic lock, releasesRegion: sends PessimisticRollback for the whole region",
     ids: "[TXN-167]",
     lock: lockOf(PESSIMISTIC),
     responses: [ROLLED_BACK],
@@ -321,7 +322,7 @@ const ROWS: readonly Row[] = [
     result: {},
   },
   {
-    what: "shared pessimistic lock: releases it like an exclusive one",
+    what: "shared pessimistic lock: sends PessimisticRollback as for an exclusive lock",
     ids: "[TXN-167]",
     lock: lockOf({ ...PESSIMISTIC, lockType: Op.SharedPessimisticLock }),
     responses: [RELEASED],
@@ -329,7 +330,7 @@ const ROWS: readonly Row[] = [
     result: {},
   },
   {
-    what: "TTL of 0: checks with the maximum current_ts, as otherwise only GC does",
+    what: "TTL of 0: sends CheckTxnStatus with the maximum current_ts, as GC does",
     ids: "[TXN-162] [T-23]",
     lock: lockOf({ lockTtl: 0n }),
     responses: [MISSING, NOT_EXIST_ROLLBACK],
@@ -363,7 +364,7 @@ function requestsOf({ regions }: ScriptedFixture, startTs: bigint): string[] {
 }
 
 function statusRequestText(body: BodyOf<"KvCheckTxnStatus">, startTs: bigint): string {
-  // Without it, a secondary could be mistaken for the primary.
+  // Without verify_is_primary, the store could mistake a secondary for the primary.
   assert.equal(body.verifyIsPrimary, true);
   assert.deepEqual([body.lockTs, body.callerStartTs], [startTs, READ_TS]);
   const { currentTs = 0n } = body;

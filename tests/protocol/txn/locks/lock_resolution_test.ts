@@ -63,7 +63,7 @@ test("[TXN-164] [T-69] background ResolveLock keeps the reader's request source 
   assert.deepEqual(resolve?.context, { requestSource: "report" });
 });
 
-test("[TXN-164] [T-69] lock cleanup outlives a reader's deadline but not a writer's", async () => {
+test("[TXN-164] [T-69] lock cleanup continues past a reader's deadline, but stops at a writer's deadline", async () => {
   for (const options of [READ, WRITE]) {
     const fixture = scriptedFixture(({ method, operation }) => {
       if (method === "KvCheckTxnStatus") return COMMITTED;
@@ -123,7 +123,7 @@ test("[TXN-164] concurrent readers of one lock share one ResolveLock", async () 
   assert.deepEqual(resolved(), [["s"], ["t"], ["s"]]);
 });
 
-test("[TXN-164] beyond 256 background cleanups, readers resolve locks inline", async () => {
+test("[TXN-164] readers resolve locks synchronously once 256 background cleanups are running", async () => {
   const clock = new ManualClock();
   const environment = { clock, random: new SeededRandom(1) };
   const events: ClientEvent[] = [];
@@ -324,7 +324,7 @@ test("[TXN-168] forceResolve() returns false on a region error and fails if a tr
   );
 });
 
-test("[T-34] [TXN-168] each shared lock is resolved separately, and their wrapper is ignored", async () => {
+test("[T-34] [TXN-168] each shared lock is resolved separately, and the enclosing LockInfo is ignored", async () => {
   const shared = { lockType: Op.SharedPessimisticLock, lockForUpdateTs: LOCK_TS };
   const wrapper = lockOf("s", {
     lockVersion: 77n,
@@ -386,7 +386,7 @@ test("[TXN-160] an unexpected key error from CheckTxnStatus is a protocol error 
   );
 });
 
-test("[T-33] a pessimistic lock updated less than 300 ms ago is retried without resolution", async () => {
+test("[T-33] a lock request is retried without lock resolution if the blocking lock was updated less than 300 ms ago", async () => {
   const held = (durationToLastUpdateMs: bigint): unknown => {
     const lock = { lockType: Op.PessimisticLock, lockForUpdateTs: LOCK_TS, durationToLastUpdateMs };
     return { ...NOTHING, errors: [locked("k", lock)], results: [], values: [], notFounds: [] };

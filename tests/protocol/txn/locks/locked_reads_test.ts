@@ -29,7 +29,7 @@ const READS = {
 } as const satisfies Record<string, (txn: Transaction, key: string) => Promise<string | undefined>>;
 
 for (const [name, read] of Object.entries(READS)) {
-  test(`txn.${name}() reads locked keys at their lock timestamp, and other keys at startTs`, async () => {
+  test(`txn.${name}() reads locked keys at their for_update_ts, and other keys at startTs`, async () => {
     await using fixture = await startRecording();
     const { client, clock } = fixture;
     await seed(fixture, client, { changed: "old", deleted: "old", other: "old", unlocked: "old" });
