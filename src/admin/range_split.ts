@@ -270,7 +270,7 @@ function joinPairs(segments: readonly Segment[]): Segment[] {
   return joined;
 }
 
-/** Returns split keys for `count` subranges of similar weight; fewer if there are too few segments. */
+/** Returns split keys for `regionCount` subranges of similar weight; fewer if there are too few segments. */
 function splitKeysByCount(segments: readonly Segment[], regionCount: number): Uint8Array[] {
   const totalWeight = segments.reduce((sum, { weight }) => sum + weight, 0);
   const splitKeys: Uint8Array[] = [];
