@@ -116,11 +116,14 @@ function sharedOf(
   { link, settings }: PdCore,
   scope = "",
 ): SharedMetadata {
+  // Clusters restored from one disk image have the same ID and URLs, and differ only in the dialed addresses. A
+  // callback's results cannot be compared.
+  if (metadataCache === undefined || settings.resolveAddress !== undefined) return {};
   const { clusterId, leader } = link.members.current;
-  return metadataCache?.get<SharedMetadata>(
-    `${clusterId} ${leader.url} ${scope}`,
+  return metadataCache.get<SharedMetadata>(
+    `${clusterId} ${leader.url} ${[...settings.addressMap]} ${scope}`,
     settings.environment.clock,
-  ) ?? {};
+  );
 }
 
 async function lookUpKeyspace(

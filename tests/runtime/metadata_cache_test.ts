@@ -117,6 +117,31 @@ test("another cluster at the same PD address shares nothing with the first", asy
   assert.deepEqual(await read(pdAddresses), COLD);
 });
 
+for (const option of ["addressMap", "resolveAddress"] as const) {
+  test(`clones of a cluster that only "${option}" distinguishes do not share a safe point`, async () => {
+    const { read, open } = sharedTransport();
+    await using original = await Playground.start(TXN);
+    await put(original, "1");
+    const { pdAddresses } = original;
+    const pdPort = Number(pdAddresses[0]?.split(":").at(-1));
+    const routeOf = (name: string): ConnectOptions =>
+      option === "addressMap"
+        ? { addressMap: { [name]: `127.0.0.1:${pdPort}` } }
+        : { resolveAddress: (address) => address === name ? `127.0.0.1:${pdPort}` : undefined };
+    await read(["original:2379"], routeOf("original:2379"));
+    await original.close();
+    // The clone has the same cluster ID and advertises the same URL.
+    await using clone = await Playground.start({ ...TXN, ports: { pdPort } });
+    await using admin = await connect(clone);
+    const ts = await admin.pd.timestamp();
+    await admin.gc(await admin.pd.timestamp(), { waitMs: 0 });
+    await using client = await open(["clone:2379"], routeOf("clone:2379"));
+    await assert.rejects(async () => await (await client.snapshot({ ts })).get("key"), {
+      kind: "snapshot-too-old",
+    });
+  });
+}
+
 test("keyspaces share stores but not regions, and a disabled one is rejected immediately", async () => {
   await using cluster = await Playground.start({ ...TXN, apiVersion: "v2" });
   const { read, open } = sharedTransport();
