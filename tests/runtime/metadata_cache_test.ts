@@ -142,6 +142,21 @@ for (const option of ["addressMap", "resolveAddress"] as const) {
   });
 }
 
+test("shared stores do not replace a newer address that the client has loaded", async () => {
+  await using cluster = await Playground.start({ ...TXN, stores: 1 });
+  await put(cluster, "1");
+  const { read, open } = sharedTransport();
+  await read(cluster.pdAddresses);
+  const states: string[] = [];
+  await using client = await open(cluster.pdAddresses, {
+    observe: (event) => void (event.type === "store" && states.push(event.state)),
+  });
+  await cluster.readdressStore((await client.pd.stores())[0]?.id ?? assert.fail("no store"));
+  await client.warmUp();
+  await client.transaction((txn) => txn.put("key", "2"));
+  assert.deepEqual(states, []);
+});
+
 test("keyspaces share stores but not regions, and a disabled one is rejected immediately", async () => {
   await using cluster = await Playground.start({ ...TXN, apiVersion: "v2" });
   const { read, open } = sharedTransport();

@@ -109,7 +109,8 @@ export class StoreCache {
    * stores.
    */
   prefetch(shared?: SharedStores): void {
-    if (shared?.stores !== undefined) return this.#applyAll(shared.stores);
+    // The shared list may be older than a store that this client has already loaded.
+    if (shared?.stores !== undefined && this.#stores.size === 0) return this.#applyAll(shared.stores);
     // The next lookup reports the error if it persists.
     this.#background.start(
       "list the stores",
