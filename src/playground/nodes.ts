@@ -36,7 +36,7 @@ export class Nodes {
     };
     const node: Node = new Node(
       this.#environment,
-      pdService({ cluster: this.#cluster, member, cut: () => node.cut() }),
+      pdService({ cluster: this.#cluster, member, disconnect: () => node.disconnect() }),
       { takesHttp1: true },
     );
     this.#members.push(node);
@@ -59,7 +59,7 @@ export class Nodes {
       address: "",
       isRunning: true,
     };
-    const scope = { cluster: this.#cluster, member: server, cut: () => node.cut() };
+    const scope = { cluster: this.#cluster, member: server, disconnect: () => node.disconnect() };
     const node: Node = new Node(this.#environment, microservice(kind, scope));
     this.#services.set(name, node);
     await node.start(`${name}.playground:3379`, 0);
@@ -70,7 +70,7 @@ export class Nodes {
 
   async startStore(id: bigint): Promise<void> {
     const service = storeService(this.#cluster, id, {
-      cut: (storeId) => this.store(storeId).cut(),
+      disconnect: (storeId) => this.store(storeId).disconnect(),
       stop: (storeId) => void this.stopStore(storeId),
     });
     const node: Node = new Node(this.#environment, service, {
@@ -282,7 +282,7 @@ export class Node {
   }
 
   /** Drops every connection but keeps serving. */
-  cut(): void {
+  disconnect(): void {
     for (const listener of this.#listeners) listener.disconnectAll();
   }
 }

@@ -288,7 +288,7 @@ export class Playground implements AsyncDisposable {
 
   /** Drops every connection to a store, which keeps running. */
   disconnectStore(id: bigint): void {
-    this.#nodes.store(id).cut();
+    this.#nodes.store(id).disconnect();
   }
 
   /** @deprecated Use `disconnectStore()`. */
@@ -385,7 +385,7 @@ export class Playground implements AsyncDisposable {
 
   /** Drops every connection to a PD member, which keeps running. */
   disconnectPd(name: string): void {
-    this.#nodes.member(this.#memberIndex(name)).cut();
+    this.#nodes.member(this.#memberIndex(name)).disconnect();
   }
 
   /** @deprecated Use `disconnectPd()`. */

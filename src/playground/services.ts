@@ -60,7 +60,7 @@ export class ServiceControl {
 
   /** Drops every connection to a server, which keeps running. */
   cut(name: string): void {
-    this.#nodes.service(name).cut();
+    this.#nodes.service(name).disconnect();
   }
 
   /** Transfers a group's TSO primary to the named member, or the next running one. */

@@ -40,10 +40,10 @@ export class Downstream {
   /** Sends the rows that pass the filter. */
   sendRows(rows: readonly FeedRow[], { isScan = false }: { readonly isScan?: boolean } = {}): void {
     if (this.#hasEnded || this.isFrozen) return;
-    const selected = isScan && this.options.isRaw
+    const selectedRows = isScan && this.options.isRaw
       ? rows
       : rows.filter((row) => passesFilter(this.options, row));
-    if (selected.length > 0) this.options.send(this.#eventsOf(selected.map(({ row }) => row)));
+    if (selectedRows.length > 0) this.options.send(this.#eventsOf(selectedRows.map(({ row }) => row)));
   }
 
   /** Sends INITIALIZED, which ends the incremental scan. */
@@ -169,10 +169,10 @@ function parseVersion(text: string): CdcVersion {
   return { numbers: match.slice(1, 4).map(Number), isPreRelease: match[4] !== undefined };
 }
 
-function isAtLeast(version: CdcVersion | undefined, selected: readonly number[]): boolean {
+function isAtLeast(version: CdcVersion | undefined, minimum: readonly number[]): boolean {
   if (version === undefined) return false;
   for (const [index, number] of version.numbers.entries()) {
-    const requiredNumber = selected[index] ?? 0;
+    const requiredNumber = minimum[index] ?? 0;
     if (number !== requiredNumber) return number > requiredNumber;
   }
   return !version.isPreRelease;

@@ -32,7 +32,7 @@ export interface CdcHost {
   readonly cluster: Cluster;
   readonly storeId: bigint;
   /** Drops the store's connections. */
-  cut(): void;
+  disconnect(): void;
 }
 
 /** Registers EventFeed and EventFeedV2. */
@@ -95,7 +95,7 @@ class CdcEndpoint {
 
   /** Applies the fault rules to the opening of a stream. */
   #faultOf(method: string): { readonly code: number; readonly message: string } | undefined {
-    const { cluster, storeId, cut } = this.#host;
+    const { cluster, storeId, disconnect } = this.#host;
     const effect = cluster.faults.plan(() => ({
       method,
       storeId,
@@ -105,7 +105,7 @@ class CdcEndpoint {
     }))?.effect;
     if (effect?.type === "status") return effect;
     if (effect?.type !== "cut") return undefined;
-    cut();
+    disconnect();
     return CONNECTION_LOST;
   }
 

@@ -62,7 +62,7 @@ export function keyIsLocked(key: Uint8Array, record: LockRecord): MvccError {
   return new MvccError({ kind: "locked", lock: lockInfoOf(key, record) });
 }
 
-/** The WriteConflict error for a transaction that conflicts with `other` on an encoded key. */
+/** The WriteConflict error for a transaction that conflicts with `conflictingTxn` on an encoded key. */
 export function writeConflict(
   { startTs, primary }: Pick<Lock, "startTs" | "primary">,
   key: Uint8Array,

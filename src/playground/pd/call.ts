@@ -30,7 +30,7 @@ export interface PdScope {
   readonly cluster: Cluster;
   readonly member: MemberState;
   /** Drops the member's connections. */
-  cut(): void;
+  disconnect(): void;
 }
 
 /** The member that serves a call after forwarding, and whether it is a follower. */
@@ -83,7 +83,7 @@ export function pdUnary<I extends DescMessage, O extends DescMessage>(
       sink: unarySink(
         call,
         (message) => toBinary(method.output, message as MessageShape<O>),
-        () => scope.cut(),
+        () => scope.disconnect(),
       ),
       execute: () => {
         const caller = validateRole(scope, call, { role: options.role, header: headerOf(request) });
@@ -132,8 +132,8 @@ export function pdStream<I extends DescMessage, O extends DescMessage>(
             corrupt: () => respond(() => void stream.call.send(CORRUPT_MESSAGE)),
             end: (status) => stream.end(status),
             fail: (status) => stream.end(status),
-            cut: () => {
-              scope.cut();
+            disconnect: () => {
+              scope.disconnect();
               stream.end(CONNECTION_LOST);
             },
           },

@@ -124,13 +124,13 @@ export function addGcMethods(table: ServiceTable, scope: PdScope): void {
       create(
         AdvanceTxnSafePointResponseSchema,
         withHeaderError(() => {
-          const { previous, newSafePoint, blocker } = gc.advanceTxnSafePoint(
+          const { oldSafePoint, newSafePoint, blocker } = gc.advanceTxnSafePoint(
             managedStateIdOf(cluster, keyspaceScope),
             target,
           );
           return {
             header: header(),
-            oldTxnSafePoint: previous,
+            oldTxnSafePoint: oldSafePoint,
             newTxnSafePoint: newSafePoint,
             blockerDescription: blocker === undefined ? "" : formatBarrier(blocker),
           };

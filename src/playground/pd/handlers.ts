@@ -28,7 +28,11 @@ export function pdService(scope: PdScope): Service {
   addGcMethods(table, scope);
   addMetaMethods(table, scope);
   addResourceManagerMethods(table, scope);
-  addHealth(table, scope.cluster, { storeId: undefined, member: scope.member.name, cut: () => scope.cut() });
+  addHealth(table, scope.cluster, {
+    storeId: undefined,
+    member: scope.member.name,
+    disconnect: () => scope.disconnect(),
+  });
   return withHttpApi(scope, ROUTES, withEtcd(scope.cluster, table.service()));
 }
 
@@ -38,7 +42,11 @@ export function microservice(kind: ServiceKind, scope: PdScope): Service {
   const table = new ServiceTable();
   if (kind === "router") addRouterMethods(table, scope);
   else addResourceManagerMethods(table, scope, { isService: true });
-  addHealth(table, scope.cluster, { storeId: undefined, member: scope.member.name, cut: () => scope.cut() });
+  addHealth(table, scope.cluster, {
+    storeId: undefined,
+    member: scope.member.name,
+    disconnect: () => scope.disconnect(),
+  });
   return table.service();
 }
 

@@ -97,16 +97,16 @@ export function addRegionMethods(table: ServiceTable, scope: PdScope): void {
   pdUnary(table, scope, method.getOperator, {
     role: "leader",
     handler: ({ regionId }) => {
-      const finished = cluster.scheduling.operators.get(regionId);
-      if (finished === undefined) {
+      const operator = cluster.scheduling.operators.get(regionId);
+      if (operator === undefined) {
         const header = errorHeader(cluster, ErrorType.REGION_NOT_FOUND, "Not Found");
         return create(GetOperatorResponseSchema, { header });
       }
       return create(GetOperatorResponseSchema, {
         header: okHeader(cluster),
         regionId,
-        desc: new TextEncoder().encode(finished.description),
-        kind: new TextEncoder().encode(finished.kind),
+        desc: new TextEncoder().encode(operator.description),
+        kind: new TextEncoder().encode(operator.kind),
         status: OperatorStatus.SUCCESS,
       });
     },

@@ -97,7 +97,11 @@ export function tsoService(scope: PdScope): Service {
       });
     },
   });
-  addHealth(table, cluster, { storeId: undefined, member: member.name, cut: () => scope.cut() });
+  addHealth(table, cluster, {
+    storeId: undefined,
+    member: member.name,
+    disconnect: () => scope.disconnect(),
+  });
   return table.service();
 }
 
@@ -127,14 +131,14 @@ export function orderedResponder<T>(
     const waitMs = oracle().waitMs();
     if (waitMs === 0 && lastResponse === undefined) return respond();
     const previousResponse = lastResponse;
-    const ownGroups: Promise<T> = new Promise<void>((resolve) => cluster.after(waitMs, resolve))
+    const response: Promise<T> = new Promise<void>((resolve) => cluster.after(waitMs, resolve))
       .then(() => previousResponse)
       .then(() => {
-        if (lastResponse === ownGroups) lastResponse = undefined;
+        if (lastResponse === response) lastResponse = undefined;
         return respond();
       });
-    lastResponse = ownGroups;
-    return ownGroups;
+    lastResponse = response;
+    return response;
   };
 }
 

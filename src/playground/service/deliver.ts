@@ -22,7 +22,7 @@ export interface ResponseSink {
   /** Fails a command internally: a unary call ends with the status, a batched one gets no response. */
   fail(status: ServerStatus): void;
   /** Drops the connection. */
-  cut(): void;
+  disconnect(): void;
 }
 
 /** A call that is about to be executed. */
@@ -79,7 +79,7 @@ function applyEffect(cluster: Cluster, delivery: Delivery, effect: FaultEffect |
     case "fail-inside":
       return executeIf(delivery, effect.isExecuted, () => sink.fail(NO_RESPONSE));
     case "cut":
-      return executeIf(delivery, effect.isExecuted, () => sink.cut());
+      return executeIf(delivery, effect.isExecuted, () => sink.disconnect());
     case "duplicate":
       return execute(delivery, (first) => {
         sink.reply(first);
@@ -138,7 +138,7 @@ function padResponse(reply: Message, bytes: number): Message {
 export function unarySink(
   call: { send(message: Uint8Array): boolean; end(status?: ServerStatus): void },
   encode: (message: Message) => Uint8Array,
-  cut: () => void,
+  disconnect: () => void,
 ): ResponseSink {
   const reply = (message: Message): void => {
     call.send(encode(message));
@@ -153,8 +153,8 @@ export function unarySink(
     replyWithWrongId: reply,
     end: (status) => call.end(status),
     fail: (status) => call.end(status),
-    cut: () => {
-      cut();
+    disconnect: () => {
+      disconnect();
       // If the transport cannot drop a single connection, the call still ends as if it had.
       call.end(CONNECTION_LOST);
     },

@@ -15,7 +15,7 @@ import type { ServiceTable } from "./table.ts";
 export interface HealthHost {
   readonly storeId: bigint | undefined;
   readonly member: string | undefined;
-  cut(): void;
+  disconnect(): void;
 }
 
 /** Registers the gRPC health service, which clients use to check store liveness. */
@@ -31,7 +31,7 @@ export function addHealth(table: ServiceTable, cluster: Cluster, host: HealthHos
       sink: unarySink(
         call,
         (message) => toBinary(check.output, message as HealthCheckResponse),
-        () => host.cut(),
+        () => host.disconnect(),
       ),
       execute: servingResponse,
     });

@@ -20,7 +20,7 @@ export interface GcState {
 }
 
 export interface TxnSafePointAdvance {
-  readonly previous: bigint;
+  readonly oldSafePoint: bigint;
   readonly newSafePoint: bigint;
   /** The barrier that kept the safe point below the target. */
   readonly blocker: GcBarrier | undefined;
@@ -84,11 +84,11 @@ export class GcStates {
   /** Advances as far as the barriers allow. The safe point never decreases. */
   advanceTxnSafePoint(keyspaceId: number, target: bigint): TxnSafePointAdvance {
     const state = this.of(keyspaceId);
-    const previous = state.txnSafePoint;
-    if (target < previous) {
+    const oldSafePoint = state.txnSafePoint;
+    if (target < oldSafePoint) {
       throw gcError(
         "DecreasingTxnSafePoint",
-        `trying to update txn safe point to a smaller value, current value: ${previous}, given: ${target}`,
+        `trying to update txn safe point to a smaller value, current value: ${oldSafePoint}, given: ${target}`,
       );
     }
     // One etcd transaction deletes the expired barriers and writes the safe point and a revision.
@@ -104,31 +104,31 @@ export class GcStates {
       if (barrier.ts < (blocker?.ts ?? target)) blocker = barrier;
     }
     const limit = blocker?.ts ?? target;
-    state.txnSafePoint = limit > previous ? limit : previous;
+    state.txnSafePoint = limit > oldSafePoint ? limit : oldSafePoint;
     this.onTxnSafePoint(keyspaceId, state.txnSafePoint);
-    return { previous, newSafePoint: state.txnSafePoint, blocker };
+    return { oldSafePoint, newSafePoint: state.txnSafePoint, blocker };
   }
 
   /** Advances the GC safe point, which must not exceed the transaction safe point. Returns the old value. */
   advanceGcSafePoint(keyspaceId: number, target: bigint): bigint {
     const state = this.of(keyspaceId);
-    const previous = state.gcSafePoint;
-    if (target < previous) {
+    const oldSafePoint = state.gcSafePoint;
+    if (target < oldSafePoint) {
       throw gcError(
         "DecreasingGCSafePoint",
-        `trying to update GC safe point to a smaller value, current value: ${previous}, given: ${target}`,
+        `trying to update GC safe point to a smaller value, current value: ${oldSafePoint}, given: ${target}`,
       );
     }
     if (target > state.txnSafePoint) {
       throw gcError(
         "GCSafePointExceedsTxnSafePoint",
         "trying to update GC safe point to a too large value that exceeds the txn safe point, " +
-          `current value: ${previous}, given: ${target}, current txn safe point: ${state.txnSafePoint}`,
+          `current value: ${oldSafePoint}, given: ${target}, current txn safe point: ${state.txnSafePoint}`,
       );
     }
     state.gcSafePoint = target;
     this.onGcSafePoint(keyspaceId, target);
-    return previous;
+    return oldSafePoint;
   }
 
   setBarrier(keyspaceId: number | "global", id: string, ts: bigint, ttlSeconds: bigint): GcBarrier {

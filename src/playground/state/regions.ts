@@ -43,7 +43,7 @@ export interface Region {
 }
 
 export type RegionChange =
-  /** `parts` are the regions after the split. */
+  /** `newRegions` are the regions after the split. */
   | { readonly kind: "split"; readonly ids: readonly bigint[]; readonly newRegions: readonly Region[] }
   /** `ids` are the source and the target. */
   | { readonly kind: "merge"; readonly ids: readonly bigint[] }

@@ -128,9 +128,9 @@ function resolve(cluster: Cluster, region: Region): bigint {
   if (leaderId === undefined || cluster.stores.get(leaderId)?.isRunning !== true) return previousSafeTs;
   const resolved = mvcc.resolvedTs(region);
   mvcc.raiseMaxTs(leaderId, resolved);
-  const safeTsLimit = resolved > previousSafeTs ? resolved : previousSafeTs;
-  safeTs.set(region.id, safeTsLimit);
-  return safeTsLimit;
+  const newSafeTs = resolved > previousSafeTs ? resolved : previousSafeTs;
+  safeTs.set(region.id, newSafeTs);
+  return newSafeTs;
 }
 
 function overlaps(region: Region, { start, end }: KeyRange): boolean {

@@ -30,7 +30,7 @@ export interface BatchHost {
   /** Runs a command and converts a thrown error to its response. */
   run(command: StoreCommand, request: Message): Message | Promise<Message>;
   target(command: StoreCommand, request: Message): Parameters<typeof deliver>[1]["target"];
-  cut(): void;
+  disconnect(): void;
 }
 
 interface BatchResponse {
@@ -100,8 +100,8 @@ export function serveBatch(
       // TiKV sends no response for a failed command (`response_batch_commands_request` in
       // `src/server/service/kv.rs`).
       fail: settle,
-      cut: () => {
-        host.cut();
+      disconnect: () => {
+        host.disconnect();
         stream.end(CONNECTION_LOST);
       },
     };

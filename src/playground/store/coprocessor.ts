@@ -75,10 +75,10 @@ function checksum(
     }
   } catch (error) {
     if (!(error instanceof MvccError)) throw error;
-    const { inner: innerTag } = error;
+    const { inner } = error;
     return create(
       ResponseSchema,
-      innerTag.kind === "locked" ? { locked: innerTag.lock } : { otherError: error.message },
+      inner.kind === "locked" ? { locked: inner.lock } : { otherError: error.message },
     );
   }
   const data = new ProtoWriter(32).tag(1, 0).varint64(sum).tag(2, 0).varint(entries).tag(3, 0).varint(size)

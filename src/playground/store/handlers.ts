@@ -63,7 +63,7 @@ const FORWARDED_HOST = "tikv-forwarded-host";
 
 export interface StoreProcesses {
   /** Drops a store's connections. */
-  cut(storeId: bigint): void;
+  disconnect(storeId: bigint): void;
   stop(storeId: bigint): void;
 }
 
@@ -99,7 +99,7 @@ function hostOf(scope: StoreScope, processes: StoreProcesses): BatchHost {
   return {
     scope,
     commands: BATCH_COMMANDS,
-    cut: () => processes.cut(storeId),
+    disconnect: () => processes.disconnect(storeId),
     run: (command, request) => {
       const toErrorResponse = (error: unknown): Message => {
         if (error instanceof Panic) {
@@ -146,7 +146,7 @@ function crash(
   cluster.onCrash?.(storeCrash);
   if (cluster.crashAction === "refuse") return undefined;
   if (cluster.crashAction === "stop") processes.stop(storeId);
-  else processes.cut(storeId);
+  else processes.disconnect(storeId);
   return new GrpcStatusError(CONNECTION_LOST.code, CONNECTION_LOST.message);
 }
 
@@ -177,13 +177,13 @@ function tableOf(host: BatchHost): Service {
       deliver(cluster, {
         target: host.target(command, request),
         output: command.method.output,
-        sink: unarySink(call, (message) => toBinary(command.method.output, message), host.cut),
+        sink: unarySink(call, (message) => toBinary(command.method.output, message), host.disconnect),
         execute: () => host.run(command, request),
       });
     });
   }
   table.bidiStream(Tikv.method.batchCommands, (stream) => serveBatch(host, stream));
-  addCdcService(table, { cluster, storeId, cut: host.cut });
-  addHealth(table, cluster, { storeId, member: undefined, cut: host.cut });
+  addCdcService(table, { cluster, storeId, disconnect: host.disconnect });
+  addHealth(table, cluster, { storeId, member: undefined, disconnect: host.disconnect });
   return table.service();
 }

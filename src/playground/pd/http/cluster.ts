@@ -51,9 +51,9 @@ export const CLUSTER_ROUTES: ApiRoutes = {
   "GET /pd/api/v1/cluster/status": () => ({ is_initialized: true, replication_status: "" }),
 
   "GET /pd/api/v1/stores": ({ text }, cluster) => {
-    const requested = text("state");
+    const stateFilter = text("state");
     const stores = [...cluster.stores.values()].filter(({ nodeState }) =>
-      requested === "" ? nodeState !== "removed" : String(STATES[nodeState].number) === requested
+      stateFilter === "" ? nodeState !== "removed" : String(STATES[nodeState].number) === stateFilter
     );
     return { count: stores.length, stores: stores.map((store) => storeJson(cluster, store)) };
   },
@@ -254,8 +254,8 @@ function keyspaceRequest(
   return { name: String(name ?? ""), config: Object.fromEntries(settings) };
 }
 
-function keyspaceJson(requested: unknown, keyspace: Keyspace | undefined): unknown {
-  if (keyspace === undefined) throw new PdApiError(500, `keyspace ${requested} does not exist`);
+function keyspaceJson(nameOrId: unknown, keyspace: Keyspace | undefined): unknown {
+  if (keyspace === undefined) throw new PdApiError(500, `keyspace ${nameOrId} does not exist`);
   const { id, name, state, createdAt, stateChangedAt, config } = keyspace;
   return {
     id,

@@ -39,9 +39,9 @@ export const REGION_ROUTES: ApiRoutes = {
   },
   "GET /pd/api/v1/regions/replicated": ({ text }, cluster) => {
     const range = { start: parseHex(text("startKey")), end: parseHex(text("endKey")) };
-    const requested = Number(cluster.scheduling.settings["replication"]?.["max-replicas"]);
+    const maxReplicas = Number(cluster.scheduling.settings["replication"]?.["max-replicas"]);
     const isReplicated = regionsIn(cluster.pdRegions, range, 0).every(({ peers }) =>
-      peers.filter(({ role }) => role === "voter").length >= requested
+      peers.filter(({ role }) => role === "voter").length >= maxReplicas
     );
     return isReplicated ? "REPLICATED" : "INPROGRESS";
   },
@@ -58,12 +58,10 @@ export const REGION_ROUTES: ApiRoutes = {
     "Accelerate regions scheduling in a given range successfully.",
   "POST /pd/api/v1/regions/accelerate-schedule/batch": () =>
     "Accelerate regions scheduling in given ranges successfully.",
-  "GET /pd/api/v1/stats/region": ({ key, has: peerCount }, cluster) => {
+  "GET /pd/api/v1/stats/region": ({ key, has }, cluster) => {
     const regions = regionsIn(cluster.pdRegions, { start: key("start_key"), end: key("end_key") }, 0);
     // With `count`, PD returns only the number of regions.
-    return peerCount("count")
-      ? { ...statsOf(cluster, []), count: regions.length }
-      : statsOf(cluster, regions);
+    return has("count") ? { ...statsOf(cluster, []), count: regions.length } : statsOf(cluster, regions);
   },
   "GET /pd/api/v1/hotspot/regions/read": (_, cluster) => hotJson(cluster, "read"),
   "GET /pd/api/v1/hotspot/regions/write": (_, cluster) => hotJson(cluster, "write"),
@@ -71,9 +69,9 @@ export const REGION_ROUTES: ApiRoutes = {
 
 /** Finds a region by the ID in a request, or throws a 404. */
 export function regionOfId(cluster: Cluster, id: unknown): Region {
-  const requested = parseUint(id);
-  const region = cluster.pdRegions.find((region) => region.id === requested);
-  if (region === undefined) throw notFound(String(requested));
+  const regionId = parseUint(id);
+  const region = cluster.pdRegions.find((region) => region.id === regionId);
+  if (region === undefined) throw notFound(String(regionId));
   return region;
 }
 
@@ -148,7 +146,7 @@ function sizeOf(cluster: Cluster, region: Region): { mib: number; keys: number }
 
 function statsOf(cluster: Cluster, regions: readonly Region[]): object {
   const sizes = regions.map((region) => sizeOf(cluster, region));
-  const sum = (numbers: readonly number[]): number => numbers.reduce((items, value) => items + value, 0);
+  const sum = (numbers: readonly number[]): number => numbers.reduce((total, value) => total + value, 0);
   const perStore = (
     measure: (region: Region, index: number, storeId: bigint) => number,
   ): Record<string, number> => {

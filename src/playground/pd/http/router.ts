@@ -96,8 +96,8 @@ function serve(
       corrupt: () => respond(call, 200, "{"),
       end,
       fail: end,
-      cut: () => {
-        scope.cut();
+      disconnect: () => {
+        scope.disconnect();
         call.end(CONNECTION_LOST);
       },
     },
@@ -188,7 +188,7 @@ function matchRoute(routes: readonly Route[], path: string): RouteMatch | undefi
     });
     if (!isMatch) continue;
     const vars = Object.fromEntries(Object.entries(rawVars).map(([name, raw]) => [name, decodeText(raw)]));
-    // PD routes on the decoded path, except for the routes in `ESCAPED`.
+    // PD routes on the decoded path, except for the routes in `ESCAPED_PATH_ROUTES`.
     if (!ESCAPED_PATH_ROUTES.test(route.name) && Object.values(vars).some((value) => value.includes("/"))) {
       continue;
     }
