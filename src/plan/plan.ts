@@ -90,7 +90,7 @@ export function createPlan<I, O>(
   body: Partial<I>,
 ): PlanStart<I, O> {
   if (typeof userCommand?.encode !== "function" || !Object.hasOwn(COMMANDS, userCommand.name)) {
-    throw new TypeError(`Cannot plan ${nameOf(userCommand)}: expected one of the requests in "Kv"`);
+    throw new TypeError(`Cannot plan ${nameOf(userCommand)}: expected one of the requests in "Rpc"`);
   }
   const command = descriptorOf(userCommand);
   if (typeof body !== "object" || body === null) {
