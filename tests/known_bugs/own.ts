@@ -542,4 +542,20 @@ export const OWN: readonly KnownBug[] = [
       failure: "Missing expected rejection",
     },
   },
+  {
+    name: "insert-overwrites-after-locking-ahead",
+    effect:
+      "In a retry on hot keys, an insert of a key that the callback locked overwrites the existing value",
+    from: "240eb9a",
+    patches: [{
+      file: "src/txn/transaction/plan.ts",
+      text: 'pessimisticActionOf(facts) === "constraint";',
+      replacement: "hasFlag(flags, KEY_FLAG.needConstraintCheckInPrewrite);",
+    }],
+    caughtBy: {
+      file: "tests/protocol/txn/locks/contention_test.ts",
+      filter: "in a scanned range",
+      failure: "Missing expected rejection",
+    },
+  },
 ];
