@@ -124,11 +124,11 @@ test("a crashed store can be restarted", async () => {
 
 test('a store stays available after a crash if crashAction is "restart" or "refuse", and onCrash reports the crash', async () => {
   for (const crashAction of ["restart", "refuse"] as const) {
-    const reported: StoreCrash[] = [];
-    await using cluster = await start({ crashAction, onCrash: (crash) => reported.push(crash) });
+    const reportedCrashes: StoreCrash[] = [];
+    await using cluster = await start({ crashAction, onCrash: (crash) => reportedCrashes.push(crash) });
     assert.equal(await responds(cluster, ["unsafeDestroyRange", {}]), false);
     assert.equal(cluster.crashes.length, 1);
-    assert.deepEqual(reported, cluster.crashes);
+    assert.deepEqual(reportedCrashes, cluster.crashes);
     assert.equal(await responds(cluster, ["rawGet", { key: bytes("k") }]), true);
   }
 });
@@ -162,8 +162,8 @@ test("a crash on one batched command drops the rest of the batch", async () => {
 });
 
 /** The allowed max_ts drift: 60 s as a timestamp delta. */
-const DRIFT = 60_000n << 18n;
-const LATEST = 0xffff_ffff_ffff_ffffn;
+const MAX_DRIFT = 60_000n << 18n;
+const MAX_TS = 0xffff_ffff_ffff_ffffn;
 
 /** Requests that advance max_ts. With `isExact`, no drift ahead of PD is allowed. */
 const MAX_TS_REQUESTS: readonly {
@@ -217,17 +217,17 @@ for (const { rpc, isExact, requestAt } of MAX_TS_REQUESTS) {
     const rows: [ts: bigint, context: Readonly<Record<string, unknown>>, isAlive: boolean][] = [
       [now, {}, true],
       [now + (1_000n << 18n), {}, !isExact],
-      [now + DRIFT + (1_000n << 18n), {}, false],
-      [LATEST, {}, true],
+      [now + MAX_DRIFT + (1_000n << 18n), {}, false],
+      [MAX_TS, {}, true],
       // A request from TiDB may be ahead of PD by up to the drift, even if its RPC has `isExact`.
       [now + (1_000n << 18n), { requestOrigin: 1 }, true],
-      [now + DRIFT + (1_000n << 18n), { requestOrigin: 1 }, false],
+      [now + MAX_DRIFT + (1_000n << 18n), { requestOrigin: 1 }, false],
     ];
     for (const [ts, changes, isAlive] of rows) {
       await using cluster = await start({ dataMode: "txn" });
       const context = contextFor(cluster.regionOf("k"), changes);
-      const found = await responds(cluster, [rpc, { ...requestAt(ts), context }]);
-      assert.deepEqual([found, cluster.crashes.length], [isAlive, isAlive ? 0 : 1], `${ts - now}`);
+      const didRespond = await responds(cluster, [rpc, { ...requestAt(ts), context }]);
+      assert.deepEqual([didRespond, cluster.crashes.length], [isAlive, isAlive ? 0 : 1], `${ts - now}`);
       if (!isAlive) assert.match(cluster.crashes[0]?.reason ?? "", /^invalid max_ts update: \d+ exceeds/);
     }
   });
@@ -235,12 +235,12 @@ for (const { rpc, isExact, requestAt } of MAX_TS_REQUESTS) {
 
 test("requests that do not advance max_ts accept any timestamp", async () => {
   await using db = await MvccFixture.start({ maxTsAction: "panic" });
-  const future = at(1_000_000_000);
-  const stale = await db.call(method.kvGet, "k", { key: bytes("k"), version: future }, {
+  const futureTs = at(1_000_000_000);
+  const staleResponse = await db.call(method.kvGet, "k", { key: bytes("k"), version: futureTs }, {
     staleRead: true,
   });
-  assert.equal(stale.notFound, true);
-  assert.equal(errorsOf(await db.prewrite({ k: "1" }, future)), "ok");
+  assert.equal(staleResponse.notFound, true);
+  assert.equal(errorsOf(await db.prewrite({ k: "1" }, futureTs)), "ok");
   assert.deepEqual(db.cluster.crashes, []);
 });
 
@@ -258,8 +258,8 @@ test('maxTsAction "error" rejects a future timestamp, and "log" accepts it', asy
     const [maxTsAction, message] of [["error", /^invalid max_ts update: \d+ exceeds/], ["log", /^$/]] as const
   ) {
     await using db = await MvccFixture.start({ maxTsAction });
-    const got = await db.call(method.kvGet, "k", { key: bytes("k"), version });
-    assert.match(got.regionError?.message ?? "", message);
+    const response = await db.call(method.kvGet, "k", { key: bytes("k"), version });
+    assert.match(response.regionError?.message ?? "", message);
     assert.deepEqual(db.cluster.crashes, []);
   }
 });
@@ -315,11 +315,11 @@ test("a flashback whose commitTs precedes the latest commit crashes the store", 
 
 test("an async commit prewrite with a duplicate key deadlocks and never responds", async () => {
   await using db = await MvccFixture.start();
-  const twice = { op: Op.Put, key: bytes("k"), value: bytes("1") };
+  const duplicatePut = { op: Op.Put, key: bytes("k"), value: bytes("1") };
   let isSettled = false;
-  const call = db.prewrite({}, at(1), { mutations: [twice, twice], useAsyncCommit: true });
+  const call = db.prewrite({}, at(1), { mutations: [duplicatePut, duplicatePut], useAsyncCommit: true });
   call.finally(() => isSettled = true).catch(() => {});
   await db.clock.advance(3_600_000);
   assert.deepEqual([isSettled, await db.locks()], [false, []]);
-  assert.equal(errorsOf(await db.prewrite({}, at(2), { mutations: [twice, twice] })), "ok");
+  assert.equal(errorsOf(await db.prewrite({}, at(2), { mutations: [duplicatePut, duplicatePut] })), "ok");
 });

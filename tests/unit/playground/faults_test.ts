@@ -92,20 +92,20 @@ test("the delays of all matching rules add up, and only the first non-delay faul
 });
 
 test("every region error in errorpb can be injected as a fault", () => {
-  const made = new Set<string>();
-  for (const make of Object.values(fault) as (() => unknown)[]) {
-    const effect = make();
+  const injectableErrors = new Set<string>();
+  for (const makeFault of Object.values(fault) as (() => unknown)[]) {
+    const effect = makeFault();
     if (typeof effect !== "object" || effect === null || !("error" in effect)) continue;
     const { error } = effect as { error: unknown };
     if (typeof error !== "function") continue;
     for (const [name, value] of Object.entries(create(ErrorSchema, error(target()())))) {
-      if (typeof value === "object" && value !== null) made.add(name);
+      if (typeof value === "object" && value !== null) injectableErrors.add(name);
     }
   }
-  const wanted = ErrorSchema.fields.filter(({ fieldKind }) => fieldKind === "message").map(({ localName }) =>
-    localName
-  );
-  assert.deepEqual([...made].sort(), wanted.sort());
+  const expectedErrors = ErrorSchema.fields.filter(({ fieldKind }) => fieldKind === "message").map((
+    { localName },
+  ) => localName);
+  assert.deepEqual([...injectableErrors].sort(), expectedErrors.sort());
 });
 
 test("[TST-010] faults inject region errors, request errors, gRPC errors and corrupt or lost responses into unary calls", async () => {
@@ -116,17 +116,17 @@ test("[TST-010] faults inject region errors, request errors, gRPC errors and cor
     const request = { context: contextFor(region), key: bytes("k"), value: bytes("v") };
     return unary(transport, leaderAddress(cluster, region), Tikv.method.rawPut, request);
   };
-  const once = (effect: Parameters<typeof cluster.faults.add>[1]) =>
+  const injectOnce = (effect: Parameters<typeof cluster.faults.add>[1]) =>
     cluster.faults.add({ method: "RawPut", times: 1 }, effect);
-  once(fault.notLeader({ id: 5n, storeId: 9n }));
+  injectOnce(fault.notLeader({ id: 5n, storeId: 9n }));
   assert.equal((await call()).regionError?.notLeader?.leader?.storeId, 9n);
-  once(fault.requestError("out of luck"));
+  injectOnce(fault.requestError("out of luck"));
   assert.equal((await call()).error, "out of luck");
-  once(fault.grpcStatus(13, "inside"));
+  injectOnce(fault.grpcStatus(13, "inside"));
   await assert.rejects(call(), { code: 13, message: /inside/ });
-  once(fault.corrupt());
+  injectOnce(fault.corrupt());
   await assert.rejects(call(), /premature EOF|invalid/i);
-  once(fault.cutStream());
+  injectOnce(fault.cutStream());
   await assert.rejects(call(), { origin: "transport", isMaybeExecuted: true });
   assert.equal((await call()).error, "");
   assert.equal(cluster.calls.get("RawPut"), 6);
@@ -140,13 +140,13 @@ test("a region error can be injected after the command was executed", async () =
   const address = leaderAddress(cluster, region);
   const read = async () =>
     (await unary(transport, address, Tikv.method.rawGet, { context, key: bytes("k") })).value;
-  for (const make of [fault.staleCommand, fault.regionNotFound]) {
+  for (const makeFault of [fault.staleCommand, fault.regionNotFound]) {
     for (const isExecuted of [false, true]) {
-      const value = bytes(`${make.name} ${isExecuted}`);
-      cluster.faults.add({ method: "RawPut", times: 1 }, make({ isExecuted }));
+      const value = bytes(`${makeFault.name} ${isExecuted}`);
+      cluster.faults.add({ method: "RawPut", times: 1 }, makeFault({ isExecuted }));
       const reply = await unary(transport, address, Tikv.method.rawPut, { context, key: bytes("k"), value });
       assert.notEqual(reply.regionError, undefined);
-      assert.equal(equalBytes(await read(), value), isExecuted, `${make.name} ${isExecuted}`);
+      assert.equal(equalBytes(await read(), value), isExecuted, `${makeFault.name} ${isExecuted}`);
     }
   }
 });

@@ -10,8 +10,8 @@ import { bytes, text, unary } from "../../helpers/gen_client.ts";
 const clock = new ManualClock();
 
 /** Encodes a short length-delimited protobuf field. */
-function field(number: number, value: Uint8Array): number[] {
-  return [number << 3 | 2, value.length, ...value];
+function field(fieldNumber: number, value: Uint8Array): number[] {
+  return [fieldNumber << 3 | 2, value.length, ...value];
 }
 
 async function call(cluster: Playground, method: string, ...fields: number[][]): Promise<string> {
@@ -33,18 +33,23 @@ test("etcd Range returns stored keys by exact key or by range", async () => {
   for (const key of ["/a/1", "/a/2", "/b"]) {
     await call(cluster, "KV/Put", field(1, bytes(key)), field(2, bytes(`value${key}`)));
   }
-  const one = await call(cluster, "KV/Range", field(1, bytes("/a/1")));
-  assert.ok(one.includes("value/a/1") && !one.includes("value/a/2"));
-  const some = await call(cluster, "KV/Range", field(1, bytes("/a/")), field(2, bytes("/a0")));
-  assert.ok(some.includes("value/a/2") && !some.includes("value/b"));
-  const all = await call(cluster, "KV/Range", field(1, bytes("/a/2")), field(2, new Uint8Array(1)));
-  assert.ok(all.includes("value/b") && !all.includes("value/a/1"));
+  const singleKeyResponse = await call(cluster, "KV/Range", field(1, bytes("/a/1")));
+  assert.ok(singleKeyResponse.includes("value/a/1") && !singleKeyResponse.includes("value/a/2"));
+  const prefixResponse = await call(cluster, "KV/Range", field(1, bytes("/a/")), field(2, bytes("/a0")));
+  assert.ok(prefixResponse.includes("value/a/2") && !prefixResponse.includes("value/b"));
+  const unboundedResponse = await call(
+    cluster,
+    "KV/Range",
+    field(1, bytes("/a/2")),
+    field(2, new Uint8Array(1)),
+  );
+  assert.ok(unboundedResponse.includes("value/b") && !unboundedResponse.includes("value/a/1"));
   await assert.rejects(call(cluster, "KV/Txn"), { code: 12 });
 });
 
 test("etcd exposes the unified and the keyspace-level transaction safe points", async () => {
   await using cluster = await Playground.start({ apiVersion: "v2", clock });
-  const own = cluster.createKeyspace("own", { config: { gc_management_type: "keyspace_level" } });
+  const keyspace = cluster.createKeyspace("own", { config: { gc_management_type: "keyspace_level" } });
   const { transport, pd: [address = ""] } = cluster.connectOptions();
   const advance = (keyspaceId: number, target: bigint) =>
     unary(transport, address, PD.method.advanceTxnSafePoint, {
@@ -53,10 +58,14 @@ test("etcd exposes the unified and the keyspace-level transaction safe points", 
       target,
     });
   await advance(0xffff_ffff, 4711n);
-  await advance(own.id, 815n);
+  await advance(keyspace.id, 815n);
   const path = "/tidb/store/gcworker/saved_safe_point";
-  const unified = await call(cluster, "KV/Range", field(1, bytes(path)));
-  assert.ok(unified.endsWith("4711 \u0001"), JSON.stringify(unified));
-  const ofKeyspace = await call(cluster, "KV/Range", field(1, bytes(`/keyspaces/tidb/${own.id}${path}`)));
-  assert.ok(ofKeyspace.endsWith("815 \u0001"), JSON.stringify(ofKeyspace));
+  const unifiedSafePoint = await call(cluster, "KV/Range", field(1, bytes(path)));
+  assert.ok(unifiedSafePoint.endsWith("4711 \u0001"), JSON.stringify(unifiedSafePoint));
+  const keyspaceSafePoint = await call(
+    cluster,
+    "KV/Range",
+    field(1, bytes(`/keyspaces/tidb/${keyspace.id}${path}`)),
+  );
+  assert.ok(keyspaceSafePoint.endsWith("815 \u0001"), JSON.stringify(keyspaceSafePoint));
 });

@@ -12,7 +12,7 @@ export interface PdFixture extends AsyncDisposable {
   call<I extends DescMessage, O extends DescMessage>(
     method: DescMethodUnary<I, O>,
     request?: Record<string, unknown>,
-    at?: { readonly member?: string; readonly metadata?: Metadata },
+    callOptions?: { readonly member?: string; readonly metadata?: Metadata },
   ): Promise<MessageShape<O>>;
 }
 
@@ -23,12 +23,12 @@ export async function startPd(options: PlaygroundOptions = {}): Promise<PdFixtur
   return {
     cluster,
     clock,
-    call: async (method, request = {}, at = {}) => {
+    call: async (method, request = {}, callOptions = {}) => {
       const init = { header: { clusterId: cluster.clusterId }, ...request } as unknown as MessageInitShape<
         typeof method.input
       >;
-      const address = `${at.member ?? cluster.pdLeader}.playground:2379`;
-      return await unary(transport, address, method, init, at.metadata);
+      const address = `${callOptions.member ?? cluster.pdLeader}.playground:2379`;
+      return await unary(transport, address, method, init, callOptions.metadata);
     },
     [Symbol.asyncDispose]: () => cluster.close(),
   };

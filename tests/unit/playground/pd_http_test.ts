@@ -45,7 +45,7 @@ async function assertStatus(
 }
 
 /** Encodes a key as memcomparable hex, the format of placement rules in a transactional cluster. */
-function bound(key: string): string {
+function encodeRuleKey(key: string): string {
   return hex(encodeBytes(bytes(key)));
 }
 
@@ -72,15 +72,21 @@ test("regions are found by ID, key and store, with approximate key counts and si
     key: bytes("x"),
     value,
   });
-  const { body: found } = await http(cluster, "GET region/key/x");
+  const { body: regionInfo } = await http(cluster, "GET region/key/x");
   assert.deepEqual(
-    [BigInt(found.id), found.start_key, found.end_key, found.approximate_keys, found.approximate_size],
+    [
+      BigInt(regionInfo.id),
+      regionInfo.start_key,
+      regionInfo.end_key,
+      regionInfo.approximate_keys,
+      regionInfo.approximate_size,
+    ],
     [region.id, "6D", "", 1, 4],
   );
-  assert.deepEqual((await http(cluster, `GET region/id/${region.id}`)).body, found);
-  assert.deepEqual((await http(cluster, "GET region/key/78?format=hex")).body, found);
+  assert.deepEqual((await http(cluster, `GET region/id/${region.id}`)).body, regionInfo);
+  assert.deepEqual((await http(cluster, "GET region/key/78?format=hex")).body, regionInfo);
   assert.equal((await http(cluster, "GET regions/store/1")).body.count, 2);
-  assert.deepEqual((await http(cluster, "GET regions/key?key=n&end_key=")).body.regions, [found]);
+  assert.deepEqual((await http(cluster, "GET regions/key?key=n&end_key=")).body.regions, [regionInfo]);
   const { body: stats } = await http(cluster, "GET stats/region?start_key=&end_key=");
   assert.deepEqual([stats.count, stats.empty_count, stats.storage_keys, stats.storage_size], [2, 1, 1, 5]);
   await assertStatus(404, cluster, "GET region/id/999");
@@ -101,19 +107,26 @@ test("hot regions reflect the last minute's reads and writes, per store", async 
     });
   }
   await unary(transport, address, Tikv.method.rawGet, { context, key: bytes("k") });
-  const hot = async (kind: string) => (await http(cluster, `GET hotspot/regions/${kind}`)).body;
+  const hotRegions = async (kind: string) => (await http(cluster, `GET hotspot/regions/${kind}`)).body;
   const leader = String(region.leader?.storeId);
-  const { as_leader: led, as_peer: all } = await hot("write");
-  const [seen] = led[leader].statistics;
-  assert.deepEqual([BigInt(seen.region_id), seen.flow_bytes, seen.flow_query], [region.id, 10, 0.1]);
-  assert.deepEqual(Object.values(all).map((store) => (store as { regions_count: number }).regions_count), [
-    1,
-    1,
-    1,
+  const { as_leader: leaderStats, as_peer: peerStats } = await hotRegions("write");
+  const [regionStats] = leaderStats[leader].statistics;
+  assert.deepEqual([BigInt(regionStats.region_id), regionStats.flow_bytes, regionStats.flow_query], [
+    region.id,
+    10,
+    0.1,
   ]);
-  assert.equal((await hot("read")).as_leader[leader].statistics.length, 1);
+  assert.deepEqual(
+    Object.values(peerStats).map((store) => (store as { regions_count: number }).regions_count),
+    [
+      1,
+      1,
+      1,
+    ],
+  );
+  assert.equal((await hotRegions("read")).as_leader[leader].statistics.length, 1);
   await clock.advance(60_000);
-  assert.equal((await hot("write")).as_leader[leader].statistics.length, 0);
+  assert.equal((await hotRegions("write")).as_leader[leader].statistics.length, 0);
 });
 
 test("a store reports its labels and region count, and its labels can be changed", async () => {
@@ -131,8 +144,8 @@ test("placement rules are ordered by group, and every key must stay covered by a
   const rule = {
     group_id: "own",
     id: "one",
-    start_key: bound("a"),
-    end_key: bound("b"),
+    start_key: encodeRuleKey("a"),
+    end_key: encodeRuleKey("b"),
     role: "learner",
     count: 1,
   };
@@ -243,8 +256,10 @@ test("keyspaces can be created over HTTP in any API version, and invalid request
     for (const name of ["orders", "DEFAULT", "a b", "", "x".repeat(21)]) {
       await assertStatus(500, cluster, "POST v2/keyspaces", { name });
     }
-    for (const wrong of [[], 7, { name: 7 }, { name: "x", config: { a: 1 } }, { name: "x", config: [] }]) {
-      await assertStatus(400, cluster, "POST v2/keyspaces", wrong);
+    for (
+      const invalidBody of [[], 7, { name: 7 }, { name: "x", config: { a: 1 } }, { name: "x", config: [] }]
+    ) {
+      await assertStatus(400, cluster, "POST v2/keyspaces", invalidBody);
     }
     await assertStatus(500, cluster, "GET v2/keyspaces/x");
   }

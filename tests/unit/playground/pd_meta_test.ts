@@ -21,14 +21,20 @@ test("[PD-077] meta storage supports put, range get and delete, and returns prev
   assert.equal(text(second.prevKv?.value ?? bytes("")), "x");
   await pd.call(put, { key: bytes("/a/2"), value: bytes("z") });
   await pd.call(put, { key: bytes("/b"), value: bytes("z") });
-  const one = await pd.call(get, { key: bytes("/a/1") });
+  const getResponse = await pd.call(get, { key: bytes("/a/1") });
   // PD returns only the key and value of an entry.
-  assert.deepEqual(one.kvs.map((kv) => [text(kv.value), kv.version, kv.modRevision]), [["y", 0n, 0n]]);
+  assert.deepEqual(getResponse.kvs.map((kv) => [text(kv.value), kv.version, kv.modRevision]), [[
+    "y",
+    0n,
+    0n,
+  ]]);
   const range = await pd.call(get, { key: bytes("/a/"), rangeEnd: bytes("/a0"), limit: 1n });
   assert.deepEqual([range.count, range.more, range.kvs.length], [2n, true, 1]);
   // Delete ignores rangeEnd and reports no count.
-  const gone = await pd.call(remove, { key: bytes("/a/1"), rangeEnd: bytes("/a0"), prevKv: true });
-  assert.deepEqual([gone.deleted, gone.prevKvs.map(({ value }) => text(value))], [0n, ["y"]]);
+  const deleteResponse = await pd.call(remove, { key: bytes("/a/1"), rangeEnd: bytes("/a0"), prevKv: true });
+  assert.deepEqual([deleteResponse.deleted, deleteResponse.prevKvs.map(({ value }) => text(value))], [0n, [
+    "y",
+  ]]);
   assert.equal((await pd.call(get, { key: bytes("/"), rangeEnd: bytes("\0") })).count, 2n);
 });
 
@@ -36,13 +42,13 @@ test("[PD-077] a watch replays from its start revision, then streams changes unt
   await using pd = await startPd();
   const { put, watch } = MetaStorage.method;
   const { header } = await pd.call(put, { key: bytes("/w/1"), value: bytes("a") });
-  const seen: string[] = [];
+  const watchEvents: string[] = [];
   const path = `/${watch.parent.typeName}/${watch.name}`;
   const { transport } = pd.cluster.connectOptions();
   const stream = transport.stream({ address: ADDRESS, kind: "pd" }, path, {
     onMessage: (message) => {
       for (const { type, kv } of fromBinary(WatchResponseSchema, message).events) {
-        seen.push(`${type === 0 ? "put" : "delete"} ${text(kv?.key ?? bytes(""))}`);
+        watchEvents.push(`${type === 0 ? "put" : "delete"} ${text(kv?.key ?? bytes(""))}`);
       }
     },
     onClose: () => {},
@@ -61,12 +67,12 @@ test("[PD-077] a watch replays from its start revision, then streams changes unt
   await pd.call(put, { key: bytes("/w/2"), value: bytes("a") });
   await pd.call(MetaStorage.method.delete, { key: bytes("/w/1") });
   await pd.clock.advance(0);
-  assert.deepEqual(seen, ["put /w/1", "put /w/2", "delete /w/1"]);
+  assert.deepEqual(watchEvents, ["put /w/1", "put /w/2", "delete /w/1"]);
   stream.cancel(new Error("done"));
   await pd.clock.advance(0);
   await pd.call(put, { key: bytes("/w/3"), value: bytes("a") });
   await pd.clock.advance(0);
-  assert.equal(seen.length, 3);
+  assert.equal(watchEvents.length, 3);
 });
 
 test("[PD-078] global config loads by name or by path, and rejects paths outside its prefix", async () => {
@@ -80,8 +86,11 @@ test("[PD-078] global config loads by name or by path, and rejects paths outside
     ["x", "", true],
   ]);
   await pd.call(storeGlobalConfig, { changes: [{ name: "b", kind: EventType.DELETE }] });
-  const all = await pd.call(loadGlobalConfig, { configPath: "/global/config/" });
-  assert.deepEqual(all.items.map(({ name, payload }) => [name, text(payload)]), [["/global/config/a", "1"]]);
+  const byPath = await pd.call(loadGlobalConfig, { configPath: "/global/config/" });
+  assert.deepEqual(byPath.items.map(({ name, payload }) => [name, text(payload)]), [[
+    "/global/config/a",
+    "1",
+  ]]);
   await assert.rejects(pd.call(loadGlobalConfig, { configPath: "elsewhere" }), { code: 3 });
 });
 
@@ -94,9 +103,9 @@ test("[PD-070] [PD-073] a GC barrier blocks the transaction safe point until it 
     pd.call(setGCBarrier, { keyspaceScope, barrierId, barrierTs, ttlSeconds });
   assert.equal((await set("backup", 50n, 60n)).newBarrierInfo?.ttlSeconds, 60n);
   assert.match((await set("gc_worker", 50n, 60n)).header?.error?.message ?? "", /reserved/);
-  const held = await advance(80n);
-  assert.deepEqual([held.oldTxnSafePoint, held.newTxnSafePoint], [0n, 50n]);
-  assert.match(held.blockerDescription, /backup/);
+  const blockedResponse = await advance(80n);
+  assert.deepEqual([blockedResponse.oldTxnSafePoint, blockedResponse.newTxnSafePoint], [0n, 50n]);
+  assert.match(blockedResponse.blockerDescription, /backup/);
   assert.match(
     (await set("late", 40n, 60n)).header?.error?.message ?? "",
     /already behind the txn safe point 50/,
@@ -106,8 +115,8 @@ test("[PD-070] [PD-073] a GC barrier blocks the transaction safe point until it 
   assert.deepEqual(state.gcState?.gcBarriers.map(({ barrierId }) => barrierId), ["backup"]);
   await pd.clock.advance(60_000);
   assert.equal((await advance(80n)).newTxnSafePoint, 80n);
-  const tooFar = await pd.call(advanceGCSafePoint, { keyspaceScope, target: 81n });
-  assert.match(tooFar.header?.error?.message ?? "", /exceeds the txn safe point/);
+  const rejectedResponse = await pd.call(advanceGCSafePoint, { keyspaceScope, target: 81n });
+  assert.match(rejectedResponse.header?.error?.message ?? "", /exceeds the txn safe point/);
   assert.equal((await pd.call(advanceGCSafePoint, { keyspaceScope, target: 80n })).newGcSafePoint, 80n);
   assert.equal(
     (await pd.call(deleteGCBarrier, { keyspaceScope, barrierId: "backup" })).deletedBarrierInfo,
@@ -134,10 +143,10 @@ test("[PD-071] a global GC barrier blocks the transaction safe point until it is
 test("[PD-074] UpdateServiceGCSafePoint returns the minimum service safe point, and the GC safe point never decreases", async () => {
   await using pd = await startPd();
   const { updateServiceGCSafePoint, updateGCSafePoint, getGCSafePoint } = PD.method;
-  const service = async (id: string, safePoint: bigint, ttl: bigint) =>
+  const updateServiceSafePoint = async (id: string, safePoint: bigint, ttl: bigint) =>
     (await pd.call(updateServiceGCSafePoint, { serviceId: bytes(id), safePoint, TTL: ttl })).minSafePoint;
-  assert.equal(await service("br", 30n, 100n), 0n);
-  assert.equal(await service("gc_worker", 40n, 0x7fff_ffff_ffff_ffffn), 30n);
+  assert.equal(await updateServiceSafePoint("br", 30n, 100n), 0n);
+  assert.equal(await updateServiceSafePoint("gc_worker", 40n, 0x7fff_ffff_ffff_ffffn), 30n);
   assert.equal((await pd.call(updateGCSafePoint, { safePoint: 20n })).newSafePoint, 20n);
   assert.equal((await pd.call(updateGCSafePoint, { safePoint: 10n })).newSafePoint, 20n);
   assert.equal((await pd.call(getGCSafePoint)).safePoint, 20n);

@@ -93,14 +93,14 @@ test("[PD-050] GetRegion, GetPrevRegion and GetRegionByID find regions", async (
 
 test("[PD-052] [PD-053] ScanRegions and BatchScanRegions honor ranges and limits, and return each region once", async () => {
   await using pd = await start({ splitKeys: ["b", "d", "f"] });
-  const names = (list: readonly { region?: { startKey: Uint8Array } | undefined }[]) =>
+  const startKeys = (list: readonly { region?: { startKey: Uint8Array } | undefined }[]) =>
     list.map(({ region }) => text(region?.startKey ?? bytes("?")));
   const scan = await pd.call(method.scanRegions, { startKey: bytes("c"), endKey: bytes("f"), limit: 9 });
-  assert.deepEqual(names(scan.regions), ["b", "d"]);
+  assert.deepEqual(startKeys(scan.regions), ["b", "d"]);
   assert.equal(scan.leaders.length, 2);
   const batch = async (ranges: readonly (readonly [string, string])[], limit = 0) => {
     const list = ranges.map(([startKey, endKey]) => ({ startKey: bytes(startKey), endKey: bytes(endKey) }));
-    return names((await pd.call(method.batchScanRegions, { ranges: list, limit })).regions);
+    return startKeys((await pd.call(method.batchScanRegions, { ranges: list, limit })).regions);
   };
   assert.deepEqual(await batch([["a", "b"], ["e", "f"]]), ["", "d"]);
   assert.deepEqual(await batch([["b", "c"], ["c", "cc"], ["cd", ""]]), ["b", "d", "f"]);
@@ -134,10 +134,11 @@ test("freezePdRegions() makes PD return stale regions", async () => {
   await using pd = await start();
   pd.cluster.freezePdRegions(true);
   await pd.cluster.split("m");
-  const seen = async () => (await pd.call(method.getRegion, { regionKey: bytes("x") })).region?.startKey;
-  assert.deepEqual(await seen(), bytes(""));
+  const getRegionStartKey = async () =>
+    (await pd.call(method.getRegion, { regionKey: bytes("x") })).region?.startKey;
+  assert.deepEqual(await getRegionStartKey(), bytes(""));
   pd.cluster.freezePdRegions(false);
-  assert.deepEqual(await seen(), bytes("m"));
+  assert.deepEqual(await getRegionStartKey(), bytes("m"));
 });
 
 test("[PD-057] SplitRegions returns the new regions, and skips existing boundaries", async () => {
@@ -145,9 +146,9 @@ test("[PD-057] SplitRegions returns the new regions, and skips existing boundari
   const first = await pd.call(method.splitRegions, { splitKeys: ["b", "d"].map(bytes) });
   assert.equal(first.finishedPercentage, 100n);
   assert.deepEqual(first.regionsId, ["b", "d"].map((key) => pd.cluster.regionOf(key).id));
-  const again = await pd.call(method.splitAndScatterRegions, { splitKeys: ["b", "x"].map(bytes) });
-  assert.deepEqual(again.regionsId, ["x"].map((key) => pd.cluster.regionOf(key).id));
-  assert.deepEqual([again.splitFinishedPercentage, again.scatterFinishedPercentage], [50n, 100n]);
+  const second = await pd.call(method.splitAndScatterRegions, { splitKeys: ["b", "x"].map(bytes) });
+  assert.deepEqual(second.regionsId, ["x"].map((key) => pd.cluster.regionOf(key).id));
+  assert.deepEqual([second.splitFinishedPercentage, second.scatterFinishedPercentage], [50n, 100n]);
 });
 
 test("[PD-056] [PD-058] ScatterRegion moves leaders, records an operator and lists failed regions", async () => {
@@ -168,10 +169,10 @@ test("[PD-055] GetAllStores can exclude tombstone stores, and GetStore returns t
   await pd.cluster.removeStore(2n);
   const removed = await pd.call(method.getStore, { storeId: 2n });
   assert.equal(removed.store?.state, StoreState.Tombstone);
-  const all = async (excludeTombstoneStores: boolean) =>
+  const listStoreIds = async (excludeTombstoneStores: boolean) =>
     (await pd.call(method.getAllStores, { excludeTombstoneStores })).stores.map(({ id }) => id);
-  assert.deepEqual(await all(true), [1n, 3n]);
-  assert.deepEqual(await all(false), [1n, 2n, 3n]);
+  assert.deepEqual(await listStoreIds(true), [1n, 3n]);
+  assert.deepEqual(await listStoreIds(false), [1n, 2n, 3n]);
   const unknown = await pd.call(method.getStore, { storeId: 77n });
   assert.equal(unknown.header?.error?.message, "invalid store ID 77, not found");
   const { store } = await pd.call(method.getStore, { storeId: 1n });
@@ -183,9 +184,9 @@ test("[PD-032] Tso returns the last timestamp of a batch and advances physical t
   const { transport } = pd.cluster.connectOptions();
   const stream = openStream(transport, "pd-1.playground:2379", method.tso);
   const allocate = async (count: number) => {
-    const known = stream.replies.length;
+    const responseCount = stream.replies.length;
     stream.send({ header: { clusterId: pd.cluster.clusterId }, count });
-    const reply = (await stream.until(known + 1))[known];
+    const reply = (await stream.until(responseCount + 1))[responseCount];
     assert.equal(reply?.count, count);
     return [reply?.timestamp?.physical ?? 0n, reply?.timestamp?.logical ?? 0n] as const;
   };
@@ -247,9 +248,9 @@ test('[PD-035] forwarding to a former PD leader fails with a "not leader" error'
   await pd.cluster.movePdLeader("pd-2");
   // The forwarding target was the leader when the stream was opened.
   stream.send({ header, count: 1 });
-  const ended = await stream.closed;
-  assert.equal(ended.code, 2);
-  assert.match(ended.message, /is not leader/);
+  const closeStatus = await stream.closed;
+  assert.equal(closeStatus.code, 2);
+  assert.match(closeStatus.message, /is not leader/);
 
   const message =
     /^.*forwarded host "http:\/\/pd-1\.playground:2379" is not a client URL .*is not leader of cluster/;

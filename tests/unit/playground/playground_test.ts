@@ -69,12 +69,12 @@ test("[TST-003] a playground with 20,000 regions spreads them over 200 stores, a
 });
 
 test("apiVersion accepts numbers and names, and is normalized to a name", async () => {
-  const seen: string[] = [];
+  const normalizedVersions: string[] = [];
   for (const apiVersion of [1, "v1", "v1ttl", 2, "v2"] as const) {
     await using cluster = await Playground.start({ apiVersion });
-    seen.push(cluster.apiVersion);
+    normalizedVersions.push(cluster.apiVersion);
   }
-  assert.deepEqual(seen, ["v1", "v1", "v1ttl", "v2", "v2"]);
+  assert.deepEqual(normalizedVersions, ["v1", "v1", "v1ttl", "v2", "v2"]);
 });
 
 test("start() rejects invalid options", async () => {
@@ -171,8 +171,8 @@ test("[RAW-024] addStore() adds peers on the new store, and a removed store cann
   assert.equal(cluster.regionOf("k").confVer, 3n);
   assert.equal(cluster.stores()[0]?.nodeState, "removed");
   await assert.rejects(cluster.startStore(1n), RangeError);
-  const empty = await cluster.addStore({ isEmpty: true });
-  assert.equal(cluster.regionOf("k").peers.some(({ storeId }) => storeId === empty), false);
+  const emptyStoreId = await cluster.addStore({ isEmpty: true });
+  assert.equal(cluster.regionOf("k").peers.some(({ storeId }) => storeId === emptyStoreId), false);
 });
 
 test("[PD-009] stores and PD members report SERVING to health checks", async () => {

@@ -7,9 +7,9 @@ import { RawEngine } from "../../../src/playground/state/raw_engine.ts";
 import { ManualClock } from "../../../src/testing/manual_clock.ts";
 import { bytes, text } from "../../helpers/gen_client.ts";
 
-const ALL = { start: new Uint8Array(0), end: new Uint8Array(0) };
+const FULL_RANGE = { start: new Uint8Array(0), end: new Uint8Array(0) };
 
-function filled(clock = new ManualClock()): RawEngine {
+function populatedEngine(clock = new ManualClock()): RawEngine {
   const engine = new RawEngine(clock);
   for (const key of ["a", "b", "c", "d"]) {
     engine.put("default", { key: bytes(key), value: bytes(`v${key}`) }, 0n);
@@ -31,13 +31,13 @@ test("column families are isolated", () => {
   const engine = new RawEngine(new ManualClock());
   engine.put("lock", { key: bytes("k"), value: bytes("v") }, 0n);
   assert.equal(engine.get("default", bytes("k")), undefined);
-  engine.deleteRange("write", ALL);
+  engine.deleteRange("write", FULL_RANGE);
   assert.equal(text(engine.get("lock", bytes("k")) ?? bytes("")), "v");
 });
 
 test("[RAW-019] an expired pair is invisible to get, ttl, scan and checksum", async () => {
   const clock = new ManualClock();
-  const engine = filled(clock);
+  const engine = populatedEngine(clock);
   engine.put("default", { key: bytes("b"), value: bytes("short") }, 10n);
   assert.equal(engine.ttl("default", bytes("b")), 10n);
   assert.equal(engine.ttl("default", bytes("a")), 0n);
@@ -47,9 +47,9 @@ test("[RAW-019] an expired pair is invisible to get, ttl, scan and checksum", as
   await clock.advance(1_000);
   assert.equal(engine.get("default", bytes("b")), undefined);
   assert.equal(engine.ttl("default", bytes("b")), undefined);
-  const scan = engine.scan("default", { range: ALL, limit: 10, isReverse: false, keysOnly: false });
+  const scan = engine.scan("default", { range: FULL_RANGE, limit: 10, isReverse: false, keysOnly: false });
   assert.deepEqual(scan.map(({ key }) => text(key)), ["a", "c", "d"]);
-  assert.equal(engine.checksum(ALL, (key) => key).pairs, 3n);
+  assert.equal(engine.checksum(FULL_RANGE, (key) => key).pairs, 3n);
 });
 
 test("a pair with the maximum TTL never expires", async () => {
@@ -61,7 +61,7 @@ test("a pair with the maximum TTL never expires", async () => {
 });
 
 test("scan() supports both directions, a limit and keysOnly", () => {
-  const engine = filled();
+  const engine = populatedEngine();
   const keys = (isReverse: boolean, limit: number, start = "", end = "") =>
     engine.scan("default", {
       range: { start: bytes(start), end: bytes(end) },
@@ -75,12 +75,17 @@ test("scan() supports both directions, a limit and keysOnly", () => {
   assert.equal(keys(true, 2), "dc");
   assert.equal(keys(false, 0), "");
   assert.equal(keys(true, 10, "b", "d"), "cb");
-  const only = engine.scan("default", { range: ALL, limit: 1, isReverse: false, keysOnly: true });
-  assert.deepEqual(only.map(({ value }) => value.length), [0]);
+  const keyOnlyPairs = engine.scan("default", {
+    range: FULL_RANGE,
+    limit: 1,
+    isReverse: false,
+    keysOnly: true,
+  });
+  assert.deepEqual(keyOnlyPairs.map(({ value }) => value.length), [0]);
 });
 
 test("[RAW-016] compareAndSwap() writes only if the value matches, and returns the previous value", () => {
-  const engine = filled();
+  const engine = populatedEngine();
   const pair = { key: bytes("n"), value: bytes("1") };
   const options = { ttlSeconds: 0n, deletes: false };
   assert.deepEqual(engine.compareAndSwap("default", pair, { ...options, expected: bytes("") }), {
@@ -91,8 +96,12 @@ test("[RAW-016] compareAndSwap() writes only if the value matches, and returns t
   const second = engine.compareAndSwap("default", pair, { ...options, expected: undefined });
   assert.equal(second.hasSwapped, false);
   assert.equal(text(second.previous ?? bytes("")), "1");
-  const gone = engine.compareAndSwap("default", pair, { ...options, deletes: true, expected: bytes("1") });
-  assert.equal(gone.hasSwapped, true);
+  const deleteResult = engine.compareAndSwap("default", pair, {
+    ...options,
+    deletes: true,
+    expected: bytes("1"),
+  });
+  assert.equal(deleteResult.hasSwapped, true);
   assert.equal(engine.get("default", bytes("n")), undefined);
 });
 
@@ -100,7 +109,7 @@ test("[RAW-015] checksum() is the XOR of the CRC-64 of every key-value pair", ()
   const engine = new RawEngine(new ManualClock());
   engine.put("default", { key: bytes("a"), value: bytes("1") }, 0n);
   engine.put("default", { key: bytes("b"), value: bytes("2") }, 0n);
-  assert.deepEqual(engine.checksum(ALL, (key) => key), {
+  assert.deepEqual(engine.checksum(FULL_RANGE, (key) => key), {
     checksum: crc64(bytes("a1")) ^ crc64(bytes("b2")),
     pairs: 2n,
     bytes: 4n,

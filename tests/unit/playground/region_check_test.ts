@@ -11,7 +11,7 @@ import { create } from "@bufbuild/protobuf";
 import { ManualClock, Playground, type Region } from "../../../src/playground/mod.ts";
 import { bytes, contextFor, leaderAddress, unary } from "../../helpers/gen_client.ts";
 
-type Changes = Omit<Partial<Context>, "$typeName">;
+type ContextOverrides = Omit<Partial<Context>, "$typeName">;
 
 async function withCluster(body: (cluster: Playground) => Promise<void>): Promise<void> {
   await using cluster = await Playground.start({ stores: 3, dataMode: "raw", clock: new ManualClock() });
@@ -21,18 +21,18 @@ async function withCluster(body: (cluster: Playground) => Promise<void>): Promis
 /** Reads "k" from its region's leader, with overrides of the Context. */
 async function read(
   cluster: Playground,
-  changes: Changes,
-  at?: { address?: string; key?: string },
+  overrides: ContextOverrides,
+  target?: { address?: string; key?: string },
 ): Promise<RawGetResponse> {
   const region = cluster.regionOf("k");
   const { transport } = cluster.connectOptions();
-  const address = at?.address ?? leaderAddress(cluster, region);
-  const request = { context: contextFor(region, changes), key: bytes(at?.key ?? "k") };
+  const address = target?.address ?? leaderAddress(cluster, region);
+  const request = { context: contextFor(region, overrides), key: bytes(target?.key ?? "k") };
   return await unary(transport, address, Tikv.method.rawGet, request);
 }
 
 /** Reads "k" with the Context of `region`, which may be stale. */
-function readAt(cluster: Playground, region: Region): Promise<RawGetResponse> {
+function readWithRegion(cluster: Playground, region: Region): Promise<RawGetResponse> {
   const { transport } = cluster.connectOptions();
   const request = { context: contextFor(region), key: bytes("k") };
   return unary(transport, leaderAddress(cluster, region), Tikv.method.rawGet, request);
@@ -40,10 +40,10 @@ function readAt(cluster: Playground, region: Region): Promise<RawGetResponse> {
 
 async function regionErrorOf(
   cluster: Playground,
-  changes: Changes,
-  at?: { address?: string },
+  overrides: ContextOverrides,
+  target?: { address?: string },
 ): Promise<RegionError> {
-  const { regionError } = await read(cluster, changes, at);
+  const { regionError } = await read(cluster, overrides, target);
   assert.ok(regionError !== undefined, "a region error was expected");
   return regionError;
 }
@@ -88,14 +88,14 @@ test("a follower returns NotLeader with a leader hint, or without one during an 
     const before = cluster.regionOf("k");
     const context = { peer: create(PeerSchema, { id: before.leader?.id ?? 0n, storeId: 1n }) };
     await cluster.moveLeader("k", 3n);
-    const at = { address: "store-1.playground:20160" };
-    const hinted = await regionErrorOf(cluster, context, at);
-    assert.equal(hinted.notLeader?.regionId, before.id);
-    assert.equal(hinted.notLeader?.leader?.storeId, 3n);
+    const target = { address: "store-1.playground:20160" };
+    const hintedError = await regionErrorOf(cluster, context, target);
+    assert.equal(hintedError.notLeader?.regionId, before.id);
+    assert.equal(hintedError.notLeader?.leader?.storeId, 3n);
     const { transport } = cluster.connectOptions();
     await cluster.dropLeader("k");
     const request = { context: contextFor(before), key: bytes("k") };
-    const { regionError } = await unary(transport, at.address, Tikv.method.rawGet, request);
+    const { regionError } = await unary(transport, target.address, Tikv.method.rawGet, request);
     assert.equal(regionError?.notLeader?.regionId, before.id);
     assert.equal(regionError?.notLeader?.leader, undefined);
   }));
@@ -104,9 +104,9 @@ test("a follower serves a replica read", () =>
   withCluster(async (cluster) => {
     const follower = cluster.regionOf("k").peers.find(({ storeId }) => storeId === 2n);
     const peer = create(PeerSchema, { id: follower?.id ?? 0n, storeId: 2n });
-    const at = { address: "store-2.playground:20160" };
-    assert.equal((await read(cluster, { peer, replicaRead: true }, at)).regionError, undefined);
-    assert.notEqual((await read(cluster, { peer }, at)).regionError?.notLeader, undefined);
+    const target = { address: "store-2.playground:20160" };
+    assert.equal((await read(cluster, { peer, replicaRead: true }, target)).regionError, undefined);
+    assert.notEqual((await read(cluster, { peer }, target)).regionError?.notLeader, undefined);
   }));
 
 test("a stale epoch returns EpochNotMatch with the current region and the regions split from it", () =>
@@ -114,14 +114,14 @@ test("a stale epoch returns EpochNotMatch with the current region and the region
     const before = cluster.regionOf("k");
     await cluster.split("b");
     await cluster.split("d");
-    const { regionError } = await readAt(cluster, before);
-    const current = regionError?.epochNotMatch?.currentRegions ?? [];
-    assert.deepEqual(current.map(({ id }) => id), [
+    const { regionError } = await readWithRegion(cluster, before);
+    const currentRegions = regionError?.epochNotMatch?.currentRegions ?? [];
+    assert.deepEqual(currentRegions.map(({ id }) => id), [
       before.id,
       cluster.regionOf("c").id,
       cluster.regionOf("a").id,
     ]);
-    assert.deepEqual(current[0]?.startKey, bytes("d"));
+    assert.deepEqual(currentRegions[0]?.startKey, bytes("d"));
     assert.equal(
       regionError?.message,
       `EpochNotMatch current epoch of region ${before.id} is conf_ver: 1 version: 3, but you sent conf_ver: 1 version: 1`,
@@ -133,9 +133,9 @@ test("EpochNotMatch includes regions from transitive splits", () =>
     const before = cluster.regionOf("k");
     await cluster.split("f");
     await cluster.split("c");
-    const { regionError } = await readAt(cluster, before);
-    const current = regionError?.epochNotMatch?.currentRegions ?? [];
-    assert.deepEqual(current.map(({ startKey }) => startKey), [bytes("f"), bytes("c"), bytes("")]);
+    const { regionError } = await readWithRegion(cluster, before);
+    const currentRegions = regionError?.epochNotMatch?.currentRegions ?? [];
+    assert.deepEqual(currentRegions.map(({ startKey }) => startKey), [bytes("f"), bytes("c"), bytes("")]);
   }));
 
 test("EpochNotMatch omits splits that precede the request's epoch", () =>
@@ -143,9 +143,9 @@ test("EpochNotMatch omits splits that precede the request's epoch", () =>
     await cluster.split("b");
     const before = cluster.regionOf("k");
     await cluster.split("d");
-    const { regionError } = await readAt(cluster, before);
-    const current = regionError?.epochNotMatch?.currentRegions ?? [];
-    assert.deepEqual(current.map(({ startKey }) => startKey), [bytes("d"), bytes("b")]);
+    const { regionError } = await readWithRegion(cluster, before);
+    const currentRegions = regionError?.epochNotMatch?.currentRegions ?? [];
+    assert.deepEqual(currentRegions.map(({ startKey }) => startKey), [bytes("d"), bytes("b")]);
   }));
 
 test("a future epoch returns EpochNotMatch with only the region itself", () =>
@@ -195,14 +195,14 @@ test("reading a key outside the region returns an error string with the region's
 
 test("checks run in TiKV's order: store, region, peer, leader, epoch", () =>
   withCluster(async (cluster) => {
-    const wrong = {
+    const invalidContext = {
       regionEpoch: create(RegionEpochSchema, { confVer: 1n, version: 9n }),
       peer: create(PeerSchema, { id: 77n, storeId: 2n }),
       regionId: 999n,
     };
-    const { regionId: _region, ...knownRegion } = wrong;
-    const rightStore = { ...wrong, peer: create(PeerSchema, { id: 77n, storeId: 1n }) };
-    assert.notEqual((await regionErrorOf(cluster, wrong)).storeNotMatch, undefined);
+    const { regionId: _region, ...knownRegion } = invalidContext;
+    const rightStore = { ...invalidContext, peer: create(PeerSchema, { id: 77n, storeId: 1n }) };
+    assert.notEqual((await regionErrorOf(cluster, invalidContext)).storeNotMatch, undefined);
     assert.notEqual((await regionErrorOf(cluster, rightStore)).regionNotFound, undefined);
     const rightRegion = { ...knownRegion, peer: rightStore.peer };
     assert.notEqual((await regionErrorOf(cluster, rightRegion)).mismatchPeerId, undefined);

@@ -7,8 +7,8 @@ import { clampToRegion, RegionMap, regionsIn } from "../../../src/playground/sta
 import { bytes, text } from "../../helpers/gen_client.ts";
 
 function newMap(storeIds: readonly bigint[] = [1n, 2n, 3n]): RegionMap {
-  let last = 100n;
-  return new RegionMap(() => ++last, storeIds);
+  let lastId = 100n;
+  return new RegionMap(() => ++lastId, storeIds);
 }
 
 function bounds(regions: readonly Region[]): string[] {
@@ -26,15 +26,15 @@ test("RegionMap starts with one region that covers all keys and has its leader o
 
 test("[TST-002] split() gives the original ID to the rightmost region and increases the version by the number of split keys", () => {
   const map = newMap();
-  const old = map.byKey(bytes("x"));
-  const parts = map.split(old.id, [bytes("m"), bytes("c")]);
-  assert.deepEqual(bounds(parts), ["..c", "c..m", "m.."]);
-  assert.deepEqual(parts.map(({ version }) => version), [3n, 3n, 3n]);
-  assert.deepEqual(parts.map(({ confVer }) => confVer), [1n, 1n, 1n]);
-  assert.equal(parts[2]?.id, old.id);
-  assert.notEqual(parts[0]?.id, old.id);
-  assert.deepEqual(parts.map(({ leader }) => leader?.storeId), [1n, 1n, 1n]);
-  const peerIds = parts.flatMap(({ peers }) => peers.map(({ id }) => id));
+  const original = map.byKey(bytes("x"));
+  const splitRegions = map.split(original.id, [bytes("m"), bytes("c")]);
+  assert.deepEqual(bounds(splitRegions), ["..c", "c..m", "m.."]);
+  assert.deepEqual(splitRegions.map(({ version }) => version), [3n, 3n, 3n]);
+  assert.deepEqual(splitRegions.map(({ confVer }) => confVer), [1n, 1n, 1n]);
+  assert.equal(splitRegions[2]?.id, original.id);
+  assert.notEqual(splitRegions[0]?.id, original.id);
+  assert.deepEqual(splitRegions.map(({ leader }) => leader?.storeId), [1n, 1n, 1n]);
+  const peerIds = splitRegions.flatMap(({ peers }) => peers.map(({ id }) => id));
   assert.equal(new Set(peerIds).size, 9);
   assert.deepEqual(bounds(map.all()), ["..c", "c..m", "m.."]);
 });
@@ -102,8 +102,8 @@ test("setLeader() changes only the leader, the term and the leader reported to P
   );
   assert.equal(after.leader?.storeId, 3n);
   assert.equal(after.term, before.term + 1n);
-  const without = map.setLeader(before.id, undefined);
-  assert.deepEqual([without.leader, without.reportedLeader?.storeId], [undefined, 3n]);
+  const leaderless = map.setLeader(before.id, undefined);
+  assert.deepEqual([leaderless.leader, leaderless.reportedLeader?.storeId], [undefined, 3n]);
   assert.throws(() => map.setLeader(before.id, 9n), RangeError);
 });
 

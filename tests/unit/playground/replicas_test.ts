@@ -12,7 +12,7 @@ import { bytes, contextFor, openStream, text, unary } from "../../helpers/gen_cl
 import { at, errorName, MvccFixture } from "./mvcc/fixture.ts";
 
 const { method } = Tikv;
-const LATEST = 0xffff_ffff_ffff_ffffn;
+const MAX_TS = 0xffff_ffff_ffff_ffffn;
 
 type Fields = Omit<Partial<Context>, "$typeName">;
 
@@ -74,9 +74,9 @@ async function isSettled(promise: Promise<unknown>): Promise<boolean> {
 }
 
 function first<T>(list: readonly T[]): T {
-  const [one] = list;
-  assert.ok(one !== undefined);
-  return one;
+  const [element] = list;
+  assert.ok(element !== undefined);
+  return element;
 }
 
 test("a TiFlash store has only learners and rejects TiKV requests", async () => {
@@ -93,8 +93,8 @@ test("a TiFlash store has only learners and rejects TiKV requests", async () => 
   const { transport } = cluster.connectOptions();
   const address = cluster.stores().find((store) => store.id === id)?.address ?? "";
   const rejected = { code: 12, origin: "peer" };
-  const own = create(PeerSchema, { id: peer?.id ?? 0n, storeId: id });
-  const context = contextFor(region, { replicaRead: true, peer: own });
+  const tiflashPeer = create(PeerSchema, { id: peer?.id ?? 0n, storeId: id });
+  const context = contextFor(region, { replicaRead: true, peer: tiflashPeer });
   const read = unary(transport, address, Tikv.method.kvGet, { context, key: bytes("z"), version: 1n });
   await assert.rejects(read, rejected);
   const range = { startKey: bytes("a"), endKey: bytes("b") };
@@ -109,9 +109,9 @@ test("a TiFlash store has only learners and rejects TiKV requests", async () => 
 test("[TXN-150] a follower serves only replica reads", async () => {
   await using group = await RaftGroup.start();
   const follower = first(group.followers);
-  const plain = await group.get(follower, at(20));
-  assert.equal(plain.regionError?.notLeader?.leader?.id, group.leader.id);
-  for (const version of [at(20), group.now() + 5n, LATEST]) {
+  const plainResponse = await group.get(follower, at(20));
+  assert.equal(plainResponse.regionError?.notLeader?.leader?.id, group.leader.id);
+  for (const version of [at(20), group.now() + 5n, MAX_TS]) {
     assert.equal(text((await group.get(follower, version, { replicaRead: true })).value), "1");
   }
 });
@@ -122,11 +122,11 @@ test("[TXN-150] a lagging follower responds once it reaches the read index", asy
   const follower = first(group.followers);
   cluster.lagStore(follower.storeId, 700);
   await clock.advance(1);
-  const reading = group.get(follower, LATEST, { replicaRead: true, maxExecutionDurationMs: 5_000n });
+  const readPromise = group.get(follower, MAX_TS, { replicaRead: true, maxExecutionDurationMs: 5_000n });
   await clock.advance(690);
-  assert.equal(await isSettled(reading), false);
+  assert.equal(await isSettled(readPromise), false);
   await clock.advance(110);
-  assert.equal(text((await reading).value), "1");
+  assert.equal(text((await readPromise).value), "1");
 });
 
 test("[TXN-150] a read on a stalled follower fails after maxExecutionDurationMs, or keeps waiting if that is unset", async () => {
@@ -135,12 +135,12 @@ test("[TXN-150] a read on a stalled follower fails after maxExecutionDurationMs,
   const follower = first(group.followers);
   cluster.lagStore(follower.storeId, Infinity);
   await clock.advance(1);
-  const reading = group.get(follower, LATEST, { replicaRead: true, maxExecutionDurationMs: 1_000n });
+  const readPromise = group.get(follower, MAX_TS, { replicaRead: true, maxExecutionDurationMs: 1_000n });
   await clock.advance(999);
-  assert.equal(await isSettled(reading), false);
+  assert.equal(await isSettled(readPromise), false);
   await clock.advance(1);
-  assert.equal((await reading).regionError?.serverIsBusy?.reason, "deadline is exceeded");
-  const unbounded = group.get(follower, LATEST, { replicaRead: true });
+  assert.equal((await readPromise).regionError?.serverIsBusy?.reason, "deadline is exceeded");
+  const unbounded = group.get(follower, MAX_TS, { replicaRead: true });
   await clock.advance(1_000);
   cluster.lagStore(follower.storeId, 0);
   await clock.advance(100);
@@ -165,15 +165,15 @@ test("[TXN-150] without a leader, a replica read fails and a stale read succeeds
   await cluster.dropLeader("k");
   const safeTs = await group.storeSafeTs(follower);
   assert.ok(safeTs > at(11));
-  const rejected = await group.get(follower, LATEST, { replicaRead: true });
+  const rejected = await group.get(follower, MAX_TS, { replicaRead: true });
   assert.deepEqual([rejected.regionError?.notLeader?.regionId, rejected.regionError?.notLeader?.leader], [
     cluster.regionOf("k").id,
     undefined,
   ]);
   assert.equal(text((await group.get(follower, safeTs, { staleRead: true })).value), "1");
-  const late = await group.get(follower, safeTs + 1n, { staleRead: true });
+  const tooNewResponse = await group.get(follower, safeTs + 1n, { staleRead: true });
   assert.equal(
-    late.regionError?.dataIsNotReady?.safeTs,
+    tooNewResponse.regionError?.dataIsNotReady?.safeTs,
     safeTs,
     "the safe-ts does not advance without a leader",
   );
@@ -185,21 +185,21 @@ test("[TXN-150] a replica read waits while the leader is down and completes afte
   const [follower, other] = group.followers;
   assert.ok(follower !== undefined && other !== undefined);
   await cluster.stopStore(group.leader.storeId, { electsLeaders: false });
-  const reading = group.get(follower, LATEST, { replicaRead: true, maxExecutionDurationMs: 5_000n });
+  const readPromise = group.get(follower, MAX_TS, { replicaRead: true, maxExecutionDurationMs: 5_000n });
   await clock.advance(500);
-  assert.equal(await isSettled(reading), false);
+  assert.equal(await isSettled(readPromise), false);
   await cluster.moveLeader("k", other.storeId);
   await clock.advance(100);
-  assert.equal(text((await reading).value), "1");
+  assert.equal(text((await readPromise).value), "1");
 });
 
 test("[TXN-150] a follower with a full disk rejects replica reads", async () => {
   await using group = await RaftGroup.start();
   const follower = first(group.followers);
   group.txn.cluster.fillDisk(follower.storeId);
-  const rejected = await group.get(follower, LATEST, { replicaRead: true });
+  const rejected = await group.get(follower, MAX_TS, { replicaRead: true });
   assert.deepEqual(rejected.regionError?.diskFull?.storeId, [follower.storeId]);
-  assert.equal(text((await group.get(group.leader, LATEST)).value), "1");
+  assert.equal(text((await group.get(group.leader, MAX_TS)).value), "1");
 });
 
 test("[TXN-151] a stale read above the safe-ts returns DataIsNotReady on a follower, never on the leader", async () => {
@@ -213,9 +213,9 @@ test("[TXN-151] a stale read above the safe-ts returns DataIsNotReady on a follo
   );
   assert.equal(text((await group.get(follower, at(14), { staleRead: true })).value), "1");
   assert.ok(
-    (await group.get(follower, LATEST, { staleRead: true })).regionError?.dataIsNotReady !== undefined,
+    (await group.get(follower, MAX_TS, { staleRead: true })).regionError?.dataIsNotReady !== undefined,
   );
-  for (const version of [at(20), LATEST]) {
+  for (const version of [at(20), MAX_TS]) {
     assert.equal(text((await group.get(group.leader, version, { staleRead: true })).value), "1");
   }
 });
@@ -240,25 +240,26 @@ test("[TXN-151] a follower's safe-ts trails by its replication lag", async () =>
   await using group = await RaftGroup.start();
   const { clock, cluster } = group.txn;
   const follower = first(group.followers);
-  const then = group.now();
+  const lagStartTs = group.now();
   cluster.lagStore(follower.storeId, 2_000);
   await clock.advance(5_000);
-  const stale = (peer: Peer, ms: number) => group.get(peer, at(clock.wallNow() - ms), { staleRead: true });
-  assert.equal(text((await stale(follower, 2_001)).value), "1");
-  assert.ok((await stale(follower, 1_999)).regionError?.dataIsNotReady !== undefined);
+  const staleRead = (peer: Peer, ms: number) =>
+    group.get(peer, at(clock.wallNow() - ms), { staleRead: true });
+  assert.equal(text((await staleRead(follower, 2_001)).value), "1");
+  assert.ok((await staleRead(follower, 1_999)).regionError?.dataIsNotReady !== undefined);
   assert.equal(
-    text((await stale(group.followers[1] ?? follower, 1)).value),
+    text((await staleRead(group.followers[1] ?? follower, 1)).value),
     "1",
     "other followers do not lag",
   );
   cluster.lagStore(follower.storeId, Infinity);
   await clock.advance(5_000);
-  assert.ok((await stale(follower, 4_999)).regionError?.dataIsNotReady !== undefined);
-  assert.ok(await group.storeSafeTs(follower) >= then);
+  assert.ok((await staleRead(follower, 4_999)).regionError?.dataIsNotReady !== undefined);
+  assert.ok(await group.storeSafeTs(follower) >= lagStartTs);
   assert.ok(await group.storeSafeTs(follower) < await group.storeSafeTs(group.followers[1] ?? follower));
   // Replication lag does not apply once the follower becomes the leader.
   await cluster.moveLeader("k", follower.storeId);
-  assert.equal(text((await stale(follower, 0)).value), "1");
+  assert.equal(text((await staleRead(follower, 0)).value), "1");
 });
 
 test("[TXN-011] [KV-007] GetStoreSafeTS returns the minimum over the store's regions in the range", async () => {
@@ -272,8 +273,8 @@ test("[TXN-011] [KV-007] GetStoreSafeTS returns the minimum over the store's reg
   assert.ok(await group.storeSafeTs(leader, left) > at(15));
   const right = { startKey: cluster.encodeKey("m"), endKey: bytes("") };
   assert.equal(await group.storeSafeTs(leader, right), at(15) - 1n);
-  const empty = await cluster.addStore({ isEmpty: true });
-  assert.equal(await group.storeSafeTs({ id: 0n, storeId: empty, role: "voter" }), 0n);
+  const emptyStoreId = await cluster.addStore({ isEmpty: true });
+  assert.equal(await group.storeSafeTs({ id: 0n, storeId: emptyStoreId, role: "voter" }), 0n);
 });
 
 test("[TXN-152] [REG-039] a busy store rejects only reads whose busyThresholdMs is below its estimated wait", async () => {

@@ -13,7 +13,7 @@ test(`SortedMap matches a sorted list model under random operations (seed ${SEED
   const random = new SeededRandom(SEED);
   const map = new SortedMap<number>();
   const model = new Map<string, number>();
-  const keyOf = () => Uint8Array.from({ length: random.int(3) }, () => random.int(40));
+  const randomKey = () => Uint8Array.from({ length: random.int(3) }, () => random.int(40));
   const name = (key: Uint8Array) => [...key].join();
   const expected = (start: Uint8Array, end: Uint8Array) =>
     [...model.entries()]
@@ -24,7 +24,7 @@ test(`SortedMap matches a sorted list model under random operations (seed ${SEED
       .filter(({ key }) => compareBytes(key, start) >= 0 && (end.length === 0 || compareBytes(key, end) < 0))
       .sort((a, b) => compareBytes(a.key, b.key));
   for (let step = 0; step < 6_000; step++) {
-    const key = keyOf();
+    const key = randomKey();
     const action = random.next();
     if (action < 0.7) {
       map.set(key, step);
@@ -32,14 +32,14 @@ test(`SortedMap matches a sorted list model under random operations (seed ${SEED
     } else if (action < 0.95) {
       assert.equal(map.delete(key), model.delete(name(key)));
     } else {
-      const range = { start: key, end: keyOf() };
-      const found = expected(range.start, range.end);
+      const range = { start: key, end: randomKey() };
+      const expectedEntries = expected(range.start, range.end);
       if (random.next() < 0.1) {
-        assert.equal(map.deleteRange(range), found.length);
-        for (const entry of found) model.delete(name(entry.key));
+        assert.equal(map.deleteRange(range), expectedEntries.length);
+        for (const entry of expectedEntries) model.delete(name(entry.key));
       } else {
-        assert.deepEqual([...map.ascending(range)], found);
-        assert.deepEqual([...map.descending(range)], found.reverse());
+        assert.deepEqual([...map.ascending(range)], expectedEntries);
+        assert.deepEqual([...map.descending(range)], expectedEntries.reverse());
       }
     }
     assert.equal(map.size, model.size);

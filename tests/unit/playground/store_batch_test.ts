@@ -56,8 +56,8 @@ async function start(): Promise<Fixture> {
 function summarize(replies: readonly BatchCommandsResponse[]): string[] {
   return replies.flatMap(({ responses, requestIds }) =>
     responses.map(({ cmd }, index) => {
-      const shown = cmd.case === "RawGet" ? `=${text(cmd.value.value)}` : "";
-      return `${requestIds[index]}:${cmd.case ?? "nothing"}${shown}`;
+      const valueSuffix = cmd.case === "RawGet" ? `=${text(cmd.value.value)}` : "";
+      return `${requestIds[index]}:${cmd.case ?? "nothing"}${valueSuffix}`;
     })
   );
 }
@@ -214,9 +214,13 @@ test("cutStream() drops the connection before or after execution", async () => {
     const status = await store.stream.closed;
     assert.deepEqual([status.code, status.origin], [14, "transport"]);
     const { transport } = store.cluster.connectOptions();
-    const again = openStream(transport, store.cluster.stores()[0]?.address ?? "", Tikv.method.batchCommands);
-    again.send({ requests: [store.get("a")], requestIds: [1n] });
-    assert.deepEqual(summarize(await again.until(1)), [isExecuted ? "1:RawGet=1" : "1:RawGet="]);
+    const newStream = openStream(
+      transport,
+      store.cluster.stores()[0]?.address ?? "",
+      Tikv.method.batchCommands,
+    );
+    newStream.send({ requests: [store.get("a")], requestIds: [1n] });
+    assert.deepEqual(summarize(await newStream.until(1)), [isExecuted ? "1:RawGet=1" : "1:RawGet="]);
   }
 });
 

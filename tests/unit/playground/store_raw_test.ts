@@ -15,7 +15,7 @@ interface Fixture extends AsyncDisposable {
   /** Calls the leader of the region that contains `at`, with a valid Context. */
   call<I extends DescMessage, O extends DescMessage>(
     method: DescMethodUnary<I, O>,
-    at: string,
+    regionKey: string,
     request: Record<string, unknown>,
   ): Promise<MessageShape<O>>;
 }
@@ -31,8 +31,8 @@ async function start(options: PlaygroundOptions = {}): Promise<Fixture> {
   const apiVersion = options.apiVersion === "v2" ? 2 : 0;
   return {
     cluster,
-    call: async (method, at, request) => {
-      const region = cluster.regionOf(at);
+    call: async (method, regionKey, request) => {
+      const region = cluster.regionOf(regionKey);
       const context = contextFor(region, { apiVersion });
       const init = { context, ...request } as unknown as MessageInitShape<typeof method.input>;
       return await unary(transport, leaderAddress(cluster, region), method, init);
@@ -41,7 +41,7 @@ async function start(options: PlaygroundOptions = {}): Promise<Fixture> {
   };
 }
 
-async function filled(options: PlaygroundOptions = {}): Promise<Fixture> {
+async function startWithData(options: PlaygroundOptions = {}): Promise<Fixture> {
   const store = await start(options);
   for (const key of ["a", "b", "c", "d", "e"]) {
     await store.call(method.rawPut, key, { key: bytes(key), value: bytes(`v${key}`) });
@@ -63,7 +63,7 @@ test("[RAW-004] RawGet distinguishes a missing value from an empty one", async (
 });
 
 test("[RAW-005] RawBatchGet omits missing keys and reports out-of-region keys per pair", async () => {
-  await using store = await filled();
+  await using store = await startWithData();
   const reply = await store.call(method.rawBatchGet, "b", { keys: ["b", "x", "c", "nope"].map(bytes) });
   assert.equal(reply.regionError, undefined);
   assert.deepEqual(reply.pairs.map(({ key, error }) => [text(key), error !== undefined]), [
@@ -75,9 +75,9 @@ test("[RAW-005] RawBatchGet omits missing keys and reports out-of-region keys pe
 });
 
 test("[RAW-012] RawScan returns the keys in [start, end) within its region, up to the limit", async () => {
-  await using store = await filled();
-  const scan = async (at: string, request: Record<string, unknown>) => {
-    const reply = await store.call(method.rawScan, at, { limit: 10, ...request });
+  await using store = await startWithData();
+  const scan = async (regionKey: string, request: Record<string, unknown>) => {
+    const reply = await store.call(method.rawScan, regionKey, { limit: 10, ...request });
     return reply.regionError === undefined ? keysOf(reply.kvs) : "region error";
   };
   assert.equal(await scan("b", { startKey: bytes("b") }), "bc");
@@ -92,10 +92,10 @@ test("[RAW-012] RawScan returns the keys in [start, end) within its region, up t
 });
 
 test("[RAW-013] a reverse RawScan runs from the exclusive start key down to the inclusive end key", async () => {
-  await using store = await filled();
-  const scan = async (at: string, startKey: string, endKey: string) => {
+  await using store = await startWithData();
+  const scan = async (regionKey: string, startKey: string, endKey: string) => {
     const request = { reverse: true, limit: 10, startKey: bytes(startKey), endKey: bytes(endKey) };
-    return keysOf((await store.call(method.rawScan, at, request)).kvs);
+    return keysOf((await store.call(method.rawScan, regionKey, request)).kvs);
   };
   assert.equal(await scan("b", "d", "b"), "cb");
   assert.equal(await scan("b", "c", ""), "b");
@@ -104,20 +104,20 @@ test("[RAW-013] a reverse RawScan runs from the exclusive start key down to the 
 });
 
 test("[RAW-014] RawScan with key_only omits values", async () => {
-  await using store = await filled();
+  await using store = await startWithData();
   const { kvs } = await store.call(method.rawScan, "b", { startKey: bytes("b"), limit: 9, keyOnly: true });
   assert.deepEqual(kvs.map(({ value }) => value.length), [0, 0]);
 });
 
 test("[RAW-027] RawBatchScan scans each range, and an open end extends to the next range's start", async () => {
-  await using store = await filled();
+  await using store = await startWithData();
   await store.cluster.merge("b");
   await store.cluster.merge("d");
-  const scan = (ranges: readonly (readonly [string, string])[], more: Record<string, unknown> = {}) =>
+  const scan = (ranges: readonly (readonly [string, string])[], extraFields: Record<string, unknown> = {}) =>
     store.call(method.rawBatchScan, "a", {
       eachLimit: 2,
       ranges: ranges.map(([startKey, endKey]) => ({ startKey: bytes(startKey), endKey: bytes(endKey) })),
-      ...more,
+      ...extraFields,
     });
   assert.equal(keysOf((await scan([["a", ""], ["c", ""]])).kvs), "abcd");
   assert.equal(keysOf((await scan([["c", "a"], ["e", ""]], { reverse: true })).kvs), "badc");
@@ -126,19 +126,19 @@ test("[RAW-027] RawBatchScan scans each range, and an open end extends to the ne
 });
 
 test("[RAW-011] RawDeleteRange rejects a range that extends beyond its region", async () => {
-  await using store = await filled();
-  const remove = async (at: string, startKey: string, endKey: string) =>
-    (await store.call(method.rawDeleteRange, at, { startKey: bytes(startKey), endKey: bytes(endKey) }))
+  await using store = await startWithData();
+  const remove = async (regionKey: string, startKey: string, endKey: string) =>
+    (await store.call(method.rawDeleteRange, regionKey, { startKey: bytes(startKey), endKey: bytes(endKey) }))
       .regionError;
   assert.equal(await remove("b", "b", "c"), undefined);
   assert.notEqual((await remove("b", "b", "e"))?.keyNotInRegion, undefined);
   // An empty end key is unbounded, so only the last region accepts it.
   assert.notEqual((await remove("b", "b", ""))?.keyNotInRegion, undefined);
   assert.equal(await remove("d", "e", ""), undefined);
-  const left = await Promise.all(
+  const responses = await Promise.all(
     ["a", "b", "c", "d", "e"].map((key) => store.call(method.rawGet, key, { key: bytes(key) })),
   );
-  assert.deepEqual(left.map(({ notFound }) => notFound), [false, true, false, false, true]);
+  assert.deepEqual(responses.map(({ notFound }) => notFound), [false, true, false, false, true]);
 });
 
 test("[RAW-008] RawBatchPut accepts one TTL for all pairs or one TTL per pair", async () => {
@@ -167,8 +167,8 @@ test("[RAW-007] [RAW-019] RawPut rejects a TTL if TTL is not enabled", async () 
 test("[RAW-007] RawGetKeyTTL distinguishes a missing key from one without a TTL", async () => {
   await using store = await start({ apiVersion: "v1ttl" });
   await store.call(method.rawPut, "k", { key: bytes("k") });
-  const forever = await store.call(method.rawGetKeyTTL, "k", { key: bytes("k") });
-  assert.deepEqual([forever.notFound, forever.ttl], [false, 0n]);
+  const noTtlResponse = await store.call(method.rawGetKeyTTL, "k", { key: bytes("k") });
+  assert.deepEqual([noTtlResponse.notFound, noTtlResponse.ttl], [false, 0n]);
   assert.equal((await store.call(method.rawGetKeyTTL, "k", { key: bytes("x") })).notFound, true);
 });
 
@@ -196,7 +196,7 @@ test("a write above the Raft entry limit returns RaftEntryTooLarge and writes no
 });
 
 test("a batch with a key outside the region writes nothing", async () => {
-  await using store = await filled();
+  await using store = await startWithData();
   const pairs = ["b", "e"].map((key) => ({ key: bytes(key), value: bytes("new") }));
   const { regionError } = await store.call(method.rawBatchPut, "b", { pairs });
   assert.notEqual(regionError?.keyNotInRegion, undefined);
@@ -204,7 +204,7 @@ test("a batch with a key outside the region writes nothing", async () => {
 });
 
 test("[RAW-010] RawBatchDelete and RawDelete remove keys and ignore missing ones", async () => {
-  await using store = await filled();
+  await using store = await startWithData();
   await store.call(method.rawBatchDelete, "b", { keys: ["b", "bb"].map(bytes) });
   await store.call(method.rawDelete, "c", { key: bytes("c") });
   const { kvs } = await store.call(method.rawScan, "b", { startKey: bytes("b"), limit: 9 });
@@ -225,13 +225,13 @@ test("[RAW-016] RawCompareAndSwap returns the previous value", async () => {
   ]);
   const third = await swap({ previousValue: bytes("1"), value: bytes("2") });
   assert.deepEqual([third.succeed, text(third.previousValue)], [true, "1"]);
-  const gone = await swap({ previousValue: bytes("2"), delete: true });
-  assert.equal(gone.succeed, true);
+  const deleteResponse = await swap({ previousValue: bytes("2"), delete: true });
+  assert.equal(deleteResponse.succeed, true);
   assert.equal((await store.call(method.rawGet, "n", { key: bytes("n") })).notFound, true);
 });
 
 test("[RAW-015] RawChecksum covers only its region", async () => {
-  await using store = await filled();
+  await using store = await startWithData();
   const reply = await store.call(method.rawChecksum, "b", { ranges: [{ startKey: bytes("b") }] });
   assert.deepEqual([reply.totalKvs, reply.totalBytes], [2n, 6n]);
 });
@@ -253,8 +253,8 @@ test("[RAW-023] in API V2, keys and checksums include the keyspace prefix, and r
   const wrongRegion = await store.call(method.rawGet, "a", { key: key("b") });
   assert.notEqual(wrongRegion.regionError?.keyNotInRegion, undefined);
   const ranges = [{ startKey: key(""), endKey: bytes("r\0\0\x01") }];
-  const sum = await store.call(method.rawChecksum, "a", { ranges });
-  assert.deepEqual([sum.totalKvs, sum.totalBytes], [1n, 6n]);
+  const checksumResponse = await store.call(method.rawChecksum, "a", { ranges });
+  assert.deepEqual([checksumResponse.totalKvs, checksumResponse.totalBytes], [1n, 6n]);
   const scanned = await store.call(method.rawScan, "a", {
     startKey: key(""),
     endKey: bytes("r\0\0\x01"),

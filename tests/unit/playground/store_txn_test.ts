@@ -15,7 +15,7 @@ const { method } = Tikv;
 test("every transactional command rejects a stale epoch and a wrong peer ID", async () => {
   await using db = await MvccFixture.start();
   const region = db.cluster.regionOf("k");
-  const stale = contextFor(region);
+  const staleContext = contextFor(region);
   await db.cluster.split("z");
   const requests = {
     kvGet: { key: bytes("k"), version: 1n },
@@ -43,8 +43,8 @@ test("every transactional command rejects a stale epoch and a wrong peer ID", as
   const follower = region.peers.find(({ id }) => id !== region.leader?.id);
   for (const [name, request] of Object.entries(requests)) {
     const target = method[name as "kvGet"];
-    const old = await db.call(target, "k", { ...request, context: stale });
-    assert.ok(old.regionError?.epochNotMatch !== undefined, name);
+    const staleEpochResponse = await db.call(target, "k", { ...request, context: staleContext });
+    assert.ok(staleEpochResponse.regionError?.epochNotMatch !== undefined, name);
     const peer = {
       $typeName: "metapb.Peer",
       id: follower?.id ?? 0n,
@@ -52,24 +52,24 @@ test("every transactional command rejects a stale epoch and a wrong peer ID", as
       role: 0,
       isWitness: false,
     } as const;
-    const wrong = await db.call(target, "k", request, { peer });
-    assert.ok(wrong.regionError?.mismatchPeerId !== undefined, name);
+    const wrongPeerResponse = await db.call(target, "k", request, { peer });
+    assert.ok(wrongPeerResponse.regionError?.mismatchPeerId !== undefined, name);
   }
 });
 
 test("a key outside the region returns an abort error, which BatchGet reports per pair", async () => {
   await using db = await MvccFixture.start();
   await db.cluster.split("m");
-  const got = await db.call(method.kvGet, "a", { key: bytes("z"), version: at(1) });
-  const outside =
+  const getResponse = await db.call(method.kvGet, "a", { key: bytes("z"), version: at(1) });
+  const outOfRegionPattern =
     /^Error\(Txn\(Error\(Mvcc\(Error\(Kv\(Error\(Other\("\[.*Key 7A\w+ is out of \[region \d+\] \[, 6D\w+\)/;
-  assert.deepEqual(got.regionError, undefined);
-  assert.match(got.error?.abort ?? "", outside);
-  const written = await db.call(method.kvPrewrite, "a", {
+  assert.deepEqual(getResponse.regionError, undefined);
+  assert.match(getResponse.error?.abort ?? "", outOfRegionPattern);
+  const prewriteResponse = await db.call(method.kvPrewrite, "a", {
     mutations: ["a", "z"].map((key) => ({ op: Op.Put, key: bytes(key) })),
     startVersion: at(1),
   });
-  assert.match(written.errors[0]?.abort ?? "", outside);
+  assert.match(prewriteResponse.errors[0]?.abort ?? "", outOfRegionPattern);
   assert.deepEqual(await db.locks(), []);
   const batch = await db.call(method.kvBatchGet, "a", { keys: [bytes("z")], version: at(1) });
   assert.deepEqual([batch.regionError, errorName(batch.pairs[0]?.error).startsWith("abort")], [
@@ -96,10 +96,10 @@ test("a write fails atomically on RaftEntryTooLarge or DiskFull", async () => {
 
 test("an oversized key is rejected by writes but not by reads", async () => {
   await using db = await MvccFixture.start({ limits: { maxKeyBytes: 100 } });
-  const long = "k".repeat(120);
-  assert.match(errorsOf(await db.prewrite({ [long]: "1" }, at(1))), /KeyTooLarge/);
-  assert.match(errorsOf(await db.lock([long], at(1), at(1))), /KeyTooLarge/);
-  assert.equal(await db.get(long, at(1)), undefined);
+  const longKey = "k".repeat(120);
+  assert.match(errorsOf(await db.prewrite({ [longKey]: "1" }, at(1))), /KeyTooLarge/);
+  assert.match(errorsOf(await db.lock([longKey], at(1), at(1))), /KeyTooLarge/);
+  assert.equal(await db.get(longKey, at(1)), undefined);
 });
 
 test("API V2 requires the transactional key prefix, and V1TTL rejects transactions", async () => {
@@ -107,15 +107,15 @@ test("API V2 requires the transactional key prefix, and V1TTL rejects transactio
   const region = v2.cluster.regionOf(new Uint8Array([0x78, 0, 0, 0]), { isEncoded: true });
   const request = { version: at(1) };
   const apiVersion = 2;
-  const own = {
+  const txnKeyRequest = {
     ...request,
     key: bytes("x\0\0\0k"),
     context: contextFor(v2.cluster.regionOf("k"), { apiVersion }),
   };
-  assert.equal((await v2.call(method.kvGet, "k", own)).notFound, true);
-  const foreign = { ...request, key: bytes("r\0\0\0k"), context: contextFor(region, { apiVersion }) };
-  assert.match((await v2.call(method.kvGet, "k", foreign)).error?.abort ?? "", /InvalidKeyMode/);
-  const unversioned = { ...own, context: contextFor(v2.cluster.regionOf("k")) };
+  assert.equal((await v2.call(method.kvGet, "k", txnKeyRequest)).notFound, true);
+  const rawKeyRequest = { ...request, key: bytes("r\0\0\0k"), context: contextFor(region, { apiVersion }) };
+  assert.match((await v2.call(method.kvGet, "k", rawKeyRequest)).error?.abort ?? "", /InvalidKeyMode/);
+  const unversioned = { ...txnKeyRequest, context: contextFor(v2.cluster.regionOf("k")) };
   assert.match((await v2.call(method.kvGet, "k", unversioned)).error?.abort ?? "", /InvalidKeyMode/);
   await using ttl = await MvccFixture.start({ apiVersion: "v1ttl", dataMode: "raw" });
   assert.match(errorsOf(await ttl.prewrite({ k: "1" }, at(1))), /ApiVersionNotMatched/);
@@ -141,7 +141,7 @@ test("a command waiting for a lock does not block the rest of its batch", async 
   const context = contextFor(region);
   const { transport } = db.cluster.connectOptions();
   const stream = openStream(transport, leaderAddress(db.cluster, region), method.batchCommands);
-  const locks = {
+  const lockRequest = {
     context,
     mutations: [{ op: Op.PessimisticLock, key: bytes("k") }],
     startVersion: at(20),
@@ -149,19 +149,19 @@ test("a command waiting for a lock does not block the rest of its batch", async 
     waitTimeout: 100n,
   };
   const requests = [
-    { cmd: { case: "PessimisticLock", value: locks } },
+    { cmd: { case: "PessimisticLock", value: lockRequest } },
     { cmd: { case: "Get", value: { context, key: bytes("k"), version: at(5) } } },
     { cmd: { case: "CheckTxnStatus", value: { context, primaryKey: bytes("z"), lockTs: at(1) } } },
   ] as unknown as BatchRequest[];
   stream.send({ requests, requestIds: [1n, 2n, 3n] });
   await db.clock.advance(0);
-  const seen = () =>
+  const receivedResponses = () =>
     stream.replies.flatMap(({ responses, requestIds }) =>
       responses.map(({ cmd }, i) => `${requestIds[i]}:${cmd.case}`)
     );
-  assert.deepEqual(seen(), ["2:Get", "3:CheckTxnStatus"]);
+  assert.deepEqual(receivedResponses(), ["2:Get", "3:CheckTxnStatus"]);
   await db.clock.advance(100);
-  assert.deepEqual(seen(), ["2:Get", "3:CheckTxnStatus", "1:PessimisticLock"]);
+  assert.deepEqual(receivedResponses(), ["2:Get", "3:CheckTxnStatus", "1:PessimisticLock"]);
   stream.wire.end();
 });
 
@@ -180,8 +180,8 @@ test("BroadcastTxnStatus lets a new leader detect a late prewrite of a committed
   await db.cluster.moveLeader("k");
   const fields = { forUpdateTs: at(10), pessimisticActions: [0] };
   await db.call(method.broadcastTxnStatus, "k", { txnStatus: [{ startTs: at(10), commitTs: at(20) }] });
-  const late = await db.prewrite({ k: "1" }, at(10), { ...fields, useAsyncCommit: true });
-  assert.deepEqual([errorsOf(late), late.minCommitTs], ["ok", at(20)]);
+  const latePrewrite = await db.prewrite({ k: "1" }, at(10), { ...fields, useAsyncCommit: true });
+  assert.deepEqual([errorsOf(latePrewrite), latePrewrite.minCommitTs], ["ok", at(20)]);
   assert.deepEqual(await db.locks(), []);
   assert.notEqual(db.cluster.regionOf("k").leader?.storeId, region.leader?.storeId);
 });

@@ -19,9 +19,9 @@ describe("CachedRegions", () => {
   it("[REG-005] an unused region expires after 600 s plus up to 10% jitter", async () => {
     await using fixture = new RegionFixture();
     splitInto(fixture, 3);
-    const found = await load(fixture, 1);
+    const region = await load(fixture, 1);
     assert.ok(
-      found.expiresAt >= fixture.clock.now() + 600_000 && found.expiresAt <= fixture.clock.now() + 660_000,
+      region.expiresAt >= fixture.clock.now() + 600_000 && region.expiresAt <= fixture.clock.now() + 660_000,
     );
     await fixture.clock.advance(599_000);
     assert.equal(fixture.regions.size, 1);
@@ -33,28 +33,28 @@ describe("CachedRegions", () => {
   it("[REG-005] access extends a region's TTL, unless it has down peers", async () => {
     await using fixture = new RegionFixture();
     splitInto(fixture, 3);
-    const good = await load(fixture, 1);
+    const healthyRegion = await load(fixture, 1);
     fixture.meta.regions[2] = regionMeta(2n, "0002", "", { downPeers: [23n] });
-    const bad = await load(fixture, 2);
+    const degradedRegion = await load(fixture, 2);
     for (let minute = 0; minute < 30; minute++) {
       await fixture.clock.advance(60_000);
       fixture.regions.peek(bytes("0001x"));
       fixture.regions.peek(bytes("0002x"));
     }
-    assert.equal(fixture.regions.peek(bytes("0001x")), good);
+    assert.equal(fixture.regions.peek(bytes("0001x")), healthyRegion);
     assert.equal(fixture.regions.peek(bytes("0002x")), undefined);
-    assert.equal(bad.mustExpire, true);
+    assert.equal(degradedRegion.mustExpire, true);
   });
 
   it("[REG-007] [OBS-009] an invalidated region is no longer returned, and invalidating it again changes no reason and emits no event", async () => {
     await using fixture = new RegionFixture();
-    const found = await fixture.locate("k");
-    fixture.regions.invalidate(found, "region-not-found");
-    fixture.regions.invalidate(found, "other");
-    assert.equal(found.invalidReason, "region-not-found");
+    const region = await fixture.locate("k");
+    fixture.regions.invalidate(region, "region-not-found");
+    fixture.regions.invalidate(region, "other");
+    assert.equal(region.invalidReason, "region-not-found");
     assert.equal(fixture.regions.peek(bytes("k")), undefined);
     assert.deepEqual(fixture.invalidated, ["region-not-found"]);
-    assert.notEqual(await fixture.locate("k"), found);
+    assert.notEqual(await fixture.locate("k"), region);
   });
 
   it("[REG-004] a reloaded region inherits the buckets of the region it replaces", async () => {
@@ -82,12 +82,12 @@ describe("CachedRegions", () => {
     await using fixture = new RegionFixture();
     splitInto(fixture, 120);
     for (let i = 0; i < 120; i++) fixture.regions.invalidate(await load(fixture, i), "other");
-    const left: number[] = [];
+    const cacheSizes: number[] = [];
     for (let second = 0; second < 3; second++) {
       await fixture.clock.advance(1_000);
-      left.push(fixture.regions.size);
+      cacheSizes.push(fixture.regions.size);
     }
-    assert.deepEqual(left, [70, 20, 0]);
+    assert.deepEqual(cacheSizes, [70, 20, 0]);
     assert.equal(fixture.clock.pendingTimers, 1, "an empty cache has no timer; the stores have theirs");
   });
 
@@ -107,34 +107,34 @@ describe("CachedRegions", () => {
 
   it("[REG-017] the sweep marks a region for expiry if one of its store epochs is stale", async () => {
     await using fixture = new RegionFixture();
-    const found = await fixture.locate("k");
+    const region = await fixture.locate("k");
     await fixture.clock.advance(1_000);
-    assert.equal(found.mustExpire, false);
-    found.leader.store.epoch++;
+    assert.equal(region.mustExpire, false);
+    region.leader.store.epoch++;
     await fixture.clock.advance(1_000);
-    assert.equal(found.mustExpire, true);
+    assert.equal(region.mustExpire, true);
   });
 
   it("[REG-006] a region marked for a delayed reload is reloaded after the next sweep", async () => {
     await using fixture = new RegionFixture();
-    const found = await fixture.locate("k");
-    found.reload = "delayed";
-    assert.equal(fixture.regions.peek(bytes("k")), found);
+    const region = await fixture.locate("k");
+    region.reload = "delayed";
+    assert.equal(fixture.regions.peek(bytes("k")), region);
     await fixture.clock.advance(1_000);
     assert.equal(fixture.regions.peek(bytes("k")), undefined);
-    assert.notEqual(await fixture.locate("k"), found);
+    assert.notEqual(await fixture.locate("k"), region);
   });
 
   it("evicts the least recently used regions when the cache exceeds regionCacheBytes", async () => {
     await using fixture = new RegionFixture({ regionCacheBytes: 2_100 });
     splitInto(fixture, 20);
     for (let i = 0; i < 4; i++) await load(fixture, i);
-    const each = fixture.regions.sizeBytes / 4;
-    assert.ok(each > 100);
+    const bytesPerRegion = fixture.regions.sizeBytes / 4;
+    assert.ok(bytesPerRegion > 100);
     await load(fixture, 0);
     for (let i = 10; i < 14; i++) await load(fixture, i);
     assert.ok(fixture.regions.sizeBytes <= 2_100);
-    assert.equal(fixture.regions.size, Math.floor(2_100 / each));
+    assert.equal(fixture.regions.size, Math.floor(2_100 / bytesPerRegion));
     assert.notEqual(fixture.regions.peek(bytes("0000x")), undefined, "recently used");
     assert.equal(fixture.regions.peek(bytes("0001x")), undefined);
     assert.notEqual(fixture.regions.peek(bytes("0013x")), undefined);
@@ -143,11 +143,11 @@ describe("CachedRegions", () => {
 
   it("bucket keys count toward the cache size until the region is removed", async () => {
     await using fixture = new RegionFixture();
-    const found = await fixture.locate("k");
+    const region = await fixture.locate("k");
     const before = fixture.regions.sizeBytes;
-    fixture.regions.updateBuckets(found, { version: 2n, keys: [bytes("a"), bytes("m")] });
+    fixture.regions.updateBuckets(region, { version: 2n, keys: [bytes("a"), bytes("m")] });
     assert.ok(fixture.regions.sizeBytes > before);
-    assert.equal(fixture.regions.peek(bytes("k")), found);
+    assert.equal(fixture.regions.peek(bytes("k")), region);
     fixture.regions.clear();
     assert.equal(fixture.regions.sizeBytes, 0);
   });

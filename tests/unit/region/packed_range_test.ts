@@ -19,8 +19,8 @@ describe("PackedRange", () => {
 
   it("moveTo() stores a boundary shared by adjacent ranges once", () => {
     const memory = new Uint8Array(9);
-    const [first, second, third] = [range("", "ab"), range("ab", "cde"), range("x", "")].map((one) =>
-      new PackedRange(one)
+    const [first, second, third] = [range("", "ab"), range("ab", "cde"), range("x", "")].map((keyRange) =>
+      new PackedRange(keyRange)
     ) as [PackedRange, PackedRange, PackedRange];
     assert.equal(first.moveTo(memory, 0), 2);
     assert.equal(second.moveTo(memory, 2), 5);
@@ -40,8 +40,8 @@ describe("PackedRange", () => {
 
   it("sharesEnd() is false for a longer boundary at the same offset", () => {
     const memory = new Uint8Array(16);
-    const [first, middle, long] = [range("aa", "ab"), range("ab", "ac"), range("abac", "b")].map((one) =>
-      new PackedRange(one)
+    const [first, middle, long] = [range("aa", "ab"), range("ab", "ac"), range("abac", "b")].map((keyRange) =>
+      new PackedRange(keyRange)
     ) as [PackedRange, PackedRange, PackedRange];
     long.moveTo(memory, middle.moveTo(memory, first.moveTo(memory, 0)));
     assert.deepEqual(memory.subarray(0, 7), bytes("aaabacb"));
@@ -60,14 +60,14 @@ describe("PackedRange", () => {
       usedBytes = packed.moveTo(memory, usedBytes);
       assert.deepEqual({ start: packed.start, end: packed.end }, plain);
       for (let probe = 0; probe < 20; probe++) {
-        const at = key();
-        const order = compareBytes(start, at);
-        assert.equal(packed.contains(at), contains(plain, at));
-        assert.equal(packed.containsByEnd(at), containsByEnd(plain, at));
-        assert.equal(Math.sign(packed.compareStart(at)), Math.sign(order));
-        const same = packed.commonPrefixLength(at, 0);
-        assert.equal(packed.commonPrefixLength(at, same), same);
-        assert.equal(Math.sign(packed.compareStartFrom(at, same)), Math.sign(order));
+        const probeKey = key();
+        const order = compareBytes(start, probeKey);
+        assert.equal(packed.contains(probeKey), contains(plain, probeKey));
+        assert.equal(packed.containsByEnd(probeKey), containsByEnd(plain, probeKey));
+        assert.equal(Math.sign(packed.compareStart(probeKey)), Math.sign(order));
+        const prefixLength = packed.commonPrefixLength(probeKey, 0);
+        assert.equal(packed.commonPrefixLength(probeKey, prefixLength), prefixLength);
+        assert.equal(Math.sign(packed.compareStartFrom(probeKey, prefixLength)), Math.sign(order));
       }
     }
   });

@@ -13,11 +13,11 @@ function region(): Region {
 }
 
 function contextOf(store: CachedStore): PeerContext {
-  const usual = bytes("context");
+  const encodedContext = bytes("context");
   return {
     store,
-    fixed: usual,
-    firstAttempt: usual,
+    fixed: encodedContext,
+    firstAttempt: encodedContext,
     kind: "plain",
     maxExecutionMs: 1,
     bucketsVersion: undefined,
@@ -26,18 +26,18 @@ function contextOf(store: CachedStore): PeerContext {
 
 describe("RecentRegions", () => {
   it("caches the latest context per store of a region", () => {
-    const [cache, one] = [new RecentRegions(), region()];
+    const [cache, cachedRegion] = [new RecentRegions(), region()];
     const [first, second] = [new CachedStore(1n), new CachedStore(2n)];
     const contexts = [first, second, first].map(contextOf);
-    for (const context of contexts) cache.keep(one, context);
-    assert.deepEqual(one.recent?.contexts, contexts.slice(1));
-    assert.deepEqual([one.start, one.end], [bytes("a"), bytes("b")]);
+    for (const context of contexts) cache.keep(cachedRegion, context);
+    assert.deepEqual(cachedRegion.recent?.contexts, contexts.slice(1));
+    assert.deepEqual([cachedRegion.start, cachedRegion.end], [bytes("a"), bytes("b")]);
   });
 
   it("evicts the contexts of the oldest region when full", () => {
     const cache = new RecentRegions();
     const regions = Array.from({ length: 2_050 }, region);
-    for (const one of regions) cache.keep(one, contextOf(one.leader.store));
+    for (const cachedRegion of regions) cache.keep(cachedRegion, contextOf(cachedRegion.leader.store));
     const isEvicted = regions.map(({ recent }) => recent === undefined);
     assert.deepEqual([isEvicted.indexOf(false), isEvicted.lastIndexOf(true)], [2, 1]);
     assert.deepEqual(regions[0]?.start, bytes("a"));

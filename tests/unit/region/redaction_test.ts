@@ -9,11 +9,15 @@ import { fault, ManualClock, Playground } from "../../../src/playground/mod.ts";
 
 /** Returns the messages of an error's cause chain. */
 function messagesOf(error: unknown): string[] {
-  const found: string[] = [];
-  for (let at = error; typeof at === "object" && at !== null; at = (at as { cause?: unknown }).cause) {
-    found.push(String((at as { message?: unknown }).message));
+  const messages: string[] = [];
+  for (
+    let current = error;
+    typeof current === "object" && current !== null;
+    current = (current as { cause?: unknown }).cause
+  ) {
+    messages.push(String((current as { message?: unknown }).message));
   }
-  return found;
+  return messages;
 }
 
 for (const revealKeys of [false, true]) {

@@ -6,11 +6,12 @@ import { TikvError } from "../../../src/errors.ts";
 import type { RegionMeta } from "../../../src/region/cache/meta.ts";
 import { bytes, RegionFixture, regionMeta } from "../../helpers/region_fixture.ts";
 
-const kind = (wanted: string) => (error: unknown): boolean => TikvError.is(error) && error.kind === wanted;
+const kind = (errorKind: string) => (error: unknown): boolean =>
+  TikvError.is(error) && error.kind === errorKind;
 
-function fail(wanted: "connection" | "codec" = "connection"): () => never {
+function fail(errorKind: "connection" | "codec" = "connection"): () => never {
   return () => {
-    throw new TikvError(wanted, "scripted");
+    throw new TikvError(errorKind, "scripted");
   };
 }
 
@@ -27,8 +28,8 @@ function split(fixture: RegionFixture): void {
 /** Locates keys of all four regions concurrently and returns the region IDs. */
 async function locateAll(fixture: RegionFixture): Promise<bigint[]> {
   const keys = ["a", "d", "f", "h", "b", "c", "e", "g"];
-  const all = keys.map((key) => fixture.regions.locate(bytes(key), fixture.operation()));
-  return (await fixture.clock.run(Promise.all(all))).map(({ id }) => id);
+  const pendingLookups = keys.map((key) => fixture.regions.locate(bytes(key), fixture.operation()));
+  return (await fixture.clock.run(Promise.all(pendingLookups))).map(({ id }) => id);
 }
 
 describe("RegionCache.locate()", () => {
@@ -36,12 +37,12 @@ describe("RegionCache.locate()", () => {
     await using fixture = new RegionFixture();
     split(fixture);
     assert.equal(fixture.regions.peek(bytes("d")), undefined);
-    const found = await fixture.locate("d");
-    assert.equal(found.id, 2n);
-    assert.equal(fixture.regions.peek(bytes("d")), found);
-    assert.equal(fixture.regions.peek(bytes("c")), found);
+    const located = await fixture.locate("d");
+    assert.equal(located.id, 2n);
+    assert.equal(fixture.regions.peek(bytes("d")), located);
+    assert.equal(fixture.regions.peek(bytes("c")), located);
     assert.equal(fixture.regions.peek(bytes("e")), undefined);
-    assert.equal(await fixture.locate("c"), found);
+    assert.equal(await fixture.locate("c"), located);
     assert.equal(fixture.meta.count("regionByKey"), 1);
   });
 
@@ -67,17 +68,17 @@ describe("RegionCache.locate()", () => {
 
   it("[REG-009] 1,000 concurrent callers in one uncached range share one lookup", async () => {
     await using fixture = new RegionFixture();
-    let open = (): void => {};
-    fixture.meta.gate = new Promise((resolve) => open = resolve);
-    const all = Array.from(
+    let openGate = (): void => {};
+    fixture.meta.gate = new Promise((resolve) => openGate = resolve);
+    const pendingLookups = Array.from(
       { length: 1_000 },
       (_, i) => fixture.regions.locate(bytes(`key-${i}`), fixture.operation()),
     );
     await fixture.clock.advance(10);
     assert.equal(fixture.meta.count("regionByKey"), 1, "all of them wait for the first");
-    open();
-    const found = await fixture.clock.run(Promise.all(all));
-    assert.equal(new Set(found).size, 1);
+    openGate();
+    const located = await fixture.clock.run(Promise.all(pendingLookups));
+    assert.equal(new Set(located).size, 1);
     assert.equal(fixture.meta.count("regionByKey"), 1);
   });
 
@@ -139,8 +140,8 @@ describe("RegionCache.locate()", () => {
     // All callers wait on one uncached range that spans several regions.
     const keys = Array.from({ length: 10_500 }, (_, index) => bytes(index < 10_200 ? "d" : "f"));
     const first = fixture.regions.locate(bytes("h"), fixture.operation());
-    const all = keys.map((key) => fixture.regions.locate(key, fixture.operation()));
-    const regions = await fixture.clock.run(Promise.all([first, ...all]));
+    const pendingLookups = keys.map((key) => fixture.regions.locate(key, fixture.operation()));
+    const regions = await fixture.clock.run(Promise.all([first, ...pendingLookups]));
     assert.deepEqual([...new Set(regions.map(({ id }) => id))], [4n, 2n, 3n]);
     assert.deepEqual(batchSizes, [10_000, 300]);
   });
@@ -149,25 +150,25 @@ describe("RegionCache.locate()", () => {
     await using fixture = new RegionFixture();
     split(fixture);
     await fixture.locate("a");
-    let open = (): void => {};
+    let openGate = (): void => {};
     fixture.meta.script.push(() => {
-      fixture.meta.gate = new Promise((resolve) => open = resolve);
+      fixture.meta.gate = new Promise((resolve) => openGate = resolve);
     });
-    const long = ["c", "e", "g"].map((key) => fixture.regions.locate(bytes(key), fixture.operation()));
-    const short = fixture.regions.locate(bytes("f"), fixture.operation(5));
-    short.catch(() => {});
+    const longLookups = ["c", "e", "g"].map((key) => fixture.regions.locate(bytes(key), fixture.operation()));
+    const shortLookup = fixture.regions.locate(bytes("f"), fixture.operation(5));
+    shortLookup.catch(() => {});
     await fixture.clock.advance(10);
     assert.equal(fixture.meta.count("regionsByKeys"), 1);
-    await assert.rejects(short, kind("timeout"));
-    open();
-    assert.deepEqual((await fixture.clock.run(Promise.all(long))).map(({ id }) => id), [2n, 3n, 4n]);
+    await assert.rejects(shortLookup, kind("timeout"));
+    openGate();
+    assert.deepEqual((await fixture.clock.run(Promise.all(longLookups))).map(({ id }) => id), [2n, 3n, 4n]);
   });
 
   it("[REG-009] retries a failed lookup with backoff, on the PD leader only", async () => {
     await using fixture = new RegionFixture();
     fixture.meta.script.push(fail(), fail());
-    const found = await fixture.locate("k");
-    assert.equal(found.id, 1n);
+    const located = await fixture.locate("k");
+    assert.equal(located.id, 1n);
     assert.deepEqual(
       fixture.meta.calls.filter(({ method }) => method === "regionByKey").map((c) => c.leaderOnly),
       [
@@ -237,31 +238,31 @@ describe("RegionCache.locate()", () => {
 
   it("[REG-009] one caller's abort does not cancel a shared lookup", async () => {
     await using fixture = new RegionFixture();
-    let open = (): void => {};
-    fixture.meta.gate = new Promise((resolve) => open = resolve);
+    let openGate = (): void => {};
+    fixture.meta.gate = new Promise((resolve) => openGate = resolve);
     const controller = new AbortController();
     const first = fixture.regions.locate(bytes("a"), fixture.operation(20_000, controller.signal));
     const second = fixture.regions.locate(bytes("b"), fixture.operation());
     first.catch(() => {});
     controller.abort("left");
     await assert.rejects(first, (reason) => reason === "left");
-    open();
+    openGate();
     assert.equal((await fixture.clock.run(second)).id, 1n);
     assert.equal(fixture.meta.count("regionByKey"), 1);
   });
 
   it("[REG-006] keeps using a cached region if its reload fails", async () => {
     await using fixture = new RegionFixture();
-    const found = await fixture.locate("k");
-    found.reload = "on-access";
+    const located = await fixture.locate("k");
+    located.reload = "on-access";
     assert.equal(fixture.regions.peek(bytes("k")), undefined);
     fixture.meta.script.push(fail());
-    assert.equal(await fixture.locate("k"), found);
+    assert.equal(await fixture.locate("k"), located);
     assert.deepEqual(fixture.retries, []);
-    found.reload = "on-access";
+    located.reload = "on-access";
     const next = await fixture.locate("k");
-    assert.notEqual(next, found);
-    assert.equal(found.isValid, true, "in-flight requests can keep using it");
+    assert.notEqual(next, located);
+    assert.equal(located.isValid, true, "in-flight requests can keep using it");
     assert.equal(fixture.regions.peek(bytes("k")), next);
   });
 
@@ -300,8 +301,8 @@ describe("RegionCache.locateRange()", () => {
   const ids = async (fixture: RegionFixture, start: string, end: string, limit?: number) => {
     const range = { start: bytes(start), end: bytes(end) };
     const options = limit === undefined ? {} : { limit };
-    const found = await fixture.clock.run(fixture.regions.locateRange(range, fixture.operation(), options));
-    return found.map(({ id }) => id);
+    const located = await fixture.clock.run(fixture.regions.locateRange(range, fixture.operation(), options));
+    return located.map(({ id }) => id);
   };
 
   it("[REG-011] loads only the uncached subranges, in one request", async () => {
@@ -350,8 +351,13 @@ describe("RegionCache.locateRange()", () => {
     await using fixture = new RegionFixture();
     split(fixture);
     const range = { start: bytes(""), end: bytes("") };
-    const all = Array.from({ length: 50 }, () => fixture.regions.locateRange(range, fixture.operation()));
-    assert.ok((await fixture.clock.run(Promise.all(all))).every((found) => found.length === 4));
+    const pendingLookups = Array.from(
+      { length: 50 },
+      () => fixture.regions.locateRange(range, fixture.operation()),
+    );
+    assert.ok(
+      (await fixture.clock.run(Promise.all(pendingLookups))).every((located) => located.length === 4),
+    );
     assert.equal(fixture.meta.count("batchScanRegions"), 1);
   });
 });

@@ -66,7 +66,7 @@ const ROWS: Record<RegionErrorName, Expectation> = {
   },
   notLeaderHintUnreachable: {
     script: [(call) => {
-      DEAD_HINT.liveness = "unreachable";
+      HINTED_STORE.liveness = "unreachable";
       return notLeader(2n)(call);
     }],
     result: "ok",
@@ -127,7 +127,7 @@ const ROWS: Record<RegionErrorName, Expectation> = {
     // The leader was unreachable and a follower returns RegionNotFound. The leader's store has recovered, so
     // it gets one attempt although the region is invalidated.
     script: [(call) => {
-      DEAD_LEADER.liveness = "reachable";
+      LEADER_STORE.liveness = "reachable";
       return regionError({ regionNotFound: { regionId: 1n } })(call);
     }],
     result: "ok",
@@ -294,8 +294,8 @@ const ROWS: Record<RegionErrorName, Expectation> = {
 };
 
 // Store liveness that script steps can change; see `bind()`.
-const DEAD_HINT = { liveness: "reachable" as "reachable" | "unreachable" };
-const DEAD_LEADER = { liveness: "unreachable" as "reachable" | "unreachable" };
+const HINTED_STORE = { liveness: "reachable" as "reachable" | "unreachable" };
+const LEADER_STORE = { liveness: "unreachable" as "reachable" | "unreachable" };
 
 describe("Region error handling", () => {
   for (const name of Object.keys(REGION_ERRORS) as RegionErrorName[]) {
@@ -303,8 +303,8 @@ describe("Region error handling", () => {
     it(`[REG-057] [OBS-074] the retry decision for ${name} is ${REGION_ERRORS[name].next}`, async () => {
       await using fixture = new RegionFixture();
       const region = await fixture.locate("k");
-      if (name === "notLeaderHintUnreachable") bind(region, 1, DEAD_HINT, "reachable");
-      if (name === "regionNotFoundOnReplica") bind(region, 0, DEAD_LEADER, "unreachable");
+      if (name === "notLeaderHintUnreachable") bindLiveness(region, 1, HINTED_STORE, "reachable");
+      if (name === "regionNotFoundOnReplica") bindLiveness(region, 0, LEADER_STORE, "unreachable");
       fixture.net.script.push(...row.script);
       const operation = fixture.operation();
       const result = await fixture.clock.run(
@@ -343,16 +343,16 @@ describe("Region error handling", () => {
 });
 
 /** Overrides a store's `liveness` with a getter that returns `source.liveness`. */
-function bind(
+function bindLiveness(
   region: Region,
   index: number,
-  to: { liveness: string },
-  first: "reachable" | "unreachable",
+  source: { liveness: string },
+  initialLiveness: "reachable" | "unreachable",
 ): void {
-  to.liveness = first;
+  source.liveness = initialLiveness;
   const store = region.peers[index]?.store;
   assert.ok(store !== undefined);
-  Object.defineProperty(store, "liveness", { get: () => to.liveness, set: () => {}, configurable: true });
+  Object.defineProperty(store, "liveness", { get: () => source.liveness, set: () => {}, configurable: true });
 }
 
 describe("Side effects of region errors", () => {
@@ -430,8 +430,8 @@ describe("Side effects of region errors", () => {
   it("[REG-075] [REG-074] two serverIsBusy errors without an estimated wait trigger a leader probe on another peer", async () => {
     await using fixture = new RegionFixture();
     const busy = regionError({ serverIsBusy: {} });
-    const elsewhere: StoreStep = (call) => notLeader(call.storeId === 2n ? 3n : 2n)(call);
-    const { region, result } = await send(fixture, [busy, busy, elsewhere]);
+    const hintOtherPeer: StoreStep = (call) => notLeader(call.storeId === 2n ? 3n : 2n)(call);
+    const { region, result } = await send(fixture, [busy, busy, hintOtherPeer]);
     assert.deepEqual(result, OK);
     assert.equal(new Set(fixture.net.storeIds).size, 3);
     assert.equal(region.leader.storeId, fixture.net.storeIds.at(-1));
@@ -454,9 +454,9 @@ describe("Side effects of region errors", () => {
 
   it("[REG-056] [REG-072] [REG-074] if all replicas fail, the region is invalidated after the largest pending backoff", async () => {
     await using fixture = new RegionFixture();
-    const denied = regionError({ notLeader: {} });
+    const notLeaderError = regionError({ notLeader: {} });
     const busy = regionError({ serverIsBusy: {} });
-    const { result } = await send(fixture, [denied, busy, busy]);
+    const { result } = await send(fixture, [notLeaderError, busy, busy]);
     assert.equal(result, STALE);
     assert.deepEqual(fixture.retries, [
       "regionScheduling",

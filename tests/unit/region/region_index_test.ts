@@ -16,7 +16,7 @@ function region(id: bigint, start: string, end: string, overrides?: RegionOverri
 
 function indexOf(...regions: Region[]): RegionIndex {
   const index = new RegionIndex();
-  for (const one of regions) assert.ok(index.insert(one));
+  for (const entry of regions) assert.ok(index.insert(entry));
   return index;
 }
 
@@ -27,12 +27,12 @@ describe("RegionIndex", () => {
     const [a, b, c] = [region(1n, "", "b"), region(2n, "b", "d"), region(3n, "f", "")];
     const index = indexOf(c, a, b);
     for (
-      const [key, found] of [["", a], ["a", a], ["b", b], ["c", b], ["d", undefined], [
+      const [key, expected] of [["", a], ["a", a], ["b", b], ["c", b], ["d", undefined], [
         "e",
         undefined,
       ]] as const
     ) {
-      assert.equal(index.find(bytes(key)), found, key);
+      assert.equal(index.find(bytes(key)), expected, key);
     }
     assert.equal(index.find(bytes("f")), c);
     assert.equal(index.find(bytes("zzz")), c);
@@ -75,18 +75,18 @@ describe("RegionIndex", () => {
   });
 
   it("[REG-004] inserting the right half of a split keeps the old region for keys of the left half", () => {
-    const whole = region(1n, "a", "z");
+    const parent = region(1n, "a", "z");
     const right = region(2n, "m", "z", { version: 2n });
-    const index = indexOf(whole);
-    assert.equal(index.find(bytes("n")), whole);
+    const index = indexOf(parent);
+    assert.equal(index.find(bytes("n")), parent);
     assert.deepEqual(index.insert(right), []);
-    assert.equal(index.find(bytes("b")), whole);
+    assert.equal(index.find(bytes("b")), parent);
     assert.equal(index.find(bytes("n")), right);
     // A lookup in the left half must not make the next lookup in the right half return the old region.
-    assert.equal(index.find(bytes("b")), whole);
+    assert.equal(index.find(bytes("b")), parent);
     assert.equal(index.find(bytes("y")), right);
     assert.equal(index.findByEnd(bytes("z")), right);
-    assert.equal(index.findByEnd(bytes("m")), whole);
+    assert.equal(index.findByEnd(bytes("m")), parent);
   });
 
   it("gapAt() returns the uncached range around a key, or the range of the region that contains it", () => {
@@ -137,19 +137,23 @@ describe("RegionIndex", () => {
         model.push(next);
         model.sort((a, b) => compareBytes(a.start, b.start));
         if (random.next() < 0.2) {
-          const gone = random.pick(model);
-          index.remove(gone);
-          model = model.filter((one) => one !== gone);
+          const victim = random.pick(model);
+          index.remove(victim);
+          model = model.filter((entry) => entry !== victim);
         }
-        for (let at = 0; at < 30; at++) {
-          const key = bytes(letters(at));
-          const found = model.findLast(({ start }) => compareBytes(start, key) <= 0);
+        for (let position = 0; position < 30; position++) {
+          const key = bytes(letters(position));
+          const expected = model.findLast(({ start }) => compareBytes(start, key) <= 0);
           const before = model.findLast(({ start }) => compareBytes(start, key) < 0);
-          assert.equal(index.find(key), found?.contains(key) === true ? found : undefined, `find ${at}`);
+          assert.equal(
+            index.find(key),
+            expected?.contains(key) === true ? expected : undefined,
+            `find ${position}`,
+          );
           assert.equal(
             index.findByEnd(key),
             before?.containsByEnd(key) === true ? before : undefined,
-            `end ${at}`,
+            `end ${position}`,
           );
         }
       }
@@ -161,34 +165,35 @@ describe("RegionIndex", () => {
     const random = new SeededRandom(11);
     const index = new RegionIndex();
     const model = new Map<number, Region>();
-    const boundary = (at: number): string => String(at).padStart(5, "0");
+    const boundary = (position: number): string => String(position).padStart(5, "0");
     for (let step = 0; step < 20_000; step++) {
       const start = random.int(6_000);
       const end = start + (random.next() < 0.0005 ? 700 : 1);
       const next = region(BigInt(step), boundary(start), boundary(end), { version: BigInt(step) });
       const replaced = index.insert(next);
-      const inside = Array.from({ length: end - start }, (_, at) => model.get(start + at)).filter((one) =>
-        one
-      );
-      assert.deepEqual(replaced, inside);
-      for (let at = start; at < end; at++) model.delete(at);
+      const expectedReplaced = Array.from(
+        { length: end - start },
+        (_, position) => model.get(start + position),
+      ).filter((entry) => entry);
+      assert.deepEqual(replaced, expectedReplaced);
+      for (let position = start; position < end; position++) model.delete(position);
       model.set(start, next);
       if (random.next() < 0.1) {
-        const gone = random.int(6_000);
-        const old = model.get(gone);
+        const victim = random.int(6_000);
+        const old = model.get(victim);
         if (old !== undefined) index.remove(old);
-        model.delete(gone);
+        model.delete(victim);
       }
     }
-    const sorted = Array.from(model).sort(([a], [b]) => a - b).map(([, one]) => one);
+    const sorted = Array.from(model).sort(([a], [b]) => a - b).map(([, entry]) => entry);
     assert.ok(sorted.length > 2_000, `${sorted.length} regions`);
     assert.equal(index.size, sorted.length);
     assert.deepEqual(index.from(bytes(""), 10_000), sorted);
     assert.deepEqual(index.from(sorted[1_000]?.start ?? bytes(""), 900), sorted.slice(1_000, 1_900));
-    for (const one of sorted) assert.equal(index.find(one.start), one);
+    for (const entry of sorted) assert.equal(index.find(entry.start), entry);
   });
 });
 
-function letters(at: number): string {
-  return String.fromCharCode(0x61 + Math.floor(at / 5)) + String.fromCharCode(0x61 + at % 5);
+function letters(position: number): string {
+  return String.fromCharCode(0x61 + Math.floor(position / 5)) + String.fromCharCode(0x61 + position % 5);
 }

@@ -8,7 +8,8 @@ import type { CachedStore } from "../../../src/region/cache/store.ts";
 import { hasGap } from "../../../src/region/cache/loader.ts";
 import { bytes, peerMeta, RegionFixture, regionMeta, storeMeta } from "../../helpers/region_fixture.ts";
 
-const unavailable = (error: unknown): boolean => TikvError.is(error) && error.kind === "region-unavailable";
+const isRegionUnavailable = (error: unknown): boolean =>
+  TikvError.is(error) && error.kind === "region-unavailable";
 
 describe("RegionLoader", () => {
   it("[REG-002] omits peers that are down, on removed stores or on stores without an address", async () => {
@@ -17,10 +18,10 @@ describe("RegionLoader", () => {
     fixture.meta.storeList.set(3n, { ...storeMeta(3n), address: "" });
     // PD has no record of store 4, as if it had been removed.
     fixture.meta.regions = [regionMeta(1n, "", "", { peers, downPeers: [11n], leader: 1 })];
-    const found = await fixture.locate("k");
-    assert.deepEqual(found.peers.map(({ storeId }) => storeId), [2n]);
-    assert.equal(found.leader.storeId, 2n);
-    assert.equal(found.mustExpire, true);
+    const result = await fixture.locate("k");
+    assert.deepEqual(result.peers.map(({ storeId }) => storeId), [2n]);
+    assert.equal(result.leader.storeId, 2n);
+    assert.equal(result.mustExpire, true);
   });
 
   it("[REG-031] loads the stores of a large cluster with one request", async () => {
@@ -28,7 +29,7 @@ describe("RegionLoader", () => {
     for (let id = 1n; id <= 200n; id++) fixture.meta.storeList.set(id, storeMeta(id));
     const boundary = (i: number): string => i === 0 || i === 100 ? "" : String(i).padStart(3, "0");
     fixture.meta.regions = Array.from({ length: 100 }, (_, i) => {
-      const peers = [0, 1, 2].map((at) => peerMeta(BigInt(i), BigInt((2 * i + at) % 200 + 1)));
+      const peers = [0, 1, 2].map((offset) => peerMeta(BigInt(i), BigInt((2 * i + offset) % 200 + 1)));
       return regionMeta(BigInt(i), boundary(i), boundary(i + 1), { peers });
     });
     await fixture.clock.run(
@@ -45,28 +46,28 @@ describe("RegionLoader", () => {
     fixture.meta.storeList.set(2n, { ...storeMeta(2n), labels: labels("tiflash_compute") });
     fixture.meta.storeList.set(3n, { ...storeMeta(3n), labels: labels("tikv") });
     fixture.meta.regions = [regionMeta(1n, "", "", { leader: 7 })];
-    const found = await fixture.locate("k");
-    assert.deepEqual(found.peers.map(({ storeId }) => storeId), [3n]);
+    const result = await fixture.locate("k");
+    assert.deepEqual(result.peers.map(({ storeId }) => storeId), [3n]);
     // PD reported no leader, so the first eligible peer is used.
-    assert.equal(found.leader.storeId, 3n);
-    assert.equal(found.mustExpire, false);
+    assert.equal(result.leader.storeId, 3n);
+    assert.equal(result.mustExpire, false);
   });
 
   it("[REG-002] omits witnesses, except for the leader", async () => {
     await using fixture = new RegionFixture();
     const peers = [1n, 2n, 3n].map((storeId) => ({ ...peerMeta(1n, storeId), isWitness: storeId !== 2n }));
     fixture.meta.regions = [regionMeta(1n, "", "", { peers, leader: 2 })];
-    const found = await fixture.locate("k");
-    assert.deepEqual(found.peers.map(({ storeId }) => storeId), [2n, 3n]);
-    assert.equal(found.leader.storeId, 3n);
+    const result = await fixture.locate("k");
+    assert.deepEqual(result.peers.map(({ storeId }) => storeId), [2n, 3n]);
+    assert.equal(result.leader.storeId, 3n);
   });
 
   it("[REG-002] uses the first remaining peer as the leader if the leader is down", async () => {
     await using fixture = new RegionFixture();
     fixture.meta.regions = [regionMeta(1n, "", "", { downPeers: [11n] })];
-    const found = await fixture.locate("k");
-    assert.equal(found.leader.storeId, 2n);
-    assert.equal(found.mustExpire, true);
+    const result = await fixture.locate("k");
+    assert.equal(result.leader.storeId, 2n);
+    assert.equal(result.mustExpire, true);
   });
 
   it("[REG-002] keeps all peers if PD reports all of them as down, as after a cluster restart", async () => {
@@ -85,7 +86,7 @@ describe("RegionLoader", () => {
     ];
     const operation = fixture.operation(3_000);
     await assert.rejects(fixture.clock.run(fixture.regions.locate(bytes("d"), operation)), (error) => {
-      return TikvError.is(error) && (error.kind === "connection" || unavailable(error));
+      return TikvError.is(error) && (error.kind === "connection" || isRegionUnavailable(error));
     });
     const load = fixture.loader.byRanges([{ start: bytes(""), end: bytes("") }], 10, {
       signal: new AbortController().signal,
@@ -119,8 +120,8 @@ describe("RegionLoader", () => {
       ["unbounded in a bounded region", [["a", ""]], [["", "z"]], true],
     ];
     for (const [name, ranges, regions, expected] of cases) {
-      const found = hasGap(ranges.map(([a, b]) => range(a, b)), regions.map(([a, b]) => range(a, b)));
-      assert.equal(found, expected, name);
+      const result = hasGap(ranges.map(([a, b]) => range(a, b)), regions.map(([a, b]) => range(a, b)));
+      assert.equal(result, expected, name);
     }
   });
 });
@@ -138,35 +139,35 @@ describe("Region", () => {
   }
 
   it("[REG-015] bucketOf() returns a key's bucket, clamped to the region", async () => {
-    const found = await withBuckets("b", "f", "m", "y");
+    const result = await withBuckets("b", "f", "m", "y");
     const range = (start: string, end: string) => ({ start: bytes(start), end: bytes(end) });
-    assert.deepEqual(found.bucketOf(bytes("b")), range("b", "f"));
-    assert.deepEqual(found.bucketOf(bytes("g")), range("f", "m"));
-    assert.deepEqual(found.bucketOf(bytes("m")), range("m", "y"));
+    assert.deepEqual(result.bucketOf(bytes("b")), range("b", "f"));
+    assert.deepEqual(result.bucketOf(bytes("g")), range("f", "m"));
+    assert.deepEqual(result.bucketOf(bytes("m")), range("m", "y"));
     assert.deepEqual((await withBuckets("a", "m", "z")).bucketOf(bytes("c")), range("b", "m"));
     assert.deepEqual((await withBuckets("a", "m", "z")).bucketOf(bytes("x")), range("m", "y"));
     assert.deepEqual((await withBuckets()).bucketOf(bytes("x")), range("b", "y"));
   });
 
   it("[REG-015] updateBuckets() accepts only a newer version", async () => {
-    const found = await withBuckets("b", "y");
-    assert.equal(found.updateBuckets({ version: 2n, keys: [] }), false);
-    assert.equal(found.updateBuckets({ version: 3n, keys: [bytes("b"), bytes("k")] }), true);
-    assert.equal(found.updateBuckets(undefined), false);
-    assert.equal(found.buckets?.version, 3n);
+    const result = await withBuckets("b", "y");
+    assert.equal(result.updateBuckets({ version: 2n, keys: [] }), false);
+    assert.equal(result.updateBuckets({ version: 3n, keys: [bytes("b"), bytes("k")] }), true);
+    assert.equal(result.updateBuckets(undefined), false);
+    assert.equal(result.buckets?.version, 3n);
   });
 
   it("[REG-016] updateLeader() switches the leader, refreshes its store epoch and emits one event", async () => {
     await using fixture = new RegionFixture();
-    const found = await fixture.locate("m");
-    const second = found.peers[1]?.store as CachedStore;
+    const result = await fixture.locate("m");
+    const second = result.peers[1]?.store as CachedStore;
     second.epoch++;
     const leaderEvents = () => fixture.events.filter(({ type }) => type === "region-leader");
-    fixture.regions.updateLeader(found, 1);
+    fixture.regions.updateLeader(result, 1);
     assert.deepEqual(leaderEvents(), [{ type: "region-leader", regionId: 1n, storeId: 2n }]);
-    fixture.regions.updateLeader(found, 1);
+    fixture.regions.updateLeader(result, 1);
     assert.equal(leaderEvents().length, 1);
-    assert.equal(found.leader.storeId, 2n);
-    assert.equal(found.leader.storeEpoch, found.leader.store.epoch);
+    assert.equal(result.leader.storeId, 2n);
+    assert.equal(result.leader.storeEpoch, result.leader.store.epoch);
   });
 });

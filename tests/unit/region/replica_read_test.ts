@@ -18,7 +18,7 @@ import { type AnyCommand, notLeader, OK, PUT, routeOf, send, TXN_GET } from "./s
 import { COMMANDS } from "../../../src/rpc/commands/table.ts";
 
 /** Describes each attempt by its store and read flags. */
-function pathOf(fixture: RegionFixture): string[] {
+function attemptsOf(fixture: RegionFixture): string[] {
   return fixture.net.calls.map(({ storeId, context }) => {
     assert.ok(!(context.replicaRead && context.staleRead), "a read is of one kind");
     const kind = context.staleRead ? "stale" : context.replicaRead ? "replica" : "plain";
@@ -27,7 +27,7 @@ function pathOf(fixture: RegionFixture): string[] {
 }
 
 /** Returns a route that prefers the store `id`. */
-function near(id: bigint, route: Partial<ReadRoute> = {}): ReadRoute {
+function preferStore(id: bigint, route: Partial<ReadRoute> = {}): ReadRoute {
   return routeOf({ storeIds: new Set([id]), ...route });
 }
 
@@ -41,8 +41,8 @@ describe("Replica reads", () => {
   it("[REG-071] [TXN-150] replica_read is set for a follower but not for the leader", async () => {
     await using fixture = new RegionFixture();
     await send(fixture, [], TXN_GET, undefined, { route: routeOf({ mode: "follower" }) });
-    await send(fixture, [], TXN_GET, undefined, { route: near(1n) });
-    const [first, second] = pathOf(fixture);
+    await send(fixture, [], TXN_GET, undefined, { route: preferStore(1n) });
+    const [first, second] = attemptsOf(fixture);
     assert.match(first ?? "", /^[23] replica$/);
     assert.equal(second, "1 plain");
   });
@@ -50,12 +50,12 @@ describe("Replica reads", () => {
   it("[REG-071] [TXN-150] mixed reads are spread over all replicas, and follower reads exclude the leader", async () => {
     await using fixture = new RegionFixture();
     for (const mode of ["mixed", "follower"] as const) {
-      const seen = new Set<bigint | undefined>();
+      const storeIds = new Set<bigint | undefined>();
       for (let i = 0; i < 30; i++) {
         await send(fixture, [], TXN_GET, undefined, { route: routeOf({ mode }) });
-        seen.add(fixture.net.calls.at(-1)?.storeId);
+        storeIds.add(fixture.net.calls.at(-1)?.storeId);
       }
-      assert.deepEqual([...seen].sort(), mode === "mixed" ? [1n, 2n, 3n] : [2n, 3n]);
+      assert.deepEqual([...storeIds].sort(), mode === "mixed" ? [1n, 2n, 3n] : [2n, 3n]);
     }
   });
 
@@ -65,27 +65,27 @@ describe("Replica reads", () => {
     fixture.meta.regions = [regionMeta(1n, "", "", { peers: [peerMeta(1n, 1n), peerMeta(1n, 2n), learner] })];
     const route = routeOf({ mode: "learner" });
     for (let i = 0; i < 5; i++) await send(fixture, [], TXN_GET, undefined, { route });
-    assert.deepEqual(new Set(pathOf(fixture)), new Set(["3 replica"]));
+    assert.deepEqual(new Set(attemptsOf(fixture)), new Set(["3 replica"]));
     fixture.net.calls.length = 0;
     const { result } = await send(fixture, [failure()], TXN_GET, undefined, { route });
     assert.deepEqual(result, OK);
-    assert.match(pathOf(fixture)[1] ?? "", /^(1 plain|2 replica)$/);
+    assert.match(attemptsOf(fixture)[1] ?? "", /^(1 plain|2 replica)$/);
   });
 
   it("[REG-071] [TXN-150] prefer-leader reads from the leader unless its store is slow", async () => {
     await using fixture = new RegionFixture();
     const route = routeOf({ mode: "prefer-leader" });
     for (let i = 0; i < 5; i++) await send(fixture, [], TXN_GET, undefined, { route });
-    assert.deepEqual(new Set(pathOf(fixture)), new Set(["1 plain"]));
+    assert.deepEqual(new Set(attemptsOf(fixture)), new Set(["1 plain"]));
     fixture.stores.onSlowScore(1n, 80);
     fixture.net.calls.length = 0;
     await send(fixture, [], TXN_GET, undefined, { route });
-    assert.match(pathOf(fixture)[0] ?? "", /^[23] replica$/);
+    assert.match(attemptsOf(fixture)[0] ?? "", /^[23] replica$/);
     // If all stores are slow, the leader is used.
     fixture.stores.onSlowScore(2n, 90);
     fixture.stores.onSlowScore(3n, 90);
     await send(fixture, [], TXN_GET, undefined, { route });
-    assert.equal(pathOf(fixture)[1], "1 plain");
+    assert.equal(attemptsOf(fixture)[1], "1 plain");
   });
 
   it("[REG-038] [REG-071] mixed, follower and learner reads try a slow store last", async () => {
@@ -94,7 +94,7 @@ describe("Replica reads", () => {
     fixture.stores.onSlowScore(2n, 80);
     for (const mode of ["mixed", "follower", "learner"] as const) {
       for (let i = 0; i < 10; i++) {
-        await send(fixture, [], TXN_GET, undefined, { route: near(2n, { mode }) });
+        await send(fixture, [], TXN_GET, undefined, { route: preferStore(2n, { mode }) });
         assert.notEqual(fixture.net.calls.at(-1)?.storeId, 2n, mode);
       }
     }
@@ -112,41 +112,43 @@ describe("Replica reads", () => {
     const labels = (zone: string) => ({ route: routeOf({ labels: new Map([["zone", zone]]) }) });
     await send(fixture, [], TXN_GET, undefined, labels("a"));
     await send(fixture, [], TXN_GET, undefined, labels("b"));
-    assert.equal(pathOf(fixture)[0], "1 plain");
-    assert.match(pathOf(fixture)[1] ?? "", /^[23] replica$/);
+    assert.equal(attemptsOf(fixture)[0], "1 plain");
+    assert.match(attemptsOf(fixture)[1] ?? "", /^[23] replica$/);
     fixture.net.calls.length = 0;
     await send(fixture, [failure(), failure()], TXN_GET, undefined, labels("b"));
-    assert.deepEqual(pathOf(fixture).map((one) => one[0]).slice(0, 2).sort(), ["2", "3"]);
-    assert.equal(pathOf(fixture)[2], "1 plain");
+    assert.deepEqual(attemptsOf(fixture).map((entry) => entry[0]).slice(0, 2).sort(), ["2", "3"]);
+    assert.equal(attemptsOf(fixture)[2], "1 plain");
     fixture.net.calls.length = 0;
     await send(fixture, [], TXN_GET, undefined, labels("elsewhere"));
-    assert.equal(pathOf(fixture)[0], "1 plain");
+    assert.equal(attemptsOf(fixture)[0], "1 plain");
   });
 
   it("[REG-077] writes, raw reads and ScanLock ignore the read route", async () => {
     await using fixture = new RegionFixture();
     const scanLock = COMMANDS.KvScanLock as unknown as AnyCommand;
     for (const command of [PUT, COMMANDS.RawGet as unknown as AnyCommand, scanLock]) {
-      await send(fixture, [], command, undefined, { route: near(2n, { isStale: true, busyThresholdMs: 5 }) });
+      await send(fixture, [], command, undefined, {
+        route: preferStore(2n, { isStale: true, busyThresholdMs: 5 }),
+      });
     }
-    assert.deepEqual(pathOf(fixture), ["1 plain", "1 plain", "1 plain"]);
+    assert.deepEqual(attemptsOf(fixture), ["1 plain", "1 plain", "1 plain"]);
   });
 
   it("[REG-071] a cached Context does not leak read flags into the next request", async () => {
     await using fixture = new RegionFixture();
     const routes = [
-      near(2n),
-      near(2n, { isStale: true }),
-      near(2n),
-      near(2n, { busyThresholdMs: 5 }),
-      near(2n),
+      preferStore(2n),
+      preferStore(2n, { isStale: true }),
+      preferStore(2n),
+      preferStore(2n, { busyThresholdMs: 5 }),
+      preferStore(2n),
     ];
     for (const route of routes) await send(fixture, [], TXN_GET, undefined, { route });
     const region = await fixture.locate("k");
     fixture.regions.updateLeader(region, 1);
     await send(fixture, [], TXN_GET);
-    await send(fixture, [], TXN_GET, undefined, { route: near(2n) });
-    assert.deepEqual(pathOf(fixture), [
+    await send(fixture, [], TXN_GET, undefined, { route: preferStore(2n) });
+    assert.deepEqual(attemptsOf(fixture), [
       "2 replica",
       "2 stale",
       "2 replica",
@@ -166,19 +168,19 @@ describe("Replica reads", () => {
     assert.deepEqual(sources(), ["leader_report", "leader_report", "retry_leader_leader_report"]);
     await send(fixture, [dataIsNotReady], TXN_GET, undefined, {
       context,
-      route: near(2n, { isStale: true }),
+      route: preferStore(2n, { isStale: true }),
     });
     assert.deepEqual(sources(), ["stale_follower_report", "retry_stale_follower_leader_report"]);
     await send(fixture, [failure()], TXN_GET, undefined, { context, route: routeOf({ mode: "follower" }) });
     assert.deepEqual(sources(), ["follower_report", "retry_follower_follower_report"]);
-    await send(fixture, [], TXN_GET, undefined, { context: { priority: 1 }, route: near(2n) });
+    await send(fixture, [], TXN_GET, undefined, { context: { priority: 1 }, route: preferStore(2n) });
     assert.deepEqual(sources(), [""]);
   });
 
   it("[REG-071] each replica is tried once before the region is invalidated", async () => {
     await using fixture = new RegionFixture();
-    const unknown = regionError({ message: "something new" });
-    const { result } = await send(fixture, [unknown, unknown, unknown], TXN_GET, undefined, {
+    const unknownError = regionError({ message: "something new" });
+    const { result } = await send(fixture, [unknownError, unknownError, unknownError], TXN_GET, undefined, {
       route: routeOf({ mode: "follower" }),
     });
     assert.equal(result, STALE);
@@ -208,13 +210,13 @@ describe("Replica reads", () => {
       assert.deepEqual(fixture.retries, [name]);
       fixture.events.length = 0;
       assert.equal((await send(fixture, [error, error, error], TXN_GET, undefined, { route })).result, STALE);
-      assert.ok(fixture.retries.some((one) => one === backoff), fixture.retries.join());
+      assert.ok(fixture.retries.some((entry) => entry === backoff), fixture.retries.join());
     });
   }
 
   it("[REG-071] an unreachable store is skipped, and its recovery schedules a delayed region reload", async () => {
     await using fixture = new RegionFixture();
-    const route = near(2n);
+    const route = preferStore(2n);
     fixture.liveness.set("store-2:20160", "unreachable");
     const { region } = await send(fixture, [failure()], TXN_GET, undefined, { route });
     assert.equal(region.reload, "none");
@@ -232,10 +234,10 @@ describe("Replica reads", () => {
 
   it("[REG-057] RegionNotFound from a follower retries the read on the leader", async () => {
     await using fixture = new RegionFixture();
-    const missing = regionError({ regionNotFound: { regionId: 1n } });
-    const { result } = await send(fixture, [missing], TXN_GET, undefined, { route: near(2n) });
+    const regionNotFound = regionError({ regionNotFound: { regionId: 1n } });
+    const { result } = await send(fixture, [regionNotFound], TXN_GET, undefined, { route: preferStore(2n) });
     assert.deepEqual(result, OK);
-    assert.deepEqual(pathOf(fixture), ["2 replica", "1 plain"]);
+    assert.deepEqual(attemptsOf(fixture), ["2 replica", "1 plain"]);
     assert.deepEqual(fixture.invalidated, ["region-not-found"]);
   });
 
@@ -243,16 +245,16 @@ describe("Replica reads", () => {
     await using fixture = new RegionFixture();
     const flashback = regionError({ FlashbackInProgress: { regionId: 1n } });
     const { result } = await send(fixture, [flashback], TXN_GET, undefined, {
-      route: near(2n, { busyThresholdMs: 10 }),
+      route: preferStore(2n, { busyThresholdMs: 10 }),
     });
     assert.deepEqual(result, OK);
-    assert.deepEqual(pathOf(fixture), ["2 replica busy", "1 plain"]);
+    assert.deepEqual(attemptsOf(fixture), ["2 replica busy", "1 plain"]);
   });
 
   it("[REG-057] after a NotLeader hint, the read is retried on the hinted peer as a leader read", async () => {
     await using fixture = new RegionFixture();
-    const { region } = await send(fixture, [notLeader(3n)], TXN_GET, undefined, { route: near(1n) });
-    assert.deepEqual(pathOf(fixture), ["1 plain", "3 plain"]);
+    const { region } = await send(fixture, [notLeader(3n)], TXN_GET, undefined, { route: preferStore(1n) });
+    assert.deepEqual(attemptsOf(fixture), ["1 plain", "3 plain"]);
     assert.equal(region.leader.storeId, 3n);
   });
 
@@ -270,46 +272,46 @@ describe("Replica reads", () => {
 describe("Stale reads", () => {
   it("[REG-071] [TXN-151] tries a stale read, then a leader read, then replica reads", async () => {
     await using fixture = new RegionFixture();
-    const route = near(2n, { isStale: true });
-    const unknown = regionError({ message: "something new" });
-    await send(fixture, [dataIsNotReady, unknown, unknown], TXN_GET, undefined, { route });
-    const path = pathOf(fixture);
-    assert.deepEqual(path.slice(0, 2), ["2 stale", "1 plain"]);
-    assert.deepEqual(path.slice(2).sort(), ["2 replica", "3 replica"].sort());
-    assert.equal(fixture.retries.filter((one) => one === "dataIsNotReady").length, 1);
+    const route = preferStore(2n, { isStale: true });
+    const unknownError = regionError({ message: "something new" });
+    await send(fixture, [dataIsNotReady, unknownError, unknownError], TXN_GET, undefined, { route });
+    const attempts = attemptsOf(fixture);
+    assert.deepEqual(attempts.slice(0, 2), ["2 stale", "1 plain"]);
+    assert.deepEqual(attempts.slice(2).sort(), ["2 replica", "3 replica"].sort());
+    assert.equal(fixture.retries.filter((entry) => entry === "dataIsNotReady").length, 1);
   });
 
   it("[TXN-151] DataIsNotReady retries on the leader without backoff", async () => {
     await using fixture = new RegionFixture();
     const { result } = await send(fixture, [dataIsNotReady], TXN_GET, undefined, {
-      route: near(3n, { isStale: true }),
+      route: preferStore(3n, { isStale: true }),
     });
     assert.deepEqual(result, OK);
-    assert.deepEqual(pathOf(fixture), ["3 stale", "1 plain"]);
+    assert.deepEqual(attemptsOf(fixture), ["3 stale", "1 plain"]);
     assert.equal(fixture.clock.now(), START);
   });
 
   it("[REG-071] [TXN-151] a stale read that starts on the leader is sent as a normal read, then retried on followers as replica reads", async () => {
     await using fixture = new RegionFixture();
-    const unknown = regionError({ message: "something new" });
-    await send(fixture, [unknown, unknown, unknown], TXN_GET, undefined, {
-      route: near(1n, { isStale: true }),
+    const unknownError = regionError({ message: "something new" });
+    await send(fixture, [unknownError, unknownError, unknownError], TXN_GET, undefined, {
+      route: preferStore(1n, { isStale: true }),
     });
-    const path = pathOf(fixture);
-    assert.equal(path[0], "1 plain");
-    assert.deepEqual(path.slice(1).sort(), ["2 replica", "3 replica"]);
+    const attempts = attemptsOf(fixture);
+    assert.equal(attempts[0], "1 plain");
+    assert.deepEqual(attempts.slice(1).sort(), ["2 replica", "3 replica"]);
   });
 
   it("[REG-071] [TXN-151] other replicas get stale reads if the leader times out or is unreachable", async () => {
     await using fixture = new RegionFixture();
-    const route = near(2n, { isStale: true });
+    const route = preferStore(2n, { isStale: true });
     await send(fixture, [timeout, timeout], TXN_GET, undefined, { route });
-    assert.deepEqual(pathOf(fixture), ["2 stale", "1 plain", "3 stale"]);
+    assert.deepEqual(attemptsOf(fixture), ["2 stale", "1 plain", "3 stale"]);
     fixture.net.calls.length = 0;
     const region = await fixture.locate("k");
     region.leader.store.liveness = "unreachable";
     await send(fixture, [dataIsNotReady], TXN_GET, undefined, { route });
-    assert.deepEqual(pathOf(fixture), ["2 stale", "3 stale"]);
+    assert.deepEqual(attemptsOf(fixture), ["2 stale", "3 stale"]);
   });
 
   it("[REG-071] repeated DataIsNotReady errors allow two attempts per follower and one on the leader", async () => {
@@ -318,8 +320,10 @@ describe("Stale reads", () => {
       route: routeOf({ isStale: true }),
     });
     assert.equal(result, STALE);
-    const times = [1n, 2n, 3n].map((id) => fixture.net.storeIds.filter((storeId) => storeId === id).length);
-    assert.deepEqual(times, [1, 2, 2]);
+    const attemptCounts = [1n, 2n, 3n].map((id) =>
+      fixture.net.storeIds.filter((storeId) => storeId === id).length
+    );
+    assert.deepEqual(attemptCounts, [1, 2, 2]);
   });
 });
 
@@ -330,15 +334,15 @@ describe("Load-based replica reads", () => {
     await using fixture = new RegionFixture();
     const { result } = await send(fixture, [busyFor(500)], TXN_GET, undefined, { route });
     assert.deepEqual(result, OK);
-    assert.equal(pathOf(fixture)[0], "1 plain busy");
-    assert.match(pathOf(fixture)[1] ?? "", /^[23] replica busy$/);
+    assert.equal(attemptsOf(fixture)[0], "1 plain busy");
+    assert.match(attemptsOf(fixture)[1] ?? "", /^[23] replica busy$/);
     assert.equal(fixture.clock.now(), START);
     // Later reads also avoid the leader until its estimated wait has elapsed.
     await send(fixture, [], TXN_GET, undefined, { route });
-    assert.match(pathOf(fixture)[2] ?? "", /^[23] replica busy$/);
+    assert.match(attemptsOf(fixture)[2] ?? "", /^[23] replica busy$/);
     await fixture.clock.advance(450);
     await send(fixture, [], TXN_GET, undefined, { route });
-    assert.equal(pathOf(fixture)[3], "1 plain busy");
+    assert.equal(attemptsOf(fixture)[3], "1 plain busy");
   });
 
   it("[TXN-152] [REG-070] if all replicas are busy, the leader is retried without the threshold or backoff", async () => {
@@ -347,9 +351,9 @@ describe("Load-based replica reads", () => {
       route,
     });
     assert.deepEqual(result, OK);
-    const path = pathOf(fixture);
-    assert.deepEqual([path[0], path[3]], ["1 plain busy", "1 plain"]);
-    assert.deepEqual(path.slice(1, 3).sort(), ["2 replica busy", "3 replica busy"]);
+    const attempts = attemptsOf(fixture);
+    assert.deepEqual([attempts[0], attempts[3]], ["1 plain busy", "1 plain"]);
+    assert.deepEqual(attempts.slice(1, 3).sort(), ["2 replica busy", "3 replica busy"]);
     assert.equal(fixture.clock.now(), START);
   });
 
@@ -359,9 +363,9 @@ describe("Load-based replica reads", () => {
     const script = [busyFor(500), busyFor(300), busyFor(200)];
     const { result } = await send(fixture, script, TXN_GET, undefined, { route: follower });
     assert.deepEqual(result, OK);
-    const path = pathOf(fixture);
-    assert.equal(path.slice(0, 3).every((one) => one.endsWith("busy")), true);
-    assert.match(path[3] ?? "", /^[23] replica$/);
+    const attempts = attemptsOf(fixture);
+    assert.equal(attempts.slice(0, 3).every((entry) => entry.endsWith("busy")), true);
+    assert.match(attempts[3] ?? "", /^[23] replica$/);
     assert.equal(fixture.clock.now(), START);
   });
 

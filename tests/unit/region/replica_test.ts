@@ -43,7 +43,7 @@ function storeOf(region: Region, index: number): CachedStore {
   return region.peers[index]?.store as CachedStore;
 }
 
-const shown = (target: ReplicaTarget | undefined): string =>
+const formatTarget = (target: ReplicaTarget | undefined): string =>
   target === undefined ? "none" : `${target.state} ${target.replica.peer.storeId}`;
 
 function next(selector: ReplicaSelector): ReplicaTarget {
@@ -55,7 +55,7 @@ function next(selector: ReplicaSelector): ReplicaTarget {
 describe("ReplicaSelector", () => {
   it("[REG-070] tries the leader up to ten times, then each other peer once", () => {
     const { selector } = setup();
-    const targets = Array.from({ length: 13 }, () => shown(selector.next()));
+    const targets = Array.from({ length: 13 }, () => formatTarget(selector.next()));
     assert.deepEqual(targets.slice(0, 10), Array(10).fill("leader 1"));
     assert.deepEqual(targets.slice(10, 12).sort(), ["probe 2", "probe 3"]);
     assert.equal(targets[12], "none");
@@ -65,9 +65,9 @@ describe("ReplicaSelector", () => {
   it("[REG-070] tries the leader for at most 50 s", () => {
     const { selector } = setup();
     next(selector).replica.attemptedMs += 49_999;
-    assert.equal(shown(selector.next()), "leader 1");
+    assert.equal(formatTarget(selector.next()), "leader 1");
     selector.leader.attemptedMs += 1;
-    assert.match(shown(selector.next()), /^probe/);
+    assert.match(formatTarget(selector.next()), /^probe/);
   });
 
   it("[REG-070] probes other peers with leader requests if the leader is unreachable, stale or returned NotLeader", () => {
@@ -85,7 +85,7 @@ describe("ReplicaSelector", () => {
   it("[REG-071] a leader whose liveness is unknown gets a single probe, like the other peers", () => {
     const { region, selector } = setup();
     for (const index of [0, 1, 2]) storeOf(region, index).liveness = "unknown";
-    const targets = Array.from({ length: 4 }, () => shown(selector.next()));
+    const targets = Array.from({ length: 4 }, () => formatTarget(selector.next()));
     assert.deepEqual(targets.slice(0, 3).sort(), ["probe 1", "probe 2", "probe 3"]);
     assert.equal(targets[3], "none");
   });
@@ -95,10 +95,10 @@ describe("ReplicaSelector", () => {
     dead.selector.leader.isNotLeader = true;
     storeOf(dead.region, 1).liveness = "unreachable";
     storeOf(dead.region, 2).epoch++;
-    assert.equal(shown(dead.selector.next()), "none");
+    assert.equal(formatTarget(dead.selector.next()), "none");
     const learner = setup({ learners: [2n] });
     learner.selector.leader.isNotLeader = true;
-    assert.deepEqual([shown(learner.selector.next()), shown(learner.selector.next())], [
+    assert.deepEqual([formatTarget(learner.selector.next()), formatTarget(learner.selector.next())], [
       "probe 3",
       "probe 2",
     ]);
@@ -120,7 +120,7 @@ describe("ReplicaSelector", () => {
     next(selector).replica.isTimedOut = true;
     assert.equal(next(selector).state, "replica-read");
     selector.onLeaderOnly();
-    assert.equal(shown(selector.next()), "leader 1");
+    assert.equal(formatTarget(selector.next()), "leader 1");
   });
 
   it("onLeaderKnown() gives the hinted peer one more attempt after its attempts are exhausted", () => {
@@ -129,9 +129,9 @@ describe("ReplicaSelector", () => {
     assert.equal(next(selector).state, "probe");
     region.setLeader(0);
     selector.onLeaderKnown(0);
-    assert.equal(shown(selector.next()), "leader 1");
+    assert.equal(formatTarget(selector.next()), "leader 1");
     assert.equal(next(selector).state, "probe");
-    assert.equal(shown(selector.next()), "none");
+    assert.equal(formatTarget(selector.next()), "none");
   });
 
   it("[REG-075] two suspect() calls on the leader trigger one probe of another peer", () => {
@@ -139,14 +139,14 @@ describe("ReplicaSelector", () => {
     const { replica } = next(selector);
     selector.suspect(replica);
     assert.equal(selector.hasAlternative(), false);
-    assert.equal(shown(selector.next()), "leader 1");
+    assert.equal(formatTarget(selector.next()), "leader 1");
     selector.suspect(replica);
     assert.equal(selector.hasAlternative(), true);
     assert.equal(next(selector).state, "suspect");
-    assert.equal(shown(selector.next()), "leader 1", "the probe found no other leader");
+    assert.equal(formatTarget(selector.next()), "leader 1", "the probe found no other leader");
     selector.suspect(replica);
     selector.suspect(replica);
-    assert.equal(shown(selector.next()), "leader 1");
+    assert.equal(formatTarget(selector.next()), "leader 1");
   });
 
   it("[REG-072] a suspected leader is retried if no other peer is reachable", () => {
@@ -155,7 +155,7 @@ describe("ReplicaSelector", () => {
     selector.suspect(replica);
     selector.suspect(replica);
     for (const index of [1, 2]) storeOf(region, index).liveness = "unreachable";
-    assert.equal(shown(selector.next()), "leader 1");
+    assert.equal(formatTarget(selector.next()), "leader 1");
   });
 
   it("[REG-074] maxPending() returns the pending backoff with the largest base delay", () => {
@@ -169,14 +169,14 @@ describe("ReplicaSelector", () => {
 
   it("[REG-070] forwards through another store while the leader is unreachable", () => {
     const { region, selector } = setup({ allowForwarding: true });
-    assert.equal(shown(selector.next()), "leader 1");
+    assert.equal(formatTarget(selector.next()), "leader 1");
     storeOf(region, 0).liveness = "unreachable";
-    const through = next(selector);
-    assert.equal(through.state, "proxy");
-    assert.equal(through.replica.peer.storeId, 1n);
-    assert.equal(through.proxy?.peer.storeId, 2n);
+    const proxyTarget = next(selector);
+    assert.equal(proxyTarget.state, "proxy");
+    assert.equal(proxyTarget.replica.peer.storeId, 1n);
+    assert.equal(proxyTarget.proxy?.peer.storeId, 2n);
     assert.equal(next(selector).proxy?.peer.storeId, 3n, "each proxy once");
-    assert.equal(shown(selector.next()), "none");
+    assert.equal(formatTarget(selector.next()), "none");
   });
 
   it("[REG-070] reuses the last working proxy until the leader is reachable again", () => {
@@ -185,7 +185,7 @@ describe("ReplicaSelector", () => {
     storeOf(region, 0).liveness = "unreachable";
     assert.equal(next(selector).proxy?.peer.storeId, 3n);
     storeOf(region, 0).liveness = "reachable";
-    assert.equal(shown(selector.next()), "leader 1");
+    assert.equal(formatTarget(selector.next()), "leader 1");
     assert.equal(region.proxyIndex, -1);
   });
 
@@ -195,15 +195,15 @@ describe("ReplicaSelector", () => {
     assert.equal(selector.retry(first), first);
     assert.equal(first.replica.attempts, 2);
     storeOf(region, 0).epoch++;
-    assert.match(shown(selector.retry(first)), /^probe/);
+    assert.match(formatTarget(selector.retry(first)), /^probe/);
   });
 
   it("exhausted is a terminal state, and every other state is reachable and has a transition to it", () => {
     assert.deepEqual(SELECTOR_TRANSITIONS.exhausted, []);
     const states = Object.keys(SELECTOR_TRANSITIONS) as SelectorState[];
-    for (const state of states.filter((one) => one !== "exhausted")) {
-      const moves: readonly SelectorState[] = SELECTOR_TRANSITIONS[state];
-      assert.ok(moves.includes("exhausted"), `${state} ends`);
+    for (const state of states.filter((candidate) => candidate !== "exhausted")) {
+      const transitions: readonly SelectorState[] = SELECTOR_TRANSITIONS[state];
+      assert.ok(transitions.includes("exhausted"), `${state} ends`);
       assert.ok(
         states.some((from) => (SELECTOR_TRANSITIONS[from] as readonly SelectorState[]).includes(state)),
         state,

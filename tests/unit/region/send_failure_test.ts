@@ -134,8 +134,8 @@ describe("Send errors", () => {
     const { result } = await send(fixture, [failure()], CAS);
     assertKind(result, "undetermined");
     assert.equal(fixture.net.calls.length, 1);
-    const safe = await send(fixture, [failure("connection", { isMaybeExecuted: false })], CAS);
-    assert.deepEqual(safe.result, OK);
+    const notExecuted = await send(fixture, [failure("connection", { isMaybeExecuted: false })], CAS);
+    assert.deepEqual(notExecuted.result, OK);
     const rejected = await send(fixture, [notLeader(2n)], CAS);
     assert.deepEqual(rejected.result, OK);
   });
@@ -168,10 +168,10 @@ describe("Send errors", () => {
     fixture.liveness.set("store-1:20160", "unreachable");
     const { region, result } = await send(fixture, [failure()]);
     assert.deepEqual(result, OK);
-    const last = fixture.net.calls.at(-1);
-    assert.equal(last?.address, "store-2:20160");
-    assert.equal(last?.options.forwardedHost, "store-1:20160");
-    assert.equal(last?.context.peer?.storeId, 1n);
+    const lastCall = fixture.net.calls.at(-1);
+    assert.equal(lastCall?.address, "store-2:20160");
+    assert.equal(lastCall?.options.forwardedHost, "store-1:20160");
+    assert.equal(lastCall?.context.peer?.storeId, 1n);
     assert.equal(region.peers[0]?.store.epoch, 0, "it stays the target");
     assert.equal(region.proxyIndex, 1);
     await send(fixture, []);

@@ -48,10 +48,10 @@ describe("RegionSender.send()", () => {
     await using fixture = new RegionFixture();
     await send(fixture, [], GET, undefined, { context: { requestSource: "import" } });
     await send(fixture, []);
-    const seen = fixture.net.calls.map((
+    const recorded = fixture.net.calls.map((
       { context },
     ) => [context.requestSource, context.maxExecutionDurationMs]);
-    assert.deepEqual(seen, [["leader_import", 5_000n], ["", 5_000n]]);
+    assert.deepEqual(recorded, [["leader_import", 5_000n], ["", 5_000n]]);
   });
 
   it("[T-57] [TXN-153] firstAttemptTimeoutMs is sent to the store for the first attempt only", async () => {
@@ -68,10 +68,10 @@ describe("RegionSender.send()", () => {
   it("[TXN-017] [TXN-155] a resource tagger is called per request, and the request is sent without a tag if the tagger fails", async () => {
     await using fixture = new RegionFixture();
     const region = await fixture.locate("k");
-    const seen: unknown[] = [];
+    const recorded: unknown[] = [];
     const taggers: readonly ResourceTagger[] = [
       (tagged) => {
-        seen.push(tagged);
+        recorded.push(tagged);
         return bytes(tagged.method);
       },
       () => {
@@ -87,7 +87,7 @@ describe("RegionSender.send()", () => {
     }
     const sent = fixture.net.calls.map(({ context }) => [context.priority, text(context.resourceGroupTag)]);
     assert.deepEqual(sent, [[2, "fixed"], [2, "RawGet"], [2, ""], [2, ""], [2, ""]]);
-    assert.deepEqual(seen, [{ method: "RawGet", request: { key: bytes("k"), cf: "" } }]);
+    assert.deepEqual(recorded, [{ method: "RawGet", request: { key: bytes("k"), cf: "" } }]);
     // One tagger throws, and one returns a string.
     assert.equal(fixture.events.filter(({ type }) => type === "warning").length, 2);
   });
@@ -95,12 +95,12 @@ describe("RegionSender.send()", () => {
   it("[REG-052] is_retry_request is set on every attempt of a request except the first", async () => {
     await using fixture = new RegionFixture();
     const region = await fixture.locate("k");
-    const again = request(fixture);
+    const retriedRequest = request(fixture);
     fixture.net.script.push(regionError({ epochNotMatch: {} }));
     const operation = fixture.operation();
-    assert.equal(await fixture.clock.run(fixture.sender.send(region, again, operation)), STALE);
+    assert.equal(await fixture.clock.run(fixture.sender.send(region, retriedRequest, operation)), STALE);
     const next = await fixture.locate("k");
-    await fixture.clock.run(fixture.sender.send(next, again, operation));
+    await fixture.clock.run(fixture.sender.send(next, retriedRequest, operation));
     await fixture.clock.run(fixture.sender.send(next, request(fixture), operation));
     assert.deepEqual(fixture.net.calls.map(({ context }) => context.isRetryRequest), [false, true, false]);
     assert.deepEqual(fixture.net.calls.map(({ options }) => options.attempt), [1, 2, 3]);
@@ -150,27 +150,27 @@ describe("RegionSender.send()", () => {
 
   it("lateHandler receives the attempts whose response was lost or is still pending at the caller's deadline", async () => {
     await using fixture = new RegionFixture();
-    const taken: Promise<unknown>[] = [];
+    const lateResponses: Promise<unknown>[] = [];
     const lateHandler = {
       timeoutMs: 9_000,
-      onResponse: (response: Promise<unknown>) => void taken.push(response),
+      onResponse: (response: Promise<unknown>) => void lateResponses.push(response),
     };
-    const slow = () => new Promise((resolve) => fixture.clock.timer(800, () => resolve(OK)));
-    const { result } = await send(fixture, [failure("connection"), slow], PUT, 500, { lateHandler });
+    const slowResponse = () => new Promise((resolve) => fixture.clock.timer(800, () => resolve(OK)));
+    const { result } = await send(fixture, [failure("connection"), slowResponse], PUT, 500, { lateHandler });
     assert.equal(TikvError.is(result) && result.kind, "undetermined");
-    const [lost, response] = taken;
-    assert.equal(taken.length, 2);
+    const [lostResponse, response] = lateResponses;
+    assert.equal(lateResponses.length, 2);
     await assert.rejects(
-      lost ?? Promise.resolve(),
+      lostResponse ?? Promise.resolve(),
       (error) => TikvError.is(error) && error.kind === "connection",
     );
     assert.deepEqual(await fixture.clock.run(response ?? Promise.resolve()), OK);
     // max_execution_duration_ms reflects the caller's deadline, not lateHandler's longer timeout.
-    const last = fixture.net.calls.at(-1);
-    assert.ok(last !== undefined && (last.context.maxExecutionDurationMs ?? 0n) <= 500n);
-    assert.ok(last.options.deadline.at >= 9_000);
+    const lastCall = fixture.net.calls.at(-1);
+    assert.ok(lastCall !== undefined && (lastCall.context.maxExecutionDurationMs ?? 0n) <= 500n);
+    assert.ok(lastCall.options.deadline.at >= 9_000);
 
-    const { result: quick } = await send(fixture, [], PUT, 500, { lateHandler });
-    assert.deepEqual([quick, taken.length], [OK, 2]);
+    const { result: fastResult } = await send(fixture, [], PUT, 500, { lateHandler });
+    assert.deepEqual([fastResult, lateResponses.length], [OK, 2]);
   });
 });

@@ -38,7 +38,7 @@ export function request(
   return fixture.sender.request(command, { key: bytes("k"), value: bytes("v"), version: 1n }, options);
 }
 
-export interface Sent {
+export interface SendResult {
   readonly region: Region;
   readonly result: unknown;
 }
@@ -50,7 +50,7 @@ export async function send(
   command?: AnyCommand,
   timeoutMs?: number,
   options?: RequestOptions,
-): Promise<Sent> {
+): Promise<SendResult> {
   const region = await fixture.locate("k");
   fixture.net.script.push(...script);
   const operation = fixture.operation(timeoutMs);
@@ -65,12 +65,12 @@ export async function send(
 /** Sends a request, and locates the region again after each stale result. */
 export async function sendWithRetry(
   fixture: RegionFixture,
-  again: RegionRequest<unknown, unknown>,
+  regionRequest: RegionRequest<unknown, unknown>,
   operation: Operation,
 ): Promise<unknown> {
   for (;;) {
     const region = await fixture.regions.locate(bytes("k"), operation);
-    const reply = await fixture.sender.send(region, again, operation);
+    const reply = await fixture.sender.send(region, regionRequest, operation);
     if (reply !== STALE) return reply;
   }
 }

@@ -22,8 +22,8 @@ function slowAfterEach(intervals: readonly (readonly [count: number, ms: number]
 
 describe("SlowScores", () => {
   it("[REG-036] a store becomes slow if its throughput falls while its latency rises", () => {
-    const worse = [[1000, 10], [1000, 10], [500, 100], [300, 300], [200, 900]] as const;
-    assert.deepEqual(slowAfterEach(worse), [false, false, false, false, true]);
+    const degradingIntervals = [[1000, 10], [1000, 10], [500, 100], [300, 300], [200, 900]] as const;
+    assert.deepEqual(slowAfterEach(degradingIntervals), [false, false, false, false, true]);
   });
 
   it("[REG-036] lower throughput or higher latency alone does not make a store slow", () => {

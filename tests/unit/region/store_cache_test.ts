@@ -22,13 +22,13 @@ describe("StoreCache", () => {
   it("[REG-031] loads a store on first use, once for all concurrent callers", async () => {
     await using fixture = new RegionFixture();
     assert.equal(fixture.stores.peek(1n), undefined);
-    const all = Array.from({ length: 100 }, () => fixture.stores.get(1n, fixture.operation()));
-    const found = await fixture.clock.run(Promise.all(all));
-    assert.equal(new Set(found).size, 1);
+    const lookups = Array.from({ length: 100 }, () => fixture.stores.get(1n, fixture.operation()));
+    const stores = await fixture.clock.run(Promise.all(lookups));
+    assert.equal(new Set(stores).size, 1);
     assert.equal(fixture.meta.count("store"), 1);
-    assert.equal(found[0]?.address, "store-1:20160");
-    assert.equal(found[0]?.state, "resolved");
-    assert.equal(fixture.stores.peek(1n), found[0]);
+    assert.equal(stores[0]?.address, "store-1:20160");
+    assert.equal(stores[0]?.state, "resolved");
+    assert.equal(fixture.stores.peek(1n), stores[0]);
   });
 
   it("[REG-031] retries a PD connection error with backoff, but not a TLS error", async () => {
@@ -42,11 +42,11 @@ describe("StoreCache", () => {
 
   it("[REG-031] a store that PD does not have is cached permanently as a tombstone", async () => {
     await using fixture = new RegionFixture();
-    const gone = await get(fixture, 9n);
-    assert.equal(gone.state, "tombstone");
-    assert.equal(gone.hasAddress, false);
+    const removedStore = await get(fixture, 9n);
+    assert.equal(removedStore.state, "tombstone");
+    assert.equal(removedStore.hasAddress, false);
     fixture.meta.storeList.set(9n, storeMeta(9n));
-    assert.equal(await get(fixture, 9n), gone);
+    assert.equal(await get(fixture, 9n), removedStore);
     assert.equal(fixture.meta.count("store"), 1);
   });
 
@@ -121,8 +121,10 @@ describe("StoreCache", () => {
   it("[REG-034] a store that passes the liveness probe is unchanged", async () => {
     await using fixture = new RegionFixture();
     const store = await get(fixture, 1n);
-    const alive = await fixture.clock.run(fixture.stores.onSendFailure(store, fixture.operation().deadline));
-    assert.equal(alive, "reachable");
+    const liveness = await fixture.clock.run(
+      fixture.stores.onSendFailure(store, fixture.operation().deadline),
+    );
+    assert.equal(liveness, "reachable");
     assert.deepEqual(fixture.probes, ["store-1:20160"]);
     assert.equal(store.epoch, 0);
     assert.equal(store.state, "resolved");
@@ -133,11 +135,11 @@ describe("StoreCache", () => {
     await using fixture = new RegionFixture();
     const store = await get(fixture, 1n);
     fixture.liveness.set(store.address, "unreachable");
-    const lost = Array.from(
+    const failures = Array.from(
       { length: 100 },
       () => fixture.stores.onSendFailure(store, fixture.operation().deadline),
     );
-    assert.deepEqual(new Set(await fixture.clock.run(Promise.all(lost))), new Set(["unreachable"]));
+    assert.deepEqual(new Set(await fixture.clock.run(Promise.all(failures))), new Set(["unreachable"]));
     assert.deepEqual(fixture.probes, ["store-1:20160"]);
     assert.equal(store.epoch, 1);
     assert.equal(store.liveness, "unreachable");

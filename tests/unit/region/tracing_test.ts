@@ -13,7 +13,7 @@ import { failure, regionError, RegionFixture, type StoreStep } from "../../helpe
 import { flattenSpans, spanNames } from "../../helpers/span_tree.ts";
 import { OK, PUT, request, send, TXN_GET } from "./sending.ts";
 
-async function traced(fixture: RegionFixture, tracer: TracerLike = new SpanRecorder()): Promise<void> {
+async function enableTracing(fixture: RegionFixture, tracer: TracerLike = new SpanRecorder()): Promise<void> {
   // Warm the region cache, so that no PD spans are recorded.
   await fixture.locate("k");
   const guarded = new GuardedTracer(tracer, { observe: noObserver, clock: fixture.clock });
@@ -21,7 +21,7 @@ async function traced(fixture: RegionFixture, tracer: TracerLike = new SpanRecor
 }
 
 /** Responds after `ms` with the given execution details. */
-function measured(
+function respondWithDetails(
   fixture: RegionFixture,
   ms: number,
   details: MessageInitShape<typeof ExecDetailsV2Schema>,
@@ -36,13 +36,13 @@ describe("Region request tracing", () => {
   it("[OBS-050] each attempt and each backoff has a span", async () => {
     await using fixture = new RegionFixture();
     const spans = new SpanRecorder();
-    await traced(fixture, spans);
+    await enableTracing(fixture, spans);
     const script = [regionError({ serverIsBusy: {} }), failure("connection"), () => OK];
     const { result } = await send(fixture, script, PUT);
     assert.deepEqual(result, OK);
     assert.deepEqual(spanNames(spans.roots), ["RawPut", "back-off", "RawPut", "back-off", "RawPut"]);
-    const [busy, wait, lost, , last] = spans.roots;
-    assert.deepEqual(busy?.attributes, {
+    const [busySpan, backoffSpan, failedSpan, , lastSpan] = spans.roots;
+    assert.deepEqual(busySpan?.attributes, {
       "rpc.method": "RawPut",
       "server.address": "store-1",
       "server.port": 20160,
@@ -51,20 +51,20 @@ describe("Region request tracing", () => {
       "tikv.attempt": 1,
       "tikv.region_error": "serverIsBusy",
     });
-    assert.deepEqual([busy?.hasFailed, lost?.hasFailed, last?.hasFailed], [false, true, false]);
-    assert.equal(wait?.attributes["tikv.reason"], "tikvServerBusy");
-    const waitedMs = (wait?.endedAt ?? NaN) - (wait?.startedAt ?? NaN);
+    assert.deepEqual([busySpan?.hasFailed, failedSpan?.hasFailed, lastSpan?.hasFailed], [false, true, false]);
+    assert.equal(backoffSpan?.attributes["tikv.reason"], "tikvServerBusy");
+    const waitedMs = (backoffSpan?.endedAt ?? NaN) - (backoffSpan?.startedAt ?? NaN);
     assert.ok(waitedMs >= 1_000, `${waitedMs}`);
-    assert.equal(lost?.attributes["error.type"], "connection");
-    assert.equal(last?.attributes["tikv.attempt"], 3);
+    assert.equal(failedSpan?.attributes["error.type"], "connection");
+    assert.equal(lastSpan?.attributes["tikv.attempt"], 3);
   });
 
   it("[RPC-025] [OBS-051] execution details become child spans that end at the response", async () => {
     await using fixture = new RegionFixture();
     const spans = new SpanRecorder();
-    await traced(fixture, spans);
+    await enableTracing(fixture, spans);
     await send(fixture, [
-      measured(fixture, 10, {
+      respondWithDetails(fixture, 10, {
         timeDetailV2: {
           waitWallTimeNs: 1_000_000n,
           processWallTimeNs: 4_000_000n,
@@ -75,11 +75,11 @@ describe("Region request tracing", () => {
       }),
     ], TXN_GET);
     const [get] = spans.roots;
-    const at = get?.startedAt ?? NaN;
+    const startTime = get?.startedAt ?? NaN;
     assert.deepEqual(
       flattenSpans(spans.roots).map((
         { name, startedAt, endedAt },
-      ) => [name, startedAt - at, (endedAt ?? NaN) - at]),
+      ) => [name, startedAt - startTime, (endedAt ?? NaN) - startTime]),
       [
         ["KvGet", 0, 10],
         ["tikv.RPC", 4, 10],
@@ -95,9 +95,9 @@ describe("Region request tracing", () => {
   it("[OBS-051] the PersistLog and CommitLog spans of a write overlap", async () => {
     await using fixture = new RegionFixture();
     const spans = new SpanRecorder();
-    await traced(fixture, spans);
+    await enableTracing(fixture, spans);
     await send(fixture, [
-      measured(fixture, 20, {
+      respondWithDetails(fixture, 20, {
         timeDetailV2: { totalRpcWallTimeNs: 20_000_000n },
         writeDetail: {
           latchWaitNanos: 1_000_000n,
@@ -110,12 +110,12 @@ describe("Region request tracing", () => {
         },
       }),
     ], TXN_GET);
-    const at = spans.roots[0]?.startedAt ?? NaN;
+    const startTime = spans.roots[0]?.startedAt ?? NaN;
     assert.deepEqual(
       flattenSpans(spans.roots).slice(2).map(({ name, startedAt, endedAt }) => [
         name,
-        startedAt - at,
-        (endedAt ?? NaN) - at,
+        startedAt - startTime,
+        (endedAt ?? NaN) - startTime,
       ]),
       [
         ["tikv.LatchWait", 0, 1],
@@ -132,7 +132,7 @@ describe("Region request tracing", () => {
 
   it("a traced write that was never sent fails with a timeout error, not an undetermined error", async () => {
     await using fixture = new RegionFixture();
-    await traced(fixture);
+    await enableTracing(fixture);
     const region = await fixture.locate("k");
     const operation = fixture.operation(1_000);
     await fixture.clock.advance(1_000);
@@ -147,7 +147,10 @@ describe("Region request tracing", () => {
     await using fixture = new RegionFixture({ requestTrace: requestTracerOf(undefined, noObserver) });
     const traceId = "0af7651916cd43dd8448eb211c80319c";
     const span = { setAttribute: () => {}, end: () => {}, spanContext: () => ({ traceId }) };
-    await traced(fixture, { startSpan: () => span, startActiveSpan: (_name, _options, work) => work(span) });
+    await enableTracing(fixture, {
+      startSpan: () => span,
+      startActiveSpan: (_name, _options, work) => work(span),
+    });
     await send(fixture, [failure()]);
     assert.deepEqual(
       fixture.net.calls.map(({ context }) => [hexOf(context.traceId), context.traceControlFlags]),

@@ -30,7 +30,7 @@ import { throwsKind } from "../../helpers/error_kind.ts";
 
 const PREFIX = Uint8Array.of(0x72, 0, 0, 7);
 const END = Uint8Array.of(0x72, 0, 0, 8);
-const FOREIGN = Uint8Array.of(0x72, 0, 0, 9, 0x61);
+const OTHER_KEYSPACE_KEY = Uint8Array.of(0x72, 0, 0, 9, 0x61);
 const V2 = createApiCodec(v2Codec("raw", 7), "orders");
 /** Erases the command's types, so that bodies can have only the fields under test. */
 function command(name: CommandName): never {
@@ -80,9 +80,9 @@ const DEPTH = 5;
 
 function classOf(field: DescField): "key" | "boundary" | "opaque" {
   const name = `${field.parent.name}.${field.localName}`;
-  const found = FIELDS[name] ?? FIELDS[field.localName];
-  assert.ok(found !== undefined, `${name} is not in the list of the test: does it hold a key?`);
-  return found;
+  const fieldClass = FIELDS[name] ?? FIELDS[field.localName];
+  assert.ok(fieldClass !== undefined, `${name} is not in the list of the test: does it hold a key?`);
+  return fieldClass;
 }
 
 /** Builds a fully populated message twice: with user keys and with encoded keys. */
@@ -132,7 +132,7 @@ function messagesOf(name: CommandName): { input: DescMessage; output: DescMessag
   if (name === "Empty") {
     return { input: BatchCommandsEmptyRequestSchema, output: BatchCommandsEmptyResponseSchema };
   }
-  const method = Tikv.methods.find((one) => one.name === name);
+  const method = Tikv.methods.find((candidate) => candidate.name === name);
   assert.ok(method !== undefined, name);
   return method;
 }
@@ -206,22 +206,25 @@ describe("API V2 codec", () => {
 
   it("[KS-008] rejects a response that contains a key of another keyspace", () => {
     throwsKind(
-      () => V2.decodeReply(command("RawScan"), { kvs: [{ key: FOREIGN, value: FOREIGN }] }),
+      () =>
+        V2.decodeReply(command("RawScan"), { kvs: [{ key: OTHER_KEYSPACE_KEY, value: OTHER_KEYSPACE_KEY }] }),
       "codec",
     );
-    const error = create(KeyErrorSchema, { alreadyExist: { key: FOREIGN } });
+    const error = create(KeyErrorSchema, { alreadyExist: { key: OTHER_KEYSPACE_KEY } });
     throwsKind(() => V2.decodeReply(command("KvGet"), { error }), "codec");
-    const lock = create(LockInfoSchema, { key: FOREIGN });
+    const lock = create(LockInfoSchema, { key: OTHER_KEYSPACE_KEY });
     throwsKind(() => V2.decodeReply(command("KvScanLock"), { locks: [lock] }), "codec");
   });
 
   it("filters other keyspaces out of store-wide responses", () => {
-    const locks = [FOREIGN, concatBytes(PREFIX, bytes("k"))].map((key) => create(LockInfoSchema, { key }));
+    const locks = [OTHER_KEYSPACE_KEY, concatBytes(PREFIX, bytes("k"))].map((key) =>
+      create(LockInfoSchema, { key })
+    );
     for (const name of ["PhysicalScanLock", "CheckLockObserver"] as const) {
-      const { locks: own } = V2.decodeReply(command(name), { locks });
-      assert.deepEqual(own.map(({ key }) => key), [bytes("k")]);
+      const { locks: keyspaceLocks } = V2.decodeReply(command(name), { locks });
+      assert.deepEqual(keyspaceLocks.map(({ key }) => key), [bytes("k")]);
     }
-    assert.deepEqual(V2.decodeReply(command("GetLockWaitInfo"), { entries: [{ key: FOREIGN }] }), {
+    assert.deepEqual(V2.decodeReply(command("GetLockWaitInfo"), { entries: [{ key: OTHER_KEYSPACE_KEY }] }), {
       entries: [],
     });
   });
@@ -231,9 +234,9 @@ describe("API V2 codec", () => {
     const regionError = create(ErrorSchema, {
       epochNotMatch: {
         currentRegions: [
-          { id: 1n, startKey: boundary(FOREIGN), endKey: new Uint8Array(0) },
+          { id: 1n, startKey: boundary(OTHER_KEYSPACE_KEY), endKey: new Uint8Array(0) },
           { id: 2n, startKey: new Uint8Array(0), endKey: boundary(PREFIX, "m") },
-          { id: 3n, startKey: boundary(PREFIX, "m"), endKey: boundary(FOREIGN) },
+          { id: 3n, startKey: boundary(PREFIX, "m"), endKey: boundary(OTHER_KEYSPACE_KEY) },
           { id: 4n, startKey: new Uint8Array(0), endKey: boundary(PREFIX) },
         ],
       },
@@ -254,10 +257,10 @@ describe("API V2 codec", () => {
   });
 
   it("[KS-008] leaves a key of another keyspace in KeyNotInRegion unchanged", () => {
-    const regionError = create(ErrorSchema, { keyNotInRegion: { key: FOREIGN } });
+    const regionError = create(ErrorSchema, { keyNotInRegion: { key: OTHER_KEYSPACE_KEY } });
     assert.deepEqual(
       V2.decodeReply(command("RawGet"), { regionError }).regionError.keyNotInRegion?.key,
-      FOREIGN,
+      OTHER_KEYSPACE_KEY,
     );
   });
 

@@ -11,11 +11,35 @@ import { COMMANDS } from "../../../src/rpc/commands/table.ts";
 import { requirement, supports } from "../../../src/rpc/server_version.ts";
 
 test("supports() compares versions numerically and handles backports per major version", () => {
-  const having = ["8.5.6", "v8.5.7", "8.5.10", "8.5.6-20260228-28890b9", "8.5.6+build", "8.10.0", "9.0.0"];
-  const later = ["9.0.0-beta.2", "v9.0.0-beta.2.pre-12-gabc", "9.0.0-beta.10", "9.0.0-rc.1", "10.0.0-alpha"];
-  const lacking = ["6.5.12", "7.5.7", "8.1.2", "8.5.5", "8.5.6-alpha", "9.0.0-alpha", "9.0.0-beta.1"];
-  const found = [...having, ...later, ...lacking].filter((version) => supports(version, SHARED_LOCKS));
-  assert.deepEqual(found, [...having, ...later]);
+  const supportedVersions = [
+    "8.5.6",
+    "v8.5.7",
+    "8.5.10",
+    "8.5.6-20260228-28890b9",
+    "8.5.6+build",
+    "8.10.0",
+    "9.0.0",
+  ];
+  const laterVersions = [
+    "9.0.0-beta.2",
+    "v9.0.0-beta.2.pre-12-gabc",
+    "9.0.0-beta.10",
+    "9.0.0-rc.1",
+    "10.0.0-alpha",
+  ];
+  const unsupportedVersions = [
+    "6.5.12",
+    "7.5.7",
+    "8.1.2",
+    "8.5.5",
+    "8.5.6-alpha",
+    "9.0.0-alpha",
+    "9.0.0-beta.1",
+  ];
+  const actual = [...supportedVersions, ...laterVersions, ...unsupportedVersions].filter((version) =>
+    supports(version, SHARED_LOCKS)
+  );
+  assert.deepEqual(actual, [...supportedVersions, ...laterVersions]);
 });
 
 test("an unknown version is assumed to support every capability except those whose requests crash older stores", () => {
@@ -38,10 +62,10 @@ test("requirement() reports the minimum version for the server's major version",
 });
 
 test("the store RPCs that TiKV 7.5 lacks, and no others, have a minimum version", () => {
-  const newer = Object.values(COMMANDS).flatMap(({ name, since }) =>
+  const minVersions = Object.values(COMMANDS).flatMap(({ name, since }) =>
     since === undefined ? [] : [[name, since]]
   );
-  assert.deepEqual(Object.fromEntries(newer), {
+  assert.deepEqual(Object.fromEntries(minVersions), {
     BroadcastTxnStatus: "8.4",
     GetHealthFeedback: "8.2",
     KvBufferBatchGet: "8.1",
@@ -51,12 +75,12 @@ test("the store RPCs that TiKV 7.5 lacks, and no others, have a minimum version"
 
 test("every PD RPC that the client calls is either in PD 7.5 or has a minimum version", () => {
   const source = fileURLToPath(new URL("../../../src", import.meta.url));
-  const called = readdirSync(source, { recursive: true, encoding: "utf8" })
+  const calledRpcs = readdirSync(source, { recursive: true, encoding: "utf8" })
     .filter((file) => file.endsWith(".ts") && !file.startsWith("playground"))
     .flatMap((file) =>
       [...readFileSync(join(source, file), "utf8").matchAll(PD_RPC)].map(([, name]) => name)
     );
-  assert.deepEqual([...new Set(called)].sort(), [...IN_PD_7_5, ...Object.keys(NEWER_PD_RPCS)].sort());
+  assert.deepEqual([...new Set(calledRpcs)].sort(), [...IN_PD_7_5, ...Object.keys(NEWER_PD_RPCS)].sort());
 });
 
 const PD_RPC = /compact\.(?:PD|Keyspace|MetaStorage|ResourceManager|TSO)_(\w+)/g;

@@ -9,15 +9,15 @@ import * as tikv from "../../../gen/tikvpb_pb.ts";
 import { type CommandName, COMMANDS } from "../../../src/rpc/commands/table.ts";
 import { arbitraryMessage, plain } from "../../helpers/arbitraries.ts";
 
-const all = Object.values(COMMANDS);
+const commands = Object.values(COMMANDS);
 
 test("every descriptor is exported under the name of its RPC", () => {
-  assert.deepEqual(all.map(({ name }) => name), Object.keys(COMMANDS));
+  assert.deepEqual(commands.map(({ name }) => name), Object.keys(COMMANDS));
 });
 
 test("[RPC-028] every command is a unary method of the Tikv service with the same name", () => {
   const methods = new Map(tikv.Tikv.methods.map((method) => [method.name, method]));
-  for (const { name, path } of all) {
+  for (const { name, path } of commands) {
     if (name === "Empty") continue;
     assert.equal(path, `/tikvpb.Tikv/${name}`);
     assert.equal(methods.get(name)?.methodKind, "unary", name);
@@ -29,7 +29,7 @@ test("[RPC-009] each batch tag is the number of the BatchCommands field that has
   const fields = new Map(
     tikv.BatchCommandsRequest_RequestSchema.fields.map((field) => [field.number, field]),
   );
-  for (const { name, batchTag } of all) {
+  for (const { name, batchTag } of commands) {
     if (batchTag === undefined || name === "Empty") continue;
     assert.equal(fields.get(batchTag)?.message?.typeName, methods.get(name)?.input.typeName, name);
     fields.delete(batchTag);
@@ -39,7 +39,7 @@ test("[RPC-009] each batch tag is the number of the BatchCommands field that has
 });
 
 test("[RPC-009] unary-only commands have no batch tag", () => {
-  const alone: CommandName[] = [
+  const unaryOnly: CommandName[] = [
     "RawGetKeyTTL",
     "RawCompareAndSwap",
     "RawChecksum",
@@ -56,16 +56,16 @@ test("[RPC-009] unary-only commands have no batch tag", () => {
     "Compact",
   ];
   assert.deepEqual(
-    all.filter(({ batchTag }) => batchTag === undefined).map(({ name }) => name).sort(),
-    alone.sort(),
+    commands.filter(({ batchTag }) => batchTag === undefined).map(({ name }) => name).sort(),
+    unaryOnly.sort(),
   );
 });
 
 test("[RPC-029] the Context is field 1 of every request except store-level ones", () => {
-  const bare = all.filter(({ hasContext }) => !hasContext).map(({ name }) => name);
-  assert.deepEqual(bare.sort(), ["Compact", "Empty", "GetStoreSafeTS"]);
+  const withoutContext = commands.filter(({ hasContext }) => !hasContext).map(({ name }) => name);
+  assert.deepEqual(withoutContext.sort(), ["Compact", "Empty", "GetStoreSafeTS"]);
   const methods = new Map(tikv.Tikv.methods.map((method) => [method.name, method]));
-  for (const { name, hasContext } of all.filter(({ name }) => name !== "Empty")) {
+  for (const { name, hasContext } of commands.filter(({ name }) => name !== "Empty")) {
     assert.equal(
       methods.get(name)?.input.fields.find(({ number }) => number === 1)?.name === "context",
       hasContext,
@@ -75,7 +75,7 @@ test("[RPC-029] the Context is field 1 of every request except store-level ones"
 });
 
 test("[RPC-031] isWrite and isIdempotent are set for the expected commands", () => {
-  const reads = all.filter(({ isWrite }) => !isWrite).map(({ name }) => name);
+  const reads = commands.filter(({ isWrite }) => !isWrite).map(({ name }) => name);
   assert.deepEqual(reads.sort(), [
     "CheckLockObserver",
     "Coprocessor",
@@ -98,18 +98,18 @@ test("[RPC-031] isWrite and isIdempotent are set for the expected commands", () 
     "RawGetKeyTTL",
     "RawScan",
   ]);
-  assert.deepEqual(all.filter(({ isIdempotent }) => !isIdempotent).map(({ name }) => name).sort(), [
+  assert.deepEqual(commands.filter(({ isIdempotent }) => !isIdempotent).map(({ name }) => name).sort(), [
     "RawCompareAndSwap",
     "RawCoprocessor",
   ]);
 });
 
 test("keys, isLong and mayReadReplica are set for the expected commands", () => {
-  const namesOf = (is: (command: (typeof all)[number]) => boolean): string[] =>
-    all.filter(is).map(({ name }) => name).sort();
+  const namesOf = (predicate: (command: (typeof commands)[number]) => boolean): string[] =>
+    commands.filter(predicate).map(({ name }) => name).sort();
   assert.deepEqual(
     namesOf(({ keys }) => keys === "raw"),
-    all.map(({ name }) => name).filter((name) => name.startsWith("Raw")).sort(),
+    commands.map(({ name }) => name).filter((name) => name.startsWith("Raw")).sort(),
   );
   assert.deepEqual(namesOf(({ keys }) => keys === "any"), [
     "BroadcastTxnStatus",
@@ -153,10 +153,10 @@ test("a command with a generated codec omits the Context and copies its response
   fc.assert(fc.property(bodies, arbitraryMessage(kvrpc.RawCASResponseSchema), (body, reply) => {
     const bytes = toBinary(kvrpc.RawCASRequestSchema, body as kvrpc.RawCASRequest);
     assert.deepEqual(command.encode(body as kvrpc.RawCASRequest), bytes);
-    const given = toBinary(kvrpc.RawCASResponseSchema, reply as kvrpc.RawCASResponse);
-    const expected = plain(fromBinary(kvrpc.RawCASResponseSchema, given.slice()));
-    const decoded = command.decode(given);
-    given.fill(0);
+    const input = toBinary(kvrpc.RawCASResponseSchema, reply as kvrpc.RawCASResponse);
+    const expected = plain(fromBinary(kvrpc.RawCASResponseSchema, input.slice()));
+    const decoded = command.decode(input);
+    input.fill(0);
     assert.deepEqual(plain(decoded), expected);
   }));
 });

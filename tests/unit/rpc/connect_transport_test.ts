@@ -57,11 +57,11 @@ async function* counts(...list: number[]): AsyncGenerator<{ count: number }> {
 }
 
 test("unary() sends the message, metadata and timeout, and decodes the response", async () => {
-  const seen: unknown[] = [];
+  const recorded: unknown[] = [];
   const { client } = setUp((call) => ({
     onMessage: (message) => {
       const { storeId } = fromBinary(GetStoreRequestSchema, message);
-      seen.push(call.path, call.metadata["pd-allow-follower-handle"], call.timeoutMs, storeId);
+      recorded.push(call.path, call.metadata["pd-allow-follower-handle"], call.timeoutMs, storeId);
       call.send(toBinary(GetStoreResponseSchema, create(GetStoreResponseSchema, { store: { id: storeId } })));
       call.end();
     },
@@ -69,7 +69,7 @@ test("unary() sends the message, metadata and timeout, and decodes the response"
   const headers = { "PD-Allow-Follower-Handle": "1" };
   const reply = await client.getStore({ storeId: 2n ** 63n }, { headers, timeoutMs: 700 });
   assert.equal(reply.store?.id, 2n ** 63n);
-  assert.deepEqual(seen, ["/pdpb.PD/GetStore", "1", 700, 2n ** 63n]);
+  assert.deepEqual(recorded, ["/pdpb.PD/GetStore", "1", 700, 2n ** 63n]);
 });
 
 test("unary() rejects with an RpcError that has the peer's status code", async () => {
@@ -122,17 +122,17 @@ test("unary() rejects with a protocol error if the response is not valid protobu
 test("stream() yields messages in order and ends when the peer closes the stream", async () => {
   const calls: ServerCall[] = [];
   const { client, network } = setUp(tsoService(calls));
-  const seen: number[] = [];
-  for await (const reply of client.tso(counts(1, 2, 3))) seen.push(reply.count);
-  assert.deepEqual(seen, [1, 2, 3]);
+  const recorded: number[] = [];
+  for await (const reply of client.tso(counts(1, 2, 3))) recorded.push(reply.count);
+  assert.deepEqual(recorded, [1, 2, 3]);
   assert.equal(network.openCalls("pd:1"), 0);
 });
 
 test("stream() applies backpressure to its input", async () => {
-  const taken: number[] = [];
+  const consumedInputs: number[] = [];
   async function* input(): AsyncGenerator<{ count: number }> {
     for (let count = 1; count <= 20; count++) {
-      taken.push(count);
+      consumedInputs.push(count);
       yield await Promise.resolve({ count });
     }
   }
@@ -140,7 +140,7 @@ test("stream() applies backpressure to its input", async () => {
   network.setLink("pd:1", "silent");
   const response = connect.stream(PD.method.tso, undefined, undefined, undefined, input());
   for (let turn = 0; turn < 100; turn++) await undefined;
-  assert.ok(taken.length <= 4, `took ${taken.length} messages`);
+  assert.ok(consumedInputs.length <= 4, `took ${consumedInputs.length} messages`);
   network.setLink("pd:1", "up");
   let received = 0;
   for await (const _ of (await response).message) received++;
@@ -151,14 +151,14 @@ test("stream() cancels the call and the input when its consumer exits early", as
   const calls: ServerCall[] = [];
   const { network, connect } = setUp(tsoService(calls));
   let isReturned = false;
-  async function* endless(): AsyncGenerator<{ count: number }> {
+  async function* endlessInput(): AsyncGenerator<{ count: number }> {
     try {
       for (;;) yield await Promise.resolve({ count: 1 });
     } finally {
       isReturned = true;
     }
   }
-  const response = await connect.stream(PD.method.tso, undefined, undefined, undefined, endless());
+  const response = await connect.stream(PD.method.tso, undefined, undefined, undefined, endlessInput());
   for await (const reply of response.message) {
     assert.equal(reply.count, 1);
     break;
@@ -173,11 +173,17 @@ test("stream() rejects with the abort reason if aborted during a read", async ()
   const { network, connect } = setUp(tsoService([]));
   const controller = new AbortController();
   const reason = new Error("enough");
-  async function* once(): AsyncGenerator<{ count: number }> {
+  async function* sendOneThenHang(): AsyncGenerator<{ count: number }> {
     yield { count: 7 };
     await new Promise(() => {});
   }
-  const response = await connect.stream(PD.method.tso, controller.signal, undefined, undefined, once());
+  const response = await connect.stream(
+    PD.method.tso,
+    controller.signal,
+    undefined,
+    undefined,
+    sendOneThenHang(),
+  );
   const iterator = response.message[Symbol.asyncIterator]();
   assert.equal((await iterator.next()).value?.count, 7);
   const next = iterator.next();
@@ -190,12 +196,12 @@ test("stream() rejects with the input's error and cancels the call", async () =>
   const { network, connect } = setUp(tsoService([]));
   const reason = new Error("no more input");
   // deno-lint-ignore require-yield
-  async function* broken(): AsyncGenerator<{ count: number }> {
+  async function* failingInput(): AsyncGenerator<{ count: number }> {
     await Promise.resolve();
     throw reason;
   }
   await assert.rejects(
-    connect.stream(PD.method.tso, undefined, undefined, undefined, broken()),
+    connect.stream(PD.method.tso, undefined, undefined, undefined, failingInput()),
     (error) => error === reason,
   );
   await Promise.resolve();
@@ -205,11 +211,11 @@ test("stream() rejects with the input's error and cancels the call", async () =>
 test("stream() yields buffered messages before a connection error", async () => {
   const calls: ServerCall[] = [];
   const { network, connect } = setUp(tsoService(calls));
-  async function* once(): AsyncGenerator<{ count: number }> {
+  async function* sendOneThenHang(): AsyncGenerator<{ count: number }> {
     yield { count: 7 };
     await new Promise(() => {});
   }
-  const response = await connect.stream(PD.method.tso, undefined, undefined, undefined, once());
+  const response = await connect.stream(PD.method.tso, undefined, undefined, undefined, sendOneThenHang());
   network.cut("pd:1");
   const iterator = response.message[Symbol.asyncIterator]();
   assert.equal((await iterator.next()).value?.count, 7);

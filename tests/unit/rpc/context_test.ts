@@ -56,9 +56,9 @@ test("[RPC-029] a region Context round-trips through the generated decoder", () 
 
 test("[RPC-029] peer roles encode to their metapb.PeerRole numbers", () => {
   const roles = ["voter", "learner", "incoming-voter", "demoting-voter"] as const;
-  for (const [number, role] of roles.entries()) {
+  for (const [roleNumber, role] of roles.entries()) {
     const bytes = encodeRegionContext({ ...REGION, peer: { id: 1n, storeId: 1n, role } });
-    assert.equal(fromBinary(ContextSchema, bytes).peer?.role, number);
+    assert.equal(fromBinary(ContextSchema, bytes).peer?.role, roleNumber);
   }
   assert.equal(fromBinary(ContextSchema, encodeRegionContext(REGION)).keyspace.case, undefined);
 });
@@ -70,15 +70,15 @@ test("[RPC-029] every per-request Context field round-trips through the generate
   });
   const control = fc.option(fc.record({ name: fc.string() }), { nil: undefined });
   fc.assert(fc.property(messages, control, (message, control) => {
-    const any = message as Context;
-    const wanted = create(ContextSchema, {
-      ...any,
+    const generatedContext = message as Context;
+    const expectedContext = create(ContextSchema, {
+      ...generatedContext,
       // The encoder supports only non-negative enums and 32-bit durations.
-      priority: any.priority === NEGATIVE ? 0 : any.priority,
-      isolationLevel: any.isolationLevel === NEGATIVE ? 0 : any.isolationLevel,
-      diskFullOpt: any.diskFullOpt === NEGATIVE ? 0 : any.diskFullOpt,
-      requestOrigin: any.requestOrigin === NEGATIVE ? 0 : any.requestOrigin,
-      maxExecutionDurationMs: BigInt.asUintN(32, any.maxExecutionDurationMs),
+      priority: generatedContext.priority === NEGATIVE ? 0 : generatedContext.priority,
+      isolationLevel: generatedContext.isolationLevel === NEGATIVE ? 0 : generatedContext.isolationLevel,
+      diskFullOpt: generatedContext.diskFullOpt === NEGATIVE ? 0 : generatedContext.diskFullOpt,
+      requestOrigin: generatedContext.requestOrigin === NEGATIVE ? 0 : generatedContext.requestOrigin,
+      maxExecutionDurationMs: BigInt.asUintN(32, generatedContext.maxExecutionDurationMs),
       ...(control === undefined ? {} : {
         resourceControlContext: create(ResourceControlContextSchema, {
           resourceGroupName: control.name,
@@ -86,25 +86,28 @@ test("[RPC-029] every per-request Context field round-trips through the generate
       }),
     });
     const fields = {
-      ...wanted,
-      maxExecutionDurationMs: Number(wanted.maxExecutionDurationMs),
+      ...expectedContext,
+      maxExecutionDurationMs: Number(expectedContext.maxExecutionDurationMs),
       resourceGroup: control?.name,
     } as ContextFields;
-    assert.deepEqual(plain(fromBinary(ContextSchema, encodeFields(fields))), plain(wanted));
+    assert.deepEqual(plain(fromBinary(ContextSchema, encodeFields(fields))), plain(expectedContext));
   }));
 });
 
 test("per-request fields can be appended to a cached Context without changing it", () => {
-  const kept = encodeRegionContext(REGION);
-  const before = kept.slice();
-  const bytes = concatBytes(kept, encodeFields({ isRetryRequest: true, maxExecutionDurationMs: 5000 }));
+  const cachedContext = encodeRegionContext(REGION);
+  const before = cachedContext.slice();
+  const bytes = concatBytes(
+    cachedContext,
+    encodeFields({ isRetryRequest: true, maxExecutionDurationMs: 5000 }),
+  );
   const context = fromBinary(ContextSchema, bytes);
   assert.deepEqual([context.regionId, context.isRetryRequest, context.maxExecutionDurationMs], [
     2n ** 60n,
     true,
     5000n,
   ]);
-  assert.deepEqual(kept, before);
+  assert.deepEqual(cachedContext, before);
 });
 
 test("default values are not encoded", () => {

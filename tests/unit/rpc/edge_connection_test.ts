@@ -69,7 +69,7 @@ class Client {
   sent(type: number): Frame[] {
     const frames: Frame[] = [];
     for (let bytes; (bytes = this.connection.takeOutput());) frames.push(...new FrameReader().read(bytes));
-    return frames.filter((one) => one.type === type);
+    return frames.filter((sentFrame) => sentFrame.type === type);
   }
 
   sentDataBytes(): number {
@@ -131,7 +131,9 @@ test("a response with padding, priority, CONTINUATION and unknown frames is read
   for (let size = 1; size <= bytes.length; size++) {
     const client = new Client();
     client.open().end();
-    for (let at = 0; at < bytes.length; at += size) client.receive(bytes.subarray(at, at + size));
+    for (let offset = 0; offset < bytes.length; offset += size) {
+      client.receive(bytes.subarray(offset, offset + size));
+    }
     assert.deepEqual(client.events, [{ ":status": 200, "a": "1" }, [7, 8], { "grpc-status": "0" }, "end"]);
   }
 });
@@ -200,9 +202,9 @@ test("a malformed response resets only its stream", () => {
     ]]
   ) {
     const client = new Client();
-    const [broken, other] = [client.open(), client.open()];
+    const [resetStream, other] = [client.open(), client.open()];
     client.receive(...frames);
-    assert.deepEqual([broken.rstCode, other.rstCode], [H2_ERROR.PROTOCOL_ERROR, undefined]);
+    assert.deepEqual([resetStream.rstCode, other.rstCode], [H2_ERROR.PROTOCOL_ERROR, undefined]);
     assert.equal(client.sent(FRAME.RST_STREAM).length, 1);
   }
 });
@@ -282,7 +284,7 @@ function outcomeOf(
   for (const stream of streams) stream.end(new Uint8Array(50));
   let failure: string | undefined;
   try {
-    for (let at = 0; at < bytes.length;) client.receive(bytes.subarray(at, at += nextSize()));
+    for (let offset = 0; offset < bytes.length;) client.receive(bytes.subarray(offset, offset += nextSize()));
   } catch (error) {
     if (!(error instanceof ProtocolViolation)) assert.match(String(error), /the peer sent GOAWAY/);
     failure = String(error);
@@ -299,9 +301,9 @@ test("fuzz: mutated frames fail only with a protocol error, independent of chunk
     const random = new SeededRandom(seed);
     for (let i = 0; i < 1_500; i++) {
       const bytes = mutated(random, SAMPLES);
-      const whole = outcomeOf(bytes, () => bytes.length);
-      assert.deepEqual(outcomeOf(bytes, () => 1 + random.int(20)), whole);
-      failures.add(whole.failure?.replace(/\d+/g, "N"));
+      const unchunkedOutcome = outcomeOf(bytes, () => bytes.length);
+      assert.deepEqual(outcomeOf(bytes, () => 1 + random.int(20)), unchunkedOutcome);
+      failures.add(unchunkedOutcome.failure?.replace(/\d+/g, "N"));
     }
     return Promise.resolve();
   });

@@ -15,7 +15,7 @@ import { within } from "../../helpers/wire.ts";
 const PD = { address: "pd.invalid:2379", kind: "pd" } as const;
 
 /** Returns a dialer whose peer ignores its input and sends `chunks`. */
-function sending(chunks: readonly unknown[]): Dialer {
+function scriptedDialer(chunks: readonly unknown[]): Dialer {
   return () => ({
     readable: new ReadableStream({
       start(controller): void {
@@ -29,7 +29,7 @@ function sending(chunks: readonly unknown[]): Dialer {
 
 test("a call fails with an unsupported error if the dialer's chunks are not Uint8Arrays", async () => {
   for (const chunk of [new ArrayBuffer(9), "text"]) {
-    const transport = streamTransport(sending([chunk]))();
+    const transport = streamTransport(scriptedDialer([chunk]))();
     await assert.rejects(transport.unary(PD, "/test/A", new Uint8Array(0), within()), {
       kind: "unsupported",
       message: /Uint8Array/,
@@ -53,7 +53,7 @@ test("a dialer passed as the transport is rejected with a hint to use streamTran
 test("1xx HTTP responses are skipped, up to a limit", async () => {
   const responseAfter = async (count: number): Promise<unknown> => {
     const text = "HTTP/1.1 100 Continue\r\n\r\n".repeat(count) + "HTTP/1.1 204 No Content\r\n\r\n";
-    const transport = streamTransport(sending([new TextEncoder().encode(text)]))();
+    const transport = streamTransport(scriptedDialer([new TextEncoder().encode(text)]))();
     return await transport.http?.(PD, { method: "GET", target: "/" }, within());
   };
   assert.deepEqual(await responseAfter(2), { status: 204, body: new Uint8Array(0) });

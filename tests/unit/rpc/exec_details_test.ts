@@ -15,13 +15,13 @@ function read(init: MessageInitShape<typeof ExecDetailsV2Schema>): unknown {
 }
 
 test("[OBS-041] durations come from TimeDetailV2, with TimeDetail as the fallback for older stores", () => {
-  const old = {
+  const legacyDetails = {
     timeDetail: { waitWallTimeMs: 1n, kvReadWallTimeMs: 2n, totalRpcWallTimeNs: 3_000_000n },
     scanDetailV2: { processedVersions: 4n, processedVersionsSize: 5n },
     writeDetail: { persistLogNanos: 6n },
   };
   const timeDetailV2 = { waitWallTimeNs: 7n, kvReadWallTimeNs: 2_500_000n, totalRpcWallTimeNs: 3_500_000n };
-  assert.deepEqual(read({ ...old, timeDetailV2 }), { storeMs: 3.5, readMs: 2.5, readBytes: 5 });
-  assert.deepEqual(read(old), { storeMs: 3, readMs: 2, readBytes: 5 });
+  assert.deepEqual(read({ ...legacyDetails, timeDetailV2 }), { storeMs: 3.5, readMs: 2.5, readBytes: 5 });
+  assert.deepEqual(read(legacyDetails), { storeMs: 3, readMs: 2, readBytes: 5 });
   assert.deepEqual(read({}), { storeMs: undefined, readMs: 0, readBytes: 0 });
 });

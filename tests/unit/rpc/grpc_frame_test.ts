@@ -28,21 +28,21 @@ test("FrameDecoder yields the same messages at any chunk size", () => {
   const wire = Uint8Array.from(messages.flatMap((message) => [...encodeFrame(message)]));
   for (let size = 1; size <= wire.length; size++) {
     const chunks: Uint8Array[] = [];
-    for (let at = 0; at < wire.length; at += size) chunks.push(wire.slice(at, at + size));
+    for (let offset = 0; offset < wire.length; offset += size) chunks.push(wire.slice(offset, offset + size));
     assert.deepEqual(decodeAll(chunks), messages, `chunks of ${size} bytes`);
   }
 });
 
 test("FrameDecoder copies a fragmented message into a new buffer", () => {
-  const seen: Uint8Array[] = [];
-  const decoder = new FrameDecoder(100, (message) => seen.push(message));
+  const received: Uint8Array[] = [];
+  const decoder = new FrameDecoder(100, (message) => received.push(message));
   const wire = encodeFrame(bytesOf(10, 9));
   const first = wire.slice(0, 8);
   decoder.push(first);
   assert.equal(decoder.pendingBytes, 3);
   first.fill(0);
   decoder.push(wire.slice(8));
-  assert.deepEqual(seen, [bytesOf(10, 9)]);
+  assert.deepEqual(received, [bytesOf(10, 9)]);
   assert.equal(decoder.pendingBytes, 0);
 });
 

@@ -8,9 +8,9 @@ import { parseAddress } from "../../../src/rpc/http2/address.ts";
 import { throwsKind } from "../../helpers/error_kind.ts";
 
 test("[RPC-004] redialBackoffMs() is 0 after the first failure, then grows from 100 ms by 1.6x to 3 s, with 20% jitter", () => {
-  const middle = { next: (): number => 0.5 };
-  const pauses = [1, 2, 3, 4, 9, 50].map((failures) => Math.round(redialBackoffMs(failures, middle)));
-  assert.deepEqual(pauses, [0, 100, 160, 256, 2684, 3000]);
+  const noJitter = { next: (): number => 0.5 };
+  const backoffs = [1, 2, 3, 4, 9, 50].map((failures) => Math.round(redialBackoffMs(failures, noJitter)));
+  assert.deepEqual(backoffs, [0, 100, 160, 256, 2684, 3000]);
   assert.equal(redialBackoffMs(2, { next: () => 0 }), 80);
   assert.ok(Math.abs(redialBackoffMs(2, { next: () => 1 }) - 120) < 1e-9);
 });
@@ -31,7 +31,7 @@ test("parseAddress() accepts host names, IPv4 and bracketed IPv6", () => {
 });
 
 test("parseAddress() rejects invalid addresses", () => {
-  const bad = [
+  const invalidAddresses = [
     "",
     "host",
     "host:",
@@ -44,5 +44,5 @@ test("parseAddress() rejects invalid addresses", () => {
     "h:1/x",
     "a b:1",
   ];
-  for (const address of bad) throwsKind(() => parseAddress(address), "protocol", address);
+  for (const address of invalidAddresses) throwsKind(() => parseAddress(address), "protocol", address);
 });

@@ -24,7 +24,7 @@ test("[RPC-012] assertMetadata() accepts valid metadata", () => {
 });
 
 test("assertMetadata() rejects invalid or reserved names and invalid values", () => {
-  const bad = [
+  const invalidMetadata = [
     { "Upper": "1" },
     { ":path": "/x" },
     { "": "1" },
@@ -36,7 +36,7 @@ test("assertMetadata() rejects invalid or reserved names and invalid values", ()
     { "x": "ümlaut" },
     { "x": "line\nbreak" },
   ];
-  for (const metadata of bad) {
+  for (const metadata of invalidMetadata) {
     assert.throws(
       () => assertMetadata(metadata as Record<string, string>),
       TypeError,

@@ -10,29 +10,29 @@ import type { Interceptor } from "../../../src/observe/interceptor.ts";
 import { ScriptedStore } from "../../helpers/scripted_store.ts";
 
 const key = utf8Encode("k");
-const LAST = 2n ** 64n - 1n;
+const MAX_TS = 2n ** 64n - 1n;
 const put = { op: Op.Put, key };
-const other = { op: Op.Put, key: utf8Encode("z") };
+const otherPut = { op: Op.Put, key: utf8Encode("z") };
 const lock = { op: Op.PessimisticLock, key };
 const txn = { primaryLock: key, startVersion: 5n };
 
 type Row = { [C in CommandName]: readonly [C, BodyOf<C>] }[CommandName];
 
-const HARMFUL: readonly Row[] = [
+const FATAL_REQUESTS: readonly Row[] = [
   ["UnsafeDestroyRange", { startKey: key }],
   ["UnsafeDestroyRange", { endKey: key }],
   ["KvPrewrite", { ...txn, mutations: [{ op: Op.Rollback, key }] }],
   ["KvPrewrite", { ...txn, mutations: [put, lock] }],
   ["KvPrewrite", { ...txn, mutations: [put], startVersion: 0n }],
-  ["KvPrewrite", { ...txn, mutations: [put], startVersion: LAST }],
+  ["KvPrewrite", { ...txn, mutations: [put], startVersion: MAX_TS }],
   ["KvPrewrite", { ...txn, mutations: [] }],
   ["KvPrewrite", { ...txn, mutations: [put, put], tryOnePc: true }],
-  ["KvPrewrite", { ...txn, mutations: [put, other, put], useAsyncCommit: true }],
+  ["KvPrewrite", { ...txn, mutations: [put, otherPut, put], useAsyncCommit: true }],
   ["KvPrewrite", { ...txn, mutations: [put], tryOnePc: true, forUpdateTs: 6n }],
   ["KvFlush", { startTs: 5n, mutations: [lock] }],
   ["KvFlush", { mutations: [put] }],
   ["KvPessimisticLock", { ...txn, mutations: [put] }],
-  ["KvPessimisticLock", { ...txn, mutations: [lock], forUpdateTs: LAST }],
+  ["KvPessimisticLock", { ...txn, mutations: [lock], forUpdateTs: MAX_TS }],
   ["KvPessimisticLock", { ...txn, mutations: [] }],
   ["KvCommit", { startVersion: 5n, commitVersion: 6n, keys: [] }],
   ["KvResolveLock", { keys: [key] }],
@@ -49,13 +49,13 @@ const HARMFUL: readonly Row[] = [
   ["BroadcastTxnStatus", { txnStatus: [{ startTs: 5n, isCompleted: true }] }],
 ];
 
-const HARMLESS: readonly Row[] = [
+const SAFE_REQUESTS: readonly Row[] = [
   ["UnsafeDestroyRange", { startKey: key, endKey: key }],
   ["RawGetKeyTTL", { key }],
   ["RawBatchPut", { pairs: [] }],
   ["KvScan", { startKey: key, version: 5n, limit: 100_000 }],
   ["KvPrewrite", { ...txn, mutations: [put], tryOnePc: true }],
-  ["KvPrewrite", { ...txn, mutations: [other, put], useAsyncCommit: true }],
+  ["KvPrewrite", { ...txn, mutations: [otherPut, put], useAsyncCommit: true }],
   ["KvPrewrite", { ...txn, mutations: [put, put] }],
   [
     "KvPrewrite",
@@ -70,7 +70,7 @@ const HARMLESS: readonly Row[] = [
   ["KvPessimisticLock", { ...txn, mutations: [lock], forUpdateTs: 6n }],
   ["KvResolveLock", { txnInfos: [{ txn: 5n, status: 0n }] }],
   ["KvResolveLock", { startVersion: 5n, keys: [key] }],
-  ["KvCheckTxnStatus", { primaryKey: key, lockTs: 5n, callerStartTs: LAST, currentTs: LAST }],
+  ["KvCheckTxnStatus", { primaryKey: key, lockTs: 5n, callerStartTs: MAX_TS, currentTs: MAX_TS }],
   ["BroadcastTxnStatus", {
     txnStatus: [{ startTs: 5n, isCompleted: true, rolledBack: true }, { startTs: 6n }],
   }],
@@ -81,13 +81,13 @@ function guardError(name: CommandName, body: unknown): string | undefined {
 }
 
 test("guards reject the requests that crash TiKV and accept the others", () => {
-  for (const [name, body] of HARMFUL) assert.notEqual(guardError(name, body), undefined, name);
-  for (const [name, body] of HARMLESS) assert.equal(guardError(name, body), undefined, name);
+  for (const [name, body] of FATAL_REQUESTS) assert.notEqual(guardError(name, body), undefined, name);
+  for (const [name, body] of SAFE_REQUESTS) assert.equal(guardError(name, body), undefined, name);
 });
 
 test("a request that would crash TiKV is rejected before sending, even if an interceptor produced it", async () => {
-  const widen: Interceptor = (call, next) => next({ ...call, request: { startKey: key } });
-  const store = new ScriptedStore({ interceptors: [widen] });
+  const dropEndKey: Interceptor = (call, next) => next({ ...call, request: { startKey: key } });
+  const store = new ScriptedStore({ interceptors: [dropEndKey] });
   await assert.rejects(store.send("UnsafeDestroyRange", { startKey: key, endKey: key }), (error) => {
     assert.ok(error instanceof RpcError);
     assert.deepEqual([error.kind, error.isMaybeExecuted], ["misuse", false]);

@@ -32,14 +32,18 @@ function setup(service: Service = echo, options: MemoryNetworkOptions = {}): Set
   return { clock, network, transport: network.transport() };
 }
 
-interface Opened {
+interface OpenedStream {
   readonly stream: WireStream;
   /** Received events in order: each message's first byte, "drain" and the status. */
   readonly received: unknown[];
   readonly status: () => WireStatus;
 }
 
-function open({ transport, clock }: Setup, options: Partial<WireOptions> = {}, endpoint = ENDPOINT): Opened {
+function open(
+  { transport, clock }: Setup,
+  options: Partial<WireOptions> = {},
+  endpoint = ENDPOINT,
+): OpenedStream {
   const received: unknown[] = [];
   let end: WireStatus | undefined;
   const stream = transport.stream(endpoint, "/test.Test/Echo", {
@@ -58,11 +62,14 @@ function open({ transport, clock }: Setup, options: Partial<WireOptions> = {}, e
 function unary(
   { transport, clock }: Setup,
   timeoutMs = Infinity,
-  more: Partial<WireOptions> = {},
+  extraOptions: Partial<WireOptions> = {},
 ): Promise<number | undefined> {
   const deadline = Deadline.after(clock, timeoutMs);
-  const calling = transport.unary(ENDPOINT, "/test.Test/Echo", new Uint8Array([7]), { deadline, ...more });
-  return calling.then(({ message }) => message[0]);
+  const callPromise = transport.unary(ENDPOINT, "/test.Test/Echo", new Uint8Array([7]), {
+    deadline,
+    ...extraOptions,
+  });
+  return callPromise.then(({ message }) => message[0]);
 }
 
 test("messages arrive asynchronously and in order, followed by exactly one status", async () => {
@@ -95,13 +102,13 @@ test("request and response latencies add up", async () => {
 });
 
 test("a unary() error has the kind, status code and isMaybeExecuted of its failure", async () => {
-  const ends = (status?: { code: number; message: string }): Service => (call) => ({
+  const endWith = (status?: { code: number; message: string }): Service => (call) => ({
     onMessage: () => call.end(status),
   });
   const rows: [Service, string, number, boolean][] = [
     [() => undefined, "unsupported", GRPC.UNIMPLEMENTED, false],
-    [ends({ code: GRPC.INTERNAL, message: "no" }), "server", GRPC.INTERNAL, true],
-    [ends(), "protocol", GRPC.INTERNAL, true],
+    [endWith({ code: GRPC.INTERNAL, message: "no" }), "server", GRPC.INTERNAL, true],
+    [endWith(), "protocol", GRPC.INTERNAL, true],
     [
       (call) => ({ onMessage: (m) => (call.send(m), call.send(m), call.end()) }),
       "protocol",
@@ -119,7 +126,7 @@ test("a unary() error has the kind, status code and isMaybeExecuted of its failu
 
 test("a service receives the metadata, path, address and remaining timeout", async () => {
   let call: ServerCall | undefined;
-  const net = setup((seen) => ((call = seen), echo(seen)));
+  const net = setup((incoming) => ((call = incoming), echo(incoming)));
   await unary(net, 500, { metadata: { a: "b" } });
   assert.deepEqual([call?.path, call?.metadata, call?.localAddress, call?.timeoutMs], [
     "/test.Test/Echo",
@@ -165,27 +172,27 @@ test("cut() fails all calls of an address on both sides and drops in-flight mess
 
 test('a blackholed ("silent") link buffers messages until it is up again', async () => {
   const net = setup();
-  const early = open(net);
-  early.stream.send(new Uint8Array([1]));
+  const openStream = open(net);
+  openStream.stream.send(new Uint8Array([1]));
   await net.clock.advance(0);
   net.network.setLink(ADDRESS, "silent");
-  early.stream.send(new Uint8Array([2]));
-  const late = unary(net);
+  openStream.stream.send(new Uint8Array([2]));
+  const delayedCall = unary(net);
   const error = await net.clock.run(rpcError(unary(net, 30)));
   assert.deepEqual([error.kind, error.isMaybeExecuted, error.origin], ["timeout", true, "caller"]);
-  assert.deepEqual(early.received, ["headers", 1]);
+  assert.deepEqual(openStream.received, ["headers", 1]);
   net.network.setLink(ADDRESS, "up");
-  assert.equal(await late, 7);
-  assert.deepEqual(early.received, ["headers", 1, 2]);
+  assert.equal(await delayedCall, 7);
+  assert.deepEqual(openStream.received, ["headers", 1, 2]);
 });
 
 test("isolate() fails open calls and refuses new connections", async () => {
   const net = setup();
-  const lost = open(net);
+  const openCall = open(net);
   await net.clock.advance(0);
   net.network.isolate(ADDRESS);
   assert.equal((await rpcError(unary(net))).isMaybeExecuted, false);
-  assert.equal(lost.status().code, GRPC.UNAVAILABLE);
+  assert.equal(openCall.status().code, GRPC.UNAVAILABLE);
 });
 
 test("an abort ends the call on both sides and rejects with its reason", async () => {
@@ -193,11 +200,11 @@ test("an abort ends the call on both sides and rejects with its reason", async (
   const net = setup((call) => ((signal = call.signal), { onMessage: () => {} }));
   const controller = new AbortController();
   const deadline = Deadline.after(net.clock, 1000, controller.signal);
-  const calling = net.transport.unary(ENDPOINT, "/a", new Uint8Array(), { deadline });
+  const callPromise = net.transport.unary(ENDPOINT, "/a", new Uint8Array(), { deadline });
   await net.clock.advance(0);
   const reason = new Error("stop");
   controller.abort(reason);
-  await assert.rejects(calling, (error) => error === reason);
+  await assert.rejects(callPromise, (error) => error === reason);
   await net.clock.advance(0);
   assert.deepEqual([signal?.aborted, net.clock.pendingTimers], [true, 0]);
   await assert.rejects(
@@ -254,13 +261,13 @@ test("a service gets backpressure from a slow caller", async () => {
 
 test("messages are passed by reference, or copied with copiesMessages", async () => {
   for (const copiesMessages of [false, true]) {
-    const seen: Uint8Array[] = [];
-    const net = setup(() => ({ onMessage: (message) => seen.push(message) }), { copiesMessages });
+    const incoming: Uint8Array[] = [];
+    const net = setup(() => ({ onMessage: (message) => incoming.push(message) }), { copiesMessages });
     const message = new Uint8Array([1]);
     open(net).stream.send(message);
     await net.clock.advance(0);
     message[0] = 2;
-    assert.equal(seen[0]?.[0], copiesMessages ? 1 : 2);
+    assert.equal(incoming[0]?.[0], copiesMessages ? 1 : 2);
   }
 });
 
@@ -313,13 +320,13 @@ test("an address allows only one listener, and closing the listener fails its ca
 test("close() fails a transport's open and new calls without affecting other transports", async () => {
   const net = setup();
   const other = { ...net, transport: net.network.transport() };
-  const [mine, theirs] = [open(net), open(other)];
+  const [closedStream, otherStream] = [open(net), open(other)];
   await net.clock.advance(0);
   await net.transport.close();
   await net.transport.close();
   assert.equal((await rpcError(unary(net))).kind, "closed");
-  theirs.stream.send(new Uint8Array([1]));
+  otherStream.stream.send(new Uint8Array([1]));
   await net.clock.advance(0);
-  assert.equal((mine.status().cause as RpcError).kind, "closed");
-  assert.deepEqual(theirs.received, ["headers", 1]);
+  assert.equal((closedStream.status().cause as RpcError).kind, "closed");
+  assert.deepEqual(otherStream.received, ["headers", 1]);
 });

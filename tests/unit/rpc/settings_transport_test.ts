@@ -9,8 +9,13 @@ import { createHttp2Transport } from "../../../src/rpc/http2/transport.ts";
 import { type ResolveAddress, resolveSettings } from "../../../src/config/settings.ts";
 
 test("an invalid resolveAddress result fails the call with an error that includes the option name", async () => {
-  for (const given of [5, {}, { host: "127.0.0.1" }, { host: "", port: 1 }, { host: "127.0.0.1", port: 0 }]) {
-    const resolveAddress = (() => given) as unknown as ResolveAddress;
+  for (
+    const invalidResult of [5, {}, { host: "127.0.0.1" }, { host: "", port: 1 }, {
+      host: "127.0.0.1",
+      port: 0,
+    }]
+  ) {
+    const resolveAddress = (() => invalidResult) as unknown as ResolveAddress;
     const { transport } = await openTransport(
       resolveSettings({ resolveAddress }),
       false,

@@ -35,11 +35,11 @@ test("[RPC-020] [RPC-021] interceptors run for each attempt before it is batched
 
 test("[RPC-021] an interceptor can short-circuit an attempt with its own result or error", async () => {
   const error = new Error("no");
-  const failing: Interceptor = () => {
+  const throwingInterceptor: Interceptor = () => {
     throw error;
   };
-  const store = new ScriptedStore({ interceptors: [failing] });
-  await assert.rejects(store.get(1), (seen) => seen === error);
+  const store = new ScriptedStore({ interceptors: [throwingInterceptor] });
+  await assert.rejects(store.get(1), (actual) => actual === error);
   const reply = { value: new Uint8Array([9]) };
   const shortCircuited = new ScriptedStore({ interceptors: [() => Promise.resolve(reply)] });
   assert.equal(await shortCircuited.get(1), 9);
@@ -48,17 +48,24 @@ test("[RPC-021] an interceptor can short-circuit an attempt with its own result 
 });
 
 test("[RPC-021] an interceptor can replace the request body and send it more than once", async () => {
-  const twice: Interceptor = async (call, next) => {
+  const sendTwice: Interceptor = async (call, next) => {
     await next(call);
     return await next({ ...call, request: { key: new Uint8Array([42]) } });
   };
-  const store = new ScriptedStore({ autoRespond: true, interceptors: [twice] });
+  const store = new ScriptedStore({ autoRespond: true, interceptors: [sendTwice] });
   assert.equal(await store.get(1), 42);
   assert.equal(store.stream(0).batches.length, 2);
 });
 
-const resolve = (store: ScriptedStore, options: { timeoutMs?: number; regionId?: bigint } = {}, more = {}) =>
-  store.send("KvResolveLock", { startVersion: 5n, commitVersion: 6n, ...more }, { regionId: 1n, ...options });
+const resolve = (
+  store: ScriptedStore,
+  options: { timeoutMs?: number; regionId?: bigint } = {},
+  extraFields = {},
+) =>
+  store.send("KvResolveLock", { startVersion: 5n, commitVersion: 6n, ...extraFields }, {
+    regionId: 1n,
+    ...options,
+  });
 
 test("[RPC-019] identical concurrent ResolveLock requests to a region are collapsed", async () => {
   const store = new ScriptedStore();
@@ -78,32 +85,32 @@ test("[RPC-019] identical concurrent ResolveLock requests to a region are collap
   assert.equal(store.stream(0).batches.flat().length, 8);
   store.stream(0).respond(store.stream(0).batches.flat());
   await Promise.all(calls);
-  const again = resolve(store);
+  const laterCall = resolve(store);
   await store.settle();
   store.stream(0).respond(store.stream(0).batches[1] ?? []);
-  await again;
+  await laterCall;
 });
 
 test("[RPC-020] interceptors run once for a collapsed request, and its callers time out independently", async () => {
-  const seen: string[] = [];
+  const actual: string[] = [];
   const store = new ScriptedStore({
     interceptors: [(call, next) => {
-      seen.push(call.method);
+      actual.push(call.method);
       return next(call);
     }],
   });
-  const [short, ...long] = [resolve(store, { timeoutMs: 10 }), resolve(store), resolve(store)];
-  await assert.rejects(store.clock.run(short as Promise<unknown>), TimeoutError);
+  const [shortCall, ...long] = [resolve(store, { timeoutMs: 10 }), resolve(store), resolve(store)];
+  await assert.rejects(store.clock.run(shortCall as Promise<unknown>), TimeoutError);
   store.stream(0).respond(store.stream(0).batches.flat());
   await Promise.all(long);
-  assert.deepEqual(seen, ["KvResolveLock"]);
+  assert.deepEqual(actual, ["KvResolveLock"]);
   assert.equal(store.clock.pendingTimers, 0);
 });
 
 test("[RPC-019] one caller's timeout does not cancel a collapsed request", async () => {
   const store = new ScriptedStore();
-  const [short, long] = [resolve(store, { timeoutMs: 10 }), resolve(store, { timeoutMs: 500 })];
-  await assert.rejects(store.clock.run(short), TimeoutError);
+  const [shortCall, long] = [resolve(store, { timeoutMs: 10 }), resolve(store, { timeoutMs: 500 })];
+  await assert.rejects(store.clock.run(shortCall), TimeoutError);
   store.stream(0).respond(store.stream(0).batches.flat());
   await long;
   assert.equal(store.clock.pendingTimers, 0);

@@ -11,7 +11,7 @@ import type { ClusterTime } from "../../../src/rpc/store/preflight.ts";
 import { physicalMsOf, type Timestamp, timestampOf } from "../../../src/types.ts";
 import { ScriptedStore } from "../../helpers/scripted_store.ts";
 
-const LAST = timestampOf(1_790_000_000_000n, 0n);
+const CACHED_TS = timestampOf(1_790_000_000_000n, 0n);
 const MAX_TS = 0xffff_ffff_ffff_ffffn;
 
 const key = new Uint8Array([1]);
@@ -69,7 +69,7 @@ interface Pd extends ClusterTime {
 /** A fake PD whose current timestamp is `now`. */
 function pdAt(now: bigint): Pd {
   return {
-    last: LAST,
+    last: CACHED_TS,
     requests: 0,
     timestamp(): Promise<bigint> {
       this.requests++;
@@ -92,12 +92,17 @@ async function send(time: Pd, name: CommandName, body: object): Promise<unknown>
 
 test("[REG-051] a request with a timestamp ahead of PD is not sent", async () => {
   for (const [name, bodyAt] of FROM_PD) {
-    const seen: unknown[] = [];
-    for (const [ts, now] of [[LAST, LAST], [LAST + 1n, LAST + 1n], [LAST + 2n, LAST + 1n]] as const) {
+    const outcomes: unknown[] = [];
+    for (
+      const [ts, now] of [[CACHED_TS, CACHED_TS], [CACHED_TS + 1n, CACHED_TS + 1n], [
+        CACHED_TS + 2n,
+        CACHED_TS + 1n,
+      ]] as const
+    ) {
       const time = pdAt(now);
-      seen.push([await send(time, name, bodyAt(ts)), time.requests]);
+      outcomes.push([await send(time, name, bodyAt(ts)), time.requests]);
     }
-    assert.deepEqual(seen, [["sent", 0], ["sent", 1], ["misuse", 1]], name);
+    assert.deepEqual(outcomes, [["sent", 0], ["sent", 1], ["misuse", 1]], name);
   }
 });
 
@@ -108,38 +113,45 @@ test('the maximum timestamp is accepted where it means "latest" or "all"', async
     ["KvCheckTxnStatus", { lockTs: 1n, currentTs: MAX_TS, callerStartTs: MAX_TS }],
   ];
   for (const [name, body] of requests) {
-    const time = pdAt(LAST);
+    const time = pdAt(CACHED_TS);
     assert.deepEqual([await send(time, name, body), time.requests], ["sent", 0], name);
   }
 });
 
 test("a store-computed timestamp is validated with PD only if it is more than a second ahead", async () => {
   for (const [name, bodyAt] of FROM_STORES) {
-    const seen: unknown[] = [];
+    const outcomes: unknown[] = [];
     for (const aheadMs of [0n, 1_000n, 1_001n, 3_600_000n]) {
-      const time = pdAt(LAST);
-      seen.push([await send(time, name, bodyAt(LAST + (aheadMs << 18n))), time.requests]);
+      const time = pdAt(CACHED_TS);
+      outcomes.push([await send(time, name, bodyAt(CACHED_TS + (aheadMs << 18n))), time.requests]);
     }
-    assert.deepEqual(seen, [["sent", 0], ["sent", 0], ["misuse", 1], ["misuse", 1]], name);
+    assert.deepEqual(outcomes, [["sent", 0], ["sent", 0], ["misuse", 1], ["misuse", 1]], name);
   }
 });
 
 test("timestamps set by an interceptor are validated too", async () => {
-  const later: Interceptor = (call, next) => next({ ...call, request: { key, version: LAST + (5n << 18n) } });
-  const store = new ScriptedStore({ autoRespond: true, time: pdAt(LAST), interceptors: [later] });
-  await assert.rejects(store.clock.run(store.send("KvGet", { key, version: LAST })), {
+  const addFutureVersion: Interceptor = (call, next) =>
+    next({ ...call, request: { key, version: CACHED_TS + (5n << 18n) } });
+  const store = new ScriptedStore({
+    autoRespond: true,
+    time: pdAt(CACHED_TS),
+    interceptors: [addFutureVersion],
+  });
+  await assert.rejects(store.clock.run(store.send("KvGet", { key, version: CACHED_TS })), {
     kind: "misuse",
     message: `Cannot send KvGet: it has a timestamp more than 5 ms ahead of the cluster, whose newest is ` +
-      `${LAST}; such a request crashes TiKV`,
+      `${CACHED_TS}; such a request crashes TiKV`,
   });
-  assert.equal(physicalMsOf(LAST as Timestamp), 1_790_000_000_000);
+  assert.equal(physicalMsOf(CACHED_TS as Timestamp), 1_790_000_000_000);
 });
 
 test("a request fails as not executed if PD is unavailable to validate its timestamp", async () => {
   const outage = new TikvError("timeout", "PD is unavailable");
-  const time: ClusterTime = { last: LAST, timestamp: () => Promise.reject(outage) };
+  const time: ClusterTime = { last: CACHED_TS, timestamp: () => Promise.reject(outage) };
   const store = new ScriptedStore({ autoRespond: true, time });
-  const sending = store.clock.run(store.send("KvPrewrite", { ...prewrite, startVersion: LAST + 1n }));
-  await assert.rejects(sending, { kind: "timeout", isMaybeExecuted: false, cause: outage });
+  const sendPromise = store.clock.run(
+    store.send("KvPrewrite", { ...prewrite, startVersion: CACHED_TS + 1n }),
+  );
+  await assert.rejects(sendPromise, { kind: "timeout", isMaybeExecuted: false, cause: outage });
   assert.equal(store.streams.length, 0);
 });

@@ -38,11 +38,11 @@ async function scanLocks(fixture: SnapshotFixture): Promise<LockInfo[]> {
 test("[TXN-170] resolve() removes the locks of finished transactions and returns the remaining TTL of live ones", async () => {
   await using fixture = await SnapshotFixture.start();
   const locks = locksOf(fixture);
-  const finished = await fixture.ts();
-  await fixture.prewrite(["p", "s"], { startTs: finished });
-  await fixture.commit(["p"], finished);
-  const alive = await fixture.ts();
-  await fixture.prewrite(["x", "y"], { startTs: alive, ttlMs: 60_000n });
+  const finishedStartTs = await fixture.ts();
+  await fixture.prewrite(["p", "s"], { startTs: finishedStartTs });
+  await fixture.commit(["p"], finishedStartTs);
+  const liveStartTs = await fixture.ts();
+  await fixture.prewrite(["x", "y"], { startTs: liveStartTs, ttlMs: 60_000n });
   const result = await fixture.run(locks.resolve(await scanLocks(fixture)));
   assert.deepEqual([result.ignored, result.readThrough], [[], []]);
   assert.ok(result.waitMs > 59_000 && result.waitMs <= 60_001, String(result.waitMs));
@@ -53,16 +53,16 @@ test("[TXN-170] resolve() removes the locks of finished transactions and returns
 test("[TXN-170] resolve() with readTs returns the transactions to ignore and to read through", async () => {
   await using fixture = await SnapshotFixture.start();
   const locks = locksOf(fixture);
-  const finished = await fixture.ts();
-  await fixture.prewrite(["p", "s"], { startTs: finished });
-  await fixture.commit(["p"], finished);
-  const alive = await fixture.ts();
-  await fixture.prewrite(["x"], { startTs: alive, ttlMs: 60_000n });
+  const finishedStartTs = await fixture.ts();
+  await fixture.prewrite(["p", "s"], { startTs: finishedStartTs });
+  await fixture.commit(["p"], finishedStartTs);
+  const liveStartTs = await fixture.ts();
+  await fixture.prewrite(["x"], { startTs: liveStartTs, ttlMs: 60_000n });
   const readTs = await fixture.ts();
   const result = await fixture.run(
     locks.resolve(await scanLocks(fixture), { readTs, requestSource: "tool" }),
   );
-  assert.deepEqual(result, { waitMs: 0, ignored: [alive], readThrough: [finished] });
+  assert.deepEqual(result, { waitMs: 0, ignored: [liveStartTs], readThrough: [finishedStartTs] });
 });
 
 test("[TXN-170] resolve() with lite resolves only the listed locks of a large transaction", async () => {
@@ -71,42 +71,42 @@ test("[TXN-170] resolve() with lite resolves only the listed locks of a large tr
   const startTs = await fixture.ts();
   await fixture.prewrite(["p", "s", "t"], { startTs, txnSize: 1_000n });
   await fixture.commit(["p"], startTs);
-  const of = async (key: string): Promise<LockInfo[]> =>
+  const locksOn = async (key: string): Promise<LockInfo[]> =>
     (await scanLocks(fixture)).filter((lock) => text(lock.key) === key);
-  await fixture.run(locks.resolve(await of("s"), { lite: true }));
+  await fixture.run(locks.resolve(await locksOn("s"), { lite: true }));
   assert.deepEqual(await fixture.lockedKeys(), ["t"]);
   const other = await fixture.ts();
   await fixture.prewrite(["u", "v", "w"], { startTs: other, txnSize: 1_000n });
   await fixture.commit(["u"], other);
-  await fixture.run(locks.resolve(await of("v")));
+  await fixture.run(locks.resolve(await locksOn("v")));
   assert.deepEqual(await fixture.lockedKeys(), ["t"]);
 });
 
 test("[TXN-170] outcome() returns the commitTs of a committed transaction, waits for a live one and rolls back an unknown one", async () => {
   await using fixture = await SnapshotFixture.start();
   const locks = locksOf(fixture);
-  const committed = await fixture.ts();
-  await fixture.prewrite(["a"], { startTs: committed });
-  const commitTs = await fixture.commit(["a"], committed);
-  assert.deepEqual(await fixture.run(locks.outcome({ startTs: committed, primary: "a" })), {
+  const committedStartTs = await fixture.ts();
+  await fixture.prewrite(["a"], { startTs: committedStartTs });
+  const commitTs = await fixture.commit(["a"], committedStartTs);
+  assert.deepEqual(await fixture.run(locks.outcome({ startTs: committedStartTs, primary: "a" })), {
     state: "committed",
     commitTs: commitTs as Timestamp,
   });
-  const alive = await fixture.ts();
-  await fixture.prewrite(["b"], { startTs: alive, ttlMs: 2_000n });
+  const liveStartTs = await fixture.ts();
+  await fixture.prewrite(["b"], { startTs: liveStartTs, ttlMs: 2_000n });
   await assert.rejects(
-    fixture.run(locks.outcome({ startTs: alive, primary: "b" }, { timeoutMs: 500 })),
+    fixture.run(locks.outcome({ startTs: liveStartTs, primary: "b" }, { timeoutMs: 500 })),
     (error) => TikvError.is(error) && error.kind === "timeout" && error.context.operation === "locks.endOf",
   );
   assert.deepEqual(await fixture.lockedKeys(), ["b"]);
-  assert.deepEqual(await fixture.run(locks.outcome({ startTs: alive, primary: "b" })), {
+  assert.deepEqual(await fixture.run(locks.outcome({ startTs: liveStartTs, primary: "b" })), {
     state: "rolled-back",
   });
-  const never = await fixture.ts();
-  assert.deepEqual(await fixture.run(locks.outcome({ startTs: never, primary: "c" })), {
+  const unknownStartTs = await fixture.ts();
+  assert.deepEqual(await fixture.run(locks.outcome({ startTs: unknownStartTs, primary: "c" })), {
     state: "rolled-back",
   });
-  assert.equal((await fixture.prewrite(["c"], { startTs: never })).length, 1);
+  assert.equal((await fixture.prewrite(["c"], { startTs: unknownStartTs })).length, 1);
 });
 
 test("[TXN-169] waiting() lists blocked readers and is empty after they finish", async () => {
@@ -114,21 +114,21 @@ test("[TXN-169] waiting() lists blocked readers and is empty after they finish",
   const locks = locksOf(fixture);
   const startTs = await fixture.ts();
   await fixture.prewrite(["p", "s"], { startTs, secondaries: ["s"], ttlMs: 1_000n });
-  const [one, other] = [await fixture.snapshot(), await fixture.snapshot()];
-  const reading = Promise.all([one.get("s"), other.batchGet(["p", "s"])]);
+  const [firstSnapshot, other] = [await fixture.snapshot(), await fixture.snapshot()];
+  const readPromise = Promise.all([firstSnapshot.get("s"), other.batchGet(["p", "s"])]);
   await fixture.clock.advance(100);
-  const shown = locks.waiting().map(({ callerTs, lockTs, key, primary }) => [
+  const waits = locks.waiting().map(({ callerTs, lockTs, key, primary }) => [
     callerTs,
     lockTs,
     text(key),
     text(primary),
   ]);
-  assert.deepEqual(shown.sort(), [
-    [one.ts, startTs, "s", "p"],
+  assert.deepEqual(waits.sort(), [
+    [firstSnapshot.ts, startTs, "s", "p"],
     [other.ts, startTs, "p", "p"],
     [other.ts, startTs, "s", "p"],
   ]);
-  await fixture.run(reading);
+  await fixture.run(readPromise);
   assert.deepEqual(locks.waiting(), []);
 });
 
@@ -139,26 +139,26 @@ test("[TXN-169] waiting() also lists blocked prewrites and lock calls", async ()
   const { locks } = client.parts.txn();
   const holder = await begin(fixture, client);
   await clock.run(holder.lock(["a", "b"]));
-  const locking = await begin(fixture, client);
-  const writing = await begin(fixture, client, { mode: "optimistic" });
-  const call = locking.lock(["b"]);
-  writing.put("a", "1");
-  const commit = writing.commit();
+  const lockingTxn = await begin(fixture, client);
+  const writingTxn = await begin(fixture, client, { mode: "optimistic" });
+  const call = lockingTxn.lock(["b"]);
+  writingTxn.put("a", "1");
+  const commit = writingTxn.commit();
   await clock.advance(1_500);
-  const shown = locks.waits.list().map(({ callerTs, lockTs, key, primary }) => [
+  const waits = locks.waits.list().map(({ callerTs, lockTs, key, primary }) => [
     callerTs,
     lockTs,
     text(key),
     text(primary),
   ]);
-  assert.deepEqual(shown.sort(), [
-    [locking.startTs, holder.startTs, "b", "a"],
-    [writing.startTs, holder.startTs, "a", "a"],
+  assert.deepEqual(waits.sort(), [
+    [lockingTxn.startTs, holder.startTs, "b", "a"],
+    [writingTxn.startTs, holder.startTs, "a", "a"],
   ]);
   await clock.run(holder.rollback());
   await clock.run(Promise.all([call, commit]));
   assert.deepEqual(locks.waits.list(), []);
-  await clock.run(locking.rollback());
+  await clock.run(lockingTxn.rollback());
 });
 
 test("[TXN-171] resolve() and outcome() reject invalid locks, options and timestamps", async () => {

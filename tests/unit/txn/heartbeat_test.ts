@@ -18,7 +18,7 @@ import {
   valueOf,
 } from "../../helpers/txn_fixture.ts";
 
-function beats(client: RecordingClient): [string | undefined, bigint][] {
+function sentHeartbeats(client: RecordingClient): [string | undefined, bigint][] {
   return client.bodies("KvTxnHeartBeat").map((
     { primaryLock, adviseLockTtl },
   ) => [text(primaryLock), adviseLockTtl]);
@@ -29,12 +29,12 @@ test("[TXN-123] heartbeats start once the primary is locked, and each sets the l
   const { client, clock } = fixture;
   const txn = await begin(fixture, client);
   await clock.advance(30_000);
-  assert.deepEqual(beats(client), []);
+  assert.deepEqual(sentHeartbeats(client), []);
   await clock.run(txn.lock(["b", "a"]));
   await clock.run(txn.lock(["c"]));
   await clock.advance(25_000);
   // The advised TTL counts from startTs, in TSO time.
-  assert.deepEqual(beats(client), [["a", 57_000n], ["a", 66_000n]]);
+  assert.deepEqual(sentHeartbeats(client), [["a", 57_000n], ["a", 66_000n]]);
   assert.deepEqual(client.bodies("KvTxnHeartBeat").map(({ startVersion }) => startVersion), [
     txn.startTs,
     txn.startTs,
@@ -42,29 +42,29 @@ test("[TXN-123] heartbeats start once the primary is locked, and each sets the l
   txn.put("a", "1");
   await clock.run(txn.commit());
   await clock.advance(60_000);
-  assert.equal(beats(client).length, 2);
+  assert.equal(sentHeartbeats(client).length, 2);
 });
 
 test("[TXN-123] heartbeats stop on commit, rollback, failure and close()", async () => {
   await using fixture = await startTxnFixture();
   const { clock } = fixture;
-  for (const how of ["rollback", "commit", "no writes", "failure", "close"]) {
+  for (const ending of ["rollback", "commit", "no writes", "failure", "close"]) {
     const client = await openRecording(fixture);
     const txn = await begin(fixture, client);
     await clock.run(txn.lock(["a"]));
     await clock.advance(11_000);
-    if (how !== "no writes") txn.put("a", "1");
-    if (how === "rollback") await clock.run(txn.rollback());
-    if (how === "commit" || how === "no writes") await clock.run(txn.commit());
-    if (how === "failure") {
+    if (ending !== "no writes") txn.put("a", "1");
+    if (ending === "rollback") await clock.run(txn.rollback());
+    if (ending === "commit" || ending === "no writes") await clock.run(txn.commit());
+    if (ending === "failure") {
       fixture.cluster.losePessimisticLocks("a");
       await seed(fixture, await openRecording(fixture), { a: "2" });
       await assert.rejects(clock.run(txn.commit()));
     }
-    if (how === "close") await clock.run(client.parts.close());
+    if (ending === "close") await clock.run(client.parts.close());
     await clock.advance(60_000);
-    assert.equal(beats(client).length, 1, how);
-    assert.deepEqual(await locksIn(fixture, await openRecording(fixture)), [], how);
+    assert.equal(sentHeartbeats(client).length, 1, ending);
+    assert.deepEqual(await locksIn(fixture, await openRecording(fixture)), [], ending);
   }
 });
 
@@ -72,20 +72,20 @@ test("[TXN-123] a lock response that arrives after the transaction ends starts n
   await using fixture = await startTxnFixture();
   const { clock } = fixture;
   let unblock = (): void => {};
-  const held = new Promise<void>((resolve) => unblock = resolve);
+  const gate = new Promise<void>((resolve) => unblock = resolve);
   const client = await openRecording(fixture, {
     interceptors: [async (call, next) => {
       const reply = await next(call);
-      if (call.method === "KvPessimisticLock") await held;
+      if (call.method === "KvPessimisticLock") await gate;
       return reply;
     }],
   });
   // The callback times out while its lock request is in flight.
-  const running = client.txns.run((txn) => txn.lock(["a"]), { mode: "pessimistic", timeoutMs: 500 });
-  await assert.rejects(clock.run(running));
+  const runPromise = client.txns.run((txn) => txn.lock(["a"]), { mode: "pessimistic", timeoutMs: 500 });
+  await assert.rejects(clock.run(runPromise));
   unblock();
   await clock.advance(120_000);
-  assert.deepEqual(beats(client), []);
+  assert.deepEqual(sentHeartbeats(client), []);
   assert.deepEqual(await locksIn(fixture, client), []);
 });
 
@@ -131,10 +131,10 @@ test("[TXN-123] heartbeats resume after a TSO outage, unlike in client-go", asyn
   await clock.run(txn.lock(["a"]));
   cluster.faults.add({ method: "Tso" }, fault.dropRequest());
   await clock.advance(60_000);
-  assert.deepEqual(beats(client), []);
+  assert.deepEqual(sentHeartbeats(client), []);
   cluster.faults.clear();
   await clock.advance(30_000);
-  assert.ok(beats(client).length >= 2);
+  assert.ok(sentHeartbeats(client).length >= 2);
   await clock.run(txn.lock(["b"]));
   await clock.run(txn.rollback());
 });
@@ -149,9 +149,9 @@ test("[TXN-123] heartbeats stop after prolonged failures, and the next lock call
   await clock.run(txn.lock(["b"]));
   await clock.advance(60_000);
   cluster.faults.clear();
-  const sent = beats(client).length;
+  const sent = sentHeartbeats(client).length;
   await clock.advance(60_000);
-  assert.equal(beats(client).length, sent);
+  assert.equal(sentHeartbeats(client).length, sent);
   const error = await clock.run(txn.lock(["c"])).catch((error) => error);
   assert.ok(error instanceof TxnAbortedError);
   assert.equal(error.startTs, txn.startTs);
@@ -186,9 +186,9 @@ test("[TXN-123] [CFG-023] heartbeats stop after one hour", async () => {
   const txn = await begin(fixture, client);
   await clock.run(txn.lock(["a"]));
   await clock.advance(3_600_000);
-  assert.equal(beats(client).length, 400);
+  assert.equal(sentHeartbeats(client).length, 400);
   await clock.advance(60_000);
-  assert.equal(beats(client).length, 400);
+  assert.equal(sentHeartbeats(client).length, 400);
   await assert.rejects(clock.run(txn.lock(["b"])), TxnAbortedError);
   // The lock has expired.
   const other = await begin(fixture, await openRecording(fixture));

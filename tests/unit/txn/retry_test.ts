@@ -25,11 +25,11 @@ import type { Timestamp } from "../../../src/types.ts";
 const ZERO = 0n as Timestamp;
 
 function conflict(key: string): WriteConflictError {
-  const facts = { startTs: ZERO, conflictTs: ZERO, conflictCommitTs: ZERO, reason: "optimistic" } as const;
-  return new WriteConflictError("conflict", { key: utf8Encode(key), ...facts });
+  const fields = { startTs: ZERO, conflictTs: ZERO, conflictCommitTs: ZERO, reason: "optimistic" } as const;
+  return new WriteConflictError("conflict", { key: utf8Encode(key), ...fields });
 }
 
-interface OwnOptions extends Partial<RetryOptions<number>> {
+interface RunOptions extends Partial<RetryOptions<number>> {
   readonly timeoutMs?: number;
   readonly signal?: AbortSignal;
 }
@@ -40,7 +40,7 @@ interface Fixture {
   /** The calls made on each attempt, in order. */
   readonly steps: string[];
   readonly retries: string[];
-  run<T>(body: (attempt: number) => Promise<T> | T, own?: OwnOptions): Promise<T>;
+  run<T>(body: (attempt: number) => Promise<T> | T, overrides?: RunOptions): Promise<T>;
 }
 
 function setUp(
@@ -56,7 +56,7 @@ function setUp(
     retries,
     run<T>(
       body: (attempt: number) => Promise<T> | T,
-      { timeoutMs = 10_000, signal, ...own }: OwnOptions = {},
+      { timeoutMs = 10_000, signal, ...overrides }: RunOptions = {},
     ): Promise<T> {
       const deadline = Deadline.after(clock, timeoutMs, signal);
       const operation = new Operation("transaction", { deadline, environment });
@@ -84,7 +84,7 @@ function setUp(
             abandon: () => Promise.resolve(void steps.push(`abandon ${plan.number}`)),
           });
         },
-        ...own,
+        ...overrides,
       }, operation));
     },
   };
@@ -92,14 +92,14 @@ function setUp(
 
 test("each attempt begins a new transaction after the failed one is abandoned", async () => {
   const { run, steps, retries, plans } = setUp();
-  const seen: number[] = [];
+  const attempts: number[] = [];
   const value = await run((attempt) => {
-    seen.push(attempt);
+    attempts.push(attempt);
     if (attempt < 3) throw conflict("k");
     return `done in ${attempt}`;
   });
   assert.equal(value, "done in 3");
-  assert.deepEqual(seen, [1, 2, 3]);
+  assert.deepEqual(attempts, [1, 2, 3]);
   assert.deepEqual(plans.map(({ isPessimistic }) => isPessimistic), [false, false, false]);
   assert.deepEqual(retries, ["write-conflict after 1", "write-conflict after 2"]);
   assert.deepEqual(steps, [...["prepare 1", "abandon 1", "prepare 2", "abandon 2", "prepare 3", "finish 3"]]);
@@ -127,12 +127,12 @@ for (const [kind, isRetried] of Object.entries(KINDS)) {
   test(`[TXN-190] an error of kind "${kind}" ${isRetried ? "is retried" : "is not retried"}`, async () => {
     const { run, plans } = setUp();
     const error = new TikvError(kind as ErrorKind, "x");
-    const running = run((attempt) => {
+    const runPromise = run((attempt) => {
       if (attempt === 1) throw error;
       return "second";
     });
-    if (isRetried) assert.equal(await running, "second");
-    else await assert.rejects(running, (thrown) => thrown === error);
+    if (isRetried) assert.equal(await runPromise, "second");
+    else await assert.rejects(runPromise, (thrown) => thrown === error);
     assert.equal(plans.length, isRetried ? 2 : 1);
   });
 }
@@ -180,25 +180,25 @@ test("retries stop within the timeout, with the last conflict as the cause", asy
 
 test("[TXN-013] an abort interrupts both the callback and the backoff", async () => {
   const reason = new Error("canceled");
-  const never = setUp();
+  const hangingFixture = setUp();
   const whileRunning = new AbortController();
   await assert.rejects(
-    never.run((): Promise<void> => {
+    hangingFixture.run((): Promise<void> => {
       queueMicrotask(() => whileRunning.abort(reason));
       return new Promise(() => {});
     }, { signal: whileRunning.signal }),
     (error) => error === reason,
   );
-  assert.deepEqual(never.steps, ["prepare 1", "abandon 1"]);
+  assert.deepEqual(hangingFixture.steps, ["prepare 1", "abandon 1"]);
 
-  const between = setUp();
+  const backoffFixture = setUp();
   const duringBackoff = new AbortController();
-  const running = between.run(() => {
+  const runPromise = backoffFixture.run(() => {
     throw conflict("k");
   }, { signal: duringBackoff.signal, onRetry: () => queueMicrotask(() => duringBackoff.abort(reason)) });
-  await assert.rejects(running, (error) => error === reason);
-  assert.equal(between.plans.length, 1);
-  assert.equal(between.clock.pendingTimers, 0);
+  await assert.rejects(runPromise, (error) => error === reason);
+  assert.equal(backoffFixture.plans.length, 1);
+  assert.equal(backoffFixture.clock.pendingTimers, 0);
 });
 
 test("the backoff between attempts grows and has jitter", async () => {
@@ -254,13 +254,13 @@ test("an explicitly pessimistic transaction does not pre-lock conflicting keys o
 });
 
 test("[T-01] an undetermined commit is never retried, even if its cause is retryable", async () => {
-  const lost = new UndeterminedError("lost", { cause: conflict("k") });
+  const undeterminedError = new UndeterminedError("lost", { cause: conflict("k") });
   const { run, plans } = setUp({
     finish: () => {
-      throw lost;
+      throw undeterminedError;
     },
   });
-  await assert.rejects(run(() => "x"), (error) => error === lost);
+  await assert.rejects(run(() => "x"), (error) => error === undeterminedError);
   assert.equal(plans.length, 1);
 });
 
@@ -297,7 +297,7 @@ test("a sync or async callback that returns undefined is committed", async () =>
 
 test("an attempt whose prepare() fails is abandoned and retried", async () => {
   const { run, plans, steps } = setUp();
-  let prepared = 0;
+  let prepareCount = 0;
   const value = await run((attempt) => attempt, {
     begin: (plan) => {
       plans.push(plan);
@@ -305,7 +305,7 @@ test("an attempt whose prepare() fails is abandoned and retried", async () => {
         handle: plan.number,
         isUndone: () => true,
         describeUnfinished: () => "",
-        prepare: () => ++prepared === 1 ? Promise.reject(conflict("k")) : Promise.resolve(),
+        prepare: () => ++prepareCount === 1 ? Promise.reject(conflict("k")) : Promise.resolve(),
         finish: () => Promise.resolve(),
         abandon: () => Promise.resolve(void steps.push(`abandon ${plan.number}`)),
       });

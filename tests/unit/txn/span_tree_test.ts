@@ -42,13 +42,13 @@ test("[OBS-050] a lock wait timeout marks its spans as failed, and no span conta
   const holder = await begin(fixture, other, { mode: "pessimistic" });
   await clock.run(holder.getForUpdate("secret"));
   tracer.roots.length = 0;
-  const waiting = client.txns.run((txn) => txn.lock(["secret"], { waitMs: 50 }), { mode: "pessimistic" });
-  await assert.rejects(clock.run(waiting), { kind: "lock-wait-timeout" });
+  const blockedTxn = client.txns.run((txn) => txn.lock(["secret"], { waitMs: 50 }), { mode: "pessimistic" });
+  await assert.rejects(clock.run(blockedTxn), { kind: "lock-wait-timeout" });
   const spans = flattenSpans(tracer.roots);
   const names = spans.map(({ name }) => name);
   assert.ok(names.includes("KvPessimisticLock"), names.join());
-  const failed = spans.filter(({ hasFailed }) => hasFailed);
-  assert.deepEqual(failed.map(({ name, attributes }) => [name, attributes["error.type"]]), [
+  const failedSpans = spans.filter(({ hasFailed }) => hasFailed);
+  assert.deepEqual(failedSpans.map(({ name, attributes }) => [name, attributes["error.type"]]), [
     ["transaction", "lock-wait-timeout"],
     ["txn.lock", "lock-wait-timeout"],
   ]);

@@ -12,14 +12,14 @@ import type { Timestamp } from "../../../src/types.ts";
 import { SnapshotFixture } from "../../helpers/snapshot_fixture.ts";
 import { startTxnFixture, type TxnFixture } from "../../helpers/txn_fixture.ts";
 
-interface Counted {
+interface CountingClient {
   readonly txns: Transactions;
   snapshot(options: SnapshotOptions): Promise<Timestamp>;
   /** Returns the number of TSO requests since the last call. */
   take(): number;
 }
 
-async function counted(fixture: TxnFixture): Promise<Counted> {
+async function openCountingClient(fixture: TxnFixture): Promise<CountingClient> {
   const { parts, txns } = await fixture.open();
   const layers = parts.txn();
   const { oracle } = layers.session;
@@ -32,18 +32,18 @@ async function counted(fixture: TxnFixture): Promise<Counted> {
   return {
     txns,
     snapshot: async (options) => {
-      const opening = openSnapshot(layers, options, {
+      const snapshotPromise = openSnapshot(layers, options, {
         defaults: {},
         timestamp: (operation) => oracle.timestamp(operation),
       });
-      const snapshot = await fixture.clock.run(opening);
+      const snapshot = await fixture.clock.run(snapshotPromise);
       await fixture.clock.run(snapshot.get("a"));
       return snapshot.ts;
     },
     take: () => {
-      const taken = requests;
+      const count = requests;
       requests = 0;
-      return taken;
+      return count;
     },
   };
 }
@@ -67,7 +67,7 @@ const COMMITS: readonly {
 for (const { name, options, lock = 0, commit } of COMMITS) {
   test(`[TXN-021] ${name} makes the expected TSO requests at begin, lock and commit`, async () => {
     await using fixture = await startTxnFixture();
-    const { txns, take } = await counted(fixture);
+    const { txns, take } = await openCountingClient(fixture);
     const txn = await fixture.clock.run(txns.begin(options));
     assert.equal(take(), 1);
     await fixture.clock.run(txn.get("a"));
@@ -84,7 +84,7 @@ for (const { name, options, lock = 0, commit } of COMMITS) {
 
 test('[TXN-021] a snapshot with an explicit or "latest" timestamp makes no TSO request', async () => {
   await using fixture = await startTxnFixture();
-  const { snapshot, take } = await counted(fixture);
+  const { snapshot, take } = await openCountingClient(fixture);
   const ts = await snapshot({});
   assert.equal(take(), 1);
   await snapshot({ ts });
@@ -94,7 +94,7 @@ test('[TXN-021] a snapshot with an explicit or "latest" timestamp makes no TSO r
 
 test("[TXN-021] a read-only commit and a rollback make no TSO request", async () => {
   await using fixture = await startTxnFixture();
-  const { txns, take } = await counted(fixture);
+  const { txns, take } = await openCountingClient(fixture);
   const reader = await fixture.clock.run(txns.begin());
   await fixture.clock.run(reader.get("a"));
   await fixture.clock.run(reader.commit());
@@ -106,24 +106,24 @@ test("[TXN-021] a read-only commit and a rollback make no TSO request", async ()
 
 test("[TXN-021] an async commit that falls back to 2PC makes one extra TSO request", async () => {
   await using fixture = await startTxnFixture();
-  const { txns, take } = await counted(fixture);
-  const others = await counted(fixture);
+  const { txns, take } = await openCountingClient(fixture);
+  const otherClient = await openCountingClient(fixture);
   const txn = await fixture.clock.run(txns.begin({ commit: "async" }));
   txn.put("a", "1");
   take();
   using _slow = fixture.cluster.faults.add({ method: "KvPrewrite", times: 1 }, fault.delay(3_000));
-  const committing = txn.commit();
+  const commitPromise = txn.commit();
   await fixture.clock.advance(2_900);
   // This read raises max_ts above the prewrite's max_commit_ts, which forces the fallback.
-  await others.snapshot({});
-  assert.equal((await fixture.clock.run(committing)).path, "2pc");
+  await otherClient.snapshot({});
+  assert.equal((await fixture.clock.run(commitPromise)).path, "2pc");
   assert.equal(take(), 2);
 });
 
 test("[TXN-021] [TXN-010] [ORA-009] a transaction with the startTs option makes a single TSO request", async () => {
   await using fixture = await startTxnFixture();
-  const { txns, take } = await counted(fixture);
-  const other = await counted(fixture);
+  const { txns, take } = await openCountingClient(fixture);
+  const other = await openCountingClient(fixture);
   const startTs = await other.snapshot({});
   const txn = await fixture.clock.run(txns.begin({ startTs }));
   assert.equal(take(), 1);

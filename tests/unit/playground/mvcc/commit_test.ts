@@ -183,13 +183,13 @@ test("[TXN-163] ResolveLock resolves the listed keys, a whole region, or a batch
 
 test("long values are stored in the default CF and removed by a rollback", async () => {
   await using db = await MvccFixture.start();
-  const long = "v".repeat(300);
-  await db.prewrite({ k: long }, at(10));
+  const longValue = "v".repeat(300);
+  await db.prewrite({ k: longValue }, at(10));
   assert.equal((await db.mvcc("k")).values.length, 1);
   await db.rollback(["k"], at(10));
   assert.deepEqual((await db.mvcc("k")).values, []);
-  await db.put({ k: long }, at(20), at(21));
-  assert.equal(await db.get("k", at(30)), long);
+  await db.put({ k: longValue }, at(20), at(21));
+  assert.equal(await db.get("k", at(30)), longValue);
   const { writes: [write] } = await db.mvcc("k");
   assert.equal(write?.shortValue.length, 0);
 });
@@ -198,10 +198,10 @@ test("[TXN-188] MvccGetByStartTs finds a transaction's write record", async () =
   await using db = await MvccFixture.start();
   await db.put({ a: "1" }, at(10), at(20));
   const find = (startTs: bigint) => db.call(method.mvccGetByStartTs, "a", { startTs });
-  const found = await find(at(10));
-  assert.deepEqual([text(found.key), found.info?.writes[0]?.commitTs], ["a", at(20)]);
-  const missing = await find(at(11));
-  assert.deepEqual([missing.key.length, missing.info?.writes], [0, []]);
+  const response = await find(at(10));
+  assert.deepEqual([text(response.key), response.info?.writes[0]?.commitTs], ["a", at(20)]);
+  const missingResponse = await find(at(11));
+  assert.deepEqual([missingResponse.key.length, missingResponse.info?.writes], [0, []]);
 });
 
 test("rollback records of missing locks are collapsed, and those of flushed locks are protected", async () => {
@@ -225,6 +225,10 @@ test("an overlapped rollback sets the GC fence to the next version's commitTs", 
   await db.put({ k: "1" }, at(10), at(20));
   await db.put({ k: "2" }, at(21), at(30));
   await db.call(method.kvCleanup, "k", { key: bytes("k"), startVersion: at(20) });
-  const { writes: [, older] } = await db.mvcc("k");
-  assert.deepEqual([older?.hasOverlappedRollback, older?.hasGcFence, older?.gcFence], [true, true, at(30)]);
+  const { writes: [, olderWrite] } = await db.mvcc("k");
+  assert.deepEqual([olderWrite?.hasOverlappedRollback, olderWrite?.hasGcFence, olderWrite?.gcFence], [
+    true,
+    true,
+    at(30),
+  ]);
 });

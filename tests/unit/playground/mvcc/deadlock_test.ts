@@ -46,20 +46,20 @@ test("[TXN-120] [TST-009] an edge is reported as a deadlock if and only if it cr
   fc.assert(fc.property(fc.array(pair, { maxLength: 30 }), (pairs) => {
     const table = new DetectTable(1_000);
     const graph = new Map<number, Set<number>>();
-    const reaches = (from: number, to: number, seen: Set<number> = new Set()): boolean => {
+    const reaches = (from: number, to: number, visited: Set<number> = new Set()): boolean => {
       if (from === to) return true;
-      if (seen.has(from)) return false;
-      seen.add(from);
-      return [...graph.get(from) ?? []].some((next) => reaches(next, to, seen));
+      if (visited.has(from)) return false;
+      visited.add(from);
+      return [...graph.get(from) ?? []].some((next) => reaches(next, to, visited));
     };
     for (const [txn, waitFor] of pairs) {
-      const found = table.detect(edge(txn, waitFor), 0);
-      assert.equal(found !== undefined, reaches(waitFor, txn), `${txn} waits for ${waitFor}`);
-      if (found === undefined) {
+      const deadlock = table.detect(edge(txn, waitFor), 0);
+      assert.equal(deadlock !== undefined, reaches(waitFor, txn), `${txn} waits for ${waitFor}`);
+      if (deadlock === undefined) {
         graph.set(txn, (graph.get(txn) ?? new Set()).add(waitFor));
         continue;
       }
-      const chain = found.waitChain.map((entry) => [Number(entry.txn), Number(entry.waitForTxn)] as const);
+      const chain = deadlock.waitChain.map((entry) => [Number(entry.txn), Number(entry.waitForTxn)] as const);
       assert.deepEqual(chain.at(-1), [txn, waitFor]);
       chain.forEach(([, to], index) => assert.equal(to, chain[(index + 1) % chain.length]?.[0]));
     }

@@ -53,8 +53,8 @@ export class MvccFixture implements AsyncDisposable {
   static async start(options: PlaygroundOptions = {}): Promise<MvccFixture> {
     const clock = new ManualClock();
     // The tests' timestamps do not come from PD, so the max_ts check must not panic.
-    const own: PlaygroundOptions = { stores: 3, dataMode: "txn", clock, maxTsAction: "log" };
-    return new MvccFixture(await Playground.start({ ...own, ...options }), clock);
+    const defaults: PlaygroundOptions = { stores: 3, dataMode: "txn", clock, maxTsAction: "log" };
+    return new MvccFixture(await Playground.start({ ...defaults, ...options }), clock);
   }
 
   /** Calls the leader of the key's region. */
@@ -77,10 +77,10 @@ export class MvccFixture implements AsyncDisposable {
     context: ContextFields = {},
   ): Promise<PrewriteResponse> {
     const keys = Object.keys(writes);
-    const first = keys[0] ?? "";
-    return await this.call(method.kvPrewrite, first, {
+    const firstKey = keys[0] ?? "";
+    return await this.call(method.kvPrewrite, firstKey, {
       mutations: keys.map((key) => mutation(key, writes[key])),
-      primaryLock: bytes(first),
+      primaryLock: bytes(firstKey),
       startVersion: startTs,
       lockTtl: 3_000n,
       ...fields,
@@ -135,16 +135,16 @@ export class MvccFixture implements AsyncDisposable {
     forUpdateTs: bigint,
     fields: Fields = {},
   ): Promise<PessimisticLockResponse> {
-    const first = keys[0] ?? "";
-    const { op = Op.PessimisticLock, assertion = 0, ...rest } = fields;
-    return await this.call(method.kvPessimisticLock, first, {
+    const firstKey = keys[0] ?? "";
+    const { op = Op.PessimisticLock, assertion = 0, ...otherFields } = fields;
+    return await this.call(method.kvPessimisticLock, firstKey, {
       mutations: keys.map((key) => ({ op, key: bytes(key), assertion })),
-      primaryLock: bytes(first),
+      primaryLock: bytes(firstKey),
       startVersion: startTs,
       forUpdateTs,
       lockTtl: 3_000n,
       waitTimeout: -1n,
-      ...rest,
+      ...otherFields,
     });
   }
 

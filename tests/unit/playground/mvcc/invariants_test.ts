@@ -20,14 +20,14 @@ import { ManualClock } from "../../../../src/testing/manual_clock.ts";
 import { bytes, text } from "../../../helpers/gen_client.ts";
 
 const KEYS = ["a", "b", "c", "d"];
-const LATEST = 0xffff_ffff_ffff_ffffn;
-const MAX_LENGTH = { numRuns: 300 };
+const MAX_TS = 0xffff_ffff_ffff_ffffn;
+const RUN_OPTIONS = { numRuns: 300 };
 
-type Path = "2pc" | "async" | "1pc";
+type CommitProtocol = "2pc" | "async" | "1pc";
 
 /** A client that crashes after `prewrites` prewrites and `commits` commits. */
 interface Plan {
-  readonly path: Path;
+  readonly path: CommitProtocol;
   readonly keys: readonly string[];
   readonly prewrites: number;
   readonly commits: number;
@@ -45,7 +45,7 @@ interface Outcome {
 }
 
 const PLAN: fc.Arbitrary<Plan> = fc.record({
-  path: fc.constantFrom<Path>("2pc", "async", "1pc"),
+  path: fc.constantFrom<CommitProtocol>("2pc", "async", "1pc"),
   keys: fc.subarray(KEYS, { minLength: 1 }).chain((keys) =>
     fc.shuffledSubarray(keys, { minLength: keys.length })
   ),
@@ -88,22 +88,22 @@ class Model {
     const startTs = this.nextTs();
     if (plan.readsBefore) this.readAll(this.nextTs());
     const { keys } = plan;
-    const unknown: Outcome = { startTs, keys, commitTs: undefined, isRolledBack: false };
+    const unacknowledged: Outcome = { startTs, keys, commitTs: undefined, isRolledBack: false };
     if (plan.path === "1pc") {
       const result = this.#prewrite(plan, keys, startTs);
-      if (result instanceof MvccError || result.locks.length > 0) return unknown;
-      return { ...unknown, commitTs: result.onePcCommitTs === 0n ? undefined : result.onePcCommitTs };
+      if (result instanceof MvccError || result.locks.length > 0) return unacknowledged;
+      return { ...unacknowledged, commitTs: result.onePcCommitTs === 0n ? undefined : result.onePcCommitTs };
     }
-    const stops = Math.min(plan.prewrites, keys.length);
+    const prewriteCount = Math.min(plan.prewrites, keys.length);
     let minCommitTs = 0n;
-    for (const key of keys.slice(0, stops)) {
+    for (const key of keys.slice(0, prewriteCount)) {
       const result = this.#prewrite(plan, [key], startTs);
       if (result instanceof MvccError || result.locks.length > 0) {
-        return this.#abandon(plan, startTs, unknown);
+        return this.#abandon(plan, startTs, unacknowledged);
       }
       if (result.minCommitTs > minCommitTs) ({ minCommitTs } = result);
     }
-    if (stops < keys.length) return this.#abandon(plan, startTs, unknown);
+    if (prewriteCount < keys.length) return this.#abandon(plan, startTs, unacknowledged);
     // An async commit is durable once all prewrites succeed.
     const commitTs = plan.path === "async" ? minCommitTs : this.nextTs();
     let isCommitted = plan.path === "async";
@@ -112,13 +112,13 @@ class Model {
       if (result instanceof MvccError) break;
       isCommitted = true;
     }
-    return { ...unknown, commitTs: isCommitted ? commitTs : undefined };
+    return { ...unacknowledged, commitTs: isCommitted ? commitTs : undefined };
   }
 
-  #abandon({ rollsBack, keys }: Plan, startTs: bigint, unknown: Outcome): Outcome {
-    if (!rollsBack) return unknown;
+  #abandon({ rollsBack, keys }: Plan, startTs: bigint, unacknowledged: Outcome): Outcome {
+    if (!rollsBack) return unacknowledged;
     const result = this.run(startTs, (txn) => rollbackKeys(txn, keys.map(encoded)));
-    return { ...unknown, isRolledBack: !(result instanceof MvccError) };
+    return { ...unacknowledged, isRolledBack: !(result instanceof MvccError) };
   }
 
   #prewrite(plan: Plan, keys: readonly string[], startTs: bigint): PrewriteResult | MvccError {
@@ -158,10 +158,10 @@ class Model {
   #read(key: string, ts: bigint): string {
     const view: ReadView = { ts, isolation: "snapshot", bypassLocks: new Set(), accessLocks: new Set() };
     for (let attempt = 0; attempt < 10; attempt++) {
-      const found = this.run(ts, () => readKey(this.engine.cfs, encoded(key), view)?.value);
-      if (!(found instanceof MvccError)) return found === undefined ? "" : text(found);
-      if (found.inner.kind !== "locked") throw found;
-      const { lockVersion = 0n, primaryLock = bytes("") } = found.inner.lock;
+      const record = this.run(ts, () => readKey(this.engine.cfs, encoded(key), view)?.value);
+      if (!(record instanceof MvccError)) return record === undefined ? "" : text(record);
+      if (record.inner.kind !== "locked") throw record;
+      const { lockVersion = 0n, primaryLock = bytes("") } = record.inner.lock;
       this.resolve(key, lockVersion, text(primaryLock));
     }
     throw new Error(`cannot read ${key} at ${ts}`);
@@ -173,7 +173,7 @@ class Model {
       this.run(startTs, (txn) =>
         checkTxnStatus(txn, encoded(primary), {
           callerStartTs: 0n,
-          currentTs: LATEST,
+          currentTs: MAX_TS,
           rollsBackIfMissing: true,
           forcesSyncCommit,
           isResolvingPessimisticLock: false,
@@ -184,18 +184,27 @@ class Model {
     let commitTs = status.kind === "committed" ? status.commitTs : 0n;
     if (status.kind === "alive") {
       const { secondaries, minCommitTs } = status.lock;
-      const others = secondaries.map((other) => text(other));
-      const seen = this.run(startTs, (txn) => checkSecondaryLocks(txn, others.map(encoded)));
-      if (seen instanceof MvccError) throw seen;
-      if (seen.kind === "locked" && seen.locks.some(({ useAsyncCommit }) => useAsyncCommit !== true)) {
+      const secondaryKeys = secondaries.map((other) => text(other));
+      const secondaryStatus = this.run(
+        startTs,
+        (txn) => checkSecondaryLocks(txn, secondaryKeys.map(encoded)),
+      );
+      if (secondaryStatus instanceof MvccError) throw secondaryStatus;
+      if (
+        secondaryStatus.kind === "locked" &&
+        secondaryStatus.locks.some(({ useAsyncCommit }) => useAsyncCommit !== true)
+      ) {
         status = checkStatus(true);
         commitTs = 0n;
-      } else if (seen.kind === "locked") {
-        commitTs = seen.locks.reduce((max, { minCommitTs: ts = 0n }) => (ts > max ? ts : max), minCommitTs);
+      } else if (secondaryStatus.kind === "locked") {
+        commitTs = secondaryStatus.locks.reduce(
+          (max, { minCommitTs: ts = 0n }) => (ts > max ? ts : max),
+          minCommitTs,
+        );
       } else {
-        commitTs = seen.kind === "committed" ? seen.commitTs : 0n;
+        commitTs = secondaryStatus.kind === "committed" ? secondaryStatus.commitTs : 0n;
       }
-      this.run(startTs, (txn) => resolveKeys(txn, [primary, ...others].map(encoded), commitTs));
+      this.run(startTs, (txn) => resolveKeys(txn, [primary, ...secondaryKeys].map(encoded), commitTs));
     }
     const result = this.run(startTs, (txn) => resolveKeys(txn, [encoded(key)], commitTs));
     if (result instanceof MvccError) throw result;
@@ -206,7 +215,7 @@ function encoded(key: string): Uint8Array {
   return encodeBytes(bytes(key));
 }
 
-function play(plans: readonly Plan[]): { readonly model: Model; readonly outcomes: readonly Outcome[] } {
+function runPlans(plans: readonly Plan[]): { readonly model: Model; readonly outcomes: readonly Outcome[] } {
   const model = new Model();
   return { model, outcomes: plans.map((plan) => model.client(plan)) };
 }
@@ -215,15 +224,15 @@ const PLANS = fc.array(PLAN, { minLength: 1, maxLength: 8 });
 
 test("[TXN-165] a transaction is atomic regardless of when its client crashes", () => {
   fc.assert(
-    fc.property(PLANS, fc.nat(100), (plans, back) => {
-      const { model, outcomes } = play(plans);
-      for (const ts of [model.nextTs(), model.nextTs() - BigInt(back)]) {
+    fc.property(PLANS, fc.nat(100), (plans, tsOffset) => {
+      const { model, outcomes } = runPlans(plans);
+      for (const ts of [model.nextTs(), model.nextTs() - BigInt(tsOffset)]) {
         model.readAll(ts);
-        const ends = outcomes.map(({ startTs, keys }) => commitsOf(model, startTs, keys));
-        for (const commits of ends) assert.ok(new Set(commits).size <= 1, `torn: ${commits.join()}`);
+        const commitsPerTxn = outcomes.map(({ startTs, keys }) => commitsOf(model, startTs, keys));
+        for (const commits of commitsPerTxn) assert.ok(new Set(commits).size <= 1, `torn: ${commits.join()}`);
       }
     }),
-    MAX_LENGTH,
+    RUN_OPTIONS,
   );
 });
 
@@ -234,10 +243,10 @@ test("[TXN-165] a transaction is atomic regardless of when its client crashes", 
 function commitsOf(model: Model, startTs: bigint, keys: readonly string[]): bigint[] {
   return keys.flatMap((key) => {
     const { cfs } = model.engine;
-    const found = cfs.versions(encoded(key)).find(({ write }) =>
+    const record = cfs.versions(encoded(key)).find(({ write }) =>
       write.kind !== "rollback" && write.startTs === startTs
     );
-    if (found !== undefined) return [found.commitTs];
+    if (record !== undefined) return [record.commitTs];
     const lock = cfs.lock(encoded(key));
     return lock !== undefined && "startTs" in lock && lock.startTs === startTs ? [] : [0n];
   });
@@ -246,35 +255,35 @@ function commitsOf(model: Model, startTs: bigint, keys: readonly string[]): bigi
 test("[TXN-094] an acknowledged commit is durable and keeps its commitTs", () => {
   fc.assert(
     fc.property(PLANS, (plans) => {
-      const { model, outcomes } = play(plans);
+      const { model, outcomes } = runPlans(plans);
       model.readAll(model.nextTs());
       for (const { startTs, keys, commitTs } of outcomes) {
         if (commitTs === undefined) continue;
         for (const key of keys) assert.deepEqual(commitsOf(model, startTs, [key]), [commitTs]);
       }
     }),
-    MAX_LENGTH,
+    RUN_OPTIONS,
   );
 });
 
 test("a rolled-back transaction never commits", () => {
   fc.assert(
     fc.property(PLANS, (plans) => {
-      const { model, outcomes } = play(plans);
+      const { model, outcomes } = runPlans(plans);
       for (const { startTs, keys, isRolledBack } of outcomes) {
         if (!isRolledBack) continue;
         for (const key of keys) {
-          const late = model.run(
+          const lateCommit = model.run(
             startTs,
             (txn) => commitKeys(txn, [encoded(key)], model.nextTs(), undefined),
           );
-          assert.ok(late instanceof MvccError);
+          assert.ok(lateCommit instanceof MvccError);
         }
         model.readAll(model.nextTs());
         assert.ok(commitsOf(model, startTs, keys).every((commitTs) => commitTs === 0n));
       }
     }),
-    MAX_LENGTH,
+    RUN_OPTIONS,
   );
 });
 
@@ -289,20 +298,20 @@ test("[TXN-094] snapshot reads are repeatable", () => {
       model.readAll(model.nextTs());
       assert.deepEqual(model.readAll(ts), first);
     }),
-    MAX_LENGTH,
+    RUN_OPTIONS,
   );
 });
 
 test("[TXN-095] 1PC commits all keys atomically and leaves no locks", () => {
   fc.assert(
     fc.property(PLANS, (plans) => {
-      const { model, outcomes } = play(plans.map((plan) => ({ ...plan, path: "1pc" })));
+      const { model, outcomes } = runPlans(plans.map((plan) => ({ ...plan, path: "1pc" })));
       for (const { startTs, keys, commitTs } of outcomes) {
         assert.deepEqual(new Set(commitsOf(model, startTs, keys)), new Set([commitTs ?? 0n]));
       }
       assert.equal(model.engine.cfs.locks.size, 0);
     }),
-    MAX_LENGTH,
+    RUN_OPTIONS,
   );
 });
 
@@ -320,7 +329,7 @@ test("version lookups match a sorted list model under writes and deletes", () =>
     }
     const sorted = [...model].sort((a, b) => (a < b ? -1 : 1));
     assert.deepEqual(tables.versions(key).map(({ commitTs }) => commitTs), sorted);
-    assert.equal(tables.seek(key, ts)?.commitTs, sorted.filter((one) => one <= ts).at(-1));
+    assert.equal(tables.seek(key, ts)?.commitTs, sorted.filter((version) => version <= ts).at(-1));
     assert.equal(tables.hasVersionsIn({ start: key, end: encoded("l") }), sorted.length > 0);
   }));
 });

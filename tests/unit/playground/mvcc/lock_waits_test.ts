@@ -10,15 +10,15 @@ import { at, bytes, errorsOf, MvccFixture, Op, text } from "./fixture.ts";
 
 const { method } = Tikv;
 const FAIR = { wakeUpMode: PessimisticLockWakeUpMode.WakeUpModeForceLock };
-const WAITS = { waitTimeout: 500n };
+const WAIT_OPTIONS = { waitTimeout: 500n };
 
-interface Pending {
+interface PendingLock {
   readonly reply: Promise<PessimisticLockResponse>;
   readonly isDone: () => boolean;
 }
 
 /** Waits until the request has reached the store, and tracks its completion. */
-async function begin(db: MvccFixture, reply: Promise<PessimisticLockResponse>): Promise<Pending> {
+async function trackRequest(db: MvccFixture, reply: Promise<PessimisticLockResponse>): Promise<PendingLock> {
   let isDone = false;
   const settled = reply.then((value) => {
     isDone = true;
@@ -28,20 +28,20 @@ async function begin(db: MvccFixture, reply: Promise<PessimisticLockResponse>): 
   return { reply: settled, isDone: () => isDone };
 }
 
-async function waiting(
+async function startWaiter(
   db: MvccFixture,
   keys: string[],
   startMs: number,
   fields: Record<string, unknown> = {},
-): Promise<Pending> {
-  return await begin(db, db.lock(keys, at(startMs), at(startMs), { ...WAITS, ...fields }));
+): Promise<PendingLock> {
+  return await trackRequest(db, db.lock(keys, at(startMs), at(startMs), { ...WAIT_OPTIONS, ...fields }));
 }
 
 test("[TXN-113] waitTimeout is capped at one second, and 0 means one second", async () => {
   await using db = await MvccFixture.start();
   await db.lock(["k"], at(10), at(10));
   for (const [waitTimeout, ms] of [[300n, 300], [5_000n, 1_000], [0n, 1_000]] as const) {
-    const pending = await waiting(db, ["k"], 20, { waitTimeout });
+    const pending = await startWaiter(db, ["k"], 20, { waitTimeout });
     await db.clock.advance(ms - 1);
     assert.equal(pending.isDone(), false);
     await db.clock.advance(1);
@@ -54,8 +54,8 @@ test("[TXN-113] waitTimeout is capped at one second, and 0 means one second", as
 test("[TXN-117] waiters get PessimisticRetry when the lock is released, even if it was reacquired", async () => {
   await using db = await MvccFixture.start();
   await db.lock(["k"], at(10), at(10));
-  const first = await waiting(db, ["k"], 20);
-  const second = await waiting(db, ["k"], 30);
+  const first = await startWaiter(db, ["k"], 20);
+  const second = await startWaiter(db, ["k"], 30);
   await db.clock.advance(100);
   await db.rollback(["k"], at(10));
   assert.equal(errorsOf(await first.reply), "conflict:PessimisticRetry");
@@ -65,7 +65,7 @@ test("[TXN-117] waiters get PessimisticRetry when the lock is released, even if 
   // The second waiter is woken after the wake-up delay.
   await db.clock.advance(10);
   assert.equal(errorsOf(await second.reply), "conflict:PessimisticRetry");
-  const third = await waiting(db, ["k"], 40);
+  const third = await startWaiter(db, ["k"], 40);
   await db.rollback(["k"], at(20));
   assert.equal(errorsOf(await third.reply), "conflict:PessimisticRetry");
 });
@@ -73,8 +73,8 @@ test("[TXN-117] waiters get PessimisticRetry when the lock is released, even if 
 test("[TXN-117] a fair-locking waiter that times out receives the time since the lock last changed owner", async () => {
   await using db = await MvccFixture.start();
   await db.lock(["k"], at(10), at(10));
-  const first = await waiting(db, ["k"], 20, FAIR);
-  const second = await waiting(db, ["k"], 30, FAIR);
+  const first = await startWaiter(db, ["k"], 20, FAIR);
+  const second = await startWaiter(db, ["k"], 30, FAIR);
   await db.clock.advance(100);
   await db.rollback(["k"], at(10));
   assert.equal((await first.reply).results.length, 1);
@@ -87,9 +87,9 @@ test("the waiter with the oldest startTs is woken first, and the others 20 ms la
   await using db = await MvccFixture.start();
   await db.lock(["k"], at(10), at(10));
   const [c, a, b] = [
-    await waiting(db, ["k"], 40),
-    await waiting(db, ["k"], 20),
-    await waiting(db, ["k"], 30),
+    await startWaiter(db, ["k"], 40),
+    await startWaiter(db, ["k"], 20),
+    await startWaiter(db, ["k"], 30),
   ];
   await db.prewriteLocked({ k: "1" }, at(10), at(10));
   await db.commit(["k"], at(10), at(50));
@@ -112,9 +112,9 @@ test("each wake-up extends the delay for the remaining waiters", async () => {
   await using db = await MvccFixture.start();
   await db.lock(["k"], at(10), at(10));
   const [, , c] = [
-    await waiting(db, ["k"], 20),
-    await waiting(db, ["k"], 30),
-    await waiting(db, ["k"], 40),
+    await startWaiter(db, ["k"], 20),
+    await startWaiter(db, ["k"], 30),
+    await startWaiter(db, ["k"], 40),
   ];
   await db.rollback(["k"], at(10));
   await db.clock.advance(15);
@@ -129,8 +129,8 @@ test("each wake-up extends the delay for the remaining waiters", async () => {
 test("[TXN-121] a fair-locking waiter acquires the lock on wake-up, and the next waiter keeps waiting", async () => {
   await using db = await MvccFixture.start();
   await db.lock(["k"], at(10), at(10));
-  const first = await waiting(db, ["k"], 20, { ...FAIR, returnValues: true });
-  const second = await waiting(db, ["k"], 30, FAIR);
+  const first = await startWaiter(db, ["k"], 20, { ...FAIR, returnValues: true });
+  const second = await startWaiter(db, ["k"], 30, FAIR);
   await db.prewriteLocked({ k: "new" }, at(10), at(10));
   await db.commit(["k"], at(10), at(50));
   const { results: [result] } = await first.reply;
@@ -152,7 +152,7 @@ test("[TXN-121] a fair-locking waiter acquires the lock on wake-up, and the next
 test("[TXN-121] a fair-locking waiter gets LockResultFailed and EpochNotMatch after a split", async () => {
   await using db = await MvccFixture.start();
   await db.lock(["k"], at(10), at(10));
-  const pending = await waiting(db, ["k"], 20, FAIR);
+  const pending = await startWaiter(db, ["k"], 20, FAIR);
   await db.cluster.split("a");
   await db.rollback(["k"], at(10));
   const reply = await pending.reply;
@@ -162,7 +162,7 @@ test("[TXN-121] a fair-locking waiter gets LockResultFailed and EpochNotMatch af
 test("releasing a lock on a new leader does not wake waiters on the old one", async () => {
   await using db = await MvccFixture.start();
   await db.lock(["k"], at(10), at(10));
-  const pending = await waiting(db, ["k"], 20);
+  const pending = await startWaiter(db, ["k"], 20);
   await db.cluster.moveLeader("k");
   await db.rollback(["k"], at(10));
   await db.clock.advance(499);
@@ -173,9 +173,12 @@ test("releasing a lock on a new leader does not wake waiters on the old one", as
 
 test("shared lock waiters are woken together", async () => {
   await using db = await MvccFixture.start();
-  const share = { op: Op.SharedPessimisticLock, primaryLock: bytes("p") };
+  const sharedOptions = { op: Op.SharedPessimisticLock, primaryLock: bytes("p") };
   await db.lock(["k"], at(10), at(10));
-  const [a, b] = [await waiting(db, ["k"], 20, share), await waiting(db, ["k"], 30, share)];
+  const [a, b] = [
+    await startWaiter(db, ["k"], 20, sharedOptions),
+    await startWaiter(db, ["k"], 30, sharedOptions),
+  ];
   await db.rollback(["k"], at(10));
   assert.deepEqual([errorsOf(await a.reply), errorsOf(await b.reply)], [
     "conflict:PessimisticRetry",
@@ -188,7 +191,7 @@ test("[TXN-120] detects a deadlock across stores and reports the wait chain's ke
   for (const key of ["b", "c"]) await db.cluster.split(key);
   for (const [key, ms] of [["a", 10], ["b", 20], ["c", 30]] as const) await db.lock([key], at(ms), at(ms));
   const wait = (key: string, ms: number) =>
-    begin(
+    trackRequest(
       db,
       db.call(method.kvPessimisticLock, key, {
         mutations: [{ op: Op.PessimisticLock, key: bytes(key) }],
@@ -199,10 +202,10 @@ test("[TXN-120] detects a deadlock across stores and reports the wait chain's ke
         waitTimeout: 500n,
       }, { resourceGroupTag: bytes(`tag${ms}`) }),
     );
-  const one = await wait("b", 10);
-  const two = await wait("c", 20);
-  const three = await wait("a", 30);
-  const { errors: [error] } = await three.reply;
+  const firstWaiter = await wait("b", 10);
+  const secondWaiter = await wait("c", 20);
+  const thirdWaiter = await wait("a", 30);
+  const { errors: [error] } = await thirdWaiter.reply;
   const { deadlock } = error ?? {};
   assert.deepEqual(
     [deadlock?.lockTs, text(deadlock?.lockKey ?? bytes("")), deadlock?.deadlockKeyHash],
@@ -218,24 +221,27 @@ test("[TXN-120] detects a deadlock across stores and reports the wait chain's ke
     ]),
     [[10, 20, "b", true, "tag10"], [20, 30, "c", true, "tag20"], [30, 10, "a", true, "tag30"]],
   );
-  assert.deepEqual([one.isDone(), two.isDone()], [false, false]);
+  assert.deepEqual([firstWaiter.isDone(), secondWaiter.isDone()], [false, false]);
   await db.clock.advance(500);
-  assert.deepEqual([errorsOf(await one.reply), errorsOf(await two.reply)], ["locked", "locked"]);
+  assert.deepEqual([errorsOf(await firstWaiter.reply), errorsOf(await secondWaiter.reply)], [
+    "locked",
+    "locked",
+  ]);
 });
 
 test("[TXN-120] isFirstLock skips deadlock detection, and wait-for edges are removed when the wait ends", async () => {
   await using db = await MvccFixture.start();
   await db.lock(["a"], at(10), at(10));
   await db.lock(["b"], at(20), at(20));
-  const first = await waiting(db, ["b"], 10);
-  const second = await waiting(db, ["a"], 20, { isFirstLock: true });
+  const first = await startWaiter(db, ["b"], 10);
+  const second = await startWaiter(db, ["a"], 20, { isFirstLock: true });
   assert.equal(second.isDone(), false);
   await db.clock.advance(500);
   assert.deepEqual([errorsOf(await first.reply), errorsOf(await second.reply)], ["locked", "locked"]);
-  const alone = await waiting(db, ["a"], 20);
-  assert.equal(alone.isDone(), false);
+  const soleWaiter = await startWaiter(db, ["a"], 20);
+  assert.equal(soleWaiter.isDone(), false);
   await db.clock.advance(500);
-  assert.equal(errorsOf(await alone.reply), "locked");
+  assert.equal(errorsOf(await soleWaiter.reply), "locked");
 });
 
 test("[TXN-120] deadlocks are not detected while the first region has no leader", async () => {
@@ -244,8 +250,8 @@ test("[TXN-120] deadlocks are not detected while the first region has no leader"
   await db.lock(["a"], at(10), at(10));
   await db.lock(["b"], at(20), at(20));
   await db.cluster.dropLeader("");
-  const first = await waiting(db, ["b"], 10);
-  const second = await waiting(db, ["a"], 20);
+  const first = await startWaiter(db, ["b"], 10);
+  const second = await startWaiter(db, ["a"], 20);
   assert.deepEqual([first.isDone(), second.isDone()], [false, false]);
   await db.clock.advance(500);
   assert.equal(errorsOf(await second.reply), "locked");
@@ -254,7 +260,7 @@ test("[TXN-120] deadlocks are not detected while the first region has no leader"
 test("[TXN-188] GetLockWaitInfo lists a store's waiters", async () => {
   await using db = await MvccFixture.start();
   await db.lock(["k"], at(10), at(10));
-  await waiting(db, ["k"], 20);
+  await startWaiter(db, ["k"], 20);
   const { entries } = await db.call(method.getLockWaitInfo, "k", {});
   assert.deepEqual(entries.map(({ txn, waitForTxn, key }) => [txn, waitForTxn, text(key)]), [[
     at(20),
@@ -268,7 +274,7 @@ test("[TXN-188] GetLockWaitInfo lists a store's waiters", async () => {
 test("closing the cluster cancels lock wait timers", async () => {
   const db = await MvccFixture.start();
   await db.lock(["k"], at(10), at(10));
-  void db.lock(["k"], at(20), at(20), WAITS).catch(() => {});
+  void db.lock(["k"], at(20), at(20), WAIT_OPTIONS).catch(() => {});
   await db.clock.advance(0);
   await db.cluster.close();
   assert.equal(db.clock.pendingTimers, 0);
@@ -277,42 +283,42 @@ test("closing the cluster cancels lock wait timers", async () => {
 test("a delayed wake-up skips waiters that arrived after it was scheduled", async () => {
   await using db = await MvccFixture.start();
   await db.lock(["k"], at(10), at(10));
-  const [, b] = [await waiting(db, ["k"], 20), await waiting(db, ["k"], 30)];
+  const [, b] = [await startWaiter(db, ["k"], 20), await startWaiter(db, ["k"], 30)];
   await db.rollback(["k"], at(10));
   await db.lock(["k"], at(11), at(11));
-  const late = await waiting(db, ["k"], 40);
+  const lateWaiter = await startWaiter(db, ["k"], 40);
   await db.clock.advance(20);
-  assert.deepEqual([b.isDone(), late.isDone()], [true, false]);
+  assert.deepEqual([b.isDone(), lateWaiter.isDone()], [true, false]);
   await db.clock.advance(480);
-  assert.equal(errorsOf(await late.reply), "locked");
+  assert.equal(errorsOf(await lateWaiter.reply), "locked");
 });
 
 test("a fair-locking waiter acquires the lock in a delayed wake-up, and later waiters keep waiting", async () => {
   await using db = await MvccFixture.start();
   await db.lock(["k"], at(10), at(10));
-  await waiting(db, ["k"], 20);
-  const fair = await waiting(db, ["k"], 30, FAIR);
-  const behind = await waiting(db, ["k"], 40);
+  await startWaiter(db, ["k"], 20);
+  const fairWaiter = await startWaiter(db, ["k"], 30, FAIR);
+  const laterWaiter = await startWaiter(db, ["k"], 40);
   await db.rollback(["k"], at(10));
   await db.clock.advance(20);
-  assert.equal((await fair.reply).results[0]?.type, 0);
+  assert.equal((await fairWaiter.reply).results[0]?.type, 0);
   await db.clock.advance(100);
-  assert.equal(behind.isDone(), false);
+  assert.equal(laterWaiter.isDone(), false);
   await db.rollback(["k"], at(30));
-  assert.equal(errorsOf(await behind.reply), "conflict:PessimisticRetry");
+  assert.equal(errorsOf(await laterWaiter.reply), "conflict:PessimisticRetry");
 });
 
 test("[TXN-120] detects a deadlock after the lock changes owner", async () => {
   await using db = await MvccFixture.start();
   await db.lock(["k"], at(10), at(10));
   await db.lock(["other"], at(30), at(30));
-  const next = await waiting(db, ["k"], 20, FAIR);
-  const last = await waiting(db, ["k"], 30, FAIR);
+  const next = await startWaiter(db, ["k"], 20, FAIR);
+  const last = await startWaiter(db, ["k"], 30, FAIR);
   await db.rollback(["k"], at(10));
   assert.equal((await next.reply).results[0]?.type, 0);
   assert.equal(last.isDone(), false);
-  const closing = await waiting(db, ["other"], 20);
-  assert.equal(errorsOf(await closing.reply), "deadlock");
+  const cycleRequest = await startWaiter(db, ["other"], 20);
+  assert.equal(errorsOf(await cycleRequest.reply), "deadlock");
   await db.clock.advance(500);
   assert.equal(errorsOf(await last.reply), "locked");
 });

@@ -86,7 +86,7 @@ for (const { name, before, fields = {}, expect } of CASES) {
 test("[TXN-111] a lock stores the request's fields, and only a newer forUpdateTs updates them", async () => {
   await using db = await MvccFixture.start();
   await db.lock(["k"], at(30), at(40), { primaryLock: bytes("p"), lockTtl: 9n, minCommitTs: at(41) });
-  const show = async () => {
+  const lockFields = async () => {
     const [lock] = await db.locks();
     return [
       lock?.lockType,
@@ -96,11 +96,11 @@ test("[TXN-111] a lock stores the request's fields, and only a newer forUpdateTs
       lock?.minCommitTs,
     ];
   };
-  assert.deepEqual(await show(), [Op.PessimisticLock, "p", at(40), 9n, at(41)]);
+  assert.deepEqual(await lockFields(), [Op.PessimisticLock, "p", at(40), 9n, at(41)]);
   await db.lock(["k"], at(30), at(39), { lockTtl: 10n });
-  assert.deepEqual(await show(), [Op.PessimisticLock, "p", at(40), 9n, at(41)]);
+  assert.deepEqual(await lockFields(), [Op.PessimisticLock, "p", at(40), 9n, at(41)]);
   await db.lock(["k"], at(30), at(50), { primaryLock: bytes("q"), lockTtl: 10n });
-  assert.deepEqual(await show(), [Op.PessimisticLock, "q", at(50), 10n, 0n]);
+  assert.deepEqual(await lockFields(), [Op.PessimisticLock, "q", at(50), 10n, 0n]);
 });
 
 test("a multi-key lock request is atomic", async () => {
@@ -117,8 +117,8 @@ test("[TXN-114] values and notFounds are returned in key order", async () => {
   assert.deepEqual([values.values.map(text), values.notFounds], [["1", "", "3"], [false, true, false]]);
   const existence = await db.lock(["a", "b"], at(30), at(40), { checkExistence: true });
   assert.deepEqual([existence.values, existence.notFounds], [[], [false, true]]);
-  const nothing = await db.lock(["a", "b"], at(30), at(40));
-  assert.deepEqual([nothing.values, nothing.notFounds], [[], []]);
+  const plainResponse = await db.lock(["a", "b"], at(30), at(40));
+  assert.deepEqual([plainResponse.values, plainResponse.notFounds], [[], []]);
 });
 
 test("[TXN-115] lockOnlyIfExists does not lock a missing key", async () => {
@@ -129,13 +129,14 @@ test("[TXN-115] lockOnlyIfExists does not lock a missing key", async () => {
   assert.deepEqual((await db.locks()).map(({ key }) => text(key)), ["a"]);
 });
 
-function result({ results: [one], errors }: PessimisticLockResponse): unknown[] {
-  const type = Object.entries(PessimisticLockKeyResultType).find(([, value]) => value === one?.type)?.[0];
+function summarizeResult({ results: [keyResult], errors }: PessimisticLockResponse): unknown[] {
+  const type = Object.entries(PessimisticLockKeyResultType).find(([, value]) => value === keyResult?.type)
+    ?.[0];
   return [
     type,
-    one?.existence,
-    text(one?.value ?? bytes("")),
-    (one?.lockedWithConflictTs ?? 0n) >> 18n,
+    keyResult?.existence,
+    text(keyResult?.value ?? bytes("")),
+    (keyResult?.lockedWithConflictTs ?? 0n) >> 18n,
     errorsOf({ errors }),
   ];
 }
@@ -144,26 +145,26 @@ test("[TXN-121] fair locking acquires the lock despite a newer version and retur
   await using db = await MvccFixture.start();
   await db.put({ k: "new" }, at(31), at(45));
   const conflict = ["LockResultLockedWithConflict", true, "new", 45n, "ok"];
-  assert.deepEqual(result(await db.lock(["k"], at(30), at(40), FAIR)), conflict);
+  assert.deepEqual(summarizeResult(await db.lock(["k"], at(30), at(40), FAIR)), conflict);
   const [lock] = await db.locks();
   assert.equal(lock?.lockForUpdateTs, at(45));
   // The request is idempotent.
-  assert.deepEqual(result(await db.lock(["k"], at(30), at(40), FAIR)), conflict);
-  assert.deepEqual(result(await db.lock(["f"], at(30), at(40), FAIR)), [
+  assert.deepEqual(summarizeResult(await db.lock(["k"], at(30), at(40), FAIR)), conflict);
+  assert.deepEqual(summarizeResult(await db.lock(["f"], at(30), at(40), FAIR)), [
     "LockResultNormal",
     false,
     "",
     0n,
     "ok",
   ]);
-  const valued = await db.lock(["g"], at(30), at(40), { ...FAIR, returnValues: true });
-  assert.deepEqual(result(valued), ["LockResultNormal", false, "", 0n, "ok"]);
+  const valueResponse = await db.lock(["g"], at(30), at(40), { ...FAIR, returnValues: true });
+  assert.deepEqual(summarizeResult(valueResponse), ["LockResultNormal", false, "", 0n, "ok"]);
 });
 
 test("[TXN-121] fair locking reports a failure as LockResultFailed plus the key error", async () => {
   await using db = await MvccFixture.start();
   await db.prewrite({ k: "1" }, at(20));
-  assert.deepEqual(result(await db.lock(["k"], at(30), at(40), FAIR)), [
+  assert.deepEqual(summarizeResult(await db.lock(["k"], at(30), at(40), FAIR)), [
     "LockResultFailed",
     false,
     "",
@@ -171,10 +172,13 @@ test("[TXN-121] fair locking reports a failure as LockResultFailed plus the key 
     "locked",
   ]);
   await db.put({ e: "1" }, at(20), at(45));
-  const exists = await db.lock(["e"], at(30), at(40), { ...FAIR, assertion: NOT_EXIST });
-  assert.deepEqual([exists.results.length, errorsOf(exists)], [0, "conflict:PessimisticRetry"]);
-  const two = await db.lock(["x", "y"], at(30), at(40), FAIR);
-  assert.match(errorsOf(two), /^abort/);
+  const insertResponse = await db.lock(["e"], at(30), at(40), { ...FAIR, assertion: NOT_EXIST });
+  assert.deepEqual([insertResponse.results.length, errorsOf(insertResponse)], [
+    0,
+    "conflict:PessimisticRetry",
+  ]);
+  const multiKeyResponse = await db.lock(["x", "y"], at(30), at(40), FAIR);
+  assert.match(errorsOf(multiKeyResponse), /^abort/);
 });
 
 test("[TXN-122] CheckTxnStatus removes a stale ForceLock pessimistic lock of a committed transaction", async () => {
@@ -195,32 +199,32 @@ test("[TXN-118] PessimisticRollback releases locks up to its forUpdateTs, by key
       forUpdateTs,
       keys: keys.map(bytes),
     });
-  const left = async () => (await db.locks()).map(({ key }) => text(key)).join("");
+  const remainingLocks = async () => (await db.locks()).map(({ key }) => text(key)).join("");
   await db.lock(["a", "b", "c"], at(30), at(40));
   await db.lock(["x"], at(30), at(40));
   await db.lock(["o"], at(31), at(40));
   await db.prewriteLocked({ c: "1" }, at(30), at(40));
   await rollback("a", ["a"], at(39));
-  assert.equal(await left(), "abc");
+  assert.equal(await remainingLocks(), "abc");
   await rollback("a", ["a", "c"], at(40));
-  assert.equal(await left(), "bc");
+  assert.equal(await remainingLocks(), "bc");
   await rollback("a", [], at(40));
-  assert.equal(await left(), "c");
+  assert.equal(await remainingLocks(), "c");
   assert.equal((await db.call(method.kvScanLock, "x", { maxVersion: at(99) })).locks.length, 2);
 });
 
 test("[TXN-124] shared locks are compatible with each other and block exclusive locks", async () => {
   await using db = await MvccFixture.start();
-  const share = { op: Op.SharedPessimisticLock, primaryLock: bytes("p") };
-  assert.equal(errorsOf(await db.lock(["k"], at(10), at(10), share)), "ok");
-  assert.equal(errorsOf(await db.lock(["k"], at(20), at(20), share)), "ok");
+  const sharedOptions = { op: Op.SharedPessimisticLock, primaryLock: bytes("p") };
+  assert.equal(errorsOf(await db.lock(["k"], at(10), at(10), sharedOptions)), "ok");
+  assert.equal(errorsOf(await db.lock(["k"], at(20), at(20), sharedOptions)), "ok");
   const [wrapper] = await db.locks();
   assert.deepEqual([wrapper?.lockType, wrapper?.lockVersion], [Op.SharedLock, 0n]);
   assert.deepEqual(wrapper?.sharedLockInfos.map(({ lockVersion }) => lockVersion), [at(10), at(20)]);
   assert.equal(await db.get("k", at(50)), undefined);
   // Once an exclusive request has conflicted, new shared locks are blocked too.
   assert.equal(errorsOf(await db.lock(["k"], at(30), at(30))), "locked");
-  assert.equal(errorsOf(await db.lock(["k"], at(40), at(40), share)), "locked");
+  assert.equal(errorsOf(await db.lock(["k"], at(40), at(40), sharedOptions)), "locked");
   assert.equal(
     errorsOf(await db.prewriteLocked({ k: Op.SharedLock }, at(10), at(10), { primaryLock: bytes("p") })),
     "ok",
@@ -237,10 +241,10 @@ test("[TXN-124] shared locks are compatible with each other and block exclusive 
 
 test("[TXN-124] shared and exclusive locks of a key exclude each other", async () => {
   await using db = await MvccFixture.start();
-  const share = { op: Op.SharedPessimisticLock, primaryLock: bytes("p") };
+  const sharedOptions = { op: Op.SharedPessimisticLock, primaryLock: bytes("p") };
   await db.lock(["x"], at(10), at(10));
-  assert.equal(errorsOf(await db.lock(["x"], at(20), at(20), share)), "locked");
-  await db.lock(["s"], at(10), at(10), share);
+  assert.equal(errorsOf(await db.lock(["x"], at(20), at(20), sharedOptions)), "locked");
+  await db.lock(["s"], at(10), at(10), sharedOptions);
   assert.equal(errorsOf(await db.prewrite({ s: "1" }, at(20))), "locked");
   assert.match(errorsOf(await db.prewriteLocked({ s: "1" }, at(10), at(10))), /^abort/);
   const other = await db.prewriteLocked({ s: Op.SharedLock }, at(20), at(20));

@@ -151,12 +151,12 @@ test("[TXN-093] [TXN-094] async commit picks minCommitTs above max_ts, and falls
     start + 501n,
     ["b"],
   ]);
-  const late = await db.prewrite({ b: "1" }, start + 10n, {
+  const fallbackResponse = await db.prewrite({ b: "1" }, start + 10n, {
     ...fields,
     secondaries: [],
     maxCommitTs: start + 400n,
   });
-  assert.deepEqual([errorsOf(late), late.minCommitTs], ["ok", 0n]);
+  assert.deepEqual([errorsOf(fallbackResponse), fallbackResponse.minCommitTs], ["ok", 0n]);
   assert.equal((await db.locks())[1]?.useAsyncCommit, false);
 });
 
@@ -175,12 +175,16 @@ test("[TXN-095] 1PC commits above max_ts, and falls back to 2PC above maxCommitT
   await using db = await MvccFixture.start({ stores: 1 });
   const start = BigInt(db.clock.wallNow()) << 18n;
   await db.get("x", start + 100n);
-  const done = await db.prewrite({ a: "1", b: "2" }, start, { tryOnePc: true });
-  assert.deepEqual([errorsOf(done), done.onePcCommitTs, done.minCommitTs], ["ok", start + 101n, 0n]);
+  const response = await db.prewrite({ a: "1", b: "2" }, start, { tryOnePc: true });
+  assert.deepEqual([errorsOf(response), response.onePcCommitTs, response.minCommitTs], [
+    "ok",
+    start + 101n,
+    0n,
+  ]);
   assert.equal(await db.scan("", { version: start + 101n }), "a=1 b=2");
   assert.equal(await db.scan("", { version: start + 100n }), "");
-  const late = await db.prewrite({ c: "1" }, start, { tryOnePc: true, maxCommitTs: start + 50n });
-  assert.deepEqual([late.onePcCommitTs, late.minCommitTs], [0n, 0n]);
+  const fallbackResponse = await db.prewrite({ c: "1" }, start, { tryOnePc: true, maxCommitTs: start + 50n });
+  assert.deepEqual([fallbackResponse.onePcCommitTs, fallbackResponse.minCommitTs], [0n, 0n]);
   assert.deepEqual((await db.locks()).map(({ key, useAsyncCommit }) => [text(key), useAsyncCommit]), [[
     "c",
     false,
@@ -190,16 +194,16 @@ test("[TXN-095] 1PC commits above max_ts, and falls back to 2PC above maxCommitT
 test("[TXN-095] 1PC releases pessimistic locks", async () => {
   await using db = await MvccFixture.start();
   await db.lock(["k"], at(10), at(10));
-  const done = await db.prewriteLocked({ k: "1" }, at(10), at(10), { tryOnePc: true });
-  assert.ok(done.onePcCommitTs > at(10));
+  const response = await db.prewriteLocked({ k: "1" }, at(10), at(10), { tryOnePc: true });
+  assert.ok(response.onePcCommitTs > at(10));
   assert.deepEqual(await db.locks(), []);
 });
 
 test("[TXN-077] [TXN-096] a delayed duplicate prewrite of a committed transaction succeeds and writes nothing", async () => {
   await using db = await MvccFixture.start();
   await db.put({ k: "1" }, at(10), at(20));
-  const again = await db.prewrite({ k: "1" }, at(10), { useAsyncCommit: true });
-  assert.deepEqual([errorsOf(again), again.minCommitTs], ["ok", at(20)]);
+  const duplicateResponse = await db.prewrite({ k: "1" }, at(10), { useAsyncCommit: true });
+  assert.deepEqual([errorsOf(duplicateResponse), duplicateResponse.minCommitTs], ["ok", at(20)]);
   const onePc = await db.prewrite({ k: "1" }, at(10), { tryOnePc: true });
   assert.deepEqual([errorsOf(onePc), onePc.onePcCommitTs], ["ok", at(20)]);
   assert.deepEqual(await db.locks(), []);
@@ -234,9 +238,12 @@ test("[TXN-122] a pessimistic prewrite requires the transaction's lock with the 
   const constraints = (expectedForUpdateTs: bigint) => ({
     forUpdateTsConstraints: [{ index: 0, expectedForUpdateTs }],
   });
-  const lost = "abort:PessimisticLockNotFound";
-  assert.equal(errorsOf(await db.prewriteLocked({ k: "1" }, at(10), at(12), constraints(at(11)))), lost);
-  assert.equal(errorsOf(await db.prewriteLocked({ k: "1" }, at(9), at(12))), lost);
+  const lockNotFound = "abort:PessimisticLockNotFound";
+  assert.equal(
+    errorsOf(await db.prewriteLocked({ k: "1" }, at(10), at(12), constraints(at(11)))),
+    lockNotFound,
+  );
+  assert.equal(errorsOf(await db.prewriteLocked({ k: "1" }, at(9), at(12))), lockNotFound);
   assert.match(
     errorsOf(
       await db.prewrite({ k: "1" }, at(10), {
@@ -267,7 +274,12 @@ test("a lost pessimistic lock is amended if the key has no newer write", async (
 test("[TXN-086] assertions are skipped at level Off, checked at Fast only if the prewrite reads the key's versions, and always checked at Strict", async () => {
   await using db = await MvccFixture.start();
   await db.put({ k: "1" }, at(10), at(20));
-  const asserts = async (key: string, assertion: number, assertionLevel: AssertionLevel, fields = {}) =>
+  const prewriteWithAssertion = async (
+    key: string,
+    assertion: number,
+    assertionLevel: AssertionLevel,
+    fields = {},
+  ) =>
     errorsOf(
       await db.prewrite({}, at(30), {
         mutations: [{ op: Op.Put, key: bytes(key), value: bytes("2"), assertion }],
@@ -277,16 +289,29 @@ test("[TXN-086] assertions are skipped at level Off, checked at Fast only if the
       }),
     );
   const [exist, notExist] = [1, 2];
-  assert.equal(await asserts("k", notExist, AssertionLevel.Off), "ok");
+  assert.equal(await prewriteWithAssertion("k", notExist, AssertionLevel.Off), "ok");
   await db.rollback(["k"], at(29));
-  const fresh = { startVersion: at(40) };
+  const newTxnFields = { startVersion: at(40) };
   await db.commit(["k"], at(30), at(31));
-  assert.equal(await asserts("k", notExist, AssertionLevel.Fast, fresh), "assertion-failed");
-  assert.equal(await asserts("k", exist, AssertionLevel.Strict, fresh), "ok");
-  assert.equal(await asserts("no", exist, AssertionLevel.Fast, fresh), "assertion-failed");
-  const skipped = { ...fresh, forUpdateTs: at(40), pessimisticActions: [SKIP_PESSIMISTIC_CHECK] };
-  assert.equal(await asserts("no", exist, AssertionLevel.Strict, skipped), "assertion-failed");
-  assert.equal(await asserts("no", exist, AssertionLevel.Fast, skipped), "ok");
+  assert.equal(
+    await prewriteWithAssertion("k", notExist, AssertionLevel.Fast, newTxnFields),
+    "assertion-failed",
+  );
+  assert.equal(await prewriteWithAssertion("k", exist, AssertionLevel.Strict, newTxnFields), "ok");
+  assert.equal(
+    await prewriteWithAssertion("no", exist, AssertionLevel.Fast, newTxnFields),
+    "assertion-failed",
+  );
+  const skipCheckFields = {
+    ...newTxnFields,
+    forUpdateTs: at(40),
+    pessimisticActions: [SKIP_PESSIMISTIC_CHECK],
+  };
+  assert.equal(
+    await prewriteWithAssertion("no", exist, AssertionLevel.Strict, skipCheckFields),
+    "assertion-failed",
+  );
+  assert.equal(await prewriteWithAssertion("no", exist, AssertionLevel.Fast, skipCheckFields), "ok");
 });
 
 test("[TXN-086] AssertionFailed reports the existing version", async () => {
@@ -297,8 +322,13 @@ test("[TXN-086] AssertionFailed reports the existing version", async () => {
     primaryLock: bytes("k"),
     assertionLevel: AssertionLevel.Strict,
   });
-  const failed = error?.assertionFailed;
-  assert.deepEqual([failed?.startTs, failed?.existingStartTs, failed?.existingCommitTs, failed?.assertion], [
+  const failure = error?.assertionFailed;
+  assert.deepEqual([
+    failure?.startTs,
+    failure?.existingStartTs,
+    failure?.existingCommitTs,
+    failure?.assertion,
+  ], [
     at(30),
     at(10),
     at(20),
@@ -324,7 +354,7 @@ test("[TXN-132] a flush overwrites older generations and ignores a stale one", a
         lockTtl: 20_000n,
       }),
     );
-  const buffered = async () => {
+  const readBuffered = async () => {
     const { pairs } = await db.call(kvBufferBatchGet, "k", {
       keys: ["k", "z"].map(bytes),
       version: at(10),
@@ -335,10 +365,10 @@ test("[TXN-132] a flush overwrites older generations and ignores a stale one", a
   assert.equal(await flush("1", 1n), "ok");
   assert.equal(await flush("2", 2n), "ok");
   assert.equal(await flush("old", 1n), "ok");
-  assert.equal(await buffered(), "k=2");
+  assert.equal(await readBuffered(), "k=2");
   assert.equal(await flush(Op.Insert, 3n), "exists");
   assert.equal(await flush(null, 3n), "ok");
-  assert.equal(await buffered(), "k=");
+  assert.equal(await readBuffered(), "k=");
   assert.equal(await flush(Op.Insert, 4n), "ok");
   const [lock] = await db.locks();
   assert.deepEqual([lock?.txnSize, lock?.minCommitTs], [0xffff_ffff_ffff_ffffn, at(10) + 1n]);
@@ -355,21 +385,21 @@ test("[TXN-075] a prewrite keeps the pessimistic lock's TTL and timestamps if th
 test("[TXN-094] an existing 2PC lock makes an async commit prewrite fall back to 2PC", async () => {
   await using db = await MvccFixture.start();
   await db.prewrite({ b: "1" }, at(10));
-  const mixed = await db.prewrite({ a: "1", b: "1", c: "1" }, at(10), { useAsyncCommit: true });
-  assert.deepEqual([errorsOf(mixed), mixed.minCommitTs], ["ok", 0n]);
+  const mixedResponse = await db.prewrite({ a: "1", b: "1", c: "1" }, at(10), { useAsyncCommit: true });
+  assert.deepEqual([errorsOf(mixedResponse), mixedResponse.minCommitTs], ["ok", 0n]);
   const kinds = (await db.locks()).map(({ key, useAsyncCommit }) => `${text(key)}:${useAsyncCommit}`);
   assert.equal(kinds.join(), "a:true,b:false,c:false");
 });
 
 test("[TXN-086] a prewrite of more than 12 keys in an empty range skips per-key checks", async () => {
   await using db = await MvccFixture.start();
-  const asserts = (count: number) =>
+  const prewriteWithAssertion = (count: number) =>
     db.prewrite({}, at(10), {
       mutations: Array.from({ length: count }, (_, i) => ({ op: Op.Put, key: bytes(`k${i}`), assertion: 1 })),
       assertionLevel: AssertionLevel.Fast,
     });
-  assert.equal(errorsOf(await asserts(12)), "assertion-failed");
-  assert.equal(errorsOf(await asserts(13)), "ok");
+  assert.equal(errorsOf(await prewriteWithAssertion(12)), "assertion-failed");
+  assert.equal(errorsOf(await prewriteWithAssertion(13)), "ok");
   await db.rollback(["k0"], at(10));
-  assert.equal(errorsOf(await asserts(13)), "conflict:SelfRolledBack");
+  assert.equal(errorsOf(await prewriteWithAssertion(13)), "conflict:SelfRolledBack");
 });

@@ -8,7 +8,7 @@ import { unary } from "../../../helpers/gen_client.ts";
 import { at, bytes, errorsOf, MvccFixture, Op } from "./fixture.ts";
 
 const { method } = Tikv;
-const LATEST = 0xffff_ffff_ffff_ffffn;
+const MAX_TS = 0xffff_ffff_ffff_ffffn;
 
 async function advanceGc(db: MvccFixture, target: bigint): Promise<void> {
   const { transport, pd: [address = ""] } = db.cluster.connectOptions();
@@ -19,8 +19,8 @@ async function advanceGc(db: MvccFixture, target: bigint): Promise<void> {
 
 test("[TXN-183] GC keeps the versions visible at or after the safe point", async () => {
   await using db = await MvccFixture.start();
-  const long = "v".repeat(300);
-  await db.put({ k: long, d: "1" }, at(10), at(11));
+  const longValue = "v".repeat(300);
+  await db.put({ k: longValue, d: "1" }, at(10), at(11));
   await db.put({ k: Op.Lock }, at(12), at(13));
   await db.put({ k: "2", d: null }, at(20), at(21));
   await db.put({ k: "3" }, at(30), at(31));
@@ -60,8 +60,8 @@ test("[TXN-182] UnsafeDestroyRange ignores region boundaries", async () => {
 
 test("[TXN-187] a flashback restores old versions, and blocks writes and newer reads while prepared", async () => {
   await using db = await MvccFixture.start();
-  const long = "v".repeat(300);
-  await db.put({ a: "1", b: long }, at(10), at(11));
+  const longValue = "v".repeat(300);
+  await db.put({ a: "1", b: longValue }, at(10), at(11));
   await db.put({ a: "2", b: "2", n: "new" }, at(20), at(21));
   await db.put({ b: null }, at(22), at(23));
   await db.prewrite({ x: "half" }, at(24));
@@ -71,13 +71,13 @@ test("[TXN-187] a flashback restores old versions, and blocks writes and newer r
   const prepared = await db.call(method.kvPrepareFlashbackToVersion, "", request);
   assert.deepEqual([prepared.regionError, prepared.error], [undefined, ""]);
   await db.call(method.kvPrepareFlashbackToVersion, "", request);
-  const rejected = await db.call(method.kvGet, "a", { key: bytes("a"), version: at(40) });
-  assert.equal(rejected.regionError?.FlashbackInProgress?.flashbackStartTs, at(30));
+  const blockedRead = await db.call(method.kvGet, "a", { key: bytes("a"), version: at(40) });
+  assert.equal(blockedRead.regionError?.FlashbackInProgress?.flashbackStartTs, at(30));
   assert.ok((await db.prewrite({ z: "1" }, at(35))).regionError?.FlashbackInProgress !== undefined);
   assert.equal(await db.get("a", at(12)), "1");
-  const done = await db.call(method.kvFlashbackToVersion, "", { ...request, commitTs: at(31) });
-  assert.deepEqual([done.regionError, done.error], [undefined, ""]);
-  assert.equal(await db.scan("", { version: LATEST }), `a=1 b=${long}`);
+  const flashbackResponse = await db.call(method.kvFlashbackToVersion, "", { ...request, commitTs: at(31) });
+  assert.deepEqual([flashbackResponse.regionError, flashbackResponse.error], [undefined, ""]);
+  assert.equal(await db.scan("", { version: MAX_TS }), `a=1 b=${longValue}`);
   assert.equal(await db.scan("", { version: at(29) }), "a=2 n=new");
   assert.deepEqual(await db.locks(), []);
   assert.equal(await db.writes("x"), "rollback!@24-24");
@@ -91,9 +91,9 @@ test("the safe-ts stays below the oldest prewrite lock", async () => {
   await db.lock(["p"], at(20), at(20));
   assert.equal(await safeTs(), at(50) - 1n);
   await db.rollback(["k"], at(50));
-  const free = await safeTs();
-  assert.ok(free > at(100));
+  const unblockedSafeTs = await safeTs();
+  assert.ok(unblockedSafeTs > at(100));
   // The safe-ts is monotonic: a late prewrite commits above it.
   await db.prewrite({ k: "1" }, at(60));
-  assert.ok(await safeTs() >= free);
+  assert.ok(await safeTs() >= unblockedSafeTs);
 });

@@ -7,10 +7,10 @@ import { Tikv } from "../../../../gen/tikvpb_pb.ts";
 import { at, bytes, errorName, MvccFixture, Op, text } from "./fixture.ts";
 
 const { method } = Tikv;
-const LATEST = 0xffff_ffff_ffff_ffffn;
+const MAX_TS = 0xffff_ffff_ffff_ffffn;
 
 /** Starts a cluster with three versions of `a`, a deleted `b`, and `c` with Lock and Rollback records. */
-async function filled(): Promise<MvccFixture> {
+async function startWithVersions(): Promise<MvccFixture> {
   const db = await MvccFixture.start();
   await db.put({ a: "a1", b: "b1", c: "c1" }, at(10), at(11));
   await db.put({ a: "a2" }, at(20), at(21));
@@ -20,12 +20,12 @@ async function filled(): Promise<MvccFixture> {
 }
 
 test("[TXN-141] a get returns the newest version at or before its timestamp", async () => {
-  await using db = await filled();
-  const seen = async (key: string) =>
-    (await Promise.all([at(10), at(11), at(25), at(31), LATEST].map((ts) => db.get(key, ts)))).join();
-  assert.equal(await seen("a"), ",a1,a2,a3,a3");
-  assert.equal(await seen("b"), ",b1,b1,,");
-  assert.equal(await seen("c"), ",c1,c1,c1,c1");
+  await using db = await startWithVersions();
+  const valuesOverTime = async (key: string) =>
+    (await Promise.all([at(10), at(11), at(25), at(31), MAX_TS].map((ts) => db.get(key, ts)))).join();
+  assert.equal(await valuesOverTime("a"), ",a1,a2,a3,a3");
+  assert.equal(await valuesOverTime("b"), ",b1,b1,,");
+  assert.equal(await valuesOverTime("c"), ",c1,c1,c1,c1");
 });
 
 interface LockCase {
@@ -86,19 +86,19 @@ const LOCKS: readonly LockCase[] = [
   {
     name: "a 2PC primary, read at the maximum timestamp",
     before: (db) => db.prewrite({ k: "1" }, at(10)),
-    version: LATEST,
+    version: MAX_TS,
     expect: "0",
   },
   {
     name: "a secondary, read at the maximum timestamp",
     before: (db) => db.prewrite({ p: "1", k: "1" }, at(10)),
-    version: LATEST,
+    version: MAX_TS,
     expect: "<locked>",
   },
   {
     name: "an async primary, read at the maximum timestamp",
     before: (db) => db.prewrite({ k: "1" }, at(10), { useAsyncCommit: true }),
-    version: LATEST,
+    version: MAX_TS,
     expect: "<locked>",
   },
 ];
@@ -108,20 +108,20 @@ for (const { name, before, version = at(2_000_000), context = {}, expect } of LO
     await using db = await MvccFixture.start();
     await db.put({ k: "0" }, at(4), at(5));
     await before(db);
-    const at20 = name === "a put with a later minCommitTs" ? at(20) : version;
-    assert.equal(await db.get("k", at20, context), expect);
+    const readTs = name === "a put with a later minCommitTs" ? at(20) : version;
+    assert.equal(await db.get("k", readTs, context), expect);
   });
 }
 
 test("[TXN-148] an RCCheckTS read conflicts with a newer version", async () => {
-  await using db = await filled();
+  await using db = await startWithVersions();
   const context = { isolationLevel: IsolationLevel.RCCheckTS };
   assert.equal(await db.get("a", at(25), context), "<conflict:RcCheckTs>");
   assert.equal(await db.get("a", at(31), context), "a3");
 });
 
 test("[TXN-145] needCommitTs returns the commitTs and disables reading through committed locks", async () => {
-  await using db = await filled();
+  await using db = await startWithVersions();
   const get = (needCommitTs: boolean, context = {}) =>
     db.call(method.kvGet, "a", { key: bytes("a"), version: at(50), needCommitTs }, context);
   assert.equal((await get(true)).commitTs, at(31));
@@ -138,7 +138,7 @@ test("[TXN-145] needCommitTs returns the commitTs and disables reading through c
 });
 
 test("[TXN-142] BatchGet omits missing keys and reports locks per pair", async () => {
-  await using db = await filled();
+  await using db = await startWithVersions();
   await db.prewrite({ d: "d1" }, at(35));
   const reply = await db.call(method.kvBatchGet, "a", {
     keys: ["d", "a", "b", "c"].map(bytes),
@@ -154,7 +154,7 @@ test("[TXN-142] BatchGet omits missing keys and reports locks per pair", async (
 });
 
 test("[TXN-146] Scan supports both directions, and locked keys count toward the limit", async () => {
-  await using db = await filled();
+  await using db = await startWithVersions();
   await db.put({ d: "d1", e: "e1" }, at(12), at(13));
   const version = at(50);
   assert.equal(await db.scan("", { version }), "a=a3 c=c1 d=d1 e=e1");
@@ -173,20 +173,24 @@ test("[TXN-146] Scan supports both directions, and locked keys count toward the 
 });
 
 test("[TXN-146] Scan rejects a range outside its region", async () => {
-  await using db = await filled();
+  await using db = await startWithVersions();
   await db.cluster.split("b");
   await db.cluster.split("d");
   assert.equal(await db.scan("b", { version: at(50) }), "c=c1");
-  const outside = await db.call(method.kvScan, "b", {
+  const invalidRangeResponse = await db.call(method.kvScan, "b", {
     startKey: bytes("b"),
     endKey: bytes("e"),
     limit: 9,
     version: at(50),
   });
-  assert.match(outside.error?.abort ?? "", /InvalidReqRange/);
-  assert.match(outside.pairs[0]?.error?.abort ?? "", /InvalidReqRange/);
-  const foreign = await db.call(method.kvScan, "b", { startKey: bytes("e"), limit: 9, version: at(50) });
-  assert.ok(foreign.regionError?.keyNotInRegion !== undefined);
+  assert.match(invalidRangeResponse.error?.abort ?? "", /InvalidReqRange/);
+  assert.match(invalidRangeResponse.pairs[0]?.error?.abort ?? "", /InvalidReqRange/);
+  const wrongRegionResponse = await db.call(method.kvScan, "b", {
+    startKey: bytes("e"),
+    limit: 9,
+    version: at(50),
+  });
+  assert.ok(wrongRegionResponse.regionError?.keyNotInRegion !== undefined);
 });
 
 test("[TXN-183] ScanLock returns locks up to maxVersion in key order, up to the limit", async () => {

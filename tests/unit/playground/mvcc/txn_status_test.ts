@@ -7,9 +7,9 @@ import { Tikv } from "../../../../gen/tikvpb_pb.ts";
 import { Action, at, bytes, errorName, MvccFixture, Op, text } from "./fixture.ts";
 
 const { method } = Tikv;
-const LATEST = 0xffff_ffff_ffff_ffffn;
+const MAX_TS = 0xffff_ffff_ffff_ffffn;
 
-function shown(reply: CheckTxnStatusResponse): string {
+function formatStatus(reply: CheckTxnStatusResponse): string {
   if (reply.error !== undefined) return errorName(reply.error);
   if (reply.commitVersion !== 0n) return `committed@${reply.commitVersion >> 18n}`;
   const action = Object.entries(Action).find(([, value]) => value === reply.action)?.[0];
@@ -77,7 +77,7 @@ const CASES: readonly Case[] = [
   {
     name: "a lock with the maximum currentTs",
     before: (db) => db.prewrite({ k: "1" }, at(10)),
-    fields: { currentTs: LATEST },
+    fields: { currentTs: MAX_TS },
     expect: "TTLExpireRollback",
     writes: "rollback!@10-10",
   },
@@ -98,21 +98,21 @@ const CASES: readonly Case[] = [
   {
     name: "a lock with the maximum callerStartTs",
     before: (db) => db.prewrite({ k: "1" }, at(10)),
-    fields: { callerStartTs: LATEST },
+    fields: { callerStartTs: MAX_TS },
     expect: "alive MinCommitTSPushed",
     locks: 1,
   },
   {
     name: "an expired async commit",
     before: (db) => db.prewrite({ k: "1" }, at(10), { useAsyncCommit: true }),
-    fields: { currentTs: LATEST },
+    fields: { currentTs: MAX_TS },
     expect: "alive NoAction",
     locks: 1,
   },
   {
     name: "an expired async commit with forceSyncCommit",
     before: (db) => db.prewrite({ k: "1" }, at(10), { useAsyncCommit: true }),
-    fields: { currentTs: LATEST, forceSyncCommit: true },
+    fields: { currentTs: MAX_TS, forceSyncCommit: true },
     expect: "TTLExpireRollback",
     writes: "rollback!@10-10",
   },
@@ -132,14 +132,14 @@ const CASES: readonly Case[] = [
   {
     name: "an expired pessimistic lock",
     before: (db) => db.lock(["k"], at(10), at(10)),
-    fields: { currentTs: LATEST },
+    fields: { currentTs: MAX_TS },
     expect: "TTLExpireRollback",
     writes: "rollback!@10-10",
   },
   {
     name: "an expired pessimistic lock with resolvingPessimisticLock",
     before: (db) => db.lock(["k"], at(10), at(10)),
-    fields: { currentTs: LATEST, resolvingPessimisticLock: true },
+    fields: { currentTs: MAX_TS, resolvingPessimisticLock: true },
     expect: "TTLExpirePessimisticRollback",
     writes: "",
   },
@@ -164,7 +164,7 @@ for (const { name, before, fields = {}, expect, writes, locks = 0 } of CASES) {
   test(`[TXN-160] CheckTxnStatus on ${name} returns ${expect}`, async () => {
     await using db = await MvccFixture.start();
     await before(db);
-    assert.equal(shown(await db.status("k", at(10), fields)), expect);
+    assert.equal(formatStatus(await db.status("k", at(10), fields)), expect);
     if (writes !== undefined) assert.equal(await db.writes("k"), writes);
     assert.equal((await db.locks()).length, locks);
   });
@@ -193,7 +193,7 @@ test("[TXN-149] after minCommitTs is pushed, the reader bypasses the lock and a 
 
 test("[TXN-123] a heartbeat never shortens the TTL", async () => {
   await using db = await MvccFixture.start();
-  const beat = async (adviseLockTtl: bigint, startVersion = at(10)) => {
+  const sendHeartbeat = async (adviseLockTtl: bigint, startVersion = at(10)) => {
     const reply = await db.call(method.kvTxnHeartBeat, "k", {
       primaryLock: bytes("k"),
       startVersion,
@@ -202,9 +202,9 @@ test("[TXN-123] a heartbeat never shortens the TTL", async () => {
     return reply.error === undefined ? reply.lockTtl : errorName(reply.error);
   };
   await db.lock(["k"], at(10), at(10));
-  assert.equal(await beat(20_000n), 20_000n);
-  assert.equal(await beat(5n), 20_000n);
-  assert.equal(await beat(20_000n, at(11)), "txn-not-found");
+  assert.equal(await sendHeartbeat(20_000n), 20_000n);
+  assert.equal(await sendHeartbeat(5n), 20_000n);
+  assert.equal(await sendHeartbeat(20_000n, at(11)), "txn-not-found");
 });
 
 test("[TXN-165] CheckSecondaryLocks returns all locks, or the transaction status if any key is committed or has no lock", async () => {
@@ -241,7 +241,7 @@ test("[TXN-124] CheckTxnStatus on a shared lock returns PrimaryMismatch", async 
   await using db = await MvccFixture.start();
   await db.lock(["p"], at(10), at(10));
   await db.lock(["k"], at(10), at(10), { op: Op.SharedPessimisticLock, primaryLock: bytes("p") });
-  assert.equal(shown(await db.status("k", at(10))), "primary-mismatch");
+  assert.equal(formatStatus(await db.status("k", at(10))), "primary-mismatch");
 });
 
 test("[TXN-160] minCommitTs is pushed to currentTs if that is after callerStartTs", async () => {
@@ -253,7 +253,7 @@ test("[TXN-160] minCommitTs is pushed to currentTs if that is after callerStartT
 
 test("[TXN-123] a heartbeat advances minCommitTs only for a pipelined transaction", async () => {
   await using db = await MvccFixture.start();
-  const beat = async (key: string) => {
+  const sendHeartbeat = async (key: string) => {
     const fields = { startVersion: at(10), adviseLockTtl: 1n, minCommitTs: at(90) };
     await db.call(method.kvTxnHeartBeat, key, { primaryLock: bytes(key), ...fields });
   };
@@ -265,7 +265,7 @@ test("[TXN-123] a heartbeat advances minCommitTs only for a pipelined transactio
     generation: 1n,
   });
   await db.prewrite({ k: "1" }, at(10), { minCommitTs: at(11) });
-  await beat("f");
-  await beat("k");
+  await sendHeartbeat("f");
+  await sendHeartbeat("k");
   assert.deepEqual((await db.locks()).map(({ minCommitTs }) => minCommitTs), [at(90), at(11)]);
 });

@@ -14,7 +14,7 @@ import type { StreamHandlers } from "../../../../src/rpc/transport.ts";
 import { ManualClock } from "../../../../src/testing/mod.ts";
 
 const VALUE_BYTES = 100_000;
-const NOTHING = new Uint8Array();
+const EMPTY_BYTES = new Uint8Array();
 
 /** Sends `count` gets with IDs 1 to `count`. Each resolves to the distinct bytes of its value. */
 async function sendGets(
@@ -37,7 +37,13 @@ async function sendGets(
     owner as never,
   );
   const deadline = Deadline.after(clock, 1_000, signal);
-  const request = { command: COMMANDS.RawGet, context: NOTHING, body: NOTHING, deadline, priority: 0 };
+  const request = {
+    command: COMMANDS.RawGet,
+    context: EMPTY_BYTES,
+    body: EMPTY_BYTES,
+    deadline,
+    priority: 0,
+  };
   const results = Array.from(
     { length: count },
     () =>
@@ -97,10 +103,13 @@ test("a pooled buffer is never handed out twice concurrently, and an oversized b
   const size = 4 * 1024 * 1024;
   const first = takeBuffer(size);
   returnBuffer(first);
-  const [again, other] = [takeBuffer(size - 1), takeBuffer(size - 1)];
-  assert.deepEqual([again.buffer === first.buffer, other.buffer === first.buffer], [true, false]);
-  assert.equal(again.length, size - 1);
-  const huge = takeBuffer(size + 1);
-  returnBuffer(huge);
-  assert.ok(takeBuffer(size + 1).buffer !== huge.buffer);
+  const [reusedBuffer, freshBuffer] = [takeBuffer(size - 1), takeBuffer(size - 1)];
+  assert.deepEqual([reusedBuffer.buffer === first.buffer, freshBuffer.buffer === first.buffer], [
+    true,
+    false,
+  ]);
+  assert.equal(reusedBuffer.length, size - 1);
+  const oversizedBuffer = takeBuffer(size + 1);
+  returnBuffer(oversizedBuffer);
+  assert.ok(takeBuffer(size + 1).buffer !== oversizedBuffer.buffer);
 });

@@ -11,24 +11,24 @@ import { SCAN_ENTRIES, SCAN_RAW_ENTRIES } from "../../../../src/rpc/commands/ent
 import { COMMANDS } from "../../../../src/rpc/commands/table.ts";
 import { arbitraryMessage, unknownFields } from "../../../helpers/arbitraries.ts";
 
-interface WholePair {
+interface DecodedPair {
   readonly key: Uint8Array;
   readonly value: Uint8Array;
   readonly error: unknown;
 }
 
-function entryOf({ key, value, error }: WholePair): unknown {
+function entryOf({ key, value, error }: DecodedPair): unknown {
   return error === undefined ? { key, value } : { key, value, error };
 }
 
-function bytesOf(schema: DescMessage, reply: Message, unknown: Uint8Array): Uint8Array {
-  return concatBytes(toBinary(schema, reply), unknown);
+function bytesOf(schema: DescMessage, reply: Message, unknownBytes: Uint8Array): Uint8Array {
+  return concatBytes(toBinary(schema, reply), unknownBytes);
 }
 
 test("[RPC-033] RawScan entries equal the decoded pairs without unset fields", () => {
   const replies = arbitraryMessage(kvrpc.RawScanResponseSchema);
-  fc.assert(fc.property(replies, unknownFields, (reply, unknown) => {
-    const bytes = bytesOf(kvrpc.RawScanResponseSchema, reply, unknown);
+  fc.assert(fc.property(replies, unknownFields, (reply, unknownBytes) => {
+    const bytes = bytesOf(kvrpc.RawScanResponseSchema, reply, unknownBytes);
     const { regionError, kvs } = COMMANDS.RawScan.decode(bytes);
     assert.deepEqual(SCAN_RAW_ENTRIES.decode(bytes), { regionError, kvs: kvs.map(entryOf) });
   }));
@@ -36,8 +36,8 @@ test("[RPC-033] RawScan entries equal the decoded pairs without unset fields", (
 
 test("[RPC-033] KvScan entries equal the decoded pairs without unset fields", () => {
   const replies = arbitraryMessage(kvrpc.ScanResponseSchema);
-  fc.assert(fc.property(replies, unknownFields, (reply, unknown) => {
-    const bytes = bytesOf(kvrpc.ScanResponseSchema, reply, unknown);
+  fc.assert(fc.property(replies, unknownFields, (reply, unknownBytes) => {
+    const bytes = bytesOf(kvrpc.ScanResponseSchema, reply, unknownBytes);
     const { regionError, error, pairs } = COMMANDS.KvScan.decode(bytes);
     assert.deepEqual(SCAN_ENTRIES.decode(bytes), { regionError, error, pairs: pairs.map(entryOf) });
   }));

@@ -16,24 +16,24 @@ test("EntryTable behaves like a Map under ID collisions", () => {
     const model = new Map<number, BatchEntry>();
     // Covers IDs above 32 bits, and long-lived entries among short-lived ones.
     let id = seed % 2 === 0 ? 1 : 2 ** 32 - 700;
-    const share = 2 + random.int(4);
+    const addWeight = 2 + random.int(4);
     for (let step = 0; step < 3_000; step++) {
-      const present = [...model.keys()];
-      if (present.length === 0 || random.int(share) > 0 && present.length < 300) {
+      const presentIds = [...model.keys()];
+      if (presentIds.length === 0 || random.int(addWeight) > 0 && presentIds.length < 300) {
         id += random.int(8) === 0 ? 64 * random.int(9) + 1 : 1;
         const entry = entryOf(id);
         table.add(entry);
         model.set(id, entry);
       } else {
-        const gone = random.int(20) === 0 ? id + 1 : random.pick(present);
-        assert.equal(table.delete(gone), model.delete(gone));
+        const deletedId = random.int(20) === 0 ? id + 1 : random.pick(presentIds);
+        assert.equal(table.delete(deletedId), model.delete(deletedId));
       }
-      const wanted = random.int(2) === 0 ? id - random.int(400) : random.pick([...present, id]);
-      assert.equal(table.get(wanted), model.get(wanted));
+      const lookupId = random.int(2) === 0 ? id - random.int(400) : random.pick([...presentIds, id]);
+      assert.equal(table.get(lookupId), model.get(lookupId));
       assert.equal(table.size, model.size);
     }
     assert.deepEqual(table.values(), [...model.values()].sort((a, b) => a.id - b.id));
-    for (const [known, entry] of model) assert.equal(table.get(known), entry);
+    for (const [entryId, entry] of model) assert.equal(table.get(entryId), entry);
     table.clear();
     assert.deepEqual([table.size, table.values()], [0, []]);
   }

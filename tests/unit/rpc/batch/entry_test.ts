@@ -10,45 +10,45 @@ import type { Descriptor } from "../../../../src/rpc/commands/descriptor.ts";
 import { ManualClock } from "../../../../src/testing/manual_clock.ts";
 import { fullGc } from "../../../helpers/heap.ts";
 
-const NOTHING = new Uint8Array(0);
+const EMPTY_BYTES = new Uint8Array(0);
 // Declared at module level, because a closure created in the promise's scope would keep the promise alive.
 const OWNER = { address: "store-1:20160", onSettled: () => {} };
 
 /** Creates an entry that holds the only strong reference to its caller's promise. */
-function called(): { readonly entry: BatchEntry; readonly caller: WeakRef<object> } {
-  let parts: ConstructorParameters<typeof BatchEntry> | undefined;
+function createEntry(): { readonly entry: BatchEntry; readonly caller: WeakRef<object> } {
+  let entryArgs: ConstructorParameters<typeof BatchEntry> | undefined;
   const promise = new Promise<unknown>((resolve, reject) => {
     const request = {
       command: COMMANDS.RawGet as Descriptor<unknown, unknown>,
-      context: NOTHING,
-      body: NOTHING,
+      context: EMPTY_BYTES,
+      body: EMPTY_BYTES,
       deadline: Deadline.never(new ManualClock()),
       priority: 0,
     };
-    parts = [1, request, { size: 0, now: 0, owner: OWNER }, resolve, reject];
+    entryArgs = [1, request, { size: 0, now: 0, owner: OWNER }, resolve, reject];
   });
   promise.catch(() => {});
-  assert.ok(parts !== undefined);
-  return { entry: new BatchEntry(...parts), caller: new WeakRef(promise) };
+  assert.ok(entryArgs !== undefined);
+  return { entry: new BatchEntry(...entryArgs), caller: new WeakRef(promise) };
 }
 
-for (const end of ["resolve", "reject"] as const) {
-  test(`after ${end}() an entry retains neither its caller's promise nor the response`, async () => {
-    const calls = Array.from({ length: 100 }, called);
-    const held = (): number => calls.filter(({ caller }) => caller.deref() !== undefined).length;
-    await turn();
+for (const settle of ["resolve", "reject"] as const) {
+  test(`after ${settle}() an entry retains neither its caller's promise nor the response`, async () => {
+    const calls = Array.from({ length: 100 }, createEntry);
+    const retainedCount = (): number => calls.filter(({ caller }) => caller.deref() !== undefined).length;
+    await nextEventLoopTurn();
     fullGc();
-    assert.equal(held(), 100, "pending callers are retained");
-    for (const { entry } of calls) entry[end]({ pairs: [] });
-    await turn();
+    assert.equal(retainedCount(), 100, "pending callers are retained");
+    for (const { entry } of calls) entry[settle]({ pairs: [] });
+    await nextEventLoopTurn();
     fullGc();
     // A conservative collector may retain a few through stale stack slots.
-    assert.ok(held() < 10, `${held()} are held`);
+    assert.ok(retainedCount() < 10, `${retainedCount()} are held`);
     assert.ok(calls.every(({ entry }) => entry.isSettled));
   });
 }
 
 /** A WeakRef keeps its target alive until the end of the current event loop turn. */
-function turn(): Promise<void> {
+function nextEventLoopTurn(): Promise<void> {
   return new Promise((resolve) => void setImmediate(resolve));
 }

@@ -11,17 +11,17 @@ import { hasKind } from "../../../helpers/error_kind.ts";
 const LIMIT = 300;
 
 /** Feeds a message to `LargeBatch` in chunks whose sizes come from `nextChunkSize`. */
-function read(message: Uint8Array, pieces: () => number): ReducedBatch {
+function read(message: Uint8Array, nextChunkSize: () => number): ReducedBatch {
   let result: ReducedBatch | undefined;
   const batch = new LargeBatch(message.length, LIMIT, (reduced) => {
     assert.equal(result, undefined);
     result = reduced;
   });
-  for (let at = 0; at < message.length;) {
+  for (let offset = 0; offset < message.length;) {
     assert.equal(result, undefined);
-    const size = pieces();
-    batch.push(message.subarray(at, at + size));
-    at += size;
+    const size = nextChunkSize();
+    batch.push(message.subarray(offset, offset + size));
+    offset += size;
   }
   return result ?? assert.fail("it did not end");
 }
@@ -29,38 +29,47 @@ function read(message: Uint8Array, pieces: () => number): ReducedBatch {
 test("LargeBatch drops only the responses above the limit, at any chunk size", () => {
   for (let seed = 1; seed <= 200; seed++) {
     const random = new SeededRandom(seed);
-    const below = (limit: number): number => Math.floor(random.next() * limit);
-    const values = Array.from({ length: below(12) }, () => new Uint8Array(below(2 * LIMIT)).fill(below(256)));
+    const randomBelow = (limit: number): number => Math.floor(random.next() * limit);
+    const values = Array.from(
+      { length: randomBelow(12) },
+      () => new Uint8Array(randomBelow(2 * LIMIT)).fill(randomBelow(256)),
+    );
     const response = (value: Uint8Array) => ({ cmd: { case: "RawGet", value: { value } } } as const);
-    const facts = {
-      requestIds: values.map((_, index) => BigInt(index) * 2n ** BigInt(below(40))),
-      transportLayerLoad: BigInt(below(1_000)),
+    const batchFields = {
+      requestIds: values.map((_, index) => BigInt(index) * 2n ** BigInt(randomBelow(40))),
+      transportLayerLoad: BigInt(randomBelow(1_000)),
       healthFeedback: { storeId: 2n ** 60n, feedbackSeqNo: 1n, slowScore: 3 },
     };
-    const whole = create(BatchCommandsResponseSchema, { ...facts, responses: values.map(response) });
-    const sizes = whole.responses.map((one) => {
-      const alone = create(BatchCommandsResponseSchema, { responses: [one] });
+    const fullBatch = create(BatchCommandsResponseSchema, {
+      ...batchFields,
+      responses: values.map(response),
+    });
+    const sizes = fullBatch.responses.map((item) => {
+      const singleBatch = create(BatchCommandsResponseSchema, { responses: [item] });
       // Subtract the tag and the one- or two-byte length prefix.
-      const size = toBinary(BatchCommandsResponseSchema, alone).length;
+      const size = toBinary(BatchCommandsResponseSchema, singleBatch).length;
       return size - (size > 0x80 + 1 ? 3 : 2);
     });
-    const { message, skipped } = read(toBinary(BatchCommandsResponseSchema, whole), () => 1 + below(seed));
-    const large = sizes.flatMap((size, index) => size > LIMIT ? [[index, size] as const] : []);
-    assert.deepEqual([...skipped], large, `seed ${seed}`);
+    const { message, skipped } = read(
+      toBinary(BatchCommandsResponseSchema, fullBatch),
+      () => 1 + randomBelow(seed),
+    );
+    const oversized = sizes.flatMap((size, index) => size > LIMIT ? [[index, size] as const] : []);
+    assert.deepEqual([...skipped], oversized, `seed ${seed}`);
     const responses = values.map((value, index) => skipped.has(index) ? {} : response(value));
-    const expected = create(BatchCommandsResponseSchema, { ...facts, responses });
+    const expected = create(BatchCommandsResponseSchema, { ...batchFields, responses });
     assert.deepEqual(fromBinary(BatchCommandsResponseSchema, message), expected, `seed ${seed}`);
   }
 });
 
 test("LargeBatch rejects a malformed message", () => {
-  const broken: readonly (readonly number[])[] = [
+  const malformedMessages: readonly (readonly number[])[] = [
     // A field longer than the message, an unterminated varint and an invalid wire type.
     [0x0a, 0x7f, 1],
     Array(30).fill(0x80),
     [0x0b, 1],
   ];
-  for (const bytes of broken) {
+  for (const bytes of malformedMessages) {
     for (const size of [1, bytes.length]) {
       assert.throws(() => read(Uint8Array.from(bytes), () => size), hasKind("protocol"));
     }

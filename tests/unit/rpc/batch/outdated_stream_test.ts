@@ -93,22 +93,28 @@ function setUp(): Setup {
 
 test("an outdated stream drains its commands and ends, while new commands use a new stream", async () => {
   const { clock, lanes, streams, get, respond } = setUp();
-  const before = get();
+  const earlierGet = get();
   await clock.advance(0);
-  const [old] = streams;
-  assert.ok(old !== undefined);
-  old.handlers.onOutdated?.();
-  old.handlers.onOutdated?.();
-  const after = get();
+  const [outdatedStream] = streams;
+  assert.ok(outdatedStream !== undefined);
+  outdatedStream.handlers.onOutdated?.();
+  outdatedStream.handlers.onOutdated?.();
+  const laterGet = get();
   await clock.advance(0);
   assert.equal(streams.length, 2);
-  assert.deepEqual([lanes.inFlight, lanes.openStreams, old.state], [2, 2, "open"]);
-  respond(old);
-  await before;
-  assert.equal(old.state, "ended");
+  assert.deepEqual([lanes.inFlight, lanes.openStreams, outdatedStream.state], [2, 2, "open"]);
+  respond(outdatedStream);
+  await earlierGet;
+  assert.equal(outdatedStream.state, "ended");
   respond(streams[1] ?? assert.fail());
-  await after;
-  old.handlers.onClose({ code: 0, message: "", trailers: {}, origin: "peer", isMaybeExecuted: true });
+  await laterGet;
+  outdatedStream.handlers.onClose({
+    code: 0,
+    message: "",
+    trailers: {},
+    origin: "peer",
+    isMaybeExecuted: true,
+  });
   assert.deepEqual([lanes.inFlight, lanes.openStreams, lanes.live, clock.pendingTimers], [0, 1, 0, 0]);
 });
 
@@ -116,26 +122,29 @@ test("an idle outdated stream ends immediately", async () => {
   const { clock, streams, get, respond } = setUp();
   const first = get();
   await clock.advance(0);
-  const [old] = streams;
-  assert.ok(old !== undefined);
-  respond(old);
+  const [outdatedStream] = streams;
+  assert.ok(outdatedStream !== undefined);
+  respond(outdatedStream);
   await first;
-  old.handlers.onOutdated?.();
-  assert.equal(old.state, "ended");
+  outdatedStream.handlers.onOutdated?.();
+  assert.equal(outdatedStream.state, "ended");
 });
 
 test("a stuck outdated stream is cancelled when its last command times out", async () => {
   const { clock, streams, get } = setUp();
-  const stuck = get(50);
-  const failed = assert.rejects(stuck, (error) => TikvError.is(error) && error.kind === "timeout");
+  const stuckGet = get(50);
+  const timeoutAssertion = assert.rejects(
+    stuckGet,
+    (error) => TikvError.is(error) && error.kind === "timeout",
+  );
   await clock.advance(0);
-  const [old] = streams;
-  assert.ok(old !== undefined);
-  old.handlers.onOutdated?.();
-  assert.equal(old.state, "open");
+  const [outdatedStream] = streams;
+  assert.ok(outdatedStream !== undefined);
+  outdatedStream.handlers.onOutdated?.();
+  assert.equal(outdatedStream.state, "open");
   await clock.advance(60);
-  await failed;
-  assert.equal(old.state, "cancelled");
+  await timeoutAssertion;
+  assert.equal(outdatedStream.state, "cancelled");
 });
 
 test("close() ends outdated streams too", async () => {

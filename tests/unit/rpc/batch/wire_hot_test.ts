@@ -31,7 +31,7 @@ const HOT: Partial<Record<CommandName, readonly [DescMessage, DescMessage]>> = {
   RawScan: [kvrpc.RawScanRequestSchema, kvrpc.RawScanResponseSchema],
 };
 
-const hot = Object.entries(HOT).map(([name, [request, reply]]) => ({
+const hotCommands = Object.entries(HOT).map(([name, [request, reply]]) => ({
   command: COMMANDS[name as CommandName] as Descriptor<unknown, unknown>,
   request,
   reply,
@@ -47,11 +47,11 @@ function asBody(message: Message): Message {
 }
 
 test("[RPC-033] the hot-path commands, and no others, have hand-written codecs", () => {
-  const byHand = Object.values(COMMANDS).filter(({ decodeFrom }) => decodeFrom !== undefined);
-  assert.deepEqual(byHand.map(({ name }) => name).sort(), Object.keys(HOT).sort());
+  const handWritten = Object.values(COMMANDS).filter(({ decodeFrom }) => decodeFrom !== undefined);
+  assert.deepEqual(handWritten.map(({ name }) => name).sort(), Object.keys(HOT).sort());
 });
 
-for (const { command, request, reply } of hot) {
+for (const { command, request, reply } of hotCommands) {
   test(`[RPC-033] encode() of ${command.name} matches the generated encoder`, () => {
     const bodies = arbitraryMessage(request, { without: ["context"] }).map(asBody);
     fc.assert(fc.property(bodies, (body) => {
@@ -63,16 +63,16 @@ for (const { command, request, reply } of hot) {
     fc.assert(fc.property(arbitraryMessage(reply), unknownFields, unknownFields, (message, before, after) => {
       const bytes = concatBytes(before, toBinary(reply, message), after);
       // Zero the input afterwards to verify that the decoder copies the bytes it keeps.
-      const given = bytes.slice();
-      const decoded = command.decode(given);
-      given.fill(0);
+      const input = bytes.slice();
+      const decoded = command.decode(input);
+      input.fill(0);
       const details = execDetailsOf(decoded as DetailedReply);
-      const seen = {
+      const actual = {
         ...(decoded as Record<string, unknown>),
         execDetailsV2: details,
         execDetailsV2Bytes: undefined,
       };
-      assert.deepEqual(plain(seen), plain(fromBinary(reply, bytes)));
+      assert.deepEqual(plain(actual), plain(fromBinary(reply, bytes)));
     }));
   });
 
@@ -88,14 +88,14 @@ for (const { command, request, reply } of hot) {
   });
 
   test(`decode() of ${command.name} fails on truncated input only with a protocol error or RangeError`, () => {
-    fc.assert(fc.property(arbitraryMessage(reply, { depth: 1 }), fc.nat(), (message, at) => {
+    fc.assert(fc.property(arbitraryMessage(reply, { depth: 1 }), fc.nat(), (message, cutOffset) => {
       const bytes = toBinary(reply, message);
-      const cut = bytes.subarray(0, at % (bytes.length + 1));
+      const truncated = bytes.subarray(0, cutOffset % (bytes.length + 1));
       try {
-        command.decode(cut);
+        command.decode(truncated);
       } catch (error) {
         // The generated decoder of nested errors throws RangeError, which the caller wraps.
-        if (!(error instanceof RangeError)) throwsKind(() => command.decode(cut), "protocol");
+        if (!(error instanceof RangeError)) throwsKind(() => command.decode(truncated), "protocol");
       }
     }));
   });

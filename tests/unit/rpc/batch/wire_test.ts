@@ -100,10 +100,10 @@ test("large values are included in a batch without copying", () => {
   const { requests, requestIds } = fromBinary(tikv.BatchCommandsRequestSchema, flatten(written));
   assert.deepEqual(requestIds, [0n, 1n, 2n, 3n, 4n]);
   assert.deepEqual(requests.map(({ cmd }) => cmd.value), expected);
-  const alone = items.map(({ body }) =>
+  const unaryRequests = items.map(({ body }) =>
     fromBinary(kvrpc.RawPutRequestSchema, encodeUnaryRequest(context, body))
   );
-  assert.deepEqual(alone, expected);
+  assert.deepEqual(unaryRequests, expected);
 });
 
 test("encodeUnaryRequest() prepends the Context to the body", () => {
@@ -112,10 +112,10 @@ test("encodeUnaryRequest() prepends the Context to the body", () => {
     const { context, ...body } = message as kvrpc.RawGetRequest;
     const contextBytes = context === undefined ? new Uint8Array() : toBinary(kvrpc.ContextSchema, context);
     const bodyBytes = toBinary(kvrpc.RawGetRequestSchema, create(kvrpc.RawGetRequestSchema, body as never));
-    const whole = encodeUnaryRequest(contextBytes, bodyBytes);
-    assert.equal(whole.length, messageSize(contextBytes, bodyBytes));
+    const encoded = encodeUnaryRequest(contextBytes, bodyBytes);
+    assert.equal(encoded.length, messageSize(contextBytes, bodyBytes));
     if (context === undefined || contextBytes.length > 0) {
-      assert.deepEqual(whole, toBinary(kvrpc.RawGetRequestSchema, message as kvrpc.RawGetRequest));
+      assert.deepEqual(encoded, toBinary(kvrpc.RawGetRequestSchema, message as kvrpc.RawGetRequest));
     }
   }));
 });
@@ -145,8 +145,8 @@ test("[RPC-014] BatchResponses locates each response of a generated message", ()
     assert.equal(batch.transportLayerLoad, load);
     for (const [index, [id, response]] of pairs.entries()) {
       assert.equal(batch.ids[index], id);
-      const found = bytes.subarray(batch.starts[index], batch.ends[index]);
-      assert.deepEqual(found, toBinary(tikv.BatchCommandsResponse_ResponseSchema, response as never));
+      const responseBytes = bytes.subarray(batch.starts[index], batch.ends[index]);
+      assert.deepEqual(responseBytes, toBinary(tikv.BatchCommandsResponse_ResponseSchema, response as never));
     }
     assert.equal(batch.health === undefined, health === undefined);
     if (batch.health !== undefined) {

@@ -61,13 +61,15 @@ class Model {
   restore(cells: Cells): void {
     const restored = new Map<string, Cell>();
     for (const key of new Set([...this.cells.keys(), ...cells.keys()])) {
-      const now = this.cells.get(key)?.flags ?? 0;
-      const then = cells.get(key);
-      let flags = (now & PERSISTENT_FLAGS) | ((then?.flags ?? 0) & ~PERSISTENT_FLAGS);
-      if (then?.value !== undefined && (now & KEY_FLAG.locked) === 0) {
-        flags |= (then?.flags ?? 0) & KEY_FLAG.needConstraintCheckInPrewrite;
+      const currentFlags = this.cells.get(key)?.flags ?? 0;
+      const savedCell = cells.get(key);
+      let flags = (currentFlags & PERSISTENT_FLAGS) | ((savedCell?.flags ?? 0) & ~PERSISTENT_FLAGS);
+      if (savedCell?.value !== undefined && (currentFlags & KEY_FLAG.locked) === 0) {
+        flags |= (savedCell?.flags ?? 0) & KEY_FLAG.needConstraintCheckInPrewrite;
       }
-      if (then?.value !== undefined || flags !== 0) restored.set(key, { flags, value: then?.value });
+      if (savedCell?.value !== undefined || flags !== 0) {
+        restored.set(key, { flags, value: savedCell?.value });
+      }
     }
     this.cells = restored;
   }
@@ -129,7 +131,7 @@ function steps(): fc.Arbitrary<Step[]> {
 }
 
 /** Returns the kind of the error that `action` throws, if any. */
-function failureOf(action: () => void): string | undefined {
+function errorKindOf(action: () => void): string | undefined {
   try {
     action();
     return undefined;
@@ -146,7 +148,7 @@ function runStep(buffer: WriteBuffer, model: Model, checkpoints: Checkpoint[], s
     case "flags": {
       const { key, changes } = step;
       const value = step.do === "put" ? hex(step.value) : step.do === "delete" ? null : undefined;
-      const failure = failureOf(() => {
+      const failure = errorKindOf(() => {
         if (step.do === "put") buffer.put(key, step.value, changes);
         else if (step.do === "delete") buffer.delete(key, changes);
         else buffer.updateFlags(key, changes);
@@ -159,29 +161,29 @@ function runStep(buffer: WriteBuffer, model: Model, checkpoints: Checkpoint[], s
       assert.equal(buffer.stage(), model.depth);
       return;
     case "release": {
-      const at = model.marks.findLastIndex(({ kind }) => kind === "stage");
-      if (at >= 0) model.marks.splice(at, 1);
-      assert.equal(failureOf(() => buffer.release(buffer.depth)), at >= 0 ? undefined : "misuse");
+      const markIndex = model.marks.findLastIndex(({ kind }) => kind === "stage");
+      if (markIndex >= 0) model.marks.splice(markIndex, 1);
+      assert.equal(errorKindOf(() => buffer.release(buffer.depth)), markIndex >= 0 ? undefined : "misuse");
       return;
     }
     case "cleanup": {
-      const at = model.marks.findLastIndex(({ kind }) => kind === "stage");
-      const mark = model.marks[at];
+      const markIndex = model.marks.findLastIndex(({ kind }) => kind === "stage");
+      const mark = model.marks[markIndex];
       buffer.cleanup(buffer.depth);
       if (mark === undefined) return;
-      model.marks = model.marks.slice(0, at);
+      model.marks = model.marks.slice(0, markIndex);
       model.restore(mark.cells);
       return;
     }
     case "checkpoint": {
       const ofBuffer = buffer.checkpoint();
-      const twin = checkpoints.find((other) => other.ofBuffer === ofBuffer);
-      if (twin !== undefined) {
+      const existingCheckpoint = checkpoints.find((other) => other.ofBuffer === ofBuffer);
+      if (existingCheckpoint !== undefined) {
         // Reusing a checkpoint is valid only if nothing was written since.
-        assert.equal(model.marks.at(-1), twin.mark);
-        assert.deepEqual(valuesOf(model.cells), valuesOf(twin.mark.cells));
+        assert.equal(model.marks.at(-1), existingCheckpoint.mark);
+        assert.deepEqual(valuesOf(model.cells), valuesOf(existingCheckpoint.mark.cells));
         // A stage that was cleaned up in between may have left lock flags.
-        twin.mark.cells = model.cells;
+        existingCheckpoint.mark.cells = model.cells;
         return;
       }
       const mark = { kind: "checkpoint" as const, cells: model.cells };
@@ -190,15 +192,16 @@ function runStep(buffer: WriteBuffer, model: Model, checkpoints: Checkpoint[], s
       return;
     }
     case "revert": {
-      const chosen = checkpoints[step.which % Math.max(1, checkpoints.length)];
-      if (chosen === undefined) return;
-      const at = model.marks.indexOf(chosen.mark);
-      const isAllowed = at >= 0 && model.marks.slice(at).every(({ kind }) => kind === "checkpoint");
-      const failure = failureOf(() => buffer.revert(chosen.ofBuffer));
+      const target = checkpoints[step.which % Math.max(1, checkpoints.length)];
+      if (target === undefined) return;
+      const markIndex = model.marks.indexOf(target.mark);
+      const isAllowed = markIndex >= 0 &&
+        model.marks.slice(markIndex).every(({ kind }) => kind === "checkpoint");
+      const failure = errorKindOf(() => buffer.revert(target.ofBuffer));
       assert.equal(failure, isAllowed ? undefined : "misuse");
       if (!isAllowed) return;
-      model.marks = model.marks.slice(0, at + 1);
-      model.restore(chosen.mark.cells);
+      model.marks = model.marks.slice(0, markIndex + 1);
+      model.restore(target.mark.cells);
     }
   }
 }
@@ -211,18 +214,18 @@ interface Checkpoint {
 function assertSame(buffer: WriteBuffer, model: Model): void {
   // Hex strings sort like their bytes.
   const expected = [...model.cells].toSorted(byKey);
-  const seen = [...buffer.entries(ALL_KEYS, { lockOnly: true })].map(({ key, flags, write }) => {
+  const actual = [...buffer.entries(ALL_KEYS, { lockOnly: true })].map(({ key, flags, write }) => {
     const value = write.kind === "value" ? hex(write.value) : write.kind === "tombstone" ? null : undefined;
     return [hex(key), { flags, value }] as const;
   });
-  assert.deepEqual(seen, expected);
+  assert.deepEqual(actual, expected);
   assert.equal(buffer.keyCount, model.cells.size);
   assert.equal(buffer.sizeBytes, model.sizeBytes);
   assert.equal(buffer.depth, model.depth);
 }
 
 test("[TXN-050] [TXN-051] [TXN-052] [TXN-053] the buffer matches a reference model under random operations", () => {
-  const happened = new Set<string>();
+  const coveredCases = new Set<string>();
   fc.assert(
     fc.property(steps(), (list) => {
       const buffer = new WriteBuffer(LIMITS);
@@ -233,16 +236,16 @@ test("[TXN-050] [TXN-051] [TXN-052] [TXN-053] the buffer matches a reference mod
         runStep(buffer, model, checkpoints, step);
         assertSame(buffer, model);
         if (model.cells !== before && model.cells.size < before.size) {
-          happened.add(`${step.do} removed a key`);
+          coveredCases.add(`${step.do} removed a key`);
         }
-        if (step.do === "put" && model.cells === before) happened.add("put rejected");
+        if (step.do === "put" && model.cells === before) coveredCases.add("put rejected");
       }
     }),
     { numRuns: 2000, seed: SEED },
   );
   // Guards against a generator that never reaches these cases.
   assert.deepEqual(
-    happened,
+    coveredCases,
     new Set(["put rejected", "flags removed a key", "cleanup removed a key", "revert removed a key"]),
   );
 });

@@ -84,8 +84,8 @@ test("[TXN-052] cleanup() keeps a new key only if it has persistent flags", () =
     buffer.put(A, b("1"), ["presume-not-exists", change]);
     buffer.put(B, b("2"), ["presume-not-exists"]);
     buffer.cleanup(1);
-    const kept = { key: A, flags: KEY_FLAG[flag], write: { kind: "lock-only" } };
-    assert.deepEqual(contentOf(buffer), { entries: [kept], keyCount: 1, sizeBytes: 1 });
+    const keptEntry = { key: A, flags: KEY_FLAG[flag], write: { kind: "lock-only" } };
+    assert.deepEqual(contentOf(buffer), { entries: [keptEntry], keyCount: 1, sizeBytes: 1 });
   }
 });
 
@@ -202,8 +202,8 @@ test("[TXN-053] revert() rejects a checkpoint that an earlier revert() discarded
   buffer.revert(first);
   buffer.put(A, b("v2"));
   buffer.put(B, b("v2"));
-  for (const invalid of [second, new WriteBuffer().checkpoint()]) {
-    throwsKind(() => buffer.revert(invalid), "misuse");
+  for (const invalidCheckpoint of [second, new WriteBuffer().checkpoint()]) {
+    throwsKind(() => buffer.revert(invalidCheckpoint), "misuse");
   }
   assert.deepEqual(buffer.get(A), valueOf("v2"));
 });

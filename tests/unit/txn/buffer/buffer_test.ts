@@ -71,29 +71,29 @@ test("put() copies the key and the value", () => {
 });
 
 test("[TXN-051] a write above a limit throws too-large and changes nothing", () => {
-  const full = (limits: ConstructorParameters<typeof WriteBuffer>[0]): WriteBuffer => {
+  const fullBuffer = (limits: ConstructorParameters<typeof WriteBuffer>[0]): WriteBuffer => {
     const buffer = new WriteBuffer(limits);
     buffer.put(A, b("1234"));
     buffer.delete(B);
     return buffer;
   };
-  const long = new Uint8Array(65_536);
+  const longKey = new Uint8Array(65_536);
   const cases: readonly [string, WriteBuffer, (buffer: WriteBuffer) => void][] = [
-    ["key", full({}), (buffer) => buffer.put(long, b("1"))],
-    ["deleted key", full({}), (buffer) => buffer.delete(long)],
-    ["locked key", full({}), (buffer) => buffer.updateFlags(long, ["locked"])],
-    ["entry", full({ maxEntryBytes: 5 }), (buffer) => buffer.put(A, b("12345"), ["locked"])],
-    ["total by a longer value", full({ maxTotalBytes: 6 }), (buffer) => buffer.put(A, b("12345"))],
-    ["total by a new key", full({ maxTotalBytes: 6 }), (buffer) => buffer.put(b("c"), b("1"))],
-    ["total by a tombstone", full({ maxTotalBytes: 6 }), (buffer) => buffer.delete(b("c"))],
-    ["total by flags", full({ maxTotalBytes: 6 }), (buffer) => buffer.updateFlags(b("c"), [])],
-    ["keys", full({ maxKeys: 2 }), (buffer) => buffer.put(b("c"), b("1"))],
-    ["keys by flags", full({ maxKeys: 2 }), (buffer) => buffer.updateFlags(b("c"), ["locked"])],
+    ["key", fullBuffer({}), (buffer) => buffer.put(longKey, b("1"))],
+    ["deleted key", fullBuffer({}), (buffer) => buffer.delete(longKey)],
+    ["locked key", fullBuffer({}), (buffer) => buffer.updateFlags(longKey, ["locked"])],
+    ["entry", fullBuffer({ maxEntryBytes: 5 }), (buffer) => buffer.put(A, b("12345"), ["locked"])],
+    ["total by a longer value", fullBuffer({ maxTotalBytes: 6 }), (buffer) => buffer.put(A, b("12345"))],
+    ["total by a new key", fullBuffer({ maxTotalBytes: 6 }), (buffer) => buffer.put(b("c"), b("1"))],
+    ["total by a tombstone", fullBuffer({ maxTotalBytes: 6 }), (buffer) => buffer.delete(b("c"))],
+    ["total by flags", fullBuffer({ maxTotalBytes: 6 }), (buffer) => buffer.updateFlags(b("c"), [])],
+    ["keys", fullBuffer({ maxKeys: 2 }), (buffer) => buffer.put(b("c"), b("1"))],
+    ["keys by flags", fullBuffer({ maxKeys: 2 }), (buffer) => buffer.updateFlags(b("c"), ["locked"])],
   ];
-  for (const [why, buffer, write] of cases) {
+  for (const [description, buffer, write] of cases) {
     const before = contentOf(buffer);
-    throwsKind(() => write(buffer), "too-large", why);
-    assert.deepEqual(contentOf(buffer), before, why);
+    throwsKind(() => write(buffer), "too-large", description);
+    assert.deepEqual(contentOf(buffer), before, description);
   }
 });
 
@@ -170,11 +170,13 @@ test("[TXN-055] entries() stays valid when the buffer is modified during iterati
     for (const key of ["b", "d", "f"]) buffer.put(b(key), b("old"));
     const handle = buffer.stage();
     buffer.put(b("e"), b("staged"));
-    const seen: string[] = [];
+    const visited: string[] = [];
     for (const { key, write } of buffer.entries(undefined, { reverse })) {
       await Promise.resolve();
-      seen.push(`${hex(key)} ${write.kind === "value" ? new TextDecoder().decode(write.value) : write.kind}`);
-      if (seen.length !== 1) continue;
+      visited.push(
+        `${hex(key)} ${write.kind === "value" ? new TextDecoder().decode(write.value) : write.kind}`,
+      );
+      if (visited.length !== 1) continue;
       buffer.cleanup(handle);
       buffer.put(b("c"), b("new"));
       buffer.put(b("d"), b("new"));
@@ -183,7 +185,7 @@ test("[TXN-055] entries() stays valid when the buffer is modified during iterati
     }
     const forward = ["62 old", "63 new", "64 new", "66 old", "67 tombstone"];
     const backward = ["66 old", "64 new", "63 new", "62 old", "61 tombstone"];
-    assert.deepEqual(seen, reverse ? backward : forward);
+    assert.deepEqual(visited, reverse ? backward : forward);
   }
 });
 
@@ -194,19 +196,19 @@ test("[TXN-131] take() moves out all writes and leaves flags-only keys", () => {
   buffer.updateFlags(b("c"), ["assert-exist"]);
   assert.deepEqual([buffer.keyCount, buffer.writeCount], [3, 2]);
   const savepoint = buffer.checkpoint();
-  const taken = buffer.take();
-  assert.deepEqual([...taken.entries()].map(({ key, flags, write }) => [hex(key), flags, write]), [
+  const takenBuffer = buffer.take();
+  assert.deepEqual([...takenBuffer.entries()].map(({ key, flags, write }) => [hex(key), flags, write]), [
     [hex(A), KEY_FLAG.presumeNotExists, valueOf("1")],
     [hex(B), 0, TOMBSTONE],
   ]);
-  assert.deepEqual([taken.keyCount, taken.writeCount, taken.sizeBytes], [2, 2, 3]);
+  assert.deepEqual([takenBuffer.keyCount, takenBuffer.writeCount, takenBuffer.sizeBytes], [2, 2, 3]);
   assert.deepEqual([buffer.keyCount, buffer.writeCount, buffer.sizeBytes], [1, 0, 1]);
   assert.deepEqual([buffer.get(A), buffer.get(b("c"))], [undefined, LOCK_ONLY]);
   assert.equal(buffer.flags(b("c")), KEY_FLAG.assertExist);
   // The buffers are now independent, and the original has room again.
   buffer.put(A, b("2"));
   buffer.put(B, b("2"));
-  assert.deepEqual(taken.get(A), valueOf("1"));
+  assert.deepEqual(takenBuffer.get(A), valueOf("1"));
   throwsKind(() => buffer.revert(savepoint), "misuse");
   const handle = buffer.stage();
   throwsKind(() => buffer.take(), "misuse");

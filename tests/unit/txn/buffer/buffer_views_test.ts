@@ -15,12 +15,12 @@ const [A, B, C] = [b("a"), b("b"), b("c")];
 const valueOf = (text: string): PendingWrite => ({ kind: "value", value: b(text) });
 const TOMBSTONE: PendingWrite = { kind: "tombstone" };
 
-function show(write: PendingWrite | undefined): string | undefined {
+function formatWrite(write: PendingWrite | undefined): string | undefined {
   return write?.kind === "value" ? utf8Decode(write.value) : write?.kind;
 }
 
-const shown = (entries: Iterable<BufferEntry>): string[] =>
-  [...entries].map(({ key, write }) => `${utf8Decode(key)} ${show(write)}`);
+const formatEntries = (entries: Iterable<BufferEntry>): string[] =>
+  [...entries].map(({ key, write }) => `${utf8Decode(key)} ${formatWrite(write)}`);
 
 test("[TXN-056] snapshot() reads the buffer as of the start of the outermost stage and ignores later writes", () => {
   const buffer = new WriteBuffer();
@@ -41,13 +41,15 @@ test("[TXN-056] snapshot() reads the buffer as of the start of the outermost sta
     [snapshot.get(C), snapshot.get(b("d")), snapshot.get(b("e"))],
     [undefined, undefined, undefined],
   );
-  assert.deepEqual(shown(snapshot.entries()), ["a 1", "b tombstone"]);
+  assert.deepEqual(formatEntries(snapshot.entries()), ["a 1", "b tombstone"]);
   assert.deepEqual(
-    shown(snapshot.entries(undefined, { lockOnly: true })),
+    formatEntries(snapshot.entries(undefined, { lockOnly: true })),
     ["a 1", "b tombstone", "c lock-only"],
   );
-  assert.deepEqual(shown(snapshot.entries({ start: B, end: b("") }, { reverse: true })), ["b tombstone"]);
-  assert.deepEqual(shown(buffer.snapshot(2).entries()), ["a 2", "b tombstone"]);
+  assert.deepEqual(formatEntries(snapshot.entries({ start: B, end: b("") }, { reverse: true })), [
+    "b tombstone",
+  ]);
+  assert.deepEqual(formatEntries(buffer.snapshot(2).entries()), ["a 2", "b tombstone"]);
   assert.deepEqual(buffer.get(A), valueOf("3"));
 });
 
@@ -55,16 +57,16 @@ test("[TXN-056] a snapshot iterator stays valid across writes and cleanup of nes
   const buffer = new WriteBuffer();
   for (let i = 10; i < 99; i++) buffer.put(b(`k${i}`), b("old"));
   buffer.stage();
-  const seen: string[] = [];
+  const visited: string[] = [];
   for (const { key, write } of buffer.snapshot().entries()) {
-    seen.push(`${utf8Decode(key)} ${show(write)}`);
+    visited.push(`${utf8Decode(key)} ${formatWrite(write)}`);
     const inner = buffer.stage();
     buffer.put(key, b("new"));
-    for (let i = 0; i < 5; i++) buffer.put(b(`k${seen.length + 10}x${i}`), b("between"));
-    if (seen.length % 2 === 0) buffer.cleanup(inner);
+    for (let i = 0; i < 5; i++) buffer.put(b(`k${visited.length + 10}x${i}`), b("between"));
+    if (visited.length % 2 === 0) buffer.cleanup(inner);
     else buffer.release(inner);
   }
-  assert.deepEqual(seen, Array.from({ length: 89 }, (_, i) => `k${i + 10} old`));
+  assert.deepEqual(visited, Array.from({ length: 89 }, (_, i) => `k${i + 10} old`));
 });
 
 test("[TXN-056] snapshot() throws without a stage, and a snapshot throws after its stage is closed", () => {
@@ -75,12 +77,12 @@ test("[TXN-056] snapshot() throws without a stage, and a snapshot throws after i
     buffer.put(B, b("1"));
     const handle = buffer.stage();
     const snapshot = buffer.snapshot();
-    const walk = snapshot.entries();
-    walk.next();
+    const iterator = snapshot.entries();
+    iterator.next();
     buffer.put(C, b("2"));
     buffer[end](handle);
     throwsKind(() => snapshot.get(A), "misuse", end);
-    throwsKind(() => walk.next(), "misuse", end);
+    throwsKind(() => iterator.next(), "misuse", end);
     throwsKind(() => [...snapshot.entries()], "misuse", end);
     throwsKind(() => buffer.snapshot(handle), "misuse", end);
   }
@@ -96,10 +98,10 @@ test("[TXN-054] changes() yields each key written in a stage once, with its curr
   buffer.updateFlags(b("d"), ["locked"]);
   const inner = buffer.stage();
   buffer.delete(C);
-  assert.deepEqual(shown(buffer.changes(outer)), ["a 2", "c tombstone"]);
+  assert.deepEqual(formatEntries(buffer.changes(outer)), ["a 2", "c tombstone"]);
   assert.deepEqual([...buffer.changes(inner)], [{ key: C, flags: KEY_FLAG.newlyInserted, write: TOMBSTONE }]);
   buffer.cleanup(inner);
-  assert.deepEqual(shown(buffer.changes(outer)), ["a 2", "c 2"]);
+  assert.deepEqual(formatEntries(buffer.changes(outer)), ["a 2", "c 2"]);
   buffer.cleanup(outer);
   throwsKind(() => [...buffer.changes(outer)], "misuse");
 });
@@ -122,13 +124,13 @@ test("[TXN-059] discardValues() frees the values and keeps keys and flags, and l
   assert.ok(buffer.memoryBytes <= before - 100_000);
   assert.deepEqual([buffer.flags(A), buffer.keyCount, buffer.sizeBytes], [KEY_FLAG.locked, 1, 100_001]);
   for (
-    const use of [
+    const access of [
       () => buffer.get(A),
       () => buffer.put(A, A),
       () => buffer.delete(A),
       () => [...buffer.entries()],
     ]
-  ) throwsKind(use, "misuse");
+  ) throwsKind(access, "misuse");
   buffer.updateFlags(A, ["assert-exist"]);
   assert.equal(buffer.flags(A), KEY_FLAG.locked | KEY_FLAG.assertExist);
 });
@@ -176,9 +178,9 @@ test("[TXN-041] an empty buffer allocates nothing, and onMemoryChange reports gr
 
 test("[TXN-041] repeated overwrites use bounded memory", () => {
   const buffer = new WriteBuffer();
-  const kept = buffer.entries();
+  const earlyIterator = buffer.entries();
   buffer.put(A, b("first"));
-  const first = kept.next().value;
+  const first = earlyIterator.next().value;
   for (let i = 0; i < 5_000; i++) buffer.put(A, new Uint8Array(1_000 + i % 7).fill(i));
   assert.ok(buffer.memoryBytes < 1_000_000, `${buffer.memoryBytes} bytes`);
   assert.deepEqual(buffer.get(A), { kind: "value", value: new Uint8Array(1_000 + 4_999 % 7).fill(4_999) });
@@ -189,8 +191,8 @@ test("[TXN-041] repeated overwrites use bounded memory", () => {
 test("[TXN-041] [TXN-052] repeated stage() and cleanup() calls use bounded memory", () => {
   const buffer = new WriteBuffer();
   buffer.put(B, b("stays"));
-  const walk = buffer.entries();
-  walk.next();
+  const iterator = buffer.entries();
+  iterator.next();
   const checkpoint = buffer.checkpoint();
   for (let round = 0; round < 300; round++) {
     const handle = buffer.stage();
@@ -200,26 +202,26 @@ test("[TXN-041] [TXN-052] repeated stage() and cleanup() calls use bounded memor
   }
   buffer.put(C, b("late"));
   assert.ok(buffer.memoryBytes < 1_000_000, `${buffer.memoryBytes} bytes`);
-  assert.deepEqual(shown(buffer.entries()), ["b stays", "c late"]);
-  assert.deepEqual(shown(walk), ["c late"]);
+  assert.deepEqual(formatEntries(buffer.entries()), ["b stays", "c late"]);
+  assert.deepEqual(formatEntries(iterator), ["c late"]);
   buffer.revert(checkpoint);
-  assert.deepEqual(shown(buffer.entries()), ["b stays"]);
+  assert.deepEqual(formatEntries(buffer.entries()), ["b stays"]);
 });
 
 test("[TXN-053] [T-75] compaction preserves the values that a checkpoint needs", () => {
   const buffer = new WriteBuffer();
   for (let i = 0; i < 20; i++) buffer.put(b(`k${i}`), b(`old ${i}`));
-  const before = shown(buffer.entries());
+  const before = formatEntries(buffer.entries());
   const checkpoint = buffer.checkpoint();
   const handle = buffer.stage();
   for (let round = 0; round < 200; round++) {
     for (let i = 0; i < 20; i++) buffer.put(b(`k${i}`), new Uint8Array(100).fill(round));
   }
   assert.equal(buffer.get(b("k1"))?.kind, "value");
-  assert.deepEqual(shown(buffer.snapshot(handle).entries()), before);
+  assert.deepEqual(formatEntries(buffer.snapshot(handle).entries()), before);
   buffer.release(handle);
   buffer.revert(checkpoint);
-  assert.deepEqual(shown(buffer.entries()), before);
+  assert.deepEqual(formatEntries(buffer.entries()), before);
 });
 
 test("[T-74] put() rejects an empty value, including an empty subarray", () => {
@@ -250,22 +252,24 @@ test("[TXN-055] entries() yields every untouched key once and in order under con
       fc.boolean(),
       (initial, changes, reverse) => {
         const buffer = new WriteBuffer();
-        for (const one of initial) buffer.put(one, b("v"));
-        const touched = new Set(changes.map(([, one]) => hex(one)));
-        const seen: string[] = [];
-        let at = 0;
+        for (const entryKey of initial) buffer.put(entryKey, b("v"));
+        const touched = new Set(changes.map(([, entryKey]) => hex(entryKey)));
+        const visited: string[] = [];
+        let changeIndex = 0;
         for (const entry of buffer.entries(undefined, { reverse })) {
-          seen.push(hex(entry.key));
-          for (const [isPut, one] of changes.slice(at, at + 3)) {
-            if (isPut) buffer.put(one, b("w"));
-            else buffer.delete(one);
+          visited.push(hex(entry.key));
+          for (const [isPut, entryKey] of changes.slice(changeIndex, changeIndex + 3)) {
+            if (isPut) buffer.put(entryKey, b("w"));
+            else buffer.delete(entryKey);
           }
-          at += 3;
+          changeIndex += 3;
         }
-        const sorted = seen.toSorted();
-        assert.deepEqual(seen, reverse ? sorted.toReversed() : sorted);
-        assert.equal(new Set(seen).size, seen.length);
-        for (const one of initial) if (!touched.has(hex(one))) assert.ok(seen.includes(hex(one)));
+        const sorted = visited.toSorted();
+        assert.deepEqual(visited, reverse ? sorted.toReversed() : sorted);
+        assert.equal(new Set(visited).size, visited.length);
+        for (const entryKey of initial) {
+          if (!touched.has(hex(entryKey))) assert.ok(visited.includes(hex(entryKey)));
+        }
       },
     ),
     { numRuns: 300, seed: 20_261_124 },

@@ -12,7 +12,7 @@ import {
 
 type FlagName = keyof typeof KEY_FLAG;
 
-const ALL = Object.values(KEY_FLAG).reduce((all, bit) => all | bit, 0);
+const ALL_FLAGS = Object.values(KEY_FLAG).reduce((all, bit) => all | bit, 0);
 
 function namesOf(flags: number): FlagName[] {
   return (Object.keys(KEY_FLAG) as FlagName[]).filter((name) => hasFlag(flags, KEY_FLAG[name]));
@@ -39,9 +39,12 @@ const EFFECTS: Readonly<Record<FlagChange, readonly [sets: FlagName[], clears: F
 
 for (const [change, [sets, clears]] of Object.entries(EFFECTS)) {
   test(`[TXN-057] the flag change "${change}" sets and clears only the expected flags`, () => {
-    const only = [change as FlagChange];
-    assert.deepEqual(namesOf(applyFlagChanges(0, only)).toSorted(), sets.toSorted());
-    assert.deepEqual(namesOf(ALL & ~applyFlagChanges(ALL, only)).toSorted(), clears.toSorted());
+    const changes = [change as FlagChange];
+    assert.deepEqual(namesOf(applyFlagChanges(0, changes)).toSorted(), sets.toSorted());
+    assert.deepEqual(
+      namesOf(ALL_FLAGS & ~applyFlagChanges(ALL_FLAGS, changes)).toSorted(),
+      clears.toSorted(),
+    );
   });
 }
 

@@ -13,15 +13,15 @@ const EMPTY = new Uint8Array(0);
 
 /** Returns the IDs of all keys in ascending key order. */
 function forward(index: KeyIndex): number[] {
-  const numbers: number[] = [];
-  for (let at = index.first(); at !== 0; at = index.after(at)) numbers.push(index.at(at));
-  return numbers;
+  const keyIds: number[] = [];
+  for (let at = index.first(); at !== 0; at = index.after(at)) keyIds.push(index.at(at));
+  return keyIds;
 }
 
 function backward(index: KeyIndex): number[] {
-  const numbers: number[] = [];
-  for (let at = index.last(); at !== 0; at = index.before(at)) numbers.push(index.at(at));
-  return numbers;
+  const keyIds: number[] = [];
+  for (let at = index.last(); at !== 0; at = index.before(at)) keyIds.push(index.at(at));
+  return keyIds;
 }
 
 function insertAll(keys: Iterable<Uint8Array>): KeyIndex {
@@ -34,21 +34,21 @@ function insertAll(keys: Iterable<Uint8Array>): KeyIndex {
 function assertHas(index: KeyIndex, keys: readonly Uint8Array[]): void {
   const names = [...new Set(keys.map(hex))];
   const sorted = names.toSorted();
-  const numberOf = new Map(names.map((name, i) => [name, i + 1]));
-  const numbers = sorted.map((name) => numberOf.get(name));
-  assert.deepEqual(forward(index), numbers);
-  assert.deepEqual(backward(index), numbers.toReversed());
+  const idByName = new Map(names.map((name, i) => [name, i + 1]));
+  const keyIds = sorted.map((name) => idByName.get(name));
+  assert.deepEqual(forward(index), keyIds);
+  assert.deepEqual(backward(index), keyIds.toReversed());
   assert.equal(index.count, names.length);
   for (const [at, name] of sorted.entries()) {
     const key = parseHex(name);
-    const number = numbers[at] ?? 0;
+    const number = keyIds[at] ?? 0;
     assert.equal(index.find(key), number);
     assert.deepEqual(index.key(number), key);
     assert.equal(index.keyLength(number), key.length);
     assert.equal(index.at(index.seek(key)), number);
     const [before, after] = [index.seekBefore(key), index.seek(Uint8Array.of(...key, 0))];
-    assert.equal(before === 0 ? undefined : index.at(before), numbers[at - 1]);
-    assert.equal(after === 0 ? undefined : index.at(after), numbers[at + 1]);
+    assert.equal(before === 0 ? undefined : index.at(before), keyIds[at - 1]);
+    assert.equal(after === 0 ? undefined : index.at(after), keyIds[at + 1]);
   }
 }
 
@@ -110,15 +110,15 @@ test("[TXN-050] keys inserted between ordered reads appear in sorted order", () 
   for (let i = 0; i < 3000; i++) add(numbered(random.int(1_000_000)));
   assertHas(index, keys);
   // Inserts at random positions, clustered, at the end and at the start.
-  const ways = [
+  const keyGenerators = [
     () => random.int(1_000_000),
     (i: number) => 500_000 + i,
     (i: number) => 1_000_000 + i,
     () => 0,
   ];
-  for (const way of ways) {
+  for (const generateKey of keyGenerators) {
     for (let i = 0; i < 700; i++) {
-      const key = numbered(way(i));
+      const key = numbered(generateKey(i));
       add(key);
       assert.deepEqual(index.key(index.at(index.seek(key))), key);
     }
@@ -184,13 +184,13 @@ function collidingKeys(pairs: number): Uint8Array[] {
 }
 
 test("keys with colliding hashes are found and ordered", () => {
-  const chosen = collidingKeys(13);
+  const colliding = collidingKeys(13);
   const random = new SeededRandom(5);
-  const shuffled = chosen.map((key) => ({ key, order: random.next() })).sort((a, b) => a.order - b.order)
+  const shuffled = colliding.map((key) => ({ key, order: random.next() })).sort((a, b) => a.order - b.order)
     .map(({ key }) => key);
   const others = Array.from({ length: 200 }, (_, i) => utf8Encode(`other ${i}`));
   assertHas(insertAll([...others, ...shuffled]), [...others, ...shuffled]);
   // Sorted keys enter the hash table incrementally.
-  const sorted = chosen.toSorted(compareBytes);
+  const sorted = colliding.toSorted(compareBytes);
   assertHas(insertAll([...sorted, ...others]), [...sorted, ...others]);
 });

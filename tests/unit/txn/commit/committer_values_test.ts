@@ -21,7 +21,7 @@ test("[TXN-059] a commit frees its mutation values after the prewrite, before th
     check: "none",
   }));
   const values: unknown[] = [];
-  const commitWith = async (lost: boolean): Promise<unknown> => {
+  const commitWith = async (failsPrewrite: boolean): Promise<unknown> => {
     const run = new CommitRun({
       txn: {
         session,
@@ -45,15 +45,17 @@ test("[TXN-059] a commit frees its mutation values after the prewrite, before th
       failsOnLock: false,
       keepAlive: () => {},
     });
-    if (lost) fixture.fault("KvPrewrite", fault.regionError({ raftEntryTooLarge: { regionId: 1n } }));
-    const slow = fixture.fault({ method: "KvCommit", skip: 1, times: 1 }, fault.delay(500));
+    if (failsPrewrite) {
+      fixture.fault("KvPrewrite", fault.regionError({ raftEntryTooLarge: { regionId: 1n } }));
+    }
+    const commitDelay = fixture.fault({ method: "KvCommit", skip: 1, times: 1 }, fault.delay(500));
     try {
       return await fixture.run(commitTransaction(run, fixture.base.operation()));
     } catch (error) {
       return error;
     } finally {
       values.push(mutations.map(({ value }) => value));
-      slow.remove();
+      commitDelay.remove();
     }
   };
   // A failed prewrite keeps the values.
@@ -69,14 +71,14 @@ test("[TXN-059] a commit frees its mutation values after the prewrite, before th
 test("[TXN-059] [TXN-041] a finished transaction frees its buffered values", async () => {
   await using fixture = await CommitFixture.start();
   for (const end of ["commit", "rollback"] as const) {
-    const reported: number[] = [];
-    const txn = await fixture.begin({ onMemoryChange: (memoryBytes) => reported.push(memoryBytes) });
+    const reportedSizes: number[] = [];
+    const txn = await fixture.begin({ onMemoryChange: (memoryBytes) => reportedSizes.push(memoryBytes) });
     txn.put("a", new Uint8Array(1_000_000).fill(1));
     const [sizeBytes, memoryBytes] = [txn.sizeBytes, txn.memoryBytes];
     assert.ok(memoryBytes > 1_000_000);
     await fixture.run<unknown>(txn[end]());
     assert.ok(txn.memoryBytes < 100_000, `${txn.memoryBytes} bytes after ${end}`);
-    assert.equal(reported.at(-1), txn.memoryBytes);
+    assert.equal(reportedSizes.at(-1), txn.memoryBytes);
     // The size and key count remain available.
     assert.deepEqual([txn.sizeBytes, txn.keyCount], [sizeBytes, 1]);
   }

@@ -66,35 +66,35 @@ const ROWS: readonly Row[] = [
   ],
 ];
 
-for (const [what, kind, flags, more, op] of ROWS) {
-  const ids = more.isFiltered === true && more.lock !== undefined
+for (const [description, kind, flags, overrides, op] of ROWS) {
+  const ids = overrides.isFiltered === true && overrides.lock !== undefined
     ? "[TXN-034] [TXN-037] [T-44]"
     : flags.includes("newly-inserted")
     ? "[TXN-034] [T-45]"
     : "[TXN-034]";
-  test(`${ids} ${what} is committed as ${op ?? "nothing"}`, () => {
-    const facts: BufferedKey = {
+  test(`${ids} ${description} is committed as ${op ?? "nothing"}`, () => {
+    const bufferedKey: BufferedKey = {
       isPessimistic: false,
       flags: applyFlagChanges(0, flags),
       write: kind === "value" ? { kind, value: bytes("v") } : { kind },
       lock: "none",
       isFiltered: false,
-      ...more,
+      ...overrides,
     };
-    assert.equal(opOf(facts), op);
+    assert.equal(opOf(bufferedKey), op);
   });
 }
 
 test("[TXN-034] [TXN-086] assertionOf() returns none if both assertion flags or neither are set", () => {
-  const of = (...changes: FlagChange[]): string => assertionOf(applyFlagChanges(0, changes));
-  assert.equal(of(), "none");
-  assert.equal(of("assert-exist"), "exists");
-  assert.equal(of("assert-not-exist"), "not-exists");
-  assert.equal(of("assert-unknown"), "none");
+  const resultFor = (...changes: FlagChange[]): string => assertionOf(applyFlagChanges(0, changes));
+  assert.equal(resultFor(), "none");
+  assert.equal(resultFor("assert-exist"), "exists");
+  assert.equal(resultFor("assert-not-exist"), "not-exists");
+  assert.equal(resultFor("assert-unknown"), "none");
 });
 
 test("[TXN-034] [TXN-074] pessimisticActionOf() selects a lock check, a constraint check or none", () => {
-  const of = (isPessimistic: boolean, lock: BufferedKey["lock"], ...changes: FlagChange[]): string =>
+  const resultFor = (isPessimistic: boolean, lock: BufferedKey["lock"], ...changes: FlagChange[]): string =>
     pessimisticActionOf({
       isPessimistic,
       lock,
@@ -102,12 +102,12 @@ test("[TXN-034] [TXN-074] pessimisticActionOf() selects a lock check, a constrai
       write: { kind: "tombstone" },
       isFiltered: false,
     });
-  assert.equal(of(true, "exclusive"), "lock");
-  assert.equal(of(true, "shared"), "lock");
-  assert.equal(of(true, "exclusive", "need-constraint-check"), "lock");
-  assert.equal(of(true, "none", "need-constraint-check"), "constraint");
-  assert.equal(of(true, "none"), "none");
+  assert.equal(resultFor(true, "exclusive"), "lock");
+  assert.equal(resultFor(true, "shared"), "lock");
+  assert.equal(resultFor(true, "exclusive", "need-constraint-check"), "lock");
+  assert.equal(resultFor(true, "none", "need-constraint-check"), "constraint");
+  assert.equal(resultFor(true, "none"), "none");
   // An optimistic transaction checks every key anyway.
-  assert.equal(of(false, "none", "need-constraint-check"), "none");
-  assert.equal(of(false, "exclusive"), "none");
+  assert.equal(resultFor(false, "none", "need-constraint-check"), "none");
+  assert.equal(resultFor(false, "exclusive"), "none");
 });

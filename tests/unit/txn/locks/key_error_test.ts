@@ -163,18 +163,18 @@ test("[TXN-191] neither messages nor enumerable properties expose keys without r
     const error = errorOf(init);
     assert.ok(!error.message.includes(SECRET), error.message);
     assert.ok(!error.message.includes("637573746f6d6572"), error.message);
-    const printed = Object.keys(error);
-    for (const name of ["key", "deadlockKey", "waitChain"]) assert.ok(!printed.includes(name), name);
+    const enumerableKeys = Object.keys(error);
+    for (const name of ["key", "deadlockKey", "waitChain"]) assert.ok(!enumerableKeys.includes(name), name);
   }
   assert.match(errorOf({ abort: debug }, true).message, /customer-4711/);
   assert.match(errorOf({ alreadyExist: { key: bytes("k") } }, true).message, /6b/);
 });
 
 test("[TXN-190] key errors map to their error classes, and startTs is undefined if TiKV omits it", () => {
-  const gone = errorOf({ txnLockNotFound: { key: secret } });
-  assert.ok(gone instanceof TxnAbortedError && gone.startTs === undefined);
-  const lost = errorOf({ txnNotFound: { startTs: 8n } });
-  assert.ok(lost instanceof TxnAbortedError && lost.startTs === 8n);
+  const lockNotFound = errorOf({ txnLockNotFound: { key: secret } });
+  assert.ok(lockNotFound instanceof TxnAbortedError && lockNotFound.startTs === undefined);
+  const txnNotFound = errorOf({ txnNotFound: { startTs: 8n } });
+  assert.ok(txnNotFound instanceof TxnAbortedError && txnNotFound.startTs === 8n);
   assert.ok(errorOf({ alreadyExist: { key: secret } }) instanceof KeyExistsError);
 });
 

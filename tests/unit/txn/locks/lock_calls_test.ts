@@ -62,10 +62,10 @@ test("[TXN-111] a PessimisticLock request has the expected keys, primary, timest
   await clock.run(txn.lock(["b", "a", "b"]));
   const [body, ...others] = client.bodies("KvPessimisticLock");
   assert.equal(others.length, 0);
-  const { forUpdateTs = 0n, ...rest } = body ?? {};
+  const { forUpdateTs = 0n, ...otherFields } = body ?? {};
   assert.ok(forUpdateTs > txn.startTs);
   const mutation = { op: Op.PessimisticLock, assertion: Assertion.None };
-  assert.deepEqual(rest, {
+  assert.deepEqual(otherFields, {
     // Deduplicated and sorted, so that two calls on the same keys cannot deadlock.
     mutations: [{ ...mutation, key: utf8Encode("a") }, { ...mutation, key: utf8Encode("b") }],
     primaryLock: utf8Encode("a"),
@@ -131,8 +131,8 @@ test("[TXN-112] a locked key is not locked again, and reads return its latest va
   assert.equal(text(await clock.run(txn.getForUpdate("a"))), "new");
   assert.equal(text(await clock.run(txn.get("a"))), "new");
   assert.equal(await clock.run(txn.hasForUpdate("a")), true);
-  const both = await clock.run(txn.batchGetForUpdate(["a", "b", "c"]));
-  assert.deepEqual([...both].map(([, value]) => text(value)), ["new", "2"]);
+  const batch = await clock.run(txn.batchGetForUpdate(["a", "b", "c"]));
+  assert.deepEqual([...batch].map(([, value]) => text(value)), ["new", "2"]);
   assert.deepEqual(client.bodies("KvPessimisticLock").map(keysOf), [["b", "c"]]);
   await clock.run(txn.lock(["a", "b", "c"]));
   assert.equal(client.bodies("KvPessimisticLock").length, 1);
@@ -189,8 +189,8 @@ test("[TXN-114] batchGetForUpdate() sends one request per region", async () => {
   await seed(fixture, client, { a: "1", b: "2", y: "3" });
   const txn = await begin(fixture, client);
   client.sent.length = 0;
-  const found = await clock.run(txn.batchGetForUpdate(["z", "y", "b", "a"]));
-  assert.deepEqual(["a", "b", "y", "z"].map((key) => text(found.get(key))), ["1", "2", "3", undefined]);
+  const values = await clock.run(txn.batchGetForUpdate(["z", "y", "b", "a"]));
+  assert.deepEqual(["a", "b", "y", "z"].map((key) => text(values.get(key))), ["1", "2", "3", undefined]);
   assert.deepEqual(client.bodies("KvPessimisticLock").map(keysOf), [["a", "b"], ["y", "z"]]);
   await clock.run(txn.rollback());
 });
@@ -209,8 +209,8 @@ test("[TXN-115] onlyIfExists does not lock a missing key", async () => {
       assert.deepEqual([body.lockOnlyIfExists, body.returnValues], [true, true]);
     }
     assert.deepEqual(await locksIn(fixture, client), [`a@${txn.startTs}`]);
-    const found = await clock.run(txn.batchGetForUpdate(["a", "b", "c"], { onlyIfExists: true }));
-    assert.deepEqual([...found].map(([, value]) => text(value)), ["1", "3"]);
+    const values = await clock.run(txn.batchGetForUpdate(["a", "b", "c"], { onlyIfExists: true }));
+    assert.deepEqual([...values].map(([, value]) => text(value)), ["1", "3"]);
     assert.deepEqual(await locksIn(fixture, client), [`a@${txn.startTs}`, `c@${txn.startTs}`]);
     txn.put("z", "1");
     await clock.run(txn.commit());
@@ -224,8 +224,8 @@ test("[TXN-115] [T-37] with onlyIfExists, the first existing key of a batch beco
   await seed(fixture, client, { c: "3", d: "4", e: "5" });
   const txn = await begin(fixture, client);
   client.sent.length = 0;
-  const found = await clock.run(txn.batchGetForUpdate(["a", "b", "c", "d", "e"], { onlyIfExists: true }));
-  assert.deepEqual([...found].map(([, value]) => text(value)), ["3", "4", "5"]);
+  const values = await clock.run(txn.batchGetForUpdate(["a", "b", "c", "d", "e"], { onlyIfExists: true }));
+  assert.deepEqual([...values].map(([, value]) => text(value)), ["3", "4", "5"]);
   const sent = client.bodies("KvPessimisticLock").map((body) => [keysOf(body), text(body.primaryLock)]);
   // Keys are locked one per request until one becomes the primary; the remaining keys are then batched.
   assert.deepEqual(sent, [[["a"], "a"], [["b"], "b"], [["c"], "c"], [["d", "e"], "c"]]);

@@ -49,52 +49,52 @@ function setUp(): Fixture {
   };
 }
 
-const T = (ms: bigint): Timestamp => timestampOf(ms, 0n);
+const tsAt = (ms: bigint): Timestamp => timestampOf(ms, 0n);
 const UNREACHABLE = new TikvError("connection", "PD is unreachable");
 
 test("[TXN-007] [ORA-006] now() caches a timestamp for 200 ms", async () => {
   const { clock, responses, requests, now } = setUp();
-  responses.push(T(1_000n), T(2_000n));
-  assert.equal(await now(), T(1_000n));
+  responses.push(tsAt(1_000n), tsAt(2_000n));
+  assert.equal(await now(), tsAt(1_000n));
   await clock.advance(199);
-  assert.deepEqual([await now(), requests()], [T(1_000n), 1]);
+  assert.deepEqual([await now(), requests()], [tsAt(1_000n), 1]);
   await clock.advance(1);
-  assert.deepEqual([await now(), requests()], [T(2_000n), 2]);
+  assert.deepEqual([await now(), requests()], [tsAt(2_000n), 2]);
 });
 
 test("[TXN-007] [ORA-006] now() refetches once if the cached timestamp is below the requested minimum", async () => {
   const { clock, locks, responses, now, requests } = setUp();
-  responses.push(T(1_000n), T(1_100n));
-  assert.equal(await now(), T(1_000n));
+  responses.push(tsAt(1_000n), tsAt(1_100n));
+  assert.equal(await now(), tsAt(1_000n));
   const operation = operationOn(clock);
-  assert.deepEqual([await locks.now(operation, T(1_000n)), requests()], [T(1_000n), 1]);
-  assert.deepEqual([await locks.now(operation, T(1_050n)), requests()], [T(1_100n), 2]);
+  assert.deepEqual([await locks.now(operation, tsAt(1_000n)), requests()], [tsAt(1_000n), 1]);
+  assert.deepEqual([await locks.now(operation, tsAt(1_050n)), requests()], [tsAt(1_100n), 2]);
   // The result may still be below the minimum; the caller must check.
-  responses.push(T(1_101n));
-  assert.deepEqual([await locks.now(operation, T(9_000n)), requests()], [T(1_101n), 3]);
+  responses.push(tsAt(1_101n));
+  assert.deepEqual([await locks.now(operation, tsAt(9_000n)), requests()], [tsAt(1_101n), 3]);
 });
 
 test("[TXN-007] [ORA-006] timestamp() updates the cached timestamp, which never decreases", async () => {
   const { clock, locks, responses, now, requests } = setUp();
-  responses.push(T(5_000n), T(3_000n), T(4_000n));
+  responses.push(tsAt(5_000n), tsAt(3_000n), tsAt(4_000n));
   const operation = operationOn(clock);
-  assert.equal(await locks.timestamp(operation), T(5_000n));
-  assert.deepEqual([await now(), requests()], [T(5_000n), 1]);
+  assert.equal(await locks.timestamp(operation), tsAt(5_000n));
+  assert.deepEqual([await now(), requests()], [tsAt(5_000n), 1]);
   // `timestamp()` returns PD's value unchanged; `now()` returns the largest timestamp received so far.
-  assert.equal(await locks.timestamp(operation), T(3_000n));
-  assert.equal(await now(), T(5_000n));
+  assert.equal(await locks.timestamp(operation), tsAt(3_000n));
+  assert.equal(await now(), tsAt(5_000n));
 });
 
 test("[TXN-007] [ORA-006] now() falls back to the cached timestamp while PD is unreachable, unless the caller times out", async () => {
   const { clock, responses, events, now } = setUp();
-  responses.push(T(1_000n), UNREACHABLE);
+  responses.push(tsAt(1_000n), UNREACHABLE);
   await now();
   await clock.advance(60_000);
-  assert.equal(await now(), T(1_000n));
+  assert.equal(await now(), tsAt(1_000n));
   assert.equal(events.filter(({ type }) => type === "warning").length, 1);
   // An unresponsive PD delays the caller by at most 1 s.
   const before = clock.now();
-  assert.equal(await now(), T(1_000n));
+  assert.equal(await now(), tsAt(1_000n));
   assert.equal(clock.now() - before, 1_000);
   await assert.rejects(now(500), hasKind("timeout"));
 });
@@ -103,8 +103,8 @@ test("[TXN-007] [ORA-006] without a cached timestamp, now() waits for PD or fail
   const { responses, now } = setUp();
   responses.push(UNREACHABLE);
   await assert.rejects(now(), (error) => error === UNREACHABLE);
-  responses.push(T(7_000n));
-  assert.equal(await now(), T(7_000n));
+  responses.push(tsAt(7_000n));
+  assert.equal(await now(), tsAt(7_000n));
 });
 
 test("[T-22] [TXN-007] [ORA-006] locks expire by TSO time, regardless of the local clock", async () => {

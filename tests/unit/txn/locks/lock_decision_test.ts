@@ -46,7 +46,7 @@ const ALIVE: TxnStatus = {
   asyncPrimary: undefined,
 };
 const ASYNC: TxnStatus = { ...ALIVE, asyncPrimary: lock({ useAsyncCommit: true }) };
-const FRESH: CaseConditions = { isLockExpired: false, isPrimaryExpired: false, isSyncForced: false };
+const NOT_EXPIRED: CaseConditions = { isLockExpired: false, isPrimaryExpired: false, isSyncForced: false };
 
 test("[TXN-160] [TXN-162] [TXN-163] classifyLock() maps each lock type and primary status to a resolution step", () => {
   const rows: [LockInfo, PrimaryStatus, Partial<CaseConditions>, LockStep][] = [
@@ -72,14 +72,14 @@ test("[TXN-160] [TXN-162] [TXN-163] classifyLock() maps each lock type and prima
     [PUT, { state: "released" }, {}, "fail"],
   ];
   for (const [one, status, conditions, step] of rows) {
-    const found = classifyLock(one, status, { ...FRESH, ...conditions });
-    assert.equal(LOCK_STEPS[found], step, `${one.lockType} ${status.state} ${JSON.stringify(conditions)}`);
+    const lockCase = classifyLock(one, status, { ...NOT_EXPIRED, ...conditions });
+    assert.equal(LOCK_STEPS[lockCase], step, `${one.lockType} ${status.state} ${JSON.stringify(conditions)}`);
   }
 });
 
 test("[T-24] a missing primary is not rolled back before the lock expires", () => {
   for (const one of [PUT, PESSIMISTIC]) {
-    assert.notEqual(LOCK_STEPS[classifyLock(one, { state: "missing" }, FRESH)], "roll-back-missing");
+    assert.notEqual(LOCK_STEPS[classifyLock(one, { state: "missing" }, NOT_EXPIRED)], "roll-back-missing");
   }
 });
 
@@ -150,16 +150,16 @@ test("[TXN-160] [T-26] primaryStatusOf() distinguishes a released pessimistic lo
 
 test("[TXN-161] [T-29] [T-30] TxnStatusCache is a bounded LRU of final statuses and async commit keys", () => {
   const cache = new TxnStatusCache(2);
-  const [one, two, three] = [1n, 2n, 3n].map((startTs) => ({ startTs, primary: bytes("p") })) as [
+  const [one, secondTxn, thirdTxn] = [1n, 2n, 3n].map((startTs) => ({ startTs, primary: bytes("p") })) as [
     TxnId,
     TxnId,
     TxnId,
   ];
   cache.add(one, { state: "committed", commitTs: 5n }, [bytes("a")]);
-  cache.add(two, { state: "rolled-back" });
+  cache.add(secondTxn, { state: "rolled-back" });
   assert.deepEqual(cache.get(one)?.lockedKeys.map(text), ["a"]);
-  cache.add(three, { state: "rolled-back" });
-  assert.deepEqual([cache.size, cache.get(two)], [2, undefined]);
+  cache.add(thirdTxn, { state: "rolled-back" });
+  assert.deepEqual([cache.size, cache.get(secondTxn)], [2, undefined]);
   cache.markResolved(one);
   assert.deepEqual(cache.get(one), { status: { state: "committed", commitTs: 5n }, lockedKeys: [] });
   // Adding the same status again is allowed; a different one indicates corruption.
@@ -171,18 +171,18 @@ test("[TXN-161] [T-29] [T-30] TxnStatusCache is a bounded LRU of final statuses 
 
 test("[TXN-165] SecondaryStatuses reaches the same outcome in any response order", () => {
   const primary = lock({ minCommitTs: 10n, useAsyncCommit: true });
-  const held = (minCommitTs: bigint): LockInfo => lock({ useAsyncCommit: true, minCommitTs });
-  const all = new SecondaryStatuses(primary);
-  all.add({ locks: [held(12n), held(11n)], commitTs: 0n }, 2);
-  assert.deepEqual(all.outcome(), { state: "committed", commitTs: 12n });
-  const alone = new SecondaryStatuses(primary);
-  assert.deepEqual(alone.outcome(), { state: "committed", commitTs: 10n });
+  const asyncLock = (minCommitTs: bigint): LockInfo => lock({ useAsyncCommit: true, minCommitTs });
+  const allLocked = new SecondaryStatuses(primary);
+  allLocked.add({ locks: [asyncLock(12n), asyncLock(11n)], commitTs: 0n }, 2);
+  assert.deepEqual(allLocked.outcome(), { state: "committed", commitTs: 12n });
+  const primaryOnly = new SecondaryStatuses(primary);
+  assert.deepEqual(primaryOnly.outcome(), { state: "committed", commitTs: 10n });
   for (const isFirst of [true, false]) {
     const committed = new SecondaryStatuses(primary);
-    const gone = { locks: [], commitTs: 15n };
-    if (isFirst) committed.add(gone, 1);
-    committed.add({ locks: [held(12n)], commitTs: 0n }, 1);
-    if (!isFirst) committed.add(gone, 1);
+    const committedResponse = { locks: [], commitTs: 15n };
+    if (isFirst) committed.add(committedResponse, 1);
+    committed.add({ locks: [asyncLock(12n)], commitTs: 0n }, 1);
+    if (!isFirst) committed.add(committedResponse, 1);
     assert.deepEqual(committed.outcome(), { state: "committed", commitTs: 15n });
   }
   const rolledBack = new SecondaryStatuses(primary);
@@ -199,14 +199,14 @@ test("[T-28] a secondary lock without use_async_commit makes lock resolution fal
 
 test("[TXN-165] contradictory CheckSecondaryLocks responses are a protocol error", () => {
   const primary = lock({ minCommitTs: 10n, useAsyncCommit: true });
-  const twice = new SecondaryStatuses(primary);
-  twice.add({ locks: [], commitTs: 15n }, 1);
-  throwsKind(() => twice.add({ locks: [], commitTs: 16n }, 1), "protocol");
-  const early = new SecondaryStatuses(primary);
-  early.add({ locks: [], commitTs: 9n }, 1);
-  throwsKind(() => early.outcome(), "protocol");
-  const foreign = new SecondaryStatuses(primary);
-  throwsKind(() => foreign.add({ locks: [lock({ lockVersion: 101n })], commitTs: 0n }, 1), "protocol");
+  const conflictingCommits = new SecondaryStatuses(primary);
+  conflictingCommits.add({ locks: [], commitTs: 15n }, 1);
+  throwsKind(() => conflictingCommits.add({ locks: [], commitTs: 16n }, 1), "protocol");
+  const commitBelowMin = new SecondaryStatuses(primary);
+  commitBelowMin.add({ locks: [], commitTs: 9n }, 1);
+  throwsKind(() => commitBelowMin.outcome(), "protocol");
+  const wrongTxn = new SecondaryStatuses(primary);
+  throwsKind(() => wrongTxn.add({ locks: [lock({ lockVersion: 101n })], commitTs: 0n }, 1), "protocol");
 });
 
 test("[T-34] [TXN-171] groupLocks() expands shared locks and groups locks that share a status check", () => {

@@ -94,8 +94,10 @@ test("[TXN-162] [T-24] a missing primary is rolled back only after the lock expi
   const late = await fixture.ts();
   await fixture.prewrite(["x"], { startTs: late, primary: "y", ttlMs: 1_000n });
   await fixture.clock.advance(1_300);
-  const gone = lockOf("x", "y", { lockVersion: late, lockTtl: 1_000n });
-  await fixture.run(fixture.locks.resolve([gone], { callerTs: 0n, mode: "write" }, fixture.operation()));
+  const expiredLock = lockOf("x", "y", { lockVersion: late, lockTtl: 1_000n });
+  await fixture.run(
+    fixture.locks.resolve([expiredLock], { callerTs: 0n, mode: "write" }, fixture.operation()),
+  );
   assert.deepEqual(await fixture.lockedKeys(), ["p", "s"]);
   // The rollback record rejects a late prewrite of the primary.
   assert.equal((await fixture.prewrite(["y"], { startTs: late, primary: "y" })).length, 1);
@@ -117,13 +119,13 @@ test("[TXN-165] [T-09] an abandoned async commit is committed at the largest min
   await using fixture = await SnapshotFixture.start();
   await fixture.cluster.split("s");
   const startTs = await fixture.ts();
-  const left = { startTs, primary: "p", secondaries: ["s", "t"], ttlMs: 1_000n };
-  await fixture.prewrite(["p"], left);
-  await fixture.prewrite(["s", "t"], { ...left, minCommitTs: startTs + 50n });
+  const abandonedTxn = { startTs, primary: "p", secondaries: ["s", "t"], ttlMs: 1_000n };
+  await fixture.prewrite(["p"], abandonedTxn);
+  await fixture.prewrite(["s", "t"], { ...abandonedTxn, minCommitTs: startTs + 50n });
   await fixture.clock.advance(1_300);
   const snapshot = await fixture.snapshot();
-  const found = await fixture.run(snapshot.batchGet(["p", "s", "t"]));
-  assert.deepEqual([...found.values()].map(text), ["p!", "s!", "t!"]);
+  const actual = await fixture.run(snapshot.batchGet(["p", "s", "t"]));
+  assert.deepEqual([...actual.values()].map(text), ["p!", "s!", "t!"]);
   await fixture.clock.advance(100);
   assert.deepEqual(await fixture.lockedKeys(), []);
   const versions = await fixture.run((await fixture.snapshot()).batchGetVersioned(["p", "s", "t"]));
@@ -174,8 +176,13 @@ test("[TXN-167] [T-26] [T-27] an expired pessimistic lock is released without af
   await using fixture = await SnapshotFixture.start();
   const startTs = await fixture.ts();
   await fixture.lockPessimistically(["p", "s"], { startTs, primary: "p", ttlMs: 1_000n });
-  const newer = await fixture.ts();
-  await fixture.lockPessimistically(["t"], { startTs, primary: "p", ttlMs: 1_000n, forUpdateTs: newer });
+  const newerForUpdateTs = await fixture.ts();
+  await fixture.lockPessimistically(["t"], {
+    startTs,
+    primary: "p",
+    ttlMs: 1_000n,
+    forUpdateTs: newerForUpdateTs,
+  });
   await fixture.clock.advance(1_300);
   const lock = lockOf("s", "p", {
     lockVersion: startTs,
@@ -244,36 +251,44 @@ test("[TXN-170] outcomeOf() waits for a live transaction and rolls back one with
   const startTs = await fixture.ts();
   await fixture.prewrite(["p"], { startTs, ttlMs: 1_000n });
   const primary = utf8Encode("p");
-  const end = await fixture.run(fixture.locks.outcomeOf({ startTs, primary }, fixture.operation()));
-  assert.deepEqual(end, { state: "rolled-back" });
+  const outcome = await fixture.run(fixture.locks.outcomeOf({ startTs, primary }, fixture.operation()));
+  assert.deepEqual(outcome, { state: "rolled-back" });
   const other = await fixture.ts();
   await fixture.prewrite(["q"], { startTs: other });
   const commitTs = await fixture.commit(["q"], other);
-  const found = await fixture.run(
+  const actual = await fixture.run(
     fixture.locks.outcomeOf({ startTs: other, primary: utf8Encode("q") }, fixture.operation()),
   );
-  assert.deepEqual(found, { state: "committed", commitTs });
-  const never = await fixture.ts();
+  assert.deepEqual(actual, { state: "committed", commitTs });
+  const unknownStartTs = await fixture.ts();
   await fixture.run(
-    fixture.locks.outcomeOf({ startTs: never, primary: utf8Encode("n") }, fixture.operation()),
+    fixture.locks.outcomeOf({ startTs: unknownStartTs, primary: utf8Encode("n") }, fixture.operation()),
   );
-  assert.equal((await fixture.prewrite(["n"], { startTs: never })).length, 1);
+  assert.equal((await fixture.prewrite(["n"], { startTs: unknownStartTs })).length, 1);
 });
 
 test("[TXN-168] [T-66] forceResolve() resolves live 2PC, async commit and pessimistic locks", async () => {
   await using fixture = await SnapshotFixture.start();
-  const [two, async_, pess] = [await fixture.ts(), await fixture.ts(), await fixture.ts()];
-  await fixture.prewrite(["a", "b"], { startTs: two, ttlMs: 60_000n });
-  await fixture.prewrite(["c", "d"], { startTs: async_, secondaries: ["d"], ttlMs: 60_000n });
-  await fixture.lockPessimistically(["e"], { startTs: pess, ttlMs: 60_000n });
+  const [twoPcStartTs, asyncStartTs, pessimisticStartTs] = [
+    await fixture.ts(),
+    await fixture.ts(),
+    await fixture.ts(),
+  ];
+  await fixture.prewrite(["a", "b"], { startTs: twoPcStartTs, ttlMs: 60_000n });
+  await fixture.prewrite(["c", "d"], { startTs: asyncStartTs, secondaries: ["d"], ttlMs: 60_000n });
+  await fixture.lockPessimistically(["e"], { startTs: pessimisticStartTs, ttlMs: 60_000n });
   const region = await fixture.run(
     fixture.session.routing.regions.locate(utf8Encode("a"), fixture.operation()),
   );
   const locks = [
-    lockOf("a", "a", { lockVersion: two }),
-    lockOf("b", "a", { lockVersion: two }),
-    lockOf("d", "c", { lockVersion: async_, useAsyncCommit: true }),
-    lockOf("e", "e", { lockVersion: pess, lockType: Op.PessimisticLock, lockForUpdateTs: pess }),
+    lockOf("a", "a", { lockVersion: twoPcStartTs }),
+    lockOf("b", "a", { lockVersion: twoPcStartTs }),
+    lockOf("d", "c", { lockVersion: asyncStartTs, useAsyncCommit: true }),
+    lockOf("e", "e", {
+      lockVersion: pessimisticStartTs,
+      lockType: Op.PessimisticLock,
+      lockForUpdateTs: pessimisticStartTs,
+    }),
   ];
   assert.equal(
     await fixture.run(fixture.locks.forceResolve(locks, region, { operation: fixture.operation() })),
@@ -315,7 +330,7 @@ test("[TXN-169] a lock wait is listed while the reader is blocked and removed af
   const startTs = await fixture.ts();
   await fixture.prewrite(["p", "s"], { startTs, secondaries: ["s"], ttlMs: 2_000n });
   const snapshot = await fixture.snapshot();
-  const reading = snapshot.get("s");
+  const readPromise = snapshot.get("s");
   await fixture.clock.advance(200);
   assert.deepEqual(
     fixture.locks.waits.list().map(({ callerTs, lockTs, key, primary }) => [
@@ -326,7 +341,7 @@ test("[TXN-169] a lock wait is listed while the reader is blocked and removed af
     ]),
     [[snapshot.ts, startTs, "s", "p"]],
   );
-  await fixture.run(reading);
+  await fixture.run(readPromise);
   assert.deepEqual(fixture.locks.waits.list(), []);
   assert.ok(fixture.events.some((event) => event.type === "lock" && event.action === "wait"));
 });
@@ -337,12 +352,12 @@ test('[T-48] [TXN-141] a read at "latest" is blocked only by the first lock that
   const first = await fixture.ts();
   await fixture.prewrite(["p", "s"], { startTs: first, secondaries: ["s"], ttlMs: 60_000n });
   const latest = await fixture.snapshot({ ts: "latest" });
-  const reading = latest.get("s");
+  const readPromise = latest.get("s");
   await fixture.clock.advance(50);
   await fixture.commit(["p", "s"], first, await fixture.ts());
   await fixture.prewrite(["q", "s"], { startTs: await fixture.ts(), secondaries: ["s"], ttlMs: 60_000n });
   const before = fixture.clock.now();
-  const value = await fixture.run(reading);
+  const value = await fixture.run(readPromise);
   assert.equal(value === undefined ? "" : text(value), "s!");
   assert.ok(fixture.clock.now() - before < 5_000);
 });

@@ -14,7 +14,7 @@ import { forceResolveRange } from "../../../../src/txn/locks/lock_scan.ts";
 import { rejectsKind } from "../../../helpers/error_kind.ts";
 import { FakeRegions, operationOn } from "../../../helpers/fake_regions.ts";
 
-interface Seen {
+interface ScanLog {
   /** The range of each ScanLock request. */
   readonly scanned: string[];
   /** Keys whose locks were force-resolved. */
@@ -30,31 +30,31 @@ interface Seen {
 async function run(
   respond: (start: string, attempt: number) => unknown,
   { isChanged = () => false }: { readonly isChanged?: (page: number) => boolean } = {},
-): Promise<Seen & { readonly count: number }> {
-  const seen: Seen = { scanned: [], resolved: [], awaited: [] };
+): Promise<ScanLog & { readonly count: number }> {
+  const log: ScanLog = { scanned: [], resolved: [], awaited: [] };
   const clock = new ManualClock();
   const { routing } = new FakeRegions(["m"], ({ body }) => {
     const { startKey, endKey, maxVersion } = body as Required<BodyOf<"KvScanLock">>;
     assert.equal(maxVersion, 9n);
     const start = utf8Decode(startKey);
-    seen.scanned.push(`${start}-${utf8Decode(endKey)}`);
-    return respond(start, seen.scanned.length);
+    log.scanned.push(`${start}-${utf8Decode(endKey)}`);
+    return respond(start, log.scanned.length);
   });
   const keysOf = (locks: readonly LockInfo[]): string[] => locks.map(({ key }) => utf8Decode(key));
   let pages = 0;
   const locks = {
-    forceResolve: (found: readonly LockInfo[]) => {
+    forceResolve: (pageLocks: readonly LockInfo[]) => {
       if (isChanged(++pages)) return Promise.resolve(false);
-      seen.resolved.push(...keysOf(found));
+      log.resolved.push(...keysOf(pageLocks));
       return Promise.resolve(true);
     },
-    resolveForWrite: (found: readonly LockInfo[]) => {
-      seen.awaited.push(...keysOf(found));
+    resolveForWrite: (pageLocks: readonly LockInfo[]) => {
+      log.awaited.push(...keysOf(pageLocks));
       return Promise.resolve(0);
     },
   };
   const work = forceResolveRange({ routing, locks }, { range: ALL_KEYS, maxTs: 9n }, operationOn(clock));
-  return { ...seen, count: await clock.run(work) };
+  return { ...log, count: await clock.run(work) };
 }
 
 function lock(key: string): LockInfo {
@@ -86,13 +86,13 @@ test("[TXN-183] [T-34] shared locks count toward the page limit, and the next pa
     { locks: [lock("d")] },
     { locks: [] },
   ];
-  const { scanned } = await run((_, time) => pages[time - 1]);
+  const { scanned } = await run((_, attempt) => pages[attempt - 1]);
   assert.deepEqual(scanned, ["-m", "c-m", "a01018\0-m", "m-"]);
 });
 
 test("[TXN-183] a region is rescanned after a region error in ScanLock or ResolveLock", async () => {
   const { count, scanned, resolved } = await run(
-    (start, time) => time === 1 ? STALE : { locks: [lock(start === "" ? "b" : "z")] },
+    (start, attempt) => attempt === 1 ? STALE : { locks: [lock(start === "" ? "b" : "z")] },
     { isChanged: (page) => page === 1 },
   );
   assert.deepEqual(scanned, ["-m", "-m", "-m", "m-"]);
@@ -100,9 +100,9 @@ test("[TXN-183] a region is rescanned after a region error in ScanLock or Resolv
 });
 
 test("[TXN-183] ScanLock is retried after waiting for an in-memory lock", async () => {
-  const { count, resolved, awaited } = await run((start, time) => {
+  const { count, resolved, awaited } = await run((start, attempt) => {
     if (start !== "") return { locks: [] };
-    return time === 1 ? { locks: [], error: { locked: lock("b") } } : { locks: [lock("b"), lock("c")] };
+    return attempt === 1 ? { locks: [], error: { locked: lock("b") } } : { locks: [lock("b"), lock("c")] };
   });
   assert.deepEqual([count, resolved, awaited], [2, ["b", "c"], ["b"]]);
 });

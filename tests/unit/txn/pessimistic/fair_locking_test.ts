@@ -27,7 +27,7 @@ function takeRequests({ client }: PessimisticLocksFixture): string[][] {
 }
 
 /** Returns the locked keys after background pessimistic rollbacks have finished. */
-async function lockedNow(fixture: TxnFixture, { client }: PessimisticLocksFixture): Promise<string[]> {
+async function lockedKeys(fixture: TxnFixture, { client }: PessimisticLocksFixture): Promise<string[]> {
   await fixture.clock.advance(500);
   return (await locksIn(fixture, client)).map((lock) => lock.split("@")[0] as string);
 }
@@ -90,7 +90,7 @@ test("[TXN-121] [T-40] a retry reuses the previous attempt's locks and releases 
   assert.deepEqual(takeRequests(fair), [["a"], ["b"], ["c"]]);
   locks.retryFair();
   // The previous attempt's locks are kept in case the retry needs them.
-  assert.deepEqual(await lockedNow(fixture, fair), ["a", "b", "c"]);
+  assert.deepEqual(await lockedKeys(fixture, fair), ["a", "b", "c"]);
   assert.equal(locks.heldLock(utf8Encode("a")), undefined);
   takeRequests(fair);
   await fair.lock(["a"]);
@@ -98,16 +98,16 @@ test("[TXN-121] [T-40] a retry reuses the previous attempt's locks and releases 
   assert.deepEqual(takeRequests(fair), []);
   assert.equal(locks.heldLock(utf8Encode("a"))?.exists, false);
   locks.retryFair();
-  assert.deepEqual(await lockedNow(fixture, fair), ["a", "b"]);
+  assert.deepEqual(await lockedKeys(fixture, fair), ["a", "b"]);
   takeRequests(fair);
   await fair.lock(["a"]);
   await fair.lock(["d"]);
   assert.deepEqual(takeRequests(fair), [["d"]]);
   locks.doneFair();
-  assert.deepEqual(await lockedNow(fixture, fair), ["a", "d"]);
+  assert.deepEqual(await lockedKeys(fixture, fair), ["a", "d"]);
   assert.deepEqual(fair.held, ["a", "d"]);
   await fixture.clock.run(locks.rollBack(fair.operation()));
-  assert.deepEqual(await lockedNow(fixture, fair), []);
+  assert.deepEqual(await lockedKeys(fixture, fair), []);
 });
 
 test("[TXN-121] [T-40] a retry locks a key again if it needs an existence check or a value that is not cached", async () => {
@@ -116,15 +116,15 @@ test("[TXN-121] [T-40] a retry locks a key again if it needs an existence check 
   await seed(fixture, other, { a: "1" });
   const fair = await openLocks(fixture);
   const { locks } = fair;
-  const nothing = { checksExistence: false };
+  const lockOnly = { checksExistence: false };
   const values = { returnsValues: true, checksExistence: false };
   locks.startFair();
   for (
     const [options, isRequested, exists, value] of [
-      [nothing, true, undefined, undefined],
-      [nothing, false, undefined, undefined],
+      [lockOnly, true, undefined, undefined],
+      [lockOnly, false, undefined, undefined],
       [{}, true, true, undefined],
-      [nothing, false, true, undefined],
+      [lockOnly, false, true, undefined],
       [values, true, true, "1"],
       [{}, false, true, "1"],
       [values, false, true, "1"],
@@ -137,7 +137,7 @@ test("[TXN-121] [T-40] a retry locks a key again if it needs an existence check 
     locks.retryFair();
   }
   locks.cancelFair();
-  assert.deepEqual(await lockedNow(fixture, fair), []);
+  assert.deepEqual(await lockedKeys(fixture, fair), []);
 });
 
 test("[TXN-121] [T-40] a LockedWithConflict result caches the value for the retry", async () => {
@@ -158,7 +158,7 @@ test("[TXN-121] [T-40] a LockedWithConflict result caches the value for the retr
   // A retry must not use a for_update_ts below that version.
   await assert.rejects(fair.lock(["a"], { forUpdateTs }), hasKind("misuse"));
   locks.cancelFair();
-  assert.deepEqual(await lockedNow(fixture, fair), []);
+  assert.deepEqual(await lockedKeys(fixture, fair), []);
 });
 
 test("[TXN-121] [T-38] [T-40] a retry with a new primary locks its keys again and moves the heartbeat", async () => {
@@ -192,7 +192,7 @@ test("[TXN-121] [T-38] [T-40] a retry with a new primary locks its keys again an
   assert.deepEqual(await fair.heartbeats(10_500), ["a"]);
   locks.doneFair();
   assert.deepEqual(text(locks.primary), "a");
-  assert.deepEqual(await lockedNow(fixture, fair), ["a"]);
+  assert.deepEqual(await lockedKeys(fixture, fair), ["a"]);
   assert.deepEqual(await fair.heartbeats(10_500), ["a"]);
   await fixture.clock.run(locks.rollBack(fair.operation()));
 });
@@ -233,9 +233,9 @@ test("[TXN-121] a multi-key call uses WakeUpModeNormal, and its locks still belo
   locks.doneFair();
   assert.deepEqual(fair.held, ["a", "m", "c"]);
   assert.deepEqual([...locks.held.keys()].map((key) => utf8Decode(key)), ["a", "m", "c"]);
-  assert.deepEqual(await lockedNow(fixture, fair), ["a", "c", "m"]);
+  assert.deepEqual(await lockedKeys(fixture, fair), ["a", "c", "m"]);
   await fixture.clock.run(locks.rollBack(fair.operation()));
-  assert.deepEqual(await lockedNow(fixture, fair), []);
+  assert.deepEqual(await lockedKeys(fixture, fair), []);
 });
 
 test("[TXN-121] [T-35] a failed multi-key call also releases its keys from the previous attempt", async () => {
@@ -251,13 +251,13 @@ test("[TXN-121] [T-35] a failed multi-key call also releases its keys from the p
   locks.retryFair();
   await assert.rejects(fair.lock(["a", "b", "z"]), (error) => error instanceof LockWaitTimeoutError);
   assert.equal(locks.primary, undefined);
-  assert.deepEqual(await lockedNow(fixture, fair), ["z"]);
+  assert.deepEqual(await lockedKeys(fixture, fair), ["z"]);
   takeRequests(fair);
   // Released keys must be requested again.
   await fair.lock(["b"]);
   assert.deepEqual(takeRequests(fair), [["b"]]);
   locks.cancelFair();
-  assert.deepEqual(await lockedNow(fixture, fair), ["z"]);
+  assert.deepEqual(await lockedKeys(fixture, fair), ["z"]);
   await clock.run(holder.rollback());
 });
 
@@ -286,7 +286,7 @@ test("[TXN-121] [T-38] cancelFair() leaves no lock, primary or heartbeat", async
   locks.cancelFair();
   assert.equal(locks.primary, undefined);
   assert.deepEqual(await fair.heartbeats(30_000), []);
-  assert.deepEqual(await lockedNow(fixture, fair), []);
+  assert.deepEqual(await lockedKeys(fixture, fair), []);
   assert.equal(locks.heldLock(utf8Encode("c")), undefined);
   assert.deepEqual(fair.held, []);
 });
@@ -306,7 +306,7 @@ test("[TXN-121] [T-38] cancelFair() keeps a primary from before the statement, a
   locks.cancelFair();
   assert.equal(text(locks.primary), "p");
   assert.deepEqual(await fair.heartbeats(10_500), ["p"]);
-  assert.deepEqual(await lockedNow(fixture, fair), ["p"]);
+  assert.deepEqual(await lockedKeys(fixture, fair), ["p"]);
   await fixture.clock.run(locks.rollBack(fair.operation()));
   assert.deepEqual(await fair.heartbeats(30_000), []);
 });
@@ -321,7 +321,7 @@ test("[TXN-121] [T-38] a statement whose last attempt locked nothing leaves no l
   locks.doneFair();
   assert.equal(locks.primary, undefined);
   assert.deepEqual(await fair.heartbeats(30_000), []);
-  assert.deepEqual(await lockedNow(fixture, fair), []);
+  assert.deepEqual(await lockedKeys(fixture, fair), []);
   // The next lock call picks a new primary.
   await fair.lock(["b"]);
   assert.equal(text(locks.primary), "b");
@@ -337,7 +337,7 @@ test("[TXN-121] [T-38] the heartbeat stops when the statement's only lock is rel
   await fair.lock(["a"]);
   locks.retryFair();
   locks.retryFair();
-  assert.deepEqual(await lockedNow(fixture, fair), []);
+  assert.deepEqual(await lockedKeys(fixture, fair), []);
   assert.deepEqual(await fair.heartbeats(30_000), []);
   await fair.lock(["b"]);
   locks.doneFair();
@@ -362,9 +362,9 @@ test("[TXN-121] [T-41] an exception in doneFair() still ends the statement", asy
   locks.startFair();
   await fair.lock(["c"]);
   locks.doneFair();
-  assert.deepEqual(await lockedNow(fixture, fair), ["a", "b", "c"]);
+  assert.deepEqual(await lockedKeys(fixture, fair), ["a", "b", "c"]);
   await fixture.clock.run(locks.rollBack(fair.operation()));
-  assert.deepEqual(await lockedNow(fixture, fair), []);
+  assert.deepEqual(await lockedKeys(fixture, fair), []);
 });
 
 test("[TXN-121] [T-42] an insert checks existence against a lock reused from the previous attempt", async () => {
@@ -383,7 +383,7 @@ test("[TXN-121] [T-42] an insert checks existence against a lock reused from the
   await fair.lock(["!b"]);
   assert.deepEqual(takeRequests(fair), []);
   locks.cancelFair();
-  assert.deepEqual(await lockedNow(fixture, fair), []);
+  assert.deepEqual(await lockedKeys(fixture, fair), []);
 });
 
 test("[TXN-121] [T-42] an insert that finds a newer version fails with a write conflict, and the retry fails with KeyExistsError", async () => {
@@ -405,7 +405,7 @@ test("[TXN-121] [T-42] an insert that finds a newer version fails with a write c
     (error) => error instanceof KeyExistsError,
   );
   locks.cancelFair();
-  assert.deepEqual(await lockedNow(fixture, fair), []);
+  assert.deepEqual(await lockedKeys(fixture, fair), []);
 });
 
 test("[TXN-121] [TXN-115] fair locking with locksOnlyIfExists does not lock a missing key", async () => {

@@ -24,16 +24,18 @@ test("[TXN-116] [TXN-118] [T-35] a lock call that fails on one key releases all 
   const { client, clock } = fixture;
   const holder = await begin(fixture, client);
   await clock.run(holder.lock(["z"]));
-  const watched = await openRecording(fixture);
-  const txn = await begin(fixture, watched);
+  const recordingClient = await openRecording(fixture);
+  const txn = await begin(fixture, recordingClient);
   await clock.run(txn.lock(["b"]));
   await assert.rejects(clock.run(txn.lock(["n", "z"], { waitMs: 0 })), LockWaitTimeoutError);
   await clock.advance(1_000);
   assert.deepEqual(await locksIn(fixture, client, REGIONS), [`b@${txn.startTs}`, `z@${holder.startTs}`]);
-  const lockTimestamps = watched.bodies("KvPessimisticLock").map(({ forUpdateTs = 0n }) => forUpdateTs);
-  const releases = watched.bodies("KVPessimisticRollback");
-  assert.deepEqual(releases.map(({ keys }) => keys.map(utf8Decode)), [["n"], ["z"]]);
-  for (const { forUpdateTs, startVersion } of releases) {
+  const lockTimestamps = recordingClient.bodies("KvPessimisticLock").map(({ forUpdateTs = 0n }) =>
+    forUpdateTs
+  );
+  const rollbacks = recordingClient.bodies("KVPessimisticRollback");
+  assert.deepEqual(rollbacks.map(({ keys }) => keys.map(utf8Decode)), [["n"], ["z"]]);
+  for (const { forUpdateTs, startVersion } of rollbacks) {
     // PessimisticRollback only releases locks at or below its for_update_ts.
     assert.ok(lockTimestamps.every((ts) => ts <= forUpdateTs));
     assert.equal(startVersion, txn.startTs);
@@ -54,18 +56,21 @@ test("[TXN-116] [T-35] the pessimistic rollback of a key locked with a conflict 
   // The first attempt conflicts with a newer version, and the second throws.
   const failure = new Error("enough");
   let runs = 0;
-  const failing = txn.statement(async () => {
+  const failingCall = txn.statement(async () => {
     await txn.get("x");
     if (++runs > 1) throw failure;
     await seed(fixture, other, { a: "2" });
     await txn.lock(["a"]);
   }, { current: true });
-  await assert.rejects(clock.run(failing), (error) => error === failure);
+  await assert.rejects(clock.run(failingCall), (error) => error === failure);
   await clock.advance(1_000);
   assert.deepEqual(await locksIn(fixture, client), []);
   const [lock] = client.bodies("KvPessimisticLock");
-  const [release] = client.bodies("KVPessimisticRollback");
-  assert.ok(lock !== undefined && release !== undefined && release.forUpdateTs > (lock.forUpdateTs ?? 0n));
+  const [rollbackRequest] = client.bodies("KVPessimisticRollback");
+  assert.ok(
+    lock !== undefined && rollbackRequest !== undefined &&
+      rollbackRequest.forUpdateTs > (lock.forUpdateTs ?? 0n),
+  );
   await clock.run(txn.rollback());
 });
 
@@ -74,17 +79,19 @@ test("[TXN-116] a failed first lock call resets the primary and stops its heartb
   const { client, clock } = fixture;
   const holder = await begin(fixture, client);
   await clock.run(holder.lock(["z"]));
-  const watched = await openRecording(fixture);
-  const txn = await begin(fixture, watched);
+  const recordingClient = await openRecording(fixture);
+  const txn = await begin(fixture, recordingClient);
   await assert.rejects(clock.run(txn.lock(["a", "z"], { waitMs: 0 })), LockWaitTimeoutError);
   await clock.run(holder.rollback());
   await clock.advance(30_000);
-  assert.deepEqual(watched.bodies("KvTxnHeartBeat"), []);
+  assert.deepEqual(recordingClient.bodies("KvTxnHeartBeat"), []);
   await clock.run(txn.lock(["z", "n"]));
   await clock.advance(11_000);
-  assert.deepEqual(watched.bodies("KvTxnHeartBeat").map(({ primaryLock }) => text(primaryLock)), ["n"]);
+  assert.deepEqual(recordingClient.bodies("KvTxnHeartBeat").map(({ primaryLock }) => text(primaryLock)), [
+    "n",
+  ]);
   assert.deepEqual(
-    new Set(watched.bodies("KvPessimisticLock").map(({ primaryLock }) => text(primaryLock))),
+    new Set(recordingClient.bodies("KvPessimisticLock").map(({ primaryLock }) => text(primaryLock))),
     new Set(["a", "n"]),
   );
   txn.put("z", "1");
@@ -95,18 +102,18 @@ test("[TXN-116] a failed first lock call resets the primary and stops its heartb
 test("[TXN-116] [T-70] an aborted or timed-out lock call releases its locks", async () => {
   await using fixture = await startRecording({ splitKeys: ["m"] });
   const { client, clock } = fixture;
-  for (const how of ["abort", "timeout"] as const) {
+  for (const interruption of ["abort", "timeout"] as const) {
     const holder = await begin(fixture, client);
     await clock.run(holder.lock(["z"]));
     const txn = await begin(fixture, client);
     const controller = new AbortController();
     const reason = new Error("canceled");
-    const options = how === "abort" ? { signal: controller.signal } : { timeoutMs: 500 };
-    const failing = txn.lock(["a", "z"], options);
+    const options = interruption === "abort" ? { signal: controller.signal } : { timeoutMs: 500 };
+    const failingCall = txn.lock(["a", "z"], options);
     clock.timer(400, () => controller.abort(reason));
     await assert.rejects(
-      clock.run(failing),
-      (error) => how === "abort" ? error === reason : TikvError.is(error),
+      clock.run(failingCall),
+      (error) => interruption === "abort" ? error === reason : TikvError.is(error),
     );
     await clock.advance(1_500);
     assert.deepEqual(await locksIn(fixture, client, ["a", "z"]), [`z@${holder.startTs}`]);
@@ -175,7 +182,7 @@ test("[TXN-116] [T-42] an insert that failed in a statement is checked again whe
       await txn.lock(["a"]);
     });
   await assert.rejects(clock.run(insert()), KeyExistsError);
-  await clock.run(other.txns.run((again) => again.delete("a")));
+  await clock.run(other.txns.run((deleter) => deleter.delete("a")));
   // Neither the deleted key nor the undone insert counts as a duplicate.
   await clock.run(insert());
   await assert.rejects(clock.run(insert()), KeyExistsError);
@@ -205,27 +212,32 @@ test("[TXN-120] [TXN-116] a deadlock error includes the wait chain and fails onl
   const { clock } = fixture;
   const tag = new Uint8Array([7]);
   const client = await openRecording(fixture);
-  const one = await begin(fixture, client, { resourceGroupTag: tag });
-  const two = await begin(fixture, client);
-  await clock.run(one.lock(["a"]));
-  await clock.run(two.lock(["b"]));
-  const waiting = one.lock(["b"]);
+  const firstTxn = await begin(fixture, client, { resourceGroupTag: tag });
+  const secondTxn = await begin(fixture, client);
+  await clock.run(firstTxn.lock(["a"]));
+  await clock.run(secondTxn.lock(["b"]));
+  const blockedLock = firstTxn.lock(["b"]);
   await clock.advance(100);
-  const error = await clock.run(two.lock(["a"])).catch((error) => error);
+  const error = await clock.run(secondTxn.lock(["a"])).catch((error) => error);
   assert.ok(error instanceof DeadlockError);
   assert.equal(error.retry, "transaction");
-  assert.deepEqual([text(error.key), error.lockTs], ["a", one.startTs]);
+  assert.deepEqual([text(error.key), error.lockTs], ["a", firstTxn.startTs]);
   assert.deepEqual(error.waitChain.map(({ key, ...rest }) => ({ key: text(key), ...rest })), [
-    { key: "b", startTs: one.startTs, waitsForTs: two.startTs, resourceGroupTag: tag },
-    { key: "a", startTs: two.startTs, waitsForTs: one.startTs, resourceGroupTag: new Uint8Array() },
+    { key: "b", startTs: firstTxn.startTs, waitsForTs: secondTxn.startTs, resourceGroupTag: tag },
+    {
+      key: "a",
+      startTs: secondTxn.startTs,
+      waitsForTs: firstTxn.startTs,
+      resourceGroupTag: new Uint8Array(),
+    },
   ]);
   assert.ok(error.deadlockKeyHash > 0n);
   // "b" was locked by an earlier call, so it is held until the transaction ends.
-  assert.deepEqual(await locksIn(fixture, client), [`a@${one.startTs}`, `b@${two.startTs}`]);
-  await clock.run(two.rollback());
-  await clock.run(waiting);
-  one.put("a", "1");
-  await clock.run(one.commit());
+  assert.deepEqual(await locksIn(fixture, client), [`a@${firstTxn.startTs}`, `b@${secondTxn.startTs}`]);
+  await clock.run(secondTxn.rollback());
+  await clock.run(blockedLock);
+  firstTxn.put("a", "1");
+  await clock.run(firstTxn.commit());
 });
 
 test("[TXN-116] [T-36] a deadlock is reported only after the call's keys are released", async () => {
@@ -233,11 +245,11 @@ test("[TXN-116] [T-36] a deadlock is reported only after the call's keys are rel
   const { clock } = fixture;
   const order: string[] = [];
   let unblock = (): void => {};
-  const held = new Promise<void>((resolve) => unblock = resolve);
+  const gate = new Promise<void>((resolve) => unblock = resolve);
   const client = await openRecording(fixture, {
     interceptors: [async (call, next) => {
       // Delays the second request until the other transaction waits for the first key.
-      if (call.method === "KvPessimisticLock" && keysOf(call.request as never).includes("z")) await held;
+      if (call.method === "KvPessimisticLock" && keysOf(call.request as never).includes("z")) await gate;
       const reply = await next(call);
       if (call.method === "KVPessimisticRollback") {
         await new Promise<void>((resolve) => clock.timer(200, resolve));
@@ -249,17 +261,17 @@ test("[TXN-116] [T-36] a deadlock is reported only after the call's keys are rel
   const other = await begin(fixture, await openRecording(fixture));
   await clock.run(other.lock(["z"]));
   const txn = await begin(fixture, client);
-  const failing = txn.lock(["a", "z"]).catch((error) => {
+  const failingCall = txn.lock(["a", "z"]).catch((error) => {
     order.push("rejected");
     return error;
   });
   await clock.advance(100);
-  const waiting = other.lock(["a"]);
+  const blockedLock = other.lock(["a"]);
   await clock.advance(100);
   unblock();
-  assert.ok(await clock.run(failing) instanceof DeadlockError);
+  assert.ok(await clock.run(failingCall) instanceof DeadlockError);
   assert.deepEqual(order, ["released", "released", "rejected"]);
-  await clock.run(waiting);
+  await clock.run(blockedLock);
   await clock.run(other.rollback());
   await clock.run(txn.rollback());
 });

@@ -25,20 +25,25 @@ test("[TXN-113] a lock call queued behind another honors its own timeout and sig
   await clock.run(holder.lock(["a"]));
   const txn = await begin(fixture, client);
   const beganAt = clock.now();
-  const slow = txn.lock(["a"], { timeoutMs: 5_000 });
+  const blockedCall = txn.lock(["a"], { timeoutMs: 5_000 });
   const controller = new AbortController();
   const reason = new Error("canceled");
   clock.timer(200, () => controller.abort(reason));
-  const late = assert.rejects(txn.lock(["b"], { timeoutMs: 300 }), TimeoutError).then(() => clock.now());
-  const aborted = assert.rejects(txn.lock(["c"], { signal: controller.signal }), (error) => error === reason)
+  const timedOutAt = assert.rejects(txn.lock(["b"], { timeoutMs: 300 }), TimeoutError).then(() =>
+    clock.now()
+  );
+  const abortedAt = assert.rejects(
+    txn.lock(["c"], { signal: controller.signal }),
+    (error) => error === reason,
+  )
     .then(() => clock.now());
-  assert.equal(await clock.run(aborted) - beganAt, 200);
-  assert.equal(await clock.run(late) - beganAt, 300);
+  assert.equal(await clock.run(abortedAt) - beganAt, 200);
+  assert.equal(await clock.run(timedOutAt) - beganAt, 300);
   // Later calls still wait for the first.
-  const last = txn.lock(["d"]);
+  const lastCall = txn.lock(["d"]);
   await clock.advance(1_000);
   await clock.run(holder.rollback());
-  await clock.run(Promise.all([slow, last]));
+  await clock.run(Promise.all([blockedCall, lastCall]));
   const requests = client.bodies("KvPessimisticLock").filter(({ startVersion }) =>
     startVersion === txn.startTs
   );
@@ -53,8 +58,8 @@ test("[TXN-112] [T-39] concurrent calls lock a key once, and the transaction com
   for (const fairLocking of [true, false]) {
     const txn = await begin(fixture, client, { fairLocking });
     const calls = [txn.getForUpdate("a"), txn.getForUpdate("a"), txn.batchGetForUpdate(["a", "b"])] as const;
-    const [first, second, both] = await clock.run(Promise.all(calls));
-    assert.deepEqual([first, second, both.get("a")].map(text), ["1", "1", "1"]);
+    const [first, second, batch] = await clock.run(Promise.all(calls));
+    assert.deepEqual([first, second, batch.get("a")].map(text), ["1", "1", "1"]);
     const requests = client.bodies("KvPessimisticLock").filter(({ startVersion }) =>
       startVersion === txn.startTs
     );
@@ -70,9 +75,9 @@ test("[TXN-116] a failed lock call keeps the keys locked by a concurrent call", 
   const holder = await begin(fixture, client);
   await clock.run(holder.lock(["z"]));
   const txn = await begin(fixture, client);
-  const locking = txn.lock(["a"]);
+  const lockPromise = txn.lock(["a"]);
   await assert.rejects(clock.run(txn.lock(["a", "z"], { waitMs: 0 })), LockWaitTimeoutError);
-  await clock.run(locking);
+  await clock.run(lockPromise);
   await clock.advance(1_000);
   assert.deepEqual(await locksIn(fixture, client), [`a@${txn.startTs}`, `z@${holder.startTs}`]);
   await clock.run(txn.rollback());
@@ -85,9 +90,9 @@ test("[TXN-112] the commit fails with KeyExistsError if an in-flight lock call f
   await seed(fixture, client, { a: "1" });
   for (const commit of ["auto", "2pc"] as const) {
     const txn = await begin(fixture, client, { commit });
-    const locking = txn.lock(["a"]);
+    const lockPromise = txn.lock(["a"]);
     txn.insert("a", "2");
-    await clock.run(locking);
+    await clock.run(lockPromise);
     await assert.rejects(clock.run(txn.commit()), KeyExistsError);
     await clock.advance(1_000);
     assert.deepEqual(await locksIn(fixture, client), []);
@@ -100,9 +105,9 @@ test("the commit fails if a key is written while its shared lock request is in f
   const { client, clock } = fixture;
   const txn = await begin(fixture, client);
   await clock.run(txn.lock(["p"]));
-  const locking = txn.lock(["a"], { shared: true });
+  const lockPromise = txn.lock(["a"], { shared: true });
   txn.put("a", "1");
-  await clock.run(locking);
+  await clock.run(lockPromise);
   await assert.rejects(clock.run(txn.commit()), hasKind("misuse"));
   await clock.advance(1_000);
   assert.deepEqual(await locksIn(fixture, client), []);
@@ -143,19 +148,19 @@ test("[TXN-121] a lock from a statement's previous attempt is released if the ca
 test("[TXN-116] [T-70] a transaction whose callback times out also rolls back the locks whose response was lost", async () => {
   await using fixture = await startRecording();
   const { client, clock, cluster } = fixture;
-  const lost = cluster.faults.add({ method: "KvPessimisticLock" }, fault.dropReply());
+  const lostLockResponses = cluster.faults.add({ method: "KvPessimisticLock" }, fault.dropReply());
   const rollbackLost = cluster.faults.add({ method: "KVPessimisticRollback" }, fault.dropRequest());
-  const running = client.txns.run(async (txn) => {
+  const runPromise = client.txns.run(async (txn) => {
     await assert.rejects(txn.lock(["a"], { timeoutMs: 500 }), TikvError);
     await new Promise<void>((resolve) => clock.timer(25_000, resolve));
   }, { mode: "pessimistic", timeoutMs: 24_000 });
   clock.timer(22_000, () => {
     // The first PessimisticRollback has failed by now.
-    lost[Symbol.dispose]();
+    lostLockResponses[Symbol.dispose]();
     rollbackLost[Symbol.dispose]();
     client.sent.length = 0;
   });
-  await assert.rejects(clock.run(running), TimeoutError);
+  await assert.rejects(clock.run(runPromise), TimeoutError);
   await clock.advance(3_000);
   assert.equal(client.bodies("KVPessimisticRollback").length, 1);
   assert.deepEqual(await locksIn(fixture, client), []);

@@ -24,12 +24,12 @@ async function settle(
   { clock }: TxnFixture,
   promise: Promise<unknown>,
 ): Promise<{ error: unknown; tookMs: number }> {
-  const from = clock.now();
-  const ended = promise.then(
-    () => ({ error: undefined, tookMs: clock.now() - from }),
-    (error) => ({ error, tookMs: clock.now() - from }),
+  const startTime = clock.now();
+  const outcome = promise.then(
+    () => ({ error: undefined, tookMs: clock.now() - startTime }),
+    (error) => ({ error, tookMs: clock.now() - startTime }),
   );
-  return await clock.run(ended);
+  return await clock.run(outcome);
 }
 
 function statusChecks({ sent }: RecordingClient): bigint[] {
@@ -99,10 +99,10 @@ test("[TXN-113] without waitMs, a lock wait ends at the call's timeout", async (
   // The last waits are shortened so that the store reports the lock holder before the call times out.
   const waits = client.bodies("KvPessimisticLock").map(({ waitTimeout }) => waitTimeout);
   assert.deepEqual(waits, [1_000n, 300n, 50n, 50n]);
-  const waiting = txn.lock(["a"]);
+  const blockedLock = txn.lock(["a"]);
   await clock.advance(7_000);
   await clock.run(holder.rollback());
-  await clock.run(waiting);
+  await clock.run(blockedLock);
   assert.deepEqual(await locksIn(fixture, client), [`a@${txn.startTs}`]);
   await clock.run(txn.rollback());
 });
@@ -115,10 +115,10 @@ test("[TXN-113] wait_timeout stays below the attempt timeout", async () => {
   const client = await openRecording(fixture, { attemptTimeoutMs: 1_000 });
   const txn = await begin(fixture, client);
   client.sent.length = 0;
-  const waiting = txn.lock(["a"]);
+  const blockedLock = txn.lock(["a"]);
   await clock.advance(2_000);
   await clock.run(holder.rollback());
-  await clock.run(waiting);
+  await clock.run(blockedLock);
   const waits = client.bodies("KvPessimisticLock").map(({ waitTimeout }) => waitTimeout);
   assert.deepEqual(waits, [750n, 750n, 750n]);
   await clock.run(txn.rollback());
@@ -127,10 +127,10 @@ test("[TXN-113] wait_timeout stays below the attempt timeout", async () => {
 test("[TXN-113] an expired lock is resolved even with waitMs 0", async () => {
   await using fixture = await startTxnFixture();
   const { clock } = fixture;
-  const dead = await openRecording(fixture, {
+  const crashedClient = await openRecording(fixture, {
     interceptors: [(call, next) => call.method === "KvTxnHeartBeat" ? new Promise(() => {}) : next(call)],
   });
-  const holder = await begin(fixture, dead);
+  const holder = await begin(fixture, crashedClient);
   await clock.run(holder.lock(["a", "b"]));
   await clock.advance(25_000);
   const client = await openRecording(fixture);
@@ -147,10 +147,10 @@ test("[TXN-113] an expired lock is resolved even with waitMs 0", async () => {
 test("[TXN-113] [T-32] a lock resolved after waitMs has elapsed is acquired with a final no-wait request", async () => {
   await using fixture = await startTxnFixture();
   const { clock } = fixture;
-  const dead = await openRecording(fixture, {
+  const crashedClient = await openRecording(fixture, {
     interceptors: [(call, next) => call.method === "KvTxnHeartBeat" ? new Promise(() => {}) : next(call)],
   });
-  const holder = await begin(fixture, dead);
+  const holder = await begin(fixture, crashedClient);
   await clock.run(holder.lock(["a"]));
   await clock.advance(25_000);
   const client = await openRecording(fixture, {
@@ -185,7 +185,7 @@ test("[TXN-117] [T-77] a waiter honors the primary's heartbeats even if the seco
 });
 
 /** Sets `duration_to_last_update_ms` on the locks in PessimisticLock responses. */
-function freshLocks(ms: bigint): Interceptor {
+function withLockUpdateAge(ms: bigint): Interceptor {
   return async (call, next) => {
     const reply = await next(call);
     if (call.method !== "KvPessimisticLock") return reply;
@@ -203,7 +203,7 @@ test("[TXN-117] [T-33] a waiter skips CheckTxnStatus if the lock was updated les
   const holder = await begin(fixture, await openRecording(fixture));
   await clock.run(holder.lock(["a"]));
   for (const [ms, isChecked] of [[1n, false], [299n, false], [300n, true], [0n, true]] as const) {
-    const client = await openRecording(fixture, { interceptors: [freshLocks(ms)] });
+    const client = await openRecording(fixture, { interceptors: [withLockUpdateAge(ms)] });
     const txn = await begin(fixture, client);
     client.sent.length = 0;
     const { error, tookMs } = await settle(fixture, txn.lock(["a"], { waitMs: 2_000 }));
@@ -220,12 +220,12 @@ test("[TXN-117] [T-33] a waiter skips CheckTxnStatus if the lock was updated les
 test("[TXN-117] [T-34] CheckTxnStatus is sent for each holder of a shared lock, never for the wrapper LockInfo", async () => {
   await using fixture = await startTxnFixture();
   const { clock } = fixture;
-  const dead = await openRecording(fixture, {
+  const crashedClient = await openRecording(fixture, {
     interceptors: [(call, next) => call.method === "KvTxnHeartBeat" ? new Promise(() => {}) : next(call)],
   });
-  const alive = await openRecording(fixture);
-  const sharers = [await begin(fixture, dead), await begin(fixture, alive)];
-  for (const [index, txn] of sharers.entries()) {
+  const liveClient = await openRecording(fixture);
+  const sharedHolders = [await begin(fixture, crashedClient), await begin(fixture, liveClient)];
+  for (const [index, txn] of sharedHolders.entries()) {
     await clock.run(txn.lock([`own${index}`]));
     await clock.run(txn.lock(["s"], { shared: true }));
   }
@@ -236,12 +236,12 @@ test("[TXN-117] [T-34] CheckTxnStatus is sent for each holder of a shared lock, 
   const { error } = await settle(fixture, txn.lock(["s"], { waitMs: 1_500 }));
   assert.ok(error instanceof LockWaitTimeoutError);
   // The wrapper's lock version is 0.
-  assert.equal(error.lockTs, sharers[1]?.startTs);
-  assert.deepEqual(new Set(statusChecks(client)), new Set(sharers.map(({ startTs }) => startTs)));
+  assert.equal(error.lockTs, sharedHolders[1]?.startTs);
+  assert.deepEqual(new Set(statusChecks(client)), new Set(sharedHolders.map(({ startTs }) => startTs)));
   assert.deepEqual((await locksIn(fixture, client)).filter((lock) => lock.startsWith("s@")), [
-    `s@${sharers[1]?.startTs}`,
+    `s@${sharedHolders[1]?.startTs}`,
   ]);
-  await clock.run(sharers[1]?.rollback() ?? Promise.resolve());
+  await clock.run(sharedHolders[1]?.rollback() ?? Promise.resolve());
   await clock.run(txn.lock(["s"]));
   assert.deepEqual(await locksIn(fixture, client), [`s@${txn.startTs}`]);
   await clock.run(txn.rollback());
@@ -250,17 +250,17 @@ test("[TXN-117] [T-34] CheckTxnStatus is sent for each holder of a shared lock, 
 test("[TXN-117] [T-33] [T-34] a recently updated shared lock is not resolved", async () => {
   await using fixture = await startRecording();
   const { client, clock } = fixture;
-  const sharer = await begin(fixture, client);
-  await clock.run(sharer.lock(["own"]));
-  await clock.run(sharer.lock(["s"], { shared: true }));
-  const other = await openRecording(fixture, { interceptors: [freshLocks(10n)] });
+  const sharedHolder = await begin(fixture, client);
+  await clock.run(sharedHolder.lock(["own"]));
+  await clock.run(sharedHolder.lock(["s"], { shared: true }));
+  const other = await openRecording(fixture, { interceptors: [withLockUpdateAge(10n)] });
   const txn = await begin(fixture, other);
   other.sent.length = 0;
   const { error } = await settle(fixture, txn.lock(["s"], { waitMs: 1_000 }));
   assert.ok(error instanceof LockWaitTimeoutError);
   assert.deepEqual(statusChecks(other), []);
   await clock.run(txn.rollback());
-  await clock.run(sharer.rollback());
+  await clock.run(sharedHolder.rollback());
 });
 
 test("[TXN-113] [TXN-117] a waiter reads the value committed by the previous holder", async () => {
@@ -272,10 +272,10 @@ test("[TXN-113] [TXN-117] a waiter reads the value committed by the previous hol
     holder.put("a", `${fairLocking}`);
     await clock.run(holder.lock(["a"]));
     const txn = await begin(fixture, client, { fairLocking });
-    const waiting = txn.getForUpdate("a");
+    const blockedLock = txn.getForUpdate("a");
     await clock.advance(300);
     await clock.run(holder.commit());
-    assert.equal(text(await clock.run(waiting)), `${fairLocking}`);
+    assert.equal(text(await clock.run(blockedLock)), `${fairLocking}`);
     await clock.run(txn.rollback());
   }
 });
@@ -304,9 +304,9 @@ test("[TXN-117] a commit that waited for a lock succeeds if the holder rolls bac
   await clock.run(holder.lock(["a"]));
   const txn = await begin(fixture, client);
   txn.put("a", "mine");
-  const committing = txn.commit();
+  const commitPromise = txn.commit();
   await clock.advance(300);
   await clock.run(holder.rollback());
-  await clock.run(committing);
+  await clock.run(commitPromise);
   assert.equal(await valueOf(fixture, client, "a"), "mine");
 });

@@ -21,42 +21,49 @@ import { hasKind } from "../../../helpers/error_kind.ts";
 const SHARED = { shared: true };
 
 /** Begins a transaction with the primary key `primary` and a shared lock on "s". */
-async function sharer(fixture: TxnFixture, client: RecordingClient, own: string): Promise<Transaction> {
+async function beginWithSharedLock(
+  fixture: TxnFixture,
+  client: RecordingClient,
+  primary: string,
+): Promise<Transaction> {
   const txn = await begin(fixture, client);
-  await fixture.clock.run(txn.lock([own]));
+  await fixture.clock.run(txn.lock([primary]));
   await fixture.clock.run(txn.lock(["s"], SHARED));
   return txn;
 }
 
-async function lockedS(fixture: TxnFixture, client: RecordingClient): Promise<string[]> {
+async function locksOnSharedKey(fixture: TxnFixture, client: RecordingClient): Promise<string[]> {
   return (await locksIn(fixture, client)).filter((lock) => lock.startsWith("s@"));
 }
 
 test("[TXN-124] a shared lock is compatible with other shared locks and blocks exclusive locks", async () => {
   await using fixture = await startRecording();
   const { client, clock } = fixture;
-  const one = await sharer(fixture, client, "a");
-  const two = await sharer(fixture, client, "b");
-  assert.deepEqual(await lockedS(fixture, client), [`s@${one.startTs}`, `s@${two.startTs}`]);
+  const firstTxn = await beginWithSharedLock(fixture, client, "a");
+  const secondTxn = await beginWithSharedLock(fixture, client, "b");
+  assert.deepEqual(await locksOnSharedKey(fixture, client), [
+    `s@${firstTxn.startTs}`,
+    `s@${secondTxn.startTs}`,
+  ]);
   const writer = await begin(fixture, client);
   await assert.rejects(clock.run(writer.lock(["s"], { waitMs: 0 })), LockWaitTimeoutError);
-  const waiting = writer.lock(["s"]);
+  const blockedLock = writer.lock(["s"]);
   await clock.advance(1_500);
-  one.put("a", "1");
-  await clock.run(one.commit());
+  firstTxn.put("a", "1");
+  await clock.run(firstTxn.commit());
   await clock.advance(100);
   // A waiting exclusive request blocks new shared locks.
-  const late = await begin(fixture, client);
-  await clock.run(late.lock(["c"]));
-  await assert.rejects(clock.run(late.lock(["s"], { shared: true, waitMs: 0 })), LockWaitTimeoutError);
-  await clock.run(two.rollback());
-  await clock.run(waiting);
-  assert.deepEqual(await lockedS(fixture, client), [`s@${writer.startTs}`]);
-  await assert.rejects(clock.run(late.lock(["s"], { shared: true, waitMs: 0 })), LockWaitTimeoutError);
+  const lateTxn = await begin(fixture, client);
+  await clock.run(lateTxn.lock(["c"]));
+  await assert.rejects(clock.run(lateTxn.lock(["s"], { shared: true, waitMs: 0 })), LockWaitTimeoutError);
+  await clock.run(secondTxn.rollback());
+  await clock.run(blockedLock);
+  assert.deepEqual(await locksOnSharedKey(fixture, client), [`s@${writer.startTs}`]);
+  await assert.rejects(clock.run(lateTxn.lock(["s"], { shared: true, waitMs: 0 })), LockWaitTimeoutError);
   writer.put("s", "1");
   await clock.run(writer.commit());
-  await clock.run(late.lock(["s"], SHARED));
-  await clock.run(late.rollback());
+  await clock.run(lateTxn.lock(["s"], SHARED));
+  await clock.run(lateTxn.rollback());
   assert.deepEqual(await locksIn(fixture, client), []);
   assert.equal(await valueOf(fixture, client, "s"), "1");
 });
@@ -87,7 +94,7 @@ test("[TXN-124] a shared lock uses SharedPessimisticLock and is never the primar
 test("[TXN-124] [TXN-112] a share-locked key cannot be upgraded or written", async () => {
   await using fixture = await startRecording();
   const { client, clock } = fixture;
-  const txn = await sharer(fixture, client, "a");
+  const txn = await beginWithSharedLock(fixture, client, "a");
   client.sent.length = 0;
   await assert.rejects(clock.run(txn.lock(["s"])), hasKind("misuse"));
   await assert.rejects(clock.run(txn.getForUpdate("s")), hasKind("misuse"));
@@ -107,11 +114,11 @@ test("[TXN-124] a transaction with a shared lock commits with 2PC and keeps othe
   await using fixture = await startRecording();
   const { client, clock } = fixture;
   await seed(fixture, client, { s: "0" });
-  const one = await sharer(fixture, client, "a");
-  const two = await sharer(fixture, client, "b");
-  one.put("a", "1");
+  const firstTxn = await beginWithSharedLock(fixture, client, "a");
+  const secondTxn = await beginWithSharedLock(fixture, client, "b");
+  firstTxn.put("a", "1");
   client.sent.length = 0;
-  const { path } = await clock.run(one.commit());
+  const { path } = await clock.run(firstTxn.commit());
   await clock.advance(500);
   assert.equal(path, "2pc");
   const [prewrite] = client.bodies("KvPrewrite");
@@ -121,22 +128,22 @@ test("[TXN-124] a transaction with a shared lock commits with 2PC and keeps othe
     Op.SharedLock,
   ]]);
   assert.equal(text(prewrite?.primaryLock), "a");
-  assert.deepEqual(await lockedS(fixture, client), [`s@${two.startTs}`]);
+  assert.deepEqual(await locksOnSharedKey(fixture, client), [`s@${secondTxn.startTs}`]);
   // Shared locks do not block readers.
   assert.equal(await valueOf(fixture, client, "s"), "0");
-  await clock.run(two.rollback());
+  await clock.run(secondTxn.rollback());
   assert.deepEqual(await locksIn(fixture, client), []);
 });
 
 test("[TXN-124] [TXN-119] a rollback keeps other transactions' shared locks on the key", async () => {
   await using fixture = await startRecording();
   const { client, clock } = fixture;
-  const one = await sharer(fixture, client, "a");
-  const two = await sharer(fixture, client, "b");
-  await clock.run(one.rollback());
-  assert.deepEqual(await lockedS(fixture, client), [`s@${two.startTs}`]);
-  two.put("b", "1");
-  await clock.run(two.commit());
+  const firstTxn = await beginWithSharedLock(fixture, client, "a");
+  const secondTxn = await beginWithSharedLock(fixture, client, "b");
+  await clock.run(firstTxn.rollback());
+  assert.deepEqual(await locksOnSharedKey(fixture, client), [`s@${secondTxn.startTs}`]);
+  secondTxn.put("b", "1");
+  await clock.run(secondTxn.commit());
   assert.deepEqual(await locksIn(fixture, client), []);
 });
 
@@ -152,13 +159,13 @@ test("[TXN-124] [T-43] a failed statement keeps its shared locks, which are comm
     })),
     /of the body/,
   );
-  assert.deepEqual(await lockedS(fixture, client), [`s@${txn.startTs}`]);
+  assert.deepEqual(await locksOnSharedKey(fixture, client), [`s@${txn.startTs}`]);
   txn.put("a", "1");
   client.sent.length = 0;
   await clock.run(txn.commit());
   const [prewrite] = client.bodies("KvPrewrite");
   assert.deepEqual(prewrite?.mutations.map(({ op }) => op), [Op.Put, Op.SharedLock]);
-  assert.deepEqual(await lockedS(fixture, client), []);
+  assert.deepEqual(await locksOnSharedKey(fixture, client), []);
 });
 
 test("[TXN-124] in an optimistic transaction, a shared lock is prewritten as Op.Lock", async () => {

@@ -5,9 +5,11 @@ import { test } from "node:test";
 import { utf8Decode, utf8Encode } from "../../../../src/bytes/utf8.ts";
 import { FlushedRanges } from "../../../../src/txn/pipelined/flush.ts";
 
-function rangesOf(...parts: readonly (readonly [regionId: number, first: string, last: string])[]): string[] {
+function rangesOf(
+  ...batches: readonly (readonly [regionId: number, first: string, last: string])[]
+): string[] {
   const ranges = new FlushedRanges();
-  for (const [id, first, last] of parts) {
+  for (const [id, first, last] of batches) {
     const keys = [utf8Encode(first), utf8Encode(last)] as const;
     ranges.add(BigInt(id), ...keys);
     // The keys are views of a buffer that may be reused, so `add()` must copy them.

@@ -35,8 +35,8 @@ class Fixture implements AsyncDisposable {
     await this.clock.run(this.client.transaction((txn) => txn.put(key, value)));
   }
 
-  async get(key: string, how: SnapshotOptions): Promise<string | undefined> {
-    return await this.read(await this.clock.run(this.client.snapshot(how)), key);
+  async get(key: string, snapshotOptions: SnapshotOptions): Promise<string | undefined> {
+    return await this.read(await this.clock.run(this.client.snapshot(snapshotOptions)), key);
   }
 
   async read(snapshot: Snapshot, key: string): Promise<string | undefined> {
@@ -57,11 +57,18 @@ class Fixture implements AsyncDisposable {
   }
 }
 
-const ALL: readonly ReplicaRead[] = ["leader", "follower", "mixed", "learner", "prefer-leader", "closest"];
+const REPLICA_READ_MODES: readonly ReplicaRead[] = [
+  "leader",
+  "follower",
+  "mixed",
+  "learner",
+  "prefer-leader",
+  "closest",
+];
 
 test("[TXN-150] every replicaRead mode sees earlier commits", async () => {
   await using fixture = await Fixture.start({ labels: { zone: "c" } });
-  for (const [index, replicaRead] of ALL.entries()) {
+  for (const [index, replicaRead] of REPLICA_READ_MODES.entries()) {
     await fixture.put("k", `${index}`);
     assert.equal(await fixture.get("k", { replicaRead }), `${index}`, replicaRead);
   }
@@ -75,8 +82,8 @@ test('[TXN-150] [TXN-152] [REG-042] [REG-076] "closest" sends every read to the 
   fixture.takeCounts();
   for (let i = 0; i < 5; i++) assert.equal(await fixture.get("k", { replicaRead: "closest" }), "v");
   assert.deepEqual(fixture.takeCounts(), [0, 0, 5]);
-  const far = { replicaRead: "closest", matchLabels: { zone: "b" } } as const;
-  assert.equal(await fixture.get("k", far), "v");
+  const otherZoneOptions = { replicaRead: "closest", matchLabels: { zone: "b" } } as const;
+  assert.equal(await fixture.get("k", otherZoneOptions), "v");
   assert.deepEqual(fixture.takeCounts(), [0, 1, 0]);
 });
 
@@ -88,9 +95,9 @@ test("[TXN-150] batch gets, scans and reads in a transaction also use replicas",
   await cluster.moveLeader("a", 1n);
   await clock.run(client.warmUp());
   cluster.calls.clear();
-  const near = await clock.run(client.snapshot({ replicaRead: "closest" }));
-  assert.equal((await clock.run(near.batchGet(["a", "b"]))).size, 2);
-  assert.equal((await clock.run(near.scan({}).toArray())).length, 2);
+  const closestSnapshot = await clock.run(client.snapshot({ replicaRead: "closest" }));
+  assert.equal((await clock.run(closestSnapshot.batchGet(["a", "b"]))).size, 2);
+  assert.equal((await clock.run(closestSnapshot.scan({}).toArray())).length, 2);
   await clock.run(client.transaction(async (txn) => {
     assert.equal(await txn.has("a"), true);
     assert.equal((await txn.scan({}).toArray()).length, 2);
@@ -134,8 +141,8 @@ test("[TXN-151] a stale read falls back to the leader if the replica lags", asyn
   assert.equal(await fixture.get("k", { staleMs: 1_000 }), "new");
   assert.deepEqual(fixture.takeCounts(), [1, 0, 1]);
   // `maxStaleMs` picks the safe timestamp of the local zone's store, which predates the write.
-  const near = await clock.run(fixture.client.snapshot({ maxStaleMs: 60_000 }));
-  assert.equal(await fixture.read(near, "k"), "old");
+  const closestSnapshot = await clock.run(fixture.client.snapshot({ maxStaleMs: 60_000 }));
+  assert.equal(await fixture.read(closestSnapshot, "k"), "old");
   assert.deepEqual(fixture.takeCounts(), [0, 0, 1]);
 });
 
@@ -145,8 +152,8 @@ test("[TXN-011] [TXN-151] [KV-007] maxStaleMs reads at the safe timestamp of the
   await fixture.put("k", "v");
   cluster.lagStore(3n, 2_000);
   await clock.advance(60_000);
-  const ageOf = async (how: SnapshotOptions): Promise<number> => {
-    const { ts } = await clock.run(client.snapshot(how));
+  const ageOf = async (snapshotOptions: SnapshotOptions): Promise<number> => {
+    const { ts } = await clock.run(client.snapshot(snapshotOptions));
     return physicalMsOf(await clock.run(client.pd.timestamp())) - physicalMsOf(ts);
   };
   assert.equal(await ageOf({ maxStaleMs: 10_000 }), 2_000);
@@ -187,10 +194,10 @@ test("[T-56] [TXN-151] a stale read that hits a lock resolves it and retries on 
   await fixture.get("k", {});
   // The Commit is lost, which leaves the lock.
   using _lost = cluster.faults.add({ method: "KvCommit" }, fault.dropRequest());
-  const lost = clock.run(
+  const commitPromise = clock.run(
     client.with({ timeoutMs: 500 }).transaction((txn) => txn.put("k", "new"), { commit: "2pc" }),
   );
-  await assert.rejects(lost);
+  await assert.rejects(commitPromise);
   // Prevents the writer's background cleanup from removing the lock.
   const outage = cluster.faults.add({ method: "KvCheckTxnStatus" }, fault.dropRequest());
   await clock.advance(30_000);
@@ -209,14 +216,14 @@ test("[TXN-151] a stale read on the leader is sent as a normal read, so later co
   const txn = await clock.run(client.begin({ commit: "1pc", causalConsistency: true }));
   txn.put("k", "new");
   await clock.advance(100);
-  const past = await clock.run(client.snapshot({ staleMs: 1, cacheBytes: 0 }));
-  assert.ok(past.ts > txn.startTs);
+  const staleSnapshot = await clock.run(client.snapshot({ staleMs: 1, cacheBytes: 0 }));
+  assert.ok(staleSnapshot.ts > txn.startTs);
   fixture.takeCounts();
-  assert.equal(await fixture.read(past, "k"), "old");
+  assert.equal(await fixture.read(staleSnapshot, "k"), "old");
   assert.deepEqual(fixture.takeCounts(), [1, 0, 0]);
   const { commitTs = 0n } = await clock.run(txn.commit());
-  assert.ok(commitTs > past.ts);
-  assert.equal(await fixture.read(past, "k"), "old");
+  assert.ok(commitTs > staleSnapshot.ts);
+  assert.equal(await fixture.read(staleSnapshot, "k"), "old");
 });
 
 test("[TXN-152] [REG-039] a busy leader redirects reads to an idle replica, and reads succeed if all are busy", async () => {
@@ -241,22 +248,22 @@ test("[TXN-150] [REG-038] [REG-037] [RPC-023] prefer-leader avoids a leader with
   const { cluster, clock } = fixture;
   await fixture.put("k", "v");
   await cluster.moveLeader("k", 1n);
-  const how = { replicaRead: "prefer-leader" } as const;
-  await fixture.get("k", how);
+  const snapshotOptions = { replicaRead: "prefer-leader" } as const;
+  await fixture.get("k", snapshotOptions);
   fixture.takeCounts();
   cluster.setSlowScore(1n, 100);
   await clock.advance(1_000);
   await fixture.get("k", {});
   fixture.takeCounts();
-  await fixture.get("k", how);
+  await fixture.get("k", snapshotOptions);
   assert.equal(fixture.takeCounts()[0], 0);
   // The client refreshes the slow score after a while.
   cluster.setSlowScore(1n, 1);
   await clock.advance(15_000);
-  await fixture.get("k", how);
+  await fixture.get("k", snapshotOptions);
   await clock.advance(10);
   fixture.takeCounts();
-  await fixture.get("k", how);
+  await fixture.get("k", snapshotOptions);
   assert.deepEqual(fixture.takeCounts(), [1, 0, 0]);
 });
 
@@ -266,10 +273,10 @@ test("[TXN-150] [TXN-151] replicas serve stale reads while the leader is down", 
   await fixture.put("k", "v");
   await cluster.moveLeader("k", 1n);
   await clock.advance(10);
-  const past = await clock.run(fixture.client.snapshot({ staleMs: 1, cacheBytes: 0 }));
-  await clock.run(past.get("k"));
+  const staleSnapshot = await clock.run(fixture.client.snapshot({ staleMs: 1, cacheBytes: 0 }));
+  await clock.run(staleSnapshot.get("k"));
   await cluster.stopStore(1n, { electsLeaders: false });
-  for (let i = 0; i < 5; i++) assert.notEqual(await clock.run(past.get("k")), undefined);
+  for (let i = 0; i < 5; i++) assert.notEqual(await clock.run(staleSnapshot.get("k")), undefined);
 });
 
 test("[TXN-150] [TXN-151] replica and leader reads return the same data at the same timestamp under random cluster changes", async () => {
@@ -286,14 +293,16 @@ test("[TXN-150] [TXN-151] replica and leader reads return the same data at the s
       () => cluster.setBusy(pick([1n, 2n, 3n]), pick([0, 200])),
       () => clock.advance(pick([1, 50, 700])),
     ];
-    const show = async (
+    const readAllAt = async (
       ts: Timestamp,
-      { staleMs, maxStaleMs, ...rest }: SnapshotOptions,
+      { staleMs, maxStaleMs, ...otherOptions }: SnapshotOptions,
     ): Promise<string> => {
-      const isPast = staleMs !== undefined || maxStaleMs !== undefined;
-      const at = await clock.run(client.snapshot({ ...rest, ts, ...(isPast ? { staleRead: true } : {}) }));
-      const found = await clock.run(at.batchGet(keys));
-      return keys.map((key) => utf8Decode(found.get(key) ?? new Uint8Array())).join();
+      const isStale = staleMs !== undefined || maxStaleMs !== undefined;
+      const readSnapshot = await clock.run(
+        client.snapshot({ ...otherOptions, ts, ...(isStale ? { staleRead: true } : {}) }),
+      );
+      const values = await clock.run(readSnapshot.batchGet(keys));
+      return keys.map((key) => utf8Decode(values.get(key) ?? new Uint8Array())).join();
     };
     for (let round = 0; round < 60; round++) {
       await pick(change)();
@@ -302,16 +311,23 @@ test("[TXN-150] [TXN-151] replica and leader reads return the same data at the s
           for (const key of keys) txn.put(key, `${round}`);
         }, { commit: pick(["auto", "2pc", "async"]), causalConsistency: random.next() < 0.5 }));
       }
-      const how: SnapshotOptions = {
-        replicaRead: pick(ALL),
+      const snapshotOptions: SnapshotOptions = {
+        replicaRead: pick(REPLICA_READ_MODES),
         ...pick([{}, { staleMs: 1 }, { staleMs: 500 }, { maxStaleMs: 2_000 }, { busyThresholdMs: 100 }]),
       };
-      const snapshot = await clock.run(client.snapshot(how));
-      const seen = await show(snapshot.ts, how);
+      const snapshot = await clock.run(client.snapshot(snapshotOptions));
+      const replicaValues = await readAllAt(snapshot.ts, snapshotOptions);
       // Reads again from the leader after another change.
       await pick(change)();
-      assert.equal(await show(snapshot.ts, {}), seen, `seed ${seed}, round ${round}, ${JSON.stringify(how)}`);
-      assert.ok(new Set(seen.split(",")).size === 1, `all of a transaction or nothing: ${seen}`);
+      assert.equal(
+        await readAllAt(snapshot.ts, {}),
+        replicaValues,
+        `seed ${seed}, round ${round}, ${JSON.stringify(snapshotOptions)}`,
+      );
+      assert.ok(
+        new Set(replicaValues.split(",")).size === 1,
+        `all of a transaction or nothing: ${replicaValues}`,
+      );
     }
   }
 });

@@ -41,49 +41,49 @@ async function setSafePoint(fixture: SnapshotFixture, target: bigint, isCollecti
 test("[TXN-012] [T-55] every kind of read fails below the safe point, and a snapshot at the safe point can still read", async () => {
   await using fixture = await SnapshotFixture.start();
   await fixture.put("a");
-  const old = await fixture.snapshot({ cacheBytes: 0 });
-  const begun = await fixture.snapshot();
-  assert.equal(text(await fixture.run(begun.get("a")) ?? new Uint8Array(0)), "a!");
+  const oldSnapshot = await fixture.snapshot({ cacheBytes: 0 });
+  const cachingSnapshot = await fixture.snapshot();
+  assert.equal(text(await fixture.run(cachingSnapshot.get("a")) ?? new Uint8Array(0)), "a!");
   await fixture.put("a");
-  const safe = await fixture.snapshot();
-  await setSafePoint(fixture, safe.ts);
+  const safeSnapshot = await fixture.snapshot();
+  await setSafePoint(fixture, safeSnapshot.ts);
   // The client may use its cached safe point for a while, because GC waits before it deletes old versions.
-  assert.equal(await fixture.run(old.has("a")), true);
+  assert.equal(await fixture.run(oldSnapshot.has("a")), true);
   await fixture.clock.advance(90_000);
-  await assert.rejects(fixture.run(old.get("a")), isTooOld);
-  await assert.rejects(fixture.run(old.getVersioned("a")), isTooOld);
-  await assert.rejects(fixture.run(old.batchGet(["a", "b"])), isTooOld);
-  await assert.rejects(fixture.run(old.scan({}).toArray()), isTooOld);
-  await assert.rejects(fixture.run(old.scanKeys({}, { reverse: true }).toArray()), isTooOld);
-  assert.equal(await fixture.run(safe.has("a")), true);
+  await assert.rejects(fixture.run(oldSnapshot.get("a")), isTooOld);
+  await assert.rejects(fixture.run(oldSnapshot.getVersioned("a")), isTooOld);
+  await assert.rejects(fixture.run(oldSnapshot.batchGet(["a", "b"])), isTooOld);
+  await assert.rejects(fixture.run(oldSnapshot.scan({}).toArray()), isTooOld);
+  await assert.rejects(fixture.run(oldSnapshot.scanKeys({}, { reverse: true }).toArray()), isTooOld);
+  assert.equal(await fixture.run(safeSnapshot.has("a")), true);
   // Values cached before the safe point advanced remain valid.
-  assert.equal(text(await fixture.run(begun.get("a")) ?? new Uint8Array(0)), "a!");
-  await assert.rejects(fixture.run(begun.get("b")), isTooOld);
+  assert.equal(text(await fixture.run(cachingSnapshot.get("a")) ?? new Uint8Array(0)), "a!");
+  await assert.rejects(fixture.run(cachingSnapshot.get("b")), isTooOld);
 });
 
 test("[TXN-012] the cached safe point is discarded after a system suspend", async () => {
   await using fixture = await SnapshotFixture.start();
   await fixture.put("a");
-  const old = await fixture.snapshot({ cacheBytes: 0 });
-  assert.equal(await fixture.run(old.has("a")), true);
+  const oldSnapshot = await fixture.snapshot({ cacheBytes: 0 });
+  assert.equal(await fixture.run(oldSnapshot.has("a")), true);
   await setSafePoint(fixture, (await fixture.snapshot()).ts);
-  assert.equal(await fixture.run(old.has("a")), true);
+  assert.equal(await fixture.run(oldSnapshot.has("a")), true);
   // The monotonic clock does not advance during a suspend.
   fixture.clock.jumpWall(3_600_000);
-  await assert.rejects(fixture.run(old.has("a")), isTooOld);
+  await assert.rejects(fixture.run(oldSnapshot.has("a")), isTooOld);
 });
 
 test("[TXN-012] without GetGCState, the GC safe point is refreshed every few seconds", async () => {
   await using fixture = await SnapshotFixture.start();
   using _old = fixture.cluster.faults.add({ method: "GetGCState" }, fault.grpcStatus(UNIMPLEMENTED));
   await fixture.put("a");
-  const old = await fixture.snapshot({ cacheBytes: 0 });
-  assert.equal(await fixture.run(old.has("a")), true);
-  const safe = await fixture.snapshot();
-  await setSafePoint(fixture, safe.ts, true);
+  const oldSnapshot = await fixture.snapshot({ cacheBytes: 0 });
+  assert.equal(await fixture.run(oldSnapshot.has("a")), true);
+  const safeSnapshot = await fixture.snapshot();
+  await setSafePoint(fixture, safeSnapshot.ts, true);
   await fixture.clock.advance(5_000);
-  await assert.rejects(fixture.run(old.get("a")), isTooOld);
-  assert.equal(await fixture.run(safe.has("a")), true);
+  await assert.rejects(fixture.run(oldSnapshot.get("a")), isTooOld);
+  assert.equal(await fixture.run(safeSnapshot.has("a")), true);
 });
 
 interface Fixture {
@@ -127,17 +127,17 @@ function bound(ts: bigint): SnapshotBound {
 test("[TXN-012] readers without a cached safe point share one PD request and honor their timeouts", async () => {
   const { clock, pending, check } = setUp();
   const settled = Promise.allSettled([check(5n), check(15n)]);
-  const impatient = assert.rejects(check(15n), hasKind("timeout"));
+  const timeoutAssertion = assert.rejects(check(15n), hasKind("timeout"));
   await clock.advance(1_000);
-  await impatient;
+  await timeoutAssertion;
   assert.equal(pending.length, 1);
   assert.deepEqual((await settled).map(({ status }) => status), ["rejected", "rejected"]);
-  const later = [check(5n), check(15n)];
-  const ended = Promise.allSettled(later);
+  const laterChecks = [check(5n), check(15n)];
+  const laterResults = Promise.allSettled(laterChecks);
   await clock.advance(0);
   pending[0]?.resolve(bound(10n));
-  assert.deepEqual((await ended).map(({ status }) => status), ["rejected", "fulfilled"]);
-  await assert.rejects(later[0] ?? Promise.resolve(), isTooOld);
+  assert.deepEqual((await laterResults).map(({ status }) => status), ["rejected", "fulfilled"]);
+  await assert.rejects(laterChecks[0] ?? Promise.resolve(), isTooOld);
 });
 
 test("[TXN-012] the safe point is refreshed after 10 s, retried once per second, and never decreases", async () => {
@@ -162,11 +162,11 @@ test("[TXN-012] the safe point is refreshed after 10 s, retried once per second,
   await assert.rejects(check(9n), isTooOld);
   pending.length = 0;
   await clock.advance(90_000);
-  const tooLate = check(50n);
+  const expiredCheck = check(50n);
   await clock.advance(0);
   assert.equal(pending.length, 1);
   pending[0]?.resolve(bound(60n));
-  await assert.rejects(tooLate, isTooOld);
+  await assert.rejects(expiredCheck, isTooOld);
 });
 
 test("[TXN-012] check() rejects with a closed error after the client is closed", async () => {

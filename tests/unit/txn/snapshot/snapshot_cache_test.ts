@@ -14,20 +14,20 @@ test("[TXN-144] for versioned reads, a value cached without a commitTs is a miss
   cache.set(bytes("plain"), { value: bytes("v"), commitTs: 0n });
   cache.set(bytes("versioned"), { value: bytes("v"), commitTs: 7n });
   cache.set(bytes("none"), undefined);
-  const known = (key: string, needsCommitTs: boolean): unknown => {
-    const found = cache.get(bytes(key), needsCommitTs);
-    return found === undefined
+  const lookUp = (key: string, needsCommitTs: boolean): unknown => {
+    const result = cache.get(bytes(key), needsCommitTs);
+    return result === undefined
       ? "unknown"
-      : found.value === undefined
+      : result.value === undefined
       ? "none"
-      : [text(found.value), found.commitTs];
+      : [text(result.value), result.commitTs];
   };
   assert.deepEqual(
-    ["plain", "versioned", "none", "other"].map((key) => known(key, false)),
+    ["plain", "versioned", "none", "other"].map((key) => lookUp(key, false)),
     [["v", 0n], ["v", 0n], "none", "unknown"],
   );
   assert.deepEqual(
-    ["plain", "versioned", "none", "other"].map((key) => known(key, true)),
+    ["plain", "versioned", "none", "other"].map((key) => lookUp(key, true)),
     ["unknown", ["v", 7n], "none", "unknown"],
   );
 });
@@ -56,8 +56,8 @@ test("[TXN-144] a batch larger than the cache leaves its last keys cached", asyn
   const names = Array.from({ length: 30 }, (_, index) => `k${String(index).padStart(2, "0")}`);
   await fixture.put(...names);
   const snapshot = await fixture.snapshot({ cacheBytes: 10 * 300 });
-  const found = await fixture.run(snapshot.batchGet(names));
-  assert.deepEqual([...found.keys()].map(text), names);
+  const result = await fixture.run(snapshot.batchGet(names));
+  assert.deepEqual([...result.keys()].map(text), names);
   const reads = async (key: string): Promise<number> => {
     fixture.takeCalls();
     assert.equal(text(await fixture.run(snapshot.get(key)) ?? bytes("")), `${key}!`);
@@ -84,26 +84,39 @@ test('[TXN-144] [T-47] scans, "latest" reads and cacheBytes 0 bypass the cache',
     for (const read of reads) await fixture.run(read());
     return fixture.takeCalls();
   };
-  const one = await fixture.snapshot();
-  assert.deepEqual(await requests(() => one.scan({}).toArray(), () => one.get("a"), () => one.get("a")), {
-    KvScan: 1,
-    KvGet: 1,
-  });
-  const off = await fixture.snapshot({ cacheBytes: 0 });
-  assert.deepEqual(await requests(() => off.get("a"), () => off.get("a"), () => off.batchGet(["a"])), {
-    KvGet: 2,
-    KvBatchGet: 1,
-  });
+  const subject = await fixture.snapshot();
+  assert.deepEqual(
+    await requests(() => subject.scan({}).toArray(), () => subject.get("a"), () => subject.get("a")),
+    {
+      KvScan: 1,
+      KvGet: 1,
+    },
+  );
+  const uncachedSnapshot = await fixture.snapshot({ cacheBytes: 0 });
+  assert.deepEqual(
+    await requests(
+      () => uncachedSnapshot.get("a"),
+      () => uncachedSnapshot.get("a"),
+      () => uncachedSnapshot.batchGet(["a"]),
+    ),
+    {
+      KvGet: 2,
+      KvBatchGet: 1,
+    },
+  );
   const latest = await fixture.snapshot({ ts: "latest" });
   assert.deepEqual(await requests(() => latest.get("a"), () => latest.has("a")), { KvGet: 2 });
   // A batch requests only its uncached keys.
-  assert.deepEqual(await requests(() => one.batchGet(["a", "b", "c"]), () => one.batchGet(["c", "b"])), {
-    KvBatchGet: 1,
-  });
+  assert.deepEqual(
+    await requests(() => subject.batchGet(["a", "b", "c"]), () => subject.batchGet(["c", "b"])),
+    {
+      KvBatchGet: 1,
+    },
+  );
 });
 
 test("[TXN-144] setAll() is equivalent to set() for each key", async () => {
-  const pace = new TimeSlicer(new ManualClock());
+  const slicer = new TimeSlicer(new ManualClock());
   const names = ["", "a", "b", "cc", "ddd"];
   for (let seed = 1; seed <= 200; seed++) {
     const random = new SeededRandom(seed);
@@ -114,7 +127,7 @@ test("[TXN-144] setAll() is equivalent to set() for each key", async () => {
         const value = new Uint8Array(random.pick([0, 1, 100, 9_000])).fill(1 + step);
         reads.set(name, random.int(3) === 0 ? undefined : { value, commitTs: BigInt(random.int(3)) });
       }
-      if (random.int(3) > 0) await cache.setAll([...reads.keys()], reads, pace);
+      if (random.int(3) > 0) await cache.setAll([...reads.keys()], reads, slicer);
       else for (const [key, read] of reads) cache.set(key, read);
       for (const [key, read] of reads) {
         model.set(key, read);
@@ -123,11 +136,11 @@ test("[TXN-144] setAll() is equivalent to set() for each key", async () => {
         read?.value.fill(0);
       }
       assert.equal(cache.sizeBytes, model.sizeBytes, `seed ${seed}`);
-      if (random.int(4) === 0) { for (const one of [cache, model]) one.clear(); }
+      if (random.int(4) === 0) { for (const subject of [cache, model]) subject.clear(); }
       if (random.int(2) === 0) continue;
-      const known = (one: SnapshotCache): unknown =>
-        names.map((name) => one.get(bytes(name), step % 2 === 0));
-      assert.deepEqual(known(cache), known(model), `seed ${seed}`);
+      const lookUp = (subject: SnapshotCache): unknown =>
+        names.map((name) => subject.get(bytes(name), step % 2 === 0));
+      assert.deepEqual(lookUp(cache), lookUp(model), `seed ${seed}`);
     }
   }
 });

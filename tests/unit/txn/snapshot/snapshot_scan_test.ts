@@ -16,9 +16,9 @@ async function leaveLocks(fixture: SnapshotFixture, pick: (bound: number) => num
   const base = KEYS.filter(() => pick(100) < 60);
   if (base.length > 0) await fixture.put(...base);
   for (const key of base) visible.add(key);
-  const free = KEYS.filter(() => pick(100) < 60);
-  while (free.length > 0) {
-    const keys = free.splice(0, 1 + pick(4));
+  const keysToLock = KEYS.filter(() => pick(100) < 60);
+  while (keysToLock.length > 0) {
+    const keys = keysToLock.splice(0, 1 + pick(4));
     const startTs = await fixture.ts();
     const isAsync = pick(3) === 0;
     const secondaries = isAsync ? keys.slice(1) : undefined;
@@ -62,22 +62,26 @@ test("[TXN-146] [TXN-147] [T-52] [T-53] [T-54] scans and batch gets return exact
       const limit = pick(2) === 0 ? Infinity : 1 + pick(9);
       const batchSize = pick(3) === 0 ? undefined : 1 + pick(6);
       const range = { ...(start === "" ? {} : { start }), ...(end === "" ? {} : { end }) };
-      const note = `seed ${seed} round ${round} ${JSON.stringify({ ...range, reverse, limit, batchSize })}`;
-      const all = KEYS.filter((one) => visible.has(one) && one >= start && (end === "" || one < end));
-      const expected = (reverse ? all.reverse() : all).slice(0, limit);
+      const description = `seed ${seed} round ${round} ${
+        JSON.stringify({ ...range, reverse, limit, batchSize })
+      }`;
+      const keysInRange = KEYS.filter((candidate) =>
+        visible.has(candidate) && candidate >= start && (end === "" || candidate < end)
+      );
+      const expected = (reverse ? keysInRange.reverse() : keysInRange).slice(0, limit);
       const options = { reverse, limit, batchSize };
       if (pick(2) === 0) {
-        const found = await fixture.run(snapshot.scanKeys(range, options).toArray());
-        assert.deepEqual(found.map(text), expected, note);
+        const results = await fixture.run(snapshot.scanKeys(range, options).toArray());
+        assert.deepEqual(results.map(text), expected, description);
       } else {
-        const found = await fixture.run(snapshot.scan(range, options).toArray());
-        const shown = found.map((entry) => [text(entry.key), text(entry.value)]);
-        assert.deepEqual(shown, expected.map((one) => [one, `${one}!`]), note);
+        const results = await fixture.run(snapshot.scan(range, options).toArray());
+        const pairs = results.map((entry) => [text(entry.key), text(entry.value)]);
+        assert.deepEqual(pairs, expected.map((candidate) => [candidate, `${candidate}!`]), description);
       }
       const keys = Array.from({ length: pick(9) }, key);
       const read = await fixture.run(snapshot.batchGet(keys));
-      const there = [...new Set(keys)].filter((one) => visible.has(one));
-      assert.deepEqual([...read.keys()].map(text), there, note);
+      const expectedKeys = [...new Set(keys)].filter((candidate) => visible.has(candidate));
+      assert.deepEqual([...read.keys()].map(text), expectedKeys, description);
       if (pick(4) === 0) await fixture.cluster.split(key());
     }
   }
@@ -89,8 +93,8 @@ test("[TXN-142] batchGet() sends at most 5120 keys per request", async () => {
   await fixture.put("n00000", "n11999");
   const snapshot = await fixture.snapshot();
   fixture.takeCalls();
-  const found = await fixture.run(snapshot.batchGet(keys));
-  assert.deepEqual([...found.keys()].map(text), ["n00000", "n11999"]);
+  const results = await fixture.run(snapshot.batchGet(keys));
+  assert.deepEqual([...results.keys()].map(text), ["n00000", "n11999"]);
   assert.deepEqual(fixture.takeCalls(), { KvBatchGet: 3 });
 });
 
@@ -100,29 +104,29 @@ test("[TXN-146] [T-53] a reverse scan stays correct if regions split or merge be
   await fixture.put(...keys);
   const snapshot = await fixture.snapshot();
   const pages = snapshot.scanKeys({ start: "b", end: "g" }, { reverse: true, batchSize: 1 }).pages();
-  const seen: string[] = [];
+  const scannedKeys: string[] = [];
   for (
     let page = await fixture.run(pages.next());
     page.done !== true;
     page = await fixture.run(pages.next())
   ) {
     const [key = ""] = page.value.map(text);
-    seen.push(key);
+    scannedKeys.push(key);
     // Splits at the next key, which then starts the right-hand region.
     if (key === "e") await fixture.cluster.split("d");
     if (key === "d") await fixture.cluster.merge("d");
   }
-  assert.deepEqual(seen, ["f", "e", "d", "c", "b"]);
+  assert.deepEqual(scannedKeys, ["f", "e", "d", "c", "b"]);
 });
 
 test("[TXN-147] sampleStep returns every n-th key, and invalid scan options are rejected", async () => {
   await using fixture = await SnapshotFixture.start();
   await fixture.put(...KEYS);
   const snapshot = await fixture.snapshot();
-  const found = await fixture.run(snapshot.scanKeys({}, { sampleStep: 8 }).toArray());
-  assert.deepEqual(found.map(text), KEYS.filter((_, index) => index % 8 === 0));
-  const few = await fixture.run(snapshot.scanKeys({}, { sampleStep: 8, limit: 2 }).toArray());
-  assert.deepEqual(few.map(text), ["k00", "k08"]);
+  const results = await fixture.run(snapshot.scanKeys({}, { sampleStep: 8 }).toArray());
+  assert.deepEqual(results.map(text), KEYS.filter((_, index) => index % 8 === 0));
+  const limitedResults = await fixture.run(snapshot.scanKeys({}, { sampleStep: 8, limit: 2 }).toArray());
+  assert.deepEqual(limitedResults.map(text), ["k00", "k08"]);
   assert.throws(() => snapshot.scan({}, { sampleStep: -1 }), RangeError);
   assert.throws(() => snapshot.scan({}, { batchSize: 0 }), RangeError);
   assert.throws(() => snapshot.scan({}, { limit: 0 }), RangeError);
@@ -132,10 +136,10 @@ test("[TXN-148] [TXN-142] [TXN-146] read-committed batch gets and scans ignore l
   await using fixture = await SnapshotFixture.start();
   await fixture.put("a", "b");
   await fixture.prewrite(["a", "c"], { startTs: await fixture.ts(), ttlMs: 60_000n });
-  const loose = await fixture.snapshot({ isolation: "read-committed" });
+  const readCommitted = await fixture.snapshot({ isolation: "read-committed" });
   fixture.takeCalls();
-  const found = await fixture.run(loose.batchGet(["a", "b", "c"]));
-  assert.deepEqual([...found.keys()].map(text), ["a", "b"]);
-  assert.deepEqual((await fixture.run(loose.scanKeys({}).toArray())).map(text), ["a", "b"]);
+  const results = await fixture.run(readCommitted.batchGet(["a", "b", "c"]));
+  assert.deepEqual([...results.keys()].map(text), ["a", "b"]);
+  assert.deepEqual((await fixture.run(readCommitted.scanKeys({}).toArray())).map(text), ["a", "b"]);
   assert.deepEqual(fixture.takeCalls(), { KvBatchGet: 1, KvScan: 1 });
 });

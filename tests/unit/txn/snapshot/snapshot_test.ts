@@ -16,7 +16,7 @@ import { bytes, text } from "../../../helpers/fake_store.ts";
 import { SnapshotFixture } from "../../../helpers/snapshot_fixture.ts";
 import { hasKind } from "../../../helpers/error_kind.ts";
 
-function shown(value: Uint8Array | undefined): string | undefined {
+function textOf(value: Uint8Array | undefined): string | undefined {
   return value === undefined ? undefined : text(value);
 }
 
@@ -25,11 +25,11 @@ test("[TXN-140] [TXN-141] get() sees only commits before the snapshot's timestam
   const before = await fixture.snapshot();
   await fixture.put("a");
   const after = await fixture.snapshot();
-  assert.deepEqual([shown(await fixture.run(before.get("a"))), shown(await fixture.run(after.get("a")))], [
+  assert.deepEqual([textOf(await fixture.run(before.get("a"))), textOf(await fixture.run(after.get("a")))], [
     undefined,
     "a!",
   ]);
-  assert.equal(shown(await fixture.run(after.at(before.ts).get("a"))), undefined);
+  assert.equal(textOf(await fixture.run(after.at(before.ts).get("a"))), undefined);
   assert.deepEqual([await fixture.run(after.has("a")), await fixture.run(after.has("b"))], [true, false]);
 });
 
@@ -38,9 +38,9 @@ test("[TXN-142] batchGet() spans regions, keeps the request order and omits miss
   await fixture.put("a", "b", "z");
   await fixture.cluster.split("m");
   const snapshot = await fixture.snapshot();
-  const found = await fixture.run(snapshot.batchGet(["z", "none", "a", "z", "b"]));
+  const result = await fixture.run(snapshot.batchGet(["z", "none", "a", "z", "b"]));
   assert.deepEqual(
-    [...found].map(([key, value]) => [text(key), text(value)]),
+    [...result].map(([key, value]) => [text(key), text(value)]),
     [["z", "z!"], ["a", "a!"], ["b", "b!"]],
   );
 });
@@ -75,11 +75,11 @@ test("[TXN-146] [T-52] a scan rereads locked keys individually and continues aft
       await fixture.clock.advance(1_000);
       const snapshot = await fixture.snapshot();
       const options = { batchSize: 2, reverse };
-      const found = isKeysOnly
+      const result = isKeysOnly
         ? await fixture.run(snapshot.scanKeys({}, options).toArray())
         : (await fixture.run(snapshot.scan({}, options).toArray())).map(({ key }) => key);
       const expected = ["a", "a0", "b", "e", "f"];
-      assert.deepEqual(found.map(text), reverse ? expected.reverse() : expected);
+      assert.deepEqual(result.map(text), reverse ? expected.reverse() : expected);
     }
   }
 });
@@ -93,17 +93,17 @@ test("[TXN-144] [TXN-154] [REG-058] [OBS-064] values and not-found results are c
   await fixture.run(snapshot.get("none"));
   const first = await fixture.run(snapshot.get("a"));
   first?.fill(0);
-  assert.equal(shown(await fixture.run(snapshot.get("a"))), "a!");
-  const found = await fixture.run(snapshot.batchGet(["a", "none", "b"]));
-  assert.deepEqual([...found.keys()].map(text), ["a", "b"]);
+  assert.equal(textOf(await fixture.run(snapshot.get("a"))), "a!");
+  const result = await fixture.run(snapshot.batchGet(["a", "none", "b"]));
+  assert.deepEqual([...result.keys()].map(text), ["a", "b"]);
   assert.equal(details.requests.get("KvGet")?.count, 2);
   assert.equal(details.requests.get("KvBatchGet")?.count, 1);
   assert.equal(details.cacheHits, 4);
   assert.ok(details.scan.processedVersions >= 2n);
-  const twice = new ReadDetails();
-  twice.merge(details);
-  twice.merge(details);
-  assert.deepEqual([twice.cacheHits, twice.requests.get("KvGet")?.count], [8, 4]);
+  const merged = new ReadDetails();
+  merged.merge(details);
+  merged.merge(details);
+  assert.deepEqual([merged.cacheHits, merged.requests.get("KvGet")?.count], [8, 4]);
 });
 
 test("[TXN-145] [T-58] getVersioned() returns the commitTs even if the value was cached without it", async () => {
@@ -111,11 +111,11 @@ test("[TXN-145] [T-58] getVersioned() returns the commitTs even if the value was
   const commitTs = await fixture.put("a", "b");
   const snapshot = await fixture.snapshot();
   await fixture.run(snapshot.get("a"));
-  const found = await fixture.run(snapshot.getVersioned("a"));
-  assert.deepEqual([shown(found?.value), found?.commitTs], ["a!", commitTs]);
+  const result = await fixture.run(snapshot.getVersioned("a"));
+  assert.deepEqual([textOf(result?.value), result?.commitTs], ["a!", commitTs]);
   assert.equal(await fixture.run(snapshot.getVersioned("none")), undefined);
-  const both = await fixture.run(snapshot.batchGetVersioned(["b", "none"]));
-  assert.deepEqual([...both].map(([key, one]) => [text(key), one.commitTs]), [["b", commitTs]]);
+  const batch = await fixture.run(snapshot.batchGetVersioned(["b", "none"]));
+  assert.deepEqual([...batch].map(([key, versioned]) => [text(key), versioned.commitTs]), [["b", commitTs]]);
 });
 
 test("[TXN-145] getVersioned() waits for a committed lock to be resolved, because a lock has no commitTs", async () => {
@@ -126,8 +126,8 @@ test("[TXN-145] getVersioned() waits for a committed lock to be resolved, becaus
   const snapshot = await fixture.snapshot();
   using _slow = fixture.cluster.faults.add({ method: "KvResolveLock", times: 1 }, fault.delay(500));
   fixture.takeCalls();
-  const found = await fixture.run(snapshot.getVersioned("s"));
-  assert.deepEqual([shown(found?.value), found?.commitTs], ["s!", commitTs]);
+  const result = await fixture.run(snapshot.getVersioned("s"));
+  assert.deepEqual([textOf(result?.value), result?.commitTs], ["s!", commitTs]);
   assert.equal(fixture.takeCalls()["KvGet"], 2);
 });
 
@@ -136,7 +136,7 @@ test('[TXN-140] [T-47] a "latest" snapshot allows only point reads and caches no
   const latest = await fixture.snapshot({ ts: "latest" });
   assert.equal(await fixture.run(latest.get("a")), undefined);
   await fixture.put("a");
-  assert.equal(shown(await fixture.run(latest.get("a"))), "a!");
+  assert.equal(textOf(await fixture.run(latest.get("a"))), "a!");
   await assert.rejects(fixture.run(latest.batchGet(["a"])), hasKind("misuse"));
   assert.throws(() => latest.scan({}), hasKind("misuse"));
   assert.throws(() => latest.scanKeys({}), hasKind("misuse"));
@@ -156,11 +156,11 @@ test("[TXN-148] read-committed ignores locks, and read-committed-check-ts fails 
   await using fixture = await SnapshotFixture.start();
   await fixture.put("a");
   await fixture.prewrite(["a"], { startTs: await fixture.ts(), ttlMs: 60_000n });
-  const loose = await fixture.snapshot({ isolation: "read-committed" });
-  assert.equal(shown(await fixture.run(loose.get("a"))), "a!");
-  const strict = await fixture.snapshot({ isolation: "read-committed-check-ts" });
+  const readCommitted = await fixture.snapshot({ isolation: "read-committed" });
+  assert.equal(textOf(await fixture.run(readCommitted.get("a"))), "a!");
+  const checkTsSnapshot = await fixture.snapshot({ isolation: "read-committed-check-ts" });
   await assert.rejects(
-    fixture.run(strict.get("a")),
+    fixture.run(checkTsSnapshot.get("a")),
     (error) =>
       TikvError.is(error) && error.kind === "write-conflict" && error.reason === "read-committed-check-ts",
   );
@@ -171,10 +171,10 @@ test("[TXN-012] [T-55] SafePoint.check() rejects a timestamp below the safe poin
   const old = await fixture.snapshot();
   await fixture.put("a");
   await fixture.run(old.get("a"));
-  const kept = await fixture.snapshot();
-  const load = (): Promise<SnapshotBound> => Promise.resolve({ ts: kept.ts, isCollecting: false });
+  const safeSnapshot = await fixture.snapshot();
+  const load = (): Promise<SnapshotBound> => Promise.resolve({ ts: safeSnapshot.ts, isCollecting: false });
   const { background, settings } = fixture.session;
-  const moved = new SafePoint({
+  const safePoint = new SafePoint({
     load,
     background,
     environment: settings.environment,
@@ -182,12 +182,12 @@ test("[TXN-012] [T-55] SafePoint.check() rejects a timestamp below the safe poin
   });
   const operation = fixture.operation();
   await assert.rejects(
-    fixture.run(Promise.resolve(moved.check(old.ts, operation))),
+    fixture.run(Promise.resolve(safePoint.check(old.ts, operation))),
     (error) =>
-      TikvError.is(error) && error.kind === "snapshot-too-old" && error.safePoint === kept.ts &&
+      TikvError.is(error) && error.kind === "snapshot-too-old" && error.safePoint === safeSnapshot.ts &&
       error.ts === old.ts,
   );
-  assert.equal(moved.check(kept.ts, operation), undefined);
+  assert.equal(safePoint.check(safeSnapshot.ts, operation), undefined);
 });
 
 test("[TXN-155] sub() views of a snapshot share its cache", async () => {
@@ -195,9 +195,9 @@ test("[TXN-155] sub() views of a snapshot share its cache", async () => {
   await fixture.put("user/ada");
   const snapshot = await fixture.snapshot();
   const users = snapshot.sub("user/");
-  assert.equal(shown(await fixture.run(users.get("ada"))), "user/ada!");
+  assert.equal(textOf(await fixture.run(users.get("ada"))), "user/ada!");
   fixture.takeCalls();
-  assert.equal(shown(await fixture.run(snapshot.get("user/ada"))), "user/ada!");
+  assert.equal(textOf(await fixture.run(snapshot.get("user/ada"))), "user/ada!");
   assert.deepEqual(fixture.takeCalls(), {});
   assert.deepEqual((await fixture.run(users.scanKeys({}).toArray())).map(text), ["ada"]);
 });
@@ -207,19 +207,19 @@ test("[TXN-142] batchGet() sends one request for up to 5120 keys in a cached reg
   const keys = Array.from({ length: 5_121 }, (_, index) => `n${String(index).padStart(4, "0")}`);
   await fixture.put("n0000", "n5119");
   const snapshot = await fixture.snapshot({ cacheBytes: 0 });
-  const requestsFor = async (some: readonly string[]): Promise<number | undefined> => {
+  const requestsFor = async (batchKeys: readonly string[]): Promise<number | undefined> => {
     fixture.takeCalls();
-    const found = await fixture.run(snapshot.batchGet(some));
-    assert.deepEqual([...found.values()].map(text), ["n0000!", "n5119!"]);
+    const result = await fixture.run(snapshot.batchGet(batchKeys));
+    assert.deepEqual([...result.values()].map(text), ["n0000!", "n5119!"]);
     return fixture.takeCalls()["KvBatchGet"];
   };
   assert.equal(await requestsFor(keys.slice(0, -1)), 1);
   assert.equal(await requestsFor(keys), 2);
   await fixture.cluster.split("n3");
   // The first and the last key are in the same region.
-  const spread = ["n0000", "n5119", "n0001"];
-  assert.equal(await requestsFor(spread), 3);
-  assert.equal(await requestsFor(spread), 2);
+  const crossRegionKeys = ["n0000", "n5119", "n0001"];
+  assert.equal(await requestsFor(crossRegionKeys), 3);
+  assert.equal(await requestsFor(crossRegionKeys), 2);
 });
 
 test("[TXN-155] batchGet() on a typed sub() view returns the view's keys, and the cache keeps the raw bytes", async () => {
@@ -228,10 +228,10 @@ test("[TXN-155] batchGet() on a typed sub() view returns the view's keys, and th
   const snapshot = await fixture.snapshot();
   const users = snapshot.sub("user/", { key: utf8, value: utf8 });
   for (const source of ["store", "cache"]) {
-    const found = await fixture.run(users.batchGet(["none", "ada", "", "ada"]));
-    assert.deepEqual([...found], [["ada", "user/ada!"], ["", "user/!"]], source);
-    assert.deepEqual([found.size, found.get("ada"), found.get("")], [2, "user/ada!", "user/!"]);
-    assert.deepEqual([found.has("none"), found.has("user/ada")], [false, false]);
+    const result = await fixture.run(users.batchGet(["none", "ada", "", "ada"]));
+    assert.deepEqual([...result], [["ada", "user/ada!"], ["", "user/!"]], source);
+    assert.deepEqual([result.size, result.get("ada"), result.get("")], [2, "user/ada!", "user/!"]);
+    assert.deepEqual([result.has("none"), result.has("user/ada")], [false, false]);
   }
   assert.deepEqual(await fixture.run(snapshot.get("user/ada")), bytes("user/ada!"));
 });
@@ -247,6 +247,6 @@ test("[TXN-142] a batch get awaits a promise of keys that is not an instance of 
   // A promise from another realm fails `instanceof Promise`, as native promises do once a library replaces
   // `globalThis.Promise`.
   const keys: Promise<Uint8Array[]> = runInNewContext("Promise.resolve(keys)", { keys: [bytes("a")] });
-  const found = await fixture.run(reads.batchGetVersioned(keys, fixture.operation()));
-  assert.equal(shown(found.get("a")?.value), "a!");
+  const result = await fixture.run(reads.batchGetVersioned(keys, fixture.operation()));
+  assert.equal(textOf(result.get("a")?.value), "a!");
 });

@@ -14,7 +14,7 @@ import { SafeTs, type SafeTsStore, StaleTime } from "../../../../src/txn/snapsho
 import { logicalOf, physicalMsOf, type Timestamp, timestampOf } from "../../../../src/types.ts";
 import { hasKind } from "../../../helpers/error_kind.ts";
 
-const NONE: ReadonlyMap<string, string> = new Map();
+const NO_LABELS: ReadonlyMap<string, string> = new Map();
 
 /** Scripted PD and stores on a clock that starts at 1,000,000 ms. */
 class Fixture {
@@ -67,17 +67,17 @@ class Fixture {
     return this.clock.run(this.time.ago(ms, this.operation()));
   }
 
-  newest(ms: number, labels = NONE): Promise<Timestamp> {
+  newest(ms: number, labels = NO_LABELS): Promise<Timestamp> {
     return this.clock.run(this.time.newest(ms, labels, this.operation()));
   }
 
-  minimum(labels = NONE): Promise<bigint> {
+  minimum(labels = NO_LABELS): Promise<bigint> {
     return this.clock.run(this.safeTs.minimum(labels, this.operation()));
   }
 }
 
 function store(id: bigint, zone?: string): SafeTsStore {
-  return { id, address: `store-${id}`, labels: zone === undefined ? NONE : new Map([["zone", zone]]) };
+  return { id, address: `store-${id}`, labels: zone === undefined ? NO_LABELS : new Map([["zone", zone]]) };
 }
 
 /** Returns the timestamp `ms` after the clock's start. */
@@ -179,8 +179,8 @@ test("[TXN-011] [KV-007] stores are polled on demand, at most every 2 s", async 
   fixture.respond = () => at(-100);
   await fixture.clock.advance(60_000);
   assert.equal(fixture.storeCalls.length, 0);
-  const both = [1, 2].map(() => fixture.safeTs.minimum(NONE, fixture.operation()));
-  await fixture.clock.run(Promise.all(both));
+  const concurrentCalls = [1, 2].map(() => fixture.safeTs.minimum(NO_LABELS, fixture.operation()));
+  await fixture.clock.run(Promise.all(concurrentCalls));
   assert.equal(fixture.storeCalls.length, 3);
   await fixture.clock.advance(1_999);
   await fixture.minimum();
@@ -235,9 +235,9 @@ test("[TXN-011] [TXN-151] newest() clamps the minimum safe timestamp between the
   const other = new Fixture();
   other.respond = () => at(-60_000);
   assert.equal(await other.newest(5_000), at(-5_000));
-  const wrong = new Fixture();
-  wrong.respond = () => at(60_000);
-  assert.equal(await wrong.newest(5_000), timestampOf(1_000_000n, 7n));
-  const silent = new Fixture();
-  assert.equal(await silent.newest(5_000), at(-5_000));
+  const futureFixture = new Fixture();
+  futureFixture.respond = () => at(60_000);
+  assert.equal(await futureFixture.newest(5_000), timestampOf(1_000_000n, 7n));
+  const unreportedFixture = new Fixture();
+  assert.equal(await unreportedFixture.newest(5_000), at(-5_000));
 });

@@ -36,15 +36,15 @@ test("[TXN-121] a current-read statement reads the latest data, and reads outsid
   const txn = await begin(fixture, client);
   await seed(fixture, client, { a: "2", c: "2" });
   txn.put("own", "3");
-  const seen = await clock.run(txn.statement(async () => {
-    const one = text(await txn.get("a"));
-    const many = await txn.batchGet(["a", "b", "own"]);
+  const readValues = await clock.run(txn.statement(async () => {
+    const singleValue = text(await txn.get("a"));
+    const batch = await txn.batchGet(["a", "b", "own"]);
     // All reads of the statement share one timestamp.
     await seed(fixture, client, { b: "9" });
     const scanned = await txn.scan({ prefix: "" }).toArray();
-    return [one, [...many].map(([, value]) => text(value)), scanned.map(({ value }) => text(value))];
+    return [singleValue, [...batch].map(([, value]) => text(value)), scanned.map(({ value }) => text(value))];
   }, CURRENT));
-  assert.deepEqual(seen, ["2", ["2", "1", "3"], ["2", "1", "2", "3"]]);
+  assert.deepEqual(readValues, ["2", ["2", "1", "3"], ["2", "1", "2", "3"]]);
   assert.equal(text(await clock.run(txn.get("a"))), "1");
   const [, next] = await clock.run(txn.statement(() => Promise.all([txn.get("a"), txn.get("b")]), CURRENT));
   assert.equal(text(next), "9");
@@ -59,19 +59,19 @@ test("[TXN-121] a statement is retried if a key that it locks was written after 
     await seed(fixture, other, { a: "1" });
     const client = await openRecording(fixture);
     const txn = await begin(fixture, client, { fairLocking });
-    const seen: (string | undefined)[] = [];
+    const readValues: (string | undefined)[] = [];
     client.sent.length = 0;
     const result = await clock.run(txn.statement(async () => {
       const value = text(await txn.get("a"));
-      seen.push(value);
-      txn.put(`run${seen.length}`, "x");
-      if (seen.length === 1) await seed(fixture, other, { a: "2" });
+      readValues.push(value);
+      txn.put(`run${readValues.length}`, "x");
+      if (readValues.length === 1) await seed(fixture, other, { a: "2" });
       await txn.lock(["a"]);
       txn.put("a", `${value} and more`);
       return "done";
     }, CURRENT));
     assert.equal(result, "done");
-    assert.deepEqual(seen, ["1", "2"]);
+    assert.deepEqual(readValues, ["1", "2"]);
     // Fair locking keeps the first attempt's lock.
     const locks = client.bodies("KvPessimisticLock").map(keysOf).filter((keys) => keys.includes("a"));
     assert.equal(locks.length, fairLocking ? 1 : 2);
@@ -133,12 +133,12 @@ test("[TXN-121] a statement that locks before it reads needs no retry after a co
       runs++;
       return txn.getForUpdate("a");
     };
-    const reading = isStatement ? txn.statement(body, CURRENT) : body();
+    const readPromise = isStatement ? txn.statement(body, CURRENT) : body();
     await clock.advance(200);
     holder.put("a", `${isStatement}`);
     await clock.run(holder.commit());
     // The store grants the lock and returns the latest value.
-    assert.equal(text(await clock.run(reading)), `${isStatement}`);
+    assert.equal(text(await clock.run(readPromise)), `${isStatement}`);
     assert.equal(runs, 1);
     assert.deepEqual(client.sent.map(({ method }) => method), ["KvPessimisticLock"]);
     txn.put("a", "own");
@@ -189,7 +189,7 @@ test("[TXN-121] a statement is retried even if its callback swallows or replaces
   const { clock } = fixture;
   const other = await openRecording(fixture);
   const client = await openRecording(fixture);
-  for (const how of ["hides", "fails", "ignores"]) {
+  for (const conflictHandling of ["hides", "fails", "ignores"]) {
     await seed(fixture, other, { a: "1" });
     const txn = await begin(fixture, client);
     let runs = 0;
@@ -201,7 +201,7 @@ test("[TXN-121] a statement is retried even if its callback swallows or replaces
       } catch (error) {
         assert.ok(error instanceof WriteConflictError);
         assert.equal(error.retry, "transaction");
-        if (how === "fails") throw new Error("something else");
+        if (conflictHandling === "fails") throw new Error("something else");
       }
       txn.put("a", String(value + 1));
     }, CURRENT));
@@ -242,11 +242,11 @@ test("[TXN-121] [T-36] a statement is retried after a deadlock on keys of the sa
   const { clock } = fixture;
   let unblock = (): void => {};
   let isHeld = true;
-  const held = new Promise<void>((resolve) => unblock = resolve);
+  const gate = new Promise<void>((resolve) => unblock = resolve);
   const client = await openRecording(fixture, {
     interceptors: [async (call, next) => {
       if (call.method === "KvPessimisticLock" && isHeld && keysOf(call.request as never).includes("z")) {
-        await held;
+        await gate;
       }
       return await next(call);
     }],
@@ -255,19 +255,19 @@ test("[TXN-121] [T-36] a statement is retried after a deadlock on keys of the sa
   await clock.run(other.lock(["z"]));
   const txn = await begin(fixture, client);
   let runs = 0;
-  const running = txn.statement(async () => {
+  const runPromise = txn.statement(async () => {
     runs++;
     await txn.lock(["a", "z"]);
   }, CURRENT);
   await clock.advance(100);
-  const waiting = other.lock(["a"]);
+  const blockedLock = other.lock(["a"]);
   await clock.advance(100);
   isHeld = false;
   unblock();
-  await clock.run(waiting);
+  await clock.run(blockedLock);
   await clock.advance(500);
   await clock.run(other.rollback());
-  await clock.run(running);
+  await clock.run(runPromise);
   assert.equal(runs, 2);
   assert.deepEqual(await locksIn(fixture, client, ["a", "z"]), [`a@${txn.startTs}`, `z@${txn.startTs}`]);
   await clock.run(txn.rollback());
@@ -285,7 +285,7 @@ test("[TXN-121] commit() is rejected while a statement is running", async () => 
   await clock.run(txn.commit());
   assert.equal(await valueOf(fixture, client, "a"), "1");
   // In `transaction()`, a statement that is not awaited fails the attempt and leaves no locks.
-  const running = client.txns.run(async (txn) => {
+  const runPromise = client.txns.run(async (txn) => {
     await txn.lock(["b"]);
     txn.statement(async () => {
       await txn.lock(["c"]);
@@ -293,7 +293,7 @@ test("[TXN-121] commit() is rejected while a statement is running", async () => 
     }, CURRENT).catch(() => {});
     await txn.get("x");
   }, { mode: "pessimistic" });
-  await assert.rejects(clock.run(running), hasKind("misuse"));
+  await assert.rejects(clock.run(runPromise), hasKind("misuse"));
   await clock.advance(1_000);
   assert.deepEqual(await locksIn(fixture, client), []);
 });
@@ -303,7 +303,7 @@ test("[TXN-119] [TXN-121] a rollback during a statement releases all locks", asy
   const { client, clock } = fixture;
   const txn = await begin(fixture, client);
   let runs = 0;
-  const running = txn.statement(async () => {
+  const runPromise = txn.statement(async () => {
     await txn.get("a");
     if (++runs === 1) await seed(fixture, client, { a: "1" });
     await txn.lock(["a"]);
@@ -312,7 +312,7 @@ test("[TXN-119] [TXN-121] a rollback during a statement releases all locks", asy
     await txn.rollback();
     txn.put("c", "1");
   }, CURRENT);
-  await assert.rejects(clock.run(running), hasKind("misuse"));
+  await assert.rejects(clock.run(runPromise), hasKind("misuse"));
   assert.equal(runs, 2);
   assert.equal(txn.state, "rolled-back");
   assert.deepEqual(await locksIn(fixture, client), []);
@@ -369,17 +369,17 @@ test("[TXN-121] a lock call still pending when its statement fails is canceled",
   const holder = await begin(fixture, client);
   await clock.run(holder.lock(["held"]));
   const txn = await begin(fixture, client);
-  const from = clock.now();
-  let left: Promise<unknown> | undefined;
+  const startTime = clock.now();
+  let pendingLock: Promise<unknown> | undefined;
   const failing = txn.statement(async () => {
-    left = txn.lock(["held"]);
-    left.catch(() => {});
+    pendingLock = txn.lock(["held"]);
+    pendingLock.catch(() => {});
     await txn.get("x");
     throw new Error("of the body");
   }, CURRENT);
   await assert.rejects(clock.run(failing), /of the body/);
-  await assert.rejects(clock.run(left as Promise<unknown>), hasKind("misuse"));
-  assert.ok(clock.now() - from < 1_000);
+  await assert.rejects(clock.run(pendingLock as Promise<unknown>), hasKind("misuse"));
+  assert.ok(clock.now() - startTime < 1_000);
   await clock.run(holder.rollback());
   await clock.run(txn.lock(["held"]));
   await clock.run(txn.rollback());
@@ -465,7 +465,7 @@ test("[TXN-122] [T-39] the commit fails if a delayed request replaced the lock w
     txn.put("a", "2");
     // The lock is lost, and a delayed duplicate request then acquires it again.
     fixture.cluster.losePessimisticLocks("a");
-    await sendLate(fixture, client, first as PessimisticLockBody);
+    await sendDelayedLock(fixture, client, first as PessimisticLockBody);
     assert.deepEqual(await locksIn(fixture, client), [`a@${txn.startTs}`]);
     await assert.rejects(clock.run(txn.commit()), TxnAbortedError);
     await clock.advance(500);
@@ -473,7 +473,7 @@ test("[TXN-122] [T-39] the commit fails if a delayed request replaced the lock w
   }
 });
 
-async function sendLate(
+async function sendDelayedLock(
   fixture: TxnFixture,
   { parts }: RecordingClient,
   body: PessimisticLockBody,

@@ -15,13 +15,14 @@ function recordAll(
 ): void {
   let time = 0;
   const now = (): number => time;
-  const ends = new Map<number, (reply: undefined) => void>();
+  const endCallbacks = new Map<number, (reply: undefined) => void>();
   const events = requests.flatMap(([name, sentAt, endedAt, regionId], index) => [
     {
       at: sentAt,
-      run: () => ends.set(index, details.beginRequest(name, { regionId, storeId: regionId * 10n, now })),
+      run: () =>
+        endCallbacks.set(index, details.beginRequest(name, { regionId, storeId: regionId * 10n, now })),
     },
-    { at: endedAt, run: () => ends.get(index)?.(undefined) },
+    { at: endedAt, run: () => endCallbacks.get(index)?.(undefined) },
   ]);
   for (const { at, run } of events.sort((a, b) => a.at - b.at)) {
     time = at;
@@ -62,31 +63,31 @@ test("[TXN-042] requests are aggregated per RPC into a count, a region count, to
 });
 
 test("[TXN-042] merge() sums all counters and leaves its argument unchanged", () => {
-  const one = new TransactionDetails();
-  const two = new TransactionDetails();
-  recordAll(one, [["KvPrewrite", 0, 10, 1n]]);
-  recordAll(two, [["KvPrewrite", 0, 30, 1n], ["KvPrewrite", 0, 5, 2n], ["KvCommit", 0, 7, 3n]]);
-  for (const details of [one, two]) {
+  const target = new TransactionDetails();
+  const source = new TransactionDetails();
+  recordAll(target, [["KvPrewrite", 0, 10, 1n]]);
+  recordAll(source, [["KvPrewrite", 0, 30, 1n], ["KvPrewrite", 0, 5, 2n], ["KvCommit", 0, 7, 3n]]);
+  for (const details of [target, source]) {
     details.addAttempt();
     details.addMutations(2, 20);
     details.addStep("commit", 12);
     details.addLocks(3, 4);
     details.reads.addCacheHits(5);
   }
-  two.addStep("lock", 1);
-  const before = String(two);
-  one.merge(two);
-  assert.equal(String(two), before);
-  assert.deepEqual([one.attempts, one.writtenKeys, one.writtenBytes], [2, 4, 40]);
-  assert.deepEqual([one.locks, one.resolveMs, one.reads.cacheHits], [6, 8, 10]);
-  assert.deepEqual([...one.steps], [
+  source.addStep("lock", 1);
+  const before = String(source);
+  target.merge(source);
+  assert.equal(String(source), before);
+  assert.deepEqual([target.attempts, target.writtenKeys, target.writtenBytes], [2, 4, 40]);
+  assert.deepEqual([target.locks, target.resolveMs, target.reads.cacheHits], [6, 8, 10]);
+  assert.deepEqual([...target.steps], [
     ["commit", { count: 2, totalMs: 24 }],
     ["lock", { count: 1, totalMs: 1 }],
   ]);
-  const prewrite = one.requests.get("KvPrewrite");
+  const prewrite = target.requests.get("KvPrewrite");
   assert.deepEqual([prewrite?.count, prewrite?.totalMs, prewrite?.regions], [3, 45, 2]);
   assert.deepEqual(prewrite?.slowest, { ms: 30, regionId: 1n, storeId: 10n });
-  assert.deepEqual(one.requests.get("KvCommit")?.count, 1);
+  assert.deepEqual(target.requests.get("KvCommit")?.count, 1);
 });
 
 test("[TXN-042] [RPC-025] [OBS-051] [OBS-061] [OBS-005] the stores' write and time details are summed by stage", () => {

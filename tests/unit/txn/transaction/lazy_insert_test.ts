@@ -61,15 +61,15 @@ test("[TXN-125] a lazy insert fails with key-exists if the key existed at startT
   await using fixture = await startRecording();
   const { client, clock } = fixture;
   await seed(fixture, client, { old: "1" });
-  const one = await begin(fixture, client);
-  one.insert("old", "2", LAZY);
-  one.put("x", "1");
-  await assert.rejects(clock.run(one.commit()), KeyExistsError);
-  const two = await begin(fixture, client);
-  await clock.run(two.lock(["x"]));
-  two.insert("new", "2", LAZY);
+  const firstTxn = await begin(fixture, client);
+  firstTxn.insert("old", "2", LAZY);
+  firstTxn.put("x", "1");
+  await assert.rejects(clock.run(firstTxn.commit()), KeyExistsError);
+  const secondTxn = await begin(fixture, client);
+  await clock.run(secondTxn.lock(["x"]));
+  secondTxn.insert("new", "2", LAZY);
   await seed(fixture, client, { new: "1" });
-  const error = await clock.run(two.commit()).catch((error) => error);
+  const error = await clock.run(secondTxn.commit()).catch((error) => error);
   assert.ok(error instanceof WriteConflictError);
   assert.deepEqual(
     [error.reason, text(error.key), error.retry],
@@ -83,11 +83,11 @@ test("[TXN-125] a lazy insert fails with key-exists if the key existed at startT
   ]);
   // The retry sees the key and fails with key-exists.
   let attempts = 0;
-  const running = client.txns.run(async (txn) => {
+  const runPromise = client.txns.run(async (txn) => {
     if (++attempts === 1) await seed(fixture, client, { again: "1" });
     txn.insert("again", "2", LAZY);
   }, { mode: "pessimistic" });
-  await assert.rejects(clock.run(running), KeyExistsError);
+  await assert.rejects(clock.run(runPromise), KeyExistsError);
   assert.equal(attempts, 2);
 });
 
@@ -148,12 +148,12 @@ for (const commit of ["1pc", "async", "2pc"] as const) {
       const txn = await begin(fixture, client, { commit });
       txn.insert(key, "mine", LAZY);
       if (commit !== "1pc") txn.put("z", "mine");
-      const committing = txn.commit().then(() => "committed", (error) => error.kind as string);
+      const commitPromise = txn.commit().then(() => "committed", (error) => error.kind as string);
       await clock.advance(5_000);
       holder.put(key, "theirs");
       if (end === "commit") await clock.run(holder.commit());
       else await clock.run(holder.rollback());
-      assert.equal(await clock.run(committing), end === "commit" ? "write-conflict" : "committed");
+      assert.equal(await clock.run(commitPromise), end === "commit" ? "write-conflict" : "committed");
       assert.equal(await valueOf(fixture, client, key), end === "commit" ? "theirs" : "mine");
     }
     await clock.advance(1_000);
@@ -173,12 +173,12 @@ test("[TXN-125] a deadlock between a lazy insert and another transaction is dete
     if (isLocked) await clock.run(txn.lock([last]));
     txn.insert(first, "mine", LAZY);
     txn.insert(last, "mine", LAZY);
-    const committing = txn.commit().then(() => "committed", (error) => error.kind as string);
+    const commitPromise = txn.commit().then(() => "committed", (error) => error.kind as string);
     await clock.advance(100);
     const beganAt = clock.now();
-    const locking = other.lock([last]).then(() => "locked", (error) => error.kind as string)
+    const lockPromise = other.lock([last]).then(() => "locked", (error) => error.kind as string)
       .finally(() => other.rollback());
-    assert.deepEqual(await clock.run(Promise.all([committing, locking])), ["committed", "deadlock"]);
+    assert.deepEqual(await clock.run(Promise.all([commitPromise, lockPromise])), ["committed", "deadlock"]);
     assert.ok(clock.now() - beganAt < 3_000, `${clock.now() - beganAt} ms`);
   }
 });
@@ -186,8 +186,11 @@ test("[TXN-125] a deadlock between a lazy insert and another transaction is dete
 test("[TXN-125] a lazy insert resolves the expired lock of a crashed transaction", async () => {
   await using fixture = await startTxnFixture();
   const { clock, cluster } = fixture;
-  const dead = await begin(fixture, await openRecording(fixture, { interceptors: [mute("KvTxnHeartBeat")] }));
-  await clock.run(dead.lock(["a"]));
+  const crashedTxn = await begin(
+    fixture,
+    await openRecording(fixture, { interceptors: [blackhole("KvTxnHeartBeat")] }),
+  );
+  await clock.run(crashedTxn.lock(["a"]));
   const client = await openRecording(fixture);
   cluster.jumpTso(30_000);
   const txn = await begin(fixture, client);
@@ -204,18 +207,18 @@ test("[TXN-125] [TXN-123] the primary lock does not expire while lazy inserts wa
   await clock.run(second.lock(["z"]));
   const txn = await begin(fixture, await openRecording(fixture), { commit: "2pc" });
   for (const key of ["a", "y", "z"]) txn.insert(key, "mine", LAZY);
-  const committing = txn.commit().then(() => "committed", (error) => error.kind as string);
+  const commitPromise = txn.commit().then(() => "committed", (error) => error.kind as string);
   await clock.advance(1_000);
   await clock.run(first.rollback());
   await clock.advance(8_000);
   // This read would roll back an expired primary.
   assert.equal(await valueOf(fixture, client, "a"), undefined);
   await clock.run(second.rollback());
-  assert.equal(await clock.run(committing), "committed");
+  assert.equal(await clock.run(commitPromise), "committed");
   assert.equal(await valueOf(fixture, client, "a"), "mine");
 });
 
-function mute(method: string): NonNullable<ClientOptions["interceptors"]>[number] {
+function blackhole(method: string): NonNullable<ClientOptions["interceptors"]>[number] {
   return (call, next) => call.method === method ? new Promise<never>(() => {}) : next(call);
 }
 

@@ -42,9 +42,9 @@ test("[TXN-118] [TXN-119] rollback() of a pessimistic transaction releases every
   await clock.run(txn.rollback());
   // The locks must be gone without waiting for background tasks.
   assert.deepEqual(await locksIn(fixture, client, ["a", "z"]), []);
-  const releases = client.bodies("KVPessimisticRollback");
-  assert.deepEqual(releases.map(({ keys }) => keys.map(utf8Decode).sort()).sort(), [["a", "b"], ["z"]]);
-  assert.deepEqual(new Set(releases.map(({ startVersion }) => startVersion)), new Set([txn.startTs]));
+  const rollbacks = client.bodies("KVPessimisticRollback");
+  assert.deepEqual(rollbacks.map(({ keys }) => keys.map(utf8Decode).sort()).sort(), [["a", "b"], ["z"]]);
+  assert.deepEqual(new Set(rollbacks.map(({ startVersion }) => startVersion)), new Set([txn.startTs]));
   assert.deepEqual(
     client.sent.filter(({ method }) => method !== "KVPessimisticRollback").map(({ method }) => method),
     ["KvScanLock", "KvScanLock"],
@@ -65,19 +65,19 @@ test("[TXN-118] a rollback releases all locks despite a region split and a lost 
 test("[TXN-118] [TXN-119] an aborted or timed-out rollback continues in the background", async () => {
   await using fixture = await startRecording();
   const { client, clock, cluster } = fixture;
-  for (const how of ["abort", "timeout"]) {
+  for (const interruption of ["abort", "timeout"]) {
     const txn = await begin(fixture, client);
     await clock.run(txn.lock(["a"]));
     cluster.faults.add({ method: "KVPessimisticRollback" }, fault.dropRequest());
     const controller = new AbortController();
     clock.timer(300, () => controller.abort(new Error("canceled")));
-    const options = how === "abort" ? { signal: controller.signal } : { timeoutMs: 300 };
+    const options = interruption === "abort" ? { signal: controller.signal } : { timeoutMs: 300 };
     // `rollback()` does not reject, because the caller could not act on the failure.
     await clock.run(txn.rollback(options));
     assert.equal(txn.state, "rolled-back");
     cluster.faults.clear();
     await clock.advance(15_000);
-    assert.deepEqual(await locksIn(fixture, client), [], how);
+    assert.deepEqual(await locksIn(fixture, client), [], interruption);
     const warnings = client.events.filter(({ type }) => type === "warning");
     assert.ok(warnings.length > 0);
   }
@@ -97,12 +97,12 @@ test("[TXN-119] a rollback also releases a lock whose response is still in fligh
     }],
   });
   const txn = await begin(fixture, client);
-  const locking = txn.lock(["a", "z"]);
-  locking.catch(() => {});
+  const lockPromise = txn.lock(["a", "z"]);
+  lockPromise.catch(() => {});
   await clock.advance(100);
   assert.equal((await locksIn(fixture, client, ["a", "z"])).length, 2);
   await clock.run(txn.rollback());
-  await assert.rejects(clock.run(locking), hasKind("misuse"));
+  await assert.rejects(clock.run(lockPromise), hasKind("misuse"));
   await clock.advance(1_000);
   assert.deepEqual(await locksIn(fixture, client, ["a", "z"]), []);
   await clock.advance(60_000);
@@ -117,12 +117,12 @@ test("[TXN-119] a transaction is rolled back when it is disposed or its callback
   await clock.run(Promise.resolve(txn[Symbol.asyncDispose]()));
   assert.deepEqual(await locksIn(fixture, client), []);
   const failure = new Error("of the body");
-  const running = client.txns.run(async (inner) => {
+  const runPromise = client.txns.run(async (inner) => {
     await inner.lock(["a"]);
     inner.put("a", "1");
     throw failure;
   }, { mode: "pessimistic" });
-  await assert.rejects(clock.run(running), (error) => error === failure);
+  await assert.rejects(clock.run(runPromise), (error) => error === failure);
   assert.deepEqual(await locksIn(fixture, client), []);
   assert.equal(await valueOf(fixture, client, "a"), undefined);
 });

@@ -14,7 +14,7 @@ import { hasKind } from "../../../helpers/error_kind.ts";
 const SEEDS = 40;
 const KEYS = Array.from({ length: 64 }, (_, index) => `k${String(index).padStart(2, "0")}`);
 
-interface Expected {
+interface Entry {
   readonly key: string;
   readonly value: string;
 }
@@ -22,28 +22,28 @@ interface Expected {
 /** The transaction's writes layered over its snapshot. */
 class Model {
   readonly #stored: ReadonlyMap<string, string>;
-  readonly #own = new Map<string, string | undefined>();
+  readonly #buffered = new Map<string, string | undefined>();
 
   constructor(stored: ReadonlyMap<string, string>) {
     this.#stored = new Map(stored);
   }
 
   write(key: string, value: string | undefined): void {
-    this.#own.set(key, value);
+    this.#buffered.set(key, value);
   }
 
   get(key: string): string | undefined {
-    return this.#own.has(key) ? this.#own.get(key) : this.#stored.get(key);
+    return this.#buffered.has(key) ? this.#buffered.get(key) : this.#stored.get(key);
   }
 
   /** Returns the range's entries in scan order. */
-  range(start: string, end: string, isReverse: boolean): Expected[] {
-    const keys = [...new Set([...this.#stored.keys(), ...this.#own.keys()])].sort();
-    const found = keys.flatMap((key) => {
+  range(start: string, end: string, isReverse: boolean): Entry[] {
+    const keys = [...new Set([...this.#stored.keys(), ...this.#buffered.keys()])].sort();
+    const actual = keys.flatMap((key) => {
       const value = this.get(key);
       return value === undefined || key < start || (end !== "" && key >= end) ? [] : [{ key, value }];
     });
-    return isReverse ? found.reverse() : found;
+    return isReverse ? actual.reverse() : actual;
   }
 }
 
@@ -75,7 +75,7 @@ interface Run {
   readonly note: string;
 }
 
-function writeSome({ rng, txn, model }: Run, count: number): void {
+function writeRandomKeys({ rng, txn, model }: Run, count: number): void {
   for (let index = 0; index < count; index++) {
     const key = rng.key();
     if (rng.chance(40)) {
@@ -104,27 +104,29 @@ async function scanOnce(run: Run): Promise<void> {
   const pages = isKeysOnly
     ? onlyKeys(txn.scanKeys(range, options).pages())
     : txn.scan(range, options).pages();
-  let last: string | undefined;
-  let seen = 0;
-  const rest = (): Expected[] =>
+  let lastKey: string | undefined;
+  let visited = 0;
+  const remainingEntries = (): Entry[] =>
     model.range(start, end, reverse).filter(({ key }) =>
-      last === undefined || (reverse ? key < last : key > last)
+      lastKey === undefined || (reverse ? key < lastKey : key > lastKey)
     );
   for (;;) {
-    const expected = rest();
+    const expected = remainingEntries();
     const { done, value: page } = await fixture.clock.run(pages.next());
     if (done === true) {
-      assert.deepEqual(seen === limit ? [] : expected, [], `more was expected: ${note}`);
+      assert.deepEqual(visited === limit ? [] : expected, [], `more was expected: ${note}`);
       return;
     }
     assert.ok(page.length > 0 && page.length <= (batchSize ?? Infinity), note);
-    const found = page.map(({ key, value }) => ({ key: text(key), value: isKeysOnly ? "" : text(value) }));
-    const wanted = expected.slice(0, page.length).map((one) => isKeysOnly ? { ...one, value: "" } : one);
-    assert.deepEqual(found, wanted, note);
-    seen += page.length;
-    assert.ok(seen <= limit, note);
-    last = found.at(-1)?.key;
-    if (rng.chance(40)) writeSome(run, rng.below(4));
+    const actual = page.map(({ key, value }) => ({ key: text(key), value: isKeysOnly ? "" : text(value) }));
+    const expectedPage = expected.slice(0, page.length).map((item) =>
+      isKeysOnly ? { ...item, value: "" } : item
+    );
+    assert.deepEqual(actual, expectedPage, note);
+    visited += page.length;
+    assert.ok(visited <= limit, note);
+    lastKey = actual.at(-1)?.key;
+    if (rng.chance(40)) writeRandomKeys(run, rng.below(4));
     if (rng.chance(5)) await fixture.cluster.split(rng.key());
     if (rng.chance(3)) {
       await pages.return();
@@ -145,12 +147,12 @@ async function readOnce({ fixture, rng, txn, model, note }: Run): Promise<void> 
   assert.equal(value === undefined ? undefined : text(value), model.get(key), note);
   assert.equal(await fixture.clock.run(txn.has(key)), model.get(key) !== undefined, note);
   const keys = Array.from({ length: rng.below(12) }, () => rng.key());
-  const found = await fixture.clock.run(txn.batchGet(keys));
-  const expected = [...new Set(keys)].flatMap((one) => {
-    const stored = model.get(one);
-    return stored === undefined ? [] : [[one, stored]];
+  const actual = await fixture.clock.run(txn.batchGet(keys));
+  const expected = [...new Set(keys)].flatMap((item) => {
+    const stored = model.get(item);
+    return stored === undefined ? [] : [[item, stored]];
   });
-  assert.deepEqual([...found].map(([one, stored]) => [text(one), text(stored)]), expected, note);
+  assert.deepEqual([...actual].map(([item, stored]) => [text(item), text(stored)]), expected, note);
 }
 
 test("[TXN-030] [TXN-031] [TXN-032] [T-73] random reads and scans match a model of the snapshot plus buffered writes", async () => {
@@ -171,7 +173,7 @@ test("[TXN-030] [TXN-031] [TXN-032] [T-73] random reads and scans match a model 
     }));
     const run: Run = { fixture, rng, txn, model: new Model(stored), note: `seed ${seed}` };
     for (let round = 0; round < 12; round++) {
-      writeSome(run, rng.below(8));
+      writeRandomKeys(run, rng.below(8));
       await scanOnce(run);
       await readOnce(run);
     }
@@ -198,9 +200,9 @@ test("[TXN-030] [TXN-031] buffered keys are not requested from the store, and ba
   txn.put("n", "own");
   txn.delete("c");
   txn.delete("none");
-  const found = await fixture.clock.run(txn.batchGet(["n", "x", "c", "a", "none", "b", "a"]));
+  const actual = await fixture.clock.run(txn.batchGet(["n", "x", "c", "a", "none", "b", "a"]));
   assert.deepEqual(
-    [...found].map(([key, value]) => [text(key), text(value)]),
+    [...actual].map(([key, value]) => [text(key), text(value)]),
     [["n", "own"], ["a", "there"], ["b", "own"]],
   );
   assert.deepEqual(requested.splice(0), ["x a"]);
@@ -232,8 +234,8 @@ test("[TXN-032] a scan with a limit doubles its page size while it skips deleted
   }));
   const txn = await fixture.clock.run(txns.begin());
   for (const key of keys.slice(0, -1)) txn.delete(key);
-  const found = await fixture.clock.run(txn.scanKeys({}, { limit: 1 }).toArray());
-  assert.deepEqual(found.map(text), ["t599"]);
+  const actual = await fixture.clock.run(txn.scanKeys({}, { limit: 1 }).toArray());
+  assert.deepEqual(actual.map(text), ["t599"]);
   assert.deepEqual(requested.slice(0, 6), [1, 2, 4, 8, 16, 32]);
   assert.ok(requested.length < 15, requested.join(" "));
   await fixture.clock.run(txn.rollback());
@@ -246,17 +248,17 @@ test("[TXN-032] a scan reflects deletes and puts made ahead of its position", as
     for (const key of ["a", "b", "c", "d"]) txn.put(key, key);
   }));
   const txn = await fixture.clock.run(txns.begin());
-  const seen: string[] = [];
+  const visited: string[] = [];
   const pages = txn.scanKeys({}, { batchSize: 1 }).pages();
   for (let page = await fixture.clock.run(pages.next()); page.done !== true;) {
     const [key = new Uint8Array(0)] = page.value;
-    seen.push(text(key));
+    visited.push(text(key));
     txn.delete(text(key));
     if (text(key) === "a") txn.delete("c");
     if (text(key) === "b") txn.put("bb", "new");
     page = await fixture.clock.run(pages.next());
   }
-  assert.deepEqual(seen, ["a", "b", "bb", "d"]);
+  assert.deepEqual(visited, ["a", "b", "bb", "d"]);
   await fixture.clock.run(txn.rollback());
 });
 
@@ -278,14 +280,14 @@ test("[TXN-032] a scan that is closed or reaches its limit leaves no request in 
   }));
   const txn = await fixture.clock.run(txns.begin());
   txn.put("a", "own");
-  const left = txn.scanKeys({}, { batchSize: 1 }).pages();
-  await fixture.clock.run(left.next());
-  await fixture.clock.run(left.next());
+  const openScan = txn.scanKeys({}, { batchSize: 1 }).pages();
+  await fixture.clock.run(openScan.next());
+  await fixture.clock.run(openScan.next());
   using _slow = fixture.cluster.faults.add({ method: "KvScan", skip: 1 }, fault.delay(60_000));
   const limited = txn.scanKeys({ start: "a" }, { batchSize: 1, limit: 2 });
   const before = fixture.clock.now();
   assert.deepEqual((await fixture.clock.run(limited.toArray())).map(text), ["a", "b"]);
-  await fixture.clock.run(left.return());
+  await fixture.clock.run(openScan.return());
   await fixture.clock.advance(0);
   assert.equal(inFlight, 0);
   assert.ok(fixture.clock.now() - before < 1_000);
@@ -297,18 +299,18 @@ test("[TXN-032] commit() is rejected during a scan request, and rollback() fails
   const { txns } = await fixture.open();
   const txn = await fixture.clock.run(txns.begin());
   for (const key of ["a", "b", "c"]) txn.put(key, "own");
-  const half = txn.scanKeys({}, { batchSize: 1 }).pages();
-  assert.equal((await fixture.clock.run(half.next())).done, false);
+  const partialScan = txn.scanKeys({}, { batchSize: 1 }).pages();
+  assert.equal((await fixture.clock.run(partialScan.next())).done, false);
   using slow = fixture.cluster.faults.add({ method: "KvScan" }, fault.delay(60_000));
-  const ended = assert.rejects(txn.scanKeys({}).toArray(), hasKind("misuse"));
+  const rejection = assert.rejects(txn.scanKeys({}).toArray(), hasKind("misuse"));
   await fixture.clock.advance(10);
   await assert.rejects(fixture.clock.run(txn.commit()), hasKind("misuse"));
   const before = fixture.clock.now();
   await fixture.clock.run(txn.rollback());
-  await fixture.clock.run(ended);
+  await fixture.clock.run(rejection);
   assert.ok(fixture.clock.now() - before < 1_000);
   assert.ok(slow.hits > 0);
-  await assert.rejects(fixture.clock.run(half.next()), hasKind("misuse"));
+  await assert.rejects(fixture.clock.run(partialScan.next()), hasKind("misuse"));
 });
 
 test("[TXN-032] scans are rejected while a commit is in flight", async () => {
@@ -316,13 +318,13 @@ test("[TXN-032] scans are rejected while a commit is in flight", async () => {
   const { txns } = await fixture.open();
   const txn = await fixture.clock.run(txns.begin());
   txn.put("a", "own");
-  const [before, begun] = [txn.scanKeys({}), txn.scanKeys({}, { batchSize: 1 }).pages()];
-  await fixture.clock.run(begun.next());
+  const [before, startedScan] = [txn.scanKeys({}), txn.scanKeys({}, { batchSize: 1 }).pages()];
+  await fixture.clock.run(startedScan.next());
   using _slow = fixture.cluster.faults.add({ method: "KvPrewrite" }, fault.delay(100));
-  const committing = txn.commit();
-  await assert.rejects(fixture.clock.run(begun.next()), hasKind("misuse"));
+  const commitPromise = txn.commit();
+  await assert.rejects(fixture.clock.run(startedScan.next()), hasKind("misuse"));
   await assert.rejects(fixture.clock.run(before.pages().next()), hasKind("misuse"));
-  assert.notEqual((await fixture.clock.run(committing)).commitTs, undefined);
+  assert.notEqual((await fixture.clock.run(commitPromise)).commitTs, undefined);
 });
 
 test("[TXN-032] scans handle an empty range, an empty buffer and keys that exist only in the buffer", async () => {

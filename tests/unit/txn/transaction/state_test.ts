@@ -48,8 +48,8 @@ test("each constructor creates its state with the given data", () => {
 });
 
 test("the transition table lists exactly the allowed transitions", () => {
-  const listed = Object.entries(TRANSACTION_TRANSITIONS).flatMap(([from, moves]) =>
-    moves.map((to) => `${from} > ${to}`)
+  const listed = Object.entries(TRANSACTION_TRANSITIONS).flatMap(([from, targets]) =>
+    targets.map((to) => `${from} > ${to}`)
   );
   assert.deepEqual(new Set(listed), ALLOWED);
   assert.equal(listed.length, ALLOWED.size);
@@ -57,13 +57,13 @@ test("the transition table lists exactly the allowed transitions", () => {
 
 for (const from of Object.values(STATES)) {
   for (const to of Object.values(STATES)) {
-    const move = `${from.name} > ${to.name}`;
-    if (ALLOWED.has(move)) {
-      test(`transition() allows ${move}`, () => {
+    const transitionName = `${from.name} > ${to.name}`;
+    if (ALLOWED.has(transitionName)) {
+      test(`transition() allows ${transitionName}`, () => {
         assert.equal(transition(from, to), to);
       });
     } else {
-      test(`transition() rejects ${move} with a misuse error that includes both states`, () => {
+      test(`transition() rejects ${transitionName} with a misuse error that includes both states`, () => {
         assert.throws(() => transition(from, to), (error: unknown) => {
           assert.ok(TikvError.is(error));
           assert.equal(error.kind, "misuse");
@@ -83,9 +83,9 @@ test("committed, undetermined and rolled-back are terminal states", () => {
 });
 
 test("undetermined is reachable only from committing and cannot be rolled back", () => {
-  const into = Object.entries(TRANSACTION_TRANSITIONS).filter(([, moves]) =>
-    (moves as readonly string[]).includes("undetermined")
+  const sources = Object.entries(TRANSACTION_TRANSITIONS).filter(([, targets]) =>
+    (targets as readonly string[]).includes("undetermined")
   );
-  assert.deepEqual(into.map(([from]) => from), ["committing"]);
+  assert.deepEqual(sources.map(([from]) => from), ["committing"]);
   assert.throws(() => transition(STATES.undetermined, rollingBack()), { kind: "misuse" });
 });
