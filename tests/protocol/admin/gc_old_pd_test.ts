@@ -11,8 +11,8 @@ import { hasKind } from "../../helpers/error_kind.ts";
 import { bytes, text, unary } from "../../helpers/gen_client.ts";
 import { inVirtualTime, type VirtualTimeFixture } from "../../helpers/virtual_cluster.ts";
 
-const NOW = { waitMs: 0 };
-const ANNOUNCEMENT = "/tidb/store/gcworker/saved_safe_point";
+const NO_WAIT = { waitMs: 0 };
+const SAVED_SAFE_POINT_KEY = "/tidb/store/gcworker/saved_safe_point";
 
 interface Fixture extends VirtualTimeFixture {
   /** Sets a service safe point as another program would. */
@@ -42,7 +42,7 @@ test("[KV-006] reads and commits below the safe point that TiDB saves in etcd fa
     await txn.get("a");
     txn.put("a", "1");
     const snapshot = await client.snapshot();
-    await client.pd.storage.put(ANNOUNCEMENT, String(await client.pd.timestamp()));
+    await client.pd.storage.put(SAVED_SAFE_POINT_KEY, String(await client.pd.timestamp()));
     await sleep(5_000);
     await assert.rejects(snapshot.get("a"), hasKind("snapshot-too-old"));
     await assert.rejects(txn.commit(), hasKind("snapshot-too-old"));
@@ -50,10 +50,10 @@ test("[KV-006] reads and commits below the safe point that TiDB saves in etcd fa
 
 test("a malformed saved_safe_point in etcd does not fail reads, and gc() overwrites it", () =>
   withFixture(async ({ client }) => {
-    await client.pd.storage.put(ANNOUNCEMENT, "yesterday");
+    await client.pd.storage.put(SAVED_SAFE_POINT_KEY, "yesterday");
     assert.equal(await (await client.snapshot()).get("a"), undefined);
-    const { safePoint } = await client.gc({ keepMs: 0 }, NOW);
-    assert.equal(text(await client.pd.storage.get(ANNOUNCEMENT) ?? bytes("")), String(safePoint));
+    const { safePoint } = await client.gc({ keepMs: 0 }, NO_WAIT);
+    assert.equal(text(await client.pd.storage.get(SAVED_SAFE_POINT_KEY) ?? bytes("")), String(safePoint));
   }));
 
 test("gc() does not follow a gc_worker safe point that is ahead of its target", () =>
@@ -61,49 +61,53 @@ test("gc() does not follow a gc_worker safe point that is ahead of its target", 
     const ts = await client.pd.timestamp();
     await sleep(60_000);
     await setService("gc_worker", await client.pd.timestamp());
-    assert.ok((await client.gc({ keepMs: 3_600_000 }, NOW)).safePoint < ts, "collected recent history");
-    assert.equal((await client.gc(ts, NOW)).safePoint, ts);
+    assert.ok((await client.gc({ keepMs: 3_600_000 }, NO_WAIT)).safePoint < ts, "collected recent history");
+    assert.equal((await client.gc(ts, NO_WAIT)).safePoint, ts);
     assert.equal((await client.pd.safePoints.state()).gcSafePoint, ts);
   }));
 
 test("gc() stops at a GC barrier even if saved_safe_point in etcd is later", () =>
   withFixture(async ({ client }) => {
     await using history = await client.holdHistory();
-    await client.pd.storage.put(ANNOUNCEMENT, String(await client.pd.timestamp()));
-    assert.equal((await client.gc({ keepMs: 3_600_000 }, NOW)).safePoint, history.ts);
+    await client.pd.storage.put(SAVED_SAFE_POINT_KEY, String(await client.pd.timestamp()));
+    assert.equal((await client.gc({ keepMs: 3_600_000 }, NO_WAIT)).safePoint, history.ts);
   }));
 
 test("concurrent GC runs never leave saved_safe_point below a safe point that PD has granted", () =>
   withFixture(async ({ client, cluster, sleep }) => {
-    const [early, late] = [await client.pd.timestamp(), await client.pd.timestamp()];
+    const [earlierTs, laterTs] = [await client.pd.timestamp(), await client.pd.timestamp()];
     const rule = cluster.faults.add({ method: "Put", times: 1 }, fault.delay(500));
-    const slow = client.pd.safePoints.advanceTxnSafePoint(early);
+    const slowAdvance = client.pd.safePoints.advanceTxnSafePoint(earlierTs);
     await sleep(100);
     assert.equal(rule.hits, 1);
-    await client.pd.safePoints.advanceTxnSafePoint(late);
-    await slow;
-    assert.equal((await client.pd.safePoints.state()).txnSafePoint, late);
+    await client.pd.safePoints.advanceTxnSafePoint(laterTs);
+    await slowAdvance;
+    assert.equal((await client.pd.safePoints.state()).txnSafePoint, laterTs);
   }));
 
 test("gc() rewrites saved_safe_point and waits again if the key was overwritten during the wait", () =>
   withFixture(async ({ client, sleep }) => {
-    const wanted = await client.pd.timestamp();
-    const run = client.gc(wanted);
+    const targetTs = await client.pd.timestamp();
+    const run = client.gc(targetTs);
     await sleep(1_000);
-    await client.pd.storage.put(ANNOUNCEMENT, "1");
+    await client.pd.storage.put(SAVED_SAFE_POINT_KEY, "1");
     await sleep(150_000);
     const { txnSafePoint, gcSafePoint } = await client.pd.safePoints.state();
-    assert.deepEqual([txnSafePoint, gcSafePoint], [wanted, 0n]);
-    assert.equal((await run).safePoint, wanted);
+    assert.deepEqual([txnSafePoint, gcSafePoint], [targetTs, 0n]);
+    assert.equal((await run).safePoint, targetTs);
   }));
 
 test("a rejected setBarrier() does not remove the existing barrier with the same name", () =>
   withFixture(async ({ client: { pd } }) => {
-    const [early, announced, ts] = [await pd.timestamp(), await pd.timestamp(), await pd.timestamp()];
+    const [earlierTs, savedSafePoint, ts] = [
+      await pd.timestamp(),
+      await pd.timestamp(),
+      await pd.timestamp(),
+    ];
     await pd.safePoints.setBarrier({ name: "job", ts, ttlMs: Infinity });
-    await pd.storage.put(ANNOUNCEMENT, String(announced));
+    await pd.storage.put(SAVED_SAFE_POINT_KEY, String(savedSafePoint));
     await assert.rejects(
-      pd.safePoints.setBarrier({ name: "job", ts: early, ttlMs: 1_000 }),
+      pd.safePoints.setBarrier({ name: "job", ts: earlierTs, ttlMs: 1_000 }),
       hasKind("snapshot-too-old"),
     );
     assert.deepEqual((await pd.safePoints.state()).barriers, [{ name: "job", ts, ttlMs: Infinity }]);
@@ -112,7 +116,7 @@ test("a rejected setBarrier() does not remove the existing barrier with the same
 test("a hold whose name escapes PD's service safe point prefix still blocks GC", () =>
   withFixture(async ({ client }) => {
     await using history = await client.holdHistory({ name: "../exports/today" });
-    const { safePoint, blocker } = await client.gc(await client.pd.timestamp(), NOW);
+    const { safePoint, blocker } = await client.gc(await client.pd.timestamp(), NO_WAIT);
     assert.deepEqual([safePoint, blocker], [history.ts, "../exports/today"], "GC passed the hold");
   }));
 
@@ -153,7 +157,7 @@ test("without HTTP access to PD, gc() succeeds and state() warns that it cannot 
       observe: (event) => void (event.type === "warning" && warnings.push(event.message)),
     });
     await using history = await client.holdHistory();
-    assert.equal((await client.gc(await client.pd.timestamp(), NOW)).safePoint, history.ts);
+    assert.equal((await client.gc(await client.pd.timestamp(), NO_WAIT)).safePoint, history.ts);
     assert.deepEqual(warnings, []);
     assert.deepEqual((await client.pd.safePoints.state()).barriers, []);
     assert.match(warnings.join(), /Cannot list GC barriers/);
@@ -167,10 +171,10 @@ for (const version of ["8.5", "latest"] as const) {
       await sleep(100_000);
       const election = cluster.movePdLeader(undefined, { electionMs: 35_000 });
       const start = clock.now();
-      const patient = snapshot.get("b", { timeoutMs: 60_000 });
+      const longTimeoutRead = snapshot.get("b", { timeoutMs: 60_000 });
       await assert.rejects(snapshot.get("c", { timeoutMs: 20_000 }));
       assert.ok(clock.now() - start > 19_000, `${clock.now() - start}`);
-      assert.equal(await patient, undefined);
+      assert.equal(await longTimeoutRead, undefined);
       await election;
     }, { version, pdMembers: 3 }));
 }
@@ -185,9 +189,12 @@ test("a read fails immediately if PD denies access to the safe point", () =>
 
 test("a reader switches to GetGCState after PD is upgraded", () =>
   withFixture(async ({ client, cluster, sleep }) => {
-    const old = cluster.faults.add({ method: "GetGCState" }, fault.grpcStatus(GRPC.UNIMPLEMENTED));
+    const unimplementedRule = cluster.faults.add(
+      { method: "GetGCState" },
+      fault.grpcStatus(GRPC.UNIMPLEMENTED),
+    );
     await (await client.snapshot()).get("a");
-    old.remove();
+    unimplementedRule.remove();
     await sleep(61_000);
     cluster.calls.clear();
     await (await client.snapshot()).get("a");
@@ -197,7 +204,7 @@ test("a reader switches to GetGCState after PD is upgraded", () =>
 test("gc() rejects a keyspace with safe point v2 on PD 9 and leaves the shared safe point unchanged", () =>
   withFixture(async ({ client, cluster }) => {
     cluster.createKeyspace("old", { config: { safe_point_version: "v2" } });
-    await using own = await connect(cluster, { keyspace: "old" });
-    await assert.rejects(own.gc({ keepMs: 0 }, NOW), hasKind("unsupported"));
+    await using keyspaceClient = await connect(cluster, { keyspace: "old" });
+    await assert.rejects(keyspaceClient.gc({ keepMs: 0 }, NO_WAIT), hasKind("unsupported"));
     assert.equal((await client.pd.safePoints.state()).txnSafePoint, 0n);
   }, { version: "latest", apiVersion: 2 }));

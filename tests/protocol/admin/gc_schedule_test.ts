@@ -94,15 +94,15 @@ for (const version of ["8.5", "latest"] as const) {
       const history = await client.holdHistory({ name: "export" });
       await pass(12);
       assert.equal((await client.pd.safePoints.state()).gcSafePoint, history.ts);
-      const [failure, ...blocked] = warnings;
+      const [failure, ...blockedWarnings] = warnings;
       assert.equal(failure, "Scheduled GC failed; it is retried at the next interval");
-      assert.ok(blocked.length > 0);
-      for (const warning of blocked) {
+      assert.ok(blockedWarnings.length > 0);
+      for (const warning of blockedWarnings) {
         assert.match(warning, /^Scheduled GC is blocked at 2026-01-01T00:00.*export/);
       }
       await history.release();
       await pass(6);
-      assert.equal(warnings.length, 1 + blocked.length);
+      assert.equal(warnings.length, 1 + blockedWarnings.length);
       assert.ok(await ageInMinutes(client) < 7);
     }));
 }

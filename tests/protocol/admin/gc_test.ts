@@ -21,7 +21,7 @@ import { hasKind } from "../../helpers/error_kind.ts";
 import { leaveLock } from "../../helpers/orphan_locks.ts";
 import { inVirtualTime } from "../../helpers/virtual_cluster.ts";
 
-const NOW = { waitMs: 0 };
+const NO_WAIT = { waitMs: 0 };
 
 async function withCluster(
   work: (client: Client, cluster: Playground) => Promise<void>,
@@ -44,7 +44,7 @@ async function read(snapshot: Snapshot, key: string, signal?: AbortSignal): Prom
 }
 
 /** RPCs that PD 8.5 does not implement. */
-const NEW_CALLS = [
+const GC_STATE_RPCS = [
   "GetGCState",
   "GetAllKeyspacesGCStates",
   "SetGCBarrier",
@@ -53,8 +53,8 @@ const NEW_CALLS = [
   "AdvanceGCSafePoint",
 ];
 
-function makeOld(cluster: Playground): void {
-  for (const method of NEW_CALLS) cluster.faults.add({ method }, fault.grpcStatus(GRPC.UNIMPLEMENTED));
+function disableGcStateRpcs(cluster: Playground): void {
+  for (const method of GC_STATE_RPCS) cluster.faults.add({ method }, fault.grpcStatus(GRPC.UNIMPLEMENTED));
 }
 
 test("[TXN-183] [KV-010] gc() resolves locks below the safe point in all regions and advances both safe points", () =>
@@ -63,17 +63,17 @@ test("[TXN-183] [KV-010] gc() resolves locks below the safe point in all regions
     const keys = Array.from({ length: 26 }, (_, index) => String.fromCharCode(97 + index));
     await put(client, "1", keys);
     // A live transaction whose lock has not expired.
-    const live = await client.begin({ mode: "pessimistic" });
-    await live.getForUpdate("h");
+    const liveTxn = await client.begin({ mode: "pessimistic" });
+    await liveTxn.getForUpdate("h");
     await put(client, "2", ["a", "z"]);
     const safePoint = await client.pd.timestamp();
-    const result = await client.gc(safePoint, NOW);
+    const result = await client.gc(safePoint, NO_WAIT);
     assert.deepEqual({ ...result }, { safePoint, blocker: undefined, locks: 1, regions: 4 });
     for await (const lock of client.locks.scan({})) assert.fail(`${lock.lockVersion} has a lock`);
     const { txnSafePoint, gcSafePoint } = await client.pd.safePoints.state();
     assert.deepEqual([txnSafePoint, gcSafePoint], [safePoint, safePoint]);
-    const left = await (await client.snapshot()).batchGet(keys);
-    assert.deepEqual([...left.values()].map((value) => utf8Decode(value)).join(""), `2${"1".repeat(24)}2`);
+    const values = await (await client.snapshot()).batchGet(keys);
+    assert.deepEqual([...values.values()].map((value) => utf8Decode(value)).join(""), `2${"1".repeat(24)}2`);
   }));
 
 test("[TXN-183] gc() resolves and counts locks in many regions concurrently", () =>
@@ -82,16 +82,16 @@ test("[TXN-183] gc() resolves and counts locks in many regions concurrently", ()
     await client.pd.splitRegions(keys);
     const txns = await Promise.all(keys.map(() => client.begin({ mode: "pessimistic" })));
     await Promise.all(txns.map((txn, index) => txn.lock([keys[index] ?? ""])));
-    const { locks, regions } = await client.gc(await client.pd.timestamp(), { ...NOW, concurrency: 7 });
+    const { locks, regions } = await client.gc(await client.pd.timestamp(), { ...NO_WAIT, concurrency: 7 });
     assert.deepEqual([locks, regions], [20, 21]);
     for (const txn of txns) await txn.rollback();
   }));
 
 test("[TXN-183] [T-34] locks.scan() groups the shared locks of a key, even at a page boundary", () =>
   withCluster(async (client) => {
-    const before = Array.from({ length: 1_020 }, (_, index) => `a${1_000 + index}`);
+    const leadingKeys = Array.from({ length: 1_020 }, (_, index) => `a${1_000 + index}`);
     const holder = await client.begin({ mode: "pessimistic" });
-    await holder.lock([...before, "c"]);
+    await holder.lock([...leadingKeys, "c"]);
     const sharers = await Promise.all(
       Array.from({ length: 10 }, () => client.begin({ mode: "pessimistic" })),
     );
@@ -99,36 +99,42 @@ test("[TXN-183] [T-34] locks.scan() groups the shared locks of a key, even at a 
       await sharer.lock([`own${index}`]);
       await sharer.lock(["b"], { shared: true });
     }
-    const found: [string, number][] = [];
+    const lockCounts: [string, number][] = [];
     for await (const { key, sharedLockInfos } of client.locks.scan({ end: "d" })) {
-      found.push([utf8Decode(key), sharedLockInfos.length]);
+      lockCounts.push([utf8Decode(key), sharedLockInfos.length]);
     }
-    assert.deepEqual(found, [...before.map((key) => [key, 0]), ["b", 10], ["c", 0]]);
+    assert.deepEqual(lockCounts, [...leadingKeys.map((key) => [key, 0]), ["b", 10], ["c", 0]]);
     await Promise.all([holder, ...sharers].map((txn) => txn.rollback()));
   }));
 
 test("[TXN-168] [TXN-183] gc() commits a leftover secondary lock whose primary is committed", () =>
   withCluster(async (client, cluster) => {
     await leaveLock(cluster, ["a", "z"]);
-    const { locks } = await client.gc(await client.pd.timestamp(), NOW);
+    const { locks } = await client.gc(await client.pd.timestamp(), NO_WAIT);
     assert.equal(locks, 1);
     assert.equal(await read(await client.snapshot(), "z"), "1");
   }));
 
 test("[TXN-183] gc() rejects a safe point in the future or below the current one", () =>
   withCluster(async (client) => {
-    const early = await client.pd.timestamp();
+    const earlierTs = await client.pd.timestamp();
     const safePoint = await client.pd.timestamp();
-    const future = timestampOf((safePoint >> 18n) + 3_600_000n, 0n);
-    await assert.rejects(client.gc(future, NOW), { name: "RangeError", message: /ahead of the cluster/ });
+    const futureTs = timestampOf((safePoint >> 18n) + 3_600_000n, 0n);
+    await assert.rejects(client.gc(futureTs, NO_WAIT), {
+      name: "RangeError",
+      message: /ahead of the cluster/,
+    });
     assert.equal((await client.pd.safePoints.state()).txnSafePoint, 0n);
-    await client.gc(safePoint, NOW);
-    await assert.rejects(client.gc(early, NOW), { name: "RangeError", message: /expected a later one/ });
+    await client.gc(safePoint, NO_WAIT);
+    await assert.rejects(client.gc(earlierTs, NO_WAIT), {
+      name: "RangeError",
+      message: /expected a later one/,
+    });
     assert.equal((await client.pd.safePoints.state()).txnSafePoint, safePoint);
     // Repeating the same safe point succeeds, so a caller can retry after a lost response.
-    assert.deepEqual((await client.gc(safePoint, NOW)).safePoint, safePoint);
-    await assert.rejects(client.gc(0n as Timestamp, NOW), RangeError);
-    await assert.rejects(client.gc(1 as never, NOW), TypeError);
+    assert.deepEqual((await client.gc(safePoint, NO_WAIT)).safePoint, safePoint);
+    await assert.rejects(client.gc(0n as Timestamp, NO_WAIT), RangeError);
+    await assert.rejects(client.gc(1 as never, NO_WAIT), TypeError);
   }));
 
 test("[TXN-183] gc() aborted during the wait for readers does not advance the GC safe point", () =>
@@ -141,7 +147,7 @@ test("[TXN-183] gc() aborted during the wait for readers does not advance the GC
     await assert.rejects(client.gc(safePoint, { signal, onProgress }), (error) => error === reason);
     assert.equal((await client.pd.safePoints.state()).txnSafePoint, safePoint);
     assert.equal((await client.pd.safePoints.state()).gcSafePoint, 0n);
-    await client.gc(safePoint, NOW);
+    await client.gc(safePoint, NO_WAIT);
     assert.equal((await client.pd.safePoints.state()).gcSafePoint, safePoint);
   }));
 
@@ -149,15 +155,15 @@ test("[TXN-184] [PD-070] holdHistory() blocks gc(), which reports the blocker", 
   withCluster(async (client) => {
     await put(client, "1");
     const history = await client.holdHistory({ name: "export" });
-    const live = await client.begin({ mode: "pessimistic" });
-    await live.getForUpdate("b");
+    const liveTxn = await client.begin({ mode: "pessimistic" });
+    await liveTxn.getForUpdate("b");
     await put(client, "2");
-    const wanted = await client.pd.timestamp();
-    const held = await client.gc(wanted, NOW);
+    const targetTs = await client.pd.timestamp();
+    const blockedResult = await client.gc(targetTs, NO_WAIT);
     // Only locks below the granted safe point are resolved; this transaction started after it.
-    assert.deepEqual([held.safePoint, held.locks], [history.ts, 0]);
-    await live.commit();
-    assert.match(held.blocker ?? "", /export/);
+    assert.deepEqual([blockedResult.safePoint, blockedResult.locks], [history.ts, 0]);
+    await liveTxn.commit();
+    assert.match(blockedResult.blocker ?? "", /export/);
     const snapshot = await client.snapshot({ ts: history.ts });
     assert.equal(await read(snapshot, "a", history.signal), "1");
     const { barriers } = await client.pd.safePoints.state();
@@ -166,7 +172,7 @@ test("[TXN-184] [PD-070] holdHistory() blocks gc(), which reports the blocker", 
     await history.release();
     assert.ok(history.signal.aborted);
     assert.deepEqual((await client.pd.safePoints.state()).barriers, []);
-    assert.equal((await client.gc(wanted, NOW)).safePoint, wanted);
+    assert.equal((await client.gc(targetTs, NO_WAIT)).safePoint, targetTs);
   }));
 
 test("[TXN-184] close() deletes the GC barrier of holdHistory()", () =>
@@ -187,8 +193,8 @@ test("[TXN-184] a failed release() rejects and can be retried, and the barrier e
     await assert.rejects(history.release());
     assert.ok(history.signal.aborted);
     rule.remove();
-    const wanted = await client.pd.timestamp();
-    while ((await client.gc(wanted, NOW)).safePoint !== wanted);
+    const targetTs = await client.pd.timestamp();
+    while ((await client.gc(targetTs, NO_WAIT)).safePoint !== targetTs);
     const other = await client.holdHistory({ name: "report" });
     cluster.faults.add({ method: "DeleteGCBarrier", times: 1 }, fault.grpcStatus(GRPC.PERMISSION_DENIED));
     await assert.rejects(other.release());
@@ -203,12 +209,12 @@ test("[TXN-184] disposing of a holdHistory() handle deletes its GC barrier, and 
     if (event.type === "warning") warnings.push(event.message);
   };
   await using client = await connect(cluster, { dataMode: "txn", observe });
-  const one = await client.holdHistory({ name: "one" });
-  await one[Symbol.asyncDispose]();
+  const first = await client.holdHistory({ name: "one" });
+  await first[Symbol.asyncDispose]();
   assert.deepEqual((await client.pd.safePoints.state()).barriers, []);
-  const two = await client.holdHistory({ name: "two" });
+  const second = await client.holdHistory({ name: "two" });
   cluster.faults.add({ method: "DeleteGCBarrier" }, fault.grpcStatus(GRPC.PERMISSION_DENIED));
-  await two[Symbol.asyncDispose]();
+  await second[Symbol.asyncDispose]();
   assert.deepEqual(warnings, ['Failed to release GC barrier "two"; it remains until its TTL expires']);
 });
 
@@ -217,65 +223,68 @@ test("[TXN-183] gc() reports its progress", () =>
     await client.pd.splitRegions(["m"]);
     const steps: string[] = [];
     const safePoint = await client.pd.timestamp();
-    const onProgress = (at: GcProgress): void => void steps.push(`${at.step} ${at.regions}`);
-    await client.gc(safePoint, { ...NOW, onProgress });
+    const onProgress = (progress: GcProgress): void =>
+      void steps.push(`${progress.step} ${progress.regions}`);
+    await client.gc(safePoint, { ...NO_WAIT, onProgress });
     assert.deepEqual(steps, ["wait 0", "locks 0", "locks 1", "locks 2", "done 2"]);
-    await client.gc(safePoint, { ...NOW, onProgress });
+    await client.gc(safePoint, { ...NO_WAIT, onProgress });
     assert.deepEqual(steps.slice(5), ["done 0"]);
   }));
 
 test("[TXN-183] gc({ keepMs }) uses TSO time and resumes an interrupted run", () =>
   withCluster(async (client) => {
-    const { safePoint } = await client.gc({ keepMs: 3_600_000 }, NOW);
+    const { safePoint } = await client.gc({ keepMs: 3_600_000 }, NO_WAIT);
     const now = await client.pd.timestamp();
     assert.ok(Math.abs(physicalMsOf(now) - physicalMsOf(safePoint) - 3_600_000) < 60_000);
     await client.pd.safePoints.advanceTxnSafePoint(now);
     // The txn safe point is now ahead of the GC safe point, as after an interrupted run.
-    assert.equal((await client.gc({ keepMs: 7_200_000 }, NOW)).safePoint, now);
+    assert.equal((await client.gc({ keepMs: 7_200_000 }, NO_WAIT)).safePoint, now);
     assert.equal((await client.pd.safePoints.state()).gcSafePoint, now);
-    for (const bad of [{}, { keepMs: "1" }, { keep: 1 }, undefined, new Date()]) {
-      await assert.rejects(client.gc(bad as never, NOW), TypeError);
+    for (const invalidTarget of [{}, { keepMs: "1" }, { keep: 1 }, undefined, new Date()]) {
+      await assert.rejects(client.gc(invalidTarget as never, NO_WAIT), TypeError);
     }
-    for (const keepMs of [-1, NaN, Infinity]) await assert.rejects(client.gc({ keepMs }, NOW), RangeError);
+    for (const keepMs of [-1, NaN, Infinity]) {
+      await assert.rejects(client.gc({ keepMs }, NO_WAIT), RangeError);
+    }
   }));
 
 test("[TXN-183] gc({ keepMs }) succeeds if a concurrent run advances the safe point first", async () => {
-  for (const isOld of [false, true]) {
+  for (const isOldPd of [false, true]) {
     await inVirtualTime({ stores: 1 }, async ({ client, cluster, sleep }) => {
-      if (isOld) makeOld(cluster);
-      const method = isOld ? "UpdateServiceGCSafePoint" : "AdvanceTxnSafePoint";
+      if (isOldPd) disableGcStateRpcs(cluster);
+      const method = isOldPd ? "UpdateServiceGCSafePoint" : "AdvanceTxnSafePoint";
       const rule = cluster.faults.add({ method, times: 1 }, fault.delay(1_000));
-      const slow = client.gc({ keepMs: 0 }, NOW);
+      const slowGc = client.gc({ keepMs: 0 }, NO_WAIT);
       await sleep(500);
       assert.equal(rule.hits, 1);
-      const later = await client.pd.timestamp();
-      const fast = await client.gc(later, NOW);
-      assert.deepEqual([(await slow).safePoint, fast.safePoint], [later, later]);
+      const laterTs = await client.pd.timestamp();
+      const fastResult = await client.gc(laterTs, NO_WAIT);
+      assert.deepEqual([(await slowGc).safePoint, fastResult.safePoint], [laterTs, laterTs]);
     });
   }
 });
 
 test("[TXN-183] on PD 8.5, gc() resumes at the safe point granted to a failed run, even with a larger keepMs", () =>
   withCluster(async (client, cluster) => {
-    makeOld(cluster);
+    disableGcStateRpcs(cluster);
     await put(client, "1");
-    const granted = await client.pd.timestamp();
+    const grantedSafePoint = await client.pd.timestamp();
     const rule = cluster.faults.add(
       { method: "UpdateGCSafePoint" },
       fault.grpcStatus(GRPC.PERMISSION_DENIED),
     );
-    await assert.rejects(client.gc(granted, NOW));
+    await assert.rejects(client.gc(grantedSafePoint, NO_WAIT));
     rule.remove();
-    const { safePoint } = await client.gc({ keepMs: 60_000 }, NOW);
-    assert.equal(safePoint, granted);
-    assert.equal((await client.pd.safePoints.state()).gcSafePoint, granted);
+    const { safePoint } = await client.gc({ keepMs: 60_000 }, NO_WAIT);
+    assert.equal(safePoint, grantedSafePoint);
+    assert.equal((await client.pd.safePoints.state()).gcSafePoint, grantedSafePoint);
   }));
 
 test("[TXN-184] holdHistory() rejects a timestamp below the safe point, a reserved name and a short TTL", () =>
   withCluster(async (client) => {
     const ts = await client.pd.timestamp();
     const safePoint = await client.pd.timestamp();
-    await client.gc(safePoint, NOW);
+    await client.gc(safePoint, NO_WAIT);
     await assert.rejects(client.holdHistory({ ts }), (error) => {
       assert.ok(error instanceof SnapshotTooOldError);
       assert.deepEqual([error.ts, error.safePoint], [ts, safePoint]);
@@ -289,12 +298,12 @@ test("[TXN-184] holdHistory() renews its barrier, and aborts its signal if GC pa
   inVirtualTime({ stores: 1 }, async ({ client, cluster, sleep }) => {
     const history = await client.holdHistory({ ttlMs: 30_000 });
     await sleep(300_000);
-    const wanted = await client.pd.timestamp();
-    assert.equal((await client.gc(wanted, NOW)).safePoint, history.ts);
+    const targetTs = await client.pd.timestamp();
+    assert.equal((await client.gc(targetTs, NO_WAIT)).safePoint, history.ts);
     // Renewals fail for longer than the TTL.
     const outage = cluster.faults.add({ method: "SetGCBarrier" }, fault.grpcStatus(GRPC.PERMISSION_DENIED));
     await sleep(60_000);
-    assert.equal((await client.gc(wanted, NOW)).safePoint, wanted);
+    assert.equal((await client.gc(targetTs, NO_WAIT)).safePoint, targetTs);
     assert.ok(!history.signal.aborted);
     outage.remove();
     await sleep(30_000);
@@ -304,33 +313,33 @@ test("[TXN-184] holdHistory() renews its barrier, and aborts its signal if GC pa
 
 test("[PD-070] [PD-073] gc() and holdHistory() fall back to service safe points on a PD without GC states", () =>
   withCluster(async (client, cluster) => {
-    makeOld(cluster);
+    disableGcStateRpcs(cluster);
     await put(client, "1");
     const history = await client.holdHistory({ name: "export" });
     await put(client, "2");
-    const wanted = await client.pd.timestamp();
-    const { safePoint, blocker } = await client.gc(wanted, NOW);
+    const targetTs = await client.pd.timestamp();
+    const { safePoint, blocker } = await client.gc(targetTs, NO_WAIT);
     assert.deepEqual([safePoint, blocker], [history.ts, "export"]);
     assert.equal((await client.pd.safePoints.state()).gcSafePoint, history.ts);
     await history.release();
-    assert.equal((await client.gc(wanted, NOW)).safePoint, wanted);
+    assert.equal((await client.gc(targetTs, NO_WAIT)).safePoint, targetTs);
     await assert.rejects(client.holdHistory({ ts: history.ts }), hasKind("snapshot-too-old"));
-    await assert.rejects(client.gc(history.ts, NOW), RangeError);
+    await assert.rejects(client.gc(history.ts, NO_WAIT), RangeError);
   }));
 
 test("[TXN-183] gc() does not advance the GC safe point if lock resolution fails, and can be retried", () =>
   withCluster(async (client, cluster) => {
     await put(client, "1");
-    const live = await client.begin({ mode: "pessimistic" });
-    await live.getForUpdate("b");
+    const liveTxn = await client.begin({ mode: "pessimistic" });
+    await liveTxn.getForUpdate("b");
     await put(client, "2");
     const safePoint = await client.pd.timestamp();
     const rule = cluster.faults.add({ method: "KvCheckTxnStatus" }, fault.grpcStatus(GRPC.PERMISSION_DENIED));
-    await assert.rejects(client.gc(safePoint, NOW));
+    await assert.rejects(client.gc(safePoint, NO_WAIT));
     assert.equal((await client.pd.safePoints.state()).gcSafePoint, 0n);
     assert.ok(rule.hits > 0);
     rule.remove();
-    const { locks } = await client.gc(safePoint, NOW);
+    const { locks } = await client.gc(safePoint, NO_WAIT);
     assert.equal(locks, 1);
     assert.equal((await client.pd.safePoints.state()).gcSafePoint, safePoint);
   }));
@@ -340,9 +349,9 @@ test("[TXN-183] gc() is undetermined if PD's response is lost, and a retry compl
     await withCluster(async (client, cluster) => {
       const safePoint = await client.pd.timestamp();
       const rule = cluster.faults.add({ method }, fault.dropReply());
-      await assert.rejects(client.gc(safePoint, { ...NOW, timeoutMs: 300 }), hasKind("undetermined"));
+      await assert.rejects(client.gc(safePoint, { ...NO_WAIT, timeoutMs: 300 }), hasKind("undetermined"));
       rule.remove();
-      assert.equal((await client.gc(safePoint, NOW)).safePoint, safePoint);
+      assert.equal((await client.gc(safePoint, NO_WAIT)).safePoint, safePoint);
       assert.equal((await client.pd.safePoints.state()).gcSafePoint, safePoint);
     });
   }
@@ -354,20 +363,20 @@ test("[KS-014] [TXN-183] gc() resolves locks in all keyspaces and advances the s
   const clients = await Promise.all(
     ["one", "two", "own"].map((keyspace) => connect(cluster, { keyspace, dataMode: "txn" })),
   );
-  const [one, two] = clients as [Client, Client];
+  const [first, second] = clients as [Client, Client];
   try {
     for (const client of clients) {
-      const live = await client.begin({ mode: "pessimistic" });
-      await live.getForUpdate("a");
+      const liveTxn = await client.begin({ mode: "pessimistic" });
+      await liveTxn.getForUpdate("a");
     }
-    const safePoint = await one.pd.timestamp();
-    const result = await one.gc(safePoint, NOW);
+    const safePoint = await first.pd.timestamp();
+    const result = await first.gc(safePoint, NO_WAIT);
     // Stores without keyspace-level GC apply the shared safe point to every keyspace.
     assert.deepEqual([result.safePoint, result.locks], [safePoint, 3]);
     for (const client of clients) {
       for await (const lock of client.locks.scan({})) assert.fail(`${lock.lockVersion} has a lock`);
     }
-    assert.equal((await two.pd.safePoints.state()).gcSafePoint, safePoint);
+    assert.equal((await second.pd.safePoints.state()).gcSafePoint, safePoint);
   } finally {
     for (const client of clients) await client.close();
     await cluster.close();
@@ -376,34 +385,34 @@ test("[KS-014] [TXN-183] gc() resolves locks in all keyspaces and advances the s
 
 test("[KS-014] [TXN-183] gc() on a client without a keyspace resolves locks and advances the safe point for all keyspaces", async () => {
   await using cluster = await Playground.start({ stores: 1, apiVersion: 2, keyspaces: ["one"] });
-  await using one = await connect(cluster, { keyspace: "one", dataMode: "txn" });
+  await using first = await connect(cluster, { keyspace: "one", dataMode: "txn" });
   const { pd, transport, environment } = cluster.connectOptions();
-  await using plain = await connect(pd, { transport, environment, apiVersion: 1, dataMode: "txn" });
-  const live = await one.begin({ mode: "pessimistic" });
-  await live.getForUpdate("a");
-  const safePoint = await one.pd.timestamp();
-  assert.equal((await plain.gc(safePoint, NOW)).locks, 1);
-  assert.equal((await one.pd.safePoints.state()).gcSafePoint, safePoint);
+  await using v1Client = await connect(pd, { transport, environment, apiVersion: 1, dataMode: "txn" });
+  const liveTxn = await first.begin({ mode: "pessimistic" });
+  await liveTxn.getForUpdate("a");
+  const safePoint = await first.pd.timestamp();
+  assert.equal((await v1Client.gc(safePoint, NO_WAIT)).locks, 1);
+  assert.equal((await first.pd.safePoints.state()).gcSafePoint, safePoint);
 });
 
 test("[KS-014] [PD-072] gc() in a keyspace with keyspace-level GC does not affect other keyspaces", async () => {
   await using cluster = await Playground.start({ stores: 1, apiVersion: 2, keyspaces: ["two"] });
   cluster.createKeyspace("one", { config: { gc_management_type: "keyspace_level" } });
-  await using one = await connect(cluster, { keyspace: "one", dataMode: "txn" });
-  await using two = await connect(cluster, { keyspace: "two", dataMode: "txn" });
-  const keyspace = await one.pd.keyspaces.get("one");
+  await using first = await connect(cluster, { keyspace: "one", dataMode: "txn" });
+  await using second = await connect(cluster, { keyspace: "two", dataMode: "txn" });
+  const keyspace = await first.pd.keyspaces.get("one");
   assert.equal(keyspace?.hasOwnGc, true);
-  const live = await two.begin({ mode: "pessimistic" });
-  await live.getForUpdate("a");
-  const safePoint = await one.pd.timestamp();
-  const { locks, regions } = await one.gc(safePoint, NOW);
+  const liveTxn = await second.begin({ mode: "pessimistic" });
+  await liveTxn.getForUpdate("a");
+  const safePoint = await first.pd.timestamp();
+  const { locks, regions } = await first.gc(safePoint, NO_WAIT);
   assert.deepEqual([locks, regions], [0, 1]);
-  assert.equal((await one.pd.safePoints.state()).keyspaceId, keyspace.id);
-  assert.equal((await two.pd.safePoints.state()).gcSafePoint, 0n);
-  const { states } = await two.pd.safePoints.states();
+  assert.equal((await first.pd.safePoints.state()).keyspaceId, keyspace.id);
+  assert.equal((await second.pd.safePoints.state()).gcSafePoint, 0n);
+  const { states } = await second.pd.safePoints.states();
   assert.deepEqual(
     states.map(({ keyspaceId, gcSafePoint }) => [keyspaceId, gcSafePoint]),
     [[undefined, 0n], [keyspace.id, safePoint]],
   );
-  await live.rollback();
+  await liveTxn.rollback();
 });

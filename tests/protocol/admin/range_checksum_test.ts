@@ -11,7 +11,7 @@ import { hasKind } from "../../helpers/error_kind.ts";
 const KEYS = Array.from({ length: 60 }, (_, index) => `key/${String(index).padStart(2, "0")}`);
 
 /** Computes the documented checksum from the scanned entries. */
-async function sumOf(client: Client, range: RangeInput): Promise<unknown> {
+async function expectedChecksum(client: Client, range: RangeInput): Promise<unknown> {
   const snapshot = await client.snapshot();
   const entries: readonly Entry[] = await snapshot.scan(range).toArray();
   const bytes = entries.map(({ key, value }) => concatBytes(key, value));
@@ -35,8 +35,8 @@ test("checksum() matches the checksum of the scanned entries after splits, merge
   await using client = await connect(cluster, { dataMode: "txn" });
   await fill(client);
   const ranges: readonly RangeInput[] = [{}, { prefix: "key/" }, { start: "key/05", end: "key/31" }];
-  const wanted = await Promise.all(ranges.map((range) => sumOf(client, range)));
-  const moves = [
+  const expected = await Promise.all(ranges.map((range) => expectedChecksum(client, range)));
+  const regionChanges = [
     () => cluster.split("key/10"),
     () => cluster.split("key/30"),
     () => cluster.moveLeader("key/30"),
@@ -44,23 +44,23 @@ test("checksum() matches the checksum of the scanned entries after splits, merge
     () => cluster.merge("key/10"),
     () => cluster.moveLeader("key/05"),
   ];
-  for (const move of moves) {
+  for (const changeRegions of regionChanges) {
     // The client's region cache is now stale.
-    await move();
+    await changeRegions();
     for (const [index, range] of ranges.entries()) {
       const { ts: _, ...sum } = await client.ranges.checksum(range);
-      assert.deepEqual({ ...sum }, wanted[index]);
+      assert.deepEqual({ ...sum }, expected[index]);
     }
   }
 });
 
 test("[KS-007] checksum() of the same data is equal in every keyspace and on API V1", async () => {
-  const plain = await Playground.start({ stores: 1 });
-  const spaces = await Playground.start({ stores: 1, apiVersion: 2, keyspaces: ["one", "two"] });
+  const v1Cluster = await Playground.start({ stores: 1 });
+  const v2Cluster = await Playground.start({ stores: 1, apiVersion: 2, keyspaces: ["one", "two"] });
   const clients = await Promise.all([
-    connect(plain, { dataMode: "txn" }),
-    connect(spaces, { dataMode: "txn", keyspace: "one" }),
-    connect(spaces, { dataMode: "txn", keyspace: "two" }),
+    connect(v1Cluster, { dataMode: "txn" }),
+    connect(v2Cluster, { dataMode: "txn", keyspace: "one" }),
+    connect(v2Cluster, { dataMode: "txn", keyspace: "two" }),
   ]);
   try {
     const sums = [];
@@ -71,11 +71,11 @@ test("[KS-007] checksum() of the same data is equal in every keyspace and on API
     }
     const [first] = clients;
     assert.ok(first !== undefined);
-    const wanted = await sumOf(first, {});
-    assert.deepEqual(sums, [wanted, wanted, wanted]);
+    const expected = await expectedChecksum(first, {});
+    assert.deepEqual(sums, [expected, expected, expected]);
   } finally {
     await Promise.all(clients.map((client) => client.close()));
-    await Promise.all([plain.close(), spaces.close()]);
+    await Promise.all([v1Cluster.close(), v2Cluster.close()]);
   }
 });
 
@@ -84,26 +84,26 @@ test("checksum() reads one snapshot and ignores uncommitted and later writes", a
   await using client = await connect(cluster, { dataMode: "txn" });
   await fill(client);
   const before = await client.ranges.checksum({});
-  const open = await client.begin({ mode: "pessimistic" });
-  await open.getForUpdate("key/07");
-  open.put("key/07", "new");
+  const openTxn = await client.begin({ mode: "pessimistic" });
+  await openTxn.getForUpdate("key/07");
+  openTxn.put("key/07", "new");
   assert.equal((await client.ranges.checksum({})).checksum, before.checksum);
-  await open.commit();
+  await openTxn.commit();
   const after = await client.ranges.checksum({});
   assert.notEqual(after.checksum, before.checksum);
-  const again = await client.ranges.checksum({}, { ts: before.ts });
-  assert.deepEqual({ ...again }, { ...before });
+  const checksumAtOldTs = await client.ranges.checksum({}, { ts: before.ts });
+  assert.deepEqual({ ...checksumAtOldTs }, { ...before });
 });
 
 test("checksum() resolves a leftover lock and includes its committed write", async () => {
   const cluster = await Playground.start({ stores: 1 });
   const client = await connect(cluster, { dataMode: "txn" });
-  const lost = await connect(cluster, { dataMode: "txn" });
+  const writerClient = await connect(cluster, { dataMode: "txn" });
   try {
     await cluster.split("m");
     // The secondary's Commit is lost, so a committed transaction leaves a lock.
     cluster.faults.add({ method: "KvCommit", key: "z" }, fault.dropRequest());
-    const txn = await lost.begin();
+    const txn = await writerClient.begin();
     txn.put("a", "1");
     txn.put("z", "1");
     await txn.commit();
@@ -113,7 +113,7 @@ test("checksum() resolves a leftover lock and includes its committed write", asy
     assert.ok(cluster.calls.get("Coprocessor") >= 3);
   } finally {
     await client.close();
-    await lost.close({ timeoutMs: 0 });
+    await writerClient.close({ timeoutMs: 0 });
     await cluster.close();
   }
 });
@@ -121,8 +121,8 @@ test("checksum() resolves a leftover lock and includes its committed write", asy
 test("checksum() is zero for an empty range and rejects invalid arguments and raw mode", async () => {
   await using cluster = await Playground.start({ stores: 1 });
   await using client = await connect(cluster, { dataMode: "txn" });
-  const { ts: _, ...none } = await client.ranges.checksum({});
-  assert.deepEqual({ ...none }, { checksum: 0n, keys: 0, bytes: 0 });
+  const { ts: _, ...emptyChecksum } = await client.ranges.checksum({});
+  assert.deepEqual({ ...emptyChecksum }, { checksum: 0n, keys: 0, bytes: 0 });
   await assert.rejects(client.ranges.checksum({ start: "m", end: "b" }), RangeError);
   await assert.rejects(client.ranges.checksum({}, { ts: "latest" as never }), hasKind("misuse"));
   await assert.rejects(client.ranges.checksum({}, { at: 1n } as never), TypeError);

@@ -41,11 +41,11 @@ async function setUp({ apiVersion = 1 }: { readonly apiVersion?: 1 | 2 } = {}): 
     read: (ts) =>
       run((async () => {
         const snapshot = await client.snapshot({ ts });
-        const seen: string[] = [];
+        const pairs: string[] = [];
         for await (const { key, value } of snapshot.scan({})) {
-          seen.push(`${utf8Decode(key)}=${value.length > 9 ? value.length : utf8Decode(value)}`);
+          pairs.push(`${utf8Decode(key)}=${value.length > 9 ? value.length : utf8Decode(value)}`);
         }
-        return seen.join(" ");
+        return pairs.join(" ");
       })()),
     now: () => run(client.pd.timestamp()),
     barriers: async () => {
@@ -56,7 +56,7 @@ async function setUp({ apiVersion = 1 }: { readonly apiVersion?: 1 | 2 } = {}): 
 }
 
 /** Splits the range into four regions, writes twice, and returns a timestamp between the writes. */
-async function changed(fixture: Fixture): Promise<Timestamp> {
+async function seedVersions(fixture: Fixture): Promise<Timestamp> {
   const { client, put, run, now } = fixture;
   await run(client.pd.splitRegions(["r/3", "r/5", "r/7"]));
   await put({ "a": "1", "r/1": "1", "r/2": "1", "r/4": "x".repeat(500), "r/6": "1", "r/8": "1", "z": "1" });
@@ -73,7 +73,7 @@ for (const apiVersion of [1, 2] as const) {
   test(`[TXN-187] flashback() restores old data and can be undone with beforeTs (API version ${apiVersion})`, async () => {
     await using fixture = await setUp({ apiVersion });
     const { client, run, read, put } = fixture;
-    const to = await changed(fixture);
+    const to = await seedVersions(fixture);
     const steps: string[] = [];
     const onProgress = ({ step, regions }: FlashbackProgress): void => void steps.push(`${step} ${regions}`);
     const { regions, beforeTs } = await run(client.ranges.flashback(RANGE, { to, onProgress }));
@@ -94,17 +94,17 @@ for (const apiVersion of [1, 2] as const) {
 test("[TXN-187] a range in flashback serves only older snapshots, and adjacent ranges stay writable", async () => {
   await using fixture = await setUp();
   const { client, cluster, run, put } = fixture;
-  const to = await changed(fixture);
+  const to = await seedVersions(fixture);
   const before = await run(client.snapshot());
-  const slow = cluster.faults.add({ method: "KvFlashbackToVersion" }, fault.delay(60_000));
-  let isClosed = false;
+  const delayRule = cluster.faults.add({ method: "KvFlashbackToVersion" }, fault.delay(60_000));
+  let isPrepared = false;
   const flashback = client.ranges.flashback(RANGE, {
     to,
-    onProgress: ({ step }) => isClosed = step === "restore",
+    onProgress: ({ step }) => isPrepared = step === "restore",
   });
-  while (!isClosed) await run(client.pd.timestamp());
-  const during = await run(client.snapshot());
-  await assert.rejects(run(during.get("r/1")), hasKind("region-unavailable"));
+  while (!isPrepared) await run(client.pd.timestamp());
+  const snapshotDuringFlashback = await run(client.snapshot());
+  await assert.rejects(run(snapshotDuringFlashback.get("r/1")), hasKind("region-unavailable"));
   await assert.rejects(put({ "r/1": "3" }), hasKind("region-unavailable"));
   assert.equal(utf8Decode(await run(before.get("r/1")) ?? new Uint8Array(0)), "2");
   await put({ a: "3", z: "3" });
@@ -113,7 +113,7 @@ test("[TXN-187] a range in flashback serves only older snapshots, and adjacent r
     assert.match(String(error), /Another flashback has closed regions/);
     return hasKind("region-unavailable")(error);
   });
-  assert.ok(slow.hits > 0);
+  assert.ok(delayRule.hits > 0);
   await run(flashback);
   assert.equal(await fixture.read(), RESTORED.replace("a=2", "a=3").replace("z=2", "z=3"));
 });
@@ -121,31 +121,31 @@ test("[TXN-187] a range in flashback serves only older snapshots, and adjacent r
 test("[TXN-187] flashback() succeeds despite lost responses, leader transfers and region splits", async () => {
   await using fixture = await setUp();
   const { client, cluster, run } = fixture;
-  const to = await changed(fixture);
+  const to = await seedVersions(fixture);
   // Makes the client's region cache stale.
   await cluster.split("r/11");
   await cluster.split("r/81");
-  const lost = ["KvPrepareFlashbackToVersion", "KvFlashbackToVersion"].map((method) =>
+  const dropReplyFault = ["KvPrepareFlashbackToVersion", "KvFlashbackToVersion"].map((method) =>
     cluster.faults.add({ method, skip: 1, times: 2 }, fault.dropReply())
   );
   const onProgress = (): void => {
     for (const key of ["r/1", "r/4", "r/8"]) void cluster.moveLeader(key);
   };
   await run(client.ranges.flashback(RANGE, { to, concurrency: 2, onProgress }));
-  assert.deepEqual(lost.map(({ hits }) => hits), [2, 2]);
+  assert.deepEqual(dropReplyFault.map(({ hits }) => hits), [2, 2]);
   assert.equal(await fixture.read(), RESTORED);
 });
 
 test("[TXN-187] a flashback request retried after a lost response does not overwrite later writes to the region", async () => {
   await using fixture = await setUp();
   const { client, cluster, run, put } = fixture;
-  const to = await changed(fixture);
-  const lost = cluster.faults.add(
+  const to = await seedVersions(fixture);
+  const dropReplyFault = cluster.faults.add(
     { method: "KvFlashbackToVersion", times: 1 },
     fault.dropReply(),
   );
   const flashback = client.ranges.flashback(RANGE, { to, concurrency: 1 });
-  while (lost.hits === 0) await run(client.pd.timestamp());
+  while (dropReplyFault.hits === 0) await run(client.pd.timestamp());
   // This key sorts before all restored keys, so the store's idempotency check misses the earlier flashback.
   await put({ "r/0": "later" });
   await run(flashback);
@@ -155,17 +155,17 @@ test("[TXN-187] a flashback request retried after a lost response does not overw
 test("[TXN-187] an interrupted flashback resumes from its cursor without overwriting later writes", async () => {
   await using fixture = await setUp();
   const { client, cluster, run, put } = fixture;
-  const to = await changed(fixture);
-  const broken = cluster.faults.add({ method: "KvFlashbackToVersion", skip: 2 }, fault.serverIsBusy());
+  const to = await seedVersions(fixture);
+  const busyRule = cluster.faults.add({ method: "KvFlashbackToVersion", skip: 2 }, fault.serverIsBusy());
   const error = await run(client.ranges.flashback(RANGE, { to, concurrency: 1 }).catch((error) => error));
   assert.ok(error instanceof UnfinishedFlashbackError, String(error));
   assert.equal(error.kind, "undetermined");
-  broken.remove();
+  busyRule.remove();
   // A new flashback is rejected and leaves the first one's GC barrier in place.
   const restart = rejectsKind(run(client.ranges.flashback(RANGE, { to })), "region-unavailable");
   assert.match((await restart).message, /Another flashback has closed regions/);
-  const [held = "", ...others] = await fixture.barriers();
-  assert.match(held, /^flashback-\d+$/);
+  const [barrierName = "", ...others] = await fixture.barriers();
+  assert.match(barrierName, /^flashback-\d+$/);
   assert.deepEqual(others, []);
   await put({ "r/0": "later", "r/1": "later" });
   const { cursor } = error;
@@ -182,7 +182,7 @@ test("[TXN-187] an interrupted flashback resumes from its cursor without overwri
 test("[TXN-187] reopen() unlocks the regions of an abandoned flashback, whose cursor is then rejected", async () => {
   await using fixture = await setUp();
   const { client, run } = fixture;
-  const to = await changed(fixture);
+  const to = await seedVersions(fixture);
   const stop = new AbortController();
   const onProgress = ({ step, regions }: FlashbackProgress): void => {
     if (step === "restore" && regions === 1) stop.abort(new Error("enough"));
@@ -194,14 +194,14 @@ test("[TXN-187] reopen() unlocks the regions of an abandoned flashback, whose cu
   const { regions } = await run(client.ranges.reopen({}));
   assert.ok(regions === 2 || regions === 3, `${regions} regions`);
   assert.equal((await run(client.ranges.reopen({}))).regions, 0);
-  const mixed = await fixture.read();
-  assert.match(mixed, /^a=2 r\/1=1 r\/2=1 .* r\/8=2 r\/9=new z=2$/);
+  const partiallyRestored = await fixture.read();
+  assert.match(partiallyRestored, /^a=2 r\/1=1 r\/2=1 .* r\/8=2 r\/9=new z=2$/);
   await fixture.put({ "r/8": "later" });
-  await assert.rejects(run(client.ranges.flashback(RANGE, { to, cursor: error.cursor })), (again) => {
-    assert.match(String(again), /not closed by this flashback any more/);
-    return again instanceof UnfinishedFlashbackError;
+  await assert.rejects(run(client.ranges.flashback(RANGE, { to, cursor: error.cursor })), (resumeError) => {
+    assert.match(String(resumeError), /not closed by this flashback any more/);
+    return resumeError instanceof UnfinishedFlashbackError;
   });
-  assert.equal(await fixture.read(), mixed.replace("r/8=2", "r/8=later"));
+  assert.equal(await fixture.read(), partiallyRestored.replace("r/8=2", "r/8=later"));
   assert.deepEqual(fixture.cluster.crashes, []);
   await run(client.ranges.flashback(RANGE, { to }));
   assert.equal(await fixture.read(), RESTORED);
@@ -210,7 +210,7 @@ test("[TXN-187] reopen() unlocks the regions of an abandoned flashback, whose cu
 test("[TXN-187] a flashback that fails in the prepare phase changes no data and unlocks its regions", async () => {
   await using fixture = await setUp();
   const { client, cluster, run } = fixture;
-  const to = await changed(fixture);
+  const to = await seedVersions(fixture);
   const reason = new Error("enough");
   const stop = new AbortController();
   const onProgress = ({ regions }: FlashbackProgress): void => {
@@ -223,30 +223,34 @@ test("[TXN-187] a flashback that fails in the prepare phase changes no data and 
 
   // An in-flight prepare request is not canceled, because it could then lock its region after the other
   // regions were unlocked.
-  const leaving = new AbortController();
+  const controller = new AbortController();
   const wasAborted: boolean[] = [];
   const other = await run(connect(cluster, {
     dataMode: "txn",
     interceptors: [async (call, next) => {
       if (call.method !== "KvPrepareFlashbackToVersion") return await next(call);
-      leaving.abort(reason);
+      controller.abort(reason);
       wasAborted.push(call.signal?.aborted === true);
       return await next(call);
     }],
   }));
-  const left = other.ranges.flashback(RANGE, { to, concurrency: 1, signal: leaving.signal });
-  await assert.rejects(run(left), (error) => error === reason);
+  const abortedFlashback = other.ranges.flashback(RANGE, { to, concurrency: 1, signal: controller.signal });
+  await assert.rejects(run(abortedFlashback), (error) => error === reason);
   await run(other.close());
   assert.equal(wasAborted[0], false);
   assert.equal((await run(client.ranges.reopen({}))).regions, 0);
 
-  const broken = cluster.faults.add(
+  const busyRule = cluster.faults.add(
     { method: "KvPrepareFlashbackToVersion", key: "r/5" },
     fault.serverIsBusy(),
   );
-  const failed = await rejectsKind(run(client.ranges.flashback(RANGE, { to })), "timeout", "server-busy");
-  assert.match(failed.message, /without changing data/);
-  broken.remove();
+  const prepareError = await rejectsKind(
+    run(client.ranges.flashback(RANGE, { to })),
+    "timeout",
+    "server-busy",
+  );
+  assert.match(prepareError.message, /without changing data/);
+  busyRule.remove();
   await fixture.put({ "r/1": "2", "r/8": "2" });
   assert.equal(await fixture.read(), CHANGED);
   assert.deepEqual(await fixture.barriers(), []);
@@ -256,15 +260,15 @@ test("[TXN-187] flashback() preserves a transaction that committed before the ta
   await using fixture = await setUp();
   const { client, cluster, run } = fixture;
   await run(client.pd.splitRegions(["r/5"]));
-  const stuck = cluster.faults.add({ method: "KvCommit", skip: 1 }, fault.serverIsBusy());
+  const busyCommitRule = cluster.faults.add({ method: "KvCommit", skip: 1 }, fault.serverIsBusy());
   await run(client.transaction((txn) => {
     txn.put("r/1", "whole");
     txn.put("r/9", "whole");
   }, { commit: "2pc" }));
   const to = await fixture.now();
   await run(client.ranges.flashback(RANGE, { to }));
-  assert.ok(stuck.hits > 0);
-  stuck.remove();
+  assert.ok(busyCommitRule.hits > 0);
+  busyCommitRule.remove();
   assert.equal(await fixture.read(), "r/1=whole r/9=whole");
 });
 
@@ -272,11 +276,11 @@ for (const commit of ["async", "2pc"] as const) {
   test(`[TXN-187] a transaction (${commit}) that commits during the prepare phase stays atomic`, async () => {
     await using fixture = await setUp();
     const { client, cluster, run } = fixture;
-    const to = await changed(fixture);
+    const to = await seedVersions(fixture);
     const writer = await run(client.begin({ commit }));
     for (const key of ["r/8", "r/81", "z"]) writer.put(key, "whole");
     // The secondaries remain locked.
-    const stuck = cluster.faults.add(
+    const busyCommitRule = cluster.faults.add(
       { method: "KvCommit", skip: commit === "2pc" ? 1 : 0 },
       fault.serverIsBusy(),
     );
@@ -289,7 +293,7 @@ for (const commit of ["async", "2pc"] as const) {
       }],
     }));
     const { beforeTs } = await run(other.ranges.flashback(RANGE, { to, concurrency: 1 }));
-    stuck.remove();
+    busyCommitRule.remove();
     await run(other.close());
     assert.equal(await fixture.read(), RESTORED.replace("z=2", "z=whole"));
     const before = CHANGED.replace("r/8=2", "r/8=whole r/81=whole").replace("z=2", "z=whole");
@@ -300,16 +304,16 @@ for (const commit of ["async", "2pc"] as const) {
 test("[TXN-187] a commit is undetermined, not failed, if its response is lost and flashback then locks the region", async () => {
   await using fixture = await setUp();
   const { client, cluster, run, put } = fixture;
-  const to = await changed(fixture);
-  const lost = cluster.faults.add({ method: "KvCommit", times: 1 }, fault.dropReply());
-  const slow = cluster.faults.add({ method: "KvFlashbackToVersion" }, fault.delay(60_000));
+  const to = await seedVersions(fixture);
+  const dropReplyFault = cluster.faults.add({ method: "KvCommit", times: 1 }, fault.dropReply());
+  const delayRule = cluster.faults.add({ method: "KvFlashbackToVersion" }, fault.delay(60_000));
   const commit = client.transaction((txn) => txn.put("r/1", "3"), { commit: "2pc" });
   const outcome = commit.then(() => undefined, (error) => error);
-  while (lost.hits === 0) await run(client.pd.timestamp());
+  while (dropReplyFault.hits === 0) await run(client.pd.timestamp());
   const flashback = client.ranges.flashback(RANGE, { to });
   const error = await run(outcome);
   assert.ok(error instanceof UndeterminedError, String(error));
-  assert.ok(slow.hits > 0);
+  assert.ok(delayRule.hits > 0);
   await run(flashback);
   assert.equal((await run(error.resolve())).state, "committed");
   await put({ "r/0": "open" });
@@ -319,7 +323,7 @@ test("[TXN-187] a commit is undetermined, not failed, if its response is lost an
 test("[TXN-187] closing the client during the prepare phase reports that regions remain locked", async () => {
   await using fixture = await setUp();
   const { client, cluster, run } = fixture;
-  const to = await changed(fixture);
+  const to = await seedVersions(fixture);
   const other = await run(connect(cluster, { dataMode: "txn" }));
   let closing: Promise<void> | undefined;
   const flashback = other.ranges.flashback(RANGE, {
@@ -339,7 +343,7 @@ test("[TXN-187] closing the client during the prepare phase reports that regions
 test("[TXN-187] flashback() rejects an invalid timestamp, range or cursor before it prepares any region", async () => {
   await using fixture = await setUp();
   const { client, cluster, run } = fixture;
-  const to = await changed(fixture);
+  const to = await seedVersions(fixture);
   const { ranges } = client;
   await assert.rejects(ranges.flashback({ start: "r" }, { to }), RangeError);
   await assert.rejects(ranges.flashback({ end: "r" }, { to }), RangeError);

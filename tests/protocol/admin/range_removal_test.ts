@@ -30,14 +30,14 @@ async function keysOf(client: Client): Promise<string> {
 
 test("[TXN-182] [KV-012] unsafeDestroy() removes data and locks on every store and sends DeleteRange to each region", () =>
   withCluster(async (client, cluster) => {
-    const left = await client.begin({ mode: "pessimistic" });
-    await left.getForUpdate("c");
+    const lockHolder = await client.begin({ mode: "pessimistic" });
+    await lockHolder.getForUpdate("c");
     const result = await client.ranges.unsafeDestroy({ start: "b", end: "f" });
     assert.deepEqual({ ...result }, { stores: 3, regions: 3 });
     assert.equal(await keysOf(client), "af");
     for await (const lock of client.locks.scan({})) assert.fail(`${lock.lockVersion} has a lock`);
     assert.deepEqual(["UnsafeDestroyRange", "KvDeleteRange"].map((name) => cluster.calls.get(name)), [3, 3]);
-    await left.rollback();
+    await lockHolder.rollback();
   }));
 
 test("[KV-013] [TXN-181] delete() removes a range region by region, and removes nothing with notifyOnly", () =>
@@ -151,8 +151,21 @@ test("close() waits for an in-flight range deletion and emits no warning", async
 test("a backup record in PD that is empty, corrupt or has no log backup does not block a range deletion", () =>
   withCluster(async (client) => {
     const heldUntilTs = `${await client.pd.timestamp() * 2n}`;
-    const early = { name: "early", startHex: "", endHex: "", checkpointTs: "0", seenTs: "0", heldUntilTs };
-    for (const [name, value] of Object.entries({ empty: "", damaged: "{", early: JSON.stringify(early) })) {
+    const recordWithoutLog = {
+      name: "early",
+      startHex: "",
+      endHex: "",
+      checkpointTs: "0",
+      seenTs: "0",
+      heldUntilTs,
+    };
+    for (
+      const [name, value] of Object.entries({
+        empty: "",
+        damaged: "{",
+        early: JSON.stringify(recordWithoutLog),
+      })
+    ) {
       await client.pd.storage.put(`/tikv-client/backups/${name}`, value);
     }
     await client.ranges.delete({ prefix: "b" });

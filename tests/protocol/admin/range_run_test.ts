@@ -25,15 +25,15 @@ function nameOf({ range }: RangeTask): string {
 
 test("[TXN-180] [KV-014] [OBS-022] ranges.run() runs one task per region, clipped to the range, and reports progress", () =>
   withRegions(async (client) => {
-    const seen: string[] = [];
-    const last: (RangeProgress | undefined)[] = [];
+    const taskNames: string[] = [];
+    const progressReports: (RangeProgress | undefined)[] = [];
     const report = await client.ranges.run({ start: "b", end: "m" }, (task) => {
-      seen.push(nameOf(task));
+      taskNames.push(nameOf(task));
       task.count({ keys: 2, bytes: 10 });
-    }, { concurrency: 2, countsRegions: true, onProgress: (progress) => last.push(progress) });
-    assert.deepEqual(seen.sort(), ["b-c", "c-f", "f-k", "k-m"]);
-    const { elapsedMs: _, ...rest } = report;
-    const wanted = {
+    }, { concurrency: 2, countsRegions: true, onProgress: (progress) => progressReports.push(progress) });
+    assert.deepEqual(taskNames.sort(), ["b-c", "c-f", "f-k", "k-m"]);
+    const { elapsedMs: _, ...counters } = report;
+    const expected = {
       regions: 4,
       tasks: 4,
       keys: 8,
@@ -42,21 +42,27 @@ test("[TXN-180] [KV-014] [OBS-022] ranges.run() runs one task per region, clippe
       totalRegions: 4,
       remainingMs: 0,
     };
-    assert.deepEqual({ ...rest }, wanted);
-    assert.equal(last.length, 4);
-    assert.ok(last.slice(0, 3).every((progress) => typeof progress?.cursor === "string"));
-    assert.equal(last.at(-1)?.cursor, undefined);
+    assert.deepEqual({ ...counters }, expected);
+    assert.equal(progressReports.length, 4);
+    assert.ok(progressReports.slice(0, 3).every((progress) => typeof progress?.cursor === "string"));
+    assert.equal(progressReports.at(-1)?.cursor, undefined);
   }));
 
 test("[TXN-180] regionsPerTask groups regions, and an empty range has no tasks", () =>
   withRegions(async (client) => {
-    const seen: string[] = [];
+    const taskNames: string[] = [];
     const { regions, tasks } = await client.ranges.run({}, (task) => {
-      seen.push(`${nameOf(task)}:${task.regions}`);
+      taskNames.push(`${nameOf(task)}:${task.regions}`);
     }, { regionsPerTask: 4, concurrency: 1 });
-    assert.deepEqual({ seen, regions, tasks }, { seen: ["-p:4", "p-:2"], regions: 6, tasks: 2 });
-    const none = await client.ranges.run({ start: "c", end: "c" }, () => assert.fail("there is no key"));
-    assert.deepEqual({ tasks: none.tasks, cursor: none.cursor }, { tasks: 0, cursor: undefined });
+    assert.deepEqual({ seen: taskNames, regions, tasks }, { seen: ["-p:4", "p-:2"], regions: 6, tasks: 2 });
+    const emptyReport = await client.ranges.run(
+      { start: "c", end: "c" },
+      () => assert.fail("there is no key"),
+    );
+    assert.deepEqual({ tasks: emptyReport.tasks, cursor: emptyReport.cursor }, {
+      tasks: 0,
+      cursor: undefined,
+    });
   }));
 
 test("[TXN-180] the first task failure aborts the other tasks, and the cursor resumes at the first incomplete task", () =>
@@ -64,7 +70,7 @@ test("[TXN-180] the first task failure aborts the other tasks, and the cursor re
     const failure = new Error("the disk is full");
     const aborted: unknown[] = [];
     let cursor: string | undefined;
-    const running = client.ranges.run({}, async (task) => {
+    const runPromise = client.ranges.run({}, async (task) => {
       const name = nameOf(task);
       if (name === "-c" || name === "k-p") return;
       // Tasks after the failed one run again on resume, even if they succeeded.
@@ -76,11 +82,11 @@ test("[TXN-180] the first task failure aborts the other tasks, and the cursor re
         })
       );
     }, { concurrency: 4, onProgress: (progress) => cursor = progress.cursor });
-    await assert.rejects(running, (error) => error === failure);
+    await assert.rejects(runPromise, (error) => error === failure);
     assert.deepEqual(aborted, [failure]);
-    const again: string[] = [];
-    await client.ranges.run({}, (task) => again.push(nameOf(task)), { cursor, concurrency: 1 });
-    assert.deepEqual(again, ["c-f", "f-k", "k-p", "p-t", "t-"]);
+    const resumedTaskNames: string[] = [];
+    await client.ranges.run({}, (task) => resumedTaskNames.push(nameOf(task)), { cursor, concurrency: 1 });
+    assert.deepEqual(resumedTaskNames, ["c-f", "f-k", "k-p", "p-t", "t-"]);
   }));
 
 test("[TXN-180] a task that ignores its signal does not delay an abort, a timeout or close()", () =>
@@ -88,32 +94,32 @@ test("[TXN-180] a task that ignores its signal does not delay an abort, a timeou
     const controller = new AbortController();
     const reason = new Error("enough");
     const started = Promise.withResolvers<void>();
-    const never = (): Promise<never> => {
+    const hangingTask = (): Promise<never> => {
       started.resolve();
       return new Promise(() => {});
     };
-    const aborted = client.ranges.run({}, never, { signal: controller.signal });
+    const aborted = client.ranges.run({}, hangingTask, { signal: controller.signal });
     await started.promise;
     controller.abort(reason);
     await assert.rejects(aborted, (error) => error === reason);
-    await assert.rejects(client.ranges.run({}, never, { timeoutMs: 20 }), hasKind("timeout"));
-    const closed = assert.rejects(client.ranges.run({}, never), hasKind("closed"));
+    await assert.rejects(client.ranges.run({}, hangingTask, { timeoutMs: 20 }), hasKind("timeout"));
+    const closed = assert.rejects(client.ranges.run({}, hangingTask), hasKind("closed"));
     await client.close();
     await closed;
   }));
 
 test("[TXN-180] tasks have no gaps or overlaps if regions split during the run", () =>
   withRegions(async (client) => {
-    const seen: string[] = [];
+    const taskNames: string[] = [];
     await client.ranges.run({}, async (task) => {
-      if (seen.length === 0) await client.pd.splitRegions(["a", "d", "g", "q", "x"]);
-      seen.push(nameOf(task));
+      if (taskNames.length === 0) await client.pd.splitRegions(["a", "d", "g", "q", "x"]);
+      taskNames.push(nameOf(task));
     }, { concurrency: 1 });
-    const ends = seen.map((name) => name.split("-"));
-    assert.equal(ends[0]?.[0], "");
-    assert.equal(ends.at(-1)?.[1], "");
-    for (const [index, [start]] of ends.entries()) {
-      if (index > 0) assert.equal(start, ends[index - 1]?.[1]);
+    const bounds = taskNames.map((name) => name.split("-"));
+    assert.equal(bounds[0]?.[0], "");
+    assert.equal(bounds.at(-1)?.[1], "");
+    for (const [index, [start]] of bounds.entries()) {
+      if (index > 0) assert.equal(start, bounds[index - 1]?.[1]);
     }
   }));
 
@@ -137,23 +143,23 @@ test("[TXN-180] a cursor from another range or cluster is rejected before any ta
 
 test("[TXN-180] a cursor from another keyspace is rejected", async () => {
   const cluster = await Playground.start({ stores: 1, apiVersion: 2, keyspaces: ["one", "two"] });
-  const [one, two] = await Promise.all(
+  const [firstClient, secondClient] = await Promise.all(
     ["one", "two"].map((keyspace) => connect(cluster, { keyspace, dataMode: "txn" })),
   );
   try {
-    assert.ok(one !== undefined && two !== undefined);
-    await one.pd.splitRegions(["m"]);
+    assert.ok(firstClient !== undefined && secondClient !== undefined);
+    await firstClient.pd.splitRegions(["m"]);
     let cursor: string | undefined;
     const onProgress = (progress: RangeProgress): void => void (cursor ??= progress.cursor);
-    await one.ranges.run({}, () => {}, { concurrency: 1, onProgress });
+    await firstClient.ranges.run({}, () => {}, { concurrency: 1, onProgress });
     assert.ok(cursor !== undefined);
-    await assert.rejects(two.ranges.run({}, () => {}, { cursor }), RangeError);
-    const seen: string[] = [];
-    await one.ranges.run({}, (task) => seen.push(nameOf(task)), { cursor });
-    assert.deepEqual(seen, ["m-"]);
+    await assert.rejects(secondClient.ranges.run({}, () => {}, { cursor }), RangeError);
+    const taskNames: string[] = [];
+    await firstClient.ranges.run({}, (task) => taskNames.push(nameOf(task)), { cursor });
+    assert.deepEqual(taskNames, ["m-"]);
   } finally {
-    await one?.close();
-    await two?.close();
+    await firstClient?.close();
+    await secondClient?.close();
     await cluster.close();
   }
 });

@@ -14,7 +14,7 @@ async function startKeys({ client, run }: ClientFixture, range: RangeInput = {})
   return (await run(Array.fromAsync(client.pd.regions(range)))).map(({ start }) => utf8Decode(start));
 }
 
-function numbered(prefix: string, count: number): string[] {
+function numberedKeys(prefix: string, count: number): string[] {
   return Array.from({ length: count }, (_, index) => `${prefix}${String(index).padStart(5, "0")}`);
 }
 
@@ -28,16 +28,16 @@ for (const apiVersion of [1, 2] as const) {
   test(`[TXN-185] split() creates regions with equal entry counts (API version ${apiVersion})`, async () => {
     await using fixture = await startClientFixture({}, { apiVersion });
     const { client, cluster, run } = fixture;
-    await fill(fixture, [...numbered("a/", 50), ...numbered("b/", 60), ...numbered("c/", 50)]);
-    const { boundaries, ...rest } = await run(client.ranges.split({ prefix: "b/" }, { regions: 4 }));
-    const wanted = ["b/", "b/00015", "b/00030", "b/00045", "b0"];
-    assert.deepEqual(boundaries.map(utf8Decode), wanted);
-    assert.deepEqual({ ...rest }, { borders: boundaries, regions: 5, failedRegionIds: [] });
-    assert.deepEqual(await startKeys(fixture), ["", ...wanted]);
+    await fill(fixture, [...numberedKeys("a/", 50), ...numberedKeys("b/", 60), ...numberedKeys("c/", 50)]);
+    const { boundaries, ...otherFields } = await run(client.ranges.split({ prefix: "b/" }, { regions: 4 }));
+    const expectedBoundaries = ["b/", "b/00015", "b/00030", "b/00045", "b0"];
+    assert.deepEqual(boundaries.map(utf8Decode), expectedBoundaries);
+    assert.deepEqual({ ...otherFields }, { borders: boundaries, regions: 5, failedRegionIds: [] });
+    assert.deepEqual(await startKeys(fixture), ["", ...expectedBoundaries]);
     // Repeating the call changes nothing and sends no split request.
     const splits = cluster.calls.get("SplitRegion");
     await run(client.ranges.split({ prefix: "b/" }, { regions: 4 }, { scatter: false }));
-    assert.deepEqual(await startKeys(fixture), ["", ...wanted]);
+    assert.deepEqual(await startKeys(fixture), ["", ...expectedBoundaries]);
     assert.deepEqual([splits, cluster.calls.get("SplitRegion")], [1, 1]);
   });
 }
@@ -45,8 +45,8 @@ for (const apiVersion of [1, 2] as const) {
 test("[TXN-185] split() creates regions of regionBytes, regardless of existing boundaries", async () => {
   await using fixture = await startClientFixture();
   const { client, cluster, run } = fixture;
-  await fill(fixture, numbered("small/", 100));
-  await fill(fixture, numbered("tall/", 20), "v".repeat(990));
+  await fill(fixture, numberedKeys("small/", 100));
+  await fill(fixture, numberedKeys("tall/", 20), "v".repeat(990));
   await cluster.split("tall/00007");
   const split = client.ranges.split({ start: "small/", end: "tall0" }, { regionBytes: 5_000 });
   const { boundaries } = await run(split);
@@ -59,15 +59,15 @@ test("[TXN-185] split() creates regions of regionBytes, regardless of existing b
 test("[TXN-185] split() divides a large range about evenly with few scans", async () => {
   await using fixture = await startClientFixture();
   const { client, cluster, run } = fixture;
-  const keys = numbered("n/", 10_000);
+  const keys = numberedKeys("n/", 10_000);
   await fill(fixture, keys, "v".repeat(20));
   await cluster.split("n/00500");
   await run(client.ranges.split({ prefix: "n/" }, { regions: 10 }, { scatter: false }));
   const boundaries = (await startKeys(fixture, { prefix: "n/" })).filter((key) => key !== "n/00500");
   assert.equal(boundaries.length, 10);
   for (const [index, key] of boundaries.slice(1).entries()) {
-    const seen = keys.indexOf(key);
-    assert.ok(Math.abs(seen - 1_000 * (index + 1)) < 100, `${key} is boundary ${index + 1}`);
+    const keyIndex = keys.indexOf(key);
+    assert.ok(Math.abs(keyIndex - 1_000 * (index + 1)) < 100, `${key} is boundary ${index + 1}`);
   }
   assert.ok((cluster.calls.get("KvScan") ?? 0) < 20);
   // A size in the wrong unit is rejected instead of creating a region per sample.
@@ -79,17 +79,17 @@ test("[TXN-185] split() divides a large range about evenly with few scans", asyn
 test("[TXN-185] split() retries after a lost response until every split key is a boundary", async () => {
   await using fixture = await startClientFixture();
   const { client, cluster, run } = fixture;
-  await fill(fixture, numbered("k/", 10));
-  const lost = cluster.faults.add({ method: "SplitRegion", times: 1 }, fault.dropReply());
+  await fill(fixture, numberedKeys("k/", 10));
+  const dropReplyRule = cluster.faults.add({ method: "SplitRegion", times: 1 }, fault.dropReply());
   const { boundaries } = await run(client.ranges.split({ prefix: "k/" }, { regions: 2 }));
-  assert.equal(lost.hits, 1);
+  assert.equal(dropReplyRule.hits, 1);
   assert.deepEqual(await startKeys(fixture), ["", ...boundaries.map(utf8Decode)]);
 });
 
 test("[TXN-185] [KV-008] [KV-009] scatter() spreads region leaders evenly across stores", async () => {
   await using fixture = await startClientFixture();
   const { client, run } = fixture;
-  await run(client.pd.splitRegions(numbered("s/", 300)));
+  await run(client.pd.splitRegions(numberedKeys("s/", 300)));
   const { regions, failedRegionIds } = await run(client.ranges.scatter({ prefix: "s/" }));
   assert.deepEqual([regions, failedRegionIds], [301, []]);
   const leaders = new Map<bigint, number>();

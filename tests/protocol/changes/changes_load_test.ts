@@ -70,13 +70,13 @@ async function withFixture<T>(
 
 /** Commits `count` transactions of 2 KB each, out of key order. */
 async function writeBacklog({ put }: Fixture, count: number): Promise<string[]> {
-  const written: string[] = [];
+  const expectedChanges: string[] = [];
   for (let i = 0; i < count; i++) {
     const [key, value] = [`a${i * 37 % count}-${count}`, String(i).padEnd(2_000, "x")];
     await put(key, value);
-    written.push(`${key}=${value}`);
+    expectedChanges.push(`${key}=${value}`);
   }
-  return written;
+  return expectedChanges;
 }
 
 test("watchers share one GC barrier and one subscription per region, so requests do not grow with their number", async () => {
@@ -101,21 +101,24 @@ test("watchers share one GC barrier and one subscription per region, so requests
       assert.equal((await client.pd.safePoints.state()).barriers.length, 1);
       return { ...traffic };
     });
-  const [few, many] = [await trafficOf(30), await trafficOf(300)];
-  assert.ok(many.pd <= few.pd * 1.2 && many.requests <= few.requests * 1.2, JSON.stringify({ few, many }));
+  const [trafficOf30, trafficOf300] = [await trafficOf(30), await trafficOf(300)];
+  assert.ok(
+    trafficOf300.pd <= trafficOf30.pd * 1.2 && trafficOf300.requests <= trafficOf30.requests * 1.2,
+    JSON.stringify({ few: trafficOf30, many: trafficOf300 }),
+  );
 });
 
 test("at most 128 watchers run their initial read concurrently", async () => {
   await withFixture({}, async ({ cluster, client, sleep }) => {
     cluster.faults.add({ method: "KvBatchGet" }, fault.delay(1_000));
     let count = 0;
-    const all = Array.from(
+    const initialReads = Array.from(
       { length: 150 },
       (_, i) => started(client.watch([`a${i}`, "b"])).then(() => count++),
     );
     await sleep(1_500);
     const first = count;
-    await Promise.all(all);
+    await Promise.all(initialReads);
     assert.equal(first, 128);
   });
 });
@@ -137,16 +140,16 @@ test("with a spill directory, a backlog of 100 times the buffer size is fetched 
   await withFixture({ splitKeys: ["a3", "a6"] }, async (fixture) => {
     const { client, traffic, warnings } = fixture;
     const { ts: since } = await client.snapshot();
-    const written = await writeBacklog(fixture, 300);
+    const expectedChanges = await writeBacklog(fixture, 300);
     const options = { since, maxBufferedBytes: 6_000, spillDirectory };
     const feed = await started(client.changes({ prefix: "a" }, options));
     const { cursor } = (await feed.next()).value;
     assert.deepEqual(readdirSync(spillDirectory), []);
     const end = await client.pd.timestamp();
-    assert.deepEqual(await changesUpTo(feed, end), written.slice(2));
+    assert.deepEqual(await changesUpTo(feed, end), expectedChanges.slice(2));
     assert.ok(traffic.bytes < 1.1 * 300 * 2_000, `${traffic.bytes} bytes`);
     const resumed = client.changes({ prefix: "a" }, { ...options, since: cursor });
-    assert.deepEqual(await changesUpTo(resumed, end), written.slice(2));
+    assert.deepEqual(await changesUpTo(resumed, end), expectedChanges.slice(2));
     assert.deepEqual(warnings, []);
   }).finally(() => rmSync(spillDirectory, { recursive: true }));
 });
@@ -166,14 +169,14 @@ test("a transaction larger than the buffer is delivered whole, or in chunks with
         new AbortController().signal,
       );
       const keys = new Set<string>();
-      let most = 0;
+      let maxRows = 0;
       while (keys.size < 100) {
         const { rows } = await reader.next();
-        most = Math.max(most, rows.length);
+        maxRows = Math.max(maxRows, rows.length);
         for (const { key } of rows) keys.add(key.join());
       }
       await reader.close();
-      assert.equal(most, splitsTransactions ? 5 : 100);
+      assert.equal(maxRows, splitsTransactions ? 5 : 100);
     }
   });
 });
@@ -184,13 +187,13 @@ test("a consumer that stops reading does not fill the spill directory", async ()
     const feed = await started(
       client.changes({ prefix: "a" }, { maxBufferedBytes: 6_000, spillDirectory: tmpdir() }),
     );
-    const written = await writeBacklog(fixture, 10);
+    const expectedChanges = await writeBacklog(fixture, 10);
     await sleep(3_000);
     const { bytes } = traffic;
-    written.push(...await writeBacklog(fixture, 11));
+    expectedChanges.push(...await writeBacklog(fixture, 11));
     await sleep(20_000);
     assert.equal(traffic.bytes, bytes);
-    assert.deepEqual(await changesUpTo(feed, await client.pd.timestamp()), written);
+    assert.deepEqual(await changesUpTo(feed, await client.pd.timestamp()), expectedChanges);
     assert.deepEqual(warnings, []);
   });
 });
@@ -215,9 +218,9 @@ test("a backlog larger than the buffer emits a warning if there is no spill dire
   await withFixture({}, async (fixture) => {
     const { client, warnings } = fixture;
     const { ts: since } = await client.snapshot();
-    const written = await writeBacklog(fixture, 6);
+    const expectedChanges = await writeBacklog(fixture, 6);
     const feed = client.changes({ prefix: "a" }, { since, maxBufferedBytes: 6_000 });
-    assert.deepEqual(await changesUpTo(feed, await client.pd.timestamp()), written);
+    assert.deepEqual(await changesUpTo(feed, await client.pd.timestamp()), expectedChanges);
     assert.match(warnings.join("\n"), /^.*maxBufferedBytes.*spillDirectory.*$/);
   });
 });
@@ -238,13 +241,13 @@ test('frequent writes to a key that starts with "r" do not stall the resolved ti
   await withFixture({}, async ({ client, put, sleep }) => {
     const feed = await started(client.changes({ prefix: "q" }));
     let events = 0;
-    const reading = (async () => {
+    const consumer = (async () => {
       while (!(await feed.next()).done) events++;
     })();
     await sleep(100);
     for (let i = 0; i < 80; i++) await Promise.all([put("room", "1"), sleep(250)]);
     await feed.return?.();
-    await reading;
+    await consumer;
     assert.ok(events >= 19, `${events} of 20 resolved timestamps`);
   });
 });
@@ -297,8 +300,8 @@ test("a feed clears a stale lock even if another subscriber remains registered o
 
 test("a stale lock on an unknown key emits a warning and does not block watch()", async () => {
   await withFixture({}, async ({ cluster, client, warnings, put, sleep }) => {
-    const foreign = openFeed(cluster);
-    foreign.register("s");
+    const otherSubscriber = openFeed(cluster);
+    otherSubscriber.register("s");
     await sleep(10);
     await leaveStaleLock(client, "s");
     const watch = await started(client.watch(["s", "t"], { value: codec.utf8 }));
@@ -309,7 +312,7 @@ test("a stale lock on an unknown key emits a warning and does not block watch()"
     }
     await sleep(15_000);
     assert.match(warnings.join(), /stale lock/);
-    foreign.stream.cancel(undefined);
+    otherSubscriber.stream.cancel(undefined);
     const next = watch.next();
     await feed;
     await sleep(2_000);
@@ -330,9 +333,9 @@ test("on TiKV versions where a change feed can crash the store, watch() polls an
       const { entries, changed } = (await watch.next()).value;
       assert.deepEqual([[...entries.values()], changed.length], [["2"], 2]);
       assert.equal(traffic.requests === 0, isUnsafe, storeVersion);
-      const waiting = watch.next();
+      const pendingNext = watch.next();
       stop.abort(new Error("enough"));
-      await assert.rejects(waiting, stop.signal.reason);
+      await assert.rejects(pendingNext, stop.signal.reason);
       warnings.length = 0;
       await started(client.changes({ prefix: "a" }));
       assert.equal(/can crash.*8\.5\.4/.test(warnings.join()), isUnsafe, storeVersion);

@@ -75,8 +75,8 @@ test("a feed resumes after the event of its cursor, and rejects a cursor from an
     for (const value of ["1", "2", "3"]) await put(client, { a: value });
     const range = { prefix: "a" };
     const [first] = await take(client.changes(range, { since: ts }), 1);
-    const rest = await take(client.changes(range, { since: first?.cursor }), 2);
-    assert.deepEqual(rest.map(format), ["a:1>2", "a:2>3"]);
+    const remainingEvents = await take(client.changes(range, { since: first?.cursor }), 2);
+    assert.deepEqual(remainingEvents.map(format), ["a:1>2", "a:2>3"]);
     await assert.rejects(
       take(client.changes({ prefix: "b" }, { since: first?.cursor }), 1),
       hasKind("misuse"),
@@ -120,12 +120,12 @@ test("a feed fails instead of skipping changes if GC ran after its barrier expir
     await sleep(15_000);
     await client.gc({ keepMs: 0 }, { waitMs: 0 });
     feedOutage.remove();
-    const reading = assert.rejects(async () => {
+    const consumer = assert.rejects(async () => {
       for (;;) assert.deepEqual((await iterator.next()).value.changes, []);
     }, hasKind("snapshot-too-old"));
     await sleep(5_000);
     barrierOutage.remove();
-    await reading;
+    await consumer;
   });
 });
 
@@ -201,12 +201,12 @@ test("a flashback is delivered as one transaction", async () => {
     const before = await client.snapshot();
     await put(client, { a: "4", b: "4", c: "4" });
     await client.ranges.flashback({ start: "a", end: "p" }, { to: before.ts });
-    const live: string[] = [];
-    while (live.length < 2) {
+    const liveEvents: string[] = [];
+    while (liveEvents.length < 2) {
       const { value } = await iterator.next() as { value: ChangeEvent };
-      if (value.kind === "transaction") live.push(format(value));
+      if (value.kind === "transaction") liveEvents.push(format(value));
     }
-    assert.equal(live.at(-1), "a:4>3 b:4>3 c:4>3");
+    assert.equal(liveEvents.at(-1), "a:4>3 b:4>3 c:4>3");
     await iterator.return?.();
   }, { splitKeys: ["m"] });
 });
@@ -219,11 +219,11 @@ test("if a pipelined transaction writes twice to a key during a slow incremental
       txn.put("a", "first");
       await sleep(100);
       cluster.setFeedFaults({ scanMs: 4_000 });
-      const reading = take(client.changes({ prefix: "a" }, { since: ts }), 1);
+      const consumer = take(client.changes({ prefix: "a" }, { since: ts }), 1);
       await sleep(500); // The incremental scan has read the first lock and sends its row in 500 ms.
       txn.put("a", "second");
       await sleep(5_000);
-      events = reading;
+      events = consumer;
     }, { pipelined: { flushBytes: 1 }, timeoutMs: 60_000 });
     assert.deepEqual((await events)?.map(format), ["a:->second"]);
   });
@@ -244,9 +244,9 @@ test("changes() streams raw writes on API V2, and is unsupported for a raw clien
     await sleep(1_500);
     await client.raw.put("a/3", "live");
     await cluster.moveLeader("a/3");
-    const seen: string[] = [];
-    for (let event = await next; !seen.includes("a/3:->live"); event = await iterator.next()) {
-      seen.push(format(event.value as ChangeEvent));
+    const received: string[] = [];
+    for (let event = await next; !received.includes("a/3:->live"); event = await iterator.next()) {
+      received.push(format(event.value as ChangeEvent));
     }
     await iterator.return?.();
     await assert.rejects(
@@ -269,12 +269,12 @@ test("a raw feed includes a write made right after its start timestamp", async (
       const since = await client.pd.timestamp();
       await client.raw.put("a", "1");
       const end = await client.pd.timestamp();
-      const seen: string[] = [];
+      const received: string[] = [];
       for await (const event of client.changes({ end: "p" }, { dataMode: "raw", since })) {
-        if (event.kind === "transaction") seen.push(format(event));
-        if (seen.length > 0 || event.ts >= end) break;
+        if (event.kind === "transaction") received.push(format(event));
+        if (received.length > 0 || event.ts >= end) break;
       }
-      assert.deepEqual(seen, ["a:->1"]);
+      assert.deepEqual(received, ["a:->1"]);
     },
     { apiVersion: "v2" },
     { dataMode: "mixed" },
@@ -345,18 +345,18 @@ test("an abort signal or client.close() ends a feed", async () => {
   await withVirtualCluster(async ({ cluster, client, sleep }) => {
     const controller = new AbortController();
     const reason = new Error("enough");
-    const reading = assert.rejects(
+    const consumer = assert.rejects(
       take(client.changes({ prefix: "a" }, { signal: controller.signal }), 1),
       reason,
     );
     await sleep(500);
     controller.abort(reason);
-    await reading;
+    await consumer;
     const other = await connect(cluster);
-    const ending = assert.rejects(take(other.changes({ prefix: "a" }), 1), hasKind("closed"));
+    const closedRejection = assert.rejects(take(other.changes({ prefix: "a" }), 1), hasKind("closed"));
     await sleep(500);
     await other.close();
-    await ending;
+    await closedRejection;
   });
 });
 
@@ -382,15 +382,15 @@ test("a feed aborted during startup rejects with the signal's reason and leaves 
 test("return() during startup does not wait for SetGCBarrier", async () => {
   await withVirtualCluster(async ({ cluster, client, sleep }) => {
     cluster.faults.add({ method: "SetGCBarrier" }, fault.delay(900));
-    const ended: unknown[] = [];
+    const completions: unknown[] = [];
     for (const reader of [client.changes({ prefix: "a" }), client.watch(["a"])]) {
       const iterator = reader[Symbol.asyncIterator]();
-      void iterator.next().then(({ done }) => ended.push(done));
+      void iterator.next().then(({ done }) => completions.push(done));
       await sleep(100);
-      void iterator.return?.().then(({ done }) => ended.push(done));
+      void iterator.return?.().then(({ done }) => completions.push(done));
     }
     await sleep(10);
-    assert.deepEqual(ended, [true, true, true, true]);
+    assert.deepEqual(completions, [true, true, true, true]);
     await sleep(1_000);
     assert.deepEqual((await client.pd.safePoints.state()).barriers, []);
   });
@@ -400,15 +400,15 @@ test("return() on a watch cancels its initial read", async () => {
   await withVirtualCluster(async ({ cluster, client, sleep }) => {
     await put(client, { a: "1" });
     cluster.faults.add({ method: ["KvScan", "KvBatchGet", "KvGet"] }, fault.delay(900));
-    const ended: unknown[] = [];
+    const completions: unknown[] = [];
     for (const target of [["a", "b"], { prefix: "a" }]) {
       const iterator = client.watch(target)[Symbol.asyncIterator]();
-      void iterator.next().then(({ done }) => ended.push(done));
+      void iterator.next().then(({ done }) => completions.push(done));
       await sleep(500);
       await iterator.return?.();
     }
     await sleep(10);
-    assert.deepEqual(ended, [true, true]);
+    assert.deepEqual(completions, [true, true]);
   });
 });
 
@@ -419,22 +419,22 @@ test("abort and return() do not block on an unresponsive PD", async () => {
     const iterator = changes[Symbol.asyncIterator]();
     // Only the last reader of a client deletes the barrier.
     await using other = await connect(cluster);
-    const left = other.changes({ prefix: "b" })[Symbol.asyncIterator]();
-    await Promise.all([iterator.next(), left.next()]);
+    const otherIterator = other.changes({ prefix: "b" })[Symbol.asyncIterator]();
+    await Promise.all([iterator.next(), otherIterator.next()]);
     const outage = cluster.faults.add({ method: ["SetGCBarrier", "DeleteGCBarrier"] }, fault.delay(60_000));
     for (let i = 0; i < 4; i++) await iterator.next(); // The barrier update to PD now hangs.
-    const ended: string[] = [];
-    const reading = assert.rejects(async () => {
+    const completions: string[] = [];
+    const consumer = assert.rejects(async () => {
       for (;;) await iterator.next();
-    }, controller.signal.reason).then(() => ended.push("aborted"));
-    const leaving = left.return?.().then(() => ended.push("left"));
+    }, controller.signal.reason).then(() => completions.push("aborted"));
+    const returnPromise = otherIterator.return?.().then(() => completions.push("left"));
     controller.abort();
     await sleep(10);
-    assert.deepEqual(ended, ["aborted"]);
+    assert.deepEqual(completions, ["aborted"]);
     await sleep(1_000);
-    assert.deepEqual(ended, ["aborted", "left"]);
+    assert.deepEqual(completions, ["aborted", "left"]);
     outage.remove();
-    await Promise.all([reading, leaving]);
+    await Promise.all([consumer, returnPromise]);
   });
 });
 
@@ -445,8 +445,8 @@ test("changes that exceed maxBufferedBytes are fetched again without loss", asyn
       await put(client, { [`a${i % 7}`]: `${i}-${"x".repeat(500)}`, m: String(i) });
     }
     const events = await take(client.changes({ end: "p" }, { since: ts, maxBufferedBytes: 5_000 }), 40);
-    const seen = events.map(({ changes }) => utf8Decode(changes.at(-1)?.value ?? new Uint8Array()));
-    assert.deepEqual(seen, Array.from({ length: 40 }, (_, i) => String(i)));
+    const received = events.map(({ changes }) => utf8Decode(changes.at(-1)?.value ?? new Uint8Array()));
+    assert.deepEqual(received, Array.from({ length: 40 }, (_, i) => String(i)));
   }, { splitKeys: ["b"] });
 });
 
@@ -457,23 +457,23 @@ test("no change is lost if the buffer overflows during a region lookup", async (
     const storeId = cluster.regionOf("n").leader?.storeId ?? 0n;
     for (let i = 0; i < 2; i++) await put(client, { a: `${i}${"x".repeat(500)}` });
     await sleep(1_100); // Both changes are now buffered.
-    const slow = cluster.faults.add({ method: ["GetRegion", "BatchScanRegions"] }, fault.delay(600));
+    const delayRule = cluster.faults.add({ method: ["GetRegion", "BatchScanRegions"] }, fault.delay(600));
     cluster.disconnectStore(storeId);
     await sleep(300);
     for (let i = 2; i < 4; i++) await put(client, { a: `${i}${"x".repeat(500)}` });
     await sleep(400);
-    slow.remove();
+    delayRule.remove();
     await put(client, { n: "1" });
     await sleep(5);
-    const seen: string[] = [];
-    while (!seen.includes("a:end")) {
+    const received: string[] = [];
+    while (!received.includes("a:end")) {
       const { changes } = (await iterator.next()).value as ChangeEvent;
-      seen.push(
+      received.push(
         ...changes.map(({ key, value }) => `${utf8Decode(key)}:${utf8Decode(value ?? key).slice(0, 3)}`),
       );
-      if (seen.length === 3) await put(client, { a: "end" });
+      if (received.length === 3) await put(client, { a: "end" });
     }
-    assert.ok(seen.includes("n:1"), seen.join());
+    assert.ok(received.includes("n:1"), received.join());
     await iterator.return?.();
   }, { splitKeys: ["m"] });
 });
@@ -495,15 +495,15 @@ test("a region queued behind another region's scan is resubscribed after a buffe
     cluster.disconnectStore(1n);
     for (let i = 2; i < 5; i++) await put(client, { a: `${i}${"x".repeat(700)}` });
     outage.remove();
-    const seen: string[] = [];
-    const reading = (async () => {
-      while (seen.length < 5) {
+    const received: string[] = [];
+    const consumer = (async () => {
+      while (received.length < 5) {
         const { changes } = (await iterator.next()).value as ChangeEvent;
-        seen.push(...changes.map(({ value }) => utf8Decode(value ?? new Uint8Array()).slice(0, 1)));
+        received.push(...changes.map(({ value }) => utf8Decode(value ?? new Uint8Array()).slice(0, 1)));
       }
     })();
-    await Promise.race([reading, sleep(300_000)]);
-    assert.equal(seen.join(), "0,1,2,3,4");
+    await Promise.race([consumer, sleep(300_000)]);
+    assert.equal(received.join(), "0,1,2,3,4");
     await iterator.return?.();
   }, { splitKeys: ["m"] });
 });
@@ -511,14 +511,16 @@ test("a region queued behind another region's scan is resubscribed after a buffe
 test("watch() yields the current state of its keys, then the state after each change", async () => {
   await withVirtualCluster(async ({ client }) => {
     await put(client, { a: "1", b: "1", c: "1" });
-    const seen: string[] = [];
+    const received: string[] = [];
     for await (const { entries, changed } of client.watch(["b", "a", "x"], { value: codec.utf8 })) {
-      seen.push(`${changed.map(utf8Decode)}: ${entries.get("a")} ${entries.get("b")} ${entries.get("x")}`);
-      if (seen.length === 1) await put(client, { a: undefined, c: "2" });
-      else if (seen.length === 2) await put(client, { b: "2", x: "1" });
+      received.push(
+        `${changed.map(utf8Decode)}: ${entries.get("a")} ${entries.get("b")} ${entries.get("x")}`,
+      );
+      if (received.length === 1) await put(client, { a: undefined, c: "2" });
+      else if (received.length === 2) await put(client, { b: "2", x: "1" });
       else break;
     }
-    assert.deepEqual(seen, ["a,b: 1 1 undefined", "a: undefined 1 undefined", "b,x: undefined 2 1"]);
+    assert.deepEqual(received, ["a,b: 1 1 undefined", "a: undefined 1 undefined", "b,x: undefined 2 1"]);
     for await (const { entries } of client.watch({ prefix: "c" })) {
       assert.equal(entries.size, 1);
       break;

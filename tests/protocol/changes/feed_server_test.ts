@@ -43,8 +43,8 @@ test("a feed starts with an incremental scan, newest version first, then streams
   assert.equal(format(feed.rows.at(-1) as Event_Row), "COMMITTED b 1>2");
   assert.equal(feed.resolved.length, 0);
   await clock.advance(1_000);
-  const last = feed.rows.at(-1)?.commitTs ?? 0n;
-  assert.ok((feed.resolved.at(-1)?.ts ?? 0n) > last);
+  const lastCommitTs = feed.rows.at(-1)?.commitTs ?? 0n;
+  assert.ok((feed.resolved.at(-1)?.ts ?? 0n) > lastCommitTs);
   assert.equal(feed.resolved.at(-1)?.requestId, 1n);
 });
 
@@ -137,14 +137,14 @@ test("invalid registrations are rejected, and an unparsable TiCDC version gets n
     "5 regionNotFound",
     "2 regionNotFound",
   ]);
-  const old = openFeed(cluster, { storeId, version: "v8.5.0" });
-  old.register("a");
-  const other = openFeed(cluster, { storeId, metadata: { features: "stream-multiplexing,speed" } });
+  const badVersionFeed = openFeed(cluster, { storeId, version: "v8.5.0" });
+  badVersionFeed.register("a");
+  const badFeatureFeed = openFeed(cluster, { storeId, metadata: { features: "stream-multiplexing,speed" } });
   await clock.advance(2_000);
-  assert.equal(old.rows.length, 1);
-  assert.equal(old.resolved.length, 0);
-  assert.equal(other.status?.code, 12);
-  assert.equal(other.status?.message, "speed");
+  assert.equal(badVersionFeed.rows.length, 1);
+  assert.equal(badVersionFeed.resolved.length, 0);
+  assert.equal(badFeatureFeed.status?.code, 12);
+  assert.equal(badFeatureFeed.status?.message, "speed");
 });
 
 test("a short raw key crashes an API V1 store that has a feed on its region", async () => {

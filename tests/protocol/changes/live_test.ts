@@ -23,45 +23,50 @@ function write(client: Client, ...changes: string[]): Promise<void> {
 
 /** Collects results in the background, until the client closes. */
 function collect<T>(query: AsyncIterable<LiveResult<T>>): { values: T[]; error?: unknown } {
-  const seen: { values: T[]; error?: unknown } = { values: [] };
+  const collected: { values: T[]; error?: unknown } = { values: [] };
   (async () => {
-    for await (const { value } of query) seen.values.push(value);
-  })().catch((error) => seen.error = error);
-  return seen;
+    for await (const { value } of query) collected.values.push(value);
+  })().catch((error) => collected.error = error);
+  return collected;
 }
 
 const READS: readonly [string, (reader: Reader) => Promise<unknown>, ignored: string[], noticed: string[]][] =
   [
-    ["get()", (r) => text(r).get("b"), ["b=1", "c=2", "a=1"], ["b=2", "-b", "b=1"]],
-    ["get() of an absent key", (r) => text(r).get("x"), ["-x", "x0=1"], ["x=1"]],
-    ["has()", (r) => text(r).has("b"), ["b=2"], ["-b"]],
-    ["batchGet()", (r) => text(r).batchGet(["b", "x"]), ["c=2"], ["x=1", "b=2"]],
-    ["a limited scan", (r) => text(r).scan({}, { limit: 2 }).toArray(), ["d=2", "c0=1", "b=1", "-a"], [
+    ["get()", (reader) => text(reader).get("b"), ["b=1", "c=2", "a=1"], ["b=2", "-b", "b=1"]],
+    ["get() of an absent key", (reader) => text(reader).get("x"), ["-x", "x0=1"], ["x=1"]],
+    ["has()", (reader) => text(reader).has("b"), ["b=2"], ["-b"]],
+    ["batchGet()", (reader) => text(reader).batchGet(["b", "x"]), ["c=2"], ["x=1", "b=2"]],
+    ["a limited scan", (reader) => text(reader).scan({}, { limit: 2 }).toArray(), [
+      "d=2",
+      "c0=1",
+      "b=1",
+      "-a",
+    ], [
       "c=2",
       "a=1",
       "-b",
     ]],
-    ["a reverse scan", (r) => text(r).scan({}, { limit: 1, reverse: true }).toArray(), ["c=2"], [
+    ["a reverse scan", (reader) => text(reader).scan({}, { limit: 1, reverse: true }).toArray(), ["c=2"], [
       "z=1",
       "-z",
       "-d",
     ]],
-    ["an empty scan", (r) => text(r).scan({ prefix: "x" }).toArray(), ["y=1"], ["x1=1"]],
-    ["scanKeys()", (r) => text(r).scanKeys({}).toArray(), ["b=2", "-x"], ["x=1", "-b"]],
-    ["count()", (r) => text(r).count({ end: "d" }), ["b=2", "e=1"], ["a=1", "-b"]],
+    ["an empty scan", (reader) => text(reader).scan({ prefix: "x" }).toArray(), ["y=1"], ["x1=1"]],
+    ["scanKeys()", (reader) => text(reader).scanKeys({}).toArray(), ["b=2", "-x"], ["x=1", "-b"]],
+    ["count()", (reader) => text(reader).count({ end: "d" }), ["b=2", "e=1"], ["a=1", "-b"]],
   ];
 
-for (const [name, read, ignored, noticed] of READS) {
+for (const [name, read, irrelevantWrites, relevantWrites] of READS) {
   test(`live: a query that uses ${name} reruns only when its read set changes`, () =>
     inVirtualTime({ splitKeys: ["k/c"] }, async ({ client, sleep }) => {
       await write(client, "b=1", "c=1", "d=1");
       let runs = 0;
       collect(live(client, ALL, (reader) => (runs++, read(reader))));
       await sleep(100);
-      for (const change of ignored) await write(client, change);
+      for (const change of irrelevantWrites) await write(client, change);
       await sleep(3_000);
       assert.equal(runs, 1);
-      for (const [index, change] of noticed.entries()) {
+      for (const [index, change] of relevantWrites.entries()) {
         await write(client, change);
         await sleep(60);
         assert.equal(runs, 2 + index, change);
@@ -84,12 +89,12 @@ test("live: a top-N index query in a keyspace ignores changes to records outside
     const top = async (reader: Reader): Promise<unknown> =>
       (await scores.in(reader).byPoints.scan({}, { reverse: true, limit: 1 }).toArray())[0]?.key;
     await put("ada", 5);
-    const seen = collect(live(client, [{ prefix: "score/" }, { prefix: "index/score/" }], top));
+    const collected = collect(live(client, [{ prefix: "score/" }, { prefix: "index/score/" }], top));
     const withoutIndex = collect(live(client, { prefix: "score/" }, top));
     await put("bob", 1);
     await put("bob", 2);
     await put("bob", 9);
-    assert.deepEqual(seen, { values: ["ada", "bob"] });
+    assert.deepEqual(collected, { values: ["ada", "bob"] });
     assert.match(String(withoutIndex.error), /^RangeError.*outside the range.*index prefix/);
   }));
 
@@ -117,11 +122,11 @@ test("live: a result computed despite a failed read is discarded and retried", (
     const outage = cluster.faults.add({ method: "KvScan" }, fault.dropRequest());
     const read = (reader: Reader) =>
       text(reader).scanKeys({}, { timeoutMs: 500 }).toArray().catch(() => "fallback");
-    const seen = collect(live(client, ALL, read));
+    const collected = collect(live(client, ALL, read));
     await sleep(2_000);
     outage.remove();
     await sleep(10_000);
-    assert.deepEqual(seen, { values: [["a"]] });
+    assert.deepEqual(collected, { values: [["a"]] });
     assert.match(warnings.join(), /A live query failed and will be retried/);
   }));
 
@@ -130,7 +135,7 @@ for (const [name, filler] of [["few", 0], ["too many to keep", 5]] as const) {
     inVirtualTime({}, async ({ client, sleep }) => {
       await write(client, "pointer=a", "a=1", "b=1");
       let runs = 0;
-      const seen = collect(live(client, ALL, async (reader) => {
+      const collected = collect(live(client, ALL, async (reader) => {
         const key = await text(reader).get("pointer") ?? "";
         const value = await text(reader).get(key);
         if (++runs > 1) {
@@ -143,7 +148,7 @@ for (const [name, filler] of [["few", 0], ["too many to keep", 5]] as const) {
       await sleep(100);
       await write(client, "pointer=b");
       await sleep(3_000);
-      assert.deepEqual(seen, { values: ["a=1", "b=1", "b=2"] });
+      assert.deepEqual(collected, { values: ["a=1", "b=1", "b=2"] });
     }));
 }
 
@@ -151,20 +156,20 @@ test("live: 1,000 subscribers that share a query object or query key cause one r
   inVirtualTime({}, async ({ client, sleep }) => {
     let runs = 0;
     const read = (reader: Reader) => (runs++, text(reader).get("a"));
-    const shared = live(client, ALL, read, { key: "a" });
-    const all = Array.from(
+    const sharedQuery = live(client, ALL, read, { key: "a" });
+    const subscribers = Array.from(
       { length: 1_000 },
-      (_, i) => collect(i % 2 ? shared : live(client, ALL, read, { key: "a" })),
+      (_, i) => collect(i % 2 ? sharedQuery : live(client, ALL, read, { key: "a" })),
     );
     await sleep(100);
     await write(client, "a=1");
     await sleep(100);
-    const late = collect(shared);
+    const lateSubscriber = collect(sharedQuery);
     const other = collect(live(client, { prefix: "k/a" }, read, { key: "a" }));
     await sleep(100);
     assert.equal(runs, 2);
-    for (const seen of all) assert.deepEqual(seen, { values: [undefined, "1"] });
-    assert.deepEqual(late, { values: ["1"] });
+    for (const collected of subscribers) assert.deepEqual(collected, { values: [undefined, "1"] });
+    assert.deepEqual(lateSubscriber, { values: ["1"] });
     assert.match(String(other.error), /in use with another range/);
   }));
 
@@ -172,15 +177,15 @@ test("live: reruns are rate-limited, and a slow consumer gets the latest result"
   inVirtualTime({}, async ({ client, sleep }) => {
     let runs = 0;
     const query = live(client, ALL, (reader) => (runs++, text(reader).get("a")), { minIntervalMs: 500 });
-    const slow = query[Symbol.asyncIterator]();
-    await slow.next();
+    const slowConsumer = query[Symbol.asyncIterator]();
+    await slowConsumer.next();
     for (let i = 1; i <= 90; i++) {
       await write(client, `a=${i}`);
       await sleep(10);
     }
     await sleep(1_000);
-    assert.deepEqual([(await slow.next()).value.value, runs], ["90", 3]);
-    await slow.return?.();
+    assert.deepEqual([(await slowConsumer.next()).value.value, runs], ["90", 3]);
+    await slowConsumer.return?.();
   }));
 
 test("live: a query stops when its last subscriber leaves, and restarts for the next subscriber", () =>
@@ -188,44 +193,49 @@ test("live: a query stops when its last subscriber leaves, and restarts for the 
     let runs = 0;
     const read = (reader: Reader) => (runs++, text(reader).get("a"));
     const stop = new AbortController();
-    const idle = live(client, ALL, read, { key: "a", signal: stop.signal })[Symbol.asyncIterator]();
-    const waiting = live(client, ALL, read, { key: "a" })[Symbol.asyncIterator]();
-    await Promise.all([idle.next(), waiting.next()]);
-    const pending = waiting.next();
+    const idleIterator = live(client, ALL, read, { key: "a", signal: stop.signal })[Symbol.asyncIterator]();
+    const waitingIterator = live(client, ALL, read, { key: "a" })[Symbol.asyncIterator]();
+    await Promise.all([idleIterator.next(), waitingIterator.next()]);
+    const pending = waitingIterator.next();
     await sleep(100);
-    await waiting.return?.();
+    await waitingIterator.return?.();
     assert.equal((await pending).done, true);
     stop.abort(new Error("stop"));
     await write(client, "a=1");
     await sleep(100);
     assert.equal(runs, 1);
-    await assert.rejects(idle.next(), /stop/);
-    const again = collect(live(client, ALL, read, { key: "a" }));
+    await assert.rejects(idleIterator.next(), /stop/);
+    const newSubscriber = collect(live(client, ALL, read, { key: "a" }));
     await sleep(100);
     await client.close();
     await sleep(1);
-    assert.deepEqual([again.values, (again.error as { kind: string }).kind], [["1"], "closed"]);
+    assert.deepEqual([newSubscriber.values, (newSubscriber.error as { kind: string }).kind], [
+      ["1"],
+      "closed",
+    ]);
   }));
 
 test("live: an error from the callback ends every iteration with that error", () =>
   inVirtualTime({}, async ({ client, sleep }) => {
     const error = new Error("bad record");
     const query = live(client, ALL, async (reader) => await text(reader).get("a") && Promise.reject(error));
-    const all = [collect(query), collect(query)];
+    const subscribers = [collect(query), collect(query)];
     await sleep(100);
     await write(client, "a=1");
     await sleep(100);
-    for (const seen of all) assert.ok(seen.error === error && seen.values.length === 1);
+    for (const collected of subscribers) {
+      assert.ok(collected.error === error && collected.values.length === 1);
+    }
   }));
 
 test("live: while the feed is stalled, a query polls its read set and reruns the callback only after a change", () =>
   inVirtualTime({}, async ({ client, cluster, sleep }) => {
     cluster.setFeedFaults({ busy: 1 });
-    const seen = collect(live(client, ALL, (reader) => text(reader).scanKeys({}).toArray()));
+    const collected = collect(live(client, ALL, (reader) => text(reader).scanKeys({}).toArray()));
     await sleep(15_000);
     await write(client, "a=1");
     await sleep(5_000);
-    assert.deepEqual(seen, { values: [[], ["a"]] });
+    assert.deepEqual(collected, { values: [[], ["a"]] });
   }));
 
 test("live: invalid arguments throw synchronously, and an unsupported range fails the first read", () =>
@@ -244,12 +254,12 @@ test("live: a query keeps updating after a flashback of its range and a long idl
     const { ts } = await client.snapshot();
     await write(client, "a=new", "z=new");
     const read = async (reader: Reader) => [...(await text(reader).batchGet(["a", "z"])).values()].join();
-    const seen = collect(live(await open(), ALL, read));
+    const collected = collect(live(await open(), ALL, read));
     await sleep(2_000);
     cluster.faults.add({ method: "KvFlashbackToVersion", times: 1 }, fault.delay(2_000));
     await client.ranges.flashback(ALL, { to: ts });
     await sleep(90_000);
     await write(client, "a=last");
     await sleep(100);
-    assert.deepEqual(seen, { values: ["new,new", "old,old", "last,old"] });
+    assert.deepEqual(collected, { values: ["new,new", "old,old", "last,old"] });
   }));

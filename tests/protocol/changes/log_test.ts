@@ -37,7 +37,7 @@ for (const mode of MODES) {
         await client.transaction((txn) => log.in(txn).append("first"));
         cluster.faults.add({ method: method ?? "KvPrewrite", times: 1 }, fault.delay(1_500));
         let attempts = 0;
-        const slow = client.transaction((txn) => {
+        const slowCommit = client.transaction((txn) => {
           attempts++;
           txn.put("a", "1");
           log.in(txn).append("slow");
@@ -47,7 +47,7 @@ for (const mode of MODES) {
         await sleep(1_200);
         const before = await log.read(client);
         assert.deepEqual(valuesOf(before), ["first", "fast"]);
-        await slow;
+        await slowCommit;
         await sleep(1_100);
         assert.deepEqual(valuesOf(await log.read(client, { after: before.at(-1)?.position })), ["slow"]);
         assert.equal(attempts, 2);
@@ -58,16 +58,16 @@ for (const mode of MODES) {
     inVirtualTime({}, async ({ client, sleep }) => {
       await client.transaction(async (txn) => {
         const writer = log.in(txn);
-        const empty = txn.savepoint();
+        const initialSavepoint = txn.savepoint();
         writer.append("undone");
-        const stale = txn.savepoint();
-        txn.rollbackTo(empty);
+        const staleSavepoint = txn.savepoint();
+        txn.rollbackTo(initialSavepoint);
         assert.deepEqual([txn.isReadOnly, txn.keyCount, txn.sizeBytes], [true, 0, 0]);
         writer.append("a");
-        assert.throws(() => txn.rollbackTo(stale), { kind: "misuse" });
-        const one = txn.savepoint();
+        assert.throws(() => txn.rollbackTo(staleSavepoint), { kind: "misuse" });
+        const savepoint = txn.savepoint();
         await txn.statement(() => writer.append("undone with its statement"));
-        txn.rollbackTo(one);
+        txn.rollbackTo(savepoint);
         await assert.rejects(txn.statement(() => {
           writer.append("failed");
           throw new Error("no");
@@ -89,7 +89,9 @@ for (const mode of MODES) {
     }));
 }
 
-for (const [delayMs, outcome, wanted] of [[0, "commits", ["crashed"]], [1_500, "rolls back", []]] as const) {
+for (
+  const [delayMs, outcome, expected] of [[0, "commits", ["crashed"]], [1_500, "rolls back", []]] as const
+) {
   test(`log: a reader ${outcome} the async commit of a crashed writer whose prewrite took ${delayMs} ms`, () =>
     inVirtualTime({ splitKeys: ["m"] }, async ({ client, open, sleep }) => {
       let prewrites: number | undefined;
@@ -111,8 +113,8 @@ for (const [delayMs, outcome, wanted] of [[0, "commits", ["crashed"]], [1_500, "
       await sleep(1_200);
       await (await client.snapshot()).batchGet(["a", "y"]);
       await sleep(400);
-      assert.deepEqual(valuesOf(await log.read(client)), ["first", ...wanted]);
-      assert.equal(await (await client.snapshot()).has("z"), wanted.length > 0);
+      assert.deepEqual(valuesOf(await log.read(client)), ["first", ...expected]);
+      assert.equal(await (await client.snapshot()).has("z"), expected.length > 0);
     }));
 }
 
@@ -121,8 +123,8 @@ test("log: a retried statement appends once, ordered after the transaction that 
     let runs = 0;
     await client.transaction((txn) =>
       txn.statement(async () => {
-        const seen = await txn.sub("", { value: codec.utf8 }).get("n");
-        log.in(txn).append(`saw ${seen}`);
+        const readResult = await txn.sub("", { value: codec.utf8 }).get("n");
+        log.in(txn).append(`saw ${readResult}`);
         if (++runs === 1) {
           await client.transaction((other) => {
             other.put("n", "1");
@@ -142,10 +144,10 @@ test("log: time spent waiting for a lock at commit does not count toward windowM
     const waiter = await client.begin({ mode: "pessimistic" });
     waiter.put("k", "1");
     log.in(waiter).append("waited");
-    const committing = waiter.commit();
+    const commitPromise = waiter.commit();
     await sleep(2_500);
     await holder.rollback();
-    await committing;
+    await commitPromise;
     await sleep(1_100);
     assert.deepEqual(valuesOf(await log.read(client)), ["waited"]);
   }));
@@ -180,11 +182,11 @@ test("log: an append fails and writes nothing if windowMs is below the commit la
   inVirtualTime({}, async ({ client, cluster, sleep }) => {
     const shortWindow = defineLog({ prefix: "short/", value: codec.utf8, windowMs: 50 });
     cluster.faults.add({ method: "KvPrewrite" }, fault.delay(200));
-    const appending = client.transaction((txn) => {
+    const appendPromise = client.transaction((txn) => {
       txn.put("a", "1");
       shortWindow.in(txn).append("x");
     }, { commit: "2pc", maxAttempts: 2 });
-    await assert.rejects(appending, { kind: "txn-aborted", message: /"windowMs" is 50/ });
+    await assert.rejects(appendPromise, { kind: "txn-aborted", message: /"windowMs" is 50/ });
     await sleep(100);
     assert.deepEqual([await shortWindow.read(client), await (await client.snapshot()).get("a")], [
       [],
@@ -194,9 +196,9 @@ test("log: an append fails and writes nothing if windowMs is below the commit la
 
 test("log: a writer with a different windowMs is rejected until the log header is deleted", () =>
   inVirtualTime({}, async ({ client, sleep }) => {
-    const slower = defineLog({ prefix: "log/", value: codec.utf8, windowMs: 3_000 });
+    const longWindowLog = defineLog({ prefix: "log/", value: codec.utf8, windowMs: 3_000 });
     await client.transaction((txn) => log.in(txn).append("a"));
-    const append = (): Promise<void> => client.transaction((txn) => slower.in(txn).append("b"));
+    const append = (): Promise<void> => client.transaction((txn) => longWindowLog.in(txn).append("b"));
     await assert.rejects(append(), { kind: "misuse", message: /created with 1000/ });
     await client.transaction((txn) => txn.delete("log/\0"));
     await append();
@@ -221,48 +223,50 @@ test("log: a position stays valid after GC, and reading from a trimmed position 
     await client.transaction((txn) => {
       for (let i = 0; i < 600; i++) log.in(txn).append(String(i));
     });
-    const future = (await client.snapshot()).ts + (60_000n << 18n) as Timestamp;
-    assert.equal(await log.trim(client, { through: future }), 0);
+    const futureTs = (await client.snapshot()).ts + (60_000n << 18n) as Timestamp;
+    assert.equal(await log.trim(client, { through: futureTs }), 0);
     await sleep(1_100);
-    const all = await log.read(client);
-    const at = (index: number): string => all[index]?.position ?? "";
+    const allEntries = await log.read(client);
+    const positionAt = (index: number): string => allEntries[index]?.position ?? "";
     await client.gc({ keepMs: 0 }, { waitMs: 0 });
-    assert.deepEqual(await log.read(client, { after: at(9), limit: 2 }), all.slice(10, 12));
-    assert.equal(await log.trim(client, { through: at(519) }), 520);
-    assert.equal(await log.trim(client, { through: at(3) }), 0);
-    assert.deepEqual(await log.read(client), all.slice(520));
-    assert.deepEqual(await log.read(client, { after: at(519) }), all.slice(520));
-    assert.deepEqual(await log.read(client, { after: future }), []);
-    await assert.rejects(log.read(client, { after: at(518) }), { kind: "snapshot-too-old" });
-    const behind = log.follow(client, { after: at(518) })[Symbol.asyncIterator]();
-    await assert.rejects(behind.next(), { kind: "snapshot-too-old" });
+    assert.deepEqual(await log.read(client, { after: positionAt(9), limit: 2 }), allEntries.slice(10, 12));
+    assert.equal(await log.trim(client, { through: positionAt(519) }), 520);
+    assert.equal(await log.trim(client, { through: positionAt(3) }), 0);
+    assert.deepEqual(await log.read(client), allEntries.slice(520));
+    assert.deepEqual(await log.read(client, { after: positionAt(519) }), allEntries.slice(520));
+    assert.deepEqual(await log.read(client, { after: futureTs }), []);
+    await assert.rejects(log.read(client, { after: positionAt(518) }), { kind: "snapshot-too-old" });
+    const laggingFollower = log.follow(client, { after: positionAt(518) })[Symbol.asyncIterator]();
+    await assert.rejects(laggingFollower.next(), { kind: "snapshot-too-old" });
   }));
 
 test("log: follow() started on an empty log fails if unread entries are trimmed", () =>
   inVirtualTime({}, async ({ client, sleep }) => {
     const next = log.follow(client, { pollMs: 5_000 })[Symbol.asyncIterator]().next();
-    const failing = assert.rejects(next, { kind: "snapshot-too-old" });
+    const rejection = assert.rejects(next, { kind: "snapshot-too-old" });
     await client.transaction((txn) => log.in(txn).append("a"));
     await sleep(1_100);
     assert.equal(await log.trim(client, { through: (await client.snapshot()).ts }), 1);
-    await failing;
+    await rejection;
   }));
 
 test("log: follow() paginates, resumes after an outage, and ends on return(), abort or close()", () =>
   inVirtualTime({}, async ({ client, cluster, warnings, open, sleep }) => {
-    const wanted = Array.from({ length: 300 }, (_, i) => i === 0 ? "" : String(i));
-    await client.transaction((txn) => wanted.forEach((value) => log.in(txn.sub("t/1/")).append(value)));
+    const expected = Array.from({ length: 300 }, (_, i) => i === 0 ? "" : String(i));
+    await client.transaction((txn) => expected.forEach((value) => log.in(txn.sub("t/1/")).append(value)));
     const outage = cluster.faults.add({ method: "KvScan" }, fault.dropRequest());
-    const ended = sleep(45_000).then(() => outage.remove());
-    const seen = [];
-    for await (const { value } of log.follow(client, { within: "t/1/" })) if (seen.push(value) === 300) break;
-    await ended;
-    assert.deepEqual(seen, wanted);
+    const outageEnd = sleep(45_000).then(() => outage.remove());
+    const readResult = [];
+    for await (const { value } of log.follow(client, { within: "t/1/" })) {
+      if (readResult.push(value) === 300) break;
+    }
+    await outageEnd;
+    assert.deepEqual(readResult, expected);
     assert.match(warnings.join(), /Reading a log failed/);
 
     const [stop, other] = [new AbortController(), await open()];
-    const left = log.follow(client)[Symbol.asyncIterator]();
-    const pending = left.next();
+    const follower = log.follow(client)[Symbol.asyncIterator]();
+    const pending = follower.next();
     const aborted = assert.rejects(
       log.follow(client, { signal: stop.signal })[Symbol.asyncIterator]().next(),
       /stop/,
@@ -270,7 +274,7 @@ test("log: follow() paginates, resumes after an outage, and ends on return(), ab
     const closed = assert.rejects(log.follow(other)[Symbol.asyncIterator]().next(), { kind: "closed" });
     await sleep(600);
     stop.abort(new Error("stop"));
-    await Promise.all([left.return?.(), other.close(), aborted, closed]);
+    await Promise.all([follower.return?.(), other.close(), aborted, closed]);
     assert.equal((await pending).done, true);
   }));
 
@@ -318,10 +322,10 @@ for (const state of ["entries", "trim mark"]) {
 
 test("log: a writer with a shorter window is rejected until the earlier entries are readable", () =>
   inVirtualTime({}, async ({ client, sleep }) => {
-    const faster = defineLog({ prefix: "log/", value: codec.utf8, windowMs: 100 });
+    const shortWindowLog = defineLog({ prefix: "log/", value: codec.utf8, windowMs: 100 });
     await client.transaction((txn) => log.in(txn).append("cause"));
     await client.transaction((txn) => txn.delete("log/\0"));
-    const append = (): Promise<void> => client.transaction((txn) => faster.in(txn).append("effect"));
+    const append = (): Promise<void> => client.transaction((txn) => shortWindowLog.in(txn).append("effect"));
     await assert.rejects(append(), { kind: "misuse", message: /ms ahead/ });
     await sleep(1_000);
     await append();
@@ -335,9 +339,9 @@ test("log: increments from several clients that pre-lock a hot key are each appe
     const count: Interceptor = (call, next) => (call.method === "KvPessimisticLock" && locks++, next(call));
     const clients = await Promise.all([1, 2, 3].map(() => open({ interceptors: [count] })));
     await Promise.all(
-      clients.flatMap((own) =>
+      clients.flatMap((writerClient) =>
         Array.from({ length: 8 }, () =>
-          own.transaction(async (txn) => {
+          writerClient.transaction(async (txn) => {
             log.in(txn).append(String(await txn.sub("", { value: codec.json<number>() }).increment("n")));
             await sleep(20);
           }, { pessimisticAfter: 29, maxAttempts: 30 }))

@@ -13,7 +13,7 @@ test("watch() reports each commit immediately, even while another commit in its 
     const states = client.watch({ prefix: "k/" }, { value: codec.utf8 })[Symbol.asyncIterator]();
     await states.next();
     cluster.faults.add({ method: "KvCommit", times: 1 }, fault.delay(2_500));
-    const stuck = client.transaction((txn) => txn.put("other", "1"), { commit: "2pc" });
+    const stalledCommit = client.transaction((txn) => txn.put("other", "1"), { commit: "2pc" });
     await sleep(100);
     // The second write repeats the value but still counts as a change.
     for (const value of ["1", "1", "2"]) {
@@ -23,7 +23,7 @@ test("watch() reports each commit immediately, even while another commit in its 
       assert.deepEqual([entries.get("k/a"), changed.map(utf8Decode)], [value, ["k/a"]]);
       assert.ok(clock.now() - startedAt < 50);
     }
-    await stuck;
+    await stalledCommit;
     // The later resolved timestamp events for these commits must not yield them again.
     assert.equal(await Promise.race([states.next(), sleep(5_000)]), undefined);
     await states.return?.();

@@ -42,7 +42,7 @@ test("[KV-003] [REG-054] close() drains in-flight calls of every kind", async ()
   await clock.run(client.raw.put("seen", "1"));
   cluster.faults.add({}, fault.delay(200));
   const snapshot = await clock.run(client.snapshot());
-  const running = [
+  const inFlightCalls = [
     client.raw.put("raw", "1").then(() => "put"),
     client.raw.get("seen").then((value) => value?.length),
     client.raw.sub("n/", { key: codec.utf8, value: codec.uint64 }).atomic().increment("visits", 2n),
@@ -55,7 +55,7 @@ test("[KV-003] [REG-054] close() drains in-flight calls of every kind", async ()
     snapshot.get("a"),
     client.pd.stores().then((stores) => stores.length),
   ];
-  const outcomes = Promise.all(running.map(outcomeOf));
+  const outcomes = Promise.all(inFlightCalls.map(outcomeOf));
   await clock.run(client.close());
   assert.deepEqual(await outcomes, ["put", 1, 2n, 1, "committed", undefined, 3]);
   assert.equal(await fixture.read("a"), "1");
@@ -66,11 +66,11 @@ test("close() rejects new calls immediately while it drains", async () => {
   const { clock, cluster, client } = fixture;
   const view = client.with({ timeoutMs: 1_000 });
   cluster.faults.add({ method: "RawPut" }, fault.delay(500));
-  const writing = client.raw.put("a", "1");
-  const closing = client.close();
+  const putPromise = client.raw.put("a", "1");
+  const closePromise = client.close();
   assert.equal(client.isClosed, true);
   const before = clock.now();
-  const rejected = await Promise.all([
+  const errorKinds = await Promise.all([
     client.raw.get("a"),
     view.raw.put("b", "1"),
     client.raw.scan({ prefix: "" }).toArray(),
@@ -81,9 +81,9 @@ test("close() rejects new calls immediately while it drains", async () => {
     client.health(),
     client.warmUp(),
   ].map(outcomeOf));
-  assert.deepEqual(rejected, Array.from(rejected, () => "closed"));
+  assert.deepEqual(errorKinds, Array.from(errorKinds, () => "closed"));
   assert.equal(clock.now(), before);
-  await clock.run(Promise.all([writing, closing]));
+  await clock.run(Promise.all([putPromise, closePromise]));
 });
 
 test("a transaction or scan started before close() can send further requests while the client drains", async () => {
@@ -92,19 +92,19 @@ test("a transaction or scan started before close() can send further requests whi
   await clock.run(client.raw.batchPut([["k/1", "1"], ["k/2", "2"], ["k/3", "3"]]));
   cluster.faults.add({}, fault.delay(100));
   const txn = await clock.run(client.begin({ mode: "pessimistic" }));
-  const manual = (async () => {
+  const manualTxn = (async () => {
     await txn.getForUpdate("a");
     txn.put("a", "by hand");
     await txn.get("b");
     await txn.commit();
   })();
   const scanned: string[] = [];
-  const scanning = (async () => {
+  const scanPromise = (async () => {
     for await (const key of client.raw.scanKeys({ prefix: "k/" }, { batchSize: 1 })) {
       scanned.push(new TextDecoder().decode(key));
     }
   })();
-  await clock.run(Promise.all([client.close(), manual, scanning]));
+  await clock.run(Promise.all([client.close(), manualTxn, scanPromise]));
   assert.deepEqual(scanned, ["k/1", "k/2", "k/3"]);
   assert.equal(await fixture.read("a"), "by hand");
 });
@@ -112,12 +112,12 @@ test("a transaction or scan started before close() can send further requests whi
 test("close() waits for a load() with a slow source, and for resolve() of an undetermined commit", async () => {
   await using fixture = await start();
   const { clock, cluster, client } = fixture;
-  const lost = cluster.faults.add({ method: "KvPrewrite" }, fault.dropReply());
+  const dropReplyRule = cluster.faults.add({ method: "KvPrewrite" }, fault.dropReply());
   const undetermined = client.transaction((txn) => txn.put("a", "1"), { commit: "1pc", timeoutMs: 500 });
   const status = undetermined.then(
     () => assert.fail("expected an undetermined commit"),
     async (error: unknown) => {
-      lost.remove();
+      dropReplyRule.remove();
       if (!(error instanceof UndeterminedError)) throw error;
       return (await error.resolve?.())?.state;
     },
@@ -128,17 +128,17 @@ test("close() waits for a load() with a slow source, and for resolve() of an und
       yield [`line/${n}`, "text"];
     }
   }
-  const loading = client.raw.load(lines());
-  const [, loaded, found] = await clock.run(Promise.all([client.close(), loading, status]));
-  assert.equal(loaded.entries, 3);
-  assert.equal(found, "committed");
+  const loadPromise = client.raw.load(lines());
+  const [, loadResult, resolvedState] = await clock.run(Promise.all([client.close(), loadPromise, status]));
+  assert.equal(loadResult.entries, 3);
+  assert.equal(resolvedState, "committed");
 });
 
 test("close() cancels an update() whose callback never returns", async () => {
   await using fixture = await start();
   const { clock, client } = fixture;
   const started = Promise.withResolvers<void>();
-  const end = outcomeOf(
+  const outcome = outcomeOf(
     client.raw.atomic().update("a", () => {
       started.resolve();
       return new Promise<never>(() => {});
@@ -147,7 +147,7 @@ test("close() cancels an update() whose callback never returns", async () => {
   await clock.run(started.promise);
   const before = clock.now();
   await clock.run(client.close({ timeoutMs: 0 }));
-  assert.equal(await end, "closed");
+  assert.equal(await outcome, "closed");
   assert.equal(clock.now(), before);
 });
 
@@ -192,12 +192,12 @@ test("close({ timeoutMs: 0 }) cancels all calls immediately and completes a pend
   const { clock, cluster, client } = fixture;
   await clock.run(client.raw.get("a"));
   cluster.faults.add({ method: "RawGet" }, fault.dropRequest());
-  const end = outcomeOf(client.raw.get("a"));
+  const outcome = outcomeOf(client.raw.get("a"));
   const before = clock.now();
-  const draining = client.close();
-  const quick = client.close({ timeoutMs: 0 });
-  await clock.run(Promise.all([draining, quick]));
-  assert.equal(await end, "closed");
+  const gracefulClose = client.close();
+  const immediateClose = client.close({ timeoutMs: 0 });
+  await clock.run(Promise.all([gracefulClose, immediateClose]));
+  assert.equal(await outcome, "closed");
   assert.equal(clock.now(), before);
   await client.close();
   await client[Symbol.asyncDispose]();

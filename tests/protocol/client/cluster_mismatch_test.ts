@@ -25,19 +25,22 @@ class Fixture implements AsyncDisposable {
     for (const clusterId of [7n, 8n]) {
       fixture.#clusters.push(await Playground.start({ clock, clusterId, seed: 1, stores: 2 }));
     }
-    const [own, other] = fixture.#clusters.map((cluster) => cluster.connectOptions().transport);
-    const to = (address: string): Transport => (fixture.foreign.has(address) ? other : own) as Transport;
+    const [localTransport, foreignTransport] = fixture.#clusters.map((cluster) =>
+      cluster.connectOptions().transport
+    );
+    const transportFor = (address: string): Transport =>
+      (fixture.foreign.has(address) ? foreignTransport : localTransport) as Transport;
     const transport: Transport = {
-      unary: (endpoint, ...rest) => to(endpoint.address).unary(endpoint, ...rest),
-      stream: (endpoint, ...rest) => to(endpoint.address).stream(endpoint, ...rest),
-      connect: (endpoint, deadline) => to(endpoint.address).connect(endpoint, deadline),
+      unary: (endpoint, ...rest) => transportFor(endpoint.address).unary(endpoint, ...rest),
+      stream: (endpoint, ...rest) => transportFor(endpoint.address).stream(endpoint, ...rest),
+      connect: (endpoint, deadline) => transportFor(endpoint.address).connect(endpoint, deadline),
       closeAddress: (...args) => {
-        own?.closeAddress(...args);
-        other?.closeAddress(...args);
+        localTransport?.closeAddress(...args);
+        foreignTransport?.closeAddress(...args);
       },
       close: async () => {
-        await own?.close();
-        await other?.close();
+        await localTransport?.close();
+        await foreignTransport?.close();
       },
     };
     fixture.#client = await clock.run(connect(fixture.cluster, { transport }));

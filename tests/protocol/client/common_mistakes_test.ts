@@ -113,9 +113,11 @@ const MISTAKES: readonly Mistake[] = [
   ],
 ];
 
-for (const [what, make, message] of MISTAKES) {
-  test(`${what} fails with an error message that explains the cause`, () =>
-    withClient((client, cluster) => assert.rejects(async () => await make(client, cluster), { message })));
+for (const [description, makeMistake, message] of MISTAKES) {
+  test(`${description} fails with an error message that explains the cause`, () =>
+    withClient((client, cluster) =>
+      assert.rejects(async () => await makeMistake(client, cluster), { message })
+    ));
 }
 
 test("a timestamp as small as Unix time is valid in a cluster whose clock is near 1970", () =>

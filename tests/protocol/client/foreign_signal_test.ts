@@ -33,12 +33,12 @@ test("a cross-realm signal aborts every kind of call with its reason", async () 
     await using fixture = await startClientFixture({ dataMode: "mixed" }, { stores: 1, dataMode: undefined });
     fixture.cluster.faults.add({ storeId: 1n }, fault.dropReply());
     const signal = new ForeignSignal();
-    const calling = call(fixture.client, { signal: signal as unknown as AbortSignal });
+    const callPromise = call(fixture.client, { signal: signal as unknown as AbortSignal });
     const reason = new Error("enough");
-    const ended = assert.rejects(calling, (error) => error === reason, name);
+    const rejection = assert.rejects(callPromise, (error) => error === reason, name);
     await fixture.clock.advance(50);
     signal.abort(reason);
-    await fixture.run(ended);
+    await fixture.run(rejection);
     await assert.rejects(
       fixture.run(call(fixture.client, { signal: signal as unknown as AbortSignal })),
       reason,

@@ -27,14 +27,23 @@ interface Fixture extends AsyncDisposable {
   get(key: string): Promise<string | undefined>;
 }
 
-async function start(own: ConnectOptions = {}, layout: PlaygroundOptions = {}): Promise<Fixture> {
+async function start(
+  clientOptions: ConnectOptions = {},
+  clusterOptions: PlaygroundOptions = {},
+): Promise<Fixture> {
   const clock = new ManualClock();
   const random = new SeededRandom(1);
   const cluster = await clock.run(
-    Playground.start({ stores: 3, pdMembers: 3, dataMode: "txn", environment: { clock, random }, ...layout }),
+    Playground.start({
+      stores: 3,
+      pdMembers: 3,
+      dataMode: "txn",
+      environment: { clock, random },
+      ...clusterOptions,
+    }),
   );
   const held = new Set<unknown>();
-  const counted: Clock = {
+  const countingClock: Clock = {
     now: () => clock.now(),
     wallNow: () => clock.wallNow(),
     pauseFor: (work) => clock.pauseFor(work),
@@ -59,9 +68,9 @@ async function start(own: ConnectOptions = {}, layout: PlaygroundOptions = {}): 
     },
   };
   const events: ClientEvent[] = [];
-  const options = { environment: { clock: counted, random }, transport, idleCloseMs: IDLE_MS };
+  const options = { environment: { clock: countingClock, random }, transport, idleCloseMs: IDLE_MS };
   const client = await clock.run(
-    connect(cluster, { ...options, observe: (e) => void events.push(e), ...own }),
+    connect(cluster, { ...options, observe: (e) => void events.push(e), ...clientOptions }),
   );
   return {
     clock,
@@ -83,9 +92,9 @@ async function start(own: ConnectOptions = {}, layout: PlaygroundOptions = {}): 
   };
 }
 
-for (const [name, layout] of [["PD", {}], ["PD microservices", { services: {} }]] as const) {
+for (const [name, clusterOptions] of [["PD", {}], ["PD microservices", { services: {} }]] as const) {
   test(`an idle client of ${name} has no timers, streams or traffic, and the next call succeeds`, async () => {
-    await using fixture = await start({ hungRequestMs: 1_000 }, layout);
+    await using fixture = await start({ hungRequestMs: 1_000 }, clusterOptions);
     for (const value of ["1", "2"]) {
       await fixture.put("k", value);
       await fixture.clock.advance(IDLE_MS - 1_000);
@@ -131,9 +140,9 @@ test("the first call after an idle period reads current data even if regions, st
   await clock.run(cluster.split("m"));
   await clock.run(cluster.moveLeader("z"));
   for (const { id } of cluster.stores()) await clock.run(cluster.readdressStore(id));
-  const former = cluster.pdLeader ?? assert.fail();
+  const oldLeader = cluster.pdLeader ?? assert.fail();
   await clock.run(cluster.movePdLeader());
-  await clock.run(cluster.stopPd(former));
+  await clock.run(cluster.stopPd(oldLeader));
   const other = await clock.run(connect(cluster));
   await clock.run(other.transaction((txn) => txn.put("z", "new")));
   await clock.run(other.close());
@@ -218,13 +227,13 @@ test("a change feed or a PD watch prevents the idle shutdown until it is closed"
   ];
   for (const watch of watches) {
     const stop = new AbortController();
-    const ended = Array.fromAsync<unknown>(watch(stop.signal)).catch(() => {});
+    const watchDone = Array.fromAsync<unknown>(watch(stop.signal)).catch(() => {});
     await clock.advance(3 * IDLE_MS);
     fixture.events.length = 0;
     await clock.advance(61_000);
     assert.ok(fixture.events.some((event) => event.type === "rpc" && event.method === "GetMembers"));
     stop.abort();
-    await clock.run(ended);
+    await clock.run(watchDone);
     await clock.advance(IDLE_MS);
     await fixture.becomeIdle();
   }

@@ -28,7 +28,7 @@ test("JSON.stringify() serializes health, stores, members, regions and their nes
   assert.deepEqual(viaJson({ health }), {
     health: {
       pd: { isReachable: true, leader: health.pd.leader, members: 1 },
-      stores: health.stores.map((one) => ({ ...one, id: String(one.id) })),
+      stores: health.stores.map((storeHealth) => ({ ...storeHealth, id: String(storeHealth.id) })),
       cachedRegions: health.cachedRegions,
       cachedRegionBytes: health.cachedRegionBytes,
     },
@@ -91,19 +91,19 @@ test("JSON.stringify() serializes the results of transactions, snapshots, locks 
   assert.deepEqual([(viaJson(infos) as CommitInfo[])[0]?.commitTs], [commitTs]);
   const outcome = await client.locks.outcome({ startTs: txn.startTs, primary: "a" });
   assert.deepEqual(viaJson(outcome), { state: "committed", commitTs });
-  const collected = await client.gc({ keepMs: 0 }, { waitMs: 0 });
-  const safePoint = String(collected.safePoint);
-  assert.deepEqual(viaJson(collected), { safePoint, locks: 0, regions: 1 });
+  const gcResult = await client.gc({ keepMs: 0 }, { waitMs: 0 });
+  const safePoint = String(gcResult.safePoint);
+  assert.deepEqual(viaJson(gcResult), { safePoint, locks: 0, regions: 1 });
   const state = { txnSafePoint: safePoint, gcSafePoint: safePoint, barriers: [] };
   assert.deepEqual(viaJson(await client.pd.safePoints.state()), state);
   const reads = new ReadDetails();
   const snapshot = await client.snapshot({ details: reads });
   assert.deepEqual(viaJson(await snapshot.getVersioned("a")), { value: "31", commitTs });
   assert.deepEqual((viaJson(reads) as ReadDetails).requests, viaJson(Object.fromEntries(reads.requests)));
-  const { requests, attempts, reads: ofTxn } = viaJson(details) as Record<string, Record<string, unknown>>;
+  const { requests, attempts, reads: txnReads } = viaJson(details) as Record<string, Record<string, unknown>>;
   assert.equal(attempts, 1);
   assert.deepEqual(Object.keys(requests ?? {}), ["KvPrewrite"]);
-  assert.deepEqual(ofTxn?.["scan"], {
+  assert.deepEqual(txnReads?.["scan"], {
     processedVersions: "0",
     processedBytes: "0",
     totalVersions: "0",
@@ -132,9 +132,9 @@ test("[REG-058] [REG-061] [OBS-006] [OBS-052] JSON.stringify() serializes every 
   await client.raw.get("a");
   assert.equal(lines.length, events.length);
   const retry = events.findIndex((event) => event.type === "retry");
-  const { regionId, storeId, ...rest } = events[retry] as ClientEvent & { readonly type: "retry" };
+  const { regionId, storeId, ...otherFields } = events[retry] as ClientEvent & { readonly type: "retry" };
   assert.deepEqual(JSON.parse(lines[retry] ?? "{}"), {
-    ...rest,
+    ...otherFields,
     regionId: String(regionId),
     storeId: String(storeId),
   });

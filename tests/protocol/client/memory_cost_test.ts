@@ -10,11 +10,11 @@ import { Playground } from "../../../src/playground/mod.ts";
 import { fullGc } from "../../helpers/heap.ts";
 
 const ROWS = 20_000;
-const NAMES: readonly string[] = Array.from({ length: ROWS }, (_, i) => `key-${String(i).padStart(8, "0")}`);
+const KEYS: readonly string[] = Array.from({ length: ROWS }, (_, i) => `key-${String(i).padStart(8, "0")}`);
 
 async function connectAndFill(cluster: Playground): Promise<Client> {
   const client = await connect(cluster, { dataMode: "mixed" });
-  await client.raw.batchPut(NAMES.map((name) => [name, "v".repeat(40)]));
+  await client.raw.batchPut(KEYS.map((name) => [name, "v".repeat(40)]));
   return client;
 }
 
@@ -35,10 +35,10 @@ test("a scanned row retains only its entry object and two byte arrays", async ()
   const first = await scan();
   const before = await usedBytes();
   const rows = await scan();
-  const each = (await usedBytes() - before) / rows.length;
+  const bytesPerItem = (await usedBytes() - before) / rows.length;
   assert.deepEqual([first.length, rows.length], [ROWS, ROWS]);
   // About 230 bytes in JavaScriptCore and 260 in V8.
-  assert.ok(each > 100 && each < 340, `a row has ${each} bytes`);
+  assert.ok(bytesPerItem > 100 && bytesPerItem < 340, `a row has ${bytesPerItem} bytes`);
 });
 
 test("completed calls retain no memory", async () => {
@@ -55,7 +55,7 @@ test("completed calls retain no memory", async () => {
   await calls();
   const before = await usedBytes();
   await calls();
-  const each = (await usedBytes() - before) / 5_000;
+  const bytesPerItem = (await usedBytes() - before) / 5_000;
   // One leaked object per call would exceed this.
-  assert.ok(each < 40, `a call keeps ${each} bytes`);
+  assert.ok(bytesPerItem < 40, `a call keeps ${bytesPerItem} bytes`);
 });

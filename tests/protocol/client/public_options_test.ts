@@ -84,10 +84,10 @@ test("[CFG-009] [RPC-009] [RPC-014] maxBatchSize limits the commands of a batch,
   for (const [maxBatchSize, batches, unary] of [[128, 1, 0], [4, 3, 0], [0, 0, 12]] as const) {
     await using fixture = await start({ maxBatchSize });
     await getMany(fixture, 1);
-    const [before, from] = [fixture.metric("batch_requests_count"), fixture.wire.length];
+    const [before, startIndex] = [fixture.metric("batch_requests_count"), fixture.wire.length];
     await getMany(fixture, 12);
     assert.equal(fixture.metric("batch_requests_count") - before, batches);
-    assert.equal(fixture.wire.slice(from).filter(({ path }) => path.endsWith("/RawGet")).length, unary);
+    assert.equal(fixture.wire.slice(startIndex).filter(({ path }) => path.endsWith("/RawGet")).length, unary);
   }
 });
 
@@ -194,13 +194,13 @@ test("[CFG-031] [OBS-043] [TXN-021] [TXN-040] [TXN-072] 1PC, async commit and 2P
 
 test("[RPC-020] the first interceptor is the outermost", async () => {
   const steps: string[] = [];
-  const named = (name: string): Interceptor => async (call, next) => {
+  const makeInterceptor = (name: string): Interceptor => async (call, next) => {
     steps.push(`${name} in`);
     const reply = await next(call);
     steps.push(`${name} out`);
     return reply;
   };
-  await using fixture = await start({ interceptors: [named("a"), named("b")] });
+  await using fixture = await start({ interceptors: [makeInterceptor("a"), makeInterceptor("b")] });
   await getMany(fixture, 1);
   assert.deepEqual(steps, ["a in", "b in", "b out", "a out"]);
 });
@@ -275,14 +275,14 @@ test("[TXN-169] [TXN-171] client.locks lists a lock and its waiter", async () =>
   const holder = await clock.run(client.begin({ mode: "pessimistic" }));
   const waiter = await clock.run(client.begin({ mode: "pessimistic" }));
   await clock.run(holder.lock(["k"]));
-  const locking = waiter.lock(["k"]);
+  const lockPromise = waiter.lock(["k"]);
   await clock.advance(1_500);
-  const shown = client.locks.waiting().map(({ callerTs, lockTs, key }) => [callerTs, lockTs, text(key)]);
-  assert.deepEqual(shown, [[waiter.startTs, holder.startTs, "k"]]);
+  const lockWaits = client.locks.waiting().map(({ callerTs, lockTs, key }) => [callerTs, lockTs, text(key)]);
+  assert.deepEqual(lockWaits, [[waiter.startTs, holder.startTs, "k"]]);
   const [lock] = await clock.run(Array.fromAsync(client.locks.scan({})));
   assert.deepEqual([text(lock?.primaryLock), lock?.lockVersion], ["k", holder.startTs]);
   await clock.run(holder.rollback());
-  await clock.run(locking);
+  await clock.run(lockPromise);
   assert.deepEqual(client.locks.waiting(), []);
   await clock.run(waiter.rollback());
 });

@@ -10,14 +10,14 @@ import { type ClientFixture, startClientFixture } from "../txn/client_fixture.ts
 
 type Call = (client: Client) => Promise<unknown>;
 
-const SHORT = { timeoutMs: 50 };
+const SHORT_TIMEOUT = { timeoutMs: 50 };
 
-async function each(entries: AsyncIterable<unknown>): Promise<void> {
+async function drain(entries: AsyncIterable<unknown>): Promise<void> {
   for await (const _ of entries) { /* Drain. */ }
 }
 
 /** Asserts that the stack includes both the transaction callback and the caller of `transaction()`. */
-async function inBody(client: Client, call: (txn: Transaction) => Promise<unknown>): Promise<void> {
+async function inTransaction(client: Client, call: (txn: Transaction) => Promise<unknown>): Promise<void> {
   async function readStock(txn: Transaction): Promise<void> {
     await call(txn);
   }
@@ -31,29 +31,29 @@ async function inBody(client: Client, call: (txn: Transaction) => Promise<unknow
 
 /** Each of these calls fails with the injected fault. */
 const CALLS: Readonly<Record<string, Call>> = {
-  "raw.get": (client) => client.raw.get("k", SHORT),
-  "raw.put": (client) => client.raw.put("k", "v", SHORT),
-  "raw.batchGet": (client) => client.raw.batchGet(["k", "l"], SHORT),
-  "raw.batchPut": (client) => client.raw.batchPut([["k", "v"], ["l", "w"]], SHORT),
-  "raw.compareAndSwap": (client) => client.raw.atomic().putIfAbsent("k", "v", SHORT),
-  "raw.deleteRange": (client) => client.raw.deleteRange({}, SHORT),
-  "raw.scan": (client) => each(client.raw.scan({}, SHORT)),
-  "raw.scan().pages": (client) => each(client.raw.scan({}, SHORT).pages()),
-  "raw.scan().toArray": (client) => client.raw.scan({}, SHORT).toArray(),
-  "snapshot.get": async (client) => await (await client.snapshot()).get("k", SHORT),
-  "snapshot.batchGet": async (client) => await (await client.snapshot()).batchGet(["k", "l"], SHORT),
-  "snapshot.scan": async (client) => await each((await client.snapshot()).scan({}, SHORT)),
-  "txn.get": (client) => inBody(client, (txn) => txn.get("k", SHORT)),
-  "txn.getForUpdate": (client) => inBody(client, (txn) => txn.getForUpdate("k", SHORT)),
-  "txn.scan": (client) => inBody(client, (txn) => each(txn.scan({}, SHORT))),
-  "txn.scan().toArray": (client) => inBody(client, (txn) => txn.scan({}, SHORT).toArray()),
+  "raw.get": (client) => client.raw.get("k", SHORT_TIMEOUT),
+  "raw.put": (client) => client.raw.put("k", "v", SHORT_TIMEOUT),
+  "raw.batchGet": (client) => client.raw.batchGet(["k", "l"], SHORT_TIMEOUT),
+  "raw.batchPut": (client) => client.raw.batchPut([["k", "v"], ["l", "w"]], SHORT_TIMEOUT),
+  "raw.compareAndSwap": (client) => client.raw.atomic().putIfAbsent("k", "v", SHORT_TIMEOUT),
+  "raw.deleteRange": (client) => client.raw.deleteRange({}, SHORT_TIMEOUT),
+  "raw.scan": (client) => drain(client.raw.scan({}, SHORT_TIMEOUT)),
+  "raw.scan().pages": (client) => drain(client.raw.scan({}, SHORT_TIMEOUT).pages()),
+  "raw.scan().toArray": (client) => client.raw.scan({}, SHORT_TIMEOUT).toArray(),
+  "snapshot.get": async (client) => await (await client.snapshot()).get("k", SHORT_TIMEOUT),
+  "snapshot.batchGet": async (client) => await (await client.snapshot()).batchGet(["k", "l"], SHORT_TIMEOUT),
+  "snapshot.scan": async (client) => await drain((await client.snapshot()).scan({}, SHORT_TIMEOUT)),
+  "txn.get": (client) => inTransaction(client, (txn) => txn.get("k", SHORT_TIMEOUT)),
+  "txn.getForUpdate": (client) => inTransaction(client, (txn) => txn.getForUpdate("k", SHORT_TIMEOUT)),
+  "txn.scan": (client) => inTransaction(client, (txn) => drain(txn.scan({}, SHORT_TIMEOUT))),
+  "txn.scan().toArray": (client) => inTransaction(client, (txn) => txn.scan({}, SHORT_TIMEOUT).toArray()),
   "txn.commit": async (client) => {
     await using txn = await client.begin();
     txn.put("k", "v");
-    await txn.commit(SHORT);
+    await txn.commit(SHORT_TIMEOUT);
   },
-  "transaction": (client) => client.transaction((txn) => txn.put("k", "v"), SHORT),
-  "plan": (client) => client.plan(Rpc.kvScanLock, {}).toRegionsOf({}, () => ({})).run(SHORT),
+  "transaction": (client) => client.transaction((txn) => txn.put("k", "v"), SHORT_TIMEOUT),
+  "plan": (client) => client.plan(Rpc.kvScanLock, {}).toRegionsOf({}, () => ({})).run(SHORT_TIMEOUT),
 };
 
 const FAULTS = {
@@ -74,10 +74,10 @@ async function stackOf(fixture: ClientFixture, call: Call): Promise<string> {
   return error.stack ?? "";
 }
 
-for (const [what, injected] of Object.entries(FAULTS)) {
-  test(`the error's stack trace includes the calling function: ${what}`, async () => {
+for (const [faultName, effect] of Object.entries(FAULTS)) {
+  test(`the error's stack trace includes the calling function: ${faultName}`, async () => {
     await using fixture = await startClientFixture({ dataMode: "mixed" }, { stores: 1, dataMode: undefined });
-    fixture.cluster.faults.add({ storeId: 1n }, injected);
+    fixture.cluster.faults.add({ storeId: 1n }, effect);
     const missing: string[] = [];
     for (const [name, call] of Object.entries(CALLS)) {
       const stack = await stackOf(fixture, call);
@@ -100,8 +100,8 @@ test("the stack traces of write-conflict, key-exists and undetermined errors inc
   const insert: Call = () => client.transaction((txn) => txn.insert("k", "v"));
   for (const call of [conflict, insert]) assert.match(await stackOf(fixture, call), /loadOrders/);
   cluster.faults.add({ method: "KvPrewrite" }, fault.dropReply());
-  const lost: Call = () => client.transaction((txn) => txn.put("k", "v"), SHORT);
-  assert.match(await stackOf(fixture, lost), /^UndeterminedError: [^]*loadOrders/);
+  const lostResponseCall: Call = () => client.transaction((txn) => txn.put("k", "v"), SHORT_TIMEOUT);
+  assert.match(await stackOf(fixture, lostResponseCall), /^UndeterminedError: [^]*loadOrders/);
 });
 
 test("the stack trace of a DecodeError includes the calling function", async () => {
@@ -110,7 +110,7 @@ test("the stack trace of a DecodeError includes the calling function", async () 
   const view = fixture.client.raw.sub("", { value: codec.json() });
   const calls: readonly Call[] = [
     () => view.get("k"),
-    () => each(view.scan({})),
+    () => drain(view.scan({})),
     () => view.scan({}).toArray(),
   ];
   for (const call of calls) assert.match(await stackOf(fixture, call), /^DecodeError: [^]*loadOrders/);
@@ -126,11 +126,11 @@ test("calls cancelled by close() get separate errors and stacks", async () => {
   async function writeOne(): Promise<void> {
     await client.raw.put("b", "1");
   }
-  const ending = Promise.allSettled([readOne(), writeOne()]);
+  const settledCalls = Promise.allSettled([readOne(), writeOne()]);
   await fixture.clock.advance(100);
   await run(client.close());
-  const [read, written] = (await run(ending)).map((one) =>
-    (one as PromiseRejectedResult).reason as TikvError
+  const [read, written] = (await run(settledCalls)).map((result) =>
+    (result as PromiseRejectedResult).reason as TikvError
   );
   assert.deepEqual([read?.kind, read?.context.operation], ["closed", "raw.get"]);
   assert.deepEqual([written?.kind, written?.context.operation], ["closed", "raw.put"]);
@@ -141,20 +141,22 @@ test("calls cancelled by close() get separate errors and stacks", async () => {
 
 test("an abort reason is rethrown unchanged, including its stack", async () => {
   await using fixture = await startClientFixture();
-  const own = new TikvError("server", "the caller's own");
-  const { stack } = own;
+  const abortReason = new TikvError("server", "the caller's own");
+  const { stack } = abortReason;
   const controller = new AbortController();
-  controller.abort(own);
+  controller.abort(abortReason);
   const { client, cluster, run } = fixture;
   await assert.rejects(
     run(client.transaction(() => {}, { signal: controller.signal })),
-    (error) => error === own,
+    (error) => error === abortReason,
   );
-  const late = new AbortController();
+  const lateController = new AbortController();
   cluster.faults.add({ method: "KvGet" }, fault.dropReply());
-  const reading = client.snapshot().then((snapshot) => snapshot.get("k", { signal: late.signal }));
+  const readPromise = client.snapshot().then((snapshot) =>
+    snapshot.get("k", { signal: lateController.signal })
+  );
   await fixture.clock.advance(10);
-  late.abort(own);
-  await assert.rejects(run(reading), (error) => error === own);
-  assert.equal(own.stack, stack);
+  lateController.abort(abortReason);
+  await assert.rejects(run(readPromise), (error) => error === abortReason);
+  assert.equal(abortReason.stack, stack);
 });

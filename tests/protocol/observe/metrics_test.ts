@@ -9,16 +9,16 @@ import { fault, Playground } from "../../../src/playground/mod.ts";
 test("[OBS-003] [OBS-006] [OBS-009] [OBS-010] [OBS-011] clients that share a metrics registry aggregate their requests and region errors", async () => {
   await using cluster = await Playground.start();
   const metrics = createMetrics();
-  const [one, other] = [
+  const [client, secondClient] = [
     await connect(cluster, { observe: metrics.observe }),
     await connect(cluster, { observe: metrics.observe }),
   ];
-  await one.transaction((txn) => txn.put("k", "1"));
-  await one.pd.http("GET", "/pd/api/v1/members");
-  using _moved = cluster.faults.add({ method: "KvGet", times: 1 }, fault.epochNotMatch());
-  assert.equal(await (await other.snapshot()).has("k"), true);
-  await one.close();
-  await other.close();
+  await client.transaction((txn) => txn.put("k", "1"));
+  await client.pd.http("GET", "/pd/api/v1/members");
+  using _epochFault = cluster.faults.add({ method: "KvGet", times: 1 }, fault.epochNotMatch());
+  assert.equal(await (await secondClient.snapshot()).has("k"), true);
+  await client.close();
+  await secondClient.close();
   const text = metrics.text();
   for (
     const sample of [

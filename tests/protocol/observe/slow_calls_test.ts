@@ -35,18 +35,18 @@ test("[REG-059] a slow successful call emits a slow-call event with a latency br
   using _busy = cluster.faults.add({ method: "RawGet", times: 1 }, fault.notLeader());
   assert.ok(await clock.run(client.raw.get("secret")));
 
-  const [slow, ...more] = eventsOf("slow-call");
-  assert.deepEqual(more, []);
-  assert.ok(slow !== undefined && slow.durationMs >= 400);
-  assert.equal(slow.operation, "raw.get");
-  assert.equal(slow.error, undefined);
-  const [request] = slow.requests;
+  const [slowCall, ...extraEvents] = eventsOf("slow-call");
+  assert.deepEqual(extraEvents, []);
+  assert.ok(slowCall !== undefined && slowCall.durationMs >= 400);
+  assert.equal(slowCall.operation, "raw.get");
+  assert.equal(slowCall.error, undefined);
+  const [request] = slowCall.requests;
   assert.equal(request?.method, "RawGet");
   assert.ok(request !== undefined && request.totalMs >= 400 && request.count === 2);
   assert.equal(typeof request.storeId, "bigint");
   assert.equal(typeof request.regionId, "bigint");
-  assert.ok(slow.waits.every(({ waitedMs }) => waitedMs > 0));
-  assert.doesNotMatch(JSON.stringify({ slow }), /secret|736563/);
+  assert.ok(slowCall.waits.every(({ waitedMs }) => waitedMs > 0));
+  assert.doesNotMatch(JSON.stringify({ slow: slowCall }), /secret|736563/);
 });
 
 test("[REG-059] [OBS-066] a slow transaction emits one slow-call event that includes its requests and TSO waits", async () => {
@@ -59,10 +59,13 @@ test("[REG-059] [OBS-066] a slow transaction emits one slow-call event that incl
     for (const key of ["a", "b", "c"]) await txn.get(key);
     txn.put("k", "1");
   }));
-  const [slow] = eventsOf("slow-call");
-  assert.equal(slow?.operation, "transaction");
-  assert.deepEqual(slow.requests.map(({ method, totalMs }) => [method, totalMs >= 300])[0], ["KvGet", true]);
-  assert.ok((slow.steps.timestamp ?? 0) >= 50);
+  const [slowCall] = eventsOf("slow-call");
+  assert.equal(slowCall?.operation, "transaction");
+  assert.deepEqual(slowCall.requests.map(({ method, totalMs }) => [method, totalMs >= 300])[0], [
+    "KvGet",
+    true,
+  ]);
+  assert.ok((slowCall.steps.timestamp ?? 0) >= 50);
   assert.equal(eventsOf("slow-call").length, 1, "none of its calls was slow");
 });
 
@@ -81,10 +84,10 @@ test("[REG-059] [OBS-008] each scan page emits a call event, and an abandoned pr
   ]);
   using _lost = cluster.faults.add({ method: "RawScan", times: 1 }, fault.dropRequest());
   cluster.faults.add({ method: "RawScan" }, fault.delay(1));
-  const left = (async () => {
+  const earlyExitScan = (async () => {
     for await (const _ of client.raw.scan(range, { batchSize: 1 })) break;
   })();
-  await clock.run(left);
+  await clock.run(earlyExitScan);
   await clock.advance(10);
   assert.ok(!calls().includes("other"), "leaving early is no failure");
 });
@@ -96,12 +99,12 @@ test("[RPC-034] hung-request is emitted while a request hangs, and again each ti
   using _lost = cluster.faults.add({ method: "RawGet" }, fault.dropRequest());
   const reads = Promise.allSettled([client.raw.get("k"), client.raw.get("k")]);
   await clock.advance(1_600);
-  const [hung, ...more] = eventsOf("hung-request");
-  assert.deepEqual(more, []);
-  assert.ok(hung !== undefined && hung.waitedMs >= 1_000);
-  const { method, requests, operation } = hung;
+  const [hungEvent, ...extraEvents] = eventsOf("hung-request");
+  assert.deepEqual(extraEvents, []);
+  assert.ok(hungEvent !== undefined && hungEvent.waitedMs >= 1_000);
+  const { method, requests, operation } = hungEvent;
   assert.deepEqual({ method, requests, operation }, { method: "RawGet", requests: 2, operation: "raw.get" });
-  assert.equal(typeof hung.storeId, "bigint");
+  assert.equal(typeof hungEvent.storeId, "bigint");
   await clock.run(reads);
   const waits = eventsOf("hung-request").map(({ waitedMs }) => waitedMs);
   assert.ok(waits.length >= 3 && waits.length <= 4, `${waits}`);
@@ -131,11 +134,11 @@ test("[REG-059] with slowCallMs, an error's context includes successful requests
   const { clock, cluster, client } = fixture;
   await clock.run(client.transaction((txn) => txn.put("k", "1")));
   using _slow = cluster.faults.add({ method: "KvGet" }, fault.delay(50));
-  const failing = client.transaction(async (txn) => {
+  const txnPromise = client.transaction(async (txn) => {
     await txn.get("k");
     txn.insert("k", "2");
   });
-  const error = await clock.run(failing.then(() => undefined, (error: unknown) => error));
+  const error = await clock.run(txnPromise.then(() => undefined, (error: unknown) => error));
   assert.ok(TikvError.is(error) && error.kind === "key-exists");
   const get = error.context.requests?.find(({ method }) => method === "KvGet");
   assert.ok(get !== undefined && get.errors === 0 && get.totalMs >= 50);
@@ -179,11 +182,11 @@ test("Pd.connect() accepts slowCallMs", async () => {
   await using fixture = await start();
   const { clock, cluster } = fixture;
   const { pd: endpoints, ...options } = cluster.connectOptions();
-  const slow: string[] = [];
-  const observe = (event: ClientEvent) => void (event.type === "slow-call" && slow.push(event.operation));
+  const slowCall: string[] = [];
+  const observe = (event: ClientEvent) => void (event.type === "slow-call" && slowCall.push(event.operation));
   const { transport, environment } = options;
   const pd = await clock.run(Pd.connect([...endpoints], { transport, environment, observe, slowCallMs: 50 }));
   using _slow = cluster.faults.add({ method: "GetAllStores" }, fault.delay(100));
   await clock.run(pd.stores().finally(() => pd.close()));
-  assert.deepEqual(slow, ["pd.stores"]);
+  assert.deepEqual(slowCall, ["pd.stores"]);
 });

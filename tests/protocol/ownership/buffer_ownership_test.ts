@@ -45,8 +45,11 @@ function coldTable(): typeof table {
 
 async function reset(client: Client, mode: "raw" | "txn", size: number): Promise<void> {
   // Transactions reject empty values.
-  const c = new Caller(NO_REUSE, mode === "txn" ? Math.max(size, 1) : size);
-  const entries = Array.from("abcde", (letter) => [c.key(letter), c.value(letter.toUpperCase())] as const);
+  const caller = new Caller(NO_REUSE, mode === "txn" ? Math.max(size, 1) : size);
+  const entries = Array.from(
+    "abcde",
+    (letter) => [caller.key(letter), caller.value(letter.toUpperCase())] as const,
+  );
   if (mode === "raw") {
     await client.raw.batchDelete(await client.raw.scanKeys({}).toArray());
     return await client.raw.batchPut(entries);
@@ -69,25 +72,25 @@ for (const [mode, group] of [["raw", "RAW_CALLS"], ["txn", "TXN_CALLS"]] as cons
         clock,
         splitKeys: ["d", "e"],
       });
-      await using warm = await connect(cluster);
+      await using warmClient = await connect(cluster);
 
       const observe = async (usage: BufferUsage, size: number, library = table): Promise<unknown[]> => {
-        await reset(warm, mode, size);
-        await using cold = library === table ? undefined : await library.connect(cluster);
-        const c = new Caller(usage, size);
+        await reset(warmClient, mode, size);
+        await using coldClient = library === table ? undefined : await library.connect(cluster);
+        const caller = new Caller(usage, size);
         try {
-          await c.read(library[group][name]?.(c, cold ?? warm));
+          await caller.read(library[group][name]?.(caller, coldClient ?? warmClient));
         } catch (error) {
           // Some calls reject empty input. The error is logged, so it must be the same for every buffer
           // usage.
           if (size > 0) {
             throw new Error(`${JSON.stringify(usage)}, ${size} bytes: ${error}`, { cause: error });
           }
-          c.log.push((error as Error).name);
+          caller.log.push((error as Error).name);
         }
         // Skip the KV database under "z": its versionstamps differ between runs.
-        await c.read((mode === "raw" ? warm.raw : await warm.snapshot()).scan({ end: "z" }));
-        return c.log;
+        await caller.read((mode === "raw" ? warmClient.raw : await warmClient.snapshot()).scan({ end: "z" }));
+        return caller.log;
       };
       const compare = async (size: number, usages: readonly BufferUsage[]): Promise<void> => {
         const expected = await clock.run(observe(NO_REUSE, size));
@@ -116,21 +119,21 @@ test("a batch call copies its input before it returns, even if encoding yields t
   let now = 0;
   await using cluster = await Playground.start({ clock: { ...systemClock, now: () => now += 5 } });
   await using client = await connect(cluster, { timeoutMs: 1e6, attemptTimeoutMs: 1e6 });
-  const c = new Caller({ input: "Buffer", after: "overwrite" }, 1);
+  const caller = new Caller({ input: "Buffer", after: "overwrite" }, 1);
   const names = Array.from({ length: 100 }, (_, i) => `k${i}`);
-  await c.call(
+  await caller.call(
     client.raw.batchPut(
       names.map((key, i) =>
         i < 50
           ? [key, key] as const
           : i % 2 === 0
-          ? [c.bytes(key), key] as const
-          : { key, value: c.bytes(key) }
+          ? [caller.bytes(key), key] as const
+          : { key, value: caller.bytes(key) }
       ),
     ),
   );
-  c.take((await c.call(client.raw.batchGet(names.map((key) => c.bytes(key))))).values());
-  assert.deepEqual(c.log, names);
+  caller.take((await caller.call(client.raw.batchGet(names.map((key) => caller.bytes(key))))).values());
+  assert.deepEqual(caller.log, names);
 });
 
 test("a Uint8Array with a detached buffer is rejected instead of being treated as empty", async () => {
@@ -146,14 +149,14 @@ test("a Uint8Array with a detached buffer is rejected instead of being treated a
 
 test("raw.coprocessor() copies its request", async () => {
   await using cluster = await Playground.start();
-  const c = new Caller({ input: "Buffer", after: "overwrite" }, 1);
+  const caller = new Caller({ input: "Buffer", after: "overwrite" }, 1);
   await using client = await connect(cluster, {
     interceptors: [(call, next) => {
-      if (call.method === "RawCoprocessor") c.take(structuredClone(call.request));
+      if (call.method === "RawCoprocessor") caller.take(structuredClone(call.request));
       return next(call);
     }],
   });
-  const request = { version: "*", ranges: [c.range()], data: c.value("X") };
-  await assert.rejects(c.call(client.raw.coprocessor("none", request)), TikvError);
-  assert.deepEqual(c.log, ["a", "f", "X"]);
+  const request = { version: "*", ranges: [caller.range()], data: caller.value("X") };
+  await assert.rejects(caller.call(client.raw.coprocessor("none", request)), TikvError);
+  assert.deepEqual(caller.log, ["a", "f", "X"]);
 });

@@ -20,11 +20,11 @@ import type { Caller } from "./caller.ts";
 
 export { connect } from "../../../mod.ts";
 
-export type Call<T = Client> = (c: Caller, target: T) => unknown;
+export type Call<T = Client> = (caller: Caller, target: T) => unknown;
 type Calls<T = Client> = Readonly<Record<string, Call<T>>>;
 
 /** Prefixes each call's name with `name`, and runs the call on the target that `open` provides. */
-function on<T>(
+function callsOn<T>(
   name: string,
   calls: Calls<T>,
   open: (client: Client, use: (target: T) => unknown) => unknown,
@@ -32,13 +32,13 @@ function on<T>(
   return Object.fromEntries(
     Object.entries(calls).map(([method, call]): [string, Call] => [
       `${name}.${method}`,
-      (c, client) => open(client, (target) => c.read(call(c, target))),
+      (caller, client) => open(client, (target) => caller.read(call(caller, target))),
     ]),
   );
 }
 
 function inTxn(name: string, calls: Calls<Transaction>, options: BeginOptions = {}): Calls {
-  return on(name, calls, async (client, use) => {
+  return callsOn(name, calls, async (client, use) => {
     const txn = await client.begin(options);
     try {
       txn.put("c-own", "own write");
@@ -52,293 +52,317 @@ function inTxn(name: string, calls: Calls<Transaction>, options: BeginOptions = 
 
 /** Runs a call three times, so that later runs read from a cache, the write buffer or a held lock. */
 function thrice<T>(call: Call<T>): Call<T> {
-  return async (c, target) => {
-    for (let run = 0; run < 3; run++) await c.read(call(c, target));
+  return async (caller, target) => {
+    for (let run = 0; run < 3; run++) await caller.read(call(caller, target));
   };
 }
 
-function* reusingSource(c: Caller): Generator<Entry> {
-  for (const letter of "axy") c.call(yield { key: c.key(letter), value: c.value(letter) });
+function* reusingSource(caller: Caller): Generator<Entry> {
+  for (const letter of "axy") caller.call(yield { key: caller.key(letter), value: caller.value(letter) });
 }
 
-function replacing(c: Caller): (old: unknown) => Uint8Array {
+function makeUpdater(caller: Caller): (old: unknown) => Uint8Array {
   return (old) => {
-    c.take(old);
-    return c.value("X");
+    caller.take(old);
+    return caller.value("X");
   };
 }
 
 const BYTES = { key: codec.bytes, value: codec.bytes };
 
 const READS: Calls<Pick<Reader, "get" | "has" | "batchGet" | "scan" | "scanKeys" | "count">> = {
-  get: thrice((c, view) => view.get(c.key("a"))),
-  has: (c, view) => view.has(c.key("a")),
-  batchGet: thrice(async (c, view) => {
-    const found = await view.batchGet(c.keys("abex"));
-    c.take(found.keys());
-    return [found.has(c.key("b")), found];
+  get: thrice((caller, view) => view.get(caller.key("a"))),
+  has: (caller, view) => view.has(caller.key("a")),
+  batchGet: thrice(async (caller, view) => {
+    const values = await view.batchGet(caller.keys("abex"));
+    caller.take(values.keys());
+    return [values.has(caller.key("b")), values];
   }),
-  scan: async (c, view) => {
-    await c.read(view.scan(c.range(), { batchSize: 2 }));
-    await c.read(view.scan(c.range(), { batchSize: 2, reverse: true, after: c.key("e") }));
+  scan: async (caller, view) => {
+    await caller.read(view.scan(caller.range(), { batchSize: 2 }));
+    await caller.read(view.scan(caller.range(), { batchSize: 2, reverse: true, after: caller.key("e") }));
   },
-  scanKeys: (c, view) => view.scanKeys(c.range(), { batchSize: 1, reverse: true }),
-  count: (c, view) => view.count(c.range()),
-  toPage: async (c, view) => {
-    const { items, cursor } = await c.call(view.scan(c.range(), { limit: 2 })).toPage();
-    c.take(items);
-    return view.scan(c.range(), { cursor }).pages();
+  scanKeys: (caller, view) => view.scanKeys(caller.range(), { batchSize: 1, reverse: true }),
+  count: (caller, view) => view.count(caller.range()),
+  toPage: async (caller, view) => {
+    const { items, cursor } = await caller.call(view.scan(caller.range(), { limit: 2 })).toPage();
+    caller.take(items);
+    return view.scan(caller.range(), { cursor }).pages();
   },
 };
 
 const WRITES: Calls<Transaction> = {
-  put: async (c, txn) => {
-    for (const letter of "xa") c.call(txn.put(c.key(letter), c.value(letter)));
-    await c.read(txn.get(c.key("x")));
-    await c.read(txn.batchGet(c.keys("ax")));
-    await c.read(txn.scan({}, { batchSize: 2 }));
+  put: async (caller, txn) => {
+    for (const letter of "xa") caller.call(txn.put(caller.key(letter), caller.value(letter)));
+    await caller.read(txn.get(caller.key("x")));
+    await caller.read(txn.batchGet(caller.keys("ax")));
+    await caller.read(txn.scan({}, { batchSize: 2 }));
   },
-  insert: (c, txn) => c.call(txn.insert(c.key("x"), c.value("X"))),
-  delete: (c, txn) => c.call(txn.delete(c.key("a"))),
-  update: thrice((c, txn) => txn.update(c.key("a"), replacing(c))),
+  insert: (caller, txn) => caller.call(txn.insert(caller.key("x"), caller.value("X"))),
+  delete: (caller, txn) => caller.call(txn.delete(caller.key("a"))),
+  update: thrice((caller, txn) => txn.update(caller.key("a"), makeUpdater(caller))),
 };
 
 const LOCKS: Calls<Transaction> = {
-  lock: (c, txn) => txn.lock(c.keys("ab")),
-  getForUpdate: thrice((c, txn) => txn.getForUpdate(c.key("a"))),
-  hasForUpdate: (c, txn) => txn.hasForUpdate(c.key("a")),
-  batchGetForUpdate: thrice((c, txn) => txn.batchGetForUpdate(c.keys("abx"))),
-  scanForUpdate: thrice((c, txn) => txn.scanForUpdate(c.range(), { limit: 4 })),
+  lock: (caller, txn) => txn.lock(caller.keys("ab")),
+  getForUpdate: thrice((caller, txn) => txn.getForUpdate(caller.key("a"))),
+  hasForUpdate: (caller, txn) => txn.hasForUpdate(caller.key("a")),
+  batchGetForUpdate: thrice((caller, txn) => txn.batchGetForUpdate(caller.keys("abx"))),
+  scanForUpdate: thrice((caller, txn) => txn.scanForUpdate(caller.range(), { limit: 4 })),
 };
 
 export const RAW_CALLS: Calls = {
-  ...on<Client["raw"]>("raw", {
+  ...callsOn<Client["raw"]>("raw", {
     ...READS,
-    put: (c, raw) => raw.put(c.key("a"), c.value("X")),
-    delete: (c, raw) => raw.delete(c.key("a")),
-    ttl: (c, raw) => raw.ttl(c.key("a")).then((ttl) => ttl === Infinity),
-    batchPut: (c, raw) =>
-      raw.batchPut([[c.key("a"), c.value("X")], { key: c.key("y"), value: c.value("Y") }]),
-    "batchPut of a generator": (c, raw) => raw.batchPut(reusingSource(c)),
-    load: (c, raw) => raw.load(reusingSource(c)),
-    batchDelete: (c, raw) => raw.batchDelete(c.keys("ae")),
-    deleteRange: (c, raw) => raw.deleteRange({ start: c.key("b"), end: c.key("e") }),
-    deletePrefix: (c, raw) => raw.deletePrefix(c.key("b")),
-    batchScan: (c, raw) => raw.batchScan([c.range(), c.range()], { eachLimit: 4 }),
-    batchScanKeys: (c, raw) => raw.batchScanKeys([c.range()], { eachLimit: 4 }),
-    checksum: async (c, raw) => c.log.push((await raw.checksum(c.range())).checksum),
-    sub: (c, raw) => c.call(raw.sub(c.key("b"))).scan({}),
-    "sub with a custom codec": async (c, raw) => {
+    put: (caller, raw) => raw.put(caller.key("a"), caller.value("X")),
+    delete: (caller, raw) => raw.delete(caller.key("a")),
+    ttl: (caller, raw) => raw.ttl(caller.key("a")).then((ttl) => ttl === Infinity),
+    batchPut: (caller, raw) =>
+      raw.batchPut([[caller.key("a"), caller.value("X")], {
+        key: caller.key("y"),
+        value: caller.value("Y"),
+      }]),
+    "batchPut of a generator": (caller, raw) => raw.batchPut(reusingSource(caller)),
+    load: (caller, raw) => raw.load(reusingSource(caller)),
+    batchDelete: (caller, raw) => raw.batchDelete(caller.keys("ae")),
+    deleteRange: (caller, raw) => raw.deleteRange({ start: caller.key("b"), end: caller.key("e") }),
+    deletePrefix: (caller, raw) => raw.deletePrefix(caller.key("b")),
+    batchScan: (caller, raw) => raw.batchScan([caller.range(), caller.range()], { eachLimit: 4 }),
+    batchScanKeys: (caller, raw) => raw.batchScanKeys([caller.range()], { eachLimit: 4 }),
+    checksum: async (caller, raw) => caller.log.push((await raw.checksum(caller.range())).checksum),
+    sub: (caller, raw) => caller.call(raw.sub(caller.key("b"))).scan({}),
+    "sub with a custom codec": async (caller, raw) => {
       const view = raw.sub("", { key: { ...codec.bytes }, value: { ...codec.bytes } });
-      await c.read(view.put(c.key("b"), c.value("X")));
-      await c.read(view.batchGet(c.keys("ab")));
-      await c.read(view.scan(c.range()));
+      await caller.read(view.put(caller.key("b"), caller.value("X")));
+      await caller.read(view.batchGet(caller.keys("ab")));
+      await caller.read(view.scan(caller.range()));
     },
-    compareAndSwap: (c, raw) =>
-      raw.atomic().compareAndSwap(c.key("a"), { expect: c.value("A"), value: c.value("X") }),
-    putIfAbsent: thrice((c, raw) => raw.atomic().putIfAbsent(c.key("x"), c.value("X"))),
-    update: (c, raw) => raw.atomic().update(c.key("a"), replacing(c)),
-    increment: (c, raw) => raw.atomic().sub("", { value: codec.int64 }).increment(c.key("x")),
-    touch: (c, raw) => raw.atomic().touch(c.key("a"), 1_000),
+    compareAndSwap: (caller, raw) =>
+      raw.atomic().compareAndSwap(caller.key("a"), { expect: caller.value("A"), value: caller.value("X") }),
+    putIfAbsent: thrice((caller, raw) => raw.atomic().putIfAbsent(caller.key("x"), caller.value("X"))),
+    update: (caller, raw) => raw.atomic().update(caller.key("a"), makeUpdater(caller)),
+    increment: (caller, raw) => raw.atomic().sub("", { value: codec.int64 }).increment(caller.key("x")),
+    touch: (caller, raw) => raw.atomic().touch(caller.key("a"), 1_000),
   }, (client, use) => use(client.raw)),
-  "plan.toKeys": async (c, client) => {
-    const plan = client.plan(Rpc.rawPut, { value: c.value("X") }).toKeys(c.keys("b"), (keys) => {
+  "plan.toKeys": async (caller, client) => {
+    const plan = client.plan(Rpc.rawPut, { value: caller.value("X") }).toKeys(caller.keys("b"), (keys) => {
       const key = Uint8Array.from(keys[0] ?? []);
-      c.take(keys);
+      caller.take(keys);
       return { key };
     });
-    for (let run = 0; run < 2; run++) await c.read(plan.run());
+    for (let run = 0; run < 2; run++) await caller.read(plan.run());
   },
-  "plan.toRegionsOf": async (c, client) => {
-    const plan = client.plan(Rpc.rawScan, { limit: 9 }).toRegionsOf(c.range(), (range) => {
+  "plan.toRegionsOf": async (caller, client) => {
+    const plan = client.plan(Rpc.rawScan, { limit: 9 }).toRegionsOf(caller.range(), (range) => {
       const body = { startKey: Uint8Array.from(range.start), endKey: Uint8Array.from(range.end) };
-      c.take(range);
+      caller.take(range);
       return body;
     });
-    for (let run = 0; run < 2; run++) await c.read(plan.concurrency(1).run());
+    for (let run = 0; run < 2; run++) await caller.read(plan.concurrency(1).run());
   },
-  "codec.structured": (c) => {
+  "codec.structured": (caller) => {
     const { encode, decode } = codec.structured();
-    const encoded = c.call(encode([c.value("X"), Uint16Array.of(1, 2), Uint8Array.of(3).buffer]));
-    const [bytes, words, buffer] = c.call(decode(c.bytes(encoded))) as [unknown, unknown, ArrayBuffer];
+    const encoded = caller.call(encode([caller.value("X"), Uint16Array.of(1, 2), Uint8Array.of(3).buffer]));
+    const [bytes, words, buffer] = caller.call(decode(caller.bytes(encoded))) as [
+      unknown,
+      unknown,
+      ArrayBuffer,
+    ];
     return [encoded, bytes, words, new Uint8Array(buffer)];
   },
-  "codec.tuple": (c) => {
+  "codec.tuple": (caller) => {
     const { encode, decode, rangeOfPrefix } = codec.tuple<Uint8Array[]>();
-    return [decode(c.bytes(encode(c.keys("ab")))), rangeOfPrefix([c.key("a")]), rangeOfPrefix([])];
+    return [
+      decode(caller.bytes(encode(caller.keys("ab")))),
+      rangeOfPrefix([caller.key("a")]),
+      rangeOfPrefix([]),
+    ];
   },
-  "codec.toKeyRange": (c) =>
-    [{}, c.range(), { prefix: c.key("a") }].map((of) => codec.toKeyRange(codec.bytes, of)),
-  "keyAfter, prefixEnd": (c) => [keyAfter(c.key("a")), prefixEnd(c.key("a"))],
+  "codec.toKeyRange": (caller) =>
+    [{}, caller.range(), { prefix: caller.key("a") }].map((range) => codec.toKeyRange(codec.bytes, range)),
+  "keyAfter, prefixEnd": (caller) => [keyAfter(caller.key("a")), prefixEnd(caller.key("a"))],
 };
 
 export const TXN_CALLS: Calls = {
-  ...on<Awaited<ReturnType<Client["snapshot"]>>>("snapshot", {
+  ...callsOn<Awaited<ReturnType<Client["snapshot"]>>>("snapshot", {
     ...READS,
-    getVersioned: thrice((c, view) => view.getVersioned(c.key("a"))),
-    batchGetVersioned: thrice((c, view) => view.batchGetVersioned(c.keys("abx"))),
-    sub: (c, view) => c.call(view.sub(c.key("b"))).scan({}),
+    getVersioned: thrice((caller, view) => view.getVersioned(caller.key("a"))),
+    batchGetVersioned: thrice((caller, view) => view.batchGetVersioned(caller.keys("abx"))),
+    sub: (caller, view) => caller.call(view.sub(caller.key("b"))).scan({}),
   }, async (client, use) => use(await client.snapshot())),
   ...inTxn("txn", {
     ...READS,
     ...WRITES,
     ...LOCKS,
-    increment: (c, txn) => txn.sub("", { value: codec.int64 }).increment(c.key("x")),
-    "assertExists, assertNotExists": (c, txn) => {
-      c.call(txn.assertExists(c.key("b")));
-      c.call(txn.assertNotExists(c.key("x")));
-      for (const key of c.keys("bx")) txn.put(key, "X");
+    increment: (caller, txn) => txn.sub("", { value: codec.int64 }).increment(caller.key("x")),
+    "assertExists, assertNotExists": (caller, txn) => {
+      caller.call(txn.assertExists(caller.key("b")));
+      caller.call(txn.assertNotExists(caller.key("x")));
+      for (const key of caller.keys("bx")) txn.put(key, "X");
     },
-    sub: (c, txn) => c.call(txn.sub(c.key("b"))).put("x", "X"),
+    sub: (caller, txn) => caller.call(txn.sub(caller.key("b"))).put("x", "X"),
   }, { mode: "optimistic" }),
   ...inTxn("pessimistic", {
     ...LOCKS,
-    scan: async (c, txn) => {
-      await txn.lock(c.keys("ab"));
-      await c.read(txn.scan({}));
+    scan: async (caller, txn) => {
+      await txn.lock(caller.keys("ab"));
+      await caller.read(txn.scan({}));
     },
   }, { mode: "pessimistic" }),
   ...inTxn("pipelined", WRITES, { pipelined: { flushBytes: 1 } }),
-  "KeyExistsError.key": async (c, client) => {
-    const failing = client.transaction((txn) => c.call(txn.insert(c.key("b"), "X")));
-    await c.read(failing.catch((error: KeyExistsError) => error.key));
+  "KeyExistsError.key": async (caller, client) => {
+    const txnPromise = client.transaction((txn) => caller.call(txn.insert(caller.key("b"), "X")));
+    await caller.read(txnPromise.catch((error: KeyExistsError) => error.key));
   },
-  "keyHistory": async (c, client) => {
-    for (const letter of "XY") await client.transaction((txn) => txn.put(c.key("b"), c.value(letter)));
-    return (await c.call(client.keyHistory(c.key("b")))).versions.slice(0, 2);
+  "keyHistory": async (caller, client) => {
+    for (const letter of "XY") {
+      await client.transaction((txn) => txn.put(caller.key("b"), caller.value(letter)));
+    }
+    return (await caller.call(client.keyHistory(caller.key("b")))).versions.slice(0, 2);
   },
-  "locks": async (c, client) => {
+  "locks": async (caller, client) => {
     const txn = await client.begin({ mode: "pessimistic" });
-    await txn.lock(c.keys("bce"));
-    await c.read(client.locks.scan(c.range()));
+    await txn.lock(caller.keys("bce"));
+    await caller.read(client.locks.scan(caller.range()));
     const locks = await Array.fromAsync(client.locks.scan({}));
-    const resolving = client.locks.resolve(locks);
-    c.take(locks);
-    c.take((await resolving).waitMs > 0);
-    txn.put(c.key("b"), "X");
+    const resolvePromise = client.locks.resolve(locks);
+    caller.take(locks);
+    caller.take((await resolvePromise).waitMs > 0);
+    txn.put(caller.key("b"), "X");
     const { commitTs } = await txn.commit();
-    const outcome = await c.call(client.locks.outcome({ startTs: txn.startTs, primary: c.key("b") }));
+    const outcome = await caller.call(
+      client.locks.outcome({ startTs: txn.startTs, primary: caller.key("b") }),
+    );
     return Object.values(outcome).includes(commitTs);
   },
-  "ranges.run": thrice((c, { ranges }) =>
-    ranges.run({ start: c.key("a") }, ({ range }) => c.take(range), { concurrency: 1 })
+  "ranges.run": thrice((caller, { ranges }) =>
+    ranges.run({ start: caller.key("a") }, ({ range }) => caller.take(range), { concurrency: 1 })
   ),
-  "ranges.checksum": async (c, { ranges }) => c.log.push((await ranges.checksum(c.range())).checksum),
-  "ranges.split": (c, { ranges, pd }) =>
-    ranges.split({ prefix: c.key("b") }, { regions: 1 }).then(() => pd.regions({})),
-  "ranges.scatter": async (c, { ranges }) => c.log.push((await ranges.scatter(c.range())).regions),
-  "ranges.delete": (c, { ranges }) => ranges.delete({ prefix: c.key("b") }),
-  "ranges.destroy": (c, { ranges }) => ranges.unsafeDestroy({ prefix: c.key("b") }),
-  "ranges.flashback": async (c, client) => {
+  "ranges.checksum": async (caller, { ranges }) =>
+    caller.log.push((await ranges.checksum(caller.range())).checksum),
+  "ranges.split": (caller, { ranges, pd }) =>
+    ranges.split({ prefix: caller.key("b") }, { regions: 1 }).then(() => pd.regions({})),
+  "ranges.scatter": async (caller, { ranges }) =>
+    caller.log.push((await ranges.scatter(caller.range())).regions),
+  "ranges.delete": (caller, { ranges }) => ranges.delete({ prefix: caller.key("b") }),
+  "ranges.destroy": (caller, { ranges }) => ranges.unsafeDestroy({ prefix: caller.key("b") }),
+  "ranges.flashback": async (caller, client) => {
     const to = await client.pd.timestamp();
-    await client.transaction((txn) => txn.delete(c.key("b")));
-    await c.read(client.ranges.flashback({ prefix: c.key("b") }, { to }));
+    await client.transaction((txn) => txn.delete(caller.key("b")));
+    await caller.read(client.ranges.flashback({ prefix: caller.key("b") }, { to }));
   },
-  "warmUp": async (c, client) => c.log.push((await client.warmUp({ ranges: [c.range()] })).regions),
-  "changes": async (c, client) => {
+  "warmUp": async (caller, client) =>
+    caller.log.push((await client.warmUp({ ranges: [caller.range()] })).regions),
+  "changes": async (caller, client) => {
     const since = await client.pd.timestamp();
-    const feed = c.call(client.changes(c.range(), { since }));
+    const feed = caller.call(client.changes(caller.range(), { since }));
     for (const letter of "XY") {
-      await client.transaction((txn) => c.keys("bc").forEach((key) => txn.put(key, c.value(letter))));
+      await client.transaction((txn) =>
+        caller.keys("bc").forEach((key) => txn.put(key, caller.value(letter)))
+      );
     }
-    let left = 2;
+    let remaining = 2;
     for await (const { kind, changes } of feed) {
-      c.take(changes);
-      if (kind === "transaction" && --left === 0) break;
+      caller.take(changes);
+      if (kind === "transaction" && --remaining === 0) break;
     }
   },
-  "watch": async (c, client) => {
-    let left = 2;
-    for await (const state of c.call(client.watch(c.keys("bc")))) {
+  "watch": async (caller, client) => {
+    let remaining = 2;
+    for await (const state of caller.call(client.watch(caller.keys("bc")))) {
       // The map is updated in place, so reuse only a value that is about to be replaced.
-      c.take([state.changed, state.entries.get(c.key("b")), state.entries.has(c.key("c"))]);
-      if (--left === 0) break;
-      await client.transaction((txn) => txn.put(c.key("b"), "changed"));
+      caller.take([state.changed, state.entries.get(caller.key("b")), state.entries.has(caller.key("c"))]);
+      if (--remaining === 0) break;
+      await client.transaction((txn) => txn.put(caller.key("b"), "changed"));
     }
   },
-  ...on<Client["pd"]>("pd", {
-    region: (c, pd) => pd.region(c.key("e")),
-    previousRegion: (c, pd) => pd.previousRegion(c.key("e")),
-    regions: (c, pd) => pd.regions(c.range(), { pageSize: 1 }),
-    split: (c, pd) => pd.splitRegions(c.keys("x")).then(() => pd.regions({})),
-    storage: async (c, { storage }) => {
+  ...callsOn<Client["pd"]>("pd", {
+    region: (caller, pd) => pd.region(caller.key("e")),
+    previousRegion: (caller, pd) => pd.previousRegion(caller.key("e")),
+    regions: (caller, pd) => pd.regions(caller.range(), { pageSize: 1 }),
+    split: (caller, pd) => pd.splitRegions(caller.keys("x")).then(() => pd.regions({})),
+    storage: async (caller, { storage }) => {
       const afterRevision = (await storage.list({})).revision;
-      for (const letter of "bc") await c.read(storage.put(c.key(letter), c.value(letter)));
-      await c.read(storage.get(c.key("b")));
-      await c.read(storage.list({ start: c.key("b"), end: c.key("d") }));
-      for await (const revision of c.call(storage.watch({ prefix: c.key("b") }, { afterRevision }))) {
-        c.take(revision);
+      for (const letter of "bc") await caller.read(storage.put(caller.key(letter), caller.value(letter)));
+      await caller.read(storage.get(caller.key("b")));
+      await caller.read(storage.list({ start: caller.key("b"), end: caller.key("d") }));
+      for await (
+        const revision of caller.call(storage.watch({ prefix: caller.key("b") }, { afterRevision }))
+      ) {
+        caller.take(revision);
         break;
       }
-      for (const letter of "bc") await c.read(storage.delete(c.key(letter), { withPrevious: true }));
+      for (const letter of "bc") {
+        await caller.read(storage.delete(caller.key(letter), { withPrevious: true }));
+      }
     },
   }, (client, use) => use(client.pd)),
   ...inTxn("layers", {
-    collection: async (c, txn) => {
+    collection: async (caller, txn) => {
       const unique = { byHead: (value: Uint8Array) => value.subarray(0, 1) };
-      const all = c.call(defineCollection({ ...BYTES, prefix: c.bytes("m/"), unique })).in(txn);
-      await c.read(all.put(c.key("a"), c.value("A")));
-      await c.read(all.insert(c.key("b"), c.bytes("B")));
-      await c.read(all.update(c.key("a"), replacing(c)));
-      for (const read of Object.values(READS)) await c.read(read(c, all));
-      await c.read(all.byHead.get(c.bytes("B")));
-      await c.read(all.byHead.scan({ start: [c.bytes("B")] }));
-      await c.read(all.delete(c.key("b")));
+      const view = caller.call(defineCollection({ ...BYTES, prefix: caller.bytes("m/"), unique })).in(txn);
+      await caller.read(view.put(caller.key("a"), caller.value("A")));
+      await caller.read(view.insert(caller.key("b"), caller.bytes("B")));
+      await caller.read(view.update(caller.key("a"), makeUpdater(caller)));
+      for (const read of Object.values(READS)) await caller.read(read(caller, view));
+      await caller.read(view.byHead.get(caller.bytes("B")));
+      await caller.read(view.byHead.scan({ start: [caller.bytes("B")] }));
+      await caller.read(view.delete(caller.key("b")));
     },
-    expiry: async (c, txn) => {
-      const all = c.call(defineExpiring({ ...BYTES, prefix: c.bytes("m/") })).in(txn);
-      for (const letter of "abc") c.call(all.put(c.key(letter), c.value(letter)));
-      await c.read(all.touch(c.key("a"), { expiresAtMs: 8e12 }));
-      await c.read(all.get(c.key("a")));
-      await c.read(all.has(c.key("a")));
-      await c.read(all.expiresAtMs(c.key("a")));
-      await c.read(all.batchGet(c.keys("ab")));
-      await c.read(all.scan(c.range(), { batchSize: 1 }));
-      c.call(all.delete(c.key("b")));
+    expiry: async (caller, txn) => {
+      const view = caller.call(defineExpiring({ ...BYTES, prefix: caller.bytes("m/") })).in(txn);
+      for (const letter of "abc") caller.call(view.put(caller.key(letter), caller.value(letter)));
+      await caller.read(view.touch(caller.key("a"), { expiresAtMs: 8e12 }));
+      await caller.read(view.get(caller.key("a")));
+      await caller.read(view.has(caller.key("a")));
+      await caller.read(view.expiresAtMs(caller.key("a")));
+      await caller.read(view.batchGet(caller.keys("ab")));
+      await caller.read(view.scan(caller.range(), { batchSize: 1 }));
+      caller.call(view.delete(caller.key("b")));
     },
   }),
-  "expiry.get": async (c, client) => {
-    const all = defineExpiring({ ...BYTES, prefix: "m/" });
-    await client.transaction((txn) => all.in(txn).put(c.key("a"), c.value("A")));
-    await c.read(all.get(client, c.key("a")));
+  "expiry.get": async (caller, client) => {
+    const view = defineExpiring({ ...BYTES, prefix: "m/" });
+    await client.transaction((txn) => view.in(txn).put(caller.key("a"), caller.value("A")));
+    await caller.read(view.get(client, caller.key("a")));
   },
-  "kv": async (c, client) => {
-    const kv = await c.call(openKv(client, { prefix: c.bytes("z/") }));
+  "kv": async (caller, client) => {
+    const kv = await caller.call(openKv(client, { prefix: caller.bytes("z/") }));
     try {
-      await c.read(kv.set(c.keys("ka"), c.value("A")));
-      await c.read(kv.set(c.keys("kb"), { nested: c.value("B") }));
-      const atomic = kv.atomic().check({ key: c.keys("kc"), versionstamp: null }).set(
-        c.keys("kc"),
-        c.value("C"),
+      await caller.read(kv.set(caller.keys("ka"), caller.value("A")));
+      await caller.read(kv.set(caller.keys("kb"), { nested: caller.value("B") }));
+      const atomic = kv.atomic().check({ key: caller.keys("kc"), versionstamp: null }).set(
+        caller.keys("kc"),
+        caller.value("C"),
       );
-      await c.read(c.call(atomic).commit());
-      await c.read(kv.get(c.keys("ka")));
-      await c.read(kv.getMany([c.keys("ka"), c.keys("ka"), c.keys("kx")]));
-      await c.read(kv.delete(c.keys("ka")));
-      await c.read(kv.list({ prefix: c.keys("k") }, { batchSize: 1 }));
-      let left = 2;
-      for await (const entries of c.call(kv.watch([c.keys("kb"), c.keys("kc")]))) {
-        c.take(entries);
-        if (--left === 0) break;
-        await kv.delete(c.keys("kb"));
+      await caller.read(caller.call(atomic).commit());
+      await caller.read(kv.get(caller.keys("ka")));
+      await caller.read(kv.getMany([caller.keys("ka"), caller.keys("ka"), caller.keys("kx")]));
+      await caller.read(kv.delete(caller.keys("ka")));
+      await caller.read(kv.list({ prefix: caller.keys("k") }, { batchSize: 1 }));
+      let remaining = 2;
+      for await (const entries of caller.call(kv.watch([caller.keys("kb"), caller.keys("kc")]))) {
+        caller.take(entries);
+        if (--remaining === 0) break;
+        await kv.delete(caller.keys("kb"));
       }
-      await c.read(kv.enqueue(c.value("M")));
-      await c.read(new Promise((resolve, reject) => kv.listenQueue(resolve).catch(reject)));
+      await caller.read(kv.enqueue(caller.value("M")));
+      await caller.read(new Promise((resolve, reject) => kv.listenQueue(resolve).catch(reject)));
     } finally {
       await kv.close();
       // The key of a leased message has a timestamp, which differs between runs.
       await client.ranges.delete({ prefix: "queue/" });
     }
   },
-  "keyv": async (c, client) => {
+  "keyv": async (caller, client) => {
     const store = createKeyvStore(client, { sweepEveryMs: 0 });
-    await c.read(store.set("k", c.value("X")));
-    await c.read(store.setMany([{ key: "l", value: c.value("Y") }]));
+    await caller.read(store.set("k", caller.value("X")));
+    await caller.read(store.setMany([{ key: "l", value: caller.value("Y") }]));
     return store.getMany(["k", "l"]);
   },
-  "unstorage": async (c, client) => {
+  "unstorage": async (caller, client) => {
     const driver = createUnstorageDriver(client, { sweepEveryMs: 0 });
-    await c.read(driver.setItemRaw("k", c.value("X")));
+    await caller.read(driver.setItemRaw("k", caller.value("X")));
     return driver.getItemRaw("k");
   },
 };

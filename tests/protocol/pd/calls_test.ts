@@ -12,22 +12,22 @@ import { GRPC } from "../../../src/rpc/grpc_status.ts";
 import { pdSetup, type ScriptedResponse } from "../../helpers/scripted_pd.ts";
 import { rejectsKind } from "../../helpers/error_kind.ts";
 
-const TWO = ["pd-1:2379", "pd-2:2379"];
-const THREE = [...TWO, "pd-3:2379"];
+const TWO_MEMBERS = ["pd-1:2379", "pd-2:2379"];
+const THREE_MEMBERS = [...TWO_MEMBERS, "pd-3:2379"];
 
 test("[PD-008] a call switches to the new leader without backoff after a not-leader error", async () => {
-  const { clock, cluster, pd } = await pdSetup({ addresses: TWO });
+  const { clock, cluster, pd } = await pdSetup({ addresses: TWO_MEMBERS });
   cluster.leader = "pd-2:2379";
   const before = clock.now();
   await clock.run(pd.stores());
-  assert.deepEqual(cluster.callsOf("GetAllStores").map(({ address }) => address), TWO);
+  assert.deepEqual(cluster.callsOf("GetAllStores").map(({ address }) => address), TWO_MEMBERS);
   assert.equal(clock.now(), before);
   await pd.close();
 });
 
 test("a call switches to the new leader without backoff if the old one refuses connections or times out", async () => {
   for (const state of ["refusing", "silent"] as const) {
-    const { clock, network, cluster, pd } = await pdSetup({ addresses: THREE });
+    const { clock, network, cluster, pd } = await pdSetup({ addresses: THREE_MEMBERS });
     network.setLink("pd-1:2379", state);
     network.cut("pd-1:2379");
     cluster.leader = "pd-2:2379";
@@ -41,11 +41,11 @@ test("a call switches to the new leader without backoff if the old one refuses c
 });
 
 test("[PD-006] a GetMembers response with a new leader takes precedence over one with the unreachable old leader", async () => {
-  const { clock, network, cluster, pd } = await pdSetup({ addresses: THREE });
+  const { clock, network, cluster, pd } = await pdSetup({ addresses: THREE_MEMBERS });
   network.isolate("pd-1:2379");
-  const stale = cluster.membersResponse();
+  const staleResponse = cluster.membersResponse();
   cluster.leader = "pd-3:2379";
-  cluster.on["GetMembers"] = ({ address }) => address === "pd-2:2379" ? stale : undefined;
+  cluster.on["GetMembers"] = ({ address }) => address === "pd-2:2379" ? staleResponse : undefined;
   const before = clock.now();
   await clock.run(pd.stores());
   assert.equal(cluster.callsOf("GetAllStores").at(-1)?.address, "pd-3:2379");
@@ -54,7 +54,7 @@ test("[PD-006] a GetMembers response with a new leader takes precedence over one
 });
 
 test("[BO-010] [PD-018] a call retries with pdRPC backoff until a leader is elected", async () => {
-  const { clock, cluster, pd, events } = await pdSetup({ addresses: TWO });
+  const { clock, cluster, pd, events } = await pdSetup({ addresses: TWO_MEMBERS });
   cluster.leader = undefined;
   const pending = pd.stores();
   await clock.advance(3_000);
@@ -133,10 +133,10 @@ test("an error includes the operation, attempt count, backoffs and last cause", 
 test("a write whose response is lost is undetermined at the deadline", async () => {
   const { clock, cluster, pd } = await pdSetup();
   cluster.on["StoreGlobalConfig"] = () => "silent";
-  const storing = pd.config.store("/global/config", [{ name: "a", value: Uint8Array.of(1) }], {
+  const storePromise = pd.config.store("/global/config", [{ name: "a", value: Uint8Array.of(1) }], {
     timeoutMs: 4_000,
   });
-  await rejectsKind(clock.run(storing), "undetermined");
+  await rejectsKind(clock.run(storePromise), "undetermined");
   for (const code of [GRPC.PERMISSION_DENIED, GRPC.UNKNOWN]) {
     cluster.on["StoreGlobalConfig"] = () => ({ grpc: code, text: "refused" });
     await rejectsKind(clock.run(pd.config.store("/global/config", [{ name: "a" }])), "server");
@@ -154,7 +154,7 @@ test("a write is retried and succeeds after one lost response", async () => {
 });
 
 test("[PD-012] [PD-002] [PD-009] [PD-010] with allowFollowers, region lookups go to followers and fall back to the leader on an error", async () => {
-  const { clock, cluster, pd } = await pdSetup({ addresses: THREE, pd: { allowFollowers: true } });
+  const { clock, cluster, pd } = await pdSetup({ addresses: THREE_MEMBERS, pd: { allowFollowers: true } });
   const region = { region: { id: 4n }, leader: { id: 5n, storeId: 1n } };
   cluster.on["GetRegion"] = ({ address }) =>
     address === "pd-2:2379" ? { errorType: "REGION_NOT_FOUND" } : region;
@@ -186,7 +186,10 @@ test("[PD-012] [PD-002] [PD-009] [PD-010] with allowFollowers, region lookups go
 });
 
 test("[PD-011] [PD-002] [PD-009] [PD-010] [PD-037] with allowForwarding, calls go through a follower until the leader is reachable again", async () => {
-  const { clock, network, cluster, pd } = await pdSetup({ addresses: TWO, pd: { allowForwarding: true } });
+  const { clock, network, cluster, pd } = await pdSetup({
+    addresses: TWO_MEMBERS,
+    pd: { allowForwarding: true },
+  });
   network.isolate("pd-1:2379");
   await clock.run(pd.stores());
   await clock.run(pd.timestamp());
@@ -204,7 +207,10 @@ test("[PD-011] [PD-002] [PD-009] [PD-010] [PD-037] with allowForwarding, calls g
 });
 
 test("[PD-037] TSO requests are forwarded through a follower only while the leader is unreachable", async () => {
-  const { clock, network, cluster, pd } = await pdSetup({ addresses: TWO, pd: { allowForwarding: true } });
+  const { clock, network, cluster, pd } = await pdSetup({
+    addresses: TWO_MEMBERS,
+    pd: { allowForwarding: true },
+  });
   const hosts: unknown[] = [];
   cluster.onTso = (_, { metadata }) => void hosts.push(metadata["pd-forwarded-host"]);
   await clock.run(pd.timestamp());
@@ -223,7 +229,10 @@ test("[PD-037] TSO requests are forwarded through a follower only while the lead
 });
 
 test("[PD-011] a forwarded call goes directly to the new leader after a leader change", async () => {
-  const { clock, network, cluster, pd } = await pdSetup({ addresses: THREE, pd: { allowForwarding: true } });
+  const { clock, network, cluster, pd } = await pdSetup({
+    addresses: THREE_MEMBERS,
+    pd: { allowForwarding: true },
+  });
   network.isolate("pd-1:2379");
   await clock.run(pd.stores());
   await clock.run(pd.timestamp());
@@ -236,7 +245,7 @@ test("[PD-011] a forwarded call goes directly to the new leader after a leader c
 });
 
 test("NOT_BOOTSTRAPPED from a follower redirects the call to the leader", async () => {
-  const { clock, cluster, pd } = await pdSetup({ addresses: TWO });
+  const { clock, cluster, pd } = await pdSetup({ addresses: TWO_MEMBERS });
   cluster.leader = "pd-2:2379";
   cluster.on["ScatterRegion"] = ({ address }) =>
     address === "pd-2:2379" ? { finishedPercentage: 100n } : { errorType: "NOT_BOOTSTRAPPED" };
@@ -251,18 +260,21 @@ test("NOT_BOOTSTRAPPED from a follower redirects the call to the leader", async 
 
 test("an etcd timeout is retried for a read and leaves a write undetermined", async () => {
   const { clock, cluster, pd } = await pdSetup();
-  const late = { errorType: "UNKNOWN", text: "[PD:etcd:ErrEtcdKVGet]etcdserver: request timed out" } as const;
+  const etcdTimeout = {
+    errorType: "UNKNOWN",
+    text: "[PD:etcd:ErrEtcdKVGet]etcdserver: request timed out",
+  } as const;
   cluster.on["LoadKeyspace"] = () =>
-    cluster.callsOf("LoadKeyspace").length < 3 ? late : { keyspace: { name: "a" } };
+    cluster.callsOf("LoadKeyspace").length < 3 ? etcdTimeout : { keyspace: { name: "a" } };
   assert.equal((await clock.run(pd.keyspaces.get("a")))?.name, "a");
-  cluster.on["SetExternalTimestamp"] = () => late;
-  const setting = pd.setExternalTimestamp(await clock.run(pd.timestamp()), { timeoutMs: 2_000 });
-  await rejectsKind(clock.run(setting), "undetermined");
+  cluster.on["SetExternalTimestamp"] = () => etcdTimeout;
+  const setPromise = pd.setExternalTimestamp(await clock.run(pd.timestamp()), { timeoutMs: 2_000 });
+  await rejectsKind(clock.run(setPromise), "undetermined");
   await pd.close();
 });
 
 test("calls are not forwarded without allowForwarding", async () => {
-  const { clock, network, cluster, pd } = await pdSetup({ addresses: TWO });
+  const { clock, network, cluster, pd } = await pdSetup({ addresses: TWO_MEMBERS });
   network.isolate("pd-1:2379");
   await rejectsKind(clock.run(pd.stores({ timeoutMs: 2_000 })), "connection");
   assert.deepEqual(cluster.callsOf("GetAllStores"), []);
@@ -280,7 +292,7 @@ test("[PD-004] each request header has the cluster ID and caller ID", async () =
 });
 
 test("controlTransport replaces the transport for unary calls and TSO", async () => {
-  const { clock, network, cluster, options, pd: unused } = await pdSetup({ addresses: TWO });
+  const { clock, network, cluster, options, pd: unused } = await pdSetup({ addresses: TWO_MEMBERS });
   await unused.close();
   const addresses: string[] = [];
   const { Pd } = await import("../../../src/pd/client.ts");
@@ -305,7 +317,7 @@ test("controlTransport replaces the transport for unary calls and TSO", async ()
   cluster.leader = "pd-2:2379";
   await clock.run(pd.stores());
   assert.ok(await clock.run(pd.timestamp()) > b);
-  assert.deepEqual([...new Set(addresses)].sort(), TWO);
+  assert.deepEqual([...new Set(addresses)].sort(), TWO_MEMBERS);
   await pd.close();
   await clock.advance(0);
   assert.equal(network.openCalls("pd-1:2379") + network.openCalls("pd-2:2379"), 0);
@@ -374,7 +386,7 @@ test("[PD-019] [REG-019] pdCircuitBreaker suspends region lookups while PD is ov
     fault.grpcStatus(GRPC.RESOURCE_EXHAUSTED, "rate limit exceeded"),
   );
   // Distinct keys, so that each lookup is sent and retried separately.
-  const waiting = Promise.all(
+  const pendingLookups = Promise.all(
     [1n, 2n, 3n, 4n].map((id) => client.pd.region(`z${id}`, { timeoutMs: 15_000 })),
   );
   await clock.advance(3_000);
@@ -387,7 +399,7 @@ test("[PD-019] [REG-019] pdCircuitBreaker suspends region lookups while PD is ov
   const error = await rejectsKind(clock.run(client.pd.region("z", { timeoutMs: 500 })), "connection");
   assert.equal(error.message.split("the circuit breaker is open").length, 2, error.message);
   overload.remove();
-  assert.equal((await clock.run(waiting)).filter((region) => region !== undefined).length, 4);
+  assert.equal((await clock.run(pendingLookups)).filter((region) => region !== undefined).length, 4);
   await clock.run(client.close());
   await cluster.close();
 });
@@ -413,9 +425,9 @@ test("[PD-055] stores() lists tombstones only with includeRemoved", async () => 
   const ids = (await client.pd.stores()).map(({ id }) => id);
   await cluster.removeStore(ids[3] ?? 0n);
   assert.deepEqual((await client.pd.stores()).map(({ id }) => id), ids.slice(0, 3));
-  const all = await client.pd.stores({ includeRemoved: true });
-  assert.deepEqual(all.map(({ id }) => id), ids);
-  assert.deepEqual(all.map(({ state }) => state), ["up", "up", "up", "tombstone"]);
+  const allStores = await client.pd.stores({ includeRemoved: true });
+  assert.deepEqual(allStores.map(({ id }) => id), ids);
+  assert.deepEqual(allStores.map(({ state }) => state), ["up", "up", "up", "tombstone"]);
 });
 
 test("[PD-053] regions() batches many ranges into one request, up to a size limit", async () => {

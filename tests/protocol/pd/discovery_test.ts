@@ -7,10 +7,10 @@ import { GRPC } from "../../../src/rpc/grpc_status.ts";
 import { pdNetwork, pdSetup, ScriptedPd } from "../../helpers/scripted_pd.ts";
 import { rejectsKind } from "../../helpers/error_kind.ts";
 
-const THREE = ["pd-1:2379", "pd-2:2379", "pd-3:2379"];
+const THREE_MEMBERS = ["pd-1:2379", "pd-2:2379", "pd-3:2379"];
 
 test("[PD-006] connect() finds the leader from any one member", async () => {
-  const { clock, cluster, options } = pdNetwork({ addresses: THREE });
+  const { clock, cluster, options } = pdNetwork({ addresses: THREE_MEMBERS });
   cluster.leader = "pd-3:2379";
   const pd = await clock.run(Pd.connect("pd-1:2379", options));
   assert.equal(pd.clusterId, 7n);
@@ -20,12 +20,12 @@ test("[PD-006] connect() finds the leader from any one member", async () => {
 });
 
 test("[PD-006] connect() succeeds while other members refuse connections or do not respond", async () => {
-  const { clock, network, cluster, options } = pdNetwork({ addresses: THREE });
+  const { clock, network, cluster, options } = pdNetwork({ addresses: THREE_MEMBERS });
   network.setLink("pd-1:2379", "silent");
   network.setLink("pd-2:2379", "refusing");
   cluster.leader = "pd-3:2379";
   const before = clock.now();
-  const pd = await clock.run(Pd.connect(THREE, options));
+  const pd = await clock.run(Pd.connect(THREE_MEMBERS, options));
   assert.equal(clock.now() - before, 500, "a silent member is waited for only for a short time");
   await pd.close();
   assert.equal(clock.pendingTimers, 0);
@@ -45,8 +45,8 @@ test("[PD-007] connect() rejects addresses that belong to different clusters", a
 
 test("[PD-007] connect() rejects a cluster whose ID differs from expectClusterId", async () => {
   const { clock, options } = pdNetwork();
-  const connecting = Pd.connect("pd-1:2379", { ...options, expectClusterId: 9n });
-  await rejectsKind(clock.run(connecting), "cluster-mismatch");
+  const connectPromise = Pd.connect("pd-1:2379", { ...options, expectClusterId: 9n });
+  await rejectsKind(clock.run(connectPromise), "cluster-mismatch");
 });
 
 test("[PD-007] a GetMembers response with another cluster ID is ignored", async () => {
@@ -70,13 +70,13 @@ test("[PD-007] a GetMembers response with another cluster ID is ignored", async 
 test("[PD-002] connect() with waitForPd retries while the cluster starts up", async () => {
   const { clock, network, cluster, options } = pdNetwork();
   network.setLink("pd-1:2379", "refusing");
-  const connecting = Pd.connect("pd-1:2379", { ...options, waitForPd: true });
+  const connectPromise = Pd.connect("pd-1:2379", { ...options, waitForPd: true });
   await clock.advance(600);
   network.setLink("pd-1:2379", "up");
   cluster.leader = undefined;
   await clock.advance(1_500);
   cluster.leader = "pd-1:2379";
-  const pd = await clock.run(connecting);
+  const pd = await clock.run(connectPromise);
   assert.ok(cluster.callsOf("GetMembers").length > 1);
   await pd.close();
 });
@@ -86,16 +86,16 @@ test("connect() fails immediately if every address refuses the connection, and r
   network.setLink("pd-1:2379", "refusing");
   network.setLink("pd-2:2379", "refusing");
   const before = clock.now();
-  const connecting = Pd.connect(["pd-1:2379", "pd-2:2379"], options);
-  const error = await rejectsKind(clock.run(connecting), "connection");
+  const connectPromise = Pd.connect(["pd-1:2379", "pd-2:2379"], options);
+  const error = await rejectsKind(clock.run(connectPromise), "connection");
   assert.equal(clock.now(), before);
   assert.equal(error.context.attempts, 1);
   assert.equal(clock.pendingTimers, 0);
   network.setLink("pd-2:2379", "silent");
-  const again = Pd.connect(["pd-1:2379", "pd-2:2379"], options);
+  const secondConnect = Pd.connect(["pd-1:2379", "pd-2:2379"], options);
   await clock.advance(5_000);
   network.setLink("pd-1:2379", "up");
-  await (await clock.run(again)).close();
+  await (await clock.run(secondConnect)).close();
 });
 
 test("calls wait for a cluster that is being bootstrapped", async () => {
@@ -115,8 +115,8 @@ test("a connect() timeout lists the error of each address", async () => {
   network.setLink("pd-1:2379", "silent");
   network.setLink("pd-2:2379", "refusing");
   const before = clock.now();
-  const connecting = Pd.connect(["pd-1:2379", "pd-2:2379"], { ...options, connectTimeoutMs: 2_000 });
-  const error = await rejectsKind(clock.run(connecting), "timeout");
+  const connectPromise = Pd.connect(["pd-1:2379", "pd-2:2379"], { ...options, connectTimeoutMs: 2_000 });
+  const error = await rejectsKind(clock.run(connectPromise), "timeout");
   assert.match(error.message, /"pd-1:2379": .*"pd-2:2379": .*connection refused/);
   assert.equal(clock.now() - before, 2_000);
   assert.equal(error.context.operation, "connect");
@@ -130,10 +130,10 @@ test("connect() rejects with the abort reason if its signal is aborted before or
   const aborted = Pd.connect("pd-1:2379", { ...options, signal: AbortSignal.abort(reason) });
   await assert.rejects(aborted, (error) => error === reason);
   const controller = new AbortController();
-  const connecting = Pd.connect("pd-1:2379", { ...options, signal: controller.signal });
+  const connectPromise = Pd.connect("pd-1:2379", { ...options, signal: controller.signal });
   await clock.advance(100);
   controller.abort(reason);
-  await assert.rejects(connecting, (error) => error === reason);
+  await assert.rejects(connectPromise, (error) => error === reason);
   await clock.advance(0);
   assert.equal(clock.pendingTimers, 0);
   assert.equal(network.openCalls("pd-1:2379"), 0);
@@ -163,7 +163,7 @@ test("[KV-015] [PD-001] connect() rejects TLS options combined with http:// addr
 });
 
 test("[PD-006] [PD-008] members are refreshed every minute, and concurrent members() calls share one refresh", async () => {
-  const { clock, cluster, pd, events } = await pdSetup({ addresses: THREE });
+  const { clock, cluster, pd, events } = await pdSetup({ addresses: THREE_MEMBERS });
   const memberRequests = () => cluster.callsOf("GetMembers").length;
   const before = memberRequests();
   cluster.leader = "pd-2:2379";
@@ -175,9 +175,9 @@ test("[PD-006] [PD-008] members are refreshed every minute, and concurrent membe
     { type: "pd-leader", address: "pd-1:2379" },
     { type: "pd-leader", address: "pd-2:2379" },
   ]);
-  const now = memberRequests();
+  const requestsBefore = memberRequests();
   await clock.run(Promise.all([pd.members(), pd.members(), pd.members()]));
-  assert.equal(memberRequests() - now, 3);
+  assert.equal(memberRequests() - requestsBefore, 3);
   await pd.close();
   assert.equal(clock.pendingTimers, 0);
 });

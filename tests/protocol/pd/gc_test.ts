@@ -28,20 +28,20 @@ function isTooOld(ts: Timestamp, safePoint: Timestamp): (error: unknown) => true
 test("[PD-073] safe points never regress, and the GC safe point cannot pass the transaction safe point", async () => {
   await withCluster(async (client) => {
     const { safePoints } = client.pd;
-    const early = await client.pd.timestamp();
-    const late = await client.pd.timestamp();
-    await assert.rejects(safePoints.advanceGcSafePoint(early), {
+    const earlierTs = await client.pd.timestamp();
+    const laterTs = await client.pd.timestamp();
+    await assert.rejects(safePoints.advanceGcSafePoint(earlierTs), {
       name: "RangeError",
       message: /transaction safe point is 0/,
     });
-    const moved = await safePoints.advanceTxnSafePoint(late);
-    assert.deepEqual({ ...moved }, { before: 0n, now: late, blocker: undefined });
-    await assert.rejects(safePoints.advanceTxnSafePoint(early), {
+    const advanceResult = await safePoints.advanceTxnSafePoint(laterTs);
+    assert.deepEqual({ ...advanceResult }, { before: 0n, now: laterTs, blocker: undefined });
+    await assert.rejects(safePoints.advanceTxnSafePoint(earlierTs), {
       name: "RangeError",
       message: /expected a later one/,
     });
-    assert.equal(await safePoints.advanceGcSafePoint(late), late);
-    assert.equal(await safePoints.advanceGcSafePoint(early), late);
+    assert.equal(await safePoints.advanceGcSafePoint(laterTs), laterTs);
+    assert.equal(await safePoints.advanceGcSafePoint(earlierTs), laterTs);
   });
 });
 
@@ -49,8 +49,8 @@ test("[PD-070] a GC barrier blocks the transaction safe point until it is delete
   await withCluster(async (client) => {
     const { safePoints } = client.pd;
     const ts = await client.pd.timestamp();
-    const later = await client.pd.timestamp();
-    const barrier: PdGcBarrier = { name: "backup", ts: later, ttlMs: 1500 };
+    const laterTs = await client.pd.timestamp();
+    const barrier: PdGcBarrier = { name: "backup", ts: laterTs, ttlMs: 1500 };
     // PD stores the TTL in seconds, rounded up.
     assert.deepEqual({ ...await safePoints.setBarrier(barrier) }, { ...barrier, ttlMs: 2000 });
     await safePoints.setBarrier({ name: "backup", ts, ttlMs: Infinity });
@@ -64,7 +64,7 @@ test("[PD-070] a GC barrier blocks the transaction safe point until it is delete
     assert.equal(await safePoints.deleteBarrier("backup"), undefined);
     const safePoint = await client.pd.timestamp();
     await safePoints.advanceTxnSafePoint(safePoint);
-    await assert.rejects(safePoints.setBarrier(barrier), isTooOld(later, safePoint));
+    await assert.rejects(safePoints.setBarrier(barrier), isTooOld(laterTs, safePoint));
   });
 });
 
@@ -76,10 +76,10 @@ test("[PD-070] an expired barrier is not listed and does not block the safe poin
     await safePoints.setBarrier({ name: "backup", ts, ttlMs: 2000 });
     await clock.advance(3000);
     assert.deepEqual((await safePoints.state()).barriers, []);
-    const later = await client.pd.timestamp();
-    assert.deepEqual({ ...await safePoints.advanceTxnSafePoint(later) }, {
+    const laterTs = await client.pd.timestamp();
+    assert.deepEqual({ ...await safePoints.advanceTxnSafePoint(laterTs) }, {
       before: 0n,
-      now: later,
+      now: laterTs,
       blocker: undefined,
     });
     assert.equal(await safePoints.deleteBarrier("backup"), undefined);
@@ -90,23 +90,23 @@ test("[PD-070] invalid barriers and safe points are rejected without an RPC", as
   await withCluster(async (client, cluster) => {
     const { safePoints } = client.pd;
     const ts = await client.pd.timestamp();
-    const good = { name: "backup", ts, ttlMs: 1000 };
+    const validBarrier = { name: "backup", ts, ttlMs: 1000 };
     for (const name of ["", "gc_worker"]) {
-      await assert.rejects(safePoints.setBarrier({ ...good, name }), RangeError);
+      await assert.rejects(safePoints.setBarrier({ ...validBarrier, name }), RangeError);
       await assert.rejects(safePoints.deleteBarrier(name), RangeError);
     }
     for (const ttlMs of [0, -1, NaN]) {
-      await assert.rejects(safePoints.setBarrier({ ...good, ttlMs }), RangeError);
+      await assert.rejects(safePoints.setBarrier({ ...validBarrier, ttlMs }), RangeError);
     }
-    for (const bad of [{ name: 1 }, { ts: 1 }, { ttlMs: "1" }]) {
-      await assert.rejects(safePoints.setBarrier({ ...good, ...bad } as never), TypeError);
+    for (const invalidValue of [{ name: 1 }, { ts: 1 }, { ttlMs: "1" }]) {
+      await assert.rejects(safePoints.setBarrier({ ...validBarrier, ...invalidValue } as never), TypeError);
     }
-    for (const bad of [0n, -1n, 2n ** 63n] as Timestamp[]) {
-      await assert.rejects(safePoints.setBarrier({ ...good, ts: bad }), RangeError);
-      await assert.rejects(safePoints.advanceTxnSafePoint(bad), RangeError);
-      await assert.rejects(safePoints.advanceGcSafePoint(bad), RangeError);
+    for (const invalidValue of [0n, -1n, 2n ** 63n] as Timestamp[]) {
+      await assert.rejects(safePoints.setBarrier({ ...validBarrier, ts: invalidValue }), RangeError);
+      await assert.rejects(safePoints.advanceTxnSafePoint(invalidValue), RangeError);
+      await assert.rejects(safePoints.advanceGcSafePoint(invalidValue), RangeError);
     }
-    await assert.rejects(safePoints.setBarrier(good, { isglobal: true } as never), TypeError);
+    await assert.rejects(safePoints.setBarrier(validBarrier, { isglobal: true } as never), TypeError);
     await assert.rejects(safePoints.setBarrier(undefined as never), TypeError);
     assert.deepEqual(["SetGCBarrier", "AdvanceTxnSafePoint"].map((name) => cluster.calls.get(name)), [0, 0]);
   });
@@ -146,19 +146,19 @@ test("[PD-070] [PD-073] barriers fall back to service safe points on a PD withou
     const ts = await client.pd.timestamp();
     const barrier = { name: "backup", ts, ttlMs: 60_000 };
     assert.deepEqual(await safePoints.setBarrier(barrier), barrier);
-    const wanted = await client.pd.timestamp();
-    assert.deepEqual({ ...await safePoints.advanceTxnSafePoint(wanted) }, {
+    const targetTs = await client.pd.timestamp();
+    assert.deepEqual({ ...await safePoints.advanceTxnSafePoint(targetTs) }, {
       before: 0n,
       now: ts,
       blocker: "backup",
     });
     assert.equal(await safePoints.deleteBarrier("backup"), undefined);
-    assert.equal((await safePoints.advanceTxnSafePoint(wanted)).now, wanted);
-    assert.equal(await safePoints.advanceGcSafePoint(wanted), wanted);
-    await assert.rejects(safePoints.setBarrier(barrier), isTooOld(ts, wanted));
+    assert.equal((await safePoints.advanceTxnSafePoint(targetTs)).now, targetTs);
+    assert.equal(await safePoints.advanceGcSafePoint(targetTs), targetTs);
+    await assert.rejects(safePoints.setBarrier(barrier), isTooOld(ts, targetTs));
     await assert.rejects(safePoints.states(), hasKind("unsupported"));
     await assert.rejects(
-      safePoints.setBarrier({ ...barrier, ts: wanted }, { isGlobal: true }),
+      safePoints.setBarrier({ ...barrier, ts: targetTs }, { isGlobal: true }),
       hasKind("unsupported"),
     );
   });
@@ -172,25 +172,30 @@ test("[KS-014] [PD-072] a keyspace uses keyspace-level or unified GC according t
     newer: { gc_management_type: "unified", safe_point_version: "v2" },
   };
   for (const [name, config] of Object.entries(configs)) cluster.createKeyspace(name, { config });
-  const own = await connect(cluster, { keyspace: "own", dataMode: "txn" });
-  const shared = await connect(cluster, { keyspace: "shared", dataMode: "txn" });
+  const keyspaceGcClient = await connect(cluster, { keyspace: "own", dataMode: "txn" });
+  const unifiedGcClient = await connect(cluster, { keyspace: "shared", dataMode: "txn" });
   try {
-    const hasOwn: Record<string, boolean> = {};
-    for await (const { name, hasOwnGc } of own.pd.keyspaces.list()) hasOwn[name] = hasOwnGc;
-    const { DEFAULT: _, ...others } = hasOwn;
+    const hasOwnGcByName: Record<string, boolean> = {};
+    for await (const { name, hasOwnGc } of keyspaceGcClient.pd.keyspaces.list()) {
+      hasOwnGcByName[name] = hasOwnGc;
+    }
+    const { DEFAULT: _, ...others } = hasOwnGcByName;
     assert.deepEqual(others, { shared: false, own: true, old: true, newer: false });
-    const [ofOwn, ofShared] = [await own.pd.timestamp(), await own.pd.timestamp()];
-    await own.pd.safePoints.advanceTxnSafePoint(ofOwn);
-    await shared.pd.safePoints.advanceTxnSafePoint(ofShared);
-    const id = (await own.pd.keyspaces.get("own"))?.id;
-    const { states } = await own.pd.safePoints.states();
+    const [keyspaceSafePoint, unifiedSafePoint] = [
+      await keyspaceGcClient.pd.timestamp(),
+      await keyspaceGcClient.pd.timestamp(),
+    ];
+    await keyspaceGcClient.pd.safePoints.advanceTxnSafePoint(keyspaceSafePoint);
+    await unifiedGcClient.pd.safePoints.advanceTxnSafePoint(unifiedSafePoint);
+    const id = (await keyspaceGcClient.pd.keyspaces.get("own"))?.id;
+    const { states } = await keyspaceGcClient.pd.safePoints.states();
     assert.deepEqual(states.map(({ keyspaceId, txnSafePoint }) => [keyspaceId, txnSafePoint]), [
-      [undefined, ofShared],
-      [id, ofOwn],
+      [undefined, unifiedSafePoint],
+      [id, keyspaceSafePoint],
     ]);
   } finally {
-    await own.close();
-    await shared.close();
+    await keyspaceGcClient.close();
+    await unifiedGcClient.close();
     await cluster.close();
   }
 });

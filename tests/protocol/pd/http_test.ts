@@ -38,8 +38,8 @@ test("[PD-080] http() retries an unavailable PD but not a 404", async () => {
     cluster.faults.add({ method, times: 2 }, fault.grpcStatus(GRPC.UNAVAILABLE));
     await pd.http("GET", STORES);
     assert.equal(cluster.calls.get(method), 3);
-    const missing = { kind: "server", status: 404, message: /PD returned 404: .*store 99 not found/ };
-    await assert.rejects(pd.http("GET", "/pd/api/v1/store/99"), missing);
+    const notFoundError = { kind: "server", status: 404, message: /PD returned 404: .*store 99 not found/ };
+    await assert.rejects(pd.http("GET", "/pd/api/v1/store/99"), notFoundError);
     assert.equal(cluster.calls.get("GET /pd/api/v1/store/{id}"), 1);
     await assert.rejects(pd.http("GET", "/pd/api/v9/stores"), (error) => {
       assert.ok(error instanceof PdHttpError);
@@ -125,10 +125,10 @@ for (const apiVersion of ["v1", "v2"] as const) {
       const constraints = [{ key: "disk", op: "in", values: ["ssd"] }] as const;
       const rule = { group: "own/a", id: "%1", role: "learner", count: 1, constraints } as const;
       await pd.placement.set({ ...rule, range: { prefix: "b" } });
-      const all = await pd.placement.list();
-      assert.deepEqual(all.map(({ id }) => id), ["%1", "default"]);
-      assert.deepEqual({ ...all[0] }, { ...rule, range, index: 0, override: false, locationLabels: [] });
-      assert.deepEqual(all[1]?.range, { start: new Uint8Array(0), end: new Uint8Array(0) });
+      const rules = await pd.placement.list();
+      assert.deepEqual(rules.map(({ id }) => id), ["%1", "default"]);
+      assert.deepEqual({ ...rules[0] }, { ...rule, range, index: 0, override: false, locationLabels: [] });
+      assert.deepEqual(rules[1]?.range, { start: new Uint8Array(0), end: new Uint8Array(0) });
       await pd.placement.delete(rule.group, rule.id);
       await pd.placement.delete(rule.group, rule.id);
       assert.equal((await pd.placement.list()).length, 1);
@@ -137,7 +137,7 @@ for (const apiVersion of ["v1", "v2"] as const) {
 
       await pd.labels.set({ id: "x/y", labels: { schedule: "deny" }, ranges: [{ prefix: "b" }] });
       const labels = new Map([["schedule", "deny"]]);
-      assert.deepEqual((await pd.labels.list()).map((one) => ({ ...one })), [
+      assert.deepEqual((await pd.labels.list()).map((labelRule) => ({ ...labelRule })), [
         { id: "x/y", index: 0, labels, ranges: [range] },
       ]);
       assert.deepEqual([await pd.labels.delete("x/y"), await pd.labels.delete("x/y")], [true, false]);

@@ -57,9 +57,9 @@ const WRITES: Readonly<Record<string, Call>> = {
   "config.store": (pd, options) => pd.config.store("/global/config", [{ name: "a" }], options),
 };
 
-const ALL = { ...CALLS, ...WRITES };
+const ALL_CALLS = { ...CALLS, ...WRITES };
 
-for (const [name, call] of Object.entries(ALL)) {
+for (const [name, call] of Object.entries(ALL_CALLS)) {
   test(`${name}() fails within its timeout if PD is unreachable`, async () => {
     const { clock, network, pd } = await pdSetup({ addresses: ["pd-1:2379", "pd-2:2379"] });
     for (const state of ["silent", "refusing"] as const) {
@@ -128,14 +128,14 @@ for (const [name, call] of Object.entries(ALL)) {
 
   test(`${name}() rejects invalid options`, async () => {
     const { cluster, pd } = await pdSetup();
-    const seen = cluster.calls.length;
+    const callsBefore = cluster.calls.length;
     for (const timeoutMs of [0, -1, NaN, Infinity]) {
       await assert.rejects(async () => await call(pd, { timeoutMs }), RangeError);
     }
     await assert.rejects(async () => await call(pd, { timeoutMs: "1" as unknown as number }), TypeError);
     await assert.rejects(async () => await call(pd, { signal: {} as AbortSignal }), TypeError);
     await assert.rejects(async () => await call(pd, { timeout: 1 } as CallOptions), TypeError);
-    assert.equal(cluster.calls.length, seen);
+    assert.equal(cluster.calls.length, callsBefore);
     await pd.close();
   });
 }
@@ -152,15 +152,15 @@ test("a completed call removes its abort listener", async () => {
   let listeners = 0;
   const { signal } = controller;
   const [add, remove] = [signal.addEventListener.bind(signal), signal.removeEventListener.bind(signal)];
-  signal.addEventListener = (...all: Parameters<typeof add>) => {
+  signal.addEventListener = (...args: Parameters<typeof add>) => {
     listeners++;
-    add(...all);
+    add(...args);
   };
-  signal.removeEventListener = (...all: Parameters<typeof remove>) => {
+  signal.removeEventListener = (...args: Parameters<typeof remove>) => {
     listeners--;
-    remove(...all);
+    remove(...args);
   };
-  for (const [name, call] of Object.entries(ALL)) {
+  for (const [name, call] of Object.entries(ALL_CALLS)) {
     await clock.run(call(pd, { signal }));
     assert.equal(listeners, 0, name);
   }

@@ -96,9 +96,9 @@ test("[PD-050] [REG-010] a missing region or leader is returned as undefined", a
     assert.equal(await clock.run(lookUp()), undefined);
   }
   cluster.on["GetRegionByID"] = ({ request }) => ({ ...region(request.regionId, EMPTY, EMPTY), leader: {} });
-  const found = await clock.run(pd.regionById(3n));
-  assert.equal(found?.id, 3n);
-  assert.equal(found?.leader, undefined);
+  const result = await clock.run(pd.regionById(3n));
+  assert.equal(result?.id, 3n);
+  assert.equal(result?.leader, undefined);
   await pd.close();
 });
 
@@ -110,37 +110,39 @@ test("[KS-012] [KS-001] [KS-002] [KS-005] [KS-015] region and split keys are enc
     [v2Codec("raw", 5), key("k"), encodeBytes(Uint8Array.of(0x72, 0, 0, 5, 0x6b))],
     [v2Codec("txn", 5), key("k"), encodeBytes(Uint8Array.of(0x78, 0, 0, 5, 0x6b))],
   ] as const;
-  for (const [keys, user, wire] of rows) {
+  for (const [keys, userKey, encodedKey] of rows) {
     const view = pd.with({ keys });
     for (const method of ["GetRegion", "GetPrevRegion"]) {
       cluster.on[method] = ({ request }) => {
-        assert.deepEqual(request.regionKey, wire);
-        return region(1n, wire, EMPTY);
+        assert.deepEqual(request.regionKey, encodedKey);
+        return region(1n, encodedKey, EMPTY);
       };
     }
-    for (const found of [await clock.run(view.region(user)), await clock.run(view.previousRegion(user))]) {
-      assert.deepEqual(found?.start, user);
-      assert.deepEqual(found?.end, EMPTY);
+    for (
+      const result of [await clock.run(view.region(userKey)), await clock.run(view.previousRegion(userKey))]
+    ) {
+      assert.deepEqual(result?.start, userKey);
+      assert.deepEqual(result?.end, EMPTY);
     }
     cluster.on["GetRegion"] = () => region(1n, EMPTY, EMPTY);
-    const seen: Uint8Array[] = [];
+    const sentSplitKeys: Uint8Array[] = [];
     cluster.on["SplitRegions"] = ({ request }) => {
-      seen.push(...request.splitKeys);
+      sentSplitKeys.push(...request.splitKeys);
       return { finishedPercentage: 100n, regionsId: [9n] };
     };
     // Unlike client-go, SplitAndScatterRegions encodes its keys too.
     cluster.on["SplitAndScatterRegions"] = ({ request }) => {
-      seen.push(...request.splitKeys);
+      sentSplitKeys.push(...request.splitKeys);
       return { splitFinishedPercentage: 50n, scatterFinishedPercentage: 20n, regionsId: [9n] };
     };
-    assert.deepEqual(await clock.run(view.splitRegions([user])), {
+    assert.deepEqual(await clock.run(view.splitRegions([userKey])), {
       finishedPercentage: 100,
       regionIds: [9n],
     });
     const call = { deadline: Deadline.never(clock), scatter: true };
-    const scattered = await clock.run(view.meta().splitRegions([user], call));
+    const scattered = await clock.run(view.meta().splitRegions([userKey], call));
     assert.deepEqual(scattered, { finishedPercentage: 50, regionIds: [9n] });
-    assert.deepEqual(seen, [wire, wire]);
+    assert.deepEqual(sentSplitKeys, [encodedKey, encodedKey]);
   }
   await pd.close();
 });
@@ -151,8 +153,8 @@ test("[KS-006] a region outside the keyspace is undefined, and one that overlaps
   cluster.on["GetRegionByID"] = () => region(1n, encodeBytes(Uint8Array.of(0x72, 0, 0, 6)), EMPTY);
   assert.equal(await clock.run(view.regionById(1n)), undefined);
   cluster.on["GetRegionByID"] = () => region(1n, EMPTY, encodeBytes(Uint8Array.of(0x72, 0, 0, 5, 1)));
-  const found = await clock.run(view.regionById(1n));
-  assert.deepEqual([found?.start, found?.end], [EMPTY, Uint8Array.of(1)]);
+  const result = await clock.run(view.regionById(1n));
+  assert.deepEqual([result?.start, result?.end], [EMPTY, Uint8Array.of(1)]);
   await pd.close();
 });
 
@@ -169,19 +171,19 @@ test("[KS-006] undecodable region boundaries fail without a retry", async () => 
 
 test("[PD-052] regions() paginates across gaps and stops when the consumer exits", async () => {
   const { clock, cluster, pd } = await pdSetup();
-  const all = splitRegions(["b", "d", "f", "h"]).filter((_, index) => index !== 2);
+  const records = splitRegions(["b", "d", "f", "h"]).filter((_, index) => index !== 2);
   cluster.on["ScanRegions"] = ({ request: { startKey, endKey, limit } }) => {
     const before = (a: Uint8Array, b: Uint8Array) => compareBytes(a, b) < 0;
-    const hits = all.filter(({ region }) => {
+    const hits = records.filter(({ region }) => {
       const { startKey: start, endKey: end } = region as { startKey: Uint8Array; endKey: Uint8Array };
       return (end.length === 0 || before(startKey, end)) && (endKey.length === 0 || before(start, endKey));
     });
     return { regions: hits.slice(0, limit) };
   };
   const ids = async (range: Parameters<typeof pd.regions>[0], pageSize: number) => {
-    const found: bigint[] = [];
-    for await (const { id } of pd.regions(range, { pageSize })) found.push(id);
-    return found;
+    const result: bigint[] = [];
+    for await (const { id } of pd.regions(range, { pageSize })) result.push(id);
+    return result;
   };
   assert.deepEqual(await clock.run(ids({}, 2)), [10n, 20n, 40n, 50n]);
   assert.deepEqual(await clock.run(ids({ start: "c", end: "g" }, 1)), [20n, 40n]);
@@ -203,8 +205,8 @@ test("[PD-053] batchScanRegions() sends one request for all ranges", async () =>
     end: EMPTY,
   }];
   const scan = { limit: 9, needBuckets: true, containAllKeyRange: true };
-  const found = await clock.run(pd.meta().batchScanRegions(ranges, scan, call));
-  assert.deepEqual(found.map(({ id }) => id), [10n, 20n, 30n]);
+  const result = await clock.run(pd.meta().batchScanRegions(ranges, scan, call));
+  assert.deepEqual(result.map(({ id }) => id), [10n, 20n, 30n]);
   const { request } = cluster.callsOf("BatchScanRegions")[0] ?? {};
   assert.equal(request.ranges.length, 2, "an empty range is omitted");
   assert.deepEqual([request.limit, request.needBuckets, request.containAllKeyRange], [9, true, true]);
@@ -225,8 +227,8 @@ test("[PD-053] batchScanRegions() falls back to ScanRegions permanently if Batch
   const ranges = [{ start: key("a"), end: key("c") }, { start: key("cc"), end: EMPTY }];
   const call = { deadline: Deadline.never(clock) };
   for (const [limit, ids] of [[0, [10n, 20n, 30n]], [2, [10n, 20n]], [3, [10n, 20n, 30n]]] as const) {
-    const found = await clock.run(pd.meta().batchScanRegions(ranges, { limit }, call));
-    assert.deepEqual(found.map(({ id }) => id), ids);
+    const result = await clock.run(pd.meta().batchScanRegions(ranges, { limit }, call));
+    assert.deepEqual(result.map(({ id }) => id), ids);
   }
   assert.equal(cluster.callsOf("BatchScanRegions").length, 1, "also by another view of the same client");
   await pd.close();
@@ -274,8 +276,11 @@ test("[PD-055] store() and stores() omit tombstone stores", async () => {
     { id: 5n, address: "s5:20160", nodeState: 3 },
   ];
   cluster.on["GetAllStores"] = () => ({ stores });
-  const found = await clock.run(pd.stores());
-  assert.deepEqual(found.map(({ id, state }) => [id, state]), [[1n, "up"], [2n, "offline"], [3n, "offline"]]);
+  const result = await clock.run(pd.stores());
+  assert.deepEqual(result.map(({ id, state }) => [id, state]), [[1n, "up"], [2n, "offline"], [
+    3n,
+    "offline",
+  ]]);
   assert.equal(cluster.callsOf("GetAllStores")[0]?.request.excludeTombstoneStores, true);
   cluster.on["GetStore"] = ({ request }) => ({ store: stores[Number(request.storeId) - 1] });
   assert.deepEqual(await clock.run(pd.store(1n)), {
@@ -373,7 +378,7 @@ test("[PD-056] [PD-058] scatterRegions() returns its progress, and operator() th
 
 test("[PD-075] [KS-013] keyspaces are loaded by name, by ID and as a list", async () => {
   const { clock, cluster, pd } = await pdSetup();
-  const all = Array.from({ length: 250 }, (_, id) => ({
+  const records = Array.from({ length: 250 }, (_, id) => ({
     // An old PD omits the ID of the default keyspace.
     ...(id === 0 ? {} : { keyspace: { case: "id", value: id } }),
     name: id === 0 ? "DEFAULT" : `ks${id}`,
@@ -382,18 +387,18 @@ test("[PD-075] [KS-013] keyspaces are loaded by name, by ID and as a list", asyn
     config: { gc_management_type: "unified" },
   }));
   cluster.on["LoadKeyspace"] = ({ request }) => {
-    const keyspace = all.find(({ name }) => name === request.name);
+    const keyspace = records.find(({ name }) => name === request.name);
     return keyspace === undefined
       ? { errorType: "ENTRY_NOT_FOUND", text: "keyspace does not exist" }
       : { keyspace };
   };
   cluster.on["LoadKeyspaceByID"] = ({ request }) => {
-    const keyspace = all[request.keyspace.value];
+    const keyspace = records[request.keyspace.value];
     return keyspace === undefined ? { errorType: "UNKNOWN", text: "keyspace does not exist" } : { keyspace };
   };
   cluster.on["GetAllKeyspaces"] = ({ request }) => {
-    const from = request.startKeyspace.value;
-    return { keyspaces: all.slice(from, from + request.limit) };
+    const startId = request.startKeyspace.value;
+    return { keyspaces: records.slice(startId, startId + request.limit) };
   };
   assert.deepEqual(await clock.run(pd.keyspaces.get("DEFAULT")), {
     id: 0,
@@ -424,12 +429,12 @@ test("[PD-075] [KS-013] keyspaces are loaded by name, by ID and as a list", asyn
     const error = await rejectsKind(clock.run(pd.keyspaces.getEnabled(name ?? "")), "keyspace-not-found");
     assert.match(error.message, new RegExp(state ?? ""));
   }
-  const listed: number[] = [];
+  const listedIds: number[] = [];
   const list = async () => {
-    for await (const { id } of pd.keyspaces.list()) listed.push(id);
+    for await (const { id } of pd.keyspaces.list()) listedIds.push(id);
   };
   await list();
-  assert.deepEqual(listed, all.map((_, id) => id));
+  assert.deepEqual(listedIds, records.map((_, id) => id));
   assert.equal(cluster.callsOf("GetAllKeyspaces").filter(({ request }) => request.limit > 1).length, 3);
   await pd.close();
 });

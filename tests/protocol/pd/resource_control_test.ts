@@ -29,7 +29,10 @@ interface Fixture {
 }
 
 /** Runs `body` in virtual time, on a cluster with the resource group "slow" (100 RU/s). */
-async function inGroup(options: ClientOptions, body: (fixture: Fixture) => Promise<void>): Promise<void> {
+async function withResourceGroup(
+  options: ClientOptions,
+  body: (fixture: Fixture) => Promise<void>,
+): Promise<void> {
   const clock = new ManualClock();
   const cluster = await Playground.start({ stores: 1, clock });
   const admin = await clock.run(connect(cluster));
@@ -48,30 +51,30 @@ async function inGroup(options: ClientOptions, body: (fixture: Fixture) => Promi
 /** Sends sequential 1 KiB writes of 2.7 RU each and returns the elapsed virtual time. */
 async function putMany({ client, clock }: Fixture, count: number): Promise<number> {
   const value = new Uint8Array(1_020);
-  const beganAt = clock.now();
+  const startedAt = clock.now();
   for (let i = 0; i < count; i++) {
     await clock.run(client.raw.put(String(1_000 + i), value, { timeoutMs: 600_000 }));
   }
-  return clock.now() - beganAt;
+  return clock.now() - startedAt;
 }
 
 test("[RC-005] [RC-009] [RC-010] a group that has exhausted its tokens is throttled to its fill rate", async () => {
-  await inGroup({ resourceGroup: "slow" }, async (fixture) => {
-    const tookMs = await putMany(fixture, 1_000);
+  await withResourceGroup({ resourceGroup: "slow" }, async (fixture) => {
+    const elapsedMs = await putMany(fixture, 1_000);
     // 2,700 RU at 100 RU/s; the first second's tokens are available immediately.
-    assert.ok(tookMs > 15_000 && tookMs < 35_000, `${tookMs} ms`);
+    assert.ok(elapsedMs > 15_000 && elapsedMs < 35_000, `${elapsedMs} ms`);
   });
 });
 
 test("[RC-001] [KV-018] requests without a resource group are not throttled and acquire no tokens", async () => {
-  await inGroup({}, async (fixture) => {
+  await withResourceGroup({}, async (fixture) => {
     assert.equal(await putMany(fixture, 500), 0);
     assert.equal(fixture.cluster.calls.get("AcquireTokenBuckets"), 0);
   });
 });
 
 test("[RC-003] [RC-004] [RC-006] raw reads and writes are reported to PD as the group's consumption", async () => {
-  await inGroup({}, async ({ client, clock }) => {
+  await withResourceGroup({}, async ({ client, clock }) => {
     const raw = client.raw.with({ resourceGroup: "slow" });
     await clock.run(raw.put("key", new Uint8Array(1_021)));
     await clock.run(raw.get("key"));
@@ -94,7 +97,7 @@ test("[RC-003] [RC-004] [RC-006] raw reads and writes are reported to PD as the 
 });
 
 test("[RC-006] [RC-013] RU weights are loaded from PD's controller config", async () => {
-  await inGroup({ resourceGroup: "slow" }, async ({ client, cluster, clock }) => {
+  await withResourceGroup({ resourceGroup: "slow" }, async ({ client, cluster, clock }) => {
     const config = { "request-unit": { "write-base-cost": 10, "write-per-batch-base-cost": 0 } };
     const { put } = MetaStorage.method;
     const key = new TextEncoder().encode("resource_group/controller");
@@ -109,7 +112,7 @@ test("[RC-006] [RC-013] RU weights are loaded from PD's controller config", asyn
 });
 
 test("[RC-003] [RC-006] [REG-052] cross-zone request and response bytes are reported to PD", async () => {
-  await inGroup({ resourceGroup: "slow", zone: "a" }, async ({ client, cluster, clock }) => {
+  await withResourceGroup({ resourceGroup: "slow", zone: "a" }, async ({ client, cluster, clock }) => {
     const [first] = cluster.stores();
     cluster.labelStore(first?.id ?? 0n, { zone: "b" });
     await clock.run(client.raw.put("key", new Uint8Array(997)));
@@ -124,7 +127,7 @@ test("[RC-003] [RC-006] [REG-052] cross-zone request and response bytes are repo
 
 test("[RPC-026] [RC-007] [CFG-019] RU v2 is computed from the stores' counters and reported to PD", async () => {
   const version2 = { scale: 10, key: 1, write: 0, writeByte: 0 };
-  await inGroup({ resourceControl: { version2 } }, async ({ client, cluster, clock }) => {
+  await withResourceGroup({ resourceControl: { version2 } }, async ({ client, cluster, clock }) => {
     const details = new TransactionDetails();
     const options = { resourceGroup: "slow", details };
     await clock.run(client.transaction(async (txn) => {
@@ -150,7 +153,7 @@ test("[RPC-026] [RC-007] [CFG-019] RU v2 is computed from the stores' counters a
 });
 
 test("[RC-007] RU v2 costs of a read and a write match client-go's default weights", async () => {
-  await inGroup({}, async ({ client, clock }) => {
+  await withResourceGroup({}, async ({ client, clock }) => {
     const details = new TransactionDetails();
     await clock.run(client.transaction(async (txn) => {
       await txn.get("a");
@@ -164,7 +167,7 @@ test("[RC-007] RU v2 costs of a read and a write match client-go's default weigh
 });
 
 test("[RC-016] report() adds external consumption to a group", async () => {
-  await inGroup({}, async ({ client, clock }) => {
+  await withResourceGroup({}, async ({ client, clock }) => {
     const { resourceGroups } = client.pd;
     await clock.run(resourceGroups.report("slow", { readUnits: 5, cpuMs: 2.5 }));
     await clock.run(resourceGroups.report("slow", { readUnits: 1, version2Units: 3, otherZoneBytes: 10 }));
@@ -186,18 +189,18 @@ test("[RC-015] the penalty in a request is the group's consumption on other stor
     priority: 8,
     backgroundJobs: [],
   } as const;
-  const budget = new GroupController(group, { clock, onLow: () => {} });
+  const groupController = new GroupController(group, { clock, onLow: () => {} });
   const penalties: [bigint, number | undefined][] = [];
   const sender = withResourceControl({
     request: () => assert.fail("unexpected request()"),
     send: (region, { penalty }) => {
-      const used = penalty === undefined ? undefined : fromBinary(ConsumptionSchema, penalty);
-      penalties.push([region.leader.storeId, used?.writeBytes]);
+      const consumption = penalty === undefined ? undefined : fromBinary(ConsumptionSchema, penalty);
+      penalties.push([region.leader.storeId, consumption?.writeBytes]);
       return Promise.resolve({} as never);
     },
   }, {
-    find: () => budget,
-    load: () => Promise.resolve(budget),
+    find: () => groupController,
+    load: () => Promise.resolve(groupController),
     isExempt: () => false,
     weights: DEFAULT_WEIGHTS,
   } as unknown as ResourceGroupsController, {
@@ -227,7 +230,7 @@ test("[RC-015] the penalty in a request is the group's consumption on other stor
 });
 
 test("[OBS-063] [RC-005] TransactionDetails records the RU consumed and the time spent waiting for tokens", async () => {
-  await inGroup({}, async ({ client, clock }) => {
+  await withResourceGroup({}, async ({ client, clock }) => {
     const details = new TransactionDetails();
     const options = { resourceGroup: "slow", details, timeoutMs: 600_000 };
     for (let i = 0; i < 100; i++) {
@@ -246,7 +249,7 @@ test("[OBS-063] [RC-005] TransactionDetails records the RU consumed and the time
 });
 
 test("[RC-012] [RC-017] an unknown resource group fails with misuse", async () => {
-  await inGroup({ dataMode: "mixed" }, async ({ client, clock }) => {
+  await withResourceGroup({ dataMode: "mixed" }, async ({ client, clock }) => {
     const raw = client.raw.with({ resourceGroup: "missing" });
     await rejectsKind(clock.run(raw.put("a", "1")), "misuse");
     await rejectsKind(
@@ -257,7 +260,7 @@ test("[RC-012] [RC-017] an unknown resource group fails with misuse", async () =
 });
 
 test("[RC-009] [RC-017] a call that cannot get tokens before its deadline fails immediately and is not sent", async () => {
-  await inGroup({ resourceGroup: "slow" }, async (fixture) => {
+  await withResourceGroup({ resourceGroup: "slow" }, async (fixture) => {
     const { client, cluster, clock } = fixture;
     await putMany(fixture, 500);
     // This write costs more tokens than the group's bucket refills in two seconds.
@@ -269,25 +272,25 @@ test("[RC-009] [RC-017] a call that cannot get tokens before its deadline fails 
 });
 
 test("[RC-011] a group keeps its fill rate while AcquireTokenBuckets times out", async () => {
-  await inGroup({ resourceGroup: "slow" }, async (fixture) => {
+  await withResourceGroup({ resourceGroup: "slow" }, async (fixture) => {
     await putMany(fixture, 10);
     const rule = fixture.cluster.faults.add({ method: "AcquireTokenBuckets" }, fault.dropRequest());
-    const tookMs = await putMany(fixture, 1_000);
-    assert.ok(tookMs > 15_000 && tookMs < 45_000, `${tookMs} ms`);
+    const elapsedMs = await putMany(fixture, 1_000);
+    assert.ok(elapsedMs > 15_000 && elapsedMs < 45_000, `${elapsedMs} ms`);
     assert.ok(rule.hits > 0);
   });
 });
 
 test("[RC-002] [RC-014] background jobs and internal requests are neither throttled nor charged", async () => {
-  await inGroup({}, async ({ client, cluster, clock }) => {
+  await withResourceGroup({}, async ({ client, cluster, clock }) => {
     await clock.run(client.pd.resourceGroups.change("default", { backgroundJobs: ["report"] }));
-    const beganAt = clock.now();
+    const startedAt = clock.now();
     for (let i = 0; i < 50; i++) {
       const requestSource = i % 2 === 0 ? "external_report" : "internal_others";
       const options = { resourceGroup: "slow", requestSource };
       await clock.run(client.transaction((txn) => txn.put("a", new Uint8Array(100_000)), options));
     }
-    assert.equal(clock.now(), beganAt);
+    assert.equal(clock.now(), startedAt);
     await clock.advance(30_000);
     const group = await clock.run(client.pd.resourceGroups.get("slow", { consumption: true }));
     assert.equal(group?.consumption?.writes, 0);
@@ -296,7 +299,7 @@ test("[RC-002] [RC-014] background jobs and internal requests are neither thrott
 });
 
 test("[RC-005] a request that waits for tokens is cancelled by its signal or by close()", async () => {
-  await inGroup({ resourceGroup: "slow" }, async (fixture) => {
+  await withResourceGroup({ resourceGroup: "slow" }, async (fixture) => {
     const { client, clock } = fixture;
     await putMany(fixture, 500);
     await clock.run(client.raw.put("large", new Uint8Array(1_000_000), { timeoutMs: 600_000 }));
@@ -314,7 +317,7 @@ test("[RC-005] a request that waits for tokens is cancelled by its signal or by 
 });
 
 test("[RC-012] [RC-013] a running client picks up changed RU weights and the deletion of its group", async () => {
-  await inGroup({ resourceGroup: "slow" }, async (fixture) => {
+  await withResourceGroup({ resourceGroup: "slow" }, async (fixture) => {
     const { client, cluster, clock } = fixture;
     await putMany(fixture, 1);
     const { put } = MetaStorage.method;

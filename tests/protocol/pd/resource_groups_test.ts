@@ -57,40 +57,43 @@ test("[PD-076] change() preserves unspecified settings and adds no tokens", asyn
 
 test("[PD-076] resource groups are scoped to a keyspace", async () => {
   const cluster = await Playground.start({ stores: 1, apiVersion: 2, keyspaces: ["one", "two"] });
-  const one = await connect(cluster, { keyspace: "one" });
-  const two = await connect(cluster, { keyspace: "two" });
+  const firstClient = await connect(cluster, { keyspace: "one" });
+  const secondClient = await connect(cluster, { keyspace: "two" });
   try {
-    assert.equal(await two.pd.resourceGroups.get("reports"), undefined);
-    await one.pd.resourceGroups.add("reports", { unitsPerSecond: 100 });
-    assert.equal(await two.pd.resourceGroups.get("reports"), undefined);
-    const names = async ({ pd }: typeof one) => (await pd.resourceGroups.list()).map(({ name }) => name);
-    assert.deepEqual([await names(one), await names(two)], [["default", "reports"], ["default"]]);
+    assert.equal(await secondClient.pd.resourceGroups.get("reports"), undefined);
+    await firstClient.pd.resourceGroups.add("reports", { unitsPerSecond: 100 });
+    assert.equal(await secondClient.pd.resourceGroups.get("reports"), undefined);
+    const names = async ({ pd }: typeof firstClient) =>
+      (await pd.resourceGroups.list()).map(({ name }) => name);
+    assert.deepEqual([await names(firstClient), await names(secondClient)], [["default", "reports"], [
+      "default",
+    ]]);
   } finally {
-    await one.close();
-    await two.close();
+    await firstClient.close();
+    await secondClient.close();
     await cluster.close();
   }
 });
 
 test("[PD-076] invalid group names and settings are rejected without an RPC", async () => {
   await withGroups(async (groups, cluster) => {
-    const ok = { unitsPerSecond: 1 };
-    const wrong: readonly [() => Promise<unknown>, typeof RangeError | typeof TypeError][] = [
-      [() => groups.add("", ok), RangeError],
-      [() => groups.add("ä".repeat(17), ok), RangeError],
+    const validSettings = { unitsPerSecond: 1 };
+    const invalidCalls: readonly [() => Promise<unknown>, typeof RangeError | typeof TypeError][] = [
+      [() => groups.add("", validSettings), RangeError],
+      [() => groups.add("ä".repeat(17), validSettings), RangeError],
       [() => groups.get(7 as unknown as string), TypeError],
-      [() => groups.add("a", {} as typeof ok), TypeError],
+      [() => groups.add("a", {} as typeof validSettings), TypeError],
       [() => groups.add("a", { unitsPerSecond: 0 }), RangeError],
       [() => groups.add("a", { unitsPerSecond: 1.5 }), RangeError],
-      [() => groups.add("a", { ...ok, burst: "endless" as "unlimited" }), RangeError],
-      [() => groups.add("a", { ...ok, burst: -1 }), RangeError],
+      [() => groups.add("a", { ...validSettings, burst: "endless" as "unlimited" }), RangeError],
+      [() => groups.add("a", { ...validSettings, burst: -1 }), RangeError],
       [() => groups.change("a", { priority: 17 }), RangeError],
       [() => groups.change("a", { backgroundJobs: "br" as unknown as string[] }), TypeError],
       [() => groups.change("a", { rate: 1 } as object), TypeError],
       [() => groups.get("a", { stats: true } as object), TypeError],
       [() => groups.delete("default"), RangeError],
     ];
-    for (const [call, type] of wrong) await assert.rejects(call(), type, String(call));
+    for (const [call, type] of invalidCalls) await assert.rejects(call(), type, String(call));
     for (
       const method of ["GetResourceGroup", "AddResourceGroup", "ModifyResourceGroup", "DeleteResourceGroup"]
     ) {

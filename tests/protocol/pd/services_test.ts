@@ -26,20 +26,20 @@ interface Fixture {
 /** Runs `body` against PD in microservice mode, then asserts that no timers leak. */
 async function withServices(
   body: (fixture: Fixture) => Promise<void>,
-  { seed = 1, cluster: more, pd: options }: {
+  { seed = 1, cluster: clusterOptions, pd: options }: {
     readonly seed?: number;
     readonly cluster?: PlaygroundOptions;
     readonly pd?: PdOptions;
   } = {},
 ): Promise<void> {
   const clock = new ManualClock();
-  const cluster = await Playground.start({ clock, pdMembers: 3, services: {}, ...more });
+  const cluster = await Playground.start({ clock, pdMembers: 3, services: {}, ...clusterOptions });
   const { transport, pd: addresses } = cluster.connectOptions();
   const events: ClientEvent[] = [];
   const environment = { clock, random: new SeededRandom(seed) };
   const observe = (event: ClientEvent): void => void events.push(event);
   const pd = await clock.run(Pd.connect(addresses, { transport, environment, observe, ...options }));
-  let last = 0n;
+  let lastTs = 0n;
   await body({
     clock,
     cluster,
@@ -47,8 +47,8 @@ async function withServices(
     events,
     nextTimestamp: async () => {
       const timestamp = await clock.run(pd.timestamp());
-      assert.ok(timestamp > last, `${timestamp} after ${last}`);
-      last = timestamp;
+      assert.ok(timestamp > lastTs, `${timestamp} after ${lastTs}`);
+      lastTs = timestamp;
       return timestamp;
     },
     tsoRequests: () => {
@@ -93,8 +93,8 @@ test("[PD-015] a TSO request waits for a primary election, and succeeds while th
     const stopped = cluster.services.stop("tso-1", { electionMs: 3_000 });
     const before = clock.now();
     await nextTimestamp();
-    const waited = clock.now() - before;
-    assert.ok(waited >= 3_000 && waited <= 3_500, `${waited} ms`);
+    const waitedMs = clock.now() - before;
+    assert.ok(waitedMs >= 3_000 && waitedMs <= 3_500, `${waitedMs} ms`);
     await stopped;
     await clock.advance(10_000);
     await nextTimestamp();
@@ -151,8 +151,8 @@ test("[PD-043] timestamps increase and no call fails while TSO switches between 
     const rounds: Record<string, number>[] = [];
     for (let round = 0; round < 3; round++) {
       for (const name of ["tso-1", "tso-2"]) await services.stop(name);
-      const waiting = Promise.all(Array.from({ length: 50 }, () => pd.timestamp()));
-      assert.equal(new Set(await clock.run(waiting)).size, 50);
+      const pendingTimestamps = Promise.all(Array.from({ length: 50 }, () => pd.timestamp()));
+      assert.equal(new Set(await clock.run(pendingTimestamps)).size, 50);
       await nextTimestamp();
       tsoRequests();
       await nextTimestamp();
@@ -166,8 +166,8 @@ test("[PD-043] timestamps increase and no call fails while TSO switches between 
       await nextTimestamp();
       rounds.push(tsoRequests());
     }
-    const [own, served] = [{ "pd-1": 1 }, { "tso-1": 1 }];
-    assert.deepEqual(rounds, [own, served, own, served, own, served]);
+    const [servedByPd, servedByTso] = [{ "pd-1": 1 }, { "tso-1": 1 }];
+    assert.deepEqual(rounds, [servedByPd, servedByTso, servedByPd, servedByTso, servedByPd, servedByTso]);
   }));
 
 test("[PD-043] timestamps do not regress if a TSO service with a lagging clock takes over", () =>
@@ -186,11 +186,11 @@ test("[PD-043] timestamps do not regress if a TSO service with a lagging clock t
 test("[PD-015] a keyspace gets timestamps from its keyspace group across splits, primary changes and merges", () =>
   withServices(async ({ clock, cluster, pd, tsoRequests }) => {
     const view = pd.with({ keys: v2Codec("txn", cluster.createKeyspace("shop").id) });
-    let last = 0n;
+    let lastTs = 0n;
     const nextTimestamp = async (): Promise<void> => {
       const timestamp = await clock.run(view.timestamp());
-      assert.ok(timestamp > last);
-      last = timestamp;
+      assert.ok(timestamp > lastTs);
+      lastTs = timestamp;
     };
     // PD would forward to the default group, so the client discovers the keyspace group first.
     await nextTimestamp();
@@ -326,16 +326,16 @@ test("[PD-017] tokens come from PD if the resource manager is unresponsive", asy
   const client = await clock.run(connect(cluster, { resourceControl: true }));
   await clock.run(client.pd.resourceGroups.add("slow", { unitsPerSecond: 1_000 }));
   const raw = client.raw.with({ resourceGroup: "slow" });
-  const use = async (): Promise<void> => {
+  const sendWrites = async (): Promise<void> => {
     for (let i = 0; i < 60; i++) {
       await clock.run(raw.put("key", "value"));
       await clock.advance(1_000);
     }
   };
-  await use();
+  await sendWrites();
   cluster.network.setLink(addressOf(cluster, "resource-manager-1"), "silent");
   cluster.calls.clear();
-  await use();
+  await sendWrites();
   assert.ok(cluster.calls.get("AcquireTokenBuckets", "pd-1") > 0);
   await clock.run(client.close());
   await cluster.close();
@@ -369,7 +369,7 @@ test("[PD-043] [PD-015] timestamps increase under random elections, restarts and
     const random = new SeededRandom(seed);
     await withServices(async ({ clock, cluster, pd }) => {
       const { services, network } = cluster;
-      const got: Timestamp[] = [];
+      const timestamps: Timestamp[] = [];
       const pending: Promise<void>[] = [];
       const names = ["tso-1", "tso-2", "tso-3"];
       const actions = [
@@ -383,18 +383,20 @@ test("[PD-043] [PD-015] timestamps increase under random elections, restarts and
           network.setLink(`${random.pick(names)}.playground:3379`, random.pick(["silent", "refusing", "up"])),
       ] as const;
       for (let step = 0; step < 40; step++) {
-        pending.push(pd.timestamp({ timeoutMs: 60_000 }).then((timestamp) => void got.push(timestamp)));
+        pending.push(
+          pd.timestamp({ timeoutMs: 60_000 }).then((timestamp) => void timestamps.push(timestamp)),
+        );
         // Ignore impossible actions, such as moving the primary while all servers are stopped.
         Promise.resolve().then(random.pick(actions)).catch(() => {});
         await clock.advance(random.int(600));
       }
       for (const name of names) network.setLink(`${name}.playground:3379`, "up");
       await clock.run(Promise.all(pending));
-      got.forEach((timestamp, index) => {
-        const before = got[index - 1] ?? 0n;
+      timestamps.forEach((timestamp, index) => {
+        const before = timestamps[index - 1] ?? 0n;
         assert.ok(timestamp > before, `seed ${seed}: ${timestamp} after ${before}`);
       });
-      assert.equal(got.length, 40, `seed ${seed}`);
+      assert.equal(timestamps.length, 40, `seed ${seed}`);
     }, {
       seed,
       cluster: { services: { tso: 3 } },
@@ -404,7 +406,7 @@ test("[PD-043] [PD-015] timestamps increase under random elections, restarts and
 });
 
 function addressOf(cluster: Playground, name: string): string {
-  const server = cluster.services.servers().find((one) => one.name === name);
+  const server = cluster.services.servers().find((candidate) => candidate.name === name);
   assert.ok(server !== undefined);
   return server.address;
 }

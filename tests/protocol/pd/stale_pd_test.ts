@@ -38,10 +38,10 @@ for (const [name, read] of Object.entries(READS)) {
           () => assert.rejects(read(client), { kind: "region-unavailable" }),
         );
         await clock.run(Promise.all(callers));
-        const reading = read(client);
+        const callPromise = read(client);
         await clock.advance(100);
         cluster.freezePdRegions(false);
-        await clock.run(reading);
+        await clock.run(callPromise);
       } finally {
         await clock.run(client.close());
       }

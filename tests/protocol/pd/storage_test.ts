@@ -34,8 +34,8 @@ test("[PD-077] meta storage keys can be read, listed, written and deleted", asyn
   assert.equal(text(await clock.run(storage.get("/a"))), "2");
   assert.equal(text(await clock.run(storage.get("/a", { revision: first.revision }))), "1");
 
-  const keys = async (...about: Parameters<typeof storage.list>) => {
-    const { entries, hasMore, revision } = await clock.run(storage.list(...about));
+  const keys = async (...args: Parameters<typeof storage.list>) => {
+    const { entries, hasMore, revision } = await clock.run(storage.list(...args));
     return [entries.map(({ key }) => text(key)), hasMore, revision];
   };
   assert.deepEqual(await keys({}), [["/a", "/a/b", "/b"], false, revision]);
@@ -44,10 +44,10 @@ test("[PD-077] meta storage keys can be read, listed, written and deleted", asyn
   assert.deepEqual(await keys({ start: "/a", end: "/a" }), [[], false, revision]);
   assert.deepEqual(await keys({}, { revision: first.revision }), [["/a"], false, revision]);
 
-  const gone = await clock.run(storage.delete("/a", { withPrevious: true }));
-  assert.deepEqual(gone, { revision: revision + 1n, previous: new TextEncoder().encode("2") });
-  const again = await clock.run(storage.delete("/a", { withPrevious: true }));
-  assert.deepEqual(again, { revision: revision + 1n, previous: undefined });
+  const firstDelete = await clock.run(storage.delete("/a", { withPrevious: true }));
+  assert.deepEqual(firstDelete, { revision: revision + 1n, previous: new TextEncoder().encode("2") });
+  const secondDelete = await clock.run(storage.delete("/a", { withPrevious: true }));
+  assert.deepEqual(secondDelete, { revision: revision + 1n, previous: undefined });
   assert.equal(await clock.run(storage.get("/a")), undefined);
 });
 
@@ -117,22 +117,24 @@ test("[PD-077] a watch ends on abort, return or close(), and leaks no timers", a
   const controller = new AbortController();
   const first = (signal?: AbortSignal) =>
     storage.watch({ prefix: "/quiet" }, { signal })[Symbol.asyncIterator]().next();
-  const endings = [first(controller.signal), first()].map((one) => one.then(() => assert.fail(), (e) => e));
-  const looped = (async () => {
+  const watchErrors = [first(controller.signal), first()].map((pendingNext) =>
+    pendingNext.then(() => assert.fail(), (e) => e)
+  );
+  const loopResult = (async () => {
     for await (const { changes } of storage.watch({})) return changes.length;
     return 0;
   })();
   await clock.advance(100);
   controller.abort("enough");
-  assert.equal(await clock.run(endings[0] as Promise<unknown>), "enough");
+  assert.equal(await clock.run(watchErrors[0] as Promise<unknown>), "enough");
   await clock.run(storage.put("/a", "1"));
-  assert.equal(await clock.run(looped), 1);
+  assert.equal(await clock.run(loopResult), 1);
   assert.equal(await clock.run(first(AbortSignal.abort("before")).catch((e) => e)), "before");
 
-  const late = storage.watch({})[Symbol.asyncIterator]();
+  const unreadWatch = storage.watch({})[Symbol.asyncIterator]();
   await clock.run(client.close());
-  hasKind("closed")(await clock.run(endings[1] as Promise<unknown>));
-  await rejectsKind(clock.run(late.next()), "closed");
+  hasKind("closed")(await clock.run(watchErrors[1] as Promise<unknown>));
+  await rejectsKind(clock.run(unreadWatch.next()), "closed");
   await cluster.close();
   await clock.advance(0);
   assert.equal(clock.pendingTimers, 0);
@@ -149,9 +151,9 @@ test("[PD-077] a slow consumer receives every change after its buffer overflows"
   const value = new Uint8Array(4_000_000);
   for (const name of names) await clock.run(storage.put(name, value));
   await clock.advance(100);
-  const seen: (string | undefined)[] = [];
-  for (const _ of names) seen.push(text((await clock.run(changes.next())).value?.changes[0]?.key));
-  assert.deepEqual(seen, names);
+  const receivedKeys: (string | undefined)[] = [];
+  for (const _ of names) receivedKeys.push(text((await clock.run(changes.next())).value?.changes[0]?.key));
+  assert.deepEqual(receivedKeys, names);
   assert.equal(cluster.calls.get("Watch"), 2, "the first stream was cancelled");
   await changes.return?.();
 });
@@ -162,8 +164,8 @@ test("[PD-077] a watch from a compacted revision fails, but an idle watch contin
   const { revision } = await clock.run(storage.put("/w/1", "1"));
   const watch = (afterRevision?: bigint) =>
     storage.watch({ prefix: "/w/" }, { afterRevision })[Symbol.asyncIterator]();
-  const quiet = watch(revision);
-  const next = nextChanges(quiet);
+  const idleWatch = watch(revision);
+  const next = nextChanges(idleWatch);
   await clock.advance(1_000);
   await clock.run(storage.put("/elsewhere", "1"));
   await clock.run(storage.put("/elsewhere", "2"));
@@ -175,7 +177,7 @@ test("[PD-077] a watch from a compacted revision fails, but an idle watch contin
   await clock.advance(5_000);
   await clock.run(storage.put("/w/1", "2"));
   assert.deepEqual(await clock.run(next), [["/w/1", "2"]]);
-  await quiet.return?.();
+  await idleWatch.return?.();
 });
 
 test("[PD-078] a global config watch delivers the items of one store() in one event", async () => {

@@ -25,7 +25,7 @@ async function withClock(
   }
 }
 
-const NOW = { waitMs: 0 };
+const NO_WAIT = { waitMs: 0 };
 
 test("300 change feeds share one GC barrier and a few GetGCState requests", () =>
   withClock(async (client, { calls }) => {
@@ -54,22 +54,22 @@ test("advance() updates the GC barrier in PD at the next renewal, even with a lo
 test("holdHistory() below the safe point is rejected without affecting other users of the shared GC barrier", () =>
   withClock(async (client) => {
     const ts = await client.pd.timestamp();
-    await client.gc(await client.pd.timestamp(), NOW);
+    await client.gc(await client.pd.timestamp(), NO_WAIT);
     const history = await client.holdHistory();
     await rejectsKind(client.holdHistory({ ts }), "snapshot-too-old");
     assert.equal(history.signal.aborted, false);
-    assert.equal((await client.gc(await client.pd.timestamp(), NOW)).safePoint, history.ts);
+    assert.equal((await client.gc(await client.pd.timestamp(), NO_WAIT)).safePoint, history.ts);
   }));
 
 test("holdHistory() moves the shared GC barrier back if it is concurrently advancing past the requested timestamp", () =>
   withClock(async (client, cluster, sleep) => {
     const first = await client.holdHistory();
     await client.holdHistory();
-    const slow = cluster.faults.add({ method: "SetGCBarrier", times: 1 }, fault.delay(100));
-    const releasing = first.release();
+    const delayRule = cluster.faults.add({ method: "SetGCBarrier", times: 1 }, fault.delay(100));
+    const releasePromise = first.release();
     await sleep(50);
-    assert.equal(slow.hits, 1);
-    await Promise.all([client.holdHistory({ ts: first.ts }), releasing]);
+    assert.equal(delayRule.hits, 1);
+    await Promise.all([client.holdHistory({ ts: first.ts }), releasePromise]);
     assert.deepEqual((await client.pd.safePoints.state()).barriers.map(({ ts }) => ts), [first.ts]);
   }));
 
@@ -86,12 +86,12 @@ test("gc() does not delete an expired barrier that is renewed during the cleanup
     const ts = await client.pd.timestamp();
     for (let i = 0; i < 130; i++) await client.pd.safePoints.setBarrier({ name: `b${i}`, ts, ttlMs: 1_000 });
     await sleep(5_000);
-    const slow = cluster.faults.add({ method: "DeleteGCBarrier" }, fault.delay(100));
-    const collecting = client.gc({ keepMs: 0 }, NOW);
+    const delayRule = cluster.faults.add({ method: "DeleteGCBarrier" }, fault.delay(100));
+    const gcPromise = client.gc({ keepMs: 0 }, NO_WAIT);
     await sleep(50);
-    assert.ok(slow.hits > 0);
+    assert.ok(delayRule.hits > 0);
     await client.pd.safePoints.setBarrier({ name: "b0", ts, ttlMs: 60_000 });
-    assert.equal((await collecting).safePoint, ts);
+    assert.equal((await gcPromise).safePoint, ts);
   }));
 
 test("locks.scan() fetches a timestamp, so it includes a transaction that has just begun", () =>
@@ -113,13 +113,13 @@ test("a split whose response is lost is undetermined", () =>
 test("an idle resource group stops acquiring tokens, and resumes on its next use", () =>
   withClock(async (client, { calls }, sleep) => {
     await client.pd.resourceGroups.add("reports", { unitsPerSecond: 500 });
-    const use = () => client.transaction((txn) => txn.put("a", "1"), { resourceGroup: "reports" });
-    await use();
+    const write = () => client.transaction((txn) => txn.put("a", "1"), { resourceGroup: "reports" });
+    await write();
     await sleep(400_000);
     const requests = calls.get("AcquireTokenBuckets");
     await sleep(400_000);
     assert.equal(calls.get("AcquireTokenBuckets"), requests);
-    await use();
+    await write();
     await sleep(1_000);
     assert.ok(calls.get("AcquireTokenBuckets") > requests);
   }, { resourceControl: true }));

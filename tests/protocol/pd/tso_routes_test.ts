@@ -17,29 +17,29 @@ test("[PD-038] [PD-002] tsoFollowerProxy spreads clients over all members and fa
       tsoFollowerProxy: true,
     }))));
   const names = cluster.members().map(({ name }) => name);
-  let last = 0n;
-  const takeAll = async (): Promise<number[]> => {
+  let lastTs = 0n;
+  const fetchFromAllClients = async (): Promise<number[]> => {
     cluster.calls.clear();
     for (const pd of clients) {
       const ts = await clock.run(pd.timestamp());
-      assert.ok(ts > last);
-      last = ts;
+      assert.ok(ts > lastTs);
+      lastTs = ts;
     }
     return names.map((name) => cluster.calls.get("Tso", name));
   };
-  const first = await takeAll();
+  const first = await fetchFromAllClients();
   assert.ok(first.every((count) => count > 0), String(first));
-  assert.deepEqual(await takeAll(), first, "each stays with its member");
+  assert.deepEqual(await fetchFromAllClients(), first, "each stays with its member");
 
   const follower = names.find((name) => name !== cluster.pdLeader) ?? "";
   await cluster.stopPd(follower);
-  await takeAll();
-  assert.equal((await takeAll())[names.indexOf(follower)], 0);
+  await fetchFromAllClients();
+  assert.equal((await fetchFromAllClients())[names.indexOf(follower)], 0);
   await cluster.startPd(follower);
   await cluster.movePdLeader(follower);
-  await takeAll();
+  await fetchFromAllClients();
   await cluster.stopPd(follower);
-  await takeAll();
+  await fetchFromAllClients();
   for (const pd of clients) await clock.run(pd.close());
   await cluster.close();
 });

@@ -8,7 +8,7 @@ import { logicalOf, physicalMsOf, type Timestamp } from "../../../src/types.ts";
 import { pdSetup } from "../../helpers/scripted_pd.ts";
 import { rejectsKind } from "../../helpers/error_kind.ts";
 
-const TWO = ["pd-1:2379", "pd-2:2379"];
+const TWO_MEMBERS = ["pd-1:2379", "pd-2:2379"];
 
 function assertIncreasing(timestamps: readonly Timestamp[]): void {
   timestamps.forEach((timestamp, index) => {
@@ -19,27 +19,27 @@ function assertIncreasing(timestamps: readonly Timestamp[]): void {
 
 test("[PD-031] concurrent callers share one TSO request", async () => {
   const { clock, cluster, pd } = await pdSetup();
-  const got = await clock.run(Promise.all(Array.from({ length: 100 }, () => pd.timestamp())));
+  const timestamps = await clock.run(Promise.all(Array.from({ length: 100 }, () => pd.timestamp())));
   assert.deepEqual(cluster.tsoCounts, [100]);
-  assertIncreasing(got);
+  assertIncreasing(timestamps);
   await pd.close();
 });
 
 test("[PD-032] [ORA-001] [TRAP-24] the timestamp in a TSO response is the largest of its batch", async () => {
   const { clock, cluster, pd } = await pdSetup();
   cluster.onTso = () => ({ timestamp: { physical: 1_234_567n, logical: 10n } });
-  const got = await clock.run(Promise.all([pd.timestamp(), pd.timestamp(), pd.timestamp()]));
-  assert.deepEqual(got, [8n, 9n, 10n].map((logical) => (1_234_567n << 18n) + logical));
-  assert.equal(physicalMsOf(got[0]), 1_234_567);
-  assert.equal(logicalOf(got[0]), 8);
+  const timestamps = await clock.run(Promise.all([pd.timestamp(), pd.timestamp(), pd.timestamp()]));
+  assert.deepEqual(timestamps, [8n, 9n, 10n].map((logical) => (1_234_567n << 18n) + logical));
+  assert.equal(physicalMsOf(timestamps[0]), 1_234_567);
+  assert.equal(logicalOf(timestamps[0]), 8);
   await pd.close();
 });
 
 test("[PD-032] all timestamps of a batch keep the response's suffix bits", async () => {
   const { clock, cluster, pd } = await pdSetup();
   cluster.onTso = () => ({ timestamp: { physical: 5n, logical: 27n, suffixBits: 2 } });
-  const got = await clock.run(Promise.all([pd.timestamp(), pd.timestamp(), pd.timestamp()]));
-  assert.deepEqual(got.map(logicalOf), [19, 23, 27]);
+  const timestamps = await clock.run(Promise.all([pd.timestamp(), pd.timestamp(), pd.timestamp()]));
+  assert.deepEqual(timestamps.map(logicalOf), [19, 23, 27]);
   await pd.close();
 });
 
@@ -49,10 +49,10 @@ test("[PD-031] callers that arrive while a request is in flight share the next o
   network.setLink("pd-1:2379", "silent");
   const first = pd.timestamp();
   await clock.advance(0);
-  const rest = Array.from({ length: 10_500 }, () => pd.timestamp());
+  const laterRequests = Array.from({ length: 10_500 }, () => pd.timestamp());
   await clock.advance(10);
   network.setLink("pd-1:2379", "up");
-  assertIncreasing(await clock.run(Promise.all([first, ...rest])));
+  assertIncreasing(await clock.run(Promise.all([first, ...laterRequests])));
   assert.deepEqual(cluster.tsoCounts, [1, 1, 10_000, 500]);
   assert.equal(cluster.tsoStreams, 1);
   await pd.close();
@@ -68,13 +68,13 @@ test("[PD-033] tsoConcurrency limits the requests in flight on one stream", asyn
     const { clock, network, cluster, pd } = await pdSetup({ pd: options });
     await clock.run(pd.timestamp());
     network.setLink("pd-1:2379", "silent");
-    const waiting: Promise<Timestamp>[] = [];
+    const pendingTimestamps: Promise<Timestamp>[] = [];
     for (let i = 0; i < 5; i++) {
-      waiting.push(pd.timestamp());
+      pendingTimestamps.push(pd.timestamp());
       await clock.advance(1);
     }
     network.setLink("pd-1:2379", "up");
-    assertIncreasing(await clock.run(Promise.all(waiting)));
+    assertIncreasing(await clock.run(Promise.all(pendingTimestamps)));
     assert.deepEqual([cluster.tsoCounts, cluster.tsoStreams], [counts, 1]);
     await pd.close();
   }
@@ -87,15 +87,18 @@ test("[PD-033] [PD-032] after an invalid response, later in-flight requests are 
   network.setLink("pd-1:2379", "silent");
   let responses = 0;
   cluster.onTso = () => ++responses === 1 ? { count: 7 } : undefined;
-  const waiting = [];
+  const pendingTimestamps = [];
   for (let i = 0; i < 3; i++) {
-    waiting.push(pd.timestamp());
+    pendingTimestamps.push(pd.timestamp());
     await clock.advance(1);
   }
-  const [wrong, ...rest] = waiting as [Promise<Timestamp>, ...Promise<Timestamp>[]];
-  const failure = rejectsKind(wrong, "protocol");
+  const [invalidRequest, ...laterRequests] = pendingTimestamps as [
+    Promise<Timestamp>,
+    ...Promise<Timestamp>[],
+  ];
+  const failure = rejectsKind(invalidRequest, "protocol");
   network.setLink("pd-1:2379", "up");
-  assertIncreasing([before, ...await clock.run(Promise.all(rest))]);
+  assertIncreasing([before, ...await clock.run(Promise.all(laterRequests))]);
   await clock.run(failure);
   assert.equal(cluster.tsoStreams, 2);
   await pd.close();
@@ -138,8 +141,8 @@ test("[PD-032] out-of-range physical or logical parts are a protocol error", asy
     }]
   ) {
     cluster.onTso = () => ({ timestamp });
-    const both = Promise.all([pd.timestamp(), pd.timestamp()]);
-    await rejectsKind(clock.run(both), "protocol");
+    const batch = Promise.all([pd.timestamp(), pd.timestamp()]);
+    await rejectsKind(clock.run(batch), "protocol");
   }
   await pd.close();
 });
@@ -170,7 +173,7 @@ test("[PD-039] [TRAP-24] a timestamp that regresses is never returned", async ()
 });
 
 test("[PD-035] [PD-030] a broken stream is reopened and its pending requests are resent", async () => {
-  const ends = [
+  const terminations = [
     "cut",
     "end",
     { grpc: GRPC.UNKNOWN, text: "generate timestamp failed, requested pd is not leader of cluster" },
@@ -180,7 +183,7 @@ test("[PD-035] [PD-030] a broken stream is reopened and its pending requests are
     { grpc: GRPC.UNKNOWN, text: "generate timestamp failed, maximum number of retries exceeded" },
     { errorType: "NOT_BOOTSTRAPPED" },
   ] as const;
-  for (const end of ends) {
+  for (const end of terminations) {
     const { clock, network, cluster, pd } = await pdSetup();
     let responses = 0;
     cluster.onTso = () => {
@@ -223,25 +226,25 @@ test("pending requests are retried while the TSO service has no primary", async 
 });
 
 test("[PD-036] timestamps come from the new leader without backoff and keep increasing", async () => {
-  const { clock, cluster, pd } = await pdSetup({ addresses: TWO });
-  const got = [await clock.run(pd.timestamp())];
+  const { clock, cluster, pd } = await pdSetup({ addresses: TWO_MEMBERS });
+  const timestamps = [await clock.run(pd.timestamp())];
   cluster.leader = "pd-2:2379";
   const before = clock.now();
-  got.push(await clock.run(pd.timestamp()));
+  timestamps.push(await clock.run(pd.timestamp()));
   assert.equal(clock.now(), before);
   cluster.leader = "pd-1:2379";
   // A membership refresh detects the leader change while no request is pending, and closes the stream to the
   // old leader.
   await clock.run(pd.members());
-  got.push(await clock.run(pd.timestamp()));
+  timestamps.push(await clock.run(pd.timestamp()));
   assert.equal(cluster.tsoStreams, 3);
   assert.deepEqual(cluster.tsoCounts, [1, 1, 1, 1], "only the first change cost a request");
-  assertIncreasing(got);
+  assertIncreasing(timestamps);
   await pd.close();
 });
 
 test("[PD-034] a batch that times out closes the stream and is resent to the new leader", async () => {
-  const { clock, network, cluster, pd } = await pdSetup({ addresses: TWO });
+  const { clock, network, cluster, pd } = await pdSetup({ addresses: TWO_MEMBERS });
   await clock.run(pd.timestamp());
   network.setLink("pd-1:2379", "silent");
   const pending = pd.timestamp();
@@ -259,16 +262,16 @@ test("[TRAP-25] [PD-042] [ORA-002] one caller's timeout or abort does not affect
   network.setLink("pd-1:2379", "silent");
   const controller = new AbortController();
   const reason = new Error("enough");
-  const short = rejectsKind(pd.timestamp({ timeoutMs: 100 }), "timeout");
+  const timeoutRejection = rejectsKind(pd.timestamp({ timeoutMs: 100 }), "timeout");
   const aborted = assert.rejects(pd.timestamp({ signal: controller.signal }), (error) => error === reason);
-  const long = pd.timestamp({ timeoutMs: 10_000 });
+  const longTimeoutRequest = pd.timestamp({ timeoutMs: 10_000 });
   await clock.advance(50);
   controller.abort(reason);
   await aborted;
   await clock.advance(50);
-  await short;
+  await timeoutRejection;
   network.setLink("pd-1:2379", "up");
-  assert.ok(await clock.run(long) > 0n);
+  assert.ok(await clock.run(longTimeoutRequest) > 0n);
   assert.deepEqual(cluster.tsoCounts, [1, 3], "one request served all three");
   await assert.rejects(pd.timestamp({ signal: AbortSignal.abort(reason) }), (error) => error === reason);
   await pd.close();
@@ -319,27 +322,29 @@ test("[PD-033] timestamps increase under random disconnects, leader changes and 
   for (let seed = 1; seed <= 60; seed++) {
     const random = new SeededRandom(seed);
     const tsoConcurrency = seed % 2 === 0 ? 1 : 4;
-    const setup = await pdSetup({ addresses: TWO, pd: { tsoConcurrency } });
+    const setup = await pdSetup({ addresses: TWO_MEMBERS, pd: { tsoConcurrency } });
     const { clock, network, cluster, pd } = setup;
-    const got: Timestamp[] = [];
-    const ends: Promise<void>[] = [];
+    const timestamps: Timestamp[] = [];
+    const terminations: Promise<void>[] = [];
     for (let step = 0; step < 40; step++) {
       const timeoutMs = 200 + random.int(8_000);
       // Recorded in completion order, because a retried call can get a larger timestamp than a later call.
-      ends.push(pd.timestamp({ timeoutMs }).then((timestamp) => void got.push(timestamp), () => {}));
+      terminations.push(
+        pd.timestamp({ timeoutMs }).then((timestamp) => void timestamps.push(timestamp), () => {}),
+      );
       const action = random.int(8);
-      if (action === 0) cluster.leader = random.pick(TWO);
-      if (action === 1) network.cut(random.pick(TWO));
-      if (action === 2) network.setLink(random.pick(TWO), "silent");
-      if (action === 3) network.setLink(random.pick(TWO), "refusing");
-      if (action >= 4) { for (const address of TWO) network.setLink(address, "up"); }
+      if (action === 0) cluster.leader = random.pick(TWO_MEMBERS);
+      if (action === 1) network.cut(random.pick(TWO_MEMBERS));
+      if (action === 2) network.setLink(random.pick(TWO_MEMBERS), "silent");
+      if (action === 3) network.setLink(random.pick(TWO_MEMBERS), "refusing");
+      if (action >= 4) { for (const address of TWO_MEMBERS) network.setLink(address, "up"); }
       await clock.advance(random.int(400));
     }
-    for (const address of TWO) network.setLink(address, "up");
-    await clock.run(Promise.all(ends));
+    for (const address of TWO_MEMBERS) network.setLink(address, "up");
+    await clock.run(Promise.all(terminations));
     try {
-      assertIncreasing(got);
-      assert.ok(got.length > 10, `only ${got.length} timestamps`);
+      assertIncreasing(timestamps);
+      assert.ok(timestamps.length > 10, `only ${timestamps.length} timestamps`);
       await clock.run(pd.timestamp());
     } catch (error) {
       throw new Error(`seed ${seed}`, { cause: error });

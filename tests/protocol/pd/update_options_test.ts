@@ -26,16 +26,16 @@ test("[PD-003] updateOptions() changes TSO batching and leaves unspecified optio
   await clock.run(pd.timestamp());
   /** Returns the batch sizes for four callers, 1 ms apart, while PD does not respond. */
   const batches = async (): Promise<number[]> => {
-    const from = cluster.tsoCounts.length;
+    const startIndex = cluster.tsoCounts.length;
     network.setLink("pd-1:2379", "silent");
-    const waiting = [];
+    const pendingTimestamps = [];
     for (let i = 0; i < 4; i++) {
-      waiting.push(pd.timestamp());
+      pendingTimestamps.push(pd.timestamp());
       await clock.advance(1);
     }
     network.setLink("pd-1:2379", "up");
-    await clock.run(Promise.all(waiting));
-    return cluster.tsoCounts.slice(from);
+    await clock.run(Promise.all(pendingTimestamps));
+    return cluster.tsoCounts.slice(startIndex);
   };
   assert.deepEqual(await batches(), [1, 3]);
   pd.updateOptions({ tsoConcurrency: 3 });
@@ -57,12 +57,12 @@ test("[PD-003] updateOptions() enables and disables follower handling of TSO req
   // A random value of 0 selects the first follower.
   const client = await clock.run(connect(cluster, { environment: { clock, random: { next: () => 0 } } }));
   const followers = cluster.members().map(({ name }) => name).filter((name) => name !== cluster.pdLeader);
-  let last = 0n;
+  let lastTs = 0n;
   const servedByFollowers = async (): Promise<boolean[]> => {
     cluster.calls.clear();
     const { ts } = await clock.run(client.snapshot());
-    assert.ok(ts > last);
-    last = ts;
+    assert.ok(ts > lastTs);
+    lastTs = ts;
     await clock.run(client.pd.region("k"));
     return ["Tso", "GetRegion"].map((call) => followers.some((name) => cluster.calls.get(call, name) > 0));
   };

@@ -52,6 +52,6 @@ test("pd.regions() loads buckets one region at a time if BatchScanRegions is uni
   cluster.on["ScanRegions"] = () => ({ regions: [{ region }] });
   cluster.on["GetRegionByID"] = () => ({ region, buckets });
   const regions = await clock.run(Array.fromAsync(pd.regions({}, { withBuckets: true })));
-  assert.deepEqual(regions.map((found) => found.buckets), [buckets]);
+  assert.deepEqual(regions.map((loadedRegion) => loadedRegion.buckets), [buckets]);
   await clock.run(pd.close());
 });

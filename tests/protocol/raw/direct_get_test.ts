@@ -31,7 +31,7 @@ async function outcomeOf(scenario: Scenario, options: object): Promise<Record<st
 }
 
 const ONE = Uint8Array.of(0x31);
-const after = (effect: ReturnType<typeof fault.delay>, times = 1): Scenario => (client, cluster) => {
+const getWithFault = (effect: ReturnType<typeof fault.delay>, times = 1): Scenario => (client, cluster) => {
   cluster.faults.add({ method: "RawGet", times }, effect);
   return client.raw.get("a");
 };
@@ -49,12 +49,12 @@ const SCENARIOS: Record<string, [expected: object, Scenario]> = {
     key.fill(0);
     return value;
   }],
-  "a new leader": [{ value: ONE }, after(fault.notLeader())],
-  "a stale epoch": [{ value: ONE }, after(fault.epochNotMatch())],
-  "a cut stream": [{ value: ONE }, after(fault.cutStream())],
-  "a lost response": [{ value: ONE }, after(fault.dropReply())],
-  "a server error": [{ error: "server" }, after(fault.requestError("broken"))],
-  "a timeout": [{ error: "timeout" }, after(fault.dropRequest(), 1_000)],
+  "a new leader": [{ value: ONE }, getWithFault(fault.notLeader())],
+  "a stale epoch": [{ value: ONE }, getWithFault(fault.epochNotMatch())],
+  "a cut stream": [{ value: ONE }, getWithFault(fault.cutStream())],
+  "a lost response": [{ value: ONE }, getWithFault(fault.dropReply())],
+  "a server error": [{ error: "server" }, getWithFault(fault.requestError("broken"))],
+  "a timeout": [{ error: "timeout" }, getWithFault(fault.dropRequest(), 1_000)],
   "an invalid key": [{ error: "TypeError" }, (client) => client.raw.get(5 as never)],
   "a key that is too large": [{ error: "too-large" }, (client) => client.raw.get("k".repeat(100_000))],
   "an unknown option": [{ error: "TypeError" }, (client) => client.raw.get("a", { ttl: 1 } as never)],
@@ -66,7 +66,7 @@ const SCENARIOS: Record<string, [expected: object, Scenario]> = {
     return value;
   }],
   "close() during the call": [{ value: ONE }, async (client, cluster) => {
-    const [value] = await Promise.all([after(fault.delay(50))(client, cluster), client.close()]);
+    const [value] = await Promise.all([getWithFault(fault.delay(50))(client, cluster), client.close()]);
     return value;
   }],
   "a closed client": [{ error: "closed" }, (client) => client.close().then(() => client.raw.get("a"))],
@@ -74,8 +74,8 @@ const SCENARIOS: Record<string, [expected: object, Scenario]> = {
 
 for (const [name, [expected, scenario]] of Object.entries(SCENARIOS)) {
   test(`the fast and general paths of raw.get() behave the same for ${name}`, async () => {
-    const direct = await outcomeOf(scenario, {});
-    assert.deepEqual(direct, { ...direct, ...expected });
-    assert.deepEqual(direct, await outcomeOf(scenario, { observe: () => {} }));
+    const fastPathOutcome = await outcomeOf(scenario, {});
+    assert.deepEqual(fastPathOutcome, { ...fastPathOutcome, ...expected });
+    assert.deepEqual(fastPathOutcome, await outcomeOf(scenario, { observe: () => {} }));
   });
 }

@@ -8,22 +8,22 @@ import { fault } from "../../../src/playground/mod.ts";
 import { rejectsKind } from "../../helpers/error_kind.ts";
 import { withVirtualCluster } from "../../helpers/virtual_cluster.ts";
 
-const NO_TS = "[src/storage/mod.rs:3472]: Fail to get ts: TSO batch(3000) used up";
-const LOST = 'undetermined write result "async write on_applied callback is dropped"';
+const CAUSAL_TS_ERROR = "[src/storage/mod.rs:3472]: Fail to get ts: TSO batch(3000) used up";
+const UNDETERMINED_WRITE_ERROR = 'undetermined write result "async write on_applied callback is dropped"';
 const API_V2 = { stores: 1, apiVersion: "v2" } as const;
 
 test("raw writes are retried while the store cannot get a causal timestamp from PD", () =>
   withVirtualCluster(async ({ client, cluster }) => {
     const { raw } = client;
     const calls: readonly [method: string, text: string, write: () => Promise<unknown>][] = [
-      ["RawPut", NO_TS, () => raw.put("a", "1")],
-      ["RawBatchPut", NO_TS, () => raw.batchPut([["b", "1"], ["c", "1"]])],
-      ["RawDelete", NO_TS, () => raw.delete("c")],
-      ["RawBatchDelete", NO_TS, () => raw.batchDelete(["c", "d"])],
-      ["RawDeleteRange", NO_TS, () => raw.deletePrefix("c")],
+      ["RawPut", CAUSAL_TS_ERROR, () => raw.put("a", "1")],
+      ["RawBatchPut", CAUSAL_TS_ERROR, () => raw.batchPut([["b", "1"], ["c", "1"]])],
+      ["RawDelete", CAUSAL_TS_ERROR, () => raw.delete("c")],
+      ["RawBatchDelete", CAUSAL_TS_ERROR, () => raw.batchDelete(["c", "d"])],
+      ["RawDeleteRange", CAUSAL_TS_ERROR, () => raw.deletePrefix("c")],
       [
         "RawCompareAndSwap",
-        `"failed to key guard: Error(Other(\\"${NO_TS}\\"))"`,
+        `"failed to key guard: Error(Other(\\"${CAUSAL_TS_ERROR}\\"))"`,
         () => raw.atomic().putIfAbsent("e", "1"),
       ],
     ];
@@ -39,7 +39,7 @@ test("raw writes are retried while the store cannot get a causal timestamp from 
 
 test("a raw write fails as retryable if the store never gets a causal timestamp", () =>
   withVirtualCluster(async ({ client, cluster }) => {
-    cluster.faults.add({ method: "RawPut" }, fault.requestError(NO_TS));
+    cluster.faults.add({ method: "RawPut" }, fault.requestError(CAUSAL_TS_ERROR));
     const error = await rejectsKind(client.raw.put("a", "1", { timeoutMs: 5_000 }), "connection", "timeout");
     assert.equal(error.retry, "call");
     assert.match(error.message, /Fail to get ts/);
@@ -47,7 +47,9 @@ test("a raw write fails as retryable if the store never gets a causal timestamp"
 
 test("a raw write is undetermined if the store reports an undetermined result or a stale command", () =>
   withVirtualCluster(async ({ client, cluster }) => {
-    for (const text of [LOST, 'unknown error "[src/storage/mod.rs:2484]: stale command"']) {
+    for (
+      const text of [UNDETERMINED_WRITE_ERROR, 'unknown error "[src/storage/mod.rs:2484]: stale command"']
+    ) {
       cluster.faults.add({ method: "RawPut", times: 1 }, fault.requestError(text, { isExecuted: true }));
       await rejectsKind(client.raw.atomic().put("a", "1"), "undetermined");
     }

@@ -38,12 +38,12 @@ for (const [method, write] of Object.entries(WRITES)) {
   test(`aborting an in-flight ${method} is undetermined for any abort reason`, async () => {
     await using fixture = await startVirtualCluster();
     for (const reason of abortReasons()) {
-      const caller = new AbortController();
+      const controller = new AbortController();
       const rule = fixture.cluster.faults.add({ method }, fault.dropReply());
-      const writing = failureOf(write(fixture.client, { signal: caller.signal }));
+      const writeError = failureOf(write(fixture.client, { signal: controller.signal }));
       await fixture.clock.advance(10);
-      caller.abort(reason);
-      const failure = await fixture.clock.run(writing);
+      controller.abort(reason);
+      const failure = await fixture.clock.run(writeError);
       assert.ok(failure instanceof UndeterminedError && failure !== reason, String(failure));
       assert.equal(failure.cause, reason);
       rule.remove();
@@ -68,14 +68,14 @@ for (const [name, regionError] of Object.entries(AMBIGUOUS_ERRORS)) {
     const { client, cluster } = fixture;
     const counter = client.raw.sub("n/", { key: codec.utf8, value: codec.uint64 }).atomic();
     cluster.faults.add({ method: "RawCompareAndSwap", probability: 0.3 }, regionError({ isExecuted: true }));
-    let steps = 0n;
+    let acknowledgedCount = 0n;
     let undetermined = 0n;
     await fixture.clock.run(Promise.all(Array.from({ length: 8 }, async () => {
       for (let round = 0; round < 20; round++) {
         const before = await counter.get("k");
         try {
           const swap = { expect: before ?? null, value: (before ?? 0n) + 1n };
-          if ((await counter.compareAndSwap("k", swap)).swapped) steps++;
+          if ((await counter.compareAndSwap("k", swap)).swapped) acknowledgedCount++;
         } catch (error) {
           hasKind("undetermined")(error);
           undetermined++;
@@ -84,8 +84,8 @@ for (const [name, regionError] of Object.entries(AMBIGUOUS_ERRORS)) {
     })));
     const value = await fixture.clock.run(counter.get("k")) ?? 0n;
     assert.ok(
-      undetermined > 0n && steps <= value && value <= steps + undetermined,
-      `${steps} ${undetermined} ${value}`,
+      undetermined > 0n && acknowledgedCount <= value && value <= acknowledgedCount + undetermined,
+      `${acknowledgedCount} ${undetermined} ${value}`,
     );
   });
 
@@ -117,13 +117,13 @@ test("a compare-and-swap whose response is lost is not retried, even if the old 
   const raw = client.raw.atomic();
   await fixture.clock.run(raw.putIfAbsent("k", "old"));
   cluster.faults.add({ method: "RawCompareAndSwap", times: 1 }, fault.dropReply());
-  const swapping = failureOf(raw.compareAndSwap("k", { expect: "old", value: "new" }));
+  const swapError = failureOf(raw.compareAndSwap("k", { expect: "old", value: "new" }));
   await clock.advance(10);
   assert.equal(
     (await fixture.clock.run(raw.compareAndSwap("k", { expect: "new", value: "old" }))).swapped,
     true,
   );
-  assert.ok(await fixture.clock.run(swapping) instanceof UndeterminedError);
+  assert.ok(await fixture.clock.run(swapError) instanceof UndeterminedError);
   assert.equal(await read(fixture, "k"), "old");
 });
 
@@ -136,7 +136,7 @@ test("a compare-and-swap succeeds after an earlier split, merge or peer removal"
   });
   const { cluster } = fixture;
   const raw = fixture.client.raw.atomic();
-  const moves: readonly (() => Promise<unknown>)[] = [
+  const regionChanges: readonly (() => Promise<unknown>)[] = [
     () => cluster.split("m"),
     () => cluster.merge("m"),
     () => cluster.split("c"),
@@ -149,9 +149,9 @@ test("a compare-and-swap succeeds after an earlier split, merge or peer removal"
     },
   ];
   let before: string | undefined;
-  for (const [round, move] of moves.entries()) {
+  for (const [round, changeRegion] of regionChanges.entries()) {
     await read(fixture, "k");
-    await fixture.clock.run(move());
+    await fixture.clock.run(changeRegion());
     const value = String(round);
     const result = await fixture.clock.run(raw.compareAndSwap("k", { expect: before ?? null, value }));
     assert.equal(result.swapped, true);
@@ -177,16 +177,16 @@ test("if its source throws, load() waits for in-flight writes and reports their 
   const { cluster, client } = fixture;
   await fixture.clock.run(client.raw.put("before", "1"));
   cluster.faults.add({ method: "RawBatchPut" }, fault.delay(300));
-  const own = new Error("the file is broken");
+  const sourceError = new Error("the file is broken");
   async function* lines(): AsyncGenerator<[string, string]> {
     yield ["line/1", "text"];
     await Promise.resolve();
-    throw own;
+    throw sourceError;
   }
-  const seen: number[] = [];
-  const loading = client.raw.load(lines(), { onProgress: ({ entries }) => seen.push(entries) });
-  assert.equal(await failureOf(fixture.clock.run(loading)), own);
-  assert.deepEqual(seen, [1]);
+  const progressCounts: number[] = [];
+  const loadPromise = client.raw.load(lines(), { onProgress: ({ entries }) => progressCounts.push(entries) });
+  assert.equal(await failureOf(fixture.clock.run(loadPromise)), sourceError);
+  assert.deepEqual(progressCounts, [1]);
   await fixture.clock.run(client.raw.deletePrefix("line/"));
   await fixture.clock.run(new Promise<void>((resolve) => fixture.clock.timer(1_000, resolve)));
   assert.equal(await read(fixture, "line/1"), undefined);

@@ -27,27 +27,27 @@ test("[REG-015] a raw checksum sends one request per bucket and equals the check
     assert.equal(byBuckets.totalKeys, 5n);
     const other = await clock.run(connect(cluster, { dataMode: "raw" }));
     await cluster.splitBuckets("a", []);
-    const whole = await clock.run(other.raw.checksum({ start: "b", end: "n" }));
+    const checksumWithoutBuckets = await clock.run(other.raw.checksum({ start: "b", end: "n" }));
     assert.equal(cluster.calls.get("RawChecksum"), 6);
-    assert.deepEqual(whole, byBuckets);
+    assert.deepEqual(checksumWithoutBuckets, byBuckets);
     await clock.run(other.close());
   });
 });
 
 test("[REG-015] [KS-010] ranges.run() with byBuckets runs one task per bucket and counts each region once", async () => {
   await withBuckets("txn", async ({ client, clock }) => {
-    const seen: string[] = [];
+    const taskRanges: string[] = [];
     const work = ({ range: { start, end } }: { range: { start: Uint8Array; end: Uint8Array } }): void => {
-      seen.push(`${utf8Decode(start)}-${utf8Decode(end)}`);
+      taskRanges.push(`${utf8Decode(start)}-${utf8Decode(end)}`);
     };
-    const done = await clock.run(client.ranges.run({ start: "b" }, work, { byBuckets: true }));
-    assert.deepEqual(seen, ["b-c", "c-f", "f-m", "m-"]);
-    assert.deepEqual([done.tasks, done.regions], [4, 2]);
-    seen.length = 0;
+    const report = await clock.run(client.ranges.run({ start: "b" }, work, { byBuckets: true }));
+    assert.deepEqual(taskRanges, ["b-c", "c-f", "f-m", "m-"]);
+    assert.deepEqual([report.tasks, report.regions], [4, 2]);
+    taskRanges.length = 0;
     await clock.run(client.ranges.run({ start: "b" }, work));
-    assert.deepEqual(seen, ["b-m", "m-"]);
-    const both = { byBuckets: true, regionsPerTask: 2 };
-    await assert.rejects(clock.run(client.ranges.run({}, work, both)), TypeError);
+    assert.deepEqual(taskRanges, ["b-m", "m-"]);
+    const conflictingOptions = { byBuckets: true, regionsPerTask: 2 };
+    await assert.rejects(clock.run(client.ranges.run({}, work, conflictingOptions)), TypeError);
   });
 });
 
@@ -76,9 +76,9 @@ test("[REG-015] responses refresh a region's cached buckets", async () => {
 test("[PD-050] [PD-053] [KS-010] pd.region() and regions() return buckets with withBuckets", async () => {
   await withBuckets("txn", async ({ client: { pd }, clock }) => {
     for (const [withBuckets, keys] of [[false, undefined], [true, ["", "c", "f", "m"]]] as const) {
-      const one = await clock.run(pd.region("a", { withBuckets }));
+      const lookedUpRegion = await clock.run(pd.region("a", { withBuckets }));
       const [first] = await clock.run(Array.fromAsync(pd.regions({}, { withBuckets })));
-      for (const region of [one, first]) {
+      for (const region of [lookedUpRegion, first]) {
         assert.deepEqual(region?.buckets?.keys.map((key) => utf8Decode(key)), keys);
       }
     }

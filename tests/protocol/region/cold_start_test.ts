@@ -12,16 +12,16 @@ const LATENCY_MS = 100;
 
 /** Delays every response by one round trip. */
 function withLatency(inner: Transport, clock: ManualClock): Transport {
-  const later = (callback: () => void): void => void clock.timer(LATENCY_MS, callback);
+  const afterLatency = (callback: () => void): void => void clock.timer(LATENCY_MS, callback);
   return {
-    unary: (...call) => inner.unary(...call).finally(() => new Promise<void>(later)),
+    unary: (...call) => inner.unary(...call).finally(() => new Promise<void>(afterLatency)),
     stream: (endpoint, path, handlers, options) =>
       inner.stream(endpoint, path, {
         onMessage(message): void {
           const copy = message.slice();
-          later(() => handlers.onMessage(copy));
+          afterLatency(() => handlers.onMessage(copy));
         },
-        onClose: (status) => later(() => handlers.onClose(status)),
+        onClose: (status) => afterLatency(() => handlers.onClose(status)),
       }, options),
     connect: (endpoint, deadline) => inner.connect(endpoint, deadline),
     closeAddress: (address, version) => inner.closeAddress(address, version),
@@ -29,7 +29,7 @@ function withLatency(inner: Transport, clock: ManualClock): Transport {
   };
 }
 
-interface Start {
+interface ColdStart {
   readonly mode: "raw" | "txn";
   readonly keyspace?: string;
   /** Passes `expectClusterId`. */
@@ -40,7 +40,9 @@ interface Start {
   readonly read: (client: Client) => Promise<unknown>;
 }
 
-async function roundTrips({ mode, keyspace, hasClusterId, seeds, prepare, read }: Start): Promise<number> {
+async function roundTrips(
+  { mode, keyspace, hasClusterId, seeds, prepare, read }: ColdStart,
+): Promise<number> {
   const clock = new ManualClock();
   await using cluster = await Playground.start({
     clock,
@@ -72,12 +74,12 @@ async function splitInto(cluster: Playground, regions: number): Promise<void> {
   for (let i = 1; i < regions; i++) await cluster.split(`k${String(i).padStart(3, "0")}`);
 }
 
-const rawGet: Start["read"] = (client) => client.raw.get("z");
-const txnGet: Start["read"] = (client) => client.transaction((txn) => txn.get("z"));
+const rawGet: ColdStart["read"] = (client) => client.raw.get("z");
+const txnGet: ColdStart["read"] = (client) => client.transaction((txn) => txn.get("z"));
 
-const KNOWN: Start = { mode: "txn", keyspace: "app", hasClusterId: true, read: txnGet };
+const WITH_CLUSTER_ID: ColdStart = { mode: "txn", keyspace: "app", hasClusterId: true, read: txnGet };
 
-const STARTS: Readonly<Record<string, readonly [number, Start]>> = {
+const COLD_STARTS: Readonly<Record<string, readonly [number, ColdStart]>> = {
   "a raw get among 200 regions": [3, {
     mode: "raw",
     prepare: (cluster) => splitInto(cluster, 200),
@@ -102,14 +104,14 @@ const STARTS: Readonly<Record<string, readonly [number, Start]>> = {
     prepare: (cluster) => splitInto(cluster, 200),
     read: (client) => Promise.all([client.warmUp({ ranges: [{ prefix: "z" }] }), txnGet(client)]),
   }],
-  "a raw get in a keyspace with expectClusterId": [3, { ...KNOWN, mode: "raw", read: rawGet }],
-  "a transactional get in a keyspace with expectClusterId": [3, KNOWN],
+  "a raw get in a keyspace with expectClusterId": [3, { ...WITH_CLUSTER_ID, mode: "raw", read: rawGet }],
+  "a transactional get in a keyspace with expectClusterId": [3, WITH_CLUSTER_ID],
   "a get in a keyspace with expectClusterId, given only PD followers": [4, {
-    ...KNOWN,
+    ...WITH_CLUSTER_ID,
     seeds: (members) => members.slice(1),
   }],
   "a get in a keyspace with expectClusterId, after one failed LoadKeyspace": [4, {
-    ...KNOWN,
+    ...WITH_CLUSTER_ID,
     seeds: (members) => members.slice(0, 1),
     prepare: (cluster) => cluster.faults.add({ method: "LoadKeyspace", times: 1 }, fault.grpcStatus()),
   }],
@@ -117,7 +119,7 @@ const STARTS: Readonly<Record<string, readonly [number, Start]>> = {
   "a transactional get in a keyspace": [4, { mode: "txn", keyspace: "app", read: txnGet }],
 };
 
-for (const [name, [expected, start]] of Object.entries(STARTS)) {
+for (const [name, [expected, start]] of Object.entries(COLD_STARTS)) {
   test(`connect() and ${name} take ${expected} round trips`, async () => {
     assert.equal(await roundTrips(start), expected);
   });
@@ -125,14 +127,14 @@ for (const [name, [expected, start]] of Object.entries(STARTS)) {
 
 for (const method of ["GetAllStores", "BatchScanRegions"]) {
   test(`the first read succeeds if the prefetch with ${method} keeps failing`, async () => {
-    const prepare: Start["prepare"] = (cluster) =>
+    const prepare: ColdStart["prepare"] = (cluster) =>
       cluster.faults.add({ method, times: 1_000 }, fault.dropRequest());
     assert.ok(await roundTrips({ mode: "txn", prepare, read: txnGet }) > 3);
   });
 }
 
 test("connect() with expectClusterId rejects an unknown keyspace", async () => {
-  await rejectsKind(roundTrips({ ...KNOWN, keyspace: "other" }), "keyspace-not-found");
+  await rejectsKind(roundTrips({ ...WITH_CLUSTER_ID, keyspace: "other" }), "keyspace-not-found");
 });
 
 test("connect() with a keyspace rejects a cluster whose ID differs from expectClusterId", async () => {

@@ -11,22 +11,22 @@ import { startVirtualCluster, type VirtualCluster } from "../../helpers/virtual_
 
 interface Fixture extends VirtualCluster {
   /** Locks a key from another client. */
-  hold(key: string): Promise<{ readonly startTs: bigint; release(): Promise<void> }>;
+  lockKey(key: string): Promise<{ readonly startTs: bigint; release(): Promise<void> }>;
 }
 
 async function start({ seed = 1, ...options }: ConnectOptions & { seed?: number } = {}): Promise<Fixture> {
   const clock = new ManualClock(1_700_000_000_000);
   const base = await startVirtualCluster({ clock, seed }, { timeoutMs: 4_000, ...options });
   const other = await base.open();
-  const hold: Fixture["hold"] = async (key) => {
+  const lockKey: Fixture["lockKey"] = async (key) => {
     const txn = await clock.run(other.begin({ mode: "pessimistic" }));
     await clock.run(txn.getForUpdate(key));
     return { startTs: txn.startTs, release: () => txn.rollback() };
   };
-  return { ...base, hold };
+  return { ...base, lockKey };
 }
 
-async function failureOf(clock: ManualClock, work: Promise<unknown>): Promise<TikvError> {
+async function expectError(clock: ManualClock, work: Promise<unknown>): Promise<TikvError> {
   const error: unknown = await clock.run(work.then(() => undefined, (error) => error));
   assert.ok(error instanceof TikvError, `expected a TikvError, got ${error}`);
   return error;
@@ -37,7 +37,7 @@ for (const mode of ["optimistic", "pessimistic"] as const) {
     test(`[TXN-014] five ${mode} writers commit if the lock is released 3 s into a 4 s timeout (seed ${seed})`, async () => {
       await using fixture = await start({ seed });
       const { clock, client } = fixture;
-      const { release } = await fixture.hold("k");
+      const { release } = await fixture.lockKey("k");
       clock.timer(3_000, () => void release());
       const writers = [1, 2, 3, 4, 5].map((writer) =>
         client.transaction(async (txn) => {
@@ -84,11 +84,11 @@ test("a transaction commits if PD restarts 3 s into a 4 s timeout", async () => 
 test("a commit timeout error includes the blocking transaction's startTs and start time", async () => {
   await using fixture = await start();
   const { clock, client } = fixture;
-  const { startTs, release } = await fixture.hold("secret");
-  const error = await failureOf(clock, client.transaction((txn) => txn.put("secret", "v")));
+  const { startTs, release } = await fixture.lockKey("secret");
+  const error = await expectError(clock, client.transaction((txn) => txn.put("secret", "v")));
   assert.ok(error instanceof TimeoutError);
-  const since = new Date(Number(startTs >> 18n)).toISOString();
-  const lockedBy = `locked by transaction ${startTs} (${since})`;
+  const startTime = new Date(Number(startTs >> 18n)).toISOString();
+  const lockedBy = `locked by transaction ${startTs} (${startTime})`;
   assert.ok(
     error.message.endsWith(
       `Key <redacted> (6 bytes) is ${lockedBy}: the prewrite is blocked [backoff: txnLock]`,
@@ -99,19 +99,19 @@ test("a commit timeout error includes the blocking transaction's startTs and sta
 });
 
 test("a transaction timeout error includes the blocking lock, and redacts the key unless revealKeys is set", async () => {
-  for (const [revealKeys, shown] of [[false, "<redacted> (1 byte)"], [true, "6b"]] as const) {
+  for (const [revealKeys, expectedKey] of [[false, "<redacted> (1 byte)"], [true, "6b"]] as const) {
     await using fixture = await start({ revealKeys });
     const { clock, client } = fixture;
-    const { startTs, release } = await fixture.hold("k");
-    const error = await failureOf(
+    const { startTs, release } = await fixture.lockKey("k");
+    const error = await expectError(
       clock,
       client.transaction((txn) => txn.getForUpdate("k"), { mode: "pessimistic", timeoutMs: 2_000 }),
     );
-    const since = new Date(Number(startTs >> 18n)).toISOString();
+    const startTime = new Date(Number(startTs >> 18n)).toISOString();
     assert.equal(
       error.message,
       "Timed out after 2000 ms trying to run the transaction; " +
-        `it is waiting for key ${shown}, locked by transaction ${startTs} (${since})`,
+        `it is waiting for key ${expectedKey}, locked by transaction ${startTs} (${startTime})`,
     );
     await clock.run(release());
   }
@@ -120,22 +120,22 @@ test("a transaction timeout error includes the blocking lock, and redacts the ke
 test("a timeout error reports a self-deadlock between a transaction and its nested transaction", async () => {
   await using fixture = await start();
   const { clock, client } = fixture;
-  let inner = 0n;
-  const error = await failureOf(
+  let innerStartTs = 0n;
+  const error = await expectError(
     clock,
     client.transaction(async (txn) => {
       await txn.getForUpdate("k");
       await client.transaction(async (nested) => {
-        inner = nested.startTs;
+        innerStartTs = nested.startTs;
         await nested.getForUpdate("k");
       }, { mode: "pessimistic" });
     }, { mode: "pessimistic" }),
   );
-  const since = new Date(Number(inner >> 18n)).toISOString();
+  const startTime = new Date(Number(innerStartTs >> 18n)).toISOString();
   assert.equal(
     error.message,
     "Timed out after 4000 ms trying to run the transaction; it holds the lock on key <redacted> (1 byte), " +
-      `which transaction ${inner} (${since}) in this client is waiting for; ` +
+      `which transaction ${innerStartTs} (${startTime}) in this client is waiting for; ` +
       "the callback must not await that transaction",
   );
 });
@@ -143,30 +143,36 @@ test("a timeout error reports a self-deadlock between a transaction and its nest
 test("a nested commit blocked by the outer transaction's lock times out with the outer startTs in the error", async () => {
   await using fixture = await start();
   const { clock, client } = fixture;
-  let outer = 0n;
-  const error = await failureOf(
+  let outerStartTs = 0n;
+  const error = await expectError(
     clock,
     client.transaction(async (txn) => {
-      outer = txn.startTs;
+      outerStartTs = txn.startTs;
       await txn.getForUpdate("k");
       await client.transaction((nested) => nested.put("k", "v"));
     }, { mode: "pessimistic" }),
   );
-  assert.match(error.message, new RegExp(`locked by transaction ${outer} `));
+  assert.match(error.message, new RegExp(`locked by transaction ${outerStartTs} `));
 });
 
 test("a transaction timeout error reports the pending call or callback", async () => {
   await using fixture = await start();
   const { clock, client, cluster } = fixture;
   cluster.faults.add({ method: "KvGet" }, fault.dropRequest());
-  const reading = await failureOf(clock, client.transaction((txn) => txn.get("k"), { timeoutMs: 1_000 }));
+  const getTimeoutError = await expectError(
+    clock,
+    client.transaction((txn) => txn.get("k"), { timeoutMs: 1_000 }),
+  );
   assert.equal(
-    reading.message,
+    getTimeoutError.message,
     'Timed out after 1000 ms trying to run the transaction; "txn.get" had not finished',
   );
-  const idle = await failureOf(clock, client.transaction(() => new Promise(() => {}), { timeoutMs: 1_000 }));
+  const callbackTimeoutError = await expectError(
+    clock,
+    client.transaction(() => new Promise(() => {}), { timeoutMs: 1_000 }),
+  );
   assert.equal(
-    idle.message,
+    callbackTimeoutError.message,
     "Timed out after 1000 ms trying to run the transaction; its callback had not finished",
   );
 });
@@ -176,7 +182,7 @@ test("[REG-059] [BO-007] a request timeout error includes the last retryable err
   const { clock, client, cluster } = fixture;
   cluster.faults.add({ method: "RawGet", times: 2 }, fault.serverIsBusy({ reason: "compaction" }));
   cluster.faults.add({ method: "RawGet" }, fault.dropRequest());
-  const error = await failureOf(clock, client.raw.get("k"));
+  const error = await expectError(clock, client.raw.get("k"));
   assert.ok(error instanceof TimeoutError);
   assert.match(error.message, /Timed out after 4000 ms trying to .*; the last error was: .*serverIsBusy/);
 });

@@ -61,10 +61,10 @@ test("a custom command copied from a built-in RPC is subject to the same safety 
   await using fixture = await start();
   const { cluster, client } = fixture;
   const { name, path, batchTag, hasContext, isWrite, isIdempotent, encode, decode } = Rpc.unsafeDestroyRange;
-  const own = { name, path, batchTag, hasContext, isWrite, isIdempotent, encode, decode };
-  await rejectsKind(client.plan(own, { startKey: key("a") }).toStores().run(), "misuse");
+  const customCommand = { name, path, batchTag, hasContext, isWrite, isIdempotent, encode, decode };
+  await rejectsKind(client.plan(customCommand, { startKey: key("a") }).toStores().run(), "misuse");
   assert.equal(cluster.calls.get("UnsafeDestroyRange"), 0);
-  await client.plan(own, { startKey: key("a"), endKey: key("b") }).toStores().run();
+  await client.plan(customCommand, { startKey: key("a"), endKey: key("b") }).toStores().run();
   assert.equal(cluster.calls.get("UnsafeDestroyRange"), 3);
 });
 
@@ -110,8 +110,8 @@ test("[KV-012] on API V2, UnsafeDestroyRange affects only the client's data mode
   assert.deepEqual(await other.raw.get("user/1"), key("raw"));
 
   await client.raw.put("user/2", "raw");
-  const both = client.plan(Rpc.unsafeDestroyRange, { startKey: key("user/"), endKey: key("user0") });
-  await rejectsKind(both.toStores().run(), "misuse");
+  const mixedModePlan = client.plan(Rpc.unsafeDestroyRange, { startKey: key("user/"), endKey: key("user0") });
+  await rejectsKind(mixedModePlan.toStores().run(), "misuse");
   await other.close();
 });
 
@@ -119,15 +119,18 @@ test("[KS-003] the keyspace with the highest ID supports unbounded scans and del
   await using fixture = await start({ apiVersion: "v2" });
   const { cluster } = fixture;
   cluster.createKeyspace("last", { id: 0xff_ffff });
-  const last = await connect(cluster, { keyspace: "last" });
-  await last.raw.batchPut([["a", "1"], ["b", "2"]]);
-  assert.deepEqual(await last.raw.scanKeys({}).toArray(), [key("a"), key("b")]);
-  assert.deepEqual(await last.raw.scanKeys({}, { reverse: true }).toArray(), [key("b"), key("a")]);
-  await last.raw.deleteRange({});
-  assert.deepEqual(await last.raw.scanKeys({}).toArray(), []);
-  await last.transaction((txn) => txn.put("a", "1"));
-  assert.equal((await (await last.snapshot()).scan({}).toArray()).length, 1);
-  await last.close();
+  const lastKeyspaceClient = await connect(cluster, { keyspace: "last" });
+  await lastKeyspaceClient.raw.batchPut([["a", "1"], ["b", "2"]]);
+  assert.deepEqual(await lastKeyspaceClient.raw.scanKeys({}).toArray(), [key("a"), key("b")]);
+  assert.deepEqual(await lastKeyspaceClient.raw.scanKeys({}, { reverse: true }).toArray(), [
+    key("b"),
+    key("a"),
+  ]);
+  await lastKeyspaceClient.raw.deleteRange({});
+  assert.deepEqual(await lastKeyspaceClient.raw.scanKeys({}).toArray(), []);
+  await lastKeyspaceClient.transaction((txn) => txn.put("a", "1"));
+  assert.equal((await (await lastKeyspaceClient.snapshot()).scan({}).toArray()).length, 1);
+  await lastKeyspaceClient.close();
 });
 
 test("a plan for an RPC that TiKV has removed fails as unsupported", async () => {

@@ -14,7 +14,7 @@ test("[RPC-017] requests to an unresponsive region do not starve other regions o
   await clock.run(client.raw.put("a", "1"));
   const { id: regionId } = cluster.regionOf("z");
   cluster.faults.add({ method: "RawPut", regionId }, fault.dropRequest());
-  const stuck = Array.from(
+  const stalledWrites = Array.from(
     { length: 8 },
     () => client.raw.put("z", "1").then(() => assert.fail("expected a rejection"), hasKind("undetermined")),
   );
@@ -22,6 +22,6 @@ test("[RPC-017] requests to an unresponsive region do not starve other regions o
     await clock.advance(1_000);
     await clock.run(client.raw.get("a", { timeoutMs: 500 }));
   }
-  await clock.run(Promise.all(stuck));
+  await clock.run(Promise.all(stalledWrites));
   await clock.run(client.close());
 });

@@ -10,11 +10,11 @@ import { ManualClock } from "../../../src/testing/mod.ts";
 test("[REG-033] TiFlash stores receive no replica reads, and no writes while the region has no leader", async () => {
   const clock = new ManualClock();
   await using cluster = await Playground.start({ clock, seed: 1, stores: 3, dataMode: "txn" });
-  const flash = await cluster.addStore({ isEmpty: true });
-  cluster.labelStore(flash, { engine: "tiflash" });
+  const tiflashStoreId = await cluster.addStore({ isEmpty: true });
+  cluster.labelStore(tiflashStoreId, { engine: "tiflash" });
   const { id } = cluster.regionOf("k");
-  await cluster.addPeer(id, flash, "learner");
-  const tiflashRule = cluster.faults.add({ storeId: flash }, fault.grpcStatus(GRPC.UNIMPLEMENTED));
+  await cluster.addPeer(id, tiflashStoreId, "learner");
+  const tiflashRule = cluster.faults.add({ storeId: tiflashStoreId }, fault.grpcStatus(GRPC.UNIMPLEMENTED));
   const client = await clock.run(connect(cluster));
   await clock.run(client.transaction((txn) => txn.put("k", "1")));
   await clock.advance(3_000);
@@ -24,14 +24,14 @@ test("[REG-033] TiFlash stores receive no replica reads, and no writes while the
       assert.notEqual(await clock.run(snapshot.get("k")), undefined);
     }
   }
-  const past = await clock.run(client.snapshot({ staleMs: 1_000 }));
-  for (let round = 0; round < 20; round++) await clock.run(past.batchGet(["k", String(round)]));
+  const staleSnapshot = await clock.run(client.snapshot({ staleMs: 1_000 }));
+  for (let round = 0; round < 20; round++) await clock.run(staleSnapshot.batchGet(["k", String(round)]));
   await cluster.dropLeader(id);
-  const writing = client.transaction((txn) => txn.put("k", "2"));
-  writing.catch(() => {});
+  const writePromise = client.transaction((txn) => txn.put("k", "2"));
+  writePromise.catch(() => {});
   await clock.advance(500);
   await cluster.moveLeader(id);
-  await clock.run(writing);
+  await clock.run(writePromise);
   assert.equal(tiflashRule.hits, 0);
   await clock.run(client.close());
 });

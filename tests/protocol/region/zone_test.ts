@@ -21,7 +21,7 @@ interface Fixture {
 }
 
 /** Starts stores in zones `a`, `b` and `c`, with the leader in `a`. */
-async function inZones(options: ClientOptions, body: (fixture: Fixture) => Promise<void>): Promise<void> {
+async function withZones(options: ClientOptions, body: (fixture: Fixture) => Promise<void>): Promise<void> {
   const clock = new ManualClock();
   await using cluster = await Playground.start({ stores: 3, clock });
   for (const [index, { id }] of cluster.stores().entries()) {
@@ -40,32 +40,35 @@ async function inZones(options: ClientOptions, body: (fixture: Fixture) => Promi
 const value = new Uint8Array(1_000);
 
 test("[CFG-033] [REG-060] closest-replica reads stay in the zone, and leader reads count as cross-zone traffic", async () => {
-  await inZones({ zone: "b" }, async ({ client, clock, sent }) => {
+  await withZones({ zone: "b" }, async ({ client, clock, sent }) => {
     await clock.run(client.transaction((txn) => txn.put("key", value)));
     sent.length = 0;
-    const near = new ReadDetails();
-    const snapshot = await clock.run(client.snapshot({ replicaRead: "closest", details: near }));
+    const localDetails = new ReadDetails();
+    const snapshot = await clock.run(client.snapshot({ replicaRead: "closest", details: localDetails }));
     assert.equal((await clock.run(snapshot.get("key")))?.length, 1_000);
     assert.deepEqual(sent.map(({ storeId, isSameZone }) => [storeId, isSameZone]), [[2n, true]]);
-    assert.ok(near.traffic.receivedBytes > 1_000 && near.traffic.receivedBytes < 1_200);
-    assert.ok(near.traffic.sentBytes > 20 && near.traffic.sentBytes < 200);
-    assert.deepEqual([near.traffic.otherZoneReceivedBytes, near.traffic.otherZoneSentBytes], [0, 0]);
+    assert.ok(localDetails.traffic.receivedBytes > 1_000 && localDetails.traffic.receivedBytes < 1_200);
+    assert.ok(localDetails.traffic.sentBytes > 20 && localDetails.traffic.sentBytes < 200);
+    assert.deepEqual([localDetails.traffic.otherZoneReceivedBytes, localDetails.traffic.otherZoneSentBytes], [
+      0,
+      0,
+    ]);
 
-    const far = new ReadDetails();
-    const atLeader = await clock.run(client.snapshot({ details: far }));
-    await clock.run(atLeader.get("key"));
+    const crossZoneDetails = new ReadDetails();
+    const leaderSnapshot = await clock.run(client.snapshot({ details: crossZoneDetails }));
+    await clock.run(leaderSnapshot.get("key"));
     assert.equal(sent.at(-1)?.isSameZone, false);
-    const { receivedBytes, sentBytes, otherZoneReceivedBytes, otherZoneSentBytes } = far.traffic;
+    const { receivedBytes, sentBytes, otherZoneReceivedBytes, otherZoneSentBytes } = crossZoneDetails.traffic;
     assert.ok(receivedBytes > 1_000);
     assert.deepEqual([otherZoneReceivedBytes, otherZoneSentBytes], [receivedBytes, sentBytes]);
-    near.merge(far);
-    assert.equal(near.traffic.otherZoneSentBytes, sentBytes);
-    assert.deepEqual(JSON.parse(JSON.stringify(near)).traffic, near.traffic);
+    localDetails.merge(crossZoneDetails);
+    assert.equal(localDetails.traffic.otherZoneSentBytes, sentBytes);
+    assert.deepEqual(JSON.parse(JSON.stringify(localDetails)).traffic, localDetails.traffic);
   });
 });
 
 test("[OBS-060] TransactionDetails counts write and read traffic separately", async () => {
-  await inZones({ labels: { zone: "a" } }, async ({ client, clock }) => {
+  await withZones({ labels: { zone: "a" } }, async ({ client, clock }) => {
     const details = new TransactionDetails();
     await clock.run(client.transaction(async (txn) => {
       await txn.get("other");
@@ -79,7 +82,7 @@ test("[OBS-060] TransactionDetails counts write and read traffic separately", as
 });
 
 test("[REG-060] no traffic counts as cross-zone if the client has no zone", async () => {
-  await inZones({}, async ({ client, clock }) => {
+  await withZones({}, async ({ client, clock }) => {
     const details = new ReadDetails();
     const snapshot = await clock.run(client.snapshot({ details }));
     await clock.run(snapshot.get("key"));

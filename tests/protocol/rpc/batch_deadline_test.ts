@@ -21,10 +21,10 @@ function countListeners(signal: AbortSignal): () => number {
 test("each command times out at its own deadline, using one shared timer", async () => {
   const store = new ScriptedStore();
   const start = store.clock.now();
-  const ended: [number, number][] = [];
+  const timeouts: [number, number][] = [];
   const calls = [300, 100, 200, 100].map(async (timeoutMs, key) => {
     const error = await rpcError(store.get(key, { timeoutMs }));
-    ended.push([key, store.clock.now() - start]);
+    timeouts.push([key, store.clock.now() - start]);
     assert.deepEqual([error.kind, error.isMaybeExecuted, error.origin], ["timeout", true, "caller"]);
   });
   const completed = store.get(9, { timeoutMs: 150 });
@@ -33,7 +33,7 @@ test("each command times out at its own deadline, using one shared timer", async
   store.stream(0).respond(store.stream(0).batches.flat().slice(4));
   assert.equal(await completed, 9);
   await store.clock.run(Promise.all(calls));
-  assert.deepEqual(ended, [[1, 100], [3, 100], [2, 200], [0, 300]]);
+  assert.deepEqual(timeouts, [[1, 100], [3, 100], [2, 200], [0, 300]]);
   assert.equal(timers(store), 0);
 });
 
@@ -52,11 +52,11 @@ test("a command to an unresponsive store times out at its deadline", async () =>
 
 test("a command that times out in the queue is reported as not executed", async () => {
   const store = new ScriptedStore({ settings: { maxInFlightRequests: 1 } });
-  const sent = rpcError(store.get(1));
-  const waiting = rpcError(store.get(2, { timeoutMs: 500 }));
-  const unsent = await store.clock.run(waiting);
-  assert.deepEqual([unsent.kind, unsent.isMaybeExecuted], ["timeout", false]);
-  assert.equal((await store.clock.run(sent)).isMaybeExecuted, true);
+  const sentCall = rpcError(store.get(1));
+  const queuedResult = rpcError(store.get(2, { timeoutMs: 500 }));
+  const queuedError = await store.clock.run(queuedResult);
+  assert.deepEqual([queuedError.kind, queuedError.isMaybeExecuted], ["timeout", false]);
+  assert.equal((await store.clock.run(sentCall)).isMaybeExecuted, true);
   assert.deepEqual(store.client.stats().map(({ queued, queuedBytes }) => [queued, queuedBytes]), [[0, 0]]);
   assert.equal(timers(store), 0);
 });
@@ -71,8 +71,8 @@ test("a command with an expired deadline is not sent", async () => {
 
 test("[RPC-014] a late response is dropped without a warning", async () => {
   const store = new ScriptedStore();
-  const late = rpcError(store.get(1, { timeoutMs: 10 }));
-  await store.clock.run(late);
+  const timedOutCall = rpcError(store.get(1, { timeoutMs: 10 }));
+  await store.clock.run(timedOutCall);
   store.stream(0).respond(store.stream(0).batches.flat());
   const next = store.get(2);
   await store.settle();
@@ -98,17 +98,17 @@ test("[RPC-017] a timed-out command holds its in-flight slot until its response 
 
 test("[RPC-017] a command without a response releases its slot after its server-side deadline", async () => {
   const store = new ScriptedStore({ settings: { maxInFlightRequests: 2 } });
-  const caller = new AbortController();
+  const controller = new AbortController();
   const reason = new Error("gone");
   const start = store.clock.now();
-  const stuck = [
+  const stalledCalls = [
     rpcError(store.get(1, { timeoutMs: 50 })),
-    store.get(2, { timeoutMs: 400, signal: caller.signal }).catch((error: unknown) => error),
+    store.get(2, { timeoutMs: 400, signal: controller.signal }).catch((error: unknown) => error),
   ];
   const sentAt: number[] = [];
-  const waiting = [3, 4].map((key) => store.get(key, { timeoutMs: 5_000 }));
+  const queuedResult = [3, 4].map((key) => store.get(key, { timeoutMs: 5_000 }));
   await store.settle();
-  caller.abort(reason);
+  controller.abort(reason);
   for (let batches = 1; batches < 3;) {
     await store.clock.advance(10);
     if (store.stream(0).batches.length === batches) continue;
@@ -117,9 +117,9 @@ test("[RPC-017] a command without a response releases its slot after its server-
   }
   // The second slot is held until the command's deadline, although its caller aborted first.
   assert.deepEqual(sentAt, [150, 500]);
-  assert.deepEqual([(await stuck[0] as RpcError).kind, await stuck[1]], ["timeout", reason]);
+  assert.deepEqual([(await stalledCalls[0] as RpcError).kind, await stalledCalls[1]], ["timeout", reason]);
   store.stream(0).respond(store.stream(0).batches.slice(1).flat());
-  assert.deepEqual(await Promise.all(waiting), [3, 4]);
+  assert.deepEqual(await Promise.all(queuedResult), [3, 4]);
   // Responses that arrive even later cause no warning.
   store.stream(0).respond(store.stream(0).batches[0] ?? []);
   await store.settle();

@@ -14,12 +14,12 @@ import { rpcError } from "../../helpers/error_kind.ts";
 
 test("[RPC-014] a broken stream immediately fails its commands, and not those of other streams", async () => {
   const store = new ScriptedStore();
-  const lost = [1, 2, 3].map((key) => rpcError(store.get(key)));
-  const kept = store.get(4, { forwardedHost: "store-9:20160" });
+  const expectedFailure = [1, 2, 3].map((key) => rpcError(store.get(key)));
+  const otherStreamCall = store.get(4, { forwardedHost: "store-9:20160" });
   await store.settle();
   const before = store.clock.now();
   store.stream(0).end({ code: GRPC.UNAVAILABLE, message: "going away" });
-  for (const error of await Promise.all(lost)) {
+  for (const error of await Promise.all(expectedFailure)) {
     assert.deepEqual(
       [error.kind, error.code, error.origin, error.isMaybeExecuted, error.context.method],
       ["connection", GRPC.UNAVAILABLE, "transport", true, "RawGet"],
@@ -28,7 +28,7 @@ test("[RPC-014] a broken stream immediately fails its commands, and not those of
   }
   assert.equal(store.clock.now(), before);
   store.stream(1).respond(store.stream(1).batches.flat());
-  assert.equal(await kept, 4);
+  assert.equal(await otherStreamCall, 4);
 });
 
 test("[RPC-014] a lost connection fails the commands of all its streams", async () => {
@@ -45,10 +45,10 @@ test("[RPC-014] a lost connection fails the commands of all its streams", async 
 
 test("[RPC-014] the next call after a disconnect opens a new stream", async () => {
   const store = new ScriptedStore();
-  const lost = rpcError(store.get(1));
+  const expectedFailure = rpcError(store.get(1));
   await store.settle();
   store.network.cut(ADDRESS);
-  await lost;
+  await expectedFailure;
   const next = store.get(2);
   await store.settle();
   store.stream(1).respond(store.stream(1).batches.flat());
@@ -57,12 +57,12 @@ test("[RPC-014] the next call after a disconnect opens a new stream", async () =
 
 test("[RPC-003] a late failure of an old connection does not close the new connection", async () => {
   const store = new ScriptedStore();
-  const lost = rpcError(store.get(1));
+  const expectedFailure = rpcError(store.get(1));
   await store.settle();
   const before = rpcError(store.get(2));
   await store.settle();
   store.network.cut(ADDRESS);
-  const version = (await lost).connection?.version;
+  const version = (await expectedFailure).connection?.version;
   await before;
   store.client.closeAddress(ADDRESS, version);
   const next = store.get(3);
@@ -150,9 +150,11 @@ test("a malformed response within a batch fails only its command", async () => {
   // A response of the wrong type, an empty one and a truncated one.
   responses[1] = create(BatchCommandsResponse_ResponseSchema, { cmd: { case: "RawPut", value: {} } });
   responses[2] = create(BatchCommandsResponse_ResponseSchema);
-  const cutOff = create(RawGetResponseSchema);
-  cutOff.$unknown = [{ no: 3, wireType: 2, data: new Uint8Array([50]) }];
-  responses[3] = create(BatchCommandsResponse_ResponseSchema, { cmd: { case: "RawGet", value: cutOff } });
+  const truncatedResponse = create(RawGetResponseSchema);
+  truncatedResponse.$unknown = [{ no: 3, wireType: 2, data: new Uint8Array([50]) }];
+  responses[3] = create(BatchCommandsResponse_ResponseSchema, {
+    cmd: { case: "RawGet", value: truncatedResponse },
+  });
   store.stream(0).respond(batch, { responses });
   assert.equal(await calls[0], 1);
   for (const call of calls.slice(1)) {
@@ -231,11 +233,11 @@ test("an unimplemented command does not fail the other commands in its batch, an
   store.stream(0).respond(store.stream(0).batches.flat());
   await first;
   const others = [store.send("RawPut", PAIR), store.get(2)];
-  const unknown = rpcError(store.send("RawDelete", { key: new Uint8Array(1) }));
+  const unimplementedCall = rpcError(store.send("RawDelete", { key: new Uint8Array(1) }));
   await store.settle();
   store.stream(0).end(UNKNOWN_COMMAND);
   await Promise.all(others);
-  const error = await unknown;
+  const error = await unimplementedCall;
   assert.deepEqual([error.kind, error.isMaybeExecuted], ["unsupported", false]);
   assert.equal(store.client.stats()[0]?.isBatching, true);
   // RawDelete now stays unary, while other commands are still batched.
@@ -249,33 +251,33 @@ test("an unimplemented command does not fail the other commands in its batch, an
 
 test("an unimplemented command in the first batch does not disable batching", async () => {
   const store = new ScriptedStore({ unary: withoutDeletes });
-  const unknown = rpcError(store.send("RawDelete", { key: new Uint8Array(1) }));
+  const unimplementedCall = rpcError(store.send("RawDelete", { key: new Uint8Array(1) }));
   await store.settle();
   store.stream(0).end(UNKNOWN_COMMAND);
-  assert.equal((await unknown).kind, "unsupported");
+  assert.equal((await unimplementedCall).kind, "unsupported");
   assert.equal(store.client.stats()[0]?.isBatching, true);
 });
 
 test("if UNIMPLEMENTED ends the stream, a non-idempotent command is resent only if it was the only command in flight", async () => {
   const store = new ScriptedStore({ unary: withoutDeletes });
-  const once = () => {
+  const sendNonIdempotent = () => {
     const command = { ...COMMANDS.RawPut, isIdempotent: false };
     const request = { context: new Uint8Array(), body: command.encode(PAIR), plain: PAIR };
     return store.client.call({ address: ADDRESS }, command, request, {
       deadline: Deadline.after(store.clock, 1000),
     });
   };
-  const nonIdempotent = rpcError(once());
-  const unknown = rpcError(store.send("RawDelete", { key: new Uint8Array(1) }));
+  const nonIdempotent = rpcError(sendNonIdempotent());
+  const unimplementedCall = rpcError(store.send("RawDelete", { key: new Uint8Array(1) }));
   await store.settle();
   store.stream(0).end(UNKNOWN_COMMAND);
   const error = await nonIdempotent;
   assert.deepEqual([error.kind, error.isMaybeExecuted], ["connection", true]);
-  assert.equal((await unknown).kind, "unsupported");
-  const alone = once();
+  assert.equal((await unimplementedCall).kind, "unsupported");
+  const soleCall = sendNonIdempotent();
   await store.settle();
   store.stream(1).end(UNKNOWN_COMMAND);
-  await alone;
+  await soleCall;
 });
 
 test("a non-idempotent command is undetermined if a timed-out command may have caused UNIMPLEMENTED", async () => {
@@ -324,14 +326,14 @@ test("an oversized response to a timed-out command does not affect other command
 test("an oversized response fails only its command, not the rest of the batch", async () => {
   const store = new ScriptedStore({ settings: { maxResponseBytes: 100 } });
   const calls = [1, 2, 3].map((key) => store.get(key));
-  const large = rpcError(store.send("RawGet", { key: new Uint8Array(200) }));
+  const oversizedCall = rpcError(store.send("RawGet", { key: new Uint8Array(200) }));
   const put = store.send("RawPut", { key: new Uint8Array([1]), value: new Uint8Array([1]) });
   await store.settle();
   const stream = store.stream(0);
   const [first, ...rest] = stream.batches.flat();
   stream.respond([...rest.reverse(), first ?? assert.fail("nothing was sent")], { transportLayerLoad: 7n });
   assert.deepEqual(await Promise.all(calls), [1, 2, 3]);
-  const error = await large;
+  const error = await oversizedCall;
   assert.deepEqual([error.kind, error.isMaybeExecuted], ["too-large", true]);
   assert.equal((await put).error, "");
   assert.deepEqual([store.streams.length, store.unaryCalls.length, store.warnings()], [1, 0, []]);

@@ -88,12 +88,12 @@ test("[RPC-002] commands spill to the next connection when one is full, and retu
   ]]);
   assert.equal(store.stream(1).call.metadata["tikv-batch-conn-index"], "1");
   store.stream(0).respond(store.stream(0).batches.flat());
-  const more = store.get(7);
+  const extraCall = store.get(7);
   await store.settle();
   assert.equal(store.stream(0).batches.length, 9);
   store.stream(0).respond(store.stream(0).batches[8] ?? []);
   store.stream(1).respond(store.stream(1).batches.flat());
-  await Promise.all([...calls, more]);
+  await Promise.all([...calls, extraCall]);
 });
 
 test("[RPC-002] the least loaded connection is used when all are full", async () => {
@@ -139,15 +139,15 @@ test("a batch holds at most 1 MiB of commands", async () => {
 });
 
 test("[RPC-009] a command is sent as a unary RPC if it cannot be batched or batching is disabled", async () => {
-  const batching = new ScriptedStore({ autoRespond: true });
-  await batching.send("RawCompareAndSwap", { key: new Uint8Array(1) });
-  assert.deepEqual(batching.unaryCalls.map(({ call }) => call.path), ["/tikvpb.Tikv/RawCompareAndSwap"]);
-  const single = new ScriptedStore({ settings: { maxBatchSize: 0 } });
+  const batchingStore = new ScriptedStore({ autoRespond: true });
+  await batchingStore.send("RawCompareAndSwap", { key: new Uint8Array(1) });
+  assert.deepEqual(batchingStore.unaryCalls.map(({ call }) => call.path), ["/tikvpb.Tikv/RawCompareAndSwap"]);
+  const unaryStore = new ScriptedStore({ settings: { maxBatchSize: 0 } });
   const peer = { id: 3n, storeId: 4n, role: "voter" } as const;
   const context = encodeRegionContext({ regionId: 9n, confVer: 1n, version: 2n, peer, apiVersion: 0 });
-  await single.send("RawGet", { key: new Uint8Array([7]) }, { context, forwardedHost: "store-9:20160" });
-  assert.equal(single.streams.length, 0);
-  const [{ call, message } = assert.fail("nothing was called")] = single.unaryCalls;
+  await unaryStore.send("RawGet", { key: new Uint8Array([7]) }, { context, forwardedHost: "store-9:20160" });
+  assert.equal(unaryStore.streams.length, 0);
+  const [{ call, message } = assert.fail("nothing was called")] = unaryStore.unaryCalls;
   assert.deepEqual([call.path, call.metadata], ["/tikvpb.Tikv/RawGet", {
     "tikv-forwarded-host": "store-9:20160",
   }]);
@@ -166,6 +166,6 @@ test("the Empty command requires batching", async () => {
   const store = new ScriptedStore({ autoRespond: true });
   await store.send("Empty", { testId: 1n });
   assert.equal(store.stream(0).batches[0]?.[0]?.cmd.case, "Empty");
-  const single = new ScriptedStore({ settings: { maxBatchSize: 0 } });
-  await assert.rejects(single.send("Empty", {}), { kind: "unsupported" });
+  const unaryStore = new ScriptedStore({ settings: { maxBatchSize: 0 } });
+  await assert.rejects(unaryStore.send("Empty", {}), { kind: "unsupported" });
 });

@@ -10,12 +10,12 @@ import { rpcError } from "../../helpers/error_kind.ts";
 
 test("[RPC-036] close() fails queued and in-flight commands and rejects new ones", async () => {
   const store = new ScriptedStore({ settings: { maxInFlightRequests: 1, idleCloseMs: 60_000 } });
-  const [sent, waiting] = [rpcError(store.get(1)), rpcError(store.get(2))];
+  const [inFlightCall, queuedCall] = [rpcError(store.get(1)), rpcError(store.get(2))];
   await store.settle();
   store.client.close();
   store.client.close();
-  assert.deepEqual([(await sent).kind, (await sent).isMaybeExecuted], ["closed", true]);
-  assert.deepEqual([(await waiting).kind, (await waiting).isMaybeExecuted], ["closed", false]);
+  assert.deepEqual([(await inFlightCall).kind, (await inFlightCall).isMaybeExecuted], ["closed", true]);
+  assert.deepEqual([(await queuedCall).kind, (await queuedCall).isMaybeExecuted], ["closed", false]);
   await assert.rejects(store.get(3), { kind: "closed" });
   await assert.rejects(store.client.probe(ADDRESS, Deadline.never(store.clock)), { kind: "closed" });
   await store.settle();
@@ -87,10 +87,14 @@ test("[RPC-027] [OBS-003] [OBS-007] each batched or unary attempt emits an rpc e
   await store.clock.advance(5);
   store.stream(0).respond(store.stream(0).batches.flat().slice(0, 1));
   await store.clock.run(Promise.all(calls));
-  const seen = store.events.flatMap((event) =>
+  const rpcEvents = store.events.flatMap((event) =>
     event.type === "rpc" ? [[event.method, event.durationMs, event.isError]] : []
   );
-  assert.deepEqual(seen, [["RawCompareAndSwap", 10, false], ["RawGet", 10, false], ["RawGet", 20, true]]);
+  assert.deepEqual(rpcEvents, [["RawCompareAndSwap", 10, false], ["RawGet", 10, false], [
+    "RawGet",
+    20,
+    true,
+  ]]);
 });
 
 test("stats() reports streams, in-flight and queued commands, and batch counts", async () => {

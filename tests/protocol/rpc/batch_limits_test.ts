@@ -85,15 +85,15 @@ test("a full queue rejects a command as overloaded and not executed", async () =
 
 test("timed-out commands are removed from the queue", async () => {
   const store = new ScriptedStore({ settings: { maxInFlightRequests: 1 } });
-  const held = rpcError(store.get(0, { timeoutMs: 100_000 }));
+  const inFlightCall = rpcError(store.get(0, { timeoutMs: 100_000 }));
   for (let round = 0; round < 50; round++) {
-    const waiting = Array.from({ length: 100 }, () => rpcError(store.get(1, { timeoutMs: 10 })));
+    const queuedCalls = Array.from({ length: 100 }, () => rpcError(store.get(1, { timeoutMs: 10 })));
     await store.clock.advance(10);
-    for (const error of await Promise.all(waiting)) assert.equal(error.kind, "timeout");
+    for (const error of await Promise.all(queuedCalls)) assert.equal(error.kind, "timeout");
   }
   assert.deepEqual(store.client.stats().map(({ queued, queuedBytes }) => [queued, queuedBytes]), [[0, 0]]);
   store.network.cut(ADDRESS);
-  await held;
+  await inFlightCall;
 });
 
 test("a batched or unary request above maxRequestBytes is rejected before sending", async () => {

@@ -34,27 +34,30 @@ async function batchSizes(options: ClientOptions, gapMs: number): Promise<number
   }
 }
 
-const SINGLES = Array(40).fill(1);
+const SINGLE_COMMAND_BATCHES = Array(40).fill(1);
 const sizesOf = (store: ScriptedStore): number[] =>
   store.streams.flatMap(({ batches }) => batches.map(({ length }) => length));
 
 test("[RPC-015] [CFG-008] commands are not delayed by default, or by the overload policy on an idle store", async () => {
-  assert.deepEqual(await batchSizes({ maxBatchWaitMs: 10 }, 1), SINGLES);
-  assert.deepEqual(await batchSizes({ batchPolicy: "overload", maxBatchWaitMs: 10 }, 1), SINGLES);
+  assert.deepEqual(await batchSizes({ maxBatchWaitMs: 10 }, 1), SINGLE_COMMAND_BATCHES);
+  assert.deepEqual(
+    await batchSizes({ batchPolicy: "overload", maxBatchWaitMs: 10 }, 1),
+    SINGLE_COMMAND_BATCHES,
+  );
 });
 
 test("[RPC-015] [CFG-008] [CFG-010] a batch is flushed when it reaches batchWaitSize or maxBatchSize, or after maxBatchWaitMs", async () => {
-  const always = { batchPolicy: "always", maxBatchWaitMs: 100 } as const;
-  assert.deepEqual(await batchSizes(always, 1), [8, 8, 8, 8, 8]);
-  assert.deepEqual(await batchSizes({ ...always, batchWaitSize: 15 }, 1), [15, 15, 10]);
-  assert.deepEqual(await batchSizes({ ...always, maxBatchSize: 5 }, 1), Array(8).fill(5));
-  assert.deepEqual(await batchSizes({ ...always, maxBatchWaitMs: 3.5 }, 1), Array(10).fill(4));
+  const alwaysPolicy = { batchPolicy: "always", maxBatchWaitMs: 100 } as const;
+  assert.deepEqual(await batchSizes(alwaysPolicy, 1), [8, 8, 8, 8, 8]);
+  assert.deepEqual(await batchSizes({ ...alwaysPolicy, batchWaitSize: 15 }, 1), [15, 15, 10]);
+  assert.deepEqual(await batchSizes({ ...alwaysPolicy, maxBatchSize: 5 }, 1), Array(8).fill(5));
+  assert.deepEqual(await batchSizes({ ...alwaysPolicy, maxBatchWaitMs: 3.5 }, 1), Array(10).fill(4));
 });
 
 test("[RPC-015] [CFG-008] the adaptive policy delays a batch only if requests are frequent and concurrent", async () => {
-  const adaptive = { batchPolicy: "adaptive", maxBatchWaitMs: 10 } as const;
-  assert.deepEqual(await batchSizes(adaptive, 1), [...Array(7).fill(1), 8, 8, 8, 8, 1]);
-  assert.deepEqual(await batchSizes(adaptive, 11), SINGLES);
+  const adaptivePolicy = { batchPolicy: "adaptive", maxBatchWaitMs: 10 } as const;
+  assert.deepEqual(await batchSizes(adaptivePolicy, 1), [...Array(7).fill(1), 8, 8, 8, 8, 1]);
+  assert.deepEqual(await batchSizes(adaptivePolicy, 11), SINGLE_COMMAND_BATCHES);
 });
 
 test("[CFG-008] a custom batch policy delays batches according to its parameters", async () => {
@@ -68,13 +71,13 @@ test("[CFG-008] a custom batch policy delays batches according to its parameters
     await sizes({ strategy: "interval", maxInterval: 1 }, 1),
     afterSingles(1, [8, 8, 8, 8, 7]),
   );
-  assert.deepEqual(await sizes({ strategy: "interval", threshold: 0.05 }, 1), SINGLES);
+  assert.deepEqual(await sizes({ strategy: "interval", threshold: 0.05 }, 1), SINGLE_COMMAND_BATCHES);
   assert.deepEqual(await sizes({ strategy: "probability" }, 1), afterSingles(3, [8, 8, 8, 8, 5]));
-  assert.deepEqual(await sizes({ strategy: "probability" }, 11), SINGLES);
+  assert.deepEqual(await sizes({ strategy: "probability" }, 11), SINGLE_COMMAND_BATCHES);
   // Two batches of one command, the put and the first get, lower the average from 8 to 5.48.
-  const adapting = { strategy: "interval", weight: 1 } as const;
-  assert.equal((await sizes({ ...adapting, roundSizeUpAt: 0.8 }, 1))[1], 5);
-  assert.equal((await sizes({ ...adapting, roundSizeUpAt: 0.4 }, 1))[1], 6);
+  const intervalPolicy = { strategy: "interval", weight: 1 } as const;
+  assert.equal((await sizes({ ...intervalPolicy, roundSizeUpAt: 0.8 }, 1))[1], 5);
+  assert.equal((await sizes({ ...intervalPolicy, roundSizeUpAt: 0.4 }, 1))[1], 6);
 });
 
 test("[RPC-015] under the adaptive policy a sequential caller never waits", async () => {
@@ -85,7 +88,7 @@ test("[RPC-015] under the adaptive policy a sequential caller never waits", asyn
 
 test("[RPC-015] [CFG-010] commands wait while the store reports a load above the threshold", async () => {
   const store = new ScriptedStore({ settings: { batchPolicy: "overload", overloadThreshold: 150 } });
-  const isHeldAfter = async (transportLayerLoad: bigint): Promise<boolean> => {
+  const isDelayedAfter = async (transportLayerLoad: bigint): Promise<boolean> => {
     const respond = async (get: Promise<unknown>): Promise<void> => {
       await store.clock.advance(1);
       store.stream(0).respond(store.stream(0).batches.at(-1) ?? [], { transportLayerLoad });
@@ -95,21 +98,21 @@ test("[RPC-015] [CFG-010] commands wait while the store reports a load above the
     const before = sizesOf(store).length;
     const get = store.get(2);
     await store.settle();
-    const isHeld = sizesOf(store).length === before;
+    const isDelayed = sizesOf(store).length === before;
     await respond(get);
-    return isHeld;
+    return isDelayed;
   };
-  assert.equal(await isHeldAfter(150n), false);
-  assert.equal(await isHeldAfter(151n), true);
-  assert.equal(await isHeldAfter(0n), false);
+  assert.equal(await isDelayedAfter(150n), false);
+  assert.equal(await isDelayedAfter(151n), true);
+  assert.equal(await isDelayedAfter(0n), false);
 });
 
 test("[RPC-015] a high-priority command flushes the pending batch immediately", async () => {
   const store = new ScriptedStore({ autoRespond: true, settings: { batchPolicy: "always" } });
-  const waiting = store.get(1);
+  const delayedCall = store.get(1);
   await store.settle();
   assert.deepEqual(sizesOf(store), []);
-  assert.deepEqual(await Promise.all([waiting, store.get(2, { priority: URGENT })]), [1, 2]);
+  assert.deepEqual(await Promise.all([delayedCall, store.get(2, { priority: URGENT })]), [1, 2]);
   assert.deepEqual(sizesOf(store), [2]);
 });
 

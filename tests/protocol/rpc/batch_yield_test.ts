@@ -10,7 +10,7 @@ import { hasKind } from "../../helpers/error_kind.ts";
 import { workEnvironment } from "../../helpers/work_clock.ts";
 
 const ROWS = 4_000;
-const NAMES: readonly string[] = Array.from({ length: ROWS }, (_, i) => `k${String(i).padStart(5, "0")}`);
+const KEYS: readonly string[] = Array.from({ length: ROWS }, (_, i) => `k${String(i).padStart(5, "0")}`);
 
 interface Fixture extends AsyncDisposable {
   readonly client: Client;
@@ -44,24 +44,27 @@ async function start(options: ConnectOptions = {}): Promise<Fixture> {
 }
 
 /** Runs `large` and asserts that a get started in the next event loop turn is sent before it finishes. */
-async function runWithConcurrentGet<T>({ client, sent }: Fixture, large: () => Promise<T>): Promise<T> {
+async function runWithConcurrentGet<T>({ client, sent }: Fixture, largeCall: () => Promise<T>): Promise<T> {
   sent.length = 0;
-  const [done] = await Promise.all([large(), nextTurn().then(() => client.raw.get("other"))]);
-  const at = sent.indexOf("RawGet");
-  assert.ok(at >= 0 && at < sent.length - 1, `the other call was number ${at} of ${sent.length}`);
-  return done;
+  const [result] = await Promise.all([largeCall(), nextTurn().then(() => client.raw.get("other"))]);
+  const getIndex = sent.indexOf("RawGet");
+  assert.ok(
+    getIndex >= 0 && getIndex < sent.length - 1,
+    `the other call was number ${getIndex} of ${sent.length}`,
+  );
+  return result;
 }
 
 test("[RAW-005] [RAW-008] [RAW-010] a large raw batch yields to the event loop, so a concurrent call is sent before it finishes", async () => {
   await using fixture = await start();
   const { raw } = fixture.client;
-  await runWithConcurrentGet(fixture, () => raw.batchPut(NAMES.map((name) => [name, name] as const)));
-  const found = await runWithConcurrentGet(fixture, () => raw.batchGet(NAMES));
-  assert.equal(found.size, ROWS);
-  const texts = Array.from(found.values(), (value) => new TextDecoder().decode(value));
-  assert.deepEqual(texts, NAMES);
-  await runWithConcurrentGet(fixture, () => raw.batchDelete(NAMES));
-  assert.equal((await raw.batchGet(NAMES)).size, 0);
+  await runWithConcurrentGet(fixture, () => raw.batchPut(KEYS.map((name) => [name, name] as const)));
+  const values = await runWithConcurrentGet(fixture, () => raw.batchGet(KEYS));
+  assert.equal(values.size, ROWS);
+  const texts = Array.from(values.values(), (value) => new TextDecoder().decode(value));
+  assert.deepEqual(texts, KEYS);
+  await runWithConcurrentGet(fixture, () => raw.batchDelete(KEYS));
+  assert.equal((await raw.batchGet(KEYS)).size, 0);
 });
 
 test("[TXN-071] [TXN-142] a large commit or batchGet() yields to the event loop, so a concurrent call is sent before it finishes", async () => {
@@ -69,24 +72,24 @@ test("[TXN-071] [TXN-142] a large commit or batchGet() yields to the event loop,
   const { client } = fixture;
   for (const mode of ["optimistic", "pessimistic"] as const) {
     const txn = await client.begin({ mode });
-    for (const name of NAMES) txn.put(name, `${mode} ${name}`);
+    for (const name of KEYS) txn.put(name, `${mode} ${name}`);
     await runWithConcurrentGet(fixture, () => txn.commit());
     const snapshot = await client.snapshot();
-    const found = await runWithConcurrentGet(fixture, () => snapshot.batchGet(NAMES));
-    const texts = Array.from(found.values(), (value) => new TextDecoder().decode(value));
-    assert.deepEqual(texts, NAMES.map((name) => `${mode} ${name}`));
+    const values = await runWithConcurrentGet(fixture, () => snapshot.batchGet(KEYS));
+    const texts = Array.from(values.values(), (value) => new TextDecoder().decode(value));
+    assert.deepEqual(texts, KEYS.map((name) => `${mode} ${name}`));
   }
 });
 
 test("a burst of calls yields to the event loop, and all calls complete", async () => {
   await using fixture = await start();
   const { client, sent } = fixture;
-  await client.raw.batchPut(NAMES.map((name) => [name, name] as const));
+  await client.raw.batchPut(KEYS.map((name) => [name, name] as const));
   sent.length = 0;
-  const all = Promise.all(NAMES.map((name) => client.raw.get(name)));
+  const allReads = Promise.all(KEYS.map((name) => client.raw.get(name)));
   await nextTurn();
   assert.ok(sent.length > 0 && sent.length < ROWS / 2, `${sent.length} of them were sent in one go`);
-  assert.deepEqual((await all).map((value) => new TextDecoder().decode(value)), NAMES);
+  assert.deepEqual((await allReads).map((value) => new TextDecoder().decode(value)), KEYS);
 });
 
 test("[RAW-008] a large batch sends no request if its last entry is invalid", async () => {
@@ -94,48 +97,48 @@ test("[RAW-008] a large batch sends no request if its last entry is invalid", as
   const { client: { raw }, sent } = fixture;
   await raw.get("warm");
   sent.length = 0;
-  const good = NAMES.map((name): [string, string] => [name, "v"]);
-  await assert.rejects(raw.batchPut([...good, ["last", 7 as unknown as string]]), TypeError);
-  await assert.rejects(raw.batchPut([...good, ["last", "\ud800"]]), TypeError);
-  await assert.rejects(raw.batchPut([...good, ["last", "é".repeat(50)]]), hasKind("too-large"));
-  await assert.rejects(raw.batchDelete([...NAMES, undefined as unknown as string]), TypeError);
+  const validEntries = KEYS.map((name): [string, string] => [name, "v"]);
+  await assert.rejects(raw.batchPut([...validEntries, ["last", 7 as unknown as string]]), TypeError);
+  await assert.rejects(raw.batchPut([...validEntries, ["last", "\ud800"]]), TypeError);
+  await assert.rejects(raw.batchPut([...validEntries, ["last", "é".repeat(50)]]), hasKind("too-large"));
+  await assert.rejects(raw.batchDelete([...KEYS, undefined as unknown as string]), TypeError);
   assert.deepEqual(sent, []);
 });
 
 test("[RAW-008] a large batch is unaffected by later mutation of its input", async () => {
   await using fixture = await start();
   const raw: Raw = fixture.client.raw;
-  const list = NAMES.map((name) => [name, "list"] as const);
-  const map = new Map(NAMES.map((name) => [`map/${name}`, "map"]));
-  const writing = [raw.batchPut(list), raw.batchPut(map)];
+  const list = KEYS.map((name) => [name, "list"] as const);
+  const map = new Map(KEYS.map((name) => [`map/${name}`, "map"]));
+  const writePromises = [raw.batchPut(list), raw.batchPut(map)];
   list.length = 0;
   map.clear();
-  const one: [string, string] = ["", ""];
+  const reusedEntry: [string, string] = ["", ""];
   const generated = function* (): Generator<[string, string]> {
-    for (const name of NAMES) {
+    for (const name of KEYS) {
       // Yields the same array each time.
-      one[0] = `generated/${name}`;
-      one[1] = name;
-      yield one;
+      reusedEntry[0] = `generated/${name}`;
+      reusedEntry[1] = name;
+      yield reusedEntry;
     }
   };
-  await Promise.all([...writing, raw.batchPut(generated())]);
-  assert.equal((await raw.batchGet(NAMES)).size, ROWS);
+  await Promise.all([...writePromises, raw.batchPut(generated())]);
+  assert.equal((await raw.batchGet(KEYS)).size, ROWS);
   assert.equal((await raw.scanKeys({ prefix: "map/" }).toArray()).length, ROWS);
   const texts = raw.sub("generated/", { key: codec.utf8, value: codec.utf8 });
-  assert.deepEqual([...await texts.batchGet(NAMES)], NAMES.map((name) => [name, name]));
+  assert.deepEqual([...await texts.batchGet(KEYS)], KEYS.map((name) => [name, name]));
 });
 
 test("a large batch stops sending soon after an abort", async () => {
   await using fixture = await start();
   const { client: { raw }, sent } = fixture;
   const reason = new Error("enough");
-  for (const wait of [0, 3]) {
+  for (const turnsBeforeAbort of [0, 3]) {
     sent.length = 0;
-    const leave = new AbortController();
-    const batch = raw.batchGet(NAMES, { signal: leave.signal });
-    for (let turn = 0; turn < wait; turn++) await nextTurn();
-    leave.abort(reason);
+    const controller = new AbortController();
+    const batch = raw.batchGet(KEYS, { signal: controller.signal });
+    for (let turn = 0; turn < turnsBeforeAbort; turn++) await nextTurn();
+    controller.abort(reason);
     await assert.rejects(batch, (error) => error === reason);
     assert.ok(sent.length < 20, `${sent.length} requests were sent`);
   }

@@ -19,14 +19,14 @@ test("[RPC-016] [REG-040] [CFG-013] [CFG-017] a high-priority request bypasses m
   // Warm up the region cache and the connection.
   for (const snapshot of [normal, high]) await clock.run(snapshot.get("warm"));
   cluster.faults.add({ method: "KvGet", key: "slow", times: 1 }, fault.delay(1_000));
-  const ended: string[] = [];
-  const note = (name: string) => (): void => void ended.push(name);
-  const all = Promise.all([
-    slow.get("slow").then(note("slow")),
-    normal.get("a").then(note("normal")),
-    high.get("b").then(note("high")),
+  const completionOrder: string[] = [];
+  const recordCompletion = (name: string) => (): void => void completionOrder.push(name);
+  const allReads = Promise.all([
+    slow.get("slow").then(recordCompletion("slow")),
+    normal.get("a").then(recordCompletion("normal")),
+    high.get("b").then(recordCompletion("high")),
   ]);
-  await clock.run(all);
-  assert.deepEqual(ended, ["high", "slow", "normal"]);
+  await clock.run(allReads);
+  assert.deepEqual(completionOrder, ["high", "slow", "normal"]);
   await clock.run(client.close());
 });

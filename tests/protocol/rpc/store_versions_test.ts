@@ -31,26 +31,26 @@ async function start(versions: readonly string[]): Promise<Fixture> {
   return { clock, cluster, open, [Symbol.asyncDispose]: () => stack.disposeAsync() };
 }
 
-const OLD_AND_NEW = [
+const VERSION_CASES = [
   [["7.5.7", "7.5.7", "7.5.7"], false],
   [["8.5.7", "7.5.7", "8.5.7"], false],
   [["", "", ""], false],
   [["7.6.0", "8.1.2", "8.5.7"], true],
 ] as const;
 
-for (const [versions, isRegionWide] of OLD_AND_NEW) {
+for (const [versions, isRegionWide] of VERSION_CASES) {
   for (const mode of ["optimistic", "pessimistic"] as const) {
     const form = isRegionWide ? "for the whole region" : "by key";
     test(`${mode} writers roll back abandoned pessimistic locks ${form} on stores "${versions}"`, async () => {
       await using fixture = await start(versions);
       const { clock, cluster } = fixture;
       let isCrashed = false;
-      const crashing = await fixture.open({
+      const crashingClient = await fixture.open({
         interceptors: [(call, next) => isCrashed ? Promise.reject(new Error("crashed")) : next(call)],
       });
-      const abandoned = await clock.run(crashing.begin({ mode: "pessimistic" }));
-      await clock.run(abandoned.lock(["a"]));
-      await clock.run(abandoned.lock(["b", "c"]));
+      const abandonedTxn = await clock.run(crashingClient.begin({ mode: "pessimistic" }));
+      await clock.run(abandonedTxn.lock(["a"]));
+      await clock.run(abandonedTxn.lock(["b", "c"]));
       isCrashed = true;
       await clock.advance(60_000);
       const keyCounts: number[] = [];
@@ -89,15 +89,15 @@ test("a connected client uses shared locks once the last replica is upgraded", a
   await using fixture = await start(["8.5.7", "8.5.7", "8.1.2"]);
   const { clock, cluster } = fixture;
   const client = await fixture.open();
-  const share = () =>
+  const acquireSharedLock = () =>
     clock.run(client.transaction(async (txn) => {
       await txn.lock(["a"]);
       await txn.lock(["b"], { shared: true });
     }, { mode: "pessimistic" }));
-  await rejectsKind(share(), "unsupported");
+  await rejectsKind(acquireSharedLock(), "unsupported");
   cluster.setStoreVersion(3n, "8.5.7");
   await clock.advance(60_000);
-  await share();
+  await acquireSharedLock();
 });
 
 test("getVersioned() is unsupported if the store that serves it is older than 8.5.6", async () => {
@@ -126,13 +126,13 @@ for (
     await using fixture = await start(versions);
     const { clock } = fixture;
     const client = await fixture.open();
-    const writing = clock.run(client.transaction(async (txn) => {
+    const txnPromise = clock.run(client.transaction(async (txn) => {
       txn.put("a", "1");
       await txn.ready();
       txn.put("b", "1");
     }, { pipelined: { flushBytes: 1 } }));
-    if (isSupported) await writing;
-    else assert.match((await rejectsKind(writing, "unsupported")).message, /8\.1.*store 2 runs 7\.5\.7/);
+    if (isSupported) await txnPromise;
+    else assert.match((await rejectsKind(txnPromise, "unsupported")).message, /8\.1.*store 2 runs 7\.5\.7/);
     const snapshot = await clock.run(client.snapshot());
     assert.equal(await clock.run(snapshot.count({})), isSupported ? 2 : 0);
   });
@@ -141,15 +141,15 @@ for (
 test("GetHealthFeedback is not sent to a slow store older than 8.2", async () => {
   await using fixture = await start(["8.1.2", "8.1.2", "8.1.2"]);
   const { clock, cluster } = fixture;
-  const problems: unknown[] = [];
-  const client = await fixture.open({ observe: (event) => event.type === "warning" && problems.push(event) });
+  const warnings: unknown[] = [];
+  const client = await fixture.open({ observe: (event) => event.type === "warning" && warnings.push(event) });
   cluster.setSlowScore(1n, 100);
   for (let read = 0; read < 5; read++) {
     const snapshot = await clock.run(client.snapshot({ replicaRead: "prefer-leader" }));
     await clock.run(snapshot.get("a"));
     await clock.advance(20_000);
   }
-  assert.deepEqual([problems, cluster.calls.get("GetHealthFeedback")], [[], 0]);
+  assert.deepEqual([warnings, cluster.calls.get("GetHealthFeedback")], [[], 0]);
 });
 
 test("low-level requests that an older store would misread or crash on are not sent", async () => {

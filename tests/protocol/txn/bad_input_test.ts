@@ -20,57 +20,58 @@ const STEPS = {
   missing: (txn) => txn.assertNotExists("k"),
 } as const satisfies Record<string, Step>;
 
-type Verb = keyof typeof STEPS;
+type StepName = keyof typeof STEPS;
 
 /** The final value, or the expected error kind. `now` means that the last step itself fails. */
-type End = { readonly value: string | undefined } | { readonly error: ErrorKind } | {
+type ExpectedResult = { readonly value: string | undefined } | { readonly error: ErrorKind } | {
   readonly now: ErrorKind;
 };
 
-const value = (text: string | undefined): End => ({ value: text });
-const fails = (error: ErrorKind): End => ({ error });
-const now = (error: ErrorKind): End => ({ now: error });
+const value = (text: string | undefined): ExpectedResult => ({ value: text });
+const failsAtCommit = (error: ErrorKind): ExpectedResult => ({ error });
+const now = (error: ErrorKind): ExpectedResult => ({ now: error });
 
 /** Step sequences, with the expected result for an absent and for an existing key. */
-const INTENTS: readonly (readonly [steps: readonly Verb[], absent: End, present: End])[] = [
-  [["put", "put"], value("put"), value("put")],
-  [["put", "delete"], value(undefined), value(undefined)],
-  [["delete", "put"], value("put"), value("put")],
-  [["delete", "delete"], value(undefined), value(undefined)],
-  [["put", "insert"], now("key-exists"), now("key-exists")],
-  [["insert", "insert"], now("key-exists"), now("key-exists")],
-  [["insert", "put"], value("put"), fails("key-exists")],
-  [["insert", "delete"], value(undefined), fails("key-exists")],
-  [["insert", "delete", "insert"], value("insert"), fails("key-exists")],
-  [["insert", "delete", "put"], value("put"), fails("key-exists")],
-  [["delete", "insert"], value("insert"), value("insert")],
-  [["put", "delete", "insert"], value("insert"), value("insert")],
-  [["lock", "put"], value("put"), value("put")],
-  [["lock", "delete"], value(undefined), value(undefined)],
-  [["delete", "lock"], value(undefined), value(undefined)],
-  [["put", "read"], value("put"), value("put")],
-  [["insert", "lock"], value("insert"), fails("key-exists")],
-  [["lock", "insert"], value("insert"), fails("key-exists")],
-  [["read", "insert"], value("insert"), fails("key-exists")],
-  [["read", "delete", "insert"], value("insert"), value("insert")],
-  [["exists", "put"], fails("assertion-failed"), value("put")],
-  [["put", "exists"], fails("assertion-failed"), value("put")],
-  [["missing", "put"], value("put"), fails("assertion-failed")],
-  [["exists", "delete"], fails("assertion-failed"), value(undefined)],
-  [["missing", "insert"], value("insert"), fails("key-exists")],
-  [["insert", "missing"], value("insert"), fails("key-exists")],
-  [["exists", "missing"], now("misuse"), now("misuse")],
-  [["missing", "exists"], now("misuse"), now("misuse")],
-  [["insert", "exists"], now("misuse"), now("misuse")],
-  [["exists", "insert"], now("misuse"), now("misuse")],
-  // Assertions apply only to written keys.
-  [["exists"], value(undefined), value("old")],
-  [["missing"], value(undefined), value("old")],
-  [["lock"], value(undefined), value("old")],
-];
+const STEP_SEQUENCES:
+  readonly (readonly [steps: readonly StepName[], absent: ExpectedResult, present: ExpectedResult])[] = [
+    [["put", "put"], value("put"), value("put")],
+    [["put", "delete"], value(undefined), value(undefined)],
+    [["delete", "put"], value("put"), value("put")],
+    [["delete", "delete"], value(undefined), value(undefined)],
+    [["put", "insert"], now("key-exists"), now("key-exists")],
+    [["insert", "insert"], now("key-exists"), now("key-exists")],
+    [["insert", "put"], value("put"), failsAtCommit("key-exists")],
+    [["insert", "delete"], value(undefined), failsAtCommit("key-exists")],
+    [["insert", "delete", "insert"], value("insert"), failsAtCommit("key-exists")],
+    [["insert", "delete", "put"], value("put"), failsAtCommit("key-exists")],
+    [["delete", "insert"], value("insert"), value("insert")],
+    [["put", "delete", "insert"], value("insert"), value("insert")],
+    [["lock", "put"], value("put"), value("put")],
+    [["lock", "delete"], value(undefined), value(undefined)],
+    [["delete", "lock"], value(undefined), value(undefined)],
+    [["put", "read"], value("put"), value("put")],
+    [["insert", "lock"], value("insert"), failsAtCommit("key-exists")],
+    [["lock", "insert"], value("insert"), failsAtCommit("key-exists")],
+    [["read", "insert"], value("insert"), failsAtCommit("key-exists")],
+    [["read", "delete", "insert"], value("insert"), value("insert")],
+    [["exists", "put"], failsAtCommit("assertion-failed"), value("put")],
+    [["put", "exists"], failsAtCommit("assertion-failed"), value("put")],
+    [["missing", "put"], value("put"), failsAtCommit("assertion-failed")],
+    [["exists", "delete"], failsAtCommit("assertion-failed"), value(undefined)],
+    [["missing", "insert"], value("insert"), failsAtCommit("key-exists")],
+    [["insert", "missing"], value("insert"), failsAtCommit("key-exists")],
+    [["exists", "missing"], now("misuse"), now("misuse")],
+    [["missing", "exists"], now("misuse"), now("misuse")],
+    [["insert", "exists"], now("misuse"), now("misuse")],
+    [["exists", "insert"], now("misuse"), now("misuse")],
+    // Assertions apply only to written keys.
+    [["exists"], value(undefined), value("old")],
+    [["missing"], value(undefined), value("old")],
+    [["lock"], value(undefined), value("old")],
+  ];
 
 for (const mode of ["optimistic", "pessimistic"] as const) {
-  for (const [steps, absent, present] of INTENTS) {
+  for (const [steps, absent, present] of STEP_SEQUENCES) {
     test(`[TXN-034] [TXN-057] ${steps.join(", ")} on one key gives the expected result for an absent and an existing key (${mode})`, async () => {
       await using fixture = await startClientFixture();
       const { client, run } = fixture;
@@ -79,40 +80,40 @@ for (const mode of ["optimistic", "pessimistic"] as const) {
         else await run(client.transaction((txn) => txn.put("k", before)));
         const txn = await run(client.begin({ mode, assertions: "strict" }));
         txn.put("other", String(before));
-        let failed: unknown;
-        for (const [index, verb] of steps.entries()) {
+        let failure: unknown;
+        for (const [index, stepName] of steps.entries()) {
           const isLast = index === steps.length - 1;
           try {
-            const done = STEPS[verb](txn);
-            if (done instanceof Promise) await run<unknown>(done);
-            if (isLast && "now" in end) assert.fail(`${verb} was taken`);
+            const stepResult = STEPS[stepName](txn);
+            if (stepResult instanceof Promise) await run<unknown>(stepResult);
+            if (isLast && "now" in end) assert.fail(`${stepName} was taken`);
           } catch (error) {
             if (!TikvError.is(error)) throw error;
-            failed = error;
+            failure = error;
             if ("error" in end) break;
             assert.ok(isLast && "now" in end, error.message);
           }
         }
         if ("now" in end) {
-          assert.equal(TikvError.is(failed) && failed.kind, end.now);
+          assert.equal(TikvError.is(failure) && failure.kind, end.now);
           // Only the step is rejected; the transaction stays usable.
           assert.equal(txn.state, "active");
           await run(txn.rollback());
           assert.equal(await fixture.valueOf("k"), before);
         } else if ("error" in end) {
           // A pessimistic lock may report the error before the commit does.
-          failed ??= await run(txn.commit()).then(() => undefined, (error) => error);
-          assert.equal(TikvError.is(failed) && failed.kind, end.error, String(failed));
+          failure ??= await run(txn.commit()).then(() => undefined, (error) => error);
+          assert.equal(TikvError.is(failure) && failure.kind, end.error, String(failure));
           await run(txn.rollback());
           assert.equal(await fixture.valueOf("k"), before);
           assert.notEqual(await fixture.valueOf("other"), String(before));
         } else {
-          assert.equal(failed, undefined);
+          assert.equal(failure, undefined);
           await run(txn.commit());
           assert.equal(await fixture.valueOf("k"), end.value);
           assert.equal(await fixture.valueOf("other"), String(before));
         }
-        await run(client.transaction((again) => again.delete("other")));
+        await run(client.transaction((cleanupTxn) => cleanupTxn.delete("other")));
         await fixture.clock.advance(1_000);
         assert.deepEqual(await fixture.lockedKeys(), []);
       }
@@ -155,12 +156,12 @@ test("an object value or a RawKV option throws a TypeError that suggests the alt
 test("a write throws a TypeError and buffers nothing if its codec does not return a Uint8Array", async () => {
   await using fixture = await startClientFixture();
   const { client, run } = fixture;
-  for (const wrong of ["text", undefined, 7, new ArrayBuffer(3)]) {
-    const encode = (): Uint8Array => wrong as unknown as Uint8Array;
-    const broken = { encode, decode: (bytes: Uint8Array) => bytes, ordered: true };
+  for (const invalidInput of ["text", undefined, 7, new ArrayBuffer(3)]) {
+    const encode = (): Uint8Array => invalidInput as unknown as Uint8Array;
+    const brokenCodec = { encode, decode: (bytes: Uint8Array) => bytes, ordered: true };
     await run(client.transaction((txn) => {
-      assert.throws(() => txn.sub("", { value: broken }).put("k", new Uint8Array(1)), TypeError);
-      assert.throws(() => txn.sub("", { key: broken }).put(new Uint8Array(1), "v"), TypeError);
+      assert.throws(() => txn.sub("", { value: brokenCodec }).put("k", new Uint8Array(1)), TypeError);
+      assert.throws(() => txn.sub("", { key: brokenCodec }).put(new Uint8Array(1), "v"), TypeError);
       assert.equal(txn.keyCount, 0);
     }));
   }
@@ -215,17 +216,17 @@ test("[TXN-051] size limits apply by default, and can be disabled with Infinity"
   const txn = await run(client.begin());
   throwsKind(() => txn.put("k", "x".repeat(1_000)), "too-large");
   await run(txn.rollback());
-  const large = await run(client.begin({ maxEntryBytes: Infinity }));
+  const largeTxn = await run(client.begin({ maxEntryBytes: Infinity }));
   const block = new Uint8Array(50 * MIB).fill(1);
-  large.put("a", block);
-  throwsKind(() => large.put("b", block), "too-large");
-  assert.equal(large.keyCount, 1);
-  await run(large.rollback());
-  const larger = await run(client.begin({ maxEntryBytes: Infinity, maxTotalBytes: Infinity }));
-  larger.put("a", block);
-  larger.put("b", block);
-  assert.equal(larger.keyCount, 2);
-  await run(larger.rollback());
+  largeTxn.put("a", block);
+  throwsKind(() => largeTxn.put("b", block), "too-large");
+  assert.equal(largeTxn.keyCount, 1);
+  await run(largeTxn.rollback());
+  const unlimitedTxn = await run(client.begin({ maxEntryBytes: Infinity, maxTotalBytes: Infinity }));
+  unlimitedTxn.put("a", block);
+  unlimitedTxn.put("b", block);
+  assert.equal(unlimitedTxn.keyCount, 2);
+  await run(unlimitedTxn.rollback());
 });
 
 test("lock() beyond maxKeys is rejected before the lock is acquired", async () => {
@@ -243,11 +244,11 @@ test("lock() beyond maxKeys is rejected before the lock is acquired", async () =
 test("[TXN-036] calls on a finished transaction are misuse errors, but repeating commit or rollback is idempotent", async () => {
   await using fixture = await startClientFixture();
   const { client, run } = fixture;
-  const ends: Record<string, [end: (txn: Transaction) => Promise<unknown>, words: RegExp]> = {
+  const finishers: Record<string, [end: (txn: Transaction) => Promise<unknown>, words: RegExp]> = {
     committed: [(txn) => txn.commit(), /the transaction was committed$/],
     "rolled-back": [(txn) => txn.rollback(), /the transaction was rolled back$/],
   };
-  for (const [state, [end, words]] of Object.entries(ends)) {
+  for (const [state, [end, messagePattern]] of Object.entries(finishers)) {
     const txn = await run(client.begin());
     assert.deepEqual([txn.state, txn.commitTs, txn.isReadOnly], ["active", undefined, true]);
     txn.put("k", state);
@@ -255,7 +256,7 @@ test("[TXN-036] calls on a finished transaction are misuse errors, but repeating
     const first = end(txn);
     assert.equal(await run(Promise.all([first, end(txn)]).then(([a, b]) => a === b)), true);
     assert.equal(txn.state, state);
-    const sync: (() => void)[] = [
+    const syncCalls: (() => void)[] = [
       () => txn.put("k", "v"),
       () => txn.insert("k", "v"),
       () => txn.delete("k"),
@@ -265,7 +266,7 @@ test("[TXN-036] calls on a finished transaction are misuse errors, but repeating
       () => void txn.scan({}),
       () => txn.sub("p").put("k", "v"),
     ];
-    for (const use of sync) assert.match(throwsKind(use, "misuse").message, words);
+    for (const use of syncCalls) assert.match(throwsKind(use, "misuse").message, messagePattern);
     const later: (() => Promise<unknown>)[] = [
       () => txn.get("k"),
       () => txn.has("k"),
@@ -279,7 +280,7 @@ test("[TXN-036] calls on a finished transaction are misuse errors, but repeating
     for (const use of later) {
       await assert.rejects(run(use()), (error) => {
         assert.ok(TikvError.is(error) && error.kind === "misuse");
-        assert.match(error.message, words);
+        assert.match(error.message, messagePattern);
         return true;
       });
     }
@@ -297,10 +298,10 @@ test("[T-73] [TXN-061] writes and rollback are rejected during a commit", async 
   for (const mode of ["optimistic", "pessimistic"] as const) {
     const txn = await run(client.begin({ mode, commit: "2pc" }));
     txn.put("a", mode);
-    const committing = txn.commit();
+    const commitPromise = txn.commit();
     throwsKind(() => txn.put("b", mode), "misuse");
     await assert.rejects(txn.rollback(), { kind: "misuse" });
-    await run(committing);
+    await run(commitPromise);
     assert.equal(await fixture.valueOf("a"), mode);
     assert.equal(await fixture.valueOf("b"), undefined);
   }
@@ -323,26 +324,26 @@ test("[TXN-052] a failed statement discards its writes and keeps earlier ones", 
     assert.deepEqual([txn.keyCount], [1]);
     assert.equal(await txn.statement(() => (txn.put("d", "kept"), 7)), 7);
   }));
-  const all = await Promise.all(["a", "b", "c", "d"].map((key) => fixture.valueOf(key)));
-  assert.deepEqual(all, ["before", undefined, undefined, "kept"]);
+  const values = await Promise.all(["a", "b", "c", "d"].map((key) => fixture.valueOf(key)));
+  assert.deepEqual(values, ["before", undefined, undefined, "kept"]);
 });
 
 test("[TXN-052] concurrent statements fail the transaction with a misuse error", async () => {
   await using fixture = await startClientFixture();
   const { client, clock, run } = fixture;
   const unhandled = await unhandledDuring(async () => {
-    const running = client.transaction(async (txn) => {
-      const slow = txn.statement(async () => {
+    const txnPromise = client.transaction(async (txn) => {
+      const firstStatement = txn.statement(async () => {
         txn.put("a", "1");
         await new Promise<void>((resolve) => clock.timer(10, resolve));
       });
-      const slower = txn.statement(async () => {
+      const secondStatement = txn.statement(async () => {
         txn.put("b", "2");
         await new Promise<void>((resolve) => clock.timer(20, resolve));
       });
-      await Promise.allSettled([slow, slower]);
+      await Promise.allSettled([firstStatement, secondStatement]);
     });
-    await assert.rejects(run(running), (error) => {
+    await assert.rejects(run(txnPromise), (error) => {
       assert.ok(TikvError.is(error) && error.kind === "misuse");
       return TikvError.is(error.cause) && error.cause.kind === "misuse" &&
         /statement/.test(error.cause.message);
@@ -379,7 +380,7 @@ test("[TXN-053] [T-75] rollbackTo() undoes a same-length overwrite and rejects a
 test("[TXN-004] an invalid option is rejected before any request, with its name in the error message", async () => {
   await using fixture = await startClientFixture();
   const { client, calls, run } = fixture;
-  const types: readonly Record<string, unknown>[] = [
+  const typeErrorOptions: readonly Record<string, unknown>[] = [
     { mod: "pessimistic" },
     { mode: 1 },
     { startTs: 7 },
@@ -397,7 +398,7 @@ test("[TXN-004] an invalid option is rejected before any request, with its name 
     { timeoutMs: "soon" },
     { signal: {} },
   ];
-  const ranges: readonly Record<string, unknown>[] = [
+  const rangeErrorOptions: readonly Record<string, unknown>[] = [
     { mode: "eager" },
     { startTs: 0n },
     { startTs: 0xffff_ffff_ffff_ffffn },
@@ -412,8 +413,13 @@ test("[TXN-004] an invalid option is rejected before any request, with its name 
     { maxTotalBytes: Number.NaN },
     { timeoutMs: 0 },
   ];
-  for (const [wrong, expected] of [[types, TypeError], [ranges, RangeError]] as const) {
-    for (const options of wrong) {
+  for (
+    const [invalidInput, expected] of [[typeErrorOptions, TypeError], [
+      rangeErrorOptions,
+      RangeError,
+    ]] as const
+  ) {
+    for (const options of invalidInput) {
       const name = Object.keys(options)[0] ?? "";
       const calls: (() => Promise<unknown>)[] = [
         () => client.begin(options),
@@ -428,8 +434,8 @@ test("[TXN-004] an invalid option is rejected before any request, with its name 
       }
     }
   }
-  for (const own of [{ maxAttempts: 0 }, { pessimisticAfter: 0 }, { maxAttempts: Number.NaN }]) {
-    await assert.rejects(run(client.transaction(() => {}, own)), RangeError);
+  for (const retryOptions of [{ maxAttempts: 0 }, { pessimisticAfter: 0 }, { maxAttempts: Number.NaN }]) {
+    await assert.rejects(run(client.transaction(() => {}, retryOptions)), RangeError);
   }
   await assert.rejects(run(client.transaction("no function" as never)), TypeError);
   assert.deepEqual(calls, []);

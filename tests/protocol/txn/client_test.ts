@@ -41,8 +41,8 @@ test("[KV-001] [TXN-001] a failed connect() rejects with a TikvError and leaks n
   const clock = new ManualClock();
   await using cluster = await Playground.start({ clock, dataMode: "txn", seed: 1 });
   const before = clock.pendingTimers;
-  for (const wrong of [{ expectClusterId: 7n }, { keyspace: "unknown" }]) {
-    await assert.rejects(clock.run(connect(cluster, wrong)), (error) => TikvError.is(error));
+  for (const invalidOptions of [{ expectClusterId: 7n }, { keyspace: "unknown" }]) {
+    await assert.rejects(clock.run(connect(cluster, invalidOptions)), (error) => TikvError.is(error));
     assert.equal(clock.pendingTimers, before);
   }
 });
@@ -60,17 +60,17 @@ test("[TXN-001] on API V1TTL, transaction(), begin() and snapshot() reject inste
 test("[TXN-002] close() waits for secondary commits, releases locks and leaks no timer", async () => {
   const clock = new ManualClock();
   await using cluster = await Playground.start({ clock, dataMode: "txn", seed: 1, splitKeys: ["m"] });
-  const idle = clock.pendingTimers;
+  const baselineTimers = clock.pendingTimers;
   const client = await clock.run(connect(cluster));
   await clock.run(client.transaction((txn) => txn.put("a", "0")));
   using _slow = cluster.faults.add({ method: "KvCommit", skip: 1, times: 1 }, fault.delay(700));
-  const open = await clock.run(client.begin({ mode: "pessimistic" }));
-  await clock.run(open.lock(["held"]));
+  const openTxn = await clock.run(client.begin({ mode: "pessimistic" }));
+  await clock.run(openTxn.lock(["held"]));
   await clock.run(client.transaction((txn) => (txn.put("a", "1"), txn.put("z", "1")), { commit: "2pc" }));
-  const begin = clock.now();
+  const startedAt = clock.now();
   await clock.run(client.close());
-  assert.ok(clock.now() - begin >= 600);
-  assert.equal(clock.pendingTimers, idle);
+  assert.ok(clock.now() - startedAt >= 600);
+  assert.equal(clock.pendingTimers, baselineTimers);
   const other = await clock.run(connect(cluster));
   const plan = other.plan(Rpc.kvScanLock, { maxVersion: 0xffff_ffff_ffff_ffffn, limit: 10 });
   const locks = await clock.run(
@@ -113,8 +113,8 @@ test("[TXN-003] background tasks beyond the limit are dropped with a warning", a
     background,
   };
   const reported: unknown[] = [];
-  const ends: (() => void)[] = [];
-  const work = (): Promise<void> => new Promise((resolve) => ends.push(resolve));
+  const taskResolvers: (() => void)[] = [];
+  const work = (): Promise<void> => new Promise((resolve) => taskResolvers.push(resolve));
   const start = (): Promise<void> =>
     startInBackground(
       { session, onBackground: (task) => reported.push(task) },
@@ -122,13 +122,13 @@ test("[TXN-003] background tasks beyond the limit are dropped with a warning", a
       work,
     );
   for (let index = 0; index < 4_096; index++) void start();
-  assert.equal(ends.length, 4_096);
+  assert.equal(taskResolvers.length, 4_096);
   // A dropped task resolves immediately, skips `onBackground` and emits a warning.
   await start();
-  assert.equal(ends.length, 4_096);
+  assert.equal(taskResolvers.length, 4_096);
   assert.equal(reported.length, 4_096);
   assert.equal(events.filter(({ type }) => type === "warning").length, 1);
-  for (const end of ends) end();
+  for (const end of taskResolvers) end();
   await clock.advance(0);
   assert.equal(background.size, 0);
   await startInBackground(
@@ -145,16 +145,16 @@ test("[TXN-005] begin() retries during a TSO outage until it times out or is abo
   const { client, cluster, clock, run } = fixture;
   const before = await run(client.begin());
   cluster.stallTso(2_000);
-  const begin = clock.now();
+  const startedAt = clock.now();
   const after = await run(client.begin());
-  assert.ok(clock.now() - begin >= 1_900);
+  assert.ok(clock.now() - startedAt >= 1_900);
   assert.ok(after.startTs > before.startTs);
   await run(cluster.movePdLeader());
   assert.ok((await run(client.begin())).startTs > after.startTs);
   cluster.stallTso(60_000);
-  const late = clock.now();
+  const stalledAt = clock.now();
   await assert.rejects(run(client.begin({ timeoutMs: 1_000 })), (error) => TikvError.is(error));
-  assert.ok(clock.now() - late <= 1_000);
+  assert.ok(clock.now() - stalledAt <= 1_000);
   const controller = new AbortController();
   const reason = new Error("enough");
   const aborted = assert.rejects(
@@ -185,15 +185,15 @@ test("[TXN-004] the startTs option sets the read timestamp, and the transaction 
   await run(client.transaction((txn) => txn.put("k", "1")));
   const ts = await run(client.pd.timestamp());
   await run(client.transaction((txn) => txn.put("k", "2")));
-  const old = await run(client.begin({ startTs: ts }));
-  assert.equal(old.readTs, ts);
-  assert.ok(old.startTs > ts);
-  assert.deepEqual(await run(old.get("k")), utf8Encode("1"));
-  old.put("k", "3");
-  await assert.rejects(run(old.commit()), { kind: "write-conflict" });
+  const historicalTxn = await run(client.begin({ startTs: ts }));
+  assert.equal(historicalTxn.readTs, ts);
+  assert.ok(historicalTxn.startTs > ts);
+  assert.deepEqual(await run(historicalTxn.get("k")), utf8Encode("1"));
+  historicalTxn.put("k", "3");
+  await assert.rejects(run(historicalTxn.commit()), { kind: "write-conflict" });
 });
 
-const TRANSIENT: Readonly<Record<string, RegionErrorInit>> = {
+const RETRYABLE_ERRORS: Readonly<Record<string, RegionErrorInit>> = {
   "epoch not match": { epochNotMatch: { currentRegions: [] } },
   "not leader": { notLeader: {} },
   "region not found": { regionNotFound: {} },
@@ -208,9 +208,9 @@ const TRANSIENT: Readonly<Record<string, RegionErrorInit>> = {
 };
 
 /** Errors that invalidate the cached region. */
-const MOVED = new Set(["epoch not match", "region not found", "recovery in progress"]);
+const INVALIDATING_ERRORS = new Set(["epoch not match", "region not found", "recovery in progress"]);
 
-for (const [name, error] of Object.entries(TRANSIENT)) {
+for (const [name, error] of Object.entries(RETRYABLE_ERRORS)) {
   test(`[TXN-015] each write phase retries after "${name}" and sets is_retry_request`, async () => {
     await using fixture = await CommitFixture.start();
     for (const mode of ["optimistic", "pessimistic"] as const) {
@@ -223,33 +223,33 @@ for (const [name, error] of Object.entries(TRANSIENT)) {
       await fixture.run(txn.commit());
       assert.deepEqual(await fixture.read("a"), [mode]);
       for (const request of requests) {
-        const [first, ...rest] = fixture.contexts(request).map(({ isRetryRequest }) => isRetryRequest);
+        const [first, ...retryFlags] = fixture.contexts(request).map(({ isRetryRequest }) => isRetryRequest);
         assert.equal(first, false);
         // Nothing was written yet, so a prewrite that is regrouped by region is not a retry.
-        const isMarked = request !== "Prewrite" || !MOVED.has(name);
-        assert.deepEqual([...new Set(rest)], [isMarked], `${mode} ${request}`);
+        const expectsRetryFlag = request !== "Prewrite" || !INVALIDATING_ERRORS.has(name);
+        assert.deepEqual([...new Set(retryFlags)], [expectsRetryFlag], `${mode} ${request}`);
       }
     }
   });
 }
 
-const FINAL: Readonly<Record<string, RegionErrorInit>> = {
+const NON_RETRYABLE_ERRORS: Readonly<Record<string, RegionErrorInit>> = {
   "raft entry too large": { raftEntryTooLarge: { regionId: 1n, entrySize: 99n } },
   "flashback in progress": { FlashbackInProgress: { regionId: 1n, flashbackStartTs: 5n } },
 };
 
-for (const [name, error] of Object.entries(FINAL)) {
+for (const [name, error] of Object.entries(NON_RETRYABLE_ERRORS)) {
   test(`[TXN-015] "${name}" fails the commit without a retry`, async () => {
     await using fixture = await CommitFixture.start();
     const txn = await fixture.beginWithWrites(["a"], { commit: "2pc" });
     const rule = fixture.fault({ method: "KvPrewrite" }, { type: "region-error", error });
-    const begin = fixture.clock.now();
+    const startedAt = fixture.clock.now();
     await assert.rejects(
       fixture.run(txn.commit()),
       (thrown) => TikvError.is(thrown) && thrown.kind !== "timeout",
     );
     assert.equal(rule.hits, 1);
-    assert.ok(fixture.clock.now() - begin < 100);
+    assert.ok(fixture.clock.now() - startedAt < 100);
     assert.equal(txn.state, "rolled-back");
   });
 }
@@ -276,9 +276,9 @@ test("[TXN-020] a request sends its attempt timeout as max_execution_duration_ms
   await using fixture = await CommitFixture.start({ client: { attemptTimeoutMs: 700, timeoutMs: 10_000 } });
   const txn = await fixture.beginWithWrites(["a"], { commit: "2pc" });
   fixture.fault("KvPrewrite", fault.dropRequest());
-  const begin = fixture.clock.now();
+  const startedAt = fixture.clock.now();
   await fixture.run(txn.commit());
-  assert.ok(fixture.clock.now() - begin >= 700 && fixture.clock.now() - begin < 5_000);
+  assert.ok(fixture.clock.now() - startedAt >= 700 && fixture.clock.now() - startedAt < 5_000);
   const limits = fixture.contexts("Prewrite").map(({ maxExecutionDurationMs }) => maxExecutionDurationMs);
   assert.deepEqual(limits, [700n, 700n]);
 });

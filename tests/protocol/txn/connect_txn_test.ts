@@ -19,10 +19,10 @@ for (const keyspace of [undefined, "DEFAULT"]) {
     await using cluster = await Playground.start({ apiVersion, dataMode: "txn", ports: {} });
     const transport = streamTransport(socketDialer);
     await using client = await connectTxn(cluster.pdAddresses, { transport, keyspace });
-    await using full = await connect(cluster, { keyspace });
-    const subset: TxnClient = full;
-    assert.equal(client.clusterId, subset.clusterId);
-    await full.pd.splitRegions(["m"]);
+    await using fullClient = await connect(cluster, { keyspace });
+    const fullAsTxnClient: TxnClient = fullClient;
+    assert.equal(client.clusterId, fullAsTxnClient.clusterId);
+    await fullClient.pd.splitRegions(["m"]);
     assert.ok((await client.warmUp()).regions >= 2);
 
     await client.transaction((txn) => void ["a", "z"].forEach((key) => txn.put(key, "1")));
@@ -32,11 +32,11 @@ for (const keyspace of [undefined, "DEFAULT"]) {
     });
     const serializable = await client.begin({ isolation: "serializable" });
     serializable.put("b", await serializable.get("z") ?? "");
-    await full.transaction((txn) => txn.put("z", "3"));
+    await fullClient.transaction((txn) => txn.put("z", "3"));
     await assert.rejects(serializable.commit(), { kind: "write-conflict" });
 
     assert.equal(text(await before.get("a")), "1");
-    const rows = await (await full.snapshot()).scan({}).toArray();
+    const rows = await (await fullClient.snapshot()).scan({}).toArray();
     assert.deepEqual(rows.map(({ key, value }) => [text(key), text(value)]), [["a", "12"], ["z", "3"]]);
 
     const reason = new Error("stop");

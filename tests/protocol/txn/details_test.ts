@@ -11,7 +11,7 @@ import { startClientFixture } from "./client_fixture.ts";
 test("[TXN-042] [ORA-012] [OBS-027] [OBS-066] [OBS-001] [OBS-060] [OBS-062] TransactionDetails records a transaction's steps, requests and regions, including background commits", async () => {
   await using fixture = await startClientFixture({}, { splitKeys: ["m"] });
   const { client, cluster, clock, run } = fixture;
-  using _far = cluster.faults.add({}, fault.delay(2));
+  using _latency = cluster.faults.add({}, fault.delay(2));
   await run(client.transaction((txn) => (txn.put("a", "0"), txn.put("z", "0"))));
   const details = new TransactionDetails();
   await run(client.transaction(async (txn) => {
@@ -55,10 +55,10 @@ test("[TXN-042] [OBS-062] TransactionDetails accumulates attempts, backoffs and 
   const holder = await run(other.begin({ mode: "pessimistic" }));
   await run(holder.lock(["k"]));
   using _busy = cluster.faults.add({ method: "KvCommit", times: 1 }, fault.delay(1));
-  const committing = client.transaction((txn) => txn.put("k", "again"), { details });
+  const commitPromise = client.transaction((txn) => txn.put("k", "again"), { details });
   await fixture.clock.advance(300);
   await run(holder.rollback());
-  await run(committing);
+  await run(commitPromise);
   assert.equal(details.attempts, 3);
   assert.ok(details.locks >= 1);
   assert.ok((details.waits.get("txnLock")?.count ?? 0) >= 1);
@@ -69,11 +69,11 @@ test("[TXN-042] TransactionDetails records the wait for a local latch as a step"
   const { client, cluster, run } = fixture;
   const details = new TransactionDetails();
   using _slow = cluster.faults.add({ method: "KvPrewrite", times: 1 }, fault.delay(40));
-  const [one, two] = [await run(client.begin({ details })), await run(client.begin({ details }))];
-  one.put("k", "1");
-  two.put("k", "2");
-  const all = Promise.allSettled([one.commit(), two.commit()]);
-  assert.deepEqual((await run(all)).map(({ status }) => status), ["fulfilled", "rejected"]);
+  const [firstTxn, secondTxn] = [await run(client.begin({ details })), await run(client.begin({ details }))];
+  firstTxn.put("k", "1");
+  secondTxn.put("k", "2");
+  const commits = Promise.allSettled([firstTxn.commit(), secondTxn.commit()]);
+  assert.deepEqual((await run(commits)).map(({ status }) => status), ["fulfilled", "rejected"]);
   const { count = 0, totalMs = 0 } = details.steps.get("latch") ?? {};
   assert.equal(count, 2);
   assert.ok(totalMs >= 40);
@@ -81,8 +81,8 @@ test("[TXN-042] TransactionDetails records the wait for a local latch as a step"
 
 test("[TXN-042] a details option that is not a TransactionDetails is rejected", async () => {
   await using fixture = await startClientFixture();
-  const wrong = {} as unknown as TransactionDetails;
-  await assert.rejects(fixture.run(fixture.client.begin({ details: wrong })), TypeError);
+  const invalidDetails = {} as unknown as TransactionDetails;
+  await assert.rejects(fixture.run(fixture.client.begin({ details: invalidDetails })), TypeError);
 });
 
 test("[TXN-041] onMemoryChange reports buffer growth, and its exceptions become warnings", async () => {
@@ -98,13 +98,13 @@ test("[TXN-041] onMemoryChange reports buffer growth, and its exceptions become 
   assert.ok(txn.memoryBytes >= txn.sizeBytes);
   assert.deepEqual([...reported].sort((a, b) => a - b), reported);
   await run(txn.rollback());
-  const broken = await run(client.begin({
+  const throwingTxn = await run(client.begin({
     onMemoryChange: () => {
       throw new Error("no room");
     },
   }));
-  broken.put("k", "v");
-  await run(broken.commit());
+  throwingTxn.put("k", "v");
+  await run(throwingTxn.commit());
   assert.equal(await fixture.valueOf("k"), "v");
   assert.ok(events.some((event) => event.type === "warning" && /onMemoryChange/.test(event.message)));
 });
@@ -131,18 +131,18 @@ test("[TXN-038] [TXN-017] [OBS-067] [OBS-068] heartbeats and rollbacks carry the
       ], name);
     }
   }
-  const lost = await fixture.beginWithWrites(["b", "y"], {
+  const conflictingTxn = await fixture.beginWithWrites(["b", "y"], {
     commit: "2pc",
     requestSource: "nightly",
     priority: "low",
   });
   await fixture.base.put("y");
-  await assert.rejects(fixture.run(lost.commit()), { kind: "write-conflict" });
+  await assert.rejects(fixture.run(conflictingTxn.commit()), { kind: "write-conflict" });
   await fixture.settle();
-  const ofLost = [...fixture.contexts("Prewrite"), ...fixture.contexts("BatchRollback")]
+  const conflictContexts = [...fixture.contexts("Prewrite"), ...fixture.contexts("BatchRollback")]
     .filter(({ requestSource }) => requestSource !== "");
-  assert.equal(ofLost.length, 4);
-  for (const { priority, requestSource } of ofLost) {
+  assert.equal(conflictContexts.length, 4);
+  for (const { priority, requestSource } of conflictContexts) {
     assert.deepEqual([priority, requestSource], [1, "leader_nightly"]);
   }
 });

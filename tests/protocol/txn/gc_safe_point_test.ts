@@ -13,7 +13,7 @@ import { type ClientFixture, startClientFixture } from "./client_fixture.ts";
 const NULL_KEYSPACE = 0xffff_ffff;
 
 /** Advances both safe points to the current timestamp. */
-async function collect({ cluster, client, run }: ClientFixture): Promise<void> {
+async function advanceSafePoints({ cluster, client, run }: ClientFixture): Promise<void> {
   const { pd: [address = ""], transport } = cluster.connectOptions();
   const request = {
     header: { clusterId: client.clusterId },
@@ -38,17 +38,17 @@ test("[TXN-160] the outcome of a transaction below the safe point is unknown, no
     assert.equal(error.kind, "undetermined");
     _lost.remove();
     await run(client.transaction((other) => other.put("k", "2")));
-    if (isCollected) await collect(fixture);
+    if (isCollected) await advanceSafePoints(fixture);
     // A client without a cached safe point, as after a restart.
-    const later = await fixture.open();
-    const wanted = isCollected ? "unknown" : "committed";
-    assert.equal((await run(error.resolve())).state, wanted);
+    const freshClient = await fixture.open();
+    const expectedState = isCollected ? "unknown" : "committed";
+    assert.equal((await run(error.resolve())).state, expectedState);
     const query = { startTs: txn.startTs, primary: "k" };
-    assert.equal((await run(later.locks.outcome(query))).state, wanted);
+    assert.equal((await run(freshClient.locks.outcome(query))).state, expectedState);
     // The first check writes a rollback record, which the second check must not treat as proof of a rollback.
-    assert.equal((await run(later.locks.outcome(query))).state, wanted);
-    const never = await run(client.pd.timestamp());
-    assert.deepEqual(await run(later.locks.outcome({ startTs: never, primary: "k" })), {
+    assert.equal((await run(freshClient.locks.outcome(query))).state, expectedState);
+    const unusedTs = await run(client.pd.timestamp());
+    assert.deepEqual(await run(freshClient.locks.outcome({ startTs: unusedTs, primary: "k" })), {
       state: "rolled-back",
     });
   }
@@ -72,13 +72,13 @@ test("[TXN-160] resolve() returns the outcome of a recent transaction even witho
   const client = await fixture.open();
   const txn = await run(client.begin({ commit: "2pc" }));
   txn.put("k", "1");
-  const lost = cluster.faults.add({ method: "KvCommit" }, fault.dropRequest());
+  const dropRule = cluster.faults.add({ method: "KvCommit" }, fault.dropRequest());
   const error = await run(txn.commit({ timeoutMs: 3_000 })).then(
     () => assert.fail("the commit succeeded"),
     (reason) => reason as UndeterminedError,
   );
   assert.equal(error.kind, "undetermined");
-  lost.remove();
+  dropRule.remove();
   const beganAt = clock.now();
   assert.deepEqual(await run(error.resolve()), { state: "rolled-back" });
   assert.ok(clock.now() - beganAt <= 2_100);
@@ -95,7 +95,7 @@ for (const mode of ["optimistic", "pessimistic"] as const) {
       assert.deepEqual(await run(txn.get("licence")), utf8Encode("valid"));
       await clock.advance(2_000);
       await run(client.transaction((other) => other.delete("licence")));
-      await collect(fixture);
+      await advanceSafePoints(fixture);
       txn.put("licence", "valid, and used");
       await assert.rejects(run(txn.commit()), { kind: "snapshot-too-old", ts: txn.readTs });
       assert.equal(txn.state, "rolled-back");
@@ -115,8 +115,8 @@ test("[TXN-012] [TXN-083] a transaction suspended past the safe point cannot ove
   assert.deepEqual(await run(txn.get("licence")), utf8Encode("valid"));
   // The monotonic clock does not advance during a suspend.
   clock.jumpWall(3_600_000);
-  await run(other.transaction((of) => of.delete("licence")));
-  await collect(fixture);
+  await run(other.transaction((otherTxn) => otherTxn.delete("licence")));
+  await advanceSafePoints(fixture);
   txn.put("licence", "valid, and used");
   await assert.rejects(run(txn.commit()), { kind: "snapshot-too-old", ts: txn.readTs });
   assert.equal(await fixture.valueOf("licence"), undefined);
@@ -145,22 +145,22 @@ test("[KV-005] [TXN-012] a long transaction commits with the cached safe point w
   const txn = await run(client.begin());
   assert.equal(await run(txn.get("k")), undefined);
   await clock.advance(2_000);
-  using slow = cluster.faults.add({ method: "GetGCState" }, fault.dropRequest());
+  using outage = cluster.faults.add({ method: "GetGCState" }, fault.dropRequest());
   txn.put("k", "1");
   const beganAt = clock.now();
   await run(txn.commit());
   assert.ok(clock.now() - beganAt <= 1_100);
-  slow.remove();
+  outage.remove();
   assert.equal(await fixture.valueOf("k"), "1");
 });
 
 test("[TXN-012] a short write-only transaction does not wait for the safe point", async () => {
   await using fixture = await startClientFixture();
   const { client, cluster, run, clock } = fixture;
-  using silent = cluster.faults.add({ method: "GetGCState" }, fault.dropRequest());
+  using outage = cluster.faults.add({ method: "GetGCState" }, fault.dropRequest());
   const beganAt = clock.now();
   await run(client.transaction((txn) => txn.put("k", "1")));
   assert.ok(clock.now() - beganAt < 100);
-  silent.remove();
+  outage.remove();
   assert.equal(await fixture.valueOf("k"), "1");
 });

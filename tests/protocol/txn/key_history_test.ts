@@ -14,7 +14,7 @@ for (const apiVersion of [1, 2] as const) {
   test(`[TXN-188] keyHistory() returns every version, newest first (API version ${apiVersion})`, async () => {
     await using fixture = await startClientFixture({}, { stores: 1, apiVersion });
     const { client, run } = fixture;
-    const done: unknown[] = [];
+    const expectedVersions: unknown[] = [];
     const write = async (
       kind: string,
       work: (txn: Transaction) => Promise<void> | void,
@@ -23,7 +23,7 @@ for (const apiVersion of [1, 2] as const) {
       const txn = await run(client.begin({ mode: "pessimistic" }));
       await run(Promise.resolve(work(txn)));
       const { commitTs } = await run(txn.commit());
-      done.unshift({ kind, startTs: txn.startTs, commitTs, value });
+      expectedVersions.unshift({ kind, startTs: txn.startTs, commitTs, value });
     };
     // A long value goes to the default CF instead of the write record.
     for (const value of [Uint8Array.of(1), new Uint8Array(1_000).fill(7)]) {
@@ -35,7 +35,7 @@ for (const apiVersion of [1, 2] as const) {
       txn.put("other", "1");
     });
     const { versions, lock } = await run(client.keyHistory("k"));
-    assert.deepEqual(versions.map((version) => ({ ...version })), done);
+    assert.deepEqual(versions.map((version) => ({ ...version })), expectedVersions);
     assert.equal(lock, undefined);
     assert.deepEqual({ ...await run(client.keyHistory("missing")) }, { versions: [], lock: undefined });
   });
@@ -44,12 +44,17 @@ for (const apiVersion of [1, 2] as const) {
 test("[TXN-188] keyHistory() returns the lock and its pending value", async () => {
   await using fixture = await startClientFixture({}, { stores: 1 });
   const { client, cluster, run } = fixture;
-  const open = await run(client.begin({ mode: "pessimistic" }));
-  await run(open.lock(["first", "k"]));
-  const { lock: held } = await run(client.keyHistory("k"));
+  const lockHolder = await run(client.begin({ mode: "pessimistic" }));
+  await run(lockHolder.lock(["first", "k"]));
+  const { lock: pessimisticLock } = await run(client.keyHistory("k"));
   const primary = utf8Encode("first");
-  assert.deepEqual({ ...held }, { kind: "pessimistic", startTs: open.startTs, primary, value: undefined });
-  await run(open.rollback());
+  assert.deepEqual({ ...pessimisticLock }, {
+    kind: "pessimistic",
+    startTs: lockHolder.startTs,
+    primary,
+    value: undefined,
+  });
+  await run(lockHolder.rollback());
 
   cluster.faults.add({ method: "KvCommit" }, fault.dropRequest());
   const txn = await run(client.begin({ commit: "2pc" }));
@@ -68,17 +73,17 @@ test("[TXN-188] keyHistory() returns rollbacks, including an overlapped rollback
   txn.put("k", "1");
   const { commitTs } = await run(txn.commit());
   assert.ok(commitTs !== undefined);
-  let later = commitTs;
-  while (later <= commitTs) later = await run(client.pd.timestamp());
+  let laterTs = commitTs;
+  while (laterTs <= commitTs) laterTs = await run(client.pd.timestamp());
   // Writes two rollback records; the first has the commitTs of the version as its startTs.
-  for (const startVersion of [commitTs, later]) {
+  for (const startVersion of [commitTs, laterTs]) {
     const cleanup = client.plan(Rpc.kvCleanup, { startVersion }).toKeys(["k"], ([key = EMPTY]) => ({ key }));
     await run(cleanup.run());
   }
   const { versions } = await run(client.keyHistory("k"));
   const rollback = { kind: "rollback", commitTs: undefined, value: undefined };
   assert.deepEqual(versions.map((version) => ({ ...version })), [
-    { ...rollback, startTs: later },
+    { ...rollback, startTs: laterTs },
     { ...rollback, startTs: commitTs },
     { kind: "put", startTs: txn.startTs, commitTs, value: utf8Encode("1") },
   ]);
@@ -104,7 +109,7 @@ test("[TXN-188] plan() can send GetLockWaitInfo and MvccGetByStartTs", async () 
   const holder = await run(client.begin({ mode: "pessimistic" }));
   await run(holder.lock(["k"]));
   const waiter = await run(client.begin({ mode: "pessimistic" }));
-  const waiting = run(waiter.lock(["k"], { waitMs: 500 }));
+  const lockPromise = run(waiter.lock(["k"], { waitMs: 500 }));
   const waits = (async () => {
     for (;;) {
       const [reply] = await client.plan(Rpc.getLockWaitInfo, {}).toStores().run();
@@ -114,11 +119,11 @@ test("[TXN-188] plan() can send GetLockWaitInfo and MvccGetByStartTs", async () 
     }
   })();
   assert.deepEqual(await run(waits), [waiter.startTs, holder.startTs]);
-  await assert.rejects(waiting, hasKind("lock-wait-timeout"));
+  await assert.rejects(lockPromise, hasKind("lock-wait-timeout"));
   holder.put("k", "1");
   const { commitTs } = await run(holder.commit());
   const body = { startTs: holder.startTs };
-  const [found] = await run(client.plan(Rpc.mvccGetByStartTs, body).toRegionsOf({}, () => ({})).run());
-  assert.deepEqual([found?.key, found?.info?.writes[0]?.commitTs], [utf8Encode("k"), commitTs]);
+  const [mvccResponse] = await run(client.plan(Rpc.mvccGetByStartTs, body).toRegionsOf({}, () => ({})).run());
+  assert.deepEqual([mvccResponse?.key, mvccResponse?.info?.writes[0]?.commitTs], [utf8Encode("k"), commitTs]);
   await run(waiter.rollback());
 });

@@ -14,8 +14,8 @@ test("[TXN-031] batchGet() omits a key deleted in the transaction, even if it is
   const txn = await clock.run(txns.begin());
   txn.delete("a");
   txn.put("b", "own");
-  const found = await clock.run(txn.batchGet(["a", "m", "b", "a", "a", "m", "b"]));
-  const texts = [...found].map(([key, value]) => [TEXT.decode(key), TEXT.decode(value)]);
+  const values = await clock.run(txn.batchGet(["a", "m", "b", "a", "a", "m", "b"]));
+  const texts = [...values].map(([key, value]) => [TEXT.decode(key), TEXT.decode(value)]);
   assert.deepEqual(texts.sort(), [["b", "own"], ["m", "old"]]);
   await clock.run(txn.rollback());
 });

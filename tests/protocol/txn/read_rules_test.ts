@@ -32,12 +32,12 @@ test("[TXN-141] [TXN-144] an empty value differs from a missing key, and both ar
     const notFound = text((body as { key: Uint8Array }).key) === "missing";
     return { ...FOUND, value: bytes(""), notFound };
   });
-  const one = await snapshot();
+  const reader = await snapshot();
   for (let round = 0; round < 2; round++) {
-    assert.deepEqual(await clock.run(one.get("empty")), bytes(""));
-    assert.equal(await clock.run(one.has("empty")), true);
-    assert.equal(await clock.run(one.get("missing")), undefined);
-    assert.equal(await clock.run(one.has("missing")), false);
+    assert.deepEqual(await clock.run(reader.get("empty")), bytes(""));
+    assert.equal(await clock.run(reader.has("empty")), true);
+    assert.equal(await clock.run(reader.get("missing")), undefined);
+    assert.equal(await clock.run(reader.has("missing")), false);
   }
   assert.equal(regions.sent.length, 2);
 });
@@ -50,9 +50,9 @@ test("[T-57] [TXN-153] firstAttemptTimeoutMs does not apply to batches retried a
     regions.splitAt(["m"]);
     return STALE;
   });
-  const one = await snapshot({ firstAttemptTimeoutMs: 50 });
-  const found = await clock.run(one.batchGet(["a", "z"]));
-  assert.deepEqual([...found.keys()].map(text), ["a", "z"]);
+  const reader = await snapshot({ firstAttemptTimeoutMs: 50 });
+  const result = await clock.run(reader.batchGet(["a", "z"]));
+  assert.deepEqual([...result.keys()].map(text), ["a", "z"]);
   assert.deepEqual(regions.sent.map(keysOf), [["a", "z"], ["a"], ["z"]]);
   const limits = regions.optionsOf.map(({ firstAttemptTimeoutMs }) => firstAttemptTimeoutMs);
   assert.deepEqual(limits, [50, undefined, undefined]);
@@ -63,8 +63,8 @@ test("[T-57] [TXN-153] firstAttemptTimeoutMs applies to each scan page but not t
     if (round === 1) return STALE;
     return { ...NOTHING, pairs: round === 2 ? [pair("a"), pair("b")] : [pair("c")] };
   });
-  const one = await snapshot({ firstAttemptTimeoutMs: 50 });
-  const keys = await clock.run(one.scanKeys({}, { batchSize: 2 }).toArray());
+  const reader = await snapshot({ firstAttemptTimeoutMs: 50 });
+  const keys = await clock.run(reader.scanKeys({}, { batchSize: 2 }).toArray());
   assert.deepEqual(keys.map(text), ["a", "b", "c"]);
   const limits = regions.optionsOf.map(({ firstAttemptTimeoutMs }) => firstAttemptTimeoutMs);
   assert.deepEqual(limits, [50, undefined, 50]);
@@ -72,9 +72,9 @@ test("[T-57] [TXN-153] firstAttemptTimeoutMs applies to each scan page but not t
 
 test('[T-48] [T-50] [TXN-149] locks ignored by one "latest" read are not ignored by the next', async () => {
   const other = LOCK_TS + 1n;
-  const alive = { ...NOTHING, lockTtl: 60_000n, commitVersion: 0n, action: Action.NoAction };
+  const aliveStatus = { ...NOTHING, lockTtl: 60_000n, commitVersion: 0n, action: Action.NoAction };
   const { snapshot, clock, regions } = scriptedFixture(({ method }, round) => {
-    if (method === "KvCheckTxnStatus") return alive;
+    if (method === "KvCheckTxnStatus") return aliveStatus;
     if (round === 1) return { ...FOUND, error: locked("k") };
     return round === 3 ? { ...FOUND, error: locked("k", { lockVersion: other }) } : FOUND;
   });
@@ -88,14 +88,14 @@ test('[T-48] [T-50] [TXN-149] locks ignored by one "latest" read are not ignored
 });
 
 test("[TXN-149] ResolvedLockSet is bounded and evicts the oldest entry", () => {
-  const known = new ResolvedLockSet({ priority: 2 });
-  assert.deepEqual({ ...known.context }, { priority: 2 });
-  known.ignore(Array.from({ length: 1_030 }, (_, index) => BigInt(index)));
-  known.readThrough([5n]);
-  known.readThrough([5n, 6n]);
-  assert.equal(known.context?.resolvedLocks?.length, 1_024);
-  assert.equal(known.context?.resolvedLocks?.[0], 6n);
-  assert.deepEqual([known.context?.committedLocks, known.context?.priority], [[5n, 6n], 2]);
+  const lockSet = new ResolvedLockSet({ priority: 2 });
+  assert.deepEqual({ ...lockSet.context }, { priority: 2 });
+  lockSet.ignore(Array.from({ length: 1_030 }, (_, index) => BigInt(index)));
+  lockSet.readThrough([5n]);
+  lockSet.readThrough([5n, 6n]);
+  assert.equal(lockSet.context?.resolvedLocks?.length, 1_024);
+  assert.equal(lockSet.context?.resolvedLocks?.[0], 6n);
+  assert.deepEqual([lockSet.context?.committedLocks, lockSet.context?.priority], [[5n, 6n], 2]);
 });
 
 test("ResolvedLockSet keeps the initial committed_locks when it adds resolved locks", () => {
@@ -110,18 +110,18 @@ test("[TXN-010] [ORA-009] a future timestamp is rejected when the snapshot opens
   const future = timestampOf(START_MS + 10_000n, 0n);
   await assert.rejects(snapshot({ ts: future }), RangeError);
   assert.equal(timestamps.requests, 1);
-  const now = await snapshot();
+  const currentSnapshot = await snapshot();
   // A timestamp below the last cached timestamp needs no TSO request.
   assert.equal(timestamps.requests, 1);
-  const ahead = now.at(future);
-  await assert.rejects(clock.run(ahead.get("k")), RangeError);
-  await assert.rejects(clock.run(ahead.batchGet(["k"])), RangeError);
-  await assert.rejects(clock.run(ahead.scan({}).toArray()), RangeError);
+  const futureSnapshot = currentSnapshot.at(future);
+  await assert.rejects(clock.run(futureSnapshot.get("k")), RangeError);
+  await assert.rejects(clock.run(futureSnapshot.batchGet(["k"])), RangeError);
+  await assert.rejects(clock.run(futureSnapshot.scan({}).toArray()), RangeError);
   assert.equal(regions.sent.length, 0);
   await clock.advance(10_000);
-  assert.equal(text(await clock.run(ahead.get("k")) ?? bytes("")), "v");
+  assert.equal(text(await clock.run(futureSnapshot.get("k")) ?? bytes("")), "v");
   const requests = timestamps.requests;
-  await clock.run(ahead.get("l"));
+  await clock.run(futureSnapshot.get("l"));
   const latest = await snapshot({ ts: "latest" });
   await clock.run(latest.get("k"));
   assert.equal(timestamps.requests, requests);
@@ -129,8 +129,8 @@ test("[TXN-010] [ORA-009] a future timestamp is rejected when the snapshot opens
 
 test("[TXN-010] [ORA-009] concurrent reads share one TSO request to validate their timestamp", async () => {
   const { snapshot, clock, timestamps } = scriptedFixture(() => FOUND);
-  const one = await snapshot();
-  await clock.run(Promise.all(["a", "b", "c"].map((key) => one.get(key))));
+  const reader = await snapshot();
+  await clock.run(Promise.all(["a", "b", "c"].map((key) => reader.get(key))));
   assert.equal(timestamps.requests, 1);
   timestamps.fails = true;
   await assert.rejects(snapshot({ ts: timestampOf(START_MS, 2_000n) }), hasKind("connection"));
@@ -145,8 +145,8 @@ test("[TXN-154] ReadDetails counts a backoff once, regardless of the number of r
     return round === 3 ? STALE : { ...NOTHING, pairs: [pair("a")] };
   });
   const details = new ReadDetails();
-  const one = await snapshot({ details });
-  await clock.run(one.scan({}).toArray());
+  const reader = await snapshot({ details });
+  await clock.run(reader.scan({}).toArray());
   assert.equal(regions.sent.filter(({ method }) => method === "KvScan").length, 3);
   assert.equal(details.requests.get("KvScan")?.count, 3);
   const [wait, ...others] = [...details.waits.values()];
@@ -171,10 +171,10 @@ test("[TXN-154] ReadDetails sums the stores' exec details and formats them in on
   );
   const { snapshot, clock } = scriptedFixture(() => ({ ...FOUND, execDetailsV2Bytes }));
   const details = new ReadDetails();
-  const one = await snapshot({ details });
-  await clock.run(one.get("a"));
-  await clock.run(one.get("b"));
-  await clock.run(one.get("b"));
+  const reader = await snapshot({ details });
+  await clock.run(reader.get("a"));
+  await clock.run(reader.get("b"));
+  await clock.run(reader.get("b"));
   assert.deepEqual(
     [details.scan.processedVersions, details.scan.totalVersions, details.scan.blockReads],
     [2n, 6n, 4n],
@@ -189,9 +189,9 @@ test("[TXN-154] ReadDetails sums the stores' exec details and formats them in on
 });
 
 test("[TXN-149] a transaction committed after the read goes in resolved_locks, not committed_locks", async () => {
-  const later = { ...COMMITTED, commitVersion: READ_TS + 1n };
+  const laterCommit = { ...COMMITTED, commitVersion: READ_TS + 1n };
   const { snapshot, clock, regions } = scriptedFixture(({ method }, round) => {
-    if (method === "KvCheckTxnStatus") return later;
+    if (method === "KvCheckTxnStatus") return laterCommit;
     return method === "KvGet" && round === 1 ? { ...FOUND, error: locked("k") } : FOUND;
   });
   await clock.run((await snapshot()).get("k"));
@@ -205,8 +205,8 @@ test("[TXN-149] getVersioned() sets need_commit_ts and resolves a committed lock
     if (method === "KvResolveLock") return NOTHING;
     return round === 1 ? { ...FOUND, error: locked("k") } : { ...FOUND, commitTs: LOCK_TS + 1n };
   });
-  const found = await clock.run((await snapshot()).getVersioned("k"));
-  assert.equal(found?.commitTs, (LOCK_TS + 1n) as Timestamp);
+  const result = await clock.run((await snapshot()).getVersioned("k"));
+  assert.equal(result?.commitTs, (LOCK_TS + 1n) as Timestamp);
   const methods = regions.sent.map(({ method }) => method);
   assert.deepEqual(methods, ["KvGet", "KvCheckTxnStatus", "KvResolveLock", "KvGet"]);
   assert.equal((regions.sent[0]?.body as { needCommitTs: boolean }).needCommitTs, true);
@@ -226,12 +226,12 @@ test("[TXN-155] [TXN-153] [TXN-148] every request of a snapshot carries its cont
     fillCache: false,
     isolation: "read-committed",
   } as const;
-  const one = await snapshot(options);
+  const reader = await snapshot(options);
   tag.fill(0);
-  await clock.run(one.get("k"));
-  await clock.run(one.batchGet(["a"]));
-  await clock.run(one.scan({}).toArray());
-  await clock.run(one.at((READ_TS - 1n) as Timestamp).get("k"));
+  await clock.run(reader.get("k"));
+  await clock.run(reader.batchGet(["a"]));
+  await clock.run(reader.scan({}).toArray());
+  await clock.run(reader.at((READ_TS - 1n) as Timestamp).get("k"));
   const expected = {
     priority: 1,
     isolationLevel: 1,
@@ -251,9 +251,11 @@ test("[TXN-155] [TXN-153] [TXN-148] every request of a snapshot carries its cont
 test("[TXN-155] context options of the wrong type are rejected", async () => {
   const { snapshot } = scriptedFixture(() => FOUND);
   for (
-    const wrong of [{ resourceGroupTag: "tag" }, { requestSource: 5 }, { resourceGroup: {} }, { taskId: 1 }]
+    const invalidOptions of [{ resourceGroupTag: "tag" }, { requestSource: 5 }, { resourceGroup: {} }, {
+      taskId: 1,
+    }]
   ) {
-    await assert.rejects(snapshot(wrong as object), TypeError);
+    await assert.rejects(snapshot(invalidOptions as object), TypeError);
   }
 });
 
@@ -263,18 +265,18 @@ test("[TXN-154] ReadDetails counts attempts that fail or get a region error", as
     return round === 1 ? STALE : FOUND;
   });
   const details = new ReadDetails();
-  const one = await snapshot({ details });
-  await clock.run(one.get("k"));
-  await assert.rejects(clock.run(one.batchGet(["a"])), TikvError);
+  const reader = await snapshot({ details });
+  await clock.run(reader.get("k"));
+  await assert.rejects(clock.run(reader.batchGet(["a"])), TikvError);
   const counts = [...details.requests].map(([name, { count }]) => [name, count]);
   assert.deepEqual(counts, [["KvGet", 2], ["KvBatchGet", 1]]);
 });
 
 test("[TXN-163] the locks of several transactions are resolved concurrently", async () => {
-  let most = 0;
+  let maxInFlight = 0;
   const fixture = scriptedFixture(async ({ method, operation }) => {
     if (method === "KvCheckTxnStatus") return COMMITTED;
-    most = Math.max(most, fixture.regions.inFlight);
+    maxInFlight = Math.max(maxInFlight, fixture.regions.inFlight);
     await operation.deadline.sleep(10, "resolve the lock");
     return NOTHING;
   });
@@ -286,6 +288,6 @@ test("[TXN-163] the locks of several transactions are resolved concurrently", as
   await fixture.clock.run(
     fixture.locks.resolve(locks.flat(), { callerTs: 0n, mode: "write" }, fixture.operation()),
   );
-  assert.equal(most, 4);
+  assert.equal(maxInFlight, 4);
   assert.equal(fixture.clock.now() - before, 20);
 });

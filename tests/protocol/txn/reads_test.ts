@@ -27,8 +27,8 @@ test("[TXN-149] a read retried after resolving a committed lock sends committed_
     if (method === "KvGet") return round === 1 ? { ...FOUND, error: locked("k") } : FOUND;
     return NOTHING;
   });
-  const one = await snapshot();
-  assert.equal(text(await clock.run(one.get("k")) ?? bytes("")), "v");
+  const reader = await snapshot();
+  assert.equal(text(await clock.run(reader.get("k")) ?? bytes("")), "v");
   const gets = regions.optionsOfAll("KvGet");
   assert.deepEqual(gets.map(({ context }) => context?.committedLocks), [undefined, [LOCK_TS]]);
 });
@@ -39,9 +39,9 @@ test("[T-49] [T-50] at() does not inherit the resolved locks of another timestam
     if (method === "KvGet") return round === 1 ? { ...FOUND, error: locked("k") } : FOUND;
     return NOTHING;
   });
-  const one = await snapshot();
-  await clock.run(one.get("k"));
-  await clock.run(one.at((READ_TS - 100n) as Timestamp).get("k"));
+  const reader = await snapshot();
+  await clock.run(reader.get("k"));
+  await clock.run(reader.at((READ_TS - 100n) as Timestamp).get("k"));
   assert.equal(regions.optionsOfAll("KvGet").at(-1)?.context, undefined);
 });
 
@@ -57,8 +57,8 @@ test("[T-51] [TXN-142] batchGet() retries all keys after a response-level lock, 
       pairs: keys.map((key) => pair(key, isFirst && key === "b" ? locked("b") : undefined)),
     };
   });
-  const found = await clock.run((await snapshot()).batchGet(["a", "b", "c"]));
-  assert.deepEqual([...found.values()].map(text), ["a!", "b!", "c!"]);
+  const values = await clock.run((await snapshot()).batchGet(["a", "b", "c"]));
+  assert.deepEqual([...values.values()].map(text), ["a!", "b!", "c!"]);
   const batches = regions.sent.filter(({ method }) => method === "KvBatchGet")
     .map(keysOf);
   assert.deepEqual(batches, [["a", "b", "c"], ["a", "b", "c"], ["b"]]);
@@ -81,8 +81,11 @@ test("[T-54] [TXN-146] a scan resolves a response-level lock and retries the sam
 });
 
 test("[TXN-146] a pair with an error other than a lock fails the scan", async () => {
-  const broken = create(KeyErrorSchema, { abort: "engine is broken" });
-  const { snapshot, clock } = scriptedFixture(() => ({ ...NOTHING, pairs: [pair("a"), pair("b", broken)] }));
+  const abortError = create(KeyErrorSchema, { abort: "engine is broken" });
+  const { snapshot, clock } = scriptedFixture(() => ({
+    ...NOTHING,
+    pairs: [pair("a"), pair("b", abortError)],
+  }));
   await assert.rejects(clock.run((await snapshot()).scan({}).toArray()), hasKind("server"));
 });
 
@@ -96,8 +99,13 @@ test("[T-57] [TXN-153] firstAttemptTimeoutMs does not apply to the retry after a
     if (method === "KvCheckTxnStatus") return COMMITTED;
     return method === "KvGet" && round === 1 ? { ...FOUND, error: locked("k") } : FOUND;
   });
-  const one = await snapshot({ firstAttemptTimeoutMs: 50, priority: "high", taskId: 7n, fillCache: false });
-  await clock.run(one.get("k"));
+  const reader = await snapshot({
+    firstAttemptTimeoutMs: 50,
+    priority: "high",
+    taskId: 7n,
+    fillCache: false,
+  });
+  await clock.run(reader.get("k"));
   const gets = regions.optionsOfAll("KvGet");
   assert.deepEqual(gets.map(({ firstAttemptTimeoutMs }) => firstAttemptTimeoutMs), [50, undefined]);
   const { priority, taskId, notFillCache } = gets[0]?.context ?? {};
@@ -112,8 +120,8 @@ test("[TXN-141] a read backs off and times out if the store keeps returning the 
       ? COMMITTED
       : NOTHING
   );
-  const reading = (await snapshot()).get("k", { timeoutMs: 2_000 });
-  const failed = assert.rejects(reading, hasKind("timeout"));
+  const readPromise = (await snapshot()).get("k", { timeoutMs: 2_000 });
+  const failed = assert.rejects(readPromise, hasKind("timeout"));
   // The first retries have no backoff and need more event loop turns than one clock step runs.
   for (let turn = 0; turn < 20; turn++) await clock.advance(0);
   await clock.run(failed);
@@ -158,8 +166,8 @@ test("[TXN-007] [ORA-006] lock expiry uses the last known timestamp while PD is 
     if (method === "KvCheckTxnStatus") return COMMITTED;
     return method === "KvGet" && round % 4 === 1 ? { ...FOUND, error: locked("k") } : FOUND;
   });
-  const one = await snapshot({ cacheBytes: 0 });
-  await clock.run(one.get("k"));
+  const reader = await snapshot({ cacheBytes: 0 });
+  await clock.run(reader.get("k"));
   assert.equal(timestamps.requests, 1);
   await clock.advance(1_000);
   timestamps.fails = true;
@@ -169,32 +177,32 @@ test("[TXN-007] [ORA-006] lock expiry uses the last known timestamp while PD is 
 
 test("[TXN-012] the safe point is cached and refreshed in the background, and reads block on the refresh once it is too stale", async () => {
   const { snapshot, clock, safePoint } = scriptedFixture(() => FOUND);
-  const one = await snapshot({ cacheBytes: 0 });
-  await clock.run(Promise.all([one.get("a"), one.get("b"), one.get("c")]));
+  const reader = await snapshot({ cacheBytes: 0 });
+  await clock.run(Promise.all([reader.get("a"), reader.get("b"), reader.get("c")]));
   assert.equal(safePoint.requests, 1);
   await clock.advance(9_000);
-  await clock.run(one.get("a"));
+  await clock.run(reader.get("a"));
   assert.equal(safePoint.requests, 1);
   await clock.advance(2_000);
   safePoint.fails = true;
   // The cached safe point is stale but usable, so the read neither waits for PD nor fails if the refresh
   // does.
-  await clock.run(one.get("a"));
+  await clock.run(reader.get("a"));
   assert.equal(safePoint.requests, 2);
   await clock.advance(90_000);
-  await assert.rejects(clock.run(one.get("a")), hasKind("connection"));
+  await assert.rejects(clock.run(reader.get("a")), hasKind("connection"));
   safePoint.fails = false;
   safePoint.ts = READ_TS + 1n;
-  await assert.rejects(clock.run(one.get("a")), hasKind("snapshot-too-old"));
+  await assert.rejects(clock.run(reader.get("a")), hasKind("snapshot-too-old"));
   const latest = await snapshot({ ts: "latest" });
   assert.equal(text(await clock.run(latest.get("a")) ?? bytes("")), "v");
 });
 
 test("[TXN-147] [TXN-146] scans send key_only, sample_step and limit, and a reverse scan sends an upper bound", async () => {
   const { snapshot, regions, clock } = scriptedFixture(() => ({ ...NOTHING, pairs: [] }), { maxKeyBytes: 4 });
-  const one = await snapshot();
-  await clock.run(one.scanKeys({ start: "a", end: "c" }, { sampleStep: 10, batchSize: 7 }).toArray());
-  await clock.run(one.scan({}, { reverse: true }).toArray());
+  const reader = await snapshot();
+  await clock.run(reader.scanKeys({ start: "a", end: "c" }, { sampleStep: 10, batchSize: 7 }).toArray());
+  await clock.run(reader.scan({}, { reverse: true }).toArray());
   const [first, second] = regions.sent.map(({ body }) => body as Record<string, unknown>);
   assert.deepEqual([first?.["keyOnly"], first?.["sampleStep"], first?.["limit"]], [true, 10, 7]);
   assert.deepEqual(second?.["startKey"], new Uint8Array(5).fill(0xff));

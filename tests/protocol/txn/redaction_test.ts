@@ -10,7 +10,7 @@ const SECRET = "secret-customer-4711";
 const OTHER = "secret-customer-4712";
 
 /** Triggers each kind of error that includes a key. */
-const WAYS: Readonly<Record<string, (client: Client) => Promise<unknown>>> = {
+const ERROR_TRIGGERS: Readonly<Record<string, (client: Client) => Promise<unknown>>> = {
   "write-conflict": async (client) => {
     const txn = await client.begin();
     await client.transaction((other) => other.put(SECRET, "theirs"));
@@ -37,39 +37,42 @@ const WAYS: Readonly<Record<string, (client: Client) => Promise<unknown>>> = {
       txn.assertNotExists(SECRET);
     }),
   "deadlock": async (client) => {
-    await using one = await client.begin({ mode: "pessimistic" });
-    await using two = await client.begin({ mode: "pessimistic" });
-    const locking = async (txn: Transaction, first: string, second: string): Promise<void> => {
+    await using firstTxn = await client.begin({ mode: "pessimistic" });
+    await using secondTxn = await client.begin({ mode: "pessimistic" });
+    const lockBoth = async (txn: Transaction, first: string, second: string): Promise<void> => {
       await txn.lock([first]);
       await txn.lock([second]);
     };
-    await locking(one, SECRET, `${SECRET}-free`);
-    await two.lock([OTHER]);
-    const waiting = one.lock([OTHER]).catch(() => {});
+    await lockBoth(firstTxn, SECRET, `${SECRET}-free`);
+    await secondTxn.lock([OTHER]);
+    const lockPromise = firstTxn.lock([OTHER]).catch(() => {});
     try {
-      await two.lock([SECRET]);
+      await secondTxn.lock([SECRET]);
     } finally {
-      await two.rollback();
-      await waiting;
+      await secondTxn.rollback();
+      await lockPromise;
     }
   },
 };
 
-for (const [kind, way] of Object.entries(WAYS)) {
+for (const [kind, trigger] of Object.entries(ERROR_TRIGGERS)) {
   for (const revealKeys of [false, true]) {
     test(`[TXN-191] [OBS-073] a "${kind}" error redacts keys unless revealKeys is set (revealKeys: ${revealKeys})`, async () => {
       const events: ClientEvent[] = [];
       await using fixture = await startClientFixture({ revealKeys, observe: (event) => events.push(event) });
       await fixture.run(fixture.client.transaction((txn) => txn.put(SECRET, "before")));
-      const error: unknown = await fixture.run(way(fixture.client)).then(() => undefined, (thrown) => thrown);
+      const error: unknown = await fixture.run(trigger(fixture.client)).then(
+        () => undefined,
+        (thrown) => thrown,
+      );
       assert.ok(TikvError.is(error), `${error}`);
       assert.equal(error.kind, kind);
-      const shown = [inspect(error, { depth: 10 }), JSON.stringify(error), String(error), inspect(events)]
+      const output = [inspect(error, { depth: 10 }), JSON.stringify(error), String(error), inspect(events)]
         .join("\n");
       const hex = [...new TextEncoder().encode("secret-customer")].map((byte) => byte.toString(16)).join("");
-      const isShown = shown.includes("secret-customer") || shown.includes(hex);
-      assert.equal(isShown && !revealKeys, false, shown);
-      if (kind === "write-conflict") assert.equal(isShown, revealKeys, shown);
+      const isRevealed = output.includes("secret-customer") || output.includes(hex);
+      assert.equal(isRevealed && !revealKeys, false, output);
+      if (kind === "write-conflict") assert.equal(isRevealed, revealKeys, output);
       if ("key" in error) {
         assert.ok(error.key instanceof Uint8Array);
         assert.match(new TextDecoder().decode(error.key), /^secret-customer/);

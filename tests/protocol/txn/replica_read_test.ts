@@ -18,14 +18,14 @@ import {
   scriptedFixture,
 } from "./scripted_fixture.ts";
 
-const SHARED = { isStale: false, labels: new Map(), storeIds: new Set(), busyThresholdMs: 0 };
+const BASE_ROUTE = { isStale: false, labels: new Map(), storeIds: new Set(), busyThresholdMs: 0 };
 const CLIENT = { labels: { zone: "a" } };
 const ZONE = new Map([["zone", "a"]]);
 
 async function routeWith(options: SnapshotOptions, client = {}): Promise<ReadRoute | undefined> {
   const { snapshot, clock, regions } = scriptedFixture(() => FOUND, client);
-  const one = await clock.run(snapshot(options));
-  await clock.run(one.get("k"));
+  const reader = await clock.run(snapshot(options));
+  await clock.run(reader.get("k"));
   return regions.optionsOf[0]?.route;
 }
 
@@ -33,12 +33,12 @@ test("[TXN-150] replicaRead sets the request's route, and leader reads have none
   assert.equal(await routeWith({}), undefined);
   assert.equal(await routeWith({ replicaRead: "leader" }, CLIENT), undefined);
   for (const mode of ["follower", "mixed", "learner", "prefer-leader"] as const) {
-    assert.deepEqual(await routeWith({ replicaRead: mode }, CLIENT), { ...SHARED, mode });
+    assert.deepEqual(await routeWith({ replicaRead: mode }, CLIENT), { ...BASE_ROUTE, mode });
   }
 });
 
 test('[TXN-150] [TXN-152] [REG-076] [CFG-033] "closest" matches the client\'s labels unless matchLabels overrides them', async () => {
-  const closest = { ...SHARED, mode: "mixed", labels: ZONE };
+  const closest = { ...BASE_ROUTE, mode: "mixed", labels: ZONE };
   assert.deepEqual(await routeWith({ replicaRead: "closest" }, CLIENT), closest);
   assert.deepEqual(
     await routeWith({ replicaRead: "closest", matchLabels: { zone: "b", rack: "1" } }, CLIENT),
@@ -62,7 +62,7 @@ test("[TXN-152] matchLabels, matchStores and busyThresholdMs are part of the rou
     busyThresholdMs: 50,
   });
   assert.deepEqual(await routeWith({ busyThresholdMs: 50 }), {
-    ...SHARED,
+    ...BASE_ROUTE,
     mode: "leader",
     busyThresholdMs: 50,
   });
@@ -78,27 +78,27 @@ test("[TXN-150] a replicaRead function receives each request's key count and sel
     ({ method }) => method === "KvGet" ? FOUND : { ...NOTHING, pairs: [pair("a"), pair("b")] },
     CLIENT,
   );
-  const one = await snapshot({ replicaRead, cacheBytes: 0 });
-  await clock.run(one.get("k"));
-  await clock.run(one.batchGet(["a", "b"]));
-  await clock.run(one.scan({}, { batchSize: 7 }).toArray());
+  const reader = await snapshot({ replicaRead, cacheBytes: 0 });
+  await clock.run(reader.get("k"));
+  await clock.run(reader.batchGet(["a", "b"]));
+  await clock.run(reader.scan({}, { batchSize: 7 }).toArray());
   assert.deepEqual(keyCounts, [1, 2, 7]);
   assert.deepEqual(regions.optionsOf.map(({ route }) => route?.labels.get("zone")), [undefined, "a", "a"]);
 });
 
 test("[TXN-151] stale reads go to the closest replica, or to any if the client has no labels", async () => {
-  const stale = { ...SHARED, isStale: true };
+  const stale = { ...BASE_ROUTE, isStale: true };
   const mixed = { ...stale, mode: "mixed" };
-  for (const past of [{ staleMs: 5_000 }, { maxStaleMs: 5_000 }, { ts: READ_TS, staleRead: true }]) {
-    assert.deepEqual(await routeWith(past), mixed);
-    assert.deepEqual(await routeWith(past, CLIENT), { ...mixed, labels: ZONE });
-    assert.deepEqual(await routeWith({ ...past, replicaRead: "follower" }, CLIENT), {
+  for (const staleOptions of [{ staleMs: 5_000 }, { maxStaleMs: 5_000 }, { ts: READ_TS, staleRead: true }]) {
+    assert.deepEqual(await routeWith(staleOptions), mixed);
+    assert.deepEqual(await routeWith(staleOptions, CLIENT), { ...mixed, labels: ZONE });
+    assert.deepEqual(await routeWith({ ...staleOptions, replicaRead: "follower" }, CLIENT), {
       ...stale,
       mode: "follower",
     });
     // Leader reads do not need the stale read flag.
-    assert.equal(await routeWith({ ...past, replicaRead: "leader" }), undefined);
-    assert.equal(await routeWith({ ...past, staleRead: false }), undefined);
+    assert.equal(await routeWith({ ...staleOptions, replicaRead: "leader" }), undefined);
+    assert.equal(await routeWith({ ...staleOptions, staleRead: false }), undefined);
   }
 });
 
@@ -107,13 +107,13 @@ test("[T-56] [TXN-151] a stale get retries on the leader after a lock, without t
     if (method === "KvCheckTxnStatus" || method === "KvResolveLock") return COMMITTED;
     return round === 1 ? { ...FOUND, error: locked("k") } : FOUND;
   });
-  const one = await snapshot({ staleRead: true, busyThresholdMs: 50, cacheBytes: 0 });
-  await clock.run(one.get("k"));
+  const reader = await snapshot({ staleRead: true, busyThresholdMs: 50, cacheBytes: 0 });
+  await clock.run(reader.get("k"));
   const routes = regions.optionsOfAll("KvGet").map(({ route }) => route);
   assert.deepEqual(routes.map((route) => route?.isStale), [true, undefined]);
   assert.equal(routes[1], undefined);
   // The next read is a stale read again.
-  await clock.run(one.get("k"));
+  await clock.run(reader.get("k"));
   assert.equal(regions.optionsOfAll("KvGet")[2]?.route?.isStale, true);
 });
 
@@ -123,27 +123,27 @@ test("[T-56] [TXN-151] a stale batchGet retries its locked keys on the leader", 
     if (round === 1) return { ...NOTHING, pairs: [pair("a"), pair("", locked("b"))] };
     return { ...NOTHING, pairs: [pair("b")] };
   });
-  const one = await snapshot({ staleRead: true });
-  const found = await clock.run(one.batchGet(["a", "b"]));
-  assert.deepEqual([...found.keys()].map(text), ["a", "b"]);
+  const reader = await snapshot({ staleRead: true });
+  const values = await clock.run(reader.batchGet(["a", "b"]));
+  assert.deepEqual([...values.keys()].map(text), ["a", "b"]);
   const routes = regions.optionsOfAll("KvBatchGet").map(({ route }) => route?.isStale);
   assert.deepEqual(routes, [true, undefined]);
 });
 
 test("[T-56] [TXN-151] a stale scan retries a locked key or page on the leader", async () => {
-  for (const isWhole of [true, false]) {
+  for (const isResponseLevelLock of [true, false]) {
     const { snapshot, clock, regions } = scriptedFixture(({ method }, round) => {
       if (method === "KvBatchGet") return { ...NOTHING, pairs: [pair("b")] };
       if (method !== "KvScan") return COMMITTED;
       if (round > 1) return { ...NOTHING, pairs: [pair("a"), pair("b")] };
-      return isWhole
+      return isResponseLevelLock
         ? { ...NOTHING, error: locked("b"), pairs: [] }
         : { ...NOTHING, pairs: [pair("a"), pair("", locked("b"))] };
     });
-    const one = await snapshot({ staleRead: true });
-    const keys = await clock.run(one.scanKeys({}, { limit: 2 }).toArray());
+    const reader = await snapshot({ staleRead: true });
+    const keys = await clock.run(reader.scanKeys({}, { limit: 2 }).toArray());
     assert.deepEqual(keys.map(text), ["a", "b"]);
-    const reads = regions.optionsOfAll(isWhole ? "KvScan" : "KvBatchGet");
+    const reads = regions.optionsOfAll(isResponseLevelLock ? "KvScan" : "KvBatchGet");
     assert.equal(reads.at(-1)?.route, undefined);
     assert.equal(regions.optionsOfAll("KvScan")[0]?.route?.isStale, true);
   }
@@ -160,14 +160,14 @@ test("[TXN-150] a follower read stays on followers after a lock", async () => {
 
 test("[TXN-151] at() on a stale-read snapshot still uses stale reads, and rejects the maximum timestamp", async () => {
   const { snapshot, clock, regions } = scriptedFixture(() => FOUND);
-  const one = await snapshot({ staleRead: true });
-  await clock.run(one.at(LOCK_TS).get("k"));
+  const reader = await snapshot({ staleRead: true });
+  await clock.run(reader.at(LOCK_TS).get("k"));
   assert.equal(regions.optionsOf[0]?.route?.isStale, true);
-  assert.throws(() => one.at(0xffff_ffff_ffff_ffffn as typeof LOCK_TS), RangeError);
+  assert.throws(() => reader.at(0xffff_ffff_ffff_ffffn as typeof LOCK_TS), RangeError);
 });
 
 test("[TXN-150] [TXN-151] [TXN-152] invalid replica and stale read options are rejected before any request", async () => {
-  const wrong: readonly [options: unknown, error: typeof TypeError | typeof RangeError][] = [
+  const invalidCases: readonly [options: unknown, error: typeof TypeError | typeof RangeError][] = [
     [{ replicaRead: "nearest" }, RangeError],
     [{ replicaRead: 1 }, TypeError],
     [{ replicaRead: () => "nearest" }, RangeError],
@@ -191,20 +191,21 @@ test("[TXN-150] [TXN-151] [TXN-152] invalid replica and stale read options are r
     [{ ts: undefined, staleRead: true }, TypeError],
     [{ staleRead: "yes" }, TypeError],
   ];
-  for (const [options, error] of wrong) {
+  for (const [options, error] of invalidCases) {
     const { snapshot, clock, regions } = scriptedFixture(() => FOUND);
-    const reading = (async () => await (await snapshot(options as SnapshotOptions)).get("k"))();
-    await assert.rejects(clock.run(reading), error, JSON.stringify(options, (_, v) => `${v}`));
+    const readPromise = (async () => await (await snapshot(options as SnapshotOptions)).get("k"))();
+    await assert.rejects(clock.run(readPromise), error, JSON.stringify(options, (_, v) => `${v}`));
     assert.equal(regions.sent.length, 0);
   }
 });
 
 test("[TXN-150] [TXN-152] a transaction supports replica reads but never stale reads", () => {
-  const own = { maxEntryBytes: 1, labels: ZONE, isolation: "snapshot" } as const;
+  const clientSettings = { maxEntryBytes: 1, labels: ZONE, isolation: "snapshot" } as const;
   const request = { keys: 1, hasMetLock: true };
-  assert.equal(checkBeginOptions({}, own).routes, undefined);
-  const near = checkBeginOptions({ replicaRead: "closest", busyThresholdMs: 9 }, own).routes;
-  const route = { ...SHARED, mode: "mixed", labels: ZONE, busyThresholdMs: 9 };
-  assert.deepEqual(near?.of(request), route);
-  assert.throws(() => checkBeginOptions({ replicaRead: "nearest" as "closest" }, own), RangeError);
+  assert.equal(checkBeginOptions({}, clientSettings).routes, undefined);
+  const closestRoutes =
+    checkBeginOptions({ replicaRead: "closest", busyThresholdMs: 9 }, clientSettings).routes;
+  const route = { ...BASE_ROUTE, mode: "mixed", labels: ZONE, busyThresholdMs: 9 };
+  assert.deepEqual(closestRoutes?.of(request), route);
+  assert.throws(() => checkBeginOptions({ replicaRead: "nearest" as "closest" }, clientSettings), RangeError);
 });

@@ -27,10 +27,10 @@ test("a write conflict reruns the callback in a new transaction, and calls on th
   const value = await run(client.transaction(async (txn) => {
     handles.push(txn);
     const counter = txn.sub("n/", numbers);
-    const seen = await counter.get("k") ?? 0n;
+    const current = await counter.get("k") ?? 0n;
     if (handles.length === 1) await client.transaction((other) => other.sub("n/", numbers).put("k", 7n));
-    counter.put("k", seen + 1n);
-    return seen;
+    counter.put("k", current + 1n);
+    return current;
   }));
   assert.equal(value, 7n);
   const [first, second] = handles as [Transaction, Transaction];
@@ -79,12 +79,12 @@ for (const commit of ["auto", "2pc"] as const) {
     let runs = 0;
     const method = commit === "2pc" ? "KvCommit" : "KvPrewrite";
     using _lost = cluster.faults.add({ method }, fault.dropReply());
-    const running = client.transaction((txn) => {
+    const txnPromise = client.transaction((txn) => {
       runs++;
       txn.put("a", "new");
       txn.put("z", "new");
     }, { commit, timeoutMs: 3_000 });
-    const error: unknown = await run(running).catch((thrown) => thrown);
+    const error: unknown = await run(txnPromise).catch((thrown) => thrown);
     assert.ok(error instanceof UndeterminedError, String(error));
     assert.equal(runs, 1);
     _lost.remove();
@@ -100,7 +100,7 @@ test("[T-01] a callback that has committed is not rerun after a conflict in anot
   await using fixture = await startClientFixture();
   const { client, run } = fixture;
   let runs = 0;
-  const running = client.transaction(async (txn) => {
+  const txnPromise = client.transaction(async (txn) => {
     runs++;
     txn.put("orders", String(runs));
     await txn.commit();
@@ -109,7 +109,7 @@ test("[T-01] a callback that has committed is not rerun after a conflict in anot
     other.put("k", "y");
     await other.commit();
   });
-  await assert.rejects(run(running), { kind: "write-conflict" });
+  await assert.rejects(run(txnPromise), { kind: "write-conflict" });
   assert.equal(runs, 1);
   assert.equal(await fixture.valueOf("orders"), "1");
 });
@@ -169,7 +169,7 @@ const people = defineCollection({
 const ADA = { name: "Ada", city: "London" };
 
 /** Every async method of a transaction, keyed by its name in error messages. */
-const AWAITED = {
+const ASYNC_METHODS = {
   "txn.get": (txn) => txn.get("other"),
   "txn.batchGet": (txn) => txn.batchGet(["x", "y"]),
   "txn.has": (txn) => txn.has("other"),
@@ -191,24 +191,24 @@ const AWAITED = {
   "txn.scan of an index": (txn) => people.in(txn).byCity.find("London").toArray(),
 } satisfies Record<string, (txn: Transaction) => Promise<unknown>>;
 
-for (const [forgotten, call] of Object.entries(AWAITED)) {
-  test(`a missing await of ${forgotten} writes nothing and fails with a misuse error that includes the method name`, async () => {
+for (const [methodName, call] of Object.entries(ASYNC_METHODS)) {
+  test(`a missing await of ${methodName} writes nothing and fails with a misuse error that includes the method name`, async () => {
     await using fixture = await startClientFixture();
     const { client, run } = fixture;
     await run(client.transaction((txn) => txn.put("k", "old")));
     let runs = 0;
     const unhandled = await unhandledDuring(async () => {
-      const running = client.transaction((txn) => {
+      const txnPromise = client.transaction((txn) => {
         runs++;
         txn.put("k", "new");
         void call(txn);
         return "early";
       }, { mode: "pessimistic" });
-      await assert.rejects(run(running), (error) => {
+      await assert.rejects(run(txnPromise), (error) => {
         assert.ok(TikvError.is(error) && error.kind === "misuse", String(error));
         assert.equal(
           error.message,
-          `Cannot commit: "${forgotten.split(" ")[0]}" is still running; await every call first`,
+          `Cannot commit: "${methodName.split(" ")[0]}" is still running; await every call first`,
         );
         return true;
       });
@@ -224,17 +224,17 @@ test("a callback that never settles times out and releases its locks", async () 
   await using fixture = await startClientFixture();
   const { client, clock, run } = fixture;
   let handle: Transaction | undefined;
-  const begin = clock.now();
+  const startedAt = clock.now();
   const unhandled = await unhandledDuring(async () => {
-    const running = client.transaction(async (txn) => {
+    const txnPromise = client.transaction(async (txn) => {
       handle = txn;
       await txn.lock(["k"]);
       await new Promise(() => {});
     }, { mode: "pessimistic", timeoutMs: 5_000 });
-    await assert.rejects(run(running), (error) => error instanceof TimeoutError);
+    await assert.rejects(run(txnPromise), (error) => error instanceof TimeoutError);
   });
   assert.deepEqual(unhandled, []);
-  assert.equal(clock.now() - begin, 5_000);
+  assert.equal(clock.now() - startedAt, 5_000);
   assert.equal(handle?.state, "rolled-back");
   await clock.advance(100);
   assert.deepEqual(await fixture.lockedKeys(), []);
@@ -260,21 +260,21 @@ test("[T-18] [TXN-013] an abort rejects immediately during a wait, read or lock,
       return lock;
     },
   };
-  for (const [where, body] of Object.entries(bodies)) {
+  for (const [phase, body] of Object.entries(bodies)) {
     const controller = new AbortController();
     using _slow = cluster.faults.add({ method: ["KvGet", "KvPessimisticLock"] }, fault.delay(50));
     const unhandled = await unhandledDuring(async () => {
-      const running = client.transaction(async (txn) => {
+      const txnPromise = client.transaction(async (txn) => {
         await txn.lock(["a"]);
         txn.put("a", "1");
         return await body(txn, () => controller.abort(reason));
       }, { mode: "pessimistic", signal: controller.signal });
-      await assert.rejects(run(running), (error) => error === reason, where);
+      await assert.rejects(run(txnPromise), (error) => error === reason, phase);
     });
-    assert.deepEqual(unhandled, [], where);
+    assert.deepEqual(unhandled, [], phase);
     await clock.advance(1_000);
-    assert.deepEqual(await fixture.lockedKeys(), [], where);
-    assert.equal(await fixture.valueOf("a"), undefined, where);
+    assert.deepEqual(await fixture.lockedKeys(), [], phase);
+    assert.equal(await fixture.valueOf("a"), undefined, phase);
   }
 });
 
@@ -284,13 +284,13 @@ test("[TXN-002] close() during the callback rejects with a closed error and rele
   const client = await fixture.open();
   let handle: Transaction | undefined;
   const unhandled = await unhandledDuring(async () => {
-    const running = client.transaction(async (txn) => {
+    const txnPromise = client.transaction(async (txn) => {
       handle = txn;
       await txn.lock(["a", "z"]);
       txn.put("a", "1");
       await new Promise(() => {});
     }, { mode: "pessimistic" });
-    const failed = assert.rejects(running, hasKind("closed"));
+    const failed = assert.rejects(txnPromise, hasKind("closed"));
     await clock.advance(1_000);
     assert.equal((await fixture.lockedKeys()).length, 2);
     await run(client.close());
@@ -321,20 +321,20 @@ test("[TXN-110] after a conflict, the retry pre-locks the keys and does not conf
   const { client, clock, calls, run } = fixture;
   const other = await fixture.open();
   const modes: string[] = [];
-  const increment = (by: typeof client) =>
-    by.transaction(async (txn) => {
+  const increment = (caller: typeof client) =>
+    caller.transaction(async (txn) => {
       modes.push(txn.mode);
       const counter = txn.sub("n/", numbers);
-      const seen = await counter.get("k") ?? 0n;
+      const current = await counter.get("k") ?? 0n;
       // Long enough that optimistic attempts always conflict.
       await new Promise<void>((resolve) => clock.timer(20, resolve));
-      counter.put("k", seen + 1n);
+      counter.put("k", current + 1n);
     }, { pessimisticAfter: 1, maxAttempts: 3, timeoutMs: 60_000 });
   await run(
     Promise.all(Array.from({ length: 12 }, (_, index) => increment(index % 2 === 0 ? client : other))),
   );
-  const end = await run(client.snapshot());
-  assert.equal(await run(end.sub("n/", numbers).get("k")), 12n);
+  const snapshot = await run(client.snapshot());
+  assert.equal(await run(snapshot.sub("n/", numbers).get("k")), 12n);
   assert.ok(modes.filter((mode) => mode === "pessimistic").length >= 11);
   // Each call makes one optimistic and one pessimistic attempt; a third would mean that pre-locking failed.
   assert.ok(modes.length <= 24, `${modes.length} runs`);
@@ -362,9 +362,9 @@ test("[TXN-110] leftover locks of a committed transaction do not cause a retry",
 test("[TXN-110] an optimistic attempt that can retry pessimistically does not wait for a lock while it holds others", async () => {
   await using fixture = await startClientFixture({}, { splitKeys: ["m"] });
   const { client, clock, run } = fixture;
-  const locking = await run(client.begin({ mode: "pessimistic" }));
-  await run(locking.getForUpdate("z"));
-  locking.put("z", "first");
+  const lockHolder = await run(client.begin({ mode: "pessimistic" }));
+  await run(lockHolder.getForUpdate("z"));
+  lockHolder.put("z", "first");
   const modes: string[] = [];
   const second = client.transaction((txn) => {
     modes.push(txn.mode);
@@ -374,12 +374,12 @@ test("[TXN-110] an optimistic attempt that can retry pessimistically does not wa
   await run(new Promise<void>((resolve) => clock.timer(20, resolve)));
   const before = clock.now();
   // The second transaction has already rolled back its prewrite of this key.
-  await run(locking.getForUpdate("a"));
+  await run(lockHolder.getForUpdate("a"));
   assert.ok(clock.now() - before < 1_000, `it took ${clock.now() - before} ms`);
-  await run(Promise.all([locking.commit(), second]));
+  await run(Promise.all([lockHolder.commit(), second]));
   assert.deepEqual(modes, ["optimistic", "pessimistic"]);
-  const end = await run(client.snapshot());
-  assert.deepEqual(await run(end.get("z")), new TextEncoder().encode("second"));
+  const snapshot = await run(client.snapshot());
+  assert.deepEqual(await run(snapshot.get("z")), new TextEncoder().encode("second"));
   assert.deepEqual(await fixture.lockedKeys(), []);
 });
 
@@ -391,16 +391,16 @@ for (const commit of ["1pc", "async"] as const) {
     // The new leader syncs its max_ts with PD now, and not again.
     await run(client.transaction((other) => other.put("y", "1")));
     const txn = await run(client.begin({ mode: "pessimistic", causalConsistency: true, commit }));
-    let theirs = 0n;
+    let otherCommitTs = 0n;
     await run(client.transaction((other) => {
       other.put("a", "theirs");
-    }, { onCommit: ({ commitTs }) => theirs = commitTs ?? 0n }));
-    const seen = await run(txn.statement(() => txn.get("a"), { current: true }));
-    assert.equal(new TextDecoder().decode(seen), "theirs");
+    }, { onCommit: ({ commitTs }) => otherCommitTs = commitTs ?? 0n }));
+    const current = await run(txn.statement(() => txn.get("a"), { current: true }));
+    assert.equal(new TextDecoder().decode(current), "theirs");
     // This key's store has a max_ts below all the later timestamps.
     txn.put("z", "after it");
     const { commitTs = 0n } = await run(txn.commit());
-    assert.ok(commitTs > theirs, `${commitTs} is not after ${theirs}`);
+    assert.ok(commitTs > otherCommitTs, `${commitTs} is not after ${otherCommitTs}`);
   });
 }
 
@@ -431,22 +431,22 @@ test("a function that takes a Reader accepts transactions, views and snapshots",
 test("[TXN-004] await using rolls back an uncommitted transaction and releases its locks", async () => {
   await using fixture = await startClientFixture();
   const { client, clock, run } = fixture;
-  let left: Transaction | undefined;
+  let disposedTxn: Transaction | undefined;
   await run((async () => {
     await using txn = await client.begin({ mode: "pessimistic" });
-    left = txn;
+    disposedTxn = txn;
     await txn.lock(["a"]);
     txn.put("a", "1");
   })());
-  assert.equal(left?.state, "rolled-back");
+  assert.equal(disposedTxn?.state, "rolled-back");
   assert.deepEqual(await fixture.lockedKeys(), []);
-  const kept = await run((async () => {
+  const committedTxn = await run((async () => {
     await using txn = await client.begin();
     txn.put("a", "2");
     await txn.commit();
     return txn;
   })());
-  assert.equal(kept.state, "committed");
+  assert.equal(committedTxn.state, "committed");
   assert.equal(await fixture.valueOf("a"), "2");
   await clock.advance(1_000);
   assert.deepEqual(await fixture.lockedKeys(), []);
@@ -454,10 +454,11 @@ test("[TXN-004] await using rolls back an uncommitted transaction and releases i
 
 test("update() waits for a promise that is not an instance of the global Promise", async () => {
   await using fixture = await startClientFixture();
-  const later = (value: unknown): Promise<unknown> => runInNewContext("Promise.resolve(value)", { value });
+  const foreignPromise = (value: unknown): Promise<unknown> =>
+    runInNewContext("Promise.resolve(value)", { value });
   await fixture.run(fixture.client.transaction(async (txn) => {
     const documents = txn.sub("", { value: codec.json() });
-    await documents.update("promised", () => later({ count: 1 }));
+    await documents.update("promised", () => foreignPromise({ count: 1 }));
     await documents.update("plain", () => ({ then: "a field" }));
   }));
   assert.equal(await fixture.valueOf("promised"), '{"count":1}');

@@ -26,25 +26,25 @@ for (const mode of MODES) {
       await using fixture = await startClientFixture();
       const { client, run } = fixture;
       const startTs = await seedOldData(fixture);
-      const [one, two] = [
+      const [firstTxn, secondTxn] = [
         await run(client.begin({ startTs, mode, commit })),
         await run(client.begin({ startTs, mode, commit })),
       ];
-      assert.deepEqual([one.readTs, two.readTs], [startTs, startTs]);
-      assert.ok(one.startTs > startTs && two.startTs > one.startTs);
-      assert.deepEqual(await run(two.get("k")), utf8Encode("old"));
-      one.put("k", "one");
-      two.put("k", "two");
-      const { commitTs, path } = await run(one.commit());
+      assert.deepEqual([firstTxn.readTs, secondTxn.readTs], [startTs, startTs]);
+      assert.ok(firstTxn.startTs > startTs && secondTxn.startTs > firstTxn.startTs);
+      assert.deepEqual(await run(secondTxn.get("k")), utf8Encode("old"));
+      firstTxn.put("k", "one");
+      secondTxn.put("k", "two");
+      const { commitTs, path } = await run(firstTxn.commit());
       assert.equal(path, commit);
-      await assert.rejects(run(two.commit()), { kind: "write-conflict", key: utf8Encode("k") });
+      await assert.rejects(run(secondTxn.commit()), { kind: "write-conflict", key: utf8Encode("k") });
       assert.equal(await fixture.valueOf("k"), "one");
       assert.deepEqual(await fixture.lockedKeys(), []);
-      assert.deepEqual(await run(client.locks.outcome({ startTs: one.startTs, primary: "k" })), {
+      assert.deepEqual(await run(client.locks.outcome({ startTs: firstTxn.startTs, primary: "k" })), {
         state: "committed",
         commitTs,
       });
-      assert.deepEqual(await run(client.locks.outcome({ startTs: two.startTs, primary: "k" })), {
+      assert.deepEqual(await run(client.locks.outcome({ startTs: secondTxn.startTs, primary: "k" })), {
         state: "rolled-back",
       });
     }
@@ -55,13 +55,13 @@ test("[TXN-004] transactions with the same read timestamp do not share an exclus
   await using fixture = await startClientFixture();
   const { client, run } = fixture;
   const startTs = await seedOldData(fixture);
-  const one = await run(client.begin({ startTs, mode: "pessimistic" }));
-  const two = await run(client.begin({ startTs, mode: "pessimistic" }));
-  await run(one.lock(["k"]));
-  await assert.rejects(run(two.lock(["k"], { waitMs: 0 })), { kind: "lock-wait-timeout" });
-  await run(one.rollback());
-  await run(two.lock(["k"], { waitMs: 0 }));
-  await run(two.rollback());
+  const firstTxn = await run(client.begin({ startTs, mode: "pessimistic" }));
+  const secondTxn = await run(client.begin({ startTs, mode: "pessimistic" }));
+  await run(firstTxn.lock(["k"]));
+  await assert.rejects(run(secondTxn.lock(["k"], { waitMs: 0 })), { kind: "lock-wait-timeout" });
+  await run(firstTxn.rollback());
+  await run(secondTxn.lock(["k"], { waitMs: 0 }));
+  await run(secondTxn.rollback());
 });
 
 test("[TXN-004] the lock TTL counts from the transaction's startTs, not from its older read timestamp", async () => {
@@ -69,12 +69,12 @@ test("[TXN-004] the lock TTL counts from the transaction's startTs, not from its
   const { client, clock, run } = fixture;
   const startTs = await seedOldData(fixture);
   await clock.advance(60_000);
-  const one = await run(client.begin({ startTs, mode: "pessimistic" }));
-  await run(one.lock(["k"]));
+  const firstTxn = await run(client.begin({ startTs, mode: "pessimistic" }));
+  await run(firstTxn.lock(["k"]));
   const other = await run(client.begin({ mode: "pessimistic" }));
   await assert.rejects(run(other.lock(["k"], { waitMs: 15_000 })), { kind: "lock-wait-timeout" });
-  one.put("k", "one");
-  await run(one.commit());
+  firstTxn.put("k", "one");
+  await run(firstTxn.commit());
   await run(other.rollback());
   assert.equal(await fixture.valueOf("k"), "one");
 });
@@ -100,13 +100,13 @@ const USES: Readonly<Record<string, (txn: Transaction, key: string) => unknown>>
   },
 };
 
-for (const [change, make] of Object.entries(CHANGES)) {
+for (const [change, applyChange] of Object.entries(CHANGES)) {
   for (const [use, write] of Object.entries(USES)) {
     test(`[TXN-004] a transaction that ${use} a key conflicts if another ${change} after its read timestamp`, async () => {
       await using fixture = await startClientFixture({}, { splitKeys: ["n"] });
       const { client, run } = fixture;
       const startTs = await seedOldData(fixture);
-      await run(make(client));
+      await run(applyChange(client));
       const key = change.startsWith("created") ? "new" : "k";
       for (const options of [{}, { commit: "2pc" }, { causalConsistency: true }] satisfies BeginOptions[]) {
         const txn = await run(client.begin({ startTs, ...options }));
@@ -147,14 +147,17 @@ test("[TXN-004] writes, inserts and assertions commit if their keys are unchange
     assert.deepEqual(values, ["mine", "1", "1", undefined, undefined], mode);
     assert.deepEqual(await fixture.lockedKeys(), []);
     for (
-      const wrong of [(one: Transaction) => one.insert("k", "1"), (one: Transaction) => {
-        one.insert("k", "1");
-        one.delete("k");
-      }]
+      const duplicateInsert of [
+        (firstTxn: Transaction) => firstTxn.insert("k", "1"),
+        (firstTxn: Transaction) => {
+          firstTxn.insert("k", "1");
+          firstTxn.delete("k");
+        },
+      ]
     ) {
-      const again = await run(client.begin({ startTs: (await run(client.snapshot())).ts, mode }));
-      wrong(again);
-      await assert.rejects(run(again.commit()), { kind: "key-exists", key: utf8Encode("k") });
+      const insertTxn = await run(client.begin({ startTs: (await run(client.snapshot())).ts, mode }));
+      duplicateInsert(insertTxn);
+      await assert.rejects(run(insertTxn.commit()), { kind: "key-exists", key: utf8Encode("k") });
     }
   }
 });
@@ -171,7 +174,7 @@ test("[TXN-004] a write committed between the read timestamp and startTs is dete
     const txn = await run(client.begin({ startTs, mode }));
     txn.put("k", "mine");
     using _slow = cluster.faults.add({ method: "KvPrewrite", times: 1 }, fault.delay(1_000));
-    const failing = assert.rejects(txn.commit(), { kind: "txn-aborted" });
+    const rejection = assert.rejects(txn.commit(), { kind: "txn-aborted" });
     await clock.advance(10);
     // Simulates a pipelined pessimistic lock that the store acknowledged but failed to write.
     const release = client.plan(Rpc.kvPessimisticRollback, {
@@ -181,12 +184,12 @@ test("[TXN-004] a write committed between the read timestamp and startTs is dete
       .toKeys(["k"], (keys) => ({ keys: [...keys] })).run();
     await clock.advance(10);
     assert.equal((await release).length, 1);
-    const winning = rival.commit();
+    const rivalCommit = rival.commit();
     await clock.advance(10);
-    const { commitTs = 0n } = await winning;
+    const { commitTs = 0n } = await rivalCommit;
     assert.ok(commitTs > startTs && commitTs < txn.startTs);
     await clock.advance(1_000);
-    await failing;
+    await rejection;
     assert.equal(await fixture.valueOf("k"), "rival", mode);
   }
 });

@@ -15,11 +15,11 @@ async function contentOf(kv: Texts): Promise<string> {
   const reversed = await kv.scan({}, { reverse: true, batchSize: 1 }).toArray();
   assert.deepEqual(reversed.reverse(), entries);
   assert.deepEqual(await kv.scanKeys({}).toArray(), entries.map(({ key }) => key));
-  const all = await kv.batchGet([..."abcdef"]);
-  assert.deepEqual([...all].map(([key, value]) => ({ key, value })), entries);
+  const values = await kv.batchGet([..."abcdef"]);
+  assert.deepEqual([...values].map(([key, value]) => ({ key, value })), entries);
   for (const key of "abcdef") {
-    assert.equal(await kv.get(key), all.get(key));
-    assert.equal(await kv.has(key), all.has(key));
+    assert.equal(await kv.get(key), values.get(key));
+    assert.equal(await kv.has(key), values.has(key));
   }
   return entries.map(({ key, value }) => key + value).join(" ");
 }
@@ -66,14 +66,14 @@ test("[TXN-056] a scan through a statement's reader skips keys that the statemen
   await run(client.transaction(async (txn) => {
     const kv = txn.sub("", texts);
     for (let index = 0; index < 300; index++) kv.put(`k${String(index).padStart(3, "0")}`, "x");
-    let seen = 0;
+    let scannedCount = 0;
     await kv.statement(async (before) => {
       for await (const { key, value } of before.scan({ prefix: "k" }, { batchSize: 7 })) {
-        seen++;
+        scannedCount++;
         kv.put(`${key}+`, value);
       }
     });
-    assert.equal(seen, 300);
+    assert.equal(scannedCount, 300);
     assert.equal((await kv.scanKeys({}).toArray()).length, 600);
   }));
 });

@@ -47,9 +47,9 @@ for (const [name, regionError] of Object.entries(AMBIGUOUS_ERRORS)) {
       await using fixture = await CommitFixture.start();
       const txn = await fixture.beginWithWrites(["a"], { commit: "1pc" });
       fixture.fault({ method: "KvPrewrite" }, regionError({ isExecuted }));
-      const committing = fixture.run(txn.commit({ timeoutMs: 2_000 }));
-      if (isExecuted) await committing;
-      else hasKind("region-unavailable")(await failureOf(committing));
+      const commitPromise = fixture.run(txn.commit({ timeoutMs: 2_000 }));
+      if (isExecuted) await commitPromise;
+      else hasKind("region-unavailable")(await failureOf(commitPromise));
       assert.equal(txn.state, isExecuted ? "committed" : "rolled-back");
       assert.deepEqual(await fixture.read("a"), [isExecuted ? "a" : undefined]);
     }
@@ -60,7 +60,7 @@ for (const [name, regionError] of Object.entries(AMBIGUOUS_ERRORS)) {
     let runs = 0;
     fixture.fault({ method: "KvPrewrite", key: "count", times: 1 }, regionError({ isExecuted: true }));
     fixture.fault({ method: "KvPrewrite", key: "count", skip: 1, times: 1 }, fault.delay(100));
-    const running = fixture.txns.run((txn) => {
+    const txnPromise = fixture.txns.run((txn) => {
       runs++;
       txn.put("count", String(runs));
       // Insert plus delete becomes a CheckNotExists mutation.
@@ -70,7 +70,7 @@ for (const [name, regionError] of Object.entries(AMBIGUOUS_ERRORS)) {
     await fixture.settle(50);
     // The commit is applied. Another transaction writes the checked key before the retry.
     await fixture.base.put("a");
-    await fixture.run(running);
+    await fixture.run(txnPromise);
     assert.equal(runs, 1);
     assert.deepEqual(await fixture.read("count"), ["1"]);
   });

@@ -13,7 +13,7 @@ import { CommitFixture, failureOf } from "../../../helpers/commit_fixture.ts";
 type Commit = NonNullable<BeginOptions["commit"]>;
 
 /** The transaction's state after the interruption. */
-type End =
+type FinalState =
   | "rolled-back"
   | "undetermined"
   | "committed";
@@ -22,7 +22,7 @@ interface Phase {
   readonly what: string;
   /** Stalls the commit in this phase. */
   readonly stall: (fixture: CommitFixture) => void;
-  readonly ends: Readonly<Partial<Record<Commit, End>>>;
+  readonly ends: Readonly<Partial<Record<Commit, FinalState>>>;
   /** Whether readers see the writes afterwards. */
   readonly isCommitted?: Readonly<Partial<Record<Commit, boolean>>>;
 }
@@ -30,7 +30,7 @@ interface Phase {
 const STALL_MS = 5_000;
 
 /** Removes the fixture's interceptor, which wraps errors; most clients have none. */
-const PLAIN = { client: { interceptors: [] } } as const;
+const NO_INTERCEPTORS = { client: { interceptors: [] } } as const;
 
 const PHASES: readonly Phase[] = [
   {
@@ -78,20 +78,20 @@ async function abortWith(
   fixture: CommitFixture,
   commit: (options: { signal: AbortSignal }) => Promise<unknown>,
 ): Promise<{ readonly committing: Promise<unknown>; readonly isReason: (error: unknown) => boolean }> {
-  const caller = new AbortController();
-  const committing = commit({ signal: caller.signal });
+  const controller = new AbortController();
+  const committing = commit({ signal: controller.signal });
   committing.catch(() => {});
   await fixture.settle(1_000);
-  caller.abort(reason);
+  controller.abort(reason);
   return { committing, isReason: (error) => error === reason };
 }
 
-type Commits = (options: { signal: AbortSignal }) => Promise<unknown>;
+type CommitCall = (options: { signal: AbortSignal }) => Promise<unknown>;
 
 /** Ways to interrupt a commit, each with a predicate for the resulting error or cause. */
 const TRIGGERS = {
-  "an abort": (fixture: CommitFixture, commit: Commits) => abortWith(new Error("gone"), fixture, commit),
-  "an abort with a TikvError": (fixture: CommitFixture, commit: Commits) =>
+  "an abort": (fixture: CommitFixture, commit: CommitCall) => abortWith(new Error("gone"), fixture, commit),
+  "an abort with a TikvError": (fixture: CommitFixture, commit: CommitCall) =>
     abortWith(new TikvError("server-busy", "something else has failed"), fixture, commit),
   "a timeout": (_: CommitFixture, commit: (options: { timeoutMs: number }) => Promise<unknown>) => {
     const committing = commit({ timeoutMs: 1_000 });
@@ -105,24 +105,24 @@ const TRIGGERS = {
 
 for (const [trigger, interrupt] of Object.entries(TRIGGERS)) {
   for (const { what, stall, ends, isCommitted = {} } of PHASES) {
-    for (const [commit, end] of Object.entries(ends) as [Commit, End][]) {
+    for (const [commit, finalState] of Object.entries(ends) as [Commit, FinalState][]) {
       for (const mode of ["optimistic", "pessimistic"] as const) {
-        const ids = end === "undetermined" ? "[TXN-070] [T-01] [T-03]" : "[TXN-070] [T-18]";
-        test(`${ids} a commit interrupted by ${trigger} ${what} is ${end} (${commit}, ${mode})`, async () => {
-          await using fixture = await CommitFixture.start(PLAIN);
-          const txn = await open(fixture, { commit, mode });
+        const ids = finalState === "undetermined" ? "[TXN-070] [T-01] [T-03]" : "[TXN-070] [T-18]";
+        test(`${ids} a commit interrupted by ${trigger} ${what} is ${finalState} (${commit}, ${mode})`, async () => {
+          await using fixture = await CommitFixture.start(NO_INTERCEPTORS);
+          const txn = await beginTwoKeyTxn(fixture, { commit, mode });
           stall(fixture);
           const { committing, isReason } = await interrupt(fixture, (options) => txn.commit(options));
           const failure = await fixture.run(committing.then(() => undefined, (error: unknown) => error));
-          assert.equal(txn.state, end);
-          if (end === "committed") assert.equal(failure, undefined);
-          else if (end === "rolled-back") assert.ok(isReason(failure), String(failure));
+          assert.equal(txn.state, finalState);
+          if (finalState === "committed") assert.equal(failure, undefined);
+          else if (finalState === "rolled-back") assert.ok(isReason(failure), String(failure));
           else assert.ok(failure instanceof UndeterminedError && isReason(failure.cause), String(failure));
           // Lets delayed requests arrive and background cleanup finish.
           await fixture.settle(STALL_MS);
           fixture.cluster.faults.clear();
           await fixture.settle(60_000);
-          if (end === "rolled-back") assert.deepEqual(await fixture.locked(), []);
+          if (finalState === "rolled-back") assert.deepEqual(await fixture.locked(), []);
           const value = isCommitted[commit] === true ? "b" : undefined;
           assert.deepEqual(await fixture.read("a", "b"), [value === undefined ? undefined : "a", value]);
         });
@@ -132,7 +132,7 @@ for (const [trigger, interrupt] of Object.entries(TRIGGERS)) {
 }
 
 /** Begins a transaction that writes two keys of one region, and locks them if it is pessimistic. */
-async function open(fixture: CommitFixture, options: BeginOptions): Promise<Transaction> {
+async function beginTwoKeyTxn(fixture: CommitFixture, options: BeginOptions): Promise<Transaction> {
   const txn = await fixture.beginWithWrites(["a", "b"], options);
   if (options.mode === "pessimistic") await fixture.run(txn.lock(["a", "b"]));
   fixture.clearSent();
@@ -142,8 +142,8 @@ async function open(fixture: CommitFixture, options: BeginOptions): Promise<Tran
 for (const commit of ["2pc", "async", "1pc"] as const) {
   test(`[TXN-070] [T-03] an aborted commit is undetermined regardless of the abort reason's error kind (${commit})`, async () => {
     for (const reason of abortReasons()) {
-      await using fixture = await CommitFixture.start(PLAIN);
-      const txn = await open(fixture, { commit });
+      await using fixture = await CommitFixture.start(NO_INTERCEPTORS);
+      const txn = await beginTwoKeyTxn(fixture, { commit });
       fixture.fault({ method: commit === "2pc" ? "KvCommit" : "KvPrewrite" }, fault.dropReply());
       const { committing } = await abortWith(reason, fixture, (options) => txn.commit(options));
       const failure = await failureOf(fixture.run(committing));
@@ -158,16 +158,16 @@ for (const commit of ["2pc", "async", "1pc"] as const) {
 
 test("[TXN-070] transaction() does not retry after an abort, even if the abort reason is a retryable error", async () => {
   for (const reason of abortReasons()) {
-    await using fixture = await CommitFixture.start(PLAIN);
-    const caller = new AbortController();
+    await using fixture = await CommitFixture.start(NO_INTERCEPTORS);
+    const controller = new AbortController();
     let runs = 0;
-    const running = fixture.txns.run(async (txn) => {
+    const txnPromise = fixture.txns.run(async (txn) => {
       runs++;
-      caller.abort(reason);
+      controller.abort(reason);
       await txn.get("a");
-    }, { signal: caller.signal });
+    }, { signal: controller.signal });
     const context = TikvError.is(reason) ? reason.context : undefined;
-    assert.equal(await failureOf(fixture.run(running)), reason);
+    assert.equal(await failureOf(fixture.run(txnPromise)), reason);
     assert.equal(runs, 1);
     // The reason belongs to the caller and must not be modified.
     assert.equal(TikvError.is(reason) ? reason.context : undefined, context);
@@ -178,7 +178,7 @@ test("[TXN-070] commit() with an aborted signal sends no prewrite", async () => 
   await using fixture = await CommitFixture.start();
   const reason = new Error("gone");
   for (const mode of ["optimistic", "pessimistic"] as const) {
-    const txn = await open(fixture, { mode });
+    const txn = await beginTwoKeyTxn(fixture, { mode });
     assert.equal(await failureOf(fixture.run(txn.commit({ signal: AbortSignal.abort(reason) }))), reason);
     await fixture.settle();
     assert.deepEqual([txn.state, fixture.order()], [
@@ -191,20 +191,20 @@ test("[TXN-070] commit() with an aborted signal sends no prewrite", async () => 
 
 for (const commit of ["2pc", "async"] as const) {
   test(`[TXN-070] [TXN-096] an abort between two prewrite batches rolls back, because one key was never locked (${commit})`, async () => {
-    const caller = new AbortController();
+    const controller = new AbortController();
     const reason = new Error("gone");
     await using fixture = await CommitFixture.start({
       client: {
         regionConcurrency: 1,
         interceptors: [async (call, next) => {
           const reply = await next(call);
-          if (call.method === "KvPrewrite") caller.abort(reason);
+          if (call.method === "KvPrewrite") controller.abort(reason);
           return reply;
         }],
       },
     });
     const txn = await fixture.beginWithWrites(["a", "x"], { commit });
-    assert.equal(await failureOf(fixture.run(txn.commit({ signal: caller.signal }))), reason);
+    assert.equal(await failureOf(fixture.run(txn.commit({ signal: controller.signal }))), reason);
     await fixture.settle();
     assert.deepEqual(fixture.order(), ["Prewrite", "BatchRollback", "BatchRollback"]);
     assert.equal(txn.state, "rolled-back");
@@ -233,8 +233,8 @@ test("[TXN-070] calls during and after a commit are misuse errors", async () => 
   const txn = await fixture.beginWithWrites(["a"], { commit: "2pc" });
   fixture.fault({ method: "KvCommit" }, fault.delay(100));
   const committing = txn.commit();
-  for (const early of [() => txn.put("b", "1"), () => txn.delete("a"), () => txn.savepoint()]) {
-    assert.throws(early, { kind: "misuse" });
+  for (const rejectedCall of [() => txn.put("b", "1"), () => txn.delete("a"), () => txn.savepoint()]) {
+    assert.throws(rejectedCall, { kind: "misuse" });
   }
   await assert.rejects(txn.rollback(), { kind: "misuse" });
   await assert.rejects(txn.get("a"), { kind: "misuse" });
@@ -246,43 +246,43 @@ test("[TXN-070] calls during and after a commit are misuse errors", async () => 
 
 test("[TXN-070] calls after a failed or undetermined commit have the commit error as their cause", async () => {
   await using fixture = await CommitFixture.start();
-  const failed = await fixture.beginWithWrites(["a"], { commit: "2pc" });
+  const failedTxn = await fixture.beginWithWrites(["a"], { commit: "2pc" });
   await fixture.base.put("a");
-  const error = await failureOf(fixture.run(failed.commit()));
-  const misuse = await failureOf(failed.get("a")) as { kind: string; cause: unknown };
+  const error = await failureOf(fixture.run(failedTxn.commit()));
+  const misuse = await failureOf(failedTxn.get("a")) as { kind: string; cause: unknown };
   assert.deepEqual([misuse.kind, misuse.cause], ["misuse", error]);
-  await failed.rollback();
+  await failedTxn.rollback();
 
-  const lost = await fixture.beginWithWrites(["b"], { commit: "2pc" });
+  const undeterminedTxn = await fixture.beginWithWrites(["b"], { commit: "2pc" });
   fixture.fault("KvCommit", fault.undeterminedResult());
-  const undetermined = await failureOf(fixture.run(lost.commit()));
-  const rejected = await failureOf(lost.rollback()) as { kind: string; cause: unknown };
+  const undetermined = await failureOf(fixture.run(undeterminedTxn.commit()));
+  const rejected = await failureOf(undeterminedTxn.rollback()) as { kind: string; cause: unknown };
   assert.deepEqual([rejected.kind, rejected.cause], ["misuse", undetermined]);
-  await lost[Symbol.asyncDispose]();
-  assert.equal(lost.state, "undetermined");
+  await undeterminedTxn[Symbol.asyncDispose]();
+  assert.equal(undeterminedTxn.state, "undetermined");
 });
 
-const CLOSED: readonly (readonly [what: string, method: string, commit: Commit, end: End])[] = [
+const CLOSE_CASES: readonly (readonly [what: string, method: string, commit: Commit, end: FinalState])[] = [
   ["a 2PC prewrite", "KvPrewrite", "2pc", "rolled-back"],
   ["the prewrite of an async commit", "KvPrewrite", "async", "undetermined"],
   ["the commit of the primary", "KvCommit", "2pc", "undetermined"],
 ];
 
-for (const [what, method, commit, end] of CLOSED) {
-  test(`[TXN-070] close() during ${what} leaves the transaction ${end}`, async () => {
+for (const [what, method, commit, finalState] of CLOSE_CASES) {
+  test(`[TXN-070] close() during ${what} leaves the transaction ${finalState}`, async () => {
     await using fixture = await CommitFixture.start();
     const txn = await fixture.beginWithWrites(["a", "b"], { commit });
     fixture.fault({ method }, fault.dropReply());
     const committing = failureOf(txn.commit());
     await fixture.settle(100);
     const before = fixture.clock.now();
-    const closing = fixture.base.parts.close();
+    const closePromise = fixture.base.parts.close();
     const error = await fixture.run(committing) as { kind: string; cause: { kind: string } };
-    await fixture.run(closing);
+    await fixture.run(closePromise);
     assert.ok(fixture.clock.now() - before <= 10_000);
-    assert.equal(txn.state, end);
-    assert.equal(error.kind, end === "undetermined" ? "undetermined" : "closed");
-    if (end === "undetermined") assert.equal(error.cause.kind, "closed");
+    assert.equal(txn.state, finalState);
+    assert.equal(error.kind, finalState === "undetermined" ? "undetermined" : "closed");
+    if (finalState === "undetermined") assert.equal(error.cause.kind, "closed");
   });
 }
 

@@ -10,13 +10,13 @@ import { type EventName, EVENTS, type Outcome, PATHS, type Point, runPoint } fro
 const outcomes = new Map<Outcome, number>();
 const isInShard = sharding();
 let pointCount = 0;
-let committed = 0;
+let committedCount = 0;
 
 /** Runs one fault point and returns the number of requests that it made. */
-async function count(point: Point): Promise<number> {
+async function runAndCount(point: Point): Promise<number> {
   const { requests, outcome, isCommitted } = await runPoint(point);
   pointCount++;
-  if (isCommitted) committed++;
+  if (isCommitted) committedCount++;
   outcomes.set(outcome, (outcomes.get(outcome) ?? 0) + 1);
   return requests;
 }
@@ -33,19 +33,19 @@ for (const path of Object.keys(PATHS)) {
   for (const event of Object.keys(EVENTS) as EventName[]) {
     if (!isInShard()) continue;
     test(`[T-01] [T-02] [T-03] [T-20] [T-21] ${path} is atomic at every client crash point (${event})`, async () => {
-      const isOfRequest = !("act" in EVENTS[event]);
-      const all = await count({ path, crashesAfter: Infinity, event: "nothing", eventAt: 0 });
-      assert.ok(all > 0);
-      for (let eventAt = 0; eventAt < (event === "nothing" ? 1 : all); eventAt++) {
-        const requests = await count({ path, crashesAfter: Infinity, event, eventAt });
+      const isRequestFault = !("act" in EVENTS[event]);
+      const totalRequests = await runAndCount({ path, crashesAfter: Infinity, event: "nothing", eventAt: 0 });
+      assert.ok(totalRequests > 0);
+      for (let eventAt = 0; eventAt < (event === "nothing" ? 1 : totalRequests); eventAt++) {
+        const requests = await runAndCount({ path, crashesAfter: Infinity, event, eventAt });
         // A crash before the event is the same as having no event.
-        const first = event === "nothing" ? 0 : isOfRequest ? eventAt + 1 : eventAt;
+        const firstCrashPoint = event === "nothing" ? 0 : isRequestFault ? eventAt + 1 : eventAt;
         for (
-          let crashesAfter = first;
+          let crashesAfter = firstCrashPoint;
           crashesAfter < requests;
-          crashesAfter += stepAfter(crashesAfter - first)
+          crashesAfter += stepAfter(crashesAfter - firstCrashPoint)
         ) {
-          await count({ path, crashesAfter, event, eventAt });
+          await runAndCount({ path, crashesAfter, event, eventAt });
         }
       }
     });
@@ -54,9 +54,9 @@ for (const path of Object.keys(PATHS)) {
 
 test("more than 1,000 fault points were run, covering every commit outcome", () => {
   console.log(
-    `${pointCount} fault points were run, ${committed} were committed: ${JSON.stringify([...outcomes])}`,
+    `${pointCount} fault points were run, ${committedCount} were committed: ${JSON.stringify([...outcomes])}`,
   );
-  assert.ok(pointCount > 1_000 && committed > 100);
+  assert.ok(pointCount > 1_000 && committedCount > 100);
   for (const outcome of ["committed", "failed", "undetermined"] as const) {
     assert.ok((outcomes.get(outcome) ?? 0) > 50, `${outcome} is rare`);
   }

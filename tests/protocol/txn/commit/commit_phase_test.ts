@@ -26,13 +26,13 @@ test("[TXN-070] [TXN-021] 2PC prewrites, fetches a timestamp, and commits the pr
   assert.equal(path, "2pc");
   assert.ok(commitTs !== undefined && commitTs > txn.startTs);
   assert.deepEqual(fixture.order(), ["Prewrite", "Prewrite", "Commit", "Commit"]);
-  const commits = fixture.bodies("Commit").map((one) => ({
-    keys: textOf(one.keys),
-    role: one.commitRole,
-    primary: textOf([one.primaryKey])[0],
-    startTs: one.startVersion,
-    commitTs: one.commitVersion,
-    usesAsyncCommit: one.useAsyncCommit,
+  const commits = fixture.bodies("Commit").map((request) => ({
+    keys: textOf(request.keys),
+    role: request.commitRole,
+    primary: textOf([request.primaryKey])[0],
+    startTs: request.startVersion,
+    commitTs: request.commitVersion,
+    usesAsyncCommit: request.useAsyncCommit,
   }));
   const common = { primary: "a", startTs: txn.startTs, commitTs, usesAsyncCommit: false };
   assert.deepEqual(commits, [
@@ -61,9 +61,12 @@ test("[TXN-070] repeated and concurrent commit() calls share one commit", async 
   await fixture.settle();
   assert.deepEqual([second, third], [first, first]);
   assert.equal(fixture.bodies("Commit").length, 2);
-  const failing = await fixture.beginWithWrites(["a"]);
+  const conflictingTxn = await fixture.beginWithWrites(["a"]);
   await fixture.base.put("a");
-  const errors = await Promise.all([failureOf(fixture.run(failing.commit())), failureOf(failing.commit())]);
+  const errors = await Promise.all([
+    failureOf(fixture.run(conflictingTxn.commit())),
+    failureOf(conflictingTxn.commit()),
+  ]);
   assert.equal(errors[0], errors[1]);
 });
 
@@ -73,8 +76,8 @@ test("[TXN-072] [TXN-080] secondaries are committed in the background after the 
   fixture.fault({ method: "KvCommit" }, fault.delay(100));
   const before = fixture.clock.now();
   await fixture.run(txn.commit());
-  const took = fixture.clock.now() - before;
-  assert.ok(took >= 100 && took < 200, String(took));
+  const elapsedMs = fixture.clock.now() - before;
+  assert.ok(elapsedMs >= 100 && elapsedMs < 200, String(elapsedMs));
   await fixture.settle(1_000);
   const sent = fixture.sent("Commit");
   // The primary's batch goes first, then the others concurrently.
@@ -100,7 +103,7 @@ test("[TXN-080] [T-20] a failed secondary batch affects neither the commit nor t
 });
 
 test("[TXN-080] [T-20] with regionConcurrency 1, secondary batches after a failed one are still sent", async () => {
-  const gone = create(KeyErrorSchema, { txnLockNotFound: { key: bytes("b") } });
+  const lockNotFoundError = create(KeyErrorSchema, { txnLockNotFound: { key: bytes("b") } });
   await using fixture = await CommitFixture.start({
     limits: { batchBytes: 1 },
     client: {
@@ -108,7 +111,7 @@ test("[TXN-080] [T-20] with regionConcurrency 1, secondary batches after a faile
       interceptors: [async (call, next) => {
         const { keys } = call.request as { keys?: readonly Uint8Array[] };
         if (call.method === "KvCommit" && textOf(keys ?? [])[0] === "b") {
-          return { regionError: undefined, error: gone };
+          return { regionError: undefined, error: lockNotFoundError };
         }
         return await next(call);
       }],
@@ -121,31 +124,31 @@ test("[TXN-080] [T-20] with regionConcurrency 1, secondary batches after a faile
 });
 
 test("[CFG-023] regionConcurrency bounds the prewrites in flight", async () => {
-  let [now, most] = [0, 0];
+  let [inFlight, maxInFlight] = [0, 0];
   await using fixture = await CommitFixture.start({
     limits: { batchBytes: 1 },
     client: {
       regionConcurrency: 2,
       interceptors: [async (call, next) => {
         if (call.method !== "KvPrewrite") return await next(call);
-        most = Math.max(most, ++now);
-        return await next(call).finally(() => now--);
+        maxInFlight = Math.max(maxInFlight, ++inFlight);
+        return await next(call).finally(() => inFlight--);
       }],
     },
   });
   const txn = await fixture.beginWithWrites(["a", "b", "c", "x", "y", "z"], { commit: "2pc" });
   await fixture.run(txn.commit());
   await fixture.settle();
-  assert.deepEqual([now, most], [0, 2]);
+  assert.deepEqual([inFlight, maxInFlight], [0, 2]);
 });
 
 test("[TXN-080] [T-17] secondaries are still committed after the caller aborts", async () => {
   await using fixture = await CommitFixture.start();
-  const caller = new AbortController();
+  const controller = new AbortController();
   const txn = await fixture.beginWithWrites(["a", "x"], { commit: "2pc" });
   fixture.fault({ method: "KvCommit", key: "x" }, fault.delay(5_000));
-  await fixture.run(txn.commit({ signal: caller.signal, timeoutMs: 1_000 }));
-  caller.abort(new Error("gone"));
+  await fixture.run(txn.commit({ signal: controller.signal, timeoutMs: 1_000 }));
+  controller.abort(new Error("gone"));
   await fixture.settle(10_000);
   assert.deepEqual(await fixture.locked(), []);
 });
@@ -153,7 +156,7 @@ test("[TXN-080] [T-17] secondaries are still committed after the caller aborts",
 test("[TXN-079] [TXN-078] [T-19] after CommitTsExpired on the primary, the commit retries with a new commitTs and uses it for all keys", async () => {
   await using fixture = await CommitFixture.start();
   const txn = await fixture.beginWithWrites(["a", "x"], { commit: "2pc" });
-  let reading: Promise<unknown> | undefined;
+  let readPromise: Promise<unknown> | undefined;
   const accepted: Timestamp[] = [];
   const reported: Timestamp[] = [];
   const other = await fixture.begin({
@@ -165,8 +168,8 @@ test("[TXN-079] [TXN-078] [T-19] after CommitTsExpired on the primary, the commi
     checkSchema: async (ts) => {
       reported.push(ts);
       // A read after the commitTs was fetched pushes the lock's min_commit_ts.
-      reading ??= fixture.base.snapshot().then((snapshot) => snapshot.get("a"));
-      await reading;
+      readPromise ??= fixture.base.snapshot().then((snapshot) => snapshot.get("a"));
+      await readPromise;
     },
   });
   await fixture.run(txn.rollback());
@@ -196,7 +199,7 @@ async function withCommitResponse(rewrite: (reply: CommitReply) => CommitReply):
   });
 }
 
-function expired(key: string, ahead: bigint): (reply: CommitReply) => CommitReply {
+function commitTsExpiredResponse(key: string, ahead: bigint): (reply: CommitReply) => CommitReply {
   return (reply) => ({
     ...reply,
     error: create(KeyErrorSchema, {
@@ -206,20 +209,20 @@ function expired(key: string, ahead: bigint): (reply: CommitReply) => CommitRepl
 }
 
 test("[TXN-079] [T-19] CommitTsExpired for a key other than the primary aborts the transaction", async () => {
-  await using fixture = await withCommitResponse(expired("b", 1n));
+  await using fixture = await withCommitResponse(commitTsExpiredResponse("b", 1n));
   const txn = await fixture.beginWithWrites(["a", "b"], { commit: "2pc" });
   await assert.rejects(fixture.run(txn.commit()), { kind: "txn-aborted" });
   assert.equal(fixture.bodies("Commit").length, 1);
 });
 
 test("[TXN-079] [T-19] CommitTsExpired with a min_commit_ts more than an hour ahead is a protocol error", async () => {
-  await using far = await withCommitResponse(expired("a", HOUR + 1n));
-  const txn = await far.beginWithWrites(["a"], { commit: "2pc" });
-  await assert.rejects(far.run(txn.commit()), { kind: "protocol" });
-  await using near = await withCommitResponse(expired("a", HOUR));
-  const other = await near.beginWithWrites(["a"], { commit: "2pc" });
-  await near.run(other.commit());
-  assert.equal(near.bodies("Commit").length, 2);
+  await using farFixture = await withCommitResponse(commitTsExpiredResponse("a", HOUR + 1n));
+  const txn = await farFixture.beginWithWrites(["a"], { commit: "2pc" });
+  await assert.rejects(farFixture.run(txn.commit()), { kind: "protocol" });
+  await using nearFixture = await withCommitResponse(commitTsExpiredResponse("a", HOUR));
+  const other = await nearFixture.beginWithWrites(["a"], { commit: "2pc" });
+  await nearFixture.run(other.commit());
+  assert.equal(nearFixture.bodies("Commit").length, 2);
 });
 
 test("[TXN-081] [TXN-072] [T-21] a failed commit rolls back the primary first, then the secondaries", async () => {
@@ -246,8 +249,8 @@ test("[TXN-081] [T-21] secondaries are not rolled back if the primary's rollback
   fixture.fault({ method: "KvBatchRollback", key: "a" }, fault.requestError("no"));
   await assert.rejects(fixture.run(txn.commit()), { kind: "write-conflict" });
   await fixture.settle(30_000);
-  const tried = new Set(fixture.bodies("BatchRollback").map(({ keys }) => textOf(keys).join("")));
-  assert.deepEqual(tried, new Set(["ab"]));
+  const rollbackBatches = new Set(fixture.bodies("BatchRollback").map(({ keys }) => textOf(keys).join("")));
+  assert.deepEqual(rollbackBatches, new Set(["ab"]));
 });
 
 test("[TXN-081] a commit that fails before any prewrite only releases its pessimistic locks", async () => {
@@ -276,15 +279,15 @@ test("[TXN-081] a commit that fails before any prewrite only releases its pessim
 
 test("[TXN-081] [T-18] [REG-054] the rollback continues after the caller aborts", async () => {
   await using fixture = await CommitFixture.start();
-  const caller = new AbortController();
+  const controller = new AbortController();
   const txn = await fixture.beginWithWrites(["a", "x"], { commit: "2pc" });
   fixture.fault({ method: "KvPrewrite", key: "x" }, fault.delay(10_000));
   fixture.fault({ method: "KvBatchRollback" }, fault.delay(1_000));
-  const committing = failureOf(txn.commit({ signal: caller.signal }));
+  const commitPromise = failureOf(txn.commit({ signal: controller.signal }));
   await fixture.settle(100);
   const reason = new Error("gone");
-  caller.abort(reason);
-  assert.equal(await fixture.run(committing), reason);
+  controller.abort(reason);
+  assert.equal(await fixture.run(commitPromise), reason);
   await fixture.settle(15_000);
   assert.deepEqual(fixture.bodies("BatchRollback").map(({ keys }) => textOf(keys)), [["a"], ["x"]]);
   assert.deepEqual(await fixture.locked(), []);
@@ -313,16 +316,16 @@ test("[TXN-081] a failed 1PC only releases its pessimistic locks", async () => {
 
 test("[TXN-084] acceptsCommitTs forces 2PC and aborts the commit if it returns false", async () => {
   await using fixture = await CommitFixture.start();
-  let offered: Timestamp | undefined;
+  let proposedCommitTs: Timestamp | undefined;
   const txn = await fixture.beginWithWrites(["a"], {
     acceptsCommitTs: (ts) => {
-      offered = ts;
+      proposedCommitTs = ts;
       return false;
     },
   });
   await assert.rejects(fixture.run(txn.commit()), { kind: "txn-aborted", startTs: txn.startTs });
   await fixture.settle();
-  assert.ok(offered !== undefined && offered > txn.startTs);
+  assert.ok(proposedCommitTs !== undefined && proposedCommitTs > txn.startTs);
   assert.deepEqual(fixture.order(), ["Prewrite", "BatchRollback"]);
   assert.deepEqual(
     fixture.bodies("Prewrite").map(({ tryOnePc, useAsyncCommit }) => tryOnePc || useAsyncCommit),
@@ -334,19 +337,19 @@ test("[TXN-084] acceptsCommitTs forces 2PC and aborts the commit if it returns f
 test("[TXN-085] an error thrown by checkSchema at commitTs rolls back and is rethrown", async () => {
   await using fixture = await CommitFixture.start();
   const reason = new Error("the schema has changed");
-  const seen: Timestamp[] = [];
+  const checkedTimestamps: Timestamp[] = [];
   const txn = await fixture.beginWithWrites(["a", "x"], {
     commit: "2pc",
     checkSchema: (ts) => {
-      seen.push(ts);
+      checkedTimestamps.push(ts);
       throw reason;
     },
   });
   assert.equal(await failureOf(fixture.run(txn.commit())), reason);
   await fixture.settle();
   assert.deepEqual(fixture.order(), ["Prewrite", "Prewrite", "BatchRollback", "BatchRollback"]);
-  const [ts] = seen;
-  assert.ok(seen.length === 1 && ts !== undefined && ts > txn.startTs);
+  const [ts] = checkedTimestamps;
+  assert.ok(checkedTimestamps.length === 1 && ts !== undefined && ts > txn.startTs);
   assert.equal(txn.state, "rolled-back");
 });
 
@@ -354,11 +357,11 @@ test("[TXN-085] [TXN-086] [TXN-021] a schema change takes precedence over a fail
   await using fixture = await CommitFixture.start();
   const reason = new Error("the schema has changed");
   for (const isChanged of [false, true]) {
-    const seen: Timestamp[] = [];
+    const checkedTimestamps: Timestamp[] = [];
     const txn = await fixture.beginWithWrites(["a"], {
       commit: "2pc",
       checkSchema: (ts) => {
-        seen.push(ts);
+        checkedTimestamps.push(ts);
         return isChanged ? Promise.reject(reason) : undefined;
       },
     });
@@ -366,7 +369,10 @@ test("[TXN-085] [TXN-086] [TXN-021] a schema change takes precedence over a fail
     const tsoBefore = fixture.timestamps();
     const error = await failureOf(fixture.run(txn.commit()));
     assert.equal(fixture.timestamps() - tsoBefore, 1);
-    assert.ok(seen.length === 1 && seen[0] !== undefined && seen[0] > txn.startTs);
+    assert.ok(
+      checkedTimestamps.length === 1 && checkedTimestamps[0] !== undefined &&
+        checkedTimestamps[0] > txn.startTs,
+    );
     if (isChanged) assert.equal(error, reason);
     else assert.equal((error as { kind: string }).kind, "assertion-failed");
   }
@@ -383,16 +389,16 @@ test("[TXN-083] a transaction older than 24 hours is aborted before the prewrite
 
 test("[TXN-083] the age of a transaction is measured by the TSO, not the local clock", async () => {
   await using fixture = await CommitFixture.start();
-  const old = await fixture.begin({ commit: "2pc" });
-  old.put("a", "1");
+  const expiredTxn = await fixture.begin({ commit: "2pc" });
+  expiredTxn.put("a", "1");
   // The client only notices the TSO jump when it fetches the commitTs.
   fixture.cluster.jumpTso(24 * 3_600_000);
-  await assert.rejects(fixture.run(old.commit()), { kind: "txn-aborted" });
+  await assert.rejects(fixture.run(expiredTxn.commit()), { kind: "txn-aborted" });
   await fixture.settle();
   assert.deepEqual(fixture.order(), ["Prewrite", "BatchRollback"]);
-  const young = await fixture.beginWithWrites(["a"], { commit: "2pc" });
+  const recentTxn = await fixture.beginWithWrites(["a"], { commit: "2pc" });
   fixture.cluster.jumpTso(24 * 3_600_000 - 120_000);
-  await fixture.run(young.commit());
+  await fixture.run(recentTxn.commit());
 });
 
 test("[TXN-039] [OBS-042] [OBS-043] onCommit receives the outcome of each commit, and its exceptions are ignored", async () => {
@@ -412,46 +418,53 @@ test("[TXN-039] [OBS-042] [OBS-043] onCommit receives the outcome of each commit
     const txn = await fixture.beginWithWrites(keys, { commit, onCommit });
     txns.push([txn.startTs, (await fixture.run(txn.commit())).commitTs]);
   }
-  const failing = await fixture.beginWithWrites(["a", "x"], { onCommit });
+  const conflictingTxn = await fixture.beginWithWrites(["a", "x"], { onCommit });
   await fixture.base.put("a");
-  const error = await failureOf(fixture.run(failing.commit()));
+  const error = await failureOf(fixture.run(conflictingTxn.commit()));
   const base = { hasAsyncFallback: false, hasOnePcFallback: false, lag: undefined, error: undefined };
   assert.deepEqual(reported, [
     { ...base, startTs: txns[0]?.[0], commitTs: txns[0]?.[1], path: "1pc" },
     { ...base, startTs: txns[1]?.[0], commitTs: txns[1]?.[1], path: "async", hasOnePcFallback: true },
     { ...base, startTs: txns[2]?.[0], commitTs: txns[2]?.[1], path: "2pc", hasOnePcFallback: true },
     { ...base, startTs: txns[3]?.[0], commitTs: txns[3]?.[1], path: "2pc" },
-    { ...base, startTs: failing.startTs, commitTs: undefined, path: "async", hasOnePcFallback: true, error },
+    {
+      ...base,
+      startTs: conflictingTxn.startTs,
+      commitTs: undefined,
+      path: "async",
+      hasOnePcFallback: true,
+      error,
+    },
   ]);
   // The exceptions only surface as warnings.
-  const ignored = fixture.base.events.filter(({ type }) => type === "warning");
-  assert.equal(ignored.length, 5);
+  const warnings = fixture.base.events.filter(({ type }) => type === "warning");
+  assert.equal(warnings.length, 5);
 });
 
 test("[TXN-040] onBackground receives each task before it starts, with a promise for its completion", async () => {
   await using fixture = await CommitFixture.start();
   const tasks: BackgroundTask[] = [];
   const sentBefore: string[][] = [];
-  const ended: BackgroundTask["kind"][] = [];
+  const finishedKinds: BackgroundTask["kind"][] = [];
   const onBackground = (task: BackgroundTask): void => {
     tasks.push(task);
     sentBefore.push(fixture.order());
-    void task.done.then(() => ended.push(task.kind));
+    void task.done.then(() => finishedKinds.push(task.kind));
   };
   const async = await fixture.beginWithWrites(["a", "x"], { commit: "async", onBackground });
   await fixture.run(async.commit());
   const twoPhase = await fixture.beginWithWrites(["a", "x"], { commit: "2pc", onBackground });
   fixture.fault({ method: "KvCommit", key: "x" }, fault.delay(100));
   await fixture.run(twoPhase.commit());
-  assert.deepEqual(ended, ["commit"]);
+  assert.deepEqual(finishedKinds, ["commit"]);
   await fixture.settle(200);
-  assert.deepEqual(ended, ["commit", "commit"]);
-  const failing = await fixture.beginWithWrites(["a", "x"], { commit: "2pc", onBackground });
+  assert.deepEqual(finishedKinds, ["commit", "commit"]);
+  const conflictingTxn = await fixture.beginWithWrites(["a", "x"], { commit: "2pc", onBackground });
   await fixture.base.put("x");
   fixture.clearSent();
-  await assert.rejects(fixture.run(failing.commit()), { kind: "write-conflict" });
+  await assert.rejects(fixture.run(conflictingTxn.commit()), { kind: "write-conflict" });
   await fixture.settle();
-  assert.deepEqual([tasks.map(({ kind }) => kind), ended], [["commit", "commit", "clean-up"], [
+  assert.deepEqual([tasks.map(({ kind }) => kind), finishedKinds], [["commit", "commit", "clean-up"], [
     "commit",
     "commit",
     "clean-up",
@@ -520,36 +533,36 @@ test("[TXN-034] a large-commit event is emitted above 10,000 keys or 4 MiB", asy
   await using fixture = await CommitFixture.start();
   const reported = (): unknown[] =>
     fixture.base.events.splice(0).filter(({ type }) => type === "large-commit");
-  const many = async (keys: number): Promise<Timestamp> => {
+  const commitManyKeys = async (keys: number): Promise<Timestamp> => {
     const txn = await fixture.beginWithWrites([]);
     for (let n = 0; n < keys; n++) txn.put(String(10_000 + n), "v");
     await fixture.run(txn.commit());
     return txn.startTs;
   };
-  const large = async (bytes: number): Promise<Timestamp> => {
+  const commitLargeValue = async (bytes: number): Promise<Timestamp> => {
     const txn = await fixture.beginWithWrites([]);
     txn.put("a", new Uint8Array(bytes - 1));
     await fixture.run(txn.commit());
     return txn.startTs;
   };
-  await many(10_000);
-  await large(4 * 1024 * 1024);
+  await commitManyKeys(10_000);
+  await commitLargeValue(4 * 1024 * 1024);
   assert.deepEqual(reported(), []);
-  const ofMany = await many(10_001);
-  const ofLarge = await large(4 * 1024 * 1024 + 1);
+  const manyKeysStartTs = await commitManyKeys(10_001);
+  const largeValueStartTs = await commitLargeValue(4 * 1024 * 1024 + 1);
   assert.deepEqual(reported(), [
-    { type: "large-commit", startTs: ofMany, keys: 10_001, sizeBytes: 60_006 },
-    { type: "large-commit", startTs: ofLarge, keys: 1, sizeBytes: 4 * 1024 * 1024 + 1 },
+    { type: "large-commit", startTs: manyKeysStartTs, keys: 10_001, sizeBytes: 60_006 },
+    { type: "large-commit", startTs: largeValueStartTs, keys: 1, sizeBytes: 4 * 1024 * 1024 + 1 },
   ]);
 });
 
 test("[TXN-073] a transaction below the pre-split thresholds splits no region", async () => {
   await using fixture = await CommitFixture.start({ limits: { preSplitKeys: 3, preSplitBytes: 20 } });
-  const few = await fixture.beginWithWrites(["a", "b"], { commit: "2pc" });
-  few.put("c", "c".repeat(100));
-  few.delete("b");
-  few.delete("c");
-  await fixture.run(few.commit());
+  const smallTxn = await fixture.beginWithWrites(["a", "b"], { commit: "2pc" });
+  smallTxn.put("c", "c".repeat(100));
+  smallTxn.delete("b");
+  smallTxn.delete("c");
+  await fixture.run(smallTxn.commit());
   assert.deepEqual(fixture.regionStarts(), ["", "m"]);
 });
 

@@ -9,7 +9,7 @@ import { type Timestamp, timestampOf } from "../../../../src/types.ts";
 import { CommitFixture, failureOf } from "../../../helpers/commit_fixture.ts";
 
 /** Returns the timestamp that the TSO reaches in `ms`. */
-function ahead(fixture: CommitFixture, ms: number): Timestamp {
+function timestampIn(fixture: CommitFixture, ms: number): Timestamp {
   return timestampOf(BigInt(fixture.clock.now() + ms), 0n);
 }
 
@@ -25,17 +25,17 @@ for (const [name, options] of Object.entries(PATHS)) {
     await using fixture = await CommitFixture.start();
     const reported: CommitInfo[] = [];
     const txn = await fixture.beginWithWrites(["a"], { ...options, onCommit: (info) => reported.push(info) });
-    const untilTs = ahead(fixture, 700);
+    const untilTs = timestampIn(fixture, 700);
     txn.commitAfter(untilTs);
     const before = fixture.clock.now();
     const { commitTs, path } = await fixture.run(txn.commit());
     assert.equal(path, options.commit);
     assert.ok(commitTs !== undefined && commitTs > untilTs);
-    const tookMs = fixture.clock.now() - before;
-    assert.ok(tookMs >= 700 && tookMs < 710, String(tookMs));
+    const elapsedMs = fixture.clock.now() - before;
+    assert.ok(elapsedMs >= 700 && elapsedMs < 710, String(elapsedMs));
     const [info] = reported;
     assert.ok(info?.lag !== undefined && info.lag.firstTs <= untilTs && info.lag.retries > 1);
-    assert.ok(info.lag.waitedMs >= 700 && info.lag.waitedMs <= tookMs);
+    assert.ok(info.lag.waitedMs >= 700 && info.lag.waitedMs <= elapsedMs);
   });
 }
 
@@ -65,14 +65,14 @@ test("[TXN-078] the commitTs is strictly greater than the awaited timestamp", as
 
 test("[TXN-078] repeated commitAfter() calls use the largest timestamp and the last timeout", async () => {
   await using fixture = await CommitFixture.start();
-  const now = ahead(fixture, 0);
+  const now = timestampIn(fixture, 0);
   const txn = await fixture.beginWithWrites(["a"], {
     commit: "2pc",
     commitWait: { untilTs: now, timeoutMs: 0 },
   });
-  const untilTs = ahead(fixture, 5_000);
+  const untilTs = timestampIn(fixture, 5_000);
   txn.commitAfter(untilTs, { timeoutMs: 10_000 });
-  txn.commitAfter(ahead(fixture, 100));
+  txn.commitAfter(timestampIn(fixture, 100));
   const { commitTs } = await fixture.run(txn.commit());
   assert.ok(commitTs !== undefined && commitTs > untilTs);
 });
@@ -82,7 +82,7 @@ test("[TXN-078] a commit fails immediately and writes nothing if the TSO lags by
   for (const [timeoutMs, gapMs] of [[0, 1], [undefined, 1_001], [200, 201]] as const) {
     for (const commit of ["2pc", "async"] as const) {
       const txn = await fixture.beginWithWrites(["a"], { commit });
-      txn.commitAfter(ahead(fixture, gapMs), { timeoutMs });
+      txn.commitAfter(timestampIn(fixture, gapMs), { timeoutMs });
       const before = fixture.clock.now();
       const tsoBefore = fixture.timestamps();
       const error = await failureOf(fixture.run(txn.commit())) as TikvError;
@@ -98,14 +98,14 @@ test("[TXN-078] a commit fails immediately and writes nothing if the TSO lags by
 test("[TXN-078] commit wait times out if the TSO does not advance", async () => {
   await using fixture = await CommitFixture.start();
   const txn = await fixture.beginWithWrites(["a"], { commit: "2pc" });
-  txn.commitAfter(ahead(fixture, 900));
+  txn.commitAfter(timestampIn(fixture, 900));
   const before = fixture.clock.now();
-  const still = timestampOf(BigInt(before), 0n);
-  fixture.mapTimestamp = () => still;
+  const frozenTs = timestampOf(BigInt(before), 0n);
+  fixture.mapTimestamp = () => frozenTs;
   const error = await failureOf(fixture.run(txn.commit())) as TikvError;
   assert.equal(error.kind, "timeout");
-  const tookMs = fixture.clock.now() - before;
-  assert.ok(tookMs >= 999 && tookMs <= 1_000, String(tookMs));
+  const elapsedMs = fixture.clock.now() - before;
+  assert.ok(elapsedMs >= 999 && elapsedMs <= 1_000, String(elapsedMs));
   assert.equal(txn.state, "rolled-back");
 });
 
@@ -115,30 +115,30 @@ test("[TXN-078] commitAfter() validates its arguments and is rejected during a c
   assert.throws(() => txn.commitAfter(7 as never), TypeError);
   assert.throws(() => txn.commitAfter(0n as Timestamp), RangeError);
   assert.throws(() => txn.commitAfter(1n as Timestamp, { timeoutMs: -1 }), RangeError);
-  const committing = txn.commit();
+  const commitPromise = txn.commit();
   assert.throws(() => txn.commitAfter(1n as Timestamp), { kind: "misuse" });
-  await fixture.run(committing);
+  await fixture.run(commitPromise);
 });
 
 /** Delays that can occur after the prewrite. */
 const WAITS: Readonly<Record<string, (fixture: CommitFixture) => BeginOptions>> = {
   "a timestamp of another cluster": (fixture) => ({
-    commitWait: { untilTs: ahead(fixture, 8_000), timeoutMs: 10_000 },
+    commitWait: { untilTs: timestampIn(fixture, 8_000), timeoutMs: 10_000 },
   }),
   "checkSchema": ({ clock }) => ({
     checkSchema: () => new Promise<void>((resolve) => void clock.timer(8_000, resolve)),
   }),
 };
 
-for (const [what, optionsOf] of Object.entries(WAITS)) {
-  test(`[TXN-078] [TXN-123] readers do not roll back a commit that waits for ${what}`, async () => {
+for (const [description, optionsOf] of Object.entries(WAITS)) {
+  test(`[TXN-078] [TXN-123] readers do not roll back a commit that waits for ${description}`, async () => {
     for (const commit of ["2pc", "async"] as const) {
       await using fixture = await CommitFixture.start();
       const txn = await fixture.beginWithWrites(["a"], { commit, ...optionsOf(fixture) });
-      const committing = txn.commit();
+      const commitPromise = txn.commit();
       await fixture.settle(4_200);
       assert.deepEqual(await fixture.read("a"), [undefined]);
-      const { commitTs } = await fixture.run(committing);
+      const { commitTs } = await fixture.run(commitPromise);
       assert.ok(commitTs !== undefined);
       assert.deepEqual(await fixture.read("a"), ["a"]);
     }

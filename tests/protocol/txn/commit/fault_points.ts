@@ -80,7 +80,7 @@ export const EVENTS = {
   "late-rival": { act: startRival, effect: fault.delay(4_000) },
   // The region changes before the retry.
   "lost-reply-split": {
-    act: ({ fixture }) => afterwards(fixture, () => fixture.cluster.split("b")),
+    act: ({ fixture }) => runBeforeRetry(fixture, () => fixture.cluster.split("b")),
     effect: fault.dropReply(),
   },
   // The regions have no leader until after the commit times out.
@@ -88,14 +88,14 @@ export const EVENTS = {
     act: ({ fixture }) => {
       const keys = ["a", "z"];
       fixture.clock.timer(LEADERLESS_MS, () => keys.forEach((key) => void fixture.cluster.moveLeader(key)));
-      return afterwards(fixture, async () => {
+      return runBeforeRetry(fixture, async () => {
         for (const key of keys) await fixture.cluster.dropLeader(key);
       });
     },
     effect: fault.dropReply(),
   },
   "lost-reply-merge": {
-    act: ({ fixture }) => afterwards(fixture, () => fixture.cluster.merge("m")),
+    act: ({ fixture }) => runBeforeRetry(fixture, () => fixture.cluster.merge("m")),
     effect: fault.dropReply(),
   },
 } as const satisfies Readonly<Record<string, FaultEvent>>;
@@ -136,7 +136,7 @@ class CrashableClient {
   requests = 0;
   crashesAfter = Infinity;
   isArmed = false;
-  beforeRequest: (number: number, method: string) => Promise<void> = () => Promise.resolve();
+  beforeRequest: (requestIndex: number, method: string) => Promise<void> = () => Promise.resolve();
   readonly died: Promise<void>;
   #die: () => void = () => {};
   readonly #never = new Promise<never>(() => {});
@@ -162,9 +162,9 @@ class CrashableClient {
   async #send(method: string, send: () => Promise<unknown>): Promise<unknown> {
     // BroadcastTxnStatus is only a hint, so it is not a crash point.
     if (method === "BroadcastTxnStatus" && this.requests <= this.crashesAfter) return await send();
-    const number = this.requests++;
-    if (number <= this.crashesAfter) await this.beforeRequest(number, method);
-    if (number >= this.crashesAfter) {
+    const requestIndex = this.requests++;
+    if (requestIndex <= this.crashesAfter) await this.beforeRequest(requestIndex, method);
+    if (requestIndex >= this.crashesAfter) {
       this.#die();
       return await this.#never;
     }
@@ -188,16 +188,16 @@ export async function runPoint(point: Point): Promise<PointResult> {
   const helper = point.helper === undefined ? undefined : await CrashableClient.open(fixture);
 
   // Warms the connections and region cache, so that only the commit's requests are counted.
-  const backgrounds: Promise<void>[] = [];
+  const backgroundTasks: Promise<void>[] = [];
   const txn = await clock.run(
-    writer.txns.begin({ ...options, onBackground: ({ done }) => void backgrounds.push(done) }),
+    writer.txns.begin({ ...options, onBackground: ({ done }) => void backgroundTasks.push(done) }),
   );
   for (const key of keys) assert.equal(utf8Decode(await clock.run(txn.get(key)) ?? empty), OLD);
   const faultEvent: FaultEvent = EVENTS[point.event];
-  writer.beforeRequest = async (number, method) => {
-    if (number !== point.eventAt) return;
+  writer.beforeRequest = async (requestIndex, method) => {
+    if (requestIndex !== point.eventAt) return;
     await faultEvent.act?.({ fixture, startRival: (mode) => rival.start(fixture, mode) });
-    if (faultEvent.effect !== undefined && number < point.crashesAfter) {
+    if (faultEvent.effect !== undefined && requestIndex < point.crashesAfter) {
       cluster.faults.add({ method, times: 1 }, faultEvent.effect);
     }
   };
@@ -210,28 +210,30 @@ export async function runPoint(point: Point): Promise<PointResult> {
   putAll(txn, others, NEW);
   const end: { state: Outcome; commitTs?: bigint | undefined; error?: unknown } = { state: "open" };
   const startedAt = clock.now();
-  const committing = txn.commit().then(({ commitTs }) => {
+  const commitPromise = txn.commit().then(({ commitTs }) => {
     end.state = "committed";
     end.commitTs = commitTs;
   }, (error) => {
     end.state = error.kind === "undetermined" ? "undetermined" : "failed";
     end.error = error;
   });
-  await clock.run(Promise.race([committing, writer.died]), COMMIT_MS);
-  if (end.state !== "open") await clock.run(Promise.race([Promise.all(backgrounds), writer.died]), 60_000);
-  const isDead = writer.requests > point.crashesAfter;
-  const note: Record<string, unknown> = { point: JSON.stringify(point) };
-  const what = (text: string): string =>
-    `${text}: ${JSON.stringify({ ...note, end: end.state, rival: rival.outcome })}`;
+  await clock.run(Promise.race([commitPromise, writer.died]), COMMIT_MS);
+  if (end.state !== "open") {
+    await clock.run(Promise.race([Promise.all(backgroundTasks), writer.died]), 60_000);
+  }
+  const hasCrashed = writer.requests > point.crashesAfter;
+  const diagnostics: Record<string, unknown> = { point: JSON.stringify(point) };
+  const describe = (text: string): string =>
+    `${text}: ${JSON.stringify({ ...diagnostics, end: end.state, rival: rival.outcome })}`;
 
-  if (!isDead) {
-    assert.notEqual(end.state, "open", what("the commit does not end"));
+  if (!hasCrashed) {
+    assert.notEqual(end.state, "open", describe("the commit does not end"));
     if (TRANSIENT_FAULTS.has(point.event)) {
-      assert.equal(end.state, "committed", what(`it fails: ${end.error}`));
+      assert.equal(end.state, "committed", describe(`it fails: ${end.error}`));
     }
     const isConflict = (end.error as { kind?: string } | undefined)?.kind === "write-conflict";
     if (rival.isStarted && faultEvent.effect === undefined) {
-      assert.ok(end.state === "committed" || isConflict, what(`it fails for no reason: ${end.error}`));
+      assert.ok(end.state === "committed" || isConflict, describe(`it fails for no reason: ${end.error}`));
     }
   }
   if (helper !== undefined && point.helper !== undefined) {
@@ -239,50 +241,52 @@ export async function runPoint(point: Point): Promise<PointResult> {
   }
 
   // Sampled before a reader resolves any lock. Skipped if a competing transaction may still be running.
-  const locksBefore = isDead || rival.isStarted ? undefined : await lockedKeys(fixture, reader.parts);
+  const locksBefore = hasCrashed || rival.isStarted ? undefined : await lockedKeys(fixture, reader.parts);
 
   // A new reader must see one outcome within a bounded time.
   const readAt = clock.now();
-  const seen = await clock.run(readOneByOne(reader.txns, keys), 120_000);
+  const firstRead = await clock.run(readOneByOne(reader.txns, keys), 120_000);
   const readMs = clock.now() - readAt;
-  note.seen = seen.values;
-  note.readMs = readMs;
-  note.commitMs = readAt - startedAt;
-  const boundMs = boundOf(point);
-  assert.ok(readMs <= boundMs, what(`a reader waits for longer than ${boundMs} ms`));
+  diagnostics.seen = firstRead.values;
+  diagnostics.readMs = readMs;
+  diagnostics.commitMs = readAt - startedAt;
+  const boundMs = maxBlockedMs(point);
+  assert.ok(readMs <= boundMs, describe(`a reader waits for longer than ${boundMs} ms`));
   const expectation = { keys, end, rival, mayBeHelper: point.helper !== undefined };
 
   // The outcome must not change when delayed requests arrive, or depend on the kind of read.
   await clock.advance(70_000);
   if (rival.isStarted) await clock.run(rival.done, 120_000);
-  assert.notEqual(end.state, "open", what("the commit never ends"));
-  const later = await clock.run(readOneByOne(reader.txns, keys), 120_000);
-  note.later = later.values;
-  assertAtomic(seen, expectation, what);
-  assertAtomic(later, expectation, what);
-  if (!rival.isStarted) assert.deepEqual(later.values, seen.values, what("the outcome changed"));
+  assert.notEqual(end.state, "open", describe("the commit never ends"));
+  const secondRead = await clock.run(readOneByOne(reader.txns, keys), 120_000);
+  diagnostics.later = secondRead.values;
+  assertAtomic(firstRead, expectation, describe);
+  assertAtomic(secondRead, expectation, describe);
+  if (!rival.isStarted) {
+    assert.deepEqual(secondRead.values, firstRead.values, describe("the outcome changed"));
+  }
   assert.deepEqual(
     await clock.run(readInBatch(reader.txns, keys), 60_000),
-    later.values,
-    what("reads differ"),
+    secondRead.values,
+    describe("reads differ"),
   );
 
   // A definite outcome leaves no locks, not even pessimistic ones that readers ignore.
-  if (!isDead && helper === undefined && end.state !== "undetermined" && point.event !== "late") {
-    assert.deepEqual(locksBefore ?? await lockedKeys(fixture, reader.parts), [], what("locks are left"));
+  if (!hasCrashed && helper === undefined && end.state !== "undetermined" && point.event !== "late") {
+    assert.deepEqual(locksBefore ?? await lockedKeys(fixture, reader.parts), [], describe("locks are left"));
   }
 
   // `resolve()` must agree with what readers see.
   if (end.error instanceof UndeterminedError) {
     writer.isArmed = false;
     const outcome = await clock.run(end.error.resolve({ timeoutMs: 60_000 }));
-    note.outcome = outcome.state;
-    const isThere = later.values.includes(NEW);
+    diagnostics.outcome = outcome.state;
+    const isVisible = secondRead.values.includes(NEW);
     if (!rival.hasCommitted && point.helper === undefined) {
       assert.equal(
         outcome.state,
-        isThere ? "committed" : "rolled-back",
-        what("resolve() disagrees with readers"),
+        isVisible ? "committed" : "rolled-back",
+        describe("resolve() disagrees with readers"),
       );
     }
   }
@@ -290,15 +294,15 @@ export async function runPoint(point: Point): Promise<PointResult> {
   // A new writer must succeed and leave no locks.
   const writeAt = clock.now();
   await clock.run(reader.txns.run((next) => putAll(next, keys, OLD), { timeoutMs: 60_000 }), 120_000);
-  assert.ok(clock.now() - writeAt <= boundMs, what(`a writer waits for ${clock.now() - writeAt} ms`));
+  assert.ok(clock.now() - writeAt <= boundMs, describe(`a writer waits for ${clock.now() - writeAt} ms`));
   await clock.advance(1_000);
-  assert.deepEqual(await lockedKeys(fixture, reader.parts), [], what("locks are left in the end"));
-  assert.deepEqual(cluster.crashes, [], what("a store crashed"));
+  assert.deepEqual(await lockedKeys(fixture, reader.parts), [], describe("locks are left in the end"));
+  assert.deepEqual(cluster.crashes, [], describe("a store crashed"));
   return {
     requests: writer.requests,
     helperRequests: helper?.requests ?? 0,
     outcome: end.state,
-    isCommitted: seen.values.includes(NEW),
+    isCommitted: firstRead.values.includes(NEW),
   };
 }
 
@@ -346,7 +350,7 @@ class Rival {
 }
 
 /** The values read at `ts`. */
-interface Seen {
+interface ReadResult {
   readonly ts: bigint;
   readonly values: readonly string[];
 }
@@ -360,33 +364,35 @@ interface Expectation {
 
 /** Asserts atomicity, and that the outcome reported to the client matches the data. */
 function assertAtomic(
-  { values, ts }: Seen,
+  { values, ts }: ReadResult,
   { keys, end, rival, mayBeHelper }: Expectation,
-  what: (text: string) => string,
+  describe: (text: string) => string,
 ): void {
-  const own = new Set<string | undefined>();
-  const contested = new Set<string | undefined>();
-  keys.forEach((key, index) => (rival.keys.includes(key) ? contested : own).add(values[index]));
-  assert.equal(own.size, 1, what("half a transaction"));
-  assert.equal(contested.size, 1, what("contested keys disagree"));
-  const [value] = own;
-  const [onTop] = contested;
+  const uncontestedValues = new Set<string | undefined>();
+  const contestedValues = new Set<string | undefined>();
+  keys.forEach((key, index) =>
+    (rival.keys.includes(key) ? contestedValues : uncontestedValues).add(values[index])
+  );
+  assert.equal(uncontestedValues.size, 1, describe("half a transaction"));
+  assert.equal(contestedValues.size, 1, describe("contested keys disagree"));
+  const [value] = uncontestedValues;
+  const [contestedValue] = contestedValues;
   if (end.state === "committed") {
-    assert.ok(value === NEW || (mayBeHelper && value === HELPER), what("a commit is lost"));
+    assert.ok(value === NEW || (mayBeHelper && value === HELPER), describe("a commit is lost"));
   }
   if (end.state === "failed") {
-    assert.ok(value === OLD || (mayBeHelper && value === HELPER), what("a failure was committed"));
+    assert.ok(value === OLD || (mayBeHelper && value === HELPER), describe("a failure was committed"));
   }
   const { startTs = 0n, commitTs = ts + 1n, mode } = rival;
   assert.equal(
-    onTop,
+    contestedValue,
     commitTs <= ts ? RIVAL : value,
-    what("the writes of a rival are lost, or seen too soon"),
+    describe("the writes of a rival are lost, or seen too soon"),
   );
   // Overlapping writers cannot both commit unless the later one is pessimistic. A transaction whose startTs
   // equals a commitTs sees that commit.
   if (rival.hasCommitted && mode === "optimistic" && end.commitTs !== undefined) {
-    assert.ok(startTs >= end.commitTs, what("two writers of one key have overlapped"));
+    assert.ok(startTs >= end.commitTs, describe("two writers of one key have overlapped"));
   }
 }
 
@@ -418,13 +424,13 @@ async function runHelper(
 }
 
 function pathOf({ path }: Point): { readonly keys: readonly string[]; readonly options: BeginOptions } {
-  const found = PATHS[path];
-  if (found === undefined) throw new RangeError(`Cannot run "${path}": there is no such path`);
-  return found;
+  const lookupResult = PATHS[path];
+  if (lookupResult === undefined) throw new RangeError(`Cannot run "${path}": there is no such path`);
+  return lookupResult;
 }
 
 /** Returns the maximum time that a client may be blocked: the lock TTL plus any time without a leader. */
-function boundOf({ path, helper, event }: Point): number {
+function maxBlockedMs({ path, helper, event }: Point): number {
   const { mode, pipelined } = pathOf({ path } as Point).options;
   // Pessimistic and pipelined transactions send heartbeats and have a longer TTL.
   const isPessimistic = mode === "pessimistic" || pipelined !== undefined ||
@@ -438,7 +444,7 @@ function isRivalEvent(event: EventName): boolean {
 }
 
 /** Runs `work` while the client waits for the lost response (5 s). */
-function afterwards({ clock }: TxnFixture, work: () => Promise<void>): Promise<void> {
+function runBeforeRetry({ clock }: TxnFixture, work: () => Promise<void>): Promise<void> {
   clock.timer(1_000, () => void work());
   return Promise.resolve();
 }
@@ -452,7 +458,7 @@ function putAll(txn: Transaction, keys: readonly string[], value: string): void 
   for (const key of keys) txn.put(key, value);
 }
 
-async function readOneByOne(txns: Transactions, keys: readonly string[]): Promise<Seen> {
+async function readOneByOne(txns: Transactions, keys: readonly string[]): Promise<ReadResult> {
   const txn = await txns.begin();
   const values: string[] = [];
   for (const key of keys) values.push(utf8Decode(await txn.get(key) ?? empty));
@@ -462,8 +468,8 @@ async function readOneByOne(txns: Transactions, keys: readonly string[]): Promis
 
 async function readInBatch(txns: Transactions, keys: readonly string[]): Promise<string[]> {
   const txn = await txns.begin();
-  const found = await txn.batchGet(keys);
-  const values = keys.map((key) => utf8Decode(found.get(key) ?? empty));
+  const lookupResult = await txn.batchGet(keys);
+  const values = keys.map((key) => utf8Decode(lookupResult.get(key) ?? empty));
   const scanned: string[] = [];
   for await (const { value } of txn.scan({ start: "a" })) scanned.push(utf8Decode(value));
   assert.deepEqual(scanned, values, "a scan and a batch see the same");

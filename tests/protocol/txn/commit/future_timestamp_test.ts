@@ -13,17 +13,17 @@ const HOUR_MS = 3_600_000;
 test("[ORA-009] [TXN-010] a future timestamp is rejected before any request reaches a store", async () => {
   await using fixture = await startClientFixture();
   const { clock, client, cluster } = fixture;
-  const future = await clock.run(client.pd.timestamp()) + (BigInt(HOUR_MS) << 18n) as Timestamp;
+  const futureTs = await clock.run(client.pd.timestamp()) + (BigInt(HOUR_MS) << 18n) as Timestamp;
   cluster.calls.clear();
-  await assert.rejects(clock.run(client.begin({ startTs: future })), RangeError);
-  await assert.rejects(clock.run(client.snapshot({ ts: future })), RangeError);
-  await assert.rejects(clock.run(client.locks.outcome({ startTs: future, primary: "a" })), RangeError);
-  await assert.rejects(clock.run(client.locks.resolve([], { readTs: future })), RangeError);
-  for (const maxVersion of [future, 0x7fff_ffff_ffff_ffffn]) {
+  await assert.rejects(clock.run(client.begin({ startTs: futureTs })), RangeError);
+  await assert.rejects(clock.run(client.snapshot({ ts: futureTs })), RangeError);
+  await assert.rejects(clock.run(client.locks.outcome({ startTs: futureTs, primary: "a" })), RangeError);
+  await assert.rejects(clock.run(client.locks.resolve([], { readTs: futureTs })), RangeError);
+  for (const maxVersion of [futureTs, 0x7fff_ffff_ffff_ffffn]) {
     const plan = client.plan(Rpc.kvScanLock, { maxVersion, limit: 10 }).toRegionsOf({}, () => ({}));
     await assert.rejects(clock.run(plan.run()), { kind: "misuse" });
   }
-  const write = client.plan(Rpc.kvBatchRollback, { startVersion: future })
+  const write = client.plan(Rpc.kvBatchRollback, { startVersion: futureTs })
     .toKeys(["a"], (keys) => ({ keys: [...keys] }));
   // The write definitely did not happen, so the error is not undetermined.
   await assert.rejects(clock.run(write.run()), { kind: "misuse" });
@@ -36,28 +36,28 @@ test("[ORA-009] [TXN-010] a future timestamp is rejected before any request reac
 test("the status of a lock with a future startTs is not checked until the TSO reaches it", async () => {
   await using fixture = await startClientFixture();
   const { clock, cluster } = fixture;
-  const stray = await fixture.open();
+  const skewedClient = await fixture.open();
   // Simulates a client that derives timestamps from its local clock.
   cluster.jumpTso(HOUR_MS);
-  const lost = await clock.run(stray.begin({ mode: "pessimistic" }));
-  await clock.run(lost.lock(["a"]));
+  const futureTxn = await clock.run(skewedClient.begin({ mode: "pessimistic" }));
+  await clock.run(futureTxn.lock(["a"]));
   cluster.jumpTso(-HOUR_MS);
-  const checked: bigint[] = [];
+  const checkedLockTs: bigint[] = [];
   const client = await fixture.open({
     interceptors: [(call, next) => {
-      if (call.method === "KvCheckTxnStatus") checked.push((call.request as { lockTs: bigint }).lockTs);
+      if (call.method === "KvCheckTxnStatus") checkedLockTs.push((call.request as { lockTs: bigint }).lockTs);
       return next(call);
     }],
   });
   const txn = await clock.run(client.begin({ mode: "pessimistic" }));
   await assert.rejects(clock.run(txn.lock(["a"], { waitMs: 5_000 })), { kind: "lock-wait-timeout" });
-  assert.deepEqual(checked, []);
+  assert.deepEqual(checkedLockTs, []);
   await clock.run(txn.rollback());
   cluster.jumpTso(HOUR_MS + 60_000);
-  const later = await clock.run(client.begin({ mode: "pessimistic" }));
-  await clock.run(later.lock(["a"]));
-  assert.deepEqual([checked, cluster.crashes], [[lost.startTs], []]);
-  await clock.run(later.rollback());
+  const laterTxn = await clock.run(client.begin({ mode: "pessimistic" }));
+  await clock.run(laterTxn.lock(["a"]));
+  assert.deepEqual([checkedLockTs, cluster.crashes], [[futureTxn.startTs], []]);
+  await clock.run(laterTxn.rollback());
 });
 
 test("[RPC-032] lock status checks set the TiDB request origin, so that stores do not query PD to validate them", async () => {

@@ -8,28 +8,28 @@ import { type ClientFixture, startClientFixture } from "../client_fixture.ts";
 
 const numbers = { key: codec.utf8, value: codec.uint64 };
 
-async function countersAfter(
+async function incrementConcurrently(
   fixture: ClientFixture,
   others: readonly ClientFixture["client"][],
 ): Promise<bigint> {
   const { clock, run } = fixture;
-  const all = [fixture.client, ...others];
+  const clients = [fixture.client, ...others];
   await run(
     Promise.all(
       Array.from(
         { length: 30 },
         (_, index) =>
-          (all[index % all.length] ?? fixture.client).transaction(async (txn) => {
+          (clients[index % clients.length] ?? fixture.client).transaction(async (txn) => {
             const counter = txn.sub("n/", numbers);
-            const seen = await counter.get("k") ?? 0n;
+            const current = await counter.get("k") ?? 0n;
             await new Promise<void>((resolve) => clock.timer(5, resolve));
-            counter.put("k", seen + 1n);
+            counter.put("k", current + 1n);
           }, { maxAttempts: Infinity, timeoutMs: 600_000 }),
       ),
     ),
   );
-  const end = await run(fixture.client.snapshot());
-  return await run(end.sub("n/", numbers).get("k")) ?? 0n;
+  const snapshot = await run(fixture.client.snapshot());
+  return await run(snapshot.sub("n/", numbers).get("k")) ?? 0n;
 }
 
 test("[TXN-088] [CFG-025] without localLatches, the store detects write conflicts", async () => {
@@ -59,13 +59,13 @@ test("[TXN-088] with localLatches, a conflict within the client is detected with
   assert.deepEqual(calls, []);
   // The commit never started, so `onCommit` is not called.
   assert.deepEqual(reported, []);
-  await run(client.transaction((again) => again.put("k", "mine")));
+  await run(client.transaction((retryTxn) => retryTxn.put("k", "mine")));
   assert.equal(await fixture.valueOf("k"), "mine");
 });
 
 test("[TXN-088] with localLatches, commits of one key queue locally instead of conflicting in the store", async () => {
   await using fixture = await startClientFixture({ localLatches: 64 });
-  assert.equal(await countersAfter(fixture, []), 30n);
+  assert.equal(await incrementConcurrently(fixture, []), 30n);
   const { calls } = fixture;
   // One prewrite per successful commit; attempts that conflict on the latch send none.
   assert.equal(calls.filter(({ method }) => method === "KvPrewrite").length, 30);
@@ -74,20 +74,20 @@ test("[TXN-088] with localLatches, commits of one key queue locally instead of c
 test("[T-68] [TXN-088] with localLatches, stores still detect conflicts between clients", async () => {
   await using fixture = await startClientFixture({ localLatches: 64 });
   const others = [await fixture.open({ localLatches: 64 }), await fixture.open()];
-  assert.equal(await countersAfter(fixture, others), 30n);
+  assert.equal(await incrementConcurrently(fixture, others), 30n);
 });
 
 test("[T-68] [TXN-088] a pessimistic transaction bypasses latches", async () => {
   await using fixture = await startClientFixture({ localLatches: 64 });
   const { client, cluster, run } = fixture;
-  const held = await run(client.begin());
-  held.put("a", "1");
+  const latchHolder = await run(client.begin());
+  latchHolder.put("a", "1");
   using _slow = cluster.faults.add({ method: "KvPrewrite", times: 1 }, fault.delay(500));
-  const first = assert.rejects(held.commit(), { kind: "write-conflict" });
-  const begin = fixture.clock.now();
+  const first = assert.rejects(latchHolder.commit(), { kind: "write-conflict" });
+  const startedAt = fixture.clock.now();
   // With a latch, this would wait for the commit in flight.
   await run(client.transaction((txn) => txn.put("a", "2"), { mode: "pessimistic" }));
-  assert.ok(fixture.clock.now() - begin < 400);
+  assert.ok(fixture.clock.now() - startedAt < 400);
   await run(first);
   assert.equal(await fixture.valueOf("a"), "2");
 });
@@ -95,11 +95,11 @@ test("[T-68] [TXN-088] a pessimistic transaction bypasses latches", async () => 
 test("[TXN-088] an undetermined commit releases its latch", async () => {
   await using fixture = await startClientFixture({ localLatches: 64 });
   const { client, cluster, run } = fixture;
-  const lost = cluster.faults.add({ method: "KvPrewrite" }, fault.dropReply());
+  const dropReplyRule = cluster.faults.add({ method: "KvPrewrite" }, fault.dropReply());
   const first = client.transaction((txn) => txn.put("k", "first"), { timeoutMs: 2_000 });
   const failed = assert.rejects(first, { kind: "undetermined" });
   await run(failed);
-  lost.remove();
+  dropReplyRule.remove();
   await run(client.transaction((txn) => txn.put("k", "second")));
   assert.equal(await fixture.valueOf("k"), "second");
 });
@@ -109,13 +109,13 @@ test("[TXN-088] close() without a grace period fails a commit that waits for a l
   const { cluster, run } = fixture;
   const client = await fixture.open({ localLatches: 64 });
   using _slow = cluster.faults.add({ method: "KvPrewrite" }, fault.delay(2_000));
-  const [one, two] = [await run(client.begin()), await run(client.begin())];
-  one.put("k", "1");
-  two.put("k", "2");
-  const first = one.commit().then(() => "committed", (error) => error.kind);
-  const waiting = two.commit().then(() => "committed", (error) => error.kind);
+  const [firstTxn, secondTxn] = [await run(client.begin()), await run(client.begin())];
+  firstTxn.put("k", "1");
+  secondTxn.put("k", "2");
+  const first = firstTxn.commit().then(() => "committed", (error) => error.kind);
+  const queuedCommit = secondTxn.commit().then(() => "committed", (error) => error.kind);
   await fixture.clock.advance(100);
   await run(client.close({ timeoutMs: 0 }));
-  assert.equal(await run(waiting), "closed");
+  assert.equal(await run(queuedCommit), "closed");
   assert.ok(["committed", "undetermined", "closed"].includes(await run(first)));
 });

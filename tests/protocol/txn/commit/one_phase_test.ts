@@ -9,26 +9,26 @@ import type { Timestamp } from "../../../../src/types.ts";
 import type { BeginOptions } from "../../../../src/txn/transaction/options.ts";
 import { CommitFixture, failureOf, textOf } from "../../../helpers/commit_fixture.ts";
 
-type Path = [usesAsyncCommit: boolean, triesOnePc: boolean];
+type PrewriteFlags = [usesAsyncCommit: boolean, triesOnePc: boolean];
 
-function pathsOf(fixture: CommitFixture): Path[] {
+function prewriteFlags(fixture: CommitFixture): PrewriteFlags[] {
   return fixture.bodies("Prewrite").map(({ useAsyncCommit, tryOnePc }) => [useAsyncCommit, tryOnePc]);
 }
 
 /** Starts a fixture that rewrites Prewrite responses. */
 function withPrewriteResponse(
-  change: (reply: PrewriteReply, number: number) => Partial<PrewriteReply>,
-  more: Parameters<typeof CommitFixture.start>[0] = {},
+  change: (reply: PrewriteReply, responseIndex: number) => Partial<PrewriteReply>,
+  options: Parameters<typeof CommitFixture.start>[0] = {},
 ): Promise<CommitFixture> {
-  let number = 0;
+  let responseIndex = 0;
   return CommitFixture.start({
-    ...more,
+    ...options,
     client: {
-      ...more.client,
+      ...options.client,
       interceptors: [async (call, next) => {
         const reply = await next(call);
-        return call.method === "KvPrewrite" && number < 100
-          ? { ...reply as PrewriteReply, ...change(reply as PrewriteReply, number++) }
+        return call.method === "KvPrewrite" && responseIndex < 100
+          ? { ...reply as PrewriteReply, ...change(reply as PrewriteReply, responseIndex++) }
           : reply;
       }],
     },
@@ -37,7 +37,7 @@ function withPrewriteResponse(
 
 test("[TXN-090] [TXN-091] [CFG-031] the commit option and the number of regions select 1PC, async commit or 2PC", async () => {
   await using fixture = await CommitFixture.start();
-  const cases: [keys: string[], commit: BeginOptions["commit"], path: Path, result: string][] = [
+  const cases: [keys: string[], commit: BeginOptions["commit"], path: PrewriteFlags, result: string][] = [
     [["a"], "auto", [true, true], "1pc"],
     [["a"], "1pc", [false, true], "1pc"],
     [["a"], "async", [true, false], "async"],
@@ -49,13 +49,13 @@ test("[TXN-090] [TXN-091] [CFG-031] the commit option and the number of regions 
   for (const [keys, commit, expected, result] of cases) {
     const txn = await fixture.beginWithWrites(keys, { commit });
     const { path } = await fixture.run(txn.commit());
-    assert.deepEqual([path, pathsOf(fixture)], [result, keys.map(() => expected)], `${keys} ${commit}`);
+    assert.deepEqual([path, prewriteFlags(fixture)], [result, keys.map(() => expected)], `${keys} ${commit}`);
     await fixture.settle();
   }
 });
 
 test("[TXN-090] async commit is limited to 256 keys and 4 KiB of keys", async () => {
-  const fits = async (keys: readonly string[]): Promise<boolean> => {
+  const usesAsyncCommit = async (keys: readonly string[]): Promise<boolean> => {
     await using fixture = await CommitFixture.start();
     const txn = await fixture.begin({ commit: "async" });
     for (const key of keys) txn.put(key, "v");
@@ -63,11 +63,11 @@ test("[TXN-090] async commit is limited to 256 keys and 4 KiB of keys", async ()
     await fixture.settle();
     return path === "async";
   };
-  const many = (count: number): string[] => Array.from({ length: count }, (_, n) => `k${n}`);
-  assert.equal(await fits(many(256)), true);
-  assert.equal(await fits(many(257)), false);
-  assert.equal(await fits(["a".repeat(4095), "b"]), true);
-  assert.equal(await fits(["a".repeat(4095), "bb"]), false);
+  const makeKeys = (count: number): string[] => Array.from({ length: count }, (_, n) => `k${n}`);
+  assert.equal(await usesAsyncCommit(makeKeys(256)), true);
+  assert.equal(await usesAsyncCommit(makeKeys(257)), false);
+  assert.equal(await usesAsyncCommit(["a".repeat(4095), "b"]), true);
+  assert.equal(await usesAsyncCommit(["a".repeat(4095), "bb"]), false);
 });
 
 test("[TXN-091] 1PC has no key limit but requires a single prewrite batch", async () => {
@@ -75,22 +75,22 @@ test("[TXN-091] 1PC has no key limit but requires a single prewrite batch", asyn
   const txn = await fixture.begin();
   for (let n = 0; n < 300; n++) txn.put(`k${n}`, "v");
   assert.equal((await fixture.run(txn.commit())).path, "1pc");
-  const large = await fixture.beginWithWrites([]);
-  large.put("a", new Uint8Array(16 * 1024));
-  large.put("b", "v");
+  const largeTxn = await fixture.beginWithWrites([]);
+  largeTxn.put("a", new Uint8Array(16 * 1024));
+  largeTxn.put("b", "v");
   // Two batches rule out 1PC, even in one region.
-  assert.equal((await fixture.run(large.commit())).path, "async");
+  assert.equal((await fixture.run(largeTxn.commit())).path, "async");
 });
 
 test("[TXN-090] [TXN-091] acceptsCommitTs or a shared lock forces 2PC", async () => {
   await using fixture = await CommitFixture.start();
-  const bound = await fixture.beginWithWrites(["a"], { acceptsCommitTs: () => true });
-  assert.equal((await fixture.run(bound.commit())).path, "2pc");
-  const shared = await fixture.begin({ mode: "pessimistic" });
-  await fixture.run(shared.lock(["a"]));
-  await fixture.run(shared.lock(["b"], { shared: true }));
-  shared.put("a", "1");
-  assert.equal((await fixture.run(shared.commit())).path, "2pc");
+  const txnWithCommitTsCheck = await fixture.beginWithWrites(["a"], { acceptsCommitTs: () => true });
+  assert.equal((await fixture.run(txnWithCommitTsCheck.commit())).path, "2pc");
+  const sharedLockTxn = await fixture.begin({ mode: "pessimistic" });
+  await fixture.run(sharedLockTxn.lock(["a"]));
+  await fixture.run(sharedLockTxn.lock(["b"], { shared: true }));
+  sharedLockTxn.put("a", "1");
+  assert.equal((await fixture.run(sharedLockTxn.commit())).path, "2pc");
 });
 
 test("[TXN-091] [T-06] 1PC falls back to 2PC and is not attempted again after the region splits", async () => {
@@ -99,12 +99,12 @@ test("[TXN-091] [T-06] 1PC falls back to 2PC and is not attempted again after th
   await fixture.cluster.split("e");
   const { path } = await fixture.run(txn.commit());
   assert.equal(path, "2pc");
-  assert.deepEqual(pathsOf(fixture), [[false, true], [false, false], [false, false]]);
+  assert.deepEqual(prewriteFlags(fixture), [[false, true], [false, false], [false, false]]);
   assert.deepEqual(await fixture.read("a", "f"), ["a", "f"]);
   // Retrying a single batch must not enable 1PC again.
-  const again = await fixture.beginWithWrites(["a", "f"], { commit: "1pc" });
+  const secondTxn = await fixture.beginWithWrites(["a", "f"], { commit: "1pc" });
   fixture.fault({ method: "KvPrewrite", key: "f", times: 1 }, fault.staleCommand());
-  assert.equal((await fixture.run(again.commit())).path, "2pc");
+  assert.equal((await fixture.run(secondTxn.commit())).path, "2pc");
 });
 
 test("[TXN-092] [T-10] async commit and 1PC fetch min_commit_ts from the TSO to guarantee linearizability", async () => {
@@ -228,15 +228,19 @@ test("[TXN-072] [TXN-094] async commit returns after the prewrite and commits al
 });
 
 test("[TXN-094] [T-08] async commit falls back to 2PC if a store returns min_commit_ts 0", async () => {
-  for (const zero of [0, 1]) {
-    await using fixture = await withPrewriteResponse((_, number) =>
-      number === zero ? { minCommitTs: 0n } : {}
+  for (const fallbackResponseIndex of [0, 1]) {
+    await using fixture = await withPrewriteResponse((_, responseIndex) =>
+      responseIndex === fallbackResponseIndex ? { minCommitTs: 0n } : {}
     );
     const txn = await fixture.beginWithWrites(["a", "x"], { commit: "async" });
     const { path, commitTs } = await fixture.run(txn.commit());
     await fixture.settle();
     assert.equal(path, "2pc");
-    assert.ok(fixture.bodies("Commit").every((one) => one.commitVersion === commitTs && !one.useAsyncCommit));
+    assert.ok(
+      fixture.bodies("Commit").every((request) =>
+        request.commitVersion === commitTs && !request.useAsyncCommit
+      ),
+    );
     assert.deepEqual(await fixture.read("a", "x"), ["a", "x"]);
   }
 });
@@ -250,7 +254,10 @@ test("[TXN-093] [TXN-094] [T-08] [T-11] async commit and 1PC fall back to 2PC if
     await fixture.settle();
     // One timestamp for min_commit_ts, one for the commitTs.
     assert.deepEqual([path, fixture.timestamps() - tsoBefore], ["2pc", 2]);
-    assert.deepEqual(fixture.bodies("Commit").map((one) => one.useAsyncCommit), keys.map(() => false));
+    assert.deepEqual(
+      fixture.bodies("Commit").map((request) => request.useAsyncCommit),
+      keys.map(() => false),
+    );
     assert.deepEqual(await fixture.read(...keys), [...keys]);
   }
 });
@@ -279,7 +286,7 @@ test("[TXN-095] [T-07] a 1PC that the store declines falls back to 2PC, not to a
   const { path } = await fixture.run(txn.commit());
   await fixture.settle();
   assert.equal(path, "2pc");
-  assert.deepEqual(pathsOf(fixture), [[true, true]]);
+  assert.deepEqual(prewriteFlags(fixture), [[true, true]]);
   assert.deepEqual(fixture.bodies("Commit").map(({ useAsyncCommit }) => useAsyncCommit), [false]);
 });
 

@@ -28,7 +28,7 @@ async function loseCommit(
   if (options.mode === "pessimistic") await fixture.clock.run(txn.lock(KEYS));
   using _lost = fixture.cluster.faults.add({ method }, isExecuted ? fault.dropReply() : fault.dropRequest());
   let error: unknown;
-  await fixture.clock.run(txn.commit({ timeoutMs: 1_500 }).catch((failed) => error = failed));
+  await fixture.clock.run(txn.commit({ timeoutMs: 1_500 }).catch((thrown) => error = thrown));
   assert.ok(error instanceof UndeterminedError, String(error));
   assert.equal(txn.state, "undetermined");
   return { error, txn };
@@ -61,8 +61,8 @@ const PATHS = [
 for (const { name, options, method, ...rest } of PATHS) {
   const splitKeys = "isOneRegion" in rest ? [] : ["m"];
   for (const isExecuted of [true, false]) {
-    const what = isExecuted ? "response" : "request";
-    test(`[TXN-170] [TXN-096] resolve() promptly returns a stable outcome after a lost ${what} (${name})`, async () => {
+    const lostMessage = isExecuted ? "response" : "request";
+    test(`[TXN-170] [TXN-096] resolve() promptly returns a stable outcome after a lost ${lostMessage} (${name})`, async () => {
       await using fixture = await startTxnFixture({ splitKeys });
       const { error, txn } = await loseCommit(fixture, { options, method, isExecuted });
       const before = fixture.clock.now();
@@ -94,7 +94,7 @@ test("[TXN-170] resolve() honors its timeout and signal, and can be retried", as
   const reason = new Error("enough");
   await assert.rejects(
     fixture.clock.run(error.resolve({ signal: AbortSignal.abort(reason) })),
-    (failed) => failed === reason,
+    (thrown) => thrown === reason,
   );
   outage.remove();
   assert.equal((await fixture.clock.run(error.resolve())).state, "committed");

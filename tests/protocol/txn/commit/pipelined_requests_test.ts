@@ -8,7 +8,7 @@ import { fault } from "../../../../src/playground/mod.ts";
 import { CommitFixture, textOf } from "../../../helpers/commit_fixture.ts";
 import { rejectsKind } from "../../../helpers/error_kind.ts";
 
-const EACH = { pipelined: { flushBytes: 1 } } as const;
+const FLUSH_EVERY_WRITE = { pipelined: { flushBytes: 1 } } as const;
 
 /** Returns the keys of each Flush request, by generation. */
 function flushesOf(fixture: CommitFixture): Record<string, string[]> {
@@ -21,7 +21,7 @@ function flushesOf(fixture: CommitFixture): Record<string, string[]> {
 
 test("[TXN-130] [TXN-131] [TXN-132] flushes carry increasing generations, one primary and the pipelined request source", async () => {
   await using fixture = await CommitFixture.start();
-  const txn = await fixture.begin({ ...EACH, assertions: "fast" });
+  const txn = await fixture.begin({ ...FLUSH_EVERY_WRITE, assertions: "fast" });
   txn.insert("c", "gone");
   txn.delete("c");
   await fixture.run(txn.ready());
@@ -90,7 +90,7 @@ test("[TXN-132] a flush is idempotent across lost, duplicated and retried reques
   ];
   for (const effect of effects) {
     await using fixture = await CommitFixture.start({ client: { attemptTimeoutMs: 1_000 } });
-    const txn = await fixture.beginWithWrites([], EACH);
+    const txn = await fixture.beginWithWrites([], FLUSH_EVERY_WRITE);
     for (const value of ["1", "2"]) {
       fixture.fault("KvFlush", effect);
       for (const key of ["a", "b", "c"]) txn.put(key, value);
@@ -104,41 +104,41 @@ test("[TXN-132] a flush is idempotent across lost, duplicated and retried reques
 
 test("[TXN-130] [T-60] a transaction does not check the status of its own flushed locks", async () => {
   await using fixture = await CommitFixture.start();
-  const txn = await fixture.beginWithWrites(["a", "z"], EACH);
+  const txn = await fixture.beginWithWrites(["a", "z"], FLUSH_EVERY_WRITE);
   await fixture.settle(1_000);
   assert.equal((await fixture.run(txn.scan({}).toArray())).length, 2);
   assert.equal((await fixture.run(txn.batchGet(["a", "b", "z"]))).size, 2);
   assert.deepEqual(fixture.sent("CheckTxnStatus"), []);
   // TiKV 8.0 needs resolved_locks to skip these locks; newer versions do not.
-  const known = fixture.contexts("Scan").map(({ resolvedLocks }) => resolvedLocks);
-  assert.deepEqual(known, [[txn.startTs], [txn.startTs]]);
+  const resolvedLockLists = fixture.contexts("Scan").map(({ resolvedLocks }) => resolvedLocks);
+  assert.deepEqual(resolvedLockLists, [[txn.startTs], [txn.startTs]]);
   await fixture.run(txn.commit());
 });
 
 test("[TXN-136] BroadcastTxnStatus follows each successful heartbeat, commit and rollback", async () => {
   await using fixture = await CommitFixture.start();
   const broadcasts = (): string[][] => {
-    const all = fixture.bodies("BroadcastTxnStatus").flatMap(({ txnStatus }) => txnStatus);
+    const statuses = fixture.bodies("BroadcastTxnStatus").flatMap(({ txnStatus }) => txnStatus);
     fixture.clearSent();
-    return all.map((one) => {
-      assert.equal(one.startTs, txn.startTs);
+    return statuses.map((status) => {
+      assert.equal(status.startTs, txn.startTs);
       const fields = ["minCommitTs", "commitTs", "rolledBack", "isCompleted"] as const;
-      return fields.filter((name) => Boolean(one[name]));
+      return fields.filter((name) => Boolean(status[name]));
     });
   };
-  let txn = await fixture.beginWithWrites(["a", "z"], EACH);
+  let txn = await fixture.beginWithWrites(["a", "z"], FLUSH_EVERY_WRITE);
   await fixture.settle(1_000);
   assert.deepEqual(broadcasts(), []);
   await fixture.settle(10_000);
-  const alive = fixture.bodies("TxnHeartBeat").at(-1)?.minCommitTs ?? 0n;
-  assert.ok(alive > txn.startTs);
+  const heartbeatMinCommitTs = fixture.bodies("TxnHeartBeat").at(-1)?.minCommitTs ?? 0n;
+  assert.ok(heartbeatMinCommitTs > txn.startTs);
   for (const { txnStatus } of fixture.bodies("BroadcastTxnStatus")) {
-    assert.equal(txnStatus[0]?.minCommitTs, alive);
+    assert.equal(txnStatus[0]?.minCommitTs, heartbeatMinCommitTs);
   }
   assert.deepEqual(broadcasts(), Array(3).fill(["minCommitTs"]));
   const { commitTs = 0n } = await fixture.run(txn.commit());
   // TiKV panics on a commitTs below the broadcast min_commit_ts.
-  assert.ok(commitTs > alive);
+  assert.ok(commitTs > heartbeatMinCommitTs);
   await fixture.settle(1_000);
   assert.deepEqual(broadcasts(), Array(3).fill(["commitTs"]));
   await fixture.settle(5_000);
@@ -146,7 +146,7 @@ test("[TXN-136] BroadcastTxnStatus follows each successful heartbeat, commit and
   await fixture.settle(60_000);
   assert.deepEqual(broadcasts(), []);
 
-  txn = await fixture.beginWithWrites(["a", "z"], EACH);
+  txn = await fixture.beginWithWrites(["a", "z"], FLUSH_EVERY_WRITE);
   await fixture.settle(1_000);
   await fixture.run(txn.rollback());
   await fixture.settle(1_000);
@@ -157,7 +157,7 @@ test("[TXN-136] BroadcastTxnStatus follows each successful heartbeat, commit and
 
 test("[T-61] if heartbeats to the primary fail, no status is broadcast and the commit aborts without a flush", async () => {
   await using fixture = await CommitFixture.start();
-  const txn = await fixture.beginWithWrites(["a"], EACH);
+  const txn = await fixture.beginWithWrites(["a"], FLUSH_EVERY_WRITE);
   fixture.fault({ method: "KvTxnHeartBeat" }, fault.dropRequest());
   await fixture.settle(130_000);
   assert.ok(fixture.sent("TxnHeartBeat").length > 5);
@@ -181,14 +181,14 @@ test("[TXN-135] ResolveLock is sent only to the regions with flushed keys, even 
     assert.deepEqual(await fixture.locked(), [], end);
     // Three regions have locks, plus one retry for the lost response.
     assert.equal(fixture.bodies("ResolveLock").length, 4);
-    const wanted = end === "commit" ? ["b", "c", "m"] : [undefined, undefined, undefined];
-    assert.deepEqual(await fixture.read("b", "c", "m"), wanted);
+    const expected = end === "commit" ? ["b", "c", "m"] : [undefined, undefined, undefined];
+    assert.deepEqual(await fixture.read("b", "c", "m"), expected);
   }
 });
 
 test("[TXN-135] a lost BroadcastTxnStatus does not delay lock resolution", async () => {
   await using fixture = await CommitFixture.start();
-  const txn = await fixture.beginWithWrites(["a", "z"], EACH);
+  const txn = await fixture.beginWithWrites(["a", "z"], FLUSH_EVERY_WRITE);
   fixture.fault({ method: "BroadcastTxnStatus" }, fault.dropRequest());
   await fixture.run(txn.commit());
   await fixture.settle(100);

@@ -23,7 +23,7 @@ import { until } from "../../../helpers/until.ts";
 import { lockedKeys, startTxnFixture, type TxnFixture } from "../../../helpers/txn_fixture.ts";
 
 /** Flushes after every write. */
-const EACH = { pipelined: { flushBytes: 1 } } as const satisfies BeginOptions;
+const FLUSH_EVERY_WRITE = { pipelined: { flushBytes: 1 } } as const satisfies BeginOptions;
 
 interface Fixture extends TxnFixture {
   readonly parts: ClientLayers;
@@ -37,16 +37,22 @@ async function startFixture(options: ClientOptions = {}, splitKeys = ["m"]): Pro
   const fixture = await startTxnFixture({ splitKeys });
   const { parts, txns } = await fixture.open(options);
   const run = <T>(work: Promise<T>): Promise<T> => fixture.clock.run(work, 120_000);
-  return { ...fixture, parts, txns, run, all: async () => await run(txns.run(allOf, { timeoutMs: 60_000 })) };
+  return {
+    ...fixture,
+    parts,
+    txns,
+    run,
+    all: async () => await run(txns.run(scanAll, { timeoutMs: 60_000 })),
+  };
 }
 
-async function allOf(txn: Transaction): Promise<Record<string, string>> {
+async function scanAll(txn: Transaction): Promise<Record<string, string>> {
   const entries = await txn.scan({}).toArray();
   return Object.fromEntries(entries.map(({ key, value }) => [utf8Decode(key), utf8Decode(value)]));
 }
 
 /** Runs `write` and waits for its flush to complete. */
-async function flushed(fixture: Fixture, txn: Transaction, write: () => void): Promise<void> {
+async function writeAndFlush(fixture: Fixture, txn: Transaction, write: () => void): Promise<void> {
   const before = fixture.cluster.calls.get("KvFlush");
   write();
   await fixture.run((async () => {
@@ -59,11 +65,13 @@ async function flushed(fixture: Fixture, txn: Transaction, write: () => void): P
 test("[TXN-130] [TXN-131] [TXN-134] flushed and buffered writes commit atomically", async () => {
   await using fixture = await startFixture();
   const infos: CommitInfo[] = [];
-  const txn = await fixture.run(fixture.txns.begin({ ...EACH, onCommit: (info) => void infos.push(info) }));
-  await flushed(fixture, txn, () => txn.put("a", "1"));
+  const txn = await fixture.run(
+    fixture.txns.begin({ ...FLUSH_EVERY_WRITE, onCommit: (info) => void infos.push(info) }),
+  );
+  await writeAndFlush(fixture, txn, () => txn.put("a", "1"));
   assert.deepEqual(await lockedKeys(fixture, fixture.parts), ["a"]);
   assert.deepEqual([txn.keyCount, txn.sizeBytes, txn.isReadOnly], [1, 2, false]);
-  await flushed(fixture, txn, () => txn.put("z", "2"));
+  await writeAndFlush(fixture, txn, () => txn.put("z", "2"));
   txn.put("b", "3");
   txn.put("y", "4");
   const { commitTs, path } = await fixture.run(txn.commit());
@@ -95,10 +103,10 @@ test("[TXN-131] a pipelined transaction that never flushes commits like a regula
 test("[TXN-131] [TXN-143] [T-59] reads merge the transaction's flushed puts and deletes with the snapshot", async () => {
   await using fixture = await startFixture();
   await fixture.run(fixture.txns.run((txn) => ["a", "b", "c", "x"].forEach((key) => txn.put(key, "old"))));
-  const txn = await fixture.run(fixture.txns.begin(EACH));
-  await flushed(fixture, txn, () => txn.put("a", "new"));
-  await flushed(fixture, txn, () => txn.delete("b"));
-  await flushed(fixture, txn, () => txn.put("y", "new"));
+  const txn = await fixture.run(fixture.txns.begin(FLUSH_EVERY_WRITE));
+  await writeAndFlush(fixture, txn, () => txn.put("a", "new"));
+  await writeAndFlush(fixture, txn, () => txn.delete("b"));
+  await writeAndFlush(fixture, txn, () => txn.put("y", "new"));
   const text = async (key: string): Promise<string | undefined> => {
     const value = await fixture.run(txn.get(key));
     return value && utf8Decode(value);
@@ -107,14 +115,14 @@ test("[TXN-131] [TXN-143] [T-59] reads merge the transaction's flushed puts and 
     [await text("a"), await text("b"), await text("c"), await text("y")],
     ["new", undefined, "old", "new"],
   );
-  const many = await fixture.run(txn.batchGet(["x", "y", "b", "a", "nowhere"]));
+  const values = await fixture.run(txn.batchGet(["x", "y", "b", "a", "nowhere"]));
   assert.deepEqual(
-    [...many].map(([key, value]) => [utf8Decode(key), utf8Decode(value)]),
+    [...values].map(([key, value]) => [utf8Decode(key), utf8Decode(value)]),
     [["x", "old"], ["y", "new"], ["a", "new"]],
   );
   txn.put("a", "newer");
   assert.equal(await text("a"), "newer");
-  assert.deepEqual(await fixture.run(allOf(txn)), { a: "newer", c: "old", x: "old", y: "new" });
+  assert.deepEqual(await fixture.run(scanAll(txn)), { a: "newer", c: "old", x: "old", y: "new" });
   const limited = await fixture.run(txn.scan({ start: "a" }, { limit: 2, batchSize: 1 }).toArray());
   assert.deepEqual(limited.map(({ key }) => utf8Decode(key)), ["a", "c"]);
   const keys = await fixture.run(txn.scanKeys({}).toArray());
@@ -127,7 +135,7 @@ test("[TXN-131] [TXN-143] [T-59] reads merge the transaction's flushed puts and 
 
 test("[TXN-131] [TXN-132] the last write of a key wins across flushes", async () => {
   await using fixture = await startFixture();
-  const txn = await fixture.run(fixture.txns.begin(EACH));
+  const txn = await fixture.run(fixture.txns.begin(FLUSH_EVERY_WRITE));
   for (let round = 0; round < 20; round++) {
     txn.put("a", `${round}`);
     txn.put("z", `${round}`);
@@ -141,37 +149,37 @@ test("[TXN-131] [TXN-132] the last write of a key wins across flushes", async ()
 test("[TXN-132] an insert fails on a committed or flushed key, and succeeds after a flushed delete", async () => {
   await using fixture = await startFixture();
   await fixture.run(fixture.txns.run((txn) => ["a", "b"].forEach((key) => txn.put(key, "old"))));
-  const fails = async (
+  const assertKeyExists = async (
     write: (txn: Transaction) => void,
     first?: (txn: Transaction) => void,
   ): Promise<void> => {
-    const txn = await fixture.run(fixture.txns.begin(EACH));
-    if (first !== undefined) await flushed(fixture, txn, () => first(txn));
+    const txn = await fixture.run(fixture.txns.begin(FLUSH_EVERY_WRITE));
+    if (first !== undefined) await writeAndFlush(fixture, txn, () => first(txn));
     write(txn);
     const error = await rejectsKind(fixture.run(txn.commit()), "key-exists");
     assert.ok(error instanceof KeyExistsError);
     assert.deepEqual([error.key, error.value].map((bytes) => bytes && utf8Decode(bytes)), ["a", "again"]);
     assert.equal(txn.state, "rolled-back");
   };
-  await fails((txn) => txn.insert("a", "again"));
+  await assertKeyExists((txn) => txn.insert("a", "again"));
   await fixture.run(fixture.txns.run((txn) => txn.delete("a")));
-  await fails((txn) => txn.insert("a", "again"), (txn) => txn.put("a", "mine"));
+  await assertKeyExists((txn) => txn.insert("a", "again"), (txn) => txn.put("a", "mine"));
 
-  const txn = await fixture.run(fixture.txns.begin(EACH));
-  await flushed(fixture, txn, () => txn.delete("b"));
-  await flushed(fixture, txn, () => txn.insert("b", "new"));
-  await flushed(fixture, txn, () => txn.delete("b"));
-  await flushed(fixture, txn, () => txn.insert("b", "newest"));
+  const txn = await fixture.run(fixture.txns.begin(FLUSH_EVERY_WRITE));
+  await writeAndFlush(fixture, txn, () => txn.delete("b"));
+  await writeAndFlush(fixture, txn, () => txn.insert("b", "new"));
+  await writeAndFlush(fixture, txn, () => txn.delete("b"));
+  await writeAndFlush(fixture, txn, () => txn.insert("b", "newest"));
   await fixture.run(txn.commit());
   assert.deepEqual(await fixture.all(), { b: "newest" });
 });
 
 test("[TXN-132] a write conflict in a flush fails every later call and leaves no locks", async () => {
   await using fixture = await startFixture();
-  const txn = await fixture.run(fixture.txns.begin(EACH));
-  await flushed(fixture, txn, () => txn.put("a", "1"));
+  const txn = await fixture.run(fixture.txns.begin(FLUSH_EVERY_WRITE));
+  await writeAndFlush(fixture, txn, () => txn.put("a", "1"));
   await fixture.run(fixture.txns.run((other) => other.put("z", "other")));
-  await flushed(fixture, txn, () => txn.put("z", "1"));
+  await writeAndFlush(fixture, txn, () => txn.put("z", "1"));
   for (const call of [() => txn.get("a"), () => txn.ready(), () => txn.scan({}).toArray()]) {
     await rejectsKind(fixture.run((async () => await call())()), "write-conflict");
   }
@@ -191,7 +199,7 @@ test("[TXN-132] transaction() retries after repeated write conflicts in flushes"
     if (runs <= 4) await fixture.txns.run((other) => other.put("z", "other"));
     txn.put("z", `${runs}`);
     await txn.ready();
-  }, EACH));
+  }, FLUSH_EVERY_WRITE));
   assert.equal(runs, 5);
   assert.deepEqual(await fixture.all(), { a: "5", z: "5" });
 });
@@ -200,13 +208,13 @@ test("[TXN-132] a flush waits for the lock of a live transaction", async () => {
   await using fixture = await startFixture();
   const other = await fixture.run(fixture.txns.begin({ mode: "pessimistic" }));
   await fixture.run(other.lock(["a"]));
-  const txn = await fixture.run(fixture.txns.begin(EACH));
+  const txn = await fixture.run(fixture.txns.begin(FLUSH_EVERY_WRITE));
   txn.put("a", "1");
-  const committing = txn.commit({ timeoutMs: 60_000 });
+  const commitPromise = txn.commit({ timeoutMs: 60_000 });
   await fixture.clock.advance(2_000);
   assert.equal(txn.state, "committing");
   await fixture.run(other.rollback());
-  await fixture.run(committing);
+  await fixture.run(commitPromise);
   assert.deepEqual(await fixture.all(), { a: "1" });
 });
 
@@ -214,21 +222,21 @@ test("[TXN-132] in a deadlock with a pessimistic transaction, the pipelined one 
   await using fixture = await startFixture();
   const other = await fixture.run(fixture.txns.begin({ mode: "pessimistic", timeoutMs: 60_000 }));
   await fixture.run(other.lock(["b"]));
-  const txn = await fixture.run(fixture.txns.begin(EACH));
-  await flushed(fixture, txn, () => txn.put("a", "mine"));
+  const txn = await fixture.run(fixture.txns.begin(FLUSH_EVERY_WRITE));
+  await writeAndFlush(fixture, txn, () => txn.put("a", "mine"));
   txn.put("b", "mine");
   const beganAt = fixture.clock.now();
-  const committing = rejectsKind(txn.commit({ timeoutMs: 120_000 }), "write-conflict");
+  const commitPromise = rejectsKind(txn.commit({ timeoutMs: 120_000 }), "write-conflict");
   await fixture.run(other.lock(["a"], { timeoutMs: 60_000 }));
   assert.ok(fixture.clock.now() - beganAt < 30_000);
-  await fixture.run(committing);
+  await fixture.run(commitPromise);
   other.put("a", "other");
   await fixture.run(other.commit());
   assert.deepEqual(await fixture.all(), { a: "other" });
 });
 
 test("[TXN-133] writeThrottleRatio delays the next flush", async () => {
-  const waited = async (writeThrottleRatio: number): Promise<number> => {
+  const measureCommitMs = async (writeThrottleRatio: number): Promise<number> => {
     await using fixture = await startFixture();
     const txn = await fixture.run(fixture.txns.begin({ pipelined: { flushBytes: 1, writeThrottleRatio } }));
     fixture.cluster.faults.add({ method: "KvFlush" }, fault.delay(100));
@@ -240,15 +248,15 @@ test("[TXN-133] writeThrottleRatio delays the next flush", async () => {
     await fixture.run(txn.commit());
     return fixture.clock.now() - beganAt;
   };
-  assert.ok(await waited(0.75) >= await waited(0) + 300);
+  assert.ok(await measureCommitMs(0.75) >= await measureCommitMs(0) + 300);
 });
 
 test("[TXN-134] [T-63] a lost Commit request or response is undetermined, and resolve() returns the outcome", async () => {
   for (const effect of [fault.dropReply(), fault.dropRequest()]) {
     await using fixture = await startFixture();
-    const txn = await fixture.run(fixture.txns.begin(EACH));
-    await flushed(fixture, txn, () => txn.put("a", "1"));
-    await flushed(fixture, txn, () => txn.put("z", "1"));
+    const txn = await fixture.run(fixture.txns.begin(FLUSH_EVERY_WRITE));
+    await writeAndFlush(fixture, txn, () => txn.put("a", "1"));
+    await writeAndFlush(fixture, txn, () => txn.put("z", "1"));
     fixture.cluster.faults.add({ method: "KvCommit" }, effect);
     const error = await fixture.run(txn.commit({ timeoutMs: 5_000 }).catch((error) => error));
     assert.ok(error instanceof UndeterminedError, `${error}`);
@@ -261,8 +269,8 @@ test("[TXN-134] [T-63] a lost Commit request or response is undetermined, and re
 
 test("[TXN-134] a pipelined transaction commits after a reader has pushed its min_commit_ts", async () => {
   await using fixture = await startFixture();
-  const txn = await fixture.run(fixture.txns.begin(EACH));
-  await flushed(fixture, txn, () => txn.put("a", "1"));
+  const txn = await fixture.run(fixture.txns.begin(FLUSH_EVERY_WRITE));
+  await writeAndFlush(fixture, txn, () => txn.put("a", "1"));
   await fixture.clock.advance(25_000);
   const before = await fixture.all();
   const { commitTs } = await fixture.run(txn.commit());
@@ -280,8 +288,8 @@ test("[TXN-134] a commit that fails acceptsCommitTs or the commit wait rolls bac
     await using fixture = await startFixture();
     const errors: unknown[] = [];
     const onCommit = ({ error }: CommitInfo): void => void errors.push(error);
-    const txn = await fixture.run(fixture.txns.begin({ ...EACH, ...options, onCommit }));
-    await flushed(fixture, txn, () => ["a", "z"].forEach((key) => txn.put(key, "1")));
+    const txn = await fixture.run(fixture.txns.begin({ ...FLUSH_EVERY_WRITE, ...options, onCommit }));
+    await writeAndFlush(fixture, txn, () => ["a", "z"].forEach((key) => txn.put(key, "1")));
     const error = await rejectsKind(fixture.run(txn.commit()), kind);
     assert.deepEqual([errors, txn.state], [[error], "rolled-back"]);
     await fixture.clock.advance(1_000);
@@ -293,8 +301,8 @@ test("[TXN-134] a commit that fails acceptsCommitTs or the commit wait rolls bac
 test("[TXN-135] [T-62] rollback removes all locks, even if there is only one key or the last key is a region's start key", async () => {
   for (const keys of [["a"], ["a", "m"], ["m"], ["a", "b", "m", "z"]]) {
     await using fixture = await startFixture();
-    const txn = await fixture.run(fixture.txns.begin(EACH));
-    for (const key of keys) await flushed(fixture, txn, () => txn.put(key, "1"));
+    const txn = await fixture.run(fixture.txns.begin(FLUSH_EVERY_WRITE));
+    for (const key of keys) await writeAndFlush(fixture, txn, () => txn.put(key, "1"));
     assert.deepEqual(await lockedKeys(fixture, fixture.parts), keys);
     await fixture.run(txn.rollback());
     await fixture.clock.advance(1_000);
@@ -306,8 +314,8 @@ test("[TXN-135] [T-62] rollback removes all locks, even if there is only one key
 test("[TXN-135] [T-62] commit resolves the lock on the last flushed key even if it is a region's start key", async () => {
   for (const keys of [["m"], ["a", "m"]]) {
     await using fixture = await startFixture();
-    const txn = await fixture.run(fixture.txns.begin(EACH));
-    for (const key of keys) await flushed(fixture, txn, () => txn.put(key, "1"));
+    const txn = await fixture.run(fixture.txns.begin(FLUSH_EVERY_WRITE));
+    for (const key of keys) await writeAndFlush(fixture, txn, () => txn.put(key, "1"));
     await fixture.run(txn.commit());
     await fixture.clock.advance(1_000);
     assert.deepEqual(await lockedKeys(fixture, fixture.parts), [], `${keys}`);
@@ -316,10 +324,10 @@ test("[TXN-135] [T-62] commit resolves the lock on the last flushed key even if 
 
 test("[TXN-123] [TXN-136] heartbeats keep a long pipelined transaction alive and broadcast its status", async () => {
   await using fixture = await startFixture();
-  const txn = await fixture.run(fixture.txns.begin(EACH));
+  const txn = await fixture.run(fixture.txns.begin(FLUSH_EVERY_WRITE));
   // The TTL counts from startTs, so a late first flush must not write an expired lock.
   await fixture.clock.advance(30_000);
-  await flushed(fixture, txn, () => txn.put("a", "1"));
+  await writeAndFlush(fixture, txn, () => txn.put("a", "1"));
   await fixture.clock.advance(4_000_000);
   assert.ok(fixture.cluster.calls.get("KvTxnHeartBeat") > 100);
   assert.ok(fixture.cluster.calls.get("BroadcastTxnStatus") >= 3 * 100);
@@ -330,8 +338,8 @@ test("[TXN-123] [TXN-136] heartbeats keep a long pipelined transaction alive and
 
 test("[T-61] a transaction that was rolled back by another client stops flushing", async () => {
   await using fixture = await startFixture();
-  const txn = await fixture.run(fixture.txns.begin(EACH));
-  await flushed(fixture, txn, () => txn.put("a", "1"));
+  const txn = await fixture.run(fixture.txns.begin(FLUSH_EVERY_WRITE));
+  await writeAndFlush(fixture, txn, () => txn.put("a", "1"));
   // Rolls back the transaction despite its TTL, as GC does.
   assert.equal(await fixture.run(forceRollback(fixture, txn)), "rolled-back");
   await fixture.clock.advance(15_000);
@@ -351,24 +359,24 @@ async function forceRollback({ parts, clock }: Fixture, txn: Transaction): Promi
 }
 
 test("a callback that throws, is aborted or times out leaves no locks or data", async () => {
-  const ends: readonly ((caller: AbortController) => Promise<void> | void)[] = [
+  const interruptions: readonly ((controller: AbortController) => Promise<void> | void)[] = [
     () => Promise.reject(new Error("enough")),
-    (caller) => caller.abort(new Error("enough")),
+    (controller) => controller.abort(new Error("enough")),
     () => new Promise(() => {}),
   ];
-  for (const end of ends) {
+  for (const end of interruptions) {
     await using fixture = await startFixture();
-    const caller = new AbortController();
-    const running = fixture.txns.run(async (txn) => {
+    const controller = new AbortController();
+    const txnPromise = fixture.txns.run(async (txn) => {
       for (const key of ["a", "m", "z"]) {
         txn.put(key, "1");
         await txn.ready();
       }
       await txn.get("a");
-      await end(caller);
+      await end(controller);
       await txn.get("a");
-    }, { ...EACH, signal: caller.signal, timeoutMs: 60_000 });
-    await assert.rejects(fixture.run(running), /enough|60000 ms/);
+    }, { ...FLUSH_EVERY_WRITE, signal: controller.signal, timeoutMs: 60_000 });
+    await assert.rejects(fixture.run(txnPromise), /enough|60000 ms/);
     await fixture.clock.advance(1_000);
     assert.deepEqual(await lockedKeys(fixture, fixture.parts), []);
     assert.deepEqual(await fixture.all(), {});
@@ -378,8 +386,8 @@ test("a callback that throws, is aborted or times out leaves no locks or data", 
 test("close() rolls back a pipelined transaction", async () => {
   await using fixture = await startFixture();
   const { parts, txns } = await fixture.open();
-  const txn = await fixture.run(txns.begin(EACH));
-  await flushed(fixture, txn, () => ["a", "z"].forEach((key) => txn.put(key, "1")));
+  const txn = await fixture.run(txns.begin(FLUSH_EVERY_WRITE));
+  await writeAndFlush(fixture, txn, () => ["a", "z"].forEach((key) => txn.put(key, "1")));
   await fixture.run(parts.close());
   assert.deepEqual(await lockedKeys(fixture, fixture.parts), []);
   assert.equal(txn.state, "rolled-back");
@@ -392,26 +400,26 @@ test("[TXN-130] a garbage-collected pipelined transaction is rolled back, but on
     void (event.type === "warning" && warnings.push(event.message));
   const client = await connect(cluster, { dataMode: "txn", observe });
   const owners = async (): Promise<bigint[]> => {
-    const found = await Array.fromAsync(client.locks.scan({}));
-    return found.map(({ lockVersion }) => lockVersion);
+    const results = await Array.fromAsync(client.locks.scan({}));
+    return results.map(({ lockVersion }) => lockVersion);
   };
   const flush = async (key: string): Promise<Transaction> => {
-    const txn = await client.begin(EACH);
+    const txn = await client.begin(FLUSH_EVERY_WRITE);
     txn.put(key, "1");
     await until(() => txn.memoryBytes === 0, "the flush arrives");
     return txn;
   };
-  const kept = (await flush("a")).sub("b");
-  const forgotten = await (async () => (await flush("c")).startTs)();
-  assert.deepEqual(await owners(), [kept.startTs, forgotten]);
+  const retainedView = (await flush("a")).sub("b");
+  const leakedStartTs = await (async () => (await flush("c")).startTs)();
+  assert.deepEqual(await owners(), [retainedView.startTs, leakedStartTs]);
   await until(async () => {
     fullGc();
     return (await owners()).length < 2;
   }, "the forgotten transaction is undone");
-  assert.deepEqual(await owners(), [kept.startTs]);
-  assert.ok(warnings.some((message) => message.includes(String(forgotten))), warnings.join());
-  kept.put("", "2");
-  await kept.commit();
+  assert.deepEqual(await owners(), [retainedView.startTs]);
+  assert.ok(warnings.some((message) => message.includes(String(leakedStartTs))), warnings.join());
+  retainedView.put("", "2");
+  await retainedView.commit();
   const keys = await (await client.snapshot()).scanKeys({}).toArray();
   assert.deepEqual(keys.map((key) => utf8Decode(key)), ["a", "b"]);
   await client.close();
@@ -419,7 +427,7 @@ test("[TXN-130] a garbage-collected pipelined transaction is rolled back, but on
 
 test("concurrent update() calls on one key lose no update across flushes", async () => {
   await using fixture = await startFixture();
-  const txn = await fixture.run(fixture.txns.begin(EACH));
+  const txn = await fixture.run(fixture.txns.begin(FLUSH_EVERY_WRITE));
   const add = () =>
     txn.update("n", async (value) => {
       const next = Number(value === undefined ? "0" : utf8Decode(value)) + 1;
@@ -434,15 +442,15 @@ test("concurrent update() calls on one key lose no update across flushes", async
 
 test("update() sees a write that was flushed while its callback ran", async () => {
   await using fixture = await startFixture();
-  const txn = await fixture.run(fixture.txns.begin(EACH));
-  const one = txn.update("n", async () => {
+  const txn = await fixture.run(fixture.txns.begin(FLUSH_EVERY_WRITE));
+  const updatePromise = txn.update("n", async () => {
     await new Promise<void>((resolve) => fixture.clock.timer(50, resolve));
     return `${Number(utf8Decode(await txn.get("n") ?? new Uint8Array([48]))) + 1}`;
   });
   txn.put("n", "5");
   await fixture.run(txn.ready());
   await fixture.run(txn.scan({}).toArray());
-  await fixture.run(one);
+  await fixture.run(updatePromise);
   assert.equal(utf8Decode(await fixture.run(txn.get("n")) ?? new Uint8Array()), "6");
 });
 
@@ -475,40 +483,40 @@ test("[TXN-131] random reads and writes match an in-memory model across flushes"
     const sorted = (start = "", end = "~"): [string, string][] =>
       [...model].filter(([name]) => name >= start && name < end).sort(([a], [b]) => a < b ? -1 : 1);
     for (let step = 0; step < 60; step++) {
-      const what = `seed ${seed}, step ${step}`;
+      const label = `seed ${seed}, step ${step}`;
       const kind = random.int(8);
       if (kind < 3) { for (let count = random.int(6); count >= 0; count--) write(); }
       else if (kind === 3) await fixture.run(txn.ready());
       else if (kind === 4) {
         const name = key();
         const value = await fixture.run(txn.get(name));
-        assert.equal(value && utf8Decode(value), model.get(name), what);
+        assert.equal(value && utf8Decode(value), model.get(name), label);
       } else if (kind === 5) {
         const names = Array.from({ length: 10 }, key);
-        const found = await fixture.run(txn.batchGet(names));
+        const results = await fixture.run(txn.batchGet(names));
         for (const name of names) {
-          const value = found.get(name);
-          assert.equal(value && utf8Decode(value), model.get(name), what);
+          const value = results.get(name);
+          assert.equal(value && utf8Decode(value), model.get(name), label);
         }
       } else if (kind === 6) {
         const [start, limit] = [key(), 1 + random.int(20)];
-        const found = await fixture.run(txn.scan({ start }, { limit }).toArray());
-        const texts = found.map(({ key, value }) => [utf8Decode(key), utf8Decode(value)]);
-        assert.deepEqual(texts, sorted(start).slice(0, limit), what);
+        const results = await fixture.run(txn.scan({ start }, { limit }).toArray());
+        const texts = results.map(({ key, value }) => [utf8Decode(key), utf8Decode(value)]);
+        assert.deepEqual(texts, sorted(start).slice(0, limit), label);
       } else {
         // Writes during the scan must not affect the remaining keys.
-        const seen: string[] = [];
+        const scannedKeys: string[] = [];
         await fixture.run((async () => {
           for await (const { key: at, value } of txn.scan({}, { batchSize: 3 })) {
             const name = utf8Decode(at);
-            assert.equal(utf8Decode(value), model.get(name), `${what} at ${name}`);
-            seen.push(name);
+            assert.equal(utf8Decode(value), model.get(name), `${label} at ${name}`);
+            scannedKeys.push(name);
             if (random.int(3) > 0) continue;
             txn.put(name, "passed");
             model.set(name, "passed");
           }
         })());
-        assert.deepEqual(seen, [...seen].sort(), what);
+        assert.deepEqual(scannedKeys, [...scannedKeys].sort(), label);
       }
     }
     await fixture.run(txn.commit());
@@ -518,7 +526,7 @@ test("[TXN-131] random reads and writes match an in-memory model across flushes"
 
 test("[TXN-086] an assertion still applies if its key is written after the next flush", async () => {
   await using fixture = await startFixture();
-  const txn = await fixture.run(fixture.txns.begin({ ...EACH, assertions: "strict" }));
+  const txn = await fixture.run(fixture.txns.begin({ ...FLUSH_EVERY_WRITE, assertions: "strict" }));
   txn.assertExists("z");
   txn.put("a", "1");
   await fixture.run(txn.get("a"));
@@ -566,13 +574,13 @@ test("[TXN-130] unsupported options and methods are rejected with an explanation
 
 test("[TXN-131] rollbackTo() undoes buffered writes and fails after a flush", async () => {
   await using fixture = await startFixture();
-  const txn = await fixture.run(fixture.txns.begin(EACH));
+  const txn = await fixture.run(fixture.txns.begin(FLUSH_EVERY_WRITE));
   txn.put("a", "1");
   const savepoint = txn.savepoint();
   txn.put("a", "2");
   txn.delete("b");
   txn.rollbackTo(savepoint);
-  await flushed(fixture, txn, () => txn.put("c", "1"));
+  await writeAndFlush(fixture, txn, () => txn.put("c", "1"));
   assert.throws(() => txn.rollbackTo(savepoint), /flushed its writes/);
   await fixture.run(txn.commit());
   assert.deepEqual(await fixture.all(), { a: "1", c: "1" });
@@ -587,11 +595,11 @@ test("a collection maintains its indexes in a pipelined transaction", async () =
     indexes: {},
     unique: { byPlate: (car) => car.plate },
   });
-  const txn = await fixture.run(fixture.txns.begin(EACH));
-  const own = cars.in(txn);
-  for (let id = 0; id < 20; id++) await fixture.run(own.insert(`${id}`, { plate: `A${id}` }));
-  await fixture.run(own.put("3", { plate: "B" }));
-  await assert.rejects(fixture.run(own.put("4", { plate: "B" })), UniqueIndexError);
+  const txn = await fixture.run(fixture.txns.begin(FLUSH_EVERY_WRITE));
+  const carsInTxn = cars.in(txn);
+  for (let id = 0; id < 20; id++) await fixture.run(carsInTxn.insert(`${id}`, { plate: `A${id}` }));
+  await fixture.run(carsInTxn.put("3", { plate: "B" }));
+  await assert.rejects(fixture.run(carsInTxn.put("4", { plate: "B" })), UniqueIndexError);
   await fixture.run(txn.commit());
   await fixture.run(fixture.txns.run(async (next) => {
     const [b, a3, a4] = await Promise.all(["B", "A3", "A4"].map((plate) => cars.in(next).byPlate.get(plate)));
@@ -606,8 +614,8 @@ test("[TXN-131] [T-34] a scan finds flushed writes after a key with shared locks
     await fixture.run(other.lock([`own${reader}`]));
     await fixture.run(other.lock(["b"], { shared: true }));
   }
-  const txn = await fixture.run(fixture.txns.begin(EACH));
-  await flushed(fixture, txn, () => ["a", "c", "d"].forEach((key) => txn.put(key, "1")));
+  const txn = await fixture.run(fixture.txns.begin(FLUSH_EVERY_WRITE));
+  await writeAndFlush(fixture, txn, () => ["a", "c", "d"].forEach((key) => txn.put(key, "1")));
   for (const batchSize of [1, 2, 3, 4, undefined]) {
     const keys = await fixture.run(txn.scanKeys({}, { batchSize }).toArray());
     assert.deepEqual(keys.map((key) => utf8Decode(key)), ["a", "c", "d"], `${batchSize}`);

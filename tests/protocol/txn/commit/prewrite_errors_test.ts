@@ -45,13 +45,13 @@ test("[TXN-076] AlreadyExist for a key that was not inserted is a protocol error
 test("[TXN-076] a prewrite fails with a write conflict on the lock of a younger transaction", async () => {
   await using fixture = await CommitFixture.start();
   const txn = await fixture.beginWithWrites(["a"], { commit: "2pc" });
-  const later = await fixture.base.ts();
-  await fixture.base.prewrite(["a"], { startTs: later });
+  const youngerTs = await fixture.base.ts();
+  await fixture.base.prewrite(["a"], { startTs: youngerTs });
   fixture.clearSent();
   const error = await failureOf(fixture.run(txn.commit())) as WriteConflictError;
   assert.deepEqual(
     [error.kind, error.key, error.startTs, error.conflictTs, error.conflictCommitTs, error.reason],
-    ["write-conflict", bytes("a"), txn.startTs, later, 0n, "optimistic"],
+    ["write-conflict", bytes("a"), txn.startTs, youngerTs, 0n, "optimistic"],
   );
   assert.deepEqual(fixture.bodies("CheckTxnStatus"), []);
 });
@@ -67,10 +67,15 @@ test("[TXN-076] a prewrite waits for an older lock until it expires, then resolv
   const waitedMs = fixture.clock.now() - before;
   assert.ok(waitedMs >= 1_000 && waitedMs < 4_000, String(waitedMs));
   const checks = fixture.bodies("CheckTxnStatus").map((
-    one,
-  ) => [textOf([one.primaryKey])[0], one.lockTs, one.callerStartTs, one.resolvingPessimisticLock]);
+    request,
+  ) => [
+    textOf([request.primaryKey])[0],
+    request.lockTs,
+    request.callerStartTs,
+    request.resolvingPessimisticLock,
+  ]);
   assert.ok(checks.length > 1);
-  for (const one of checks) assert.deepEqual(one, ["a", older, txn.startTs, false]);
+  for (const request of checks) assert.deepEqual(request, ["a", older, txn.startTs, false]);
   assert.deepEqual(await fixture.read("a"), ["a"]);
 });
 
@@ -163,10 +168,10 @@ test("[TXN-086] [T-46] an assertion that failed at lock time is reported only if
   assert.deepEqual(await fixture.locked(), []);
 
   // A lost pessimistic lock may have caused the assertion failure, so it takes precedence.
-  const lost = await locked();
+  const lostLockTxn = await locked();
   fixture.cluster.losePessimisticLocks("a");
   await fixture.base.put("a");
-  await assert.rejects(fixture.run(lost.commit()), { kind: "txn-aborted" });
+  await assert.rejects(fixture.run(lostLockTxn.commit()), { kind: "txn-aborted" });
 });
 
 test('[TXN-086] assertions "off" ignores a false assertion', async () => {
@@ -220,10 +225,13 @@ test("[TXN-035] [TXN-082] [T-13] [T-15] a CheckNotExists key is neither the prim
     );
     assert.deepEqual(new Set(prewrites.map(({ primaryLock }) => textOf([primaryLock])[0])), new Set(["b"]));
     // Async commit is disabled, because recovery could not determine whether the check passed.
-    assert.deepEqual(prewrites.map((one) => [one.useAsyncCommit, one.secondaries]), [[false, []], [
-      false,
-      [],
-    ]]);
+    assert.deepEqual(prewrites.map((request) => [request.useAsyncCommit, request.secondaries]), [
+      [false, []],
+      [
+        false,
+        [],
+      ],
+    ]);
     assert.deepEqual(fixture.bodies("Commit").flatMap(({ keys }) => textOf(keys)).sort(), ["b", "c", "x"]);
     assert.deepEqual(await fixture.locked(), []);
   }
@@ -234,7 +242,7 @@ for (const commit of ["2pc", "async", "1pc"] as const) {
     await using fixture = await CommitFixture.start();
     await fixture.base.put("y");
     fixture.clearSent();
-    const only = async (...keys: string[]): Promise<unknown> => {
+    const commitChecksOnly = async (...keys: string[]): Promise<unknown> => {
       const txn = await fixture.begin({ commit });
       for (const key of keys) {
         txn.insert(key, "1");
@@ -242,12 +250,12 @@ for (const commit of ["2pc", "async", "1pc"] as const) {
       }
       return await fixture.run(txn.commit());
     };
-    await only("a", "x");
+    await commitChecksOnly("a", "x");
     await fixture.settle();
     // The first key serves as a placeholder primary; no lock refers to it.
     assert.deepEqual(textOf([fixture.bodies("Prewrite")[0]?.primaryLock ?? bytes("none")]), ["a"]);
     assert.deepEqual([fixture.bodies("Commit"), await fixture.locked()], [[], []]);
-    await assert.rejects(only("a", "y"), { kind: "key-exists" });
+    await assert.rejects(commitChecksOnly("a", "y"), { kind: "key-exists" });
   });
 }
 
@@ -284,11 +292,16 @@ test("[TXN-035] the primary of a pessimistic transaction is the smallest key of 
 
 test("[TXN-034] [TXN-037] [T-44] a filtered write is dropped, and its pessimistic lock is released", async () => {
   await using fixture = await CommitFixture.start();
-  const seen: unknown[] = [];
+  const filterCalls: unknown[] = [];
   const txn = await fixture.begin({
     mode: "pessimistic",
     filter: ({ key, value, isInsert, isLocked }) => {
-      seen.push([...textOf([key]), value === undefined ? undefined : textOf([value])[0], isInsert, isLocked]);
+      filterCalls.push([
+        ...textOf([key]),
+        value === undefined ? undefined : textOf([value])[0],
+        isInsert,
+        isLocked,
+      ]);
       return key[0] === "d".charCodeAt(0);
     },
   });
@@ -301,7 +314,7 @@ test("[TXN-034] [TXN-037] [T-44] a filtered write is dropped, and its pessimisti
   fixture.clearSent();
   await fixture.run(txn.commit());
   await fixture.settle();
-  assert.deepEqual(seen, [
+  assert.deepEqual(filterCalls, [
     ["a", "1", false, true],
     ["b", "2", true, false],
     ["c", undefined, false, true],
@@ -323,13 +336,13 @@ test("[TXN-034] [TXN-037] [T-44] a filtered write is dropped, and its pessimisti
 test("[TXN-037] a filter that throws fails the commit, and one that drops every write sends no request", async () => {
   await using fixture = await CommitFixture.start();
   const reason = new Error("no");
-  const failing = await fixture.beginWithWrites(["a"], {
+  const failingTxn = await fixture.beginWithWrites(["a"], {
     filter: () => {
       throw reason;
     },
   });
-  assert.equal(await failureOf(fixture.run(failing.commit())), reason);
-  assert.equal(failing.state, "rolled-back");
+  assert.equal(await failureOf(fixture.run(failingTxn.commit())), reason);
+  assert.equal(failingTxn.state, "rolled-back");
   const empty = await fixture.beginWithWrites(["a"], { filter: () => false });
   assert.deepEqual(await fixture.run(empty.commit()), { commitTs: undefined, path: "none" });
   assert.deepEqual(fixture.order(), []);
@@ -360,17 +373,17 @@ test("[TXN-123] heartbeats keep the primary alive during a slow commit and stop 
 test("[TXN-123] a commit that waits for a lock sends no heartbeats, so a deadlock ends when its lock TTL expires", async () => {
   for (const commit of ["auto", "2pc"] as const) {
     await using fixture = await CommitFixture.start();
-    const locking = await fixture.begin({ mode: "pessimistic" });
-    await fixture.run(locking.getForUpdate("x"));
-    locking.put("x", "locked");
+    const pessimisticTxn = await fixture.begin({ mode: "pessimistic" });
+    await fixture.run(pessimisticTxn.getForUpdate("x"));
+    pessimisticTxn.put("x", "locked");
     // Prewrites "a" and waits for "x", whose holder then requests "a".
     const committing = await fixture.beginWithWrites(["a", "x"], { commit });
     const before = fixture.clock.now();
     const failed = failureOf(committing.commit());
     await fixture.settle(100);
-    const locked = locking.getForUpdate("a").then(async () => {
-      locking.put("a", "locked");
-      await locking.commit();
+    const locked = pessimisticTxn.getForUpdate("a").then(async () => {
+      pessimisticTxn.put("a", "locked");
+      await pessimisticTxn.commit();
       return fixture.clock.now();
     });
     const [doneAt, { kind }] = await fixture.run(Promise.all([locked, failed])) as [number, { kind: string }];
@@ -391,8 +404,8 @@ test("[TXN-076] [T-36] of two transactions that prewrite each other's keys, the 
   fixture.fault({ method: "KvPrewrite", regionId: first, skip: 1, times: 1 }, fault.delay(1_000));
   const before = fixture.clock.now();
   const committing = [failureOf(older.commit()), younger.commit().then(() => "committed")];
-  const ends = await fixture.run(Promise.all(committing)) as [{ kind: string }, string];
-  assert.deepEqual([ends[0].kind, ends[1]], ["write-conflict", "committed"]);
+  const outcomes = await fixture.run(Promise.all(committing)) as [{ kind: string }, string];
+  assert.deepEqual([outcomes[0].kind, outcomes[1]], ["write-conflict", "committed"]);
   assert.ok(fixture.clock.now() - before < 10_000);
   assert.deepEqual(await fixture.read("a", "x"), ["younger", "younger"]);
 });

@@ -231,9 +231,9 @@ test("[TXN-038] [TXN-074] [TXN-079] Prewrite and Commit carry disk_full_opt and 
       text(context.resourceGroupTag),
       context.maxExecutionDurationMs > 0n,
     ]);
-  const ofWrite = [2, true, 1, 7n, "leader_test", "group", "tag", true];
-  assert.deepEqual(read("Prewrite"), [ofWrite, ofWrite]);
-  assert.deepEqual(read("Commit"), [ofWrite, ofWrite]);
+  const writeContext = [2, true, 1, 7n, "leader_test", "group", "tag", true];
+  assert.deepEqual(read("Prewrite"), [writeContext, writeContext]);
+  assert.deepEqual(read("Commit"), [writeContext, writeContext]);
   assert.deepEqual(read("PessimisticLock")[0], [2, true, 0, 0n, "leader_test", "group", "tag", true]);
 });
 
@@ -292,8 +292,8 @@ test("[TXN-075] [T-12] the lock TTL of a pessimistic async commit extends past m
   await fixture.run(txn.commit());
   const [request] = fixture.bodies("Prewrite");
   assert.ok(request?.useAsyncCommit === true);
-  const lastMs = (request.maxCommitTs >> 18n) - (request.startVersion >> 18n);
-  assert.equal(request.lockTtl, lastMs + 1n);
-  assert.equal(request.maxCommitTs - request.startVersion, timestampOf(lastMs, 0n));
-  assert.ok(lastMs >= 30_000n);
+  const windowMs = (request.maxCommitTs >> 18n) - (request.startVersion >> 18n);
+  assert.equal(request.lockTtl, windowMs + 1n);
+  assert.equal(request.maxCommitTs - request.startVersion, timestampOf(windowMs, 0n));
+  assert.ok(windowMs >= 30_000n);
 });

@@ -7,7 +7,7 @@ import { test } from "node:test";
 import { sharding } from "../../../helpers/shard.ts";
 import { type HelperKind, runPoint } from "./fault_points.ts";
 
-const LEAVE_LOCKS = [
+const LOCK_LEAVING_PATHS = [
   "optimistic 2PC",
   "optimistic async commit",
   "pessimistic 2PC",
@@ -16,30 +16,32 @@ const LEAVE_LOCKS = [
 const KINDS: readonly HelperKind[] = ["reads", "writes", "locks"];
 
 /** The number of crash points tested at the start and at the end of the second client's requests. */
-const EDGE = 10;
+const EDGE_POINTS = 10;
 
 const isInShard = sharding();
 let sweeps = 0;
 let pointCount = 0;
 
-for (const path of LEAVE_LOCKS) {
+for (const path of LOCK_LEAVING_PATHS) {
   for (const kind of KINDS) {
     if (!isInShard()) continue;
     sweeps++;
     test(`[T-21] [T-28] [T-29] ${path} is atomic even if a second client crashes while resolving its locks (second client ${kind})`, async () => {
-      const whole = { path, event: "nothing", eventAt: 0 } as const;
-      const { requests } = await runPoint({ ...whole, crashesAfter: Infinity });
+      const basePoint = { path, event: "nothing", eventAt: 0 } as const;
+      const { requests } = await runPoint({ ...basePoint, crashesAfter: Infinity });
       for (let crashesAfter = 0; crashesAfter < requests; crashesAfter++) {
         const { helperRequests } = await runPoint({
-          ...whole,
+          ...basePoint,
           crashesAfter,
           helper: { kind, crashesAfter: Infinity },
         });
         pointCount++;
         for (let helperCrashesAfter = 0; helperCrashesAfter < helperRequests; helperCrashesAfter++) {
           // The requests in between are identical retries until the lock expires.
-          if (helperCrashesAfter >= EDGE && helperCrashesAfter < helperRequests - EDGE) continue;
-          await runPoint({ ...whole, crashesAfter, helper: { kind, crashesAfter: helperCrashesAfter } });
+          if (helperCrashesAfter >= EDGE_POINTS && helperCrashesAfter < helperRequests - EDGE_POINTS) {
+            continue;
+          }
+          await runPoint({ ...basePoint, crashesAfter, helper: { kind, crashesAfter: helperCrashesAfter } });
           pointCount++;
         }
       }
@@ -50,5 +52,5 @@ for (const path of LEAVE_LOCKS) {
 test("enough two-client fault points were run for this shard", () => {
   console.log(`${pointCount} fault points were run`);
   // More than 300 across all shards.
-  assert.ok(pointCount > 300 * sweeps / (LEAVE_LOCKS.length * KINDS.length));
+  assert.ok(pointCount > 300 * sweeps / (LOCK_LEAVING_PATHS.length * KINDS.length));
 });

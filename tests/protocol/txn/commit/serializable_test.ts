@@ -75,14 +75,14 @@ function sleep(clock: ManualClock, ms: number): Promise<void> {
 }
 
 /** Commits, and returns the protocol and the requests of each round trip. */
-async function commitOf({ sent }: Fixture, txn: Transaction): Promise<string[]> {
+async function traceCommit({ sent }: Fixture, txn: Transaction): Promise<string[]> {
   sent.length = 0;
   const { path } = await txn.commit();
   const rounds = Map.groupBy(sent, ({ at }) => at).values();
   return [path, ...Array.from(rounds, (calls) => calls.map(({ method }) => method).sort().join(" "))];
 }
 
-async function conflictOf(commit: Promise<unknown>): Promise<WriteConflictError> {
+async function expectValidationConflict(commit: Promise<unknown>): Promise<WriteConflictError> {
   const error = await rejectsKind(commit, "write-conflict");
   assert.ok(error instanceof WriteConflictError);
   assert.deepEqual([error.reason, error.retry], ["read-validation", "transaction"]);
@@ -94,11 +94,11 @@ test("read validation is skipped if a transaction is read-only or writes every k
     for (const mode of ["optimistic", "pessimistic"] as const) {
       const reader = await fixture.client.begin({ mode, maxReadSetBytes: 1 });
       await Promise.all([reader.get("a"), reader.scan({}).toArray(), reader.count({})]);
-      assert.deepEqual(await commitOf(fixture, reader), ["none"]);
+      assert.deepEqual(await traceCommit(fixture, reader), ["none"]);
       const writer = await fixture.client.begin({ mode });
       await writer.update("a", () => mode);
       await writer.getForUpdate("b");
-      assert.deepEqual(await commitOf(fixture, writer), ["1pc", "KvPrewrite"]);
+      assert.deepEqual(await traceCommit(fixture, writer), ["1pc", "KvPrewrite"]);
     }
   }));
 
@@ -110,7 +110,7 @@ test("read validation takes one round trip to the leaders of all regions", () =>
     await txn.scan({}, { reverse: true }).toArray();
     txn.put("d", "1");
     const validation = "KvBatchGet KvBatchGet KvScan KvScan KvScan KvScan KvScan";
-    assert.deepEqual(await commitOf(fixture, txn), ["2pc", "KvPrewrite", validation, "KvCommit"]);
+    assert.deepEqual(await traceCommit(fixture, txn), ["2pc", "KvPrewrite", validation, "KvCommit"]);
     const versions = fixture.sent.flatMap(({ request }) => (request as { version?: bigint }).version ?? []);
     assert.deepEqual(new Set(versions), new Set([txn.commitTs]));
   }));
@@ -122,13 +122,13 @@ for (const mode of ["optimistic", "pessimistic"] as const) {
       await txn.get("q");
       txn.put("a", "new");
       fixture.cluster.faults.add({ method: "KvCommit" }, fault.delay(200));
-      const committing = commitOf(fixture, txn);
+      const commitPromise = traceCommit(fixture, txn);
       await sleep(fixture.clock, 100);
       assert.equal(
         utf8Decode(await (await fixture.other.snapshot()).get("a") ?? assert.fail("absent")),
         "new",
       );
-      assert.deepEqual((await committing).slice(-3), ["KvPrewrite", "KvBatchGet", "KvCommit"]);
+      assert.deepEqual((await commitPromise).slice(-3), ["KvPrewrite", "KvBatchGet", "KvCommit"]);
     }));
 }
 
@@ -138,7 +138,7 @@ test("if two serializable commits wait for each other's locks, the younger one s
     await Promise.all([older.get("a"), younger.get("q")]);
     older.put("q", "1");
     younger.put("a", "1");
-    const [error] = await Promise.all([conflictOf(older.commit()), younger.commit()]);
+    const [error] = await Promise.all([expectValidationConflict(older.commit()), younger.commit()]);
     assert.equal(error.conflictTs, younger.startTs);
   }));
 
@@ -149,10 +149,10 @@ test("read validation does not wait for a younger transaction whose primary is b
     older.put("a", "older");
     for (const key of ["a", "q"]) younger.put(key, "younger");
     cluster.faults.add({ method: "KvBatchGet", times: 1 }, fault.delay(50));
-    const failing = conflictOf(older.commit());
+    const conflictPromise = expectValidationConflict(older.commit());
     await sleep(clock, 10);
     await younger.commit();
-    assert.equal((await failing).conflictTs, younger.startTs);
+    assert.equal((await conflictPromise).conflictTs, younger.startTs);
   }));
 
 test("validation stops waiting for the lock of a stalled older commit", () =>
@@ -162,22 +162,22 @@ test("validation stops waiting for the lock of a stalled older commit", () =>
     older.put("q", "1");
     younger.put("a", "1");
     cluster.faults.add({ method: "KvCommit", times: 1 }, fault.delay(2_500));
-    const committing = older.commit();
+    const commitPromise = older.commit();
     await sleep(clock, 50);
-    assert.equal((await conflictOf(younger.commit())).conflictTs, older.startTs);
-    await committing;
+    assert.equal((await expectValidationConflict(younger.commit())).conflictTs, older.startTs);
+    await commitPromise;
   }));
 
 test("a validated commit's commitTs exceeds a conflicting version's, even if that version is ahead of the TSO", () => {
-  let ahead = 0n;
+  let futureTs = 0n;
   return withFixture({
     // Simulates a key that 1PC committed at a timestamp ahead of the TSO.
     interceptors: [async (call, next) => {
       const reply = await next(call);
       if (call.method !== "KvPessimisticLock") return reply;
       const { results } = reply as { results: object[] };
-      ahead = (call.request as { forUpdateTs: bigint }).forUpdateTs + (100n << 18n);
-      return { ...reply as object, results: [{ ...results[0], type: 1, lockedWithConflictTs: ahead }] };
+      futureTs = (call.request as { forUpdateTs: bigint }).forUpdateTs + (100n << 18n);
+      return { ...reply as object, results: [{ ...results[0], type: 1, lockedWithConflictTs: futureTs }] };
     }, (call, next) => {
       const request = { ...call.request as object, forUpdateTsConstraints: [] };
       return next(call.method === "KvPrewrite" ? { ...call, request } : call);
@@ -186,7 +186,7 @@ test("a validated commit's commitTs exceeds a conflicting version's, even if tha
     const txn = await client.begin({ mode: "pessimistic" });
     await txn.get("q");
     await txn.update("a", () => "1");
-    assert.ok(((await txn.commit()).commitTs ?? 0n) > ahead);
+    assert.ok(((await txn.commit()).commitTs ?? 0n) > futureTs);
   });
 });
 
@@ -197,10 +197,10 @@ test("read validation covers a key that was inserted and then deleted", () =>
     txn.delete("q");
     txn.put("a", "q was free");
     cluster.faults.add({ method: "KvPrewrite", key: "a", times: 1 }, fault.delay(100));
-    const failing = conflictOf(txn.commit());
+    const conflictPromise = expectValidationConflict(txn.commit());
     await sleep(clock, 10);
     await other.transaction((txn) => txn.put("q", "taken"));
-    assert.equal(utf8Decode((await failing).key), "q");
+    assert.equal(utf8Decode((await conflictPromise).key), "q");
   }));
 
 test("a serialization conflict error includes the key and range, redacted unless revealKeys is set", async () => {
@@ -210,11 +210,14 @@ test("a serialization conflict error includes the key and range, redacted unless
       await txn.scan({ start: "a", end: "c" }).toArray();
       await other.transaction((txn) => txn.put("bb", "1"));
       txn.put("q", "1");
-      const { message, key, range } = await conflictOf(txn.commit());
-      const place = revealKeys
+      const { message, key, range } = await expectValidationConflict(txn.commit());
+      const keyDescription = revealKeys
         ? "6262 in the scanned range [61, 63)"
         : "<redacted> (2 bytes) in the scanned range [<redacted> (1 byte), <redacted> (1 byte))";
-      assert.equal(message, `Serialization conflict on key ${place}: inserted by a concurrent transaction`);
+      assert.equal(
+        message,
+        `Serialization conflict on key ${keyDescription}: inserted by a concurrent transaction`,
+      );
       assert.deepEqual(
         [key, range?.start, range?.end].map((bytes) => bytes && utf8Decode(bytes)),
         ["bb", "a", "c"],
@@ -250,9 +253,13 @@ test("unsupported option combinations are rejected, and a transaction can overri
       await assert.rejects(client.begin({ isolation } as BeginOptions), /"isolation"/);
       await assert.rejects(connect(cluster, { isolation } as ConnectOptions), /"isolation"/);
     }
-    const begun = [client.begin(), other.begin(), client.begin({ pipelined: true, isolation: "snapshot" })];
+    const txnPromises = [
+      client.begin(),
+      other.begin(),
+      client.begin({ pipelined: true, isolation: "snapshot" }),
+    ];
     assert.deepEqual(
-      (await Promise.all(begun)).map((txn) => txn.isolation),
+      (await Promise.all(txnPromises)).map((txn) => txn.isolation),
       ["serializable", "snapshot", "snapshot"],
     );
     await other.transaction((txn) => txn.put("job", "1"));
@@ -284,11 +291,11 @@ test("the library's internal transactions ignore a default isolation level of se
   return withFixture({ observe: ({ type }) => void events.push(type) }, async ({ client }) => {
     const kv = openKv(client, { sweepEveryMs: 0 });
     const delivered = Promise.withResolvers<unknown>();
-    const listening = kv.listenQueue(delivered.resolve);
+    const listener = kv.listenQueue(delivered.resolve);
     await kv.atomic().check({ key: ["a"], versionstamp: null }).sum(["b"], 1n).enqueue("job").commit();
     assert.equal(await delivered.promise, "job");
     kv.close();
-    await listening;
+    await listener;
     const text = { key: codec.utf8, value: codec.utf8 };
     const sessions = defineExpiring({ prefix: "session/", ...text });
     const users = defineCollection({ prefix: "user/", ...text, indexes: { byCity: (city) => city } });

@@ -29,7 +29,7 @@ async function commitUndetermined(
 }
 
 /** Matches prewrites by region, because a match by key would also hit `primary_lock`. */
-function ofRegion(
+function matchRegionPrewrites(
   fixture: CommitFixture,
   key: string,
 ): { readonly method: string; readonly regionId: bigint } {
@@ -37,16 +37,18 @@ function ofRegion(
 }
 
 /** Asserts that the key's first version was committed at `around`, and returns that timestamp. */
-async function versionOf(fixture: CommitFixture, key: string, around: Timestamp): Promise<bigint> {
+async function assertCommitTs(fixture: CommitFixture, key: string, around: Timestamp): Promise<bigint> {
   const valueAt = async (ts: bigint): Promise<Uint8Array | undefined> =>
     await fixture.run((await fixture.base.snapshot({ ts: ts as Timestamp })).get(key));
-  const [at, before] = [await valueAt(around), await valueAt(around - 1n)];
-  assert.ok(at !== undefined && before === undefined, "no version begins at this timestamp");
+  const [valueAtCommitTs, before] = [await valueAt(around), await valueAt(around - 1n)];
+  assert.ok(valueAtCommitTs !== undefined && before === undefined, "no version begins at this timestamp");
   return around;
 }
 
-for (const [what, effect] of [["response", fault.dropReply()], ["request", fault.dropRequest()]] as const) {
-  test(`[TXN-079] [T-01] [T-21] commit is undetermined but resolvable if every ${what} of the primary's Commit is lost`, async () => {
+for (
+  const [lostMessage, effect] of [["response", fault.dropReply()], ["request", fault.dropRequest()]] as const
+) {
+  test(`[TXN-079] [T-01] [T-21] commit is undetermined but resolvable if every ${lostMessage} of the primary's Commit is lost`, async () => {
     await using fixture = await CommitFixture.start(SHORT_ATTEMPTS);
     const txn = await fixture.beginWithWrites(["a", "x"], { commit: "2pc" });
     const rule = fixture.fault({ method: "KvCommit" }, effect);
@@ -55,11 +57,11 @@ for (const [what, effect] of [["response", fault.dropReply()], ["request", fault
     assert.equal((error.cause as { kind?: string }).kind, "timeout");
     rule.remove();
     const outcome = await fixture.run(error.resolve());
-    assert.equal(outcome.state, what === "response" ? "committed" : "rolled-back");
+    assert.equal(outcome.state, lostMessage === "response" ? "committed" : "rolled-back");
     if (outcome.state === "committed") {
       assert.ok(outcome.commitTs !== undefined && outcome.commitTs > txn.startTs);
     }
-    const expected = what === "response" ? ["a", "x"] : [undefined, undefined];
+    const expected = lostMessage === "response" ? ["a", "x"] : [undefined, undefined];
     assert.deepEqual(await fixture.read("a", "x"), expected);
   });
 }
@@ -81,7 +83,7 @@ test("[TXN-079] [T-02] a Commit retried after a lost response succeeds at the sa
   fixture.fault("KvCommit", fault.dropReply());
   const { commitTs } = await fixture.run(txn.commit());
   assert.ok(commitTs !== undefined);
-  assert.equal(await versionOf(fixture, "a", commitTs), commitTs);
+  assert.equal(await assertCommitTs(fixture, "a", commitTs), commitTs);
   assert.equal(fixture.bodies("Commit").length, 2);
 });
 
@@ -89,12 +91,12 @@ test("[TXN-079] [T-02] a key error after a lost Commit request is a definite fai
   await using fixture = await CommitFixture.start(SHORT_ATTEMPTS);
   const txn = await fixture.beginWithWrites(["a", "x"], { commit: "2pc" });
   fixture.fault("KvCommit", fault.dropRequest());
-  const committing = failureOf(txn.commit());
+  const commitPromise = failureOf(txn.commit());
   await fixture.settle(500);
   // A reader rolls back the expired transaction.
   fixture.cluster.jumpTso(60_000);
   assert.deepEqual(await fixture.read("a"), [undefined]);
-  const error = await fixture.run(committing) as { kind: string };
+  const error = await fixture.run(commitPromise) as { kind: string };
   assert.equal(error.kind, "txn-aborted");
   await fixture.settle();
   assert.deepEqual([txn.state, fixture.bodies("BatchRollback").length], ["rolled-back", 2]);
@@ -163,16 +165,21 @@ for (const commit of ["async", "1pc"] as const) {
     assert.equal(fixture.bodies("Prewrite").length, 1);
   });
 
-  for (const [what, effect] of [["response", fault.dropReply()], ["request", fault.dropRequest()]] as const) {
-    test(`[TXN-096] [T-03] commit is undetermined but resolvable if every ${what} of the primary's prewrite is lost (${commit})`, async () => {
+  for (
+    const [lostMessage, effect] of [["response", fault.dropReply()], [
+      "request",
+      fault.dropRequest(),
+    ]] as const
+  ) {
+    test(`[TXN-096] [T-03] commit is undetermined but resolvable if every ${lostMessage} of the primary's prewrite is lost (${commit})`, async () => {
       await using fixture = await CommitFixture.start(SHORT_ATTEMPTS);
       const txn = await fixture.beginWithWrites(commit === "async" ? ["a", "x"] : ["a", "b"], { commit });
-      const rule = fixture.fault(ofRegion(fixture, "a"), effect);
+      const rule = fixture.fault(matchRegionPrewrites(fixture, "a"), effect);
       const error = await commitUndetermined(fixture, txn);
       rule.remove();
       const outcome = await fixture.run(error.resolve());
-      assert.equal(outcome.state, what === "response" ? "committed" : "rolled-back");
-      assert.deepEqual(await fixture.read("a"), [what === "response" ? "a" : undefined]);
+      assert.equal(outcome.state, lostMessage === "response" ? "committed" : "rolled-back");
+      assert.deepEqual(await fixture.read("a"), [lostMessage === "response" ? "a" : undefined]);
     });
   }
 
@@ -183,7 +190,7 @@ for (const commit of ["async", "1pc"] as const) {
     const { commitTs, path } = await fixture.run(txn.commit());
     assert.ok(path === commit && commitTs !== undefined);
     await fixture.settle();
-    assert.equal(await versionOf(fixture, "a", commitTs), commitTs);
+    assert.equal(await assertCommitTs(fixture, "a", commitTs), commitTs);
   });
 
   test(`[TXN-096] [T-03] commit is undetermined if a lock blocks the retry of a delayed prewrite (${commit})`, async () => {
@@ -193,14 +200,14 @@ for (const commit of ["async", "1pc"] as const) {
     // arrives.
     const lockTs = txn.startTs - 1n;
     fixture.fault("KvPrewrite", fault.delay(6_000));
-    const caller = new AbortController();
-    const committing = failureOf(txn.commit({ signal: caller.signal }));
+    const controller = new AbortController();
+    const commitPromise = failureOf(txn.commit({ signal: controller.signal }));
     await fixture.settle(100);
     await fixture.base.prewrite(["a"], { startTs: lockTs, ttlMs: 3_000n });
     await fixture.settle(2_000);
     const reason = new Error("gone");
-    caller.abort(reason);
-    const error = await fixture.run(committing) as UndeterminedError;
+    controller.abort(reason);
+    const error = await fixture.run(commitPromise) as UndeterminedError;
     assert.ok(error instanceof UndeterminedError);
     assert.equal(error.cause, reason);
     await fixture.base.rollBack(["a"], lockTs);
@@ -233,10 +240,10 @@ test("[TXN-096] [T-03] 1PC is undetermined if its retry conflicts on a CheckNotE
   txn.insert("a", "1");
   txn.delete("a");
   fixture.fault("KvPrewrite", fault.dropReply());
-  const committing = failureOf(txn.commit());
+  const commitPromise = failureOf(txn.commit());
   await fixture.settle(500);
   await fixture.base.put("a");
-  const error = await fixture.run(committing);
+  const error = await fixture.run(commitPromise);
   assert.ok(error instanceof UndeterminedError);
   const outcome = await fixture.run(error.resolve());
   assert.equal(outcome.state, "committed");
@@ -248,12 +255,12 @@ test("[TXN-096] [T-03] 1PC is undetermined if its retry finds the pessimistic lo
   await fixture.run(txn.lock(["a"]));
   txn.put("a", "1");
   fixture.fault("KvPrewrite", fault.dropRequest());
-  const committing = failureOf(txn.commit());
+  const commitPromise = failureOf(txn.commit());
   await fixture.settle(500);
   fixture.cluster.losePessimisticLocks("a");
   const other = await fixture.base.ts();
   await fixture.base.prewrite(["a"], { startTs: other, ttlMs: 60_000n });
-  const error = await fixture.run(committing);
+  const error = await fixture.run(commitPromise);
   assert.ok(error instanceof UndeterminedError, String(error));
 });
 
@@ -262,7 +269,7 @@ test("[TXN-096] [T-04] batches canceled by a write conflict in another batch do 
   const txn = await fixture.beginWithWrites(["a", "x"], { commit: "async" });
   await fixture.base.put("x");
   fixture.clearSent();
-  fixture.fault(ofRegion(fixture, "a"), fault.delay(3_000));
+  fixture.fault(matchRegionPrewrites(fixture, "a"), fault.delay(3_000));
   await assert.rejects(fixture.run(txn.commit()), { kind: "write-conflict" });
   await fixture.settle(10_000);
   assert.deepEqual(fixture.order(), ["Prewrite", "Prewrite", "BatchRollback", "BatchRollback"]);
@@ -273,7 +280,7 @@ test("[TXN-096] [T-04] a failed assertion makes async commit a definite failure 
   await using fixture = await CommitFixture.start(SHORT_ATTEMPTS);
   const txn = await fixture.beginWithWrites(["a", "x"], { commit: "async" });
   txn.assertExists("x");
-  const rule = fixture.fault(ofRegion(fixture, "a"), fault.dropReply());
+  const rule = fixture.fault(matchRegionPrewrites(fixture, "a"), fault.dropReply());
   await assert.rejects(fixture.run(txn.commit({ timeoutMs: 3_000 })), { kind: "timeout" });
   rule.remove();
   await fixture.settle(30_000);
@@ -295,15 +302,15 @@ test("[TXN-091] [TXN-095] [T-06] 1PC detects that it committed if the response i
   await using fixture = await CommitFixture.start(SHORT_ATTEMPTS);
   const txn = await fixture.beginWithWrites(["a", "f"], { commit: "1pc" });
   fixture.fault("KvPrewrite", fault.dropReply());
-  const committing = txn.commit();
+  const commitPromise = txn.commit();
   await fixture.settle(500);
   await fixture.cluster.split("e");
-  const { commitTs, path } = await fixture.run(committing);
+  const { commitTs, path } = await fixture.run(commitPromise);
   await fixture.settle();
   // The commitTs is that of the first request, and no Commit is sent.
   assert.ok(commitTs !== undefined && path === "1pc");
-  assert.equal(await versionOf(fixture, "a", commitTs), commitTs);
-  assert.equal(await versionOf(fixture, "f", commitTs), commitTs);
+  assert.equal(await assertCommitTs(fixture, "a", commitTs), commitTs);
+  assert.equal(await assertCommitTs(fixture, "f", commitTs), commitTs);
   assert.deepEqual(fixture.bodies("Commit"), []);
   const [check] = fixture.bodies("CheckTxnStatus");
   assert.ok(check !== undefined);
@@ -318,25 +325,25 @@ test("[TXN-091] [T-06] 1PC falls back to 2PC if the request is lost and the regi
   await using fixture = await CommitFixture.start(SHORT_ATTEMPTS);
   const txn = await fixture.beginWithWrites(["a", "f"], { commit: "1pc" });
   fixture.fault("KvPrewrite", fault.dropRequest());
-  const committing = txn.commit();
+  const commitPromise = txn.commit();
   await fixture.settle(500);
   await fixture.cluster.split("e");
-  const { commitTs, path } = await fixture.run(committing);
+  const { commitTs, path } = await fixture.run(commitPromise);
   await fixture.settle();
   assert.ok(commitTs !== undefined && path === "2pc");
   assert.deepEqual(fixture.bodies("Commit").map(({ keys }) => textOf(keys)), [["a"], ["f"]]);
-  assert.equal(await versionOf(fixture, "f", commitTs), commitTs);
+  assert.equal(await assertCommitTs(fixture, "f", commitTs), commitTs);
 });
 
 test("[TXN-096] [T-06] a write conflict after a lost 1PC request and a split is a definite failure", async () => {
   await using fixture = await CommitFixture.start(SHORT_ATTEMPTS);
   const txn = await fixture.beginWithWrites(["a", "f"], { commit: "1pc" });
   fixture.fault("KvPrewrite", fault.dropRequest());
-  const committing = failureOf(txn.commit());
+  const commitPromise = failureOf(txn.commit());
   await fixture.settle(500);
   await fixture.cluster.split("e");
   await fixture.base.put("f");
-  assert.equal((await fixture.run(committing) as { kind: string }).kind, "write-conflict");
+  assert.equal((await fixture.run(commitPromise) as { kind: string }).kind, "write-conflict");
   await fixture.settle();
   assert.deepEqual([txn.state, await fixture.locked()], ["rolled-back", []]);
 });
@@ -345,14 +352,14 @@ test("[TXN-096] [T-03] [T-06] a blocking lock after a lost 1PC request and a spl
   await using fixture = await CommitFixture.start(SHORT_ATTEMPTS);
   const txn = await fixture.beginWithWrites(["a", "f"], { commit: "1pc" });
   fixture.fault("KvPrewrite", fault.dropRequest());
-  const caller = new AbortController();
-  const committing = failureOf(txn.commit({ signal: caller.signal }));
+  const controller = new AbortController();
+  const commitPromise = failureOf(txn.commit({ signal: controller.signal }));
   await fixture.settle(500);
   await fixture.cluster.split("e");
   await fixture.base.prewrite(["f"], { startTs: txn.startTs - 1n, ttlMs: 60_000n });
   await fixture.settle(2_000);
-  caller.abort(new Error("gone"));
-  assert.ok(await fixture.run(committing) instanceof UndeterminedError);
+  controller.abort(new Error("gone"));
+  assert.ok(await fixture.run(commitPromise) instanceof UndeterminedError);
 });
 
 test("[TXN-095] [TXN-096] 1PC is undetermined after a lost response and a split if CheckTxnStatus times out", async () => {
@@ -360,22 +367,22 @@ test("[TXN-095] [TXN-096] 1PC is undetermined after a lost response and a split 
   const txn = await fixture.beginWithWrites(["a", "f"], { commit: "1pc" });
   fixture.fault("KvPrewrite", fault.dropReply());
   fixture.fault({ method: "KvCheckTxnStatus" }, fault.dropRequest());
-  const committing = commitUndetermined(fixture, txn, 10_000);
+  const commitPromise = commitUndetermined(fixture, txn, 10_000);
   await fixture.settle(500);
   await fixture.cluster.split("e");
-  await committing;
+  await commitPromise;
   assert.deepEqual(fixture.bodies("Commit"), []);
 });
 
 test("[TXN-094] an async commit that a reader has recovered returns the recovered commitTs", async () => {
   await using fixture = await CommitFixture.start(SHORT_ATTEMPTS);
   const txn = await fixture.beginWithWrites(["a", "x"], { commit: "async" });
-  fixture.fault({ ...ofRegion(fixture, "a"), times: 1 }, fault.dropReply());
-  const committing = txn.commit();
+  fixture.fault({ ...matchRegionPrewrites(fixture, "a"), times: 1 }, fault.dropReply());
+  const commitPromise = txn.commit();
   await fixture.settle(500);
   fixture.cluster.jumpTso(60_000);
   assert.deepEqual(await fixture.read("a", "x"), ["a", "x"]);
-  const { commitTs, path } = await fixture.run(committing);
+  const { commitTs, path } = await fixture.run(commitPromise);
   assert.ok(commitTs !== undefined && path === "async");
-  assert.equal(await versionOf(fixture, "x", commitTs), commitTs);
+  assert.equal(await assertCommitTs(fixture, "x", commitTs), commitTs);
 });

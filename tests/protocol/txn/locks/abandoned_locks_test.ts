@@ -20,10 +20,10 @@ import {
 } from "../../../helpers/txn_fixture.ts";
 
 for (const fairLocking of [true, false]) {
-  const how = fairLocking ? "fair locking" : "no fair locking";
+  const lockingLabel = fairLocking ? "fair locking" : "no fair locking";
 
   for (const timing of ["before", "while"] as const) {
-    test(`a write committed ${timing} a lock call times out is not overwritten (${how})`, async () => {
+    test(`a write committed ${timing} a lock call times out is not overwritten (${lockingLabel})`, async () => {
       await using fixture = await startRecording();
       const { client, clock, cluster } = fixture;
       const other = await openRecording(fixture);
@@ -42,7 +42,7 @@ for (const fairLocking of [true, false]) {
       assert.equal(await valueOf(fixture, other, "a"), "100");
     });
 
-    test(`an insert does not replace a write committed ${timing} a lock call times out (${how})`, async () => {
+    test(`an insert does not replace a write committed ${timing} a lock call times out (${lockingLabel})`, async () => {
       await using fixture = await startRecording();
       const { client, clock, cluster } = fixture;
       const other = await openRecording(fixture);
@@ -66,53 +66,57 @@ interface Context {
 }
 
 const OPTIONS = { mode: "pessimistic" } as const;
-const SOON = { ...OPTIONS, timeoutMs: 100 };
+const SHORT_TIMEOUT = { ...OPTIONS, timeoutMs: 100 };
 
 /** Ways to abandon a lock call after 100 ms, while its request is in flight. */
-const WAYS: Readonly<Record<string, (context: Context, fairLocking: boolean) => Promise<void>>> = {
-  "a transaction that times out": ({ client: { txns } }, fairLocking) =>
-    txns.run((txn) => txn.getForUpdate("a"), { ...SOON, fairLocking }).then(() => {}),
-  "a transaction that is aborted": ({ fixture, client: { txns } }, fairLocking) => {
-    const controller = new AbortController();
-    fixture.clock.timer(100, () => controller.abort(new TikvError("misuse", "of the caller")));
-    return txns.run((txn) => txn.lock(["a", "b"]), { ...OPTIONS, fairLocking, signal: controller.signal });
-  },
-  "a commit that times out while locking its written keys": ({ client: { txns } }, fairLocking) =>
-    txns.run((txn) => txn.put("a", "1"), { ...SOON, fairLocking }),
-  "a current-read statement": ({ client: { txns } }, fairLocking) =>
-    txns.run((txn) =>
-      txn.statement(async () => {
-        await txn.get("a");
-        await txn.lock(["a"]);
-      }, { current: true }), { ...SOON, fairLocking }),
-  "a timed-out lock call in a transaction that is rolled back": async ({ client: { txns } }, fairLocking) => {
-    const txn = await txns.begin({ ...OPTIONS, fairLocking });
-    const error = await txn.lock(["a"], { timeoutMs: 100 }).catch((error) => error);
-    await txn.rollback();
-    throw error;
-  },
-  "a timed-out lock call in a transaction that commits other keys": async (
-    { client: { txns } },
-    fairLocking,
-  ) => {
-    const txn = await txns.begin({ ...OPTIONS, fairLocking });
-    const error = await txn.lock(["a"], { timeoutMs: 100 }).catch((error) => error);
-    await txn.lock(["x"]);
-    txn.put("x", "1");
-    await txn.commit();
-    throw error;
-  },
-  "a client that is closed": async ({ client }, fairLocking) => {
-    const running = client.txns.run((txn) => txn.lock(["a"]), { ...SOON, fairLocking });
-    const error = await running.then(() => undefined, (error) => error);
-    await client.parts.close();
-    throw error;
-  },
-};
+const ABANDON_SCENARIOS: Readonly<Record<string, (context: Context, fairLocking: boolean) => Promise<void>>> =
+  {
+    "a transaction that times out": ({ client: { txns } }, fairLocking) =>
+      txns.run((txn) => txn.getForUpdate("a"), { ...SHORT_TIMEOUT, fairLocking }).then(() => {}),
+    "a transaction that is aborted": ({ fixture, client: { txns } }, fairLocking) => {
+      const controller = new AbortController();
+      fixture.clock.timer(100, () => controller.abort(new TikvError("misuse", "of the caller")));
+      return txns.run((txn) => txn.lock(["a", "b"]), { ...OPTIONS, fairLocking, signal: controller.signal });
+    },
+    "a commit that times out while locking its written keys": ({ client: { txns } }, fairLocking) =>
+      txns.run((txn) => txn.put("a", "1"), { ...SHORT_TIMEOUT, fairLocking }),
+    "a current-read statement": ({ client: { txns } }, fairLocking) =>
+      txns.run((txn) =>
+        txn.statement(async () => {
+          await txn.get("a");
+          await txn.lock(["a"]);
+        }, { current: true }), { ...SHORT_TIMEOUT, fairLocking }),
+    "a timed-out lock call in a transaction that is rolled back": async (
+      { client: { txns } },
+      fairLocking,
+    ) => {
+      const txn = await txns.begin({ ...OPTIONS, fairLocking });
+      const error = await txn.lock(["a"], { timeoutMs: 100 }).catch((error) => error);
+      await txn.rollback();
+      throw error;
+    },
+    "a timed-out lock call in a transaction that commits other keys": async (
+      { client: { txns } },
+      fairLocking,
+    ) => {
+      const txn = await txns.begin({ ...OPTIONS, fairLocking });
+      const error = await txn.lock(["a"], { timeoutMs: 100 }).catch((error) => error);
+      await txn.lock(["x"]);
+      txn.put("x", "1");
+      await txn.commit();
+      throw error;
+    },
+    "a client that is closed": async ({ client }, fairLocking) => {
+      const txnPromise = client.txns.run((txn) => txn.lock(["a"]), { ...SHORT_TIMEOUT, fairLocking });
+      const error = await txnPromise.then(() => undefined, (error) => error);
+      await client.parts.close();
+      throw error;
+    },
+  };
 
-for (const [way, abandon] of Object.entries(WAYS)) {
+for (const [scenario, abandon] of Object.entries(ABANDON_SCENARIOS)) {
   for (const fairLocking of [true, false]) {
-    test(`${way} leaves no lock that blocks others (${fairLocking ? "fair locking" : "no fair locking"})`, async () => {
+    test(`${scenario} leaves no lock that blocks others (${fairLocking ? "fair locking" : "no fair locking"})`, async () => {
       // The request is delayed, queued behind a holder, or delayed beyond its RPC timeout.
       for (const [isHeld, delayMs] of [[false, 200], [true, 0], [false, 12_000]] as const) {
         await using fixture = await startTxnFixture();
@@ -130,15 +134,15 @@ for (const [way, abandon] of Object.entries(WAYS)) {
         // The holder releases the key while the abandoned request may still be queued.
         await clock.run(holder?.rollback() ?? Promise.resolve());
         await clock.advance(delayMs > 5_000 ? delayMs : 50);
-        const what = `${isHeld ? "held" : "free"}, ${delayMs} ms late`;
+        const label = `${isHeld ? "held" : "free"}, ${delayMs} ms late`;
         const beganAt = clock.now();
         await clock.run(other.txns.run(async (txn) => {
           txn.put("a", text(await txn.getForUpdate("a")) + "1");
         }, OPTIONS));
-        assert.ok(clock.now() - beganAt < 500, `${what}: it took ${clock.now() - beganAt} ms`);
-        assert.equal(await valueOf(fixture, other, "a"), "01", what);
+        assert.ok(clock.now() - beganAt < 500, `${label}: it took ${clock.now() - beganAt} ms`);
+        assert.equal(await valueOf(fixture, other, "a"), "01", label);
         await clock.advance(1_000);
-        assert.deepEqual(await locksIn(fixture, other), [], what);
+        assert.deepEqual(await locksIn(fixture, other), [], label);
       }
     });
   }
@@ -153,7 +157,10 @@ test("delayed lock requests of several closed clients acquire no lock", async ()
     // Each client leaves a rollback record, which must not collapse the previous rollback record.
     await assert.rejects(
       clock.run(
-        WAYS["a client that is closed"]?.({ fixture, client: await openRecording(fixture) }, true) as Promise<
+        ABANDON_SCENARIOS["a client that is closed"]?.(
+          { fixture, client: await openRecording(fixture) },
+          true,
+        ) as Promise<
           void
         >,
       ),
@@ -177,8 +184,8 @@ for (const commit of ["1pc", "async", "2pc"] as const) {
     const error = await rejectsKind(clock.run(txn.commit({ timeoutMs: 300 })), "undetermined", "timeout");
     cluster.faults.clear();
     const beganAt = clock.now();
-    await clock.run(other.txns.run(async (one) => {
-      one.put("a", text(await one.getForUpdate("a")) + "1");
+    await clock.run(other.txns.run(async (otherTxn) => {
+      otherTxn.put("a", text(await otherTxn.getForUpdate("a")) + "1");
     }, OPTIONS));
     assert.ok(clock.now() - beganAt < 500, `it took ${clock.now() - beganAt} ms`);
     assert.equal(await valueOf(fixture, other, "a"), "01");

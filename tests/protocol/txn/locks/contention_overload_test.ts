@@ -22,16 +22,16 @@ async function run(
 ): Promise<{ failures: string[]; ofSerial: number }> {
   await using fixture = await startClientFixture();
   const { clock, cluster, sleep } = fixture;
-  const opened: Client[] = [];
-  while (opened.length < clients) opened.push(await fixture.open());
+  const openClients: Client[] = [];
+  while (openClients.length < clients) openClients.push(await fixture.open());
   cluster.faults.add({ method: ["KvGet", "KvPrewrite", "KvPessimisticLock"] }, fault.delay(2));
   const failures: string[] = [];
   const startedAt = clock.now();
-  let left = calls;
+  let remainingCalls = calls;
   await fixture.run(Promise.all(
-    Array(callers / clients).fill(opened).flat().map(async (client: Client, caller) => {
+    Array(callers / clients).fill(openClients).flat().map(async (client: Client, caller) => {
       await sleep(caller * (timeoutMs ?? 0) / callers);
-      while (left-- > 0) {
+      while (remainingCalls-- > 0) {
         await client.transaction(async (txn) => {
           await txn.sub("", { value: codec.int64 }).increment("hot");
           await sleep(callbackMs);

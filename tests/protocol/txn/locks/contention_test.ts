@@ -31,10 +31,13 @@ const transfer = (variant: keyof typeof VARIANTS) => (pick: Pick): Call =>
   VARIANTS[variant](PLANS.transfer(pick));
 
 test("transfers among eight accounts reach at least 80% of the throughput of manually ordered locking", async () => {
-  const ordered = rateOf(await runVirtual(transfer("hand-ordered"), LOAD));
-  for (const [variant, least] of [["default", 0.8], ["batchGetForUpdate", 0.9]] as const) {
+  const orderedRate = rateOf(await runVirtual(transfer("hand-ordered"), LOAD));
+  for (const [variant, minRatio] of [["default", 0.8], ["batchGetForUpdate", 0.9]] as const) {
     const rate = rateOf(await runVirtual(transfer(variant), LOAD));
-    assert.ok(rate >= least * ordered, `${variant}: ${rate} against ${ordered} commits per second`);
+    assert.ok(
+      rate >= minRatio * orderedRate,
+      `${variant}: ${rate} against ${orderedRate} commits per second`,
+    );
   }
 });
 
@@ -50,24 +53,27 @@ for (
   })
 ) {
   test(`${name}: contending callers achieve near-serial throughput, with bounded attempts and latency`, async () => {
-    const serial = rateOf(await runVirtual(next, { ...LOAD, callers: 1, calls: 12 }));
-    for (const [clients, least] of [[1, 0.9], [4, 0.6]] as const) {
+    const serialRate = rateOf(await runVirtual(next, { ...LOAD, callers: 1, calls: 12 }));
+    for (const [clients, minRatio] of [[1, 0.9], [4, 0.6]] as const) {
       const result = await runVirtual(next, { ...LOAD, clients });
-      const figures = `${clients} clients: ${rateOf(result) / serial} of serial, p99 ${p99Of(result)} ms`;
+      const figures = `${clients} clients: ${rateOf(result) / serialRate} of serial, p99 ${p99Of(result)} ms`;
       assert.equal(result.failures, 0);
       assert.ok(result.attempts <= 2.5 * LOAD.calls, `${result.attempts} attempts`);
-      assert.ok(rateOf(result) >= least * serial && p99Of(result) <= 3_000 * LOAD.callers / serial, figures);
+      assert.ok(
+        rateOf(result) >= minRatio * serialRate && p99Of(result) <= 3_000 * LOAD.callers / serialRate,
+        figures,
+      );
     }
   });
 }
 
 test("overlapping scans from eight clients keep p99 latency within three times that of a FIFO queue", async () => {
   const next = SERIALIZABLE["scan any 8, write 1"];
-  const serial = rateOf(await runVirtual(next, { ...LOAD, callers: 1, calls: 80 }));
+  const serialRate = rateOf(await runVirtual(next, { ...LOAD, callers: 1, calls: 80 }));
   const result = await runVirtual(next, { ...LOAD, callers: 64, calls: 320, clients: 8 });
   assert.equal(result.failures, 0);
-  assert.ok(rateOf(result) >= 0.9 * serial, `${rateOf(result) / serial} of serial`);
-  assert.ok(p99Of(result) <= 3_000 * 64 / serial, `p99 ${p99Of(result)} ms`);
+  assert.ok(rateOf(result) >= 0.9 * serialRate, `${rateOf(result) / serialRate} of serial`);
+  assert.ok(p99Of(result) <= 3_000 * 64 / serialRate, `p99 ${p99Of(result)} ms`);
 });
 
 test("appends under snapshot isolation do not starve with one caller per client", async () => {
@@ -80,7 +86,7 @@ function increment(client: Client, options?: TransactionOptions): Promise<bigint
 }
 
 /** Runs `work` while two clients keep the key "hot" contended, and checks that they lost no update. */
-async function whileHot(work: (fixture: ClientFixture) => Promise<bigint | void>): Promise<void> {
+async function withHotKey(work: (fixture: ClientFixture) => Promise<bigint | void>): Promise<void> {
   await using fixture = await startClientFixture({}, { splitKeys: ["m"] });
   fixture.cluster.faults.add({ method: ["KvGet", "KvPrewrite", "KvPessimisticLock"] }, fault.delay(20));
   const clients = [fixture.client, await fixture.open()];
@@ -97,7 +103,7 @@ async function whileHot(work: (fixture: ClientFixture) => Promise<bigint | void>
 }
 
 /** Increments "hot", and runs `body` only in attempts that pre-locked the key. */
-async function lockedAhead(
+async function runPreLocked(
   { client }: ClientFixture,
   body: (txn: Transaction) => unknown,
   options?: TransactionOptions,
@@ -110,23 +116,23 @@ async function lockedAhead(
 }
 
 test("an attempt that pre-locks hot keys still appears optimistic to its callback", () =>
-  whileHot(async (fixture) => {
-    let seen: unknown;
-    await lockedAhead(fixture, async (txn) => {
-      seen = [txn.mode, txn.isReadOnly, txn.keyCount];
+  withHotKey(async (fixture) => {
+    let observedState: unknown;
+    await runPreLocked(fixture, async (txn) => {
+      observedState = [txn.mode, txn.isReadOnly, txn.keyCount];
       await rejectsKind(txn.statement(() => {}, { current: true }), "misuse");
       const savepoint = txn.savepoint();
       txn.insert("hot", "fails only at commit");
       txn.rollbackTo(savepoint);
     }, { maxKeys: 1 });
-    assert.deepEqual(seen, ["optimistic", true, 0]);
+    assert.deepEqual(observedState, ["optimistic", true, 0]);
     return 1n;
   }));
 
 test("an attempt that pre-locks hot keys detects a lost update on a key that it reads and then locks", () =>
-  whileHot(async (fixture) => {
+  withHotKey(async (fixture) => {
     let runs = 0;
-    await lockedAhead(fixture, async (txn) => {
+    await runPreLocked(fixture, async (txn) => {
       const view = txn.sub("", CODECS);
       const before = await view.get("other") ?? 0n;
       if (++runs === 1) await fixture.client.transaction((rival) => rival.sub("", CODECS).put("other", 10n));
@@ -139,10 +145,10 @@ test("an attempt that pre-locks hot keys detects a lost update on a key that it 
 
 for (const conflict of ["written", "locked"] as const) {
   test(`an attempt that pre-locks hot keys is retried if another key that it writes was ${conflict} concurrently`, () =>
-    whileHot(async (fixture) => {
+    withHotKey(async (fixture) => {
       const rival = await fixture.client.begin({ mode: "pessimistic" });
       let runs = 0;
-      await lockedAhead(fixture, async (txn) => {
+      await runPreLocked(fixture, async (txn) => {
         if (++runs > 1) return;
         txn.put("derived", "mine");
         await rival.lock(["derived"]);
@@ -160,47 +166,47 @@ for (const conflict of ["written", "locked"] as const) {
 }
 
 test("inserting an existing pre-locked key fails the commit, even if the key is then deleted", () =>
-  whileHot(async (fixture) => {
+  withHotKey(async (fixture) => {
     for (const isDeleted of [false, true]) {
-      const inserting = lockedAhead(fixture, (txn) => {
+      const insertPromise = runPreLocked(fixture, (txn) => {
         txn.insert("hot", "x");
         if (isDeleted) txn.delete("hot");
         return txn.commit();
       });
-      await assert.rejects(inserting, KeyExistsError);
+      await assert.rejects(insertPromise, KeyExistsError);
     }
   }));
 
 for (const lazy of [false, true]) {
   test(`an attempt that pre-locks hot keys cannot insert an existing key that it has locked (${lazy ? "lazily" : "in a scanned range"})`, () =>
-    whileHot(async (fixture) => {
+    withHotKey(async (fixture) => {
       await fixture.client.transaction((txn) => txn.put("row/1", "original"));
-      const inserting = lockedAhead(fixture, async (txn) => {
+      const insertPromise = runPreLocked(fixture, async (txn) => {
         if (!lazy) await txn.scan({ prefix: "row/" }, { limit: 1 }).toArray();
         await txn.lock(["row/1"]);
         txn.insert("row/1", "overwritten", { lazy });
       });
-      await assert.rejects(inserting, KeyExistsError);
+      await assert.rejects(insertPromise, KeyExistsError);
     }));
 }
 
 test("an attempt that pre-locks hot keys but writes nothing skips the commit", () =>
-  whileHot(async (fixture) => {
+  withHotKey(async (fixture) => {
     let result: unknown;
-    await lockedAhead(fixture, async (txn) => result = (await txn.commit()).path);
+    await runPreLocked(fixture, async (txn) => result = (await txn.commit()).path);
     assert.equal(result, "none");
   }));
 
 test("a callback that awaits another transaction on its hot key does not deadlock", () =>
-  whileHot(async (fixture) => {
+  withHotKey(async (fixture) => {
     let runs = 0;
-    await lockedAhead(fixture, () => ++runs === 1 && increment(fixture.client));
+    await runPreLocked(fixture, () => ++runs === 1 && increment(fixture.client));
     assert.equal(runs, 2);
     return 2n;
   }));
 
 test("a queued call honors its signal and timeout without blocking the queue", () =>
-  whileHot(async (fixture) => {
+  withHotKey(async (fixture) => {
     const controller = new AbortController();
     const aborted = increment(fixture.client, { signal: controller.signal });
     await fixture.sleep(30);
@@ -210,10 +216,10 @@ test("a queued call honors its signal and timeout without blocking the queue", (
   }));
 
 test('calls with mode "optimistic" or a single attempt neither queue nor lock', () =>
-  whileHot(async (fixture) => {
+  withHotKey(async (fixture) => {
     let added = 0n;
     for (const options of [{ mode: "optimistic", maxAttempts: 3 }, { maxAttempts: 1 }] as const) {
-      added += await lockedAhead(fixture, () => assert.fail("locked ahead"), {
+      added += await runPreLocked(fixture, () => assert.fail("locked ahead"), {
         ...options,
         onLock: "conflict",
       })
@@ -226,7 +232,7 @@ test("after contention ends, a transaction runs once and sends no extra requests
   await using fixture = await startClientFixture();
   const clients = [fixture.client, await fixture.open()];
   await fixture.run(
-    Promise.all(Array.from({ length: 12 }, (_, at) => increment(clients[at % 2] ?? fixture.client))),
+    Promise.all(Array.from({ length: 12 }, (_, index) => increment(clients[index % 2] ?? fixture.client))),
   );
   fixture.calls.length = 0;
   assert.equal(await fixture.run(increment(fixture.client)), 13n);
@@ -277,11 +283,11 @@ test("lock() acquires keys in order, and locks no later key while it waits", asy
     await run(client.begin({ mode: "pessimistic" })),
   ];
   await run(holder.lock(["j"]));
-  const waiting = waiter.lock(["q", "r", "j", "i", "k", "b", "a"]);
+  const lockPromise = waiter.lock(["q", "r", "j", "i", "k", "b", "a"]);
   await run(fixture.sleep(100));
   assert.deepEqual(await fixture.lockedKeys(), ["a", "b", "i", "j"]);
   await run(holder.lock(["k", "r"], { waitMs: 0 }));
-  await run(Promise.all([holder.rollback(), waiting]));
+  await run(Promise.all([holder.rollback(), lockPromise]));
   assert.deepEqual(await fixture.lockedKeys(), ["a", "b", "i", "j", "k", "q", "r"]);
   await run(waiter.rollback());
 });
@@ -297,11 +303,13 @@ for (const [isolation, outcome] of [["serializable", "write-conflict"], ["snapsh
     const reader = await run(client.begin({ mode: "pessimistic" }));
     await run(reader.lock(["z"]));
     const startedAt = clock.now();
-    const committing = writer.commit().then(() => "committed", (error: TikvError) => error.kind);
+    const commitPromise = writer.commit().then(() => "committed", (error: TikvError) => error.kind);
     // A current read's timestamp is above the prewrite's min_commit_ts, so the read cannot ignore the lock.
-    const reading = fixture.sleep(50).then(() => reader.statement(() => reader.get("a"), { current: true }))
+    const readPromise = fixture.sleep(50).then(() =>
+      reader.statement(() => reader.get("a"), { current: true })
+    )
       .finally(() => reader.rollback());
-    assert.deepEqual(await run(Promise.all([committing, reading])), [outcome, undefined]);
+    assert.deepEqual(await run(Promise.all([commitPromise, readPromise])), [outcome, undefined]);
     assert.ok(clock.now() - startedAt < 3_000);
   });
 }
@@ -312,16 +320,16 @@ test("a reader does not wait for the TTL of a rolled-back lock whose primary has
   const [loser, next] = [await run(client.begin()), await run(client.begin())];
   await run(client.transaction((txn) => txn.put("a", "winner")));
   for (const [txn, key] of [[loser, "z"], [next, "y"]] as const) {
-    for (const each of ["a", key]) txn.put(each, "lost");
+    for (const writeKey of ["a", key]) txn.put(writeKey, "lost");
   }
   // The reader hits the lock on "z", and reaches the primary after the second rollback has collapsed the
   // first.
   cluster.faults.add({ method: "KvBatchRollback" }, fault.delay(10));
   cluster.faults.add({ method: "KvCheckTxnStatus", times: 1 }, fault.delay(100));
   const startedAt = clock.now();
-  const failing = rejectsKind(loser.commit(), "write-conflict")
+  const rejections = rejectsKind(loser.commit(), "write-conflict")
     .then(() => fixture.sleep(10)).then(() => rejectsKind(next.commit(), "write-conflict"));
-  await run(Promise.all([failing, fixture.sleep(5).then(async () => (await client.snapshot()).get("z"))]));
+  await run(Promise.all([rejections, fixture.sleep(5).then(async () => (await client.snapshot()).get("z"))]));
   assert.ok(cluster.calls.get("KvCheckTxnStatus") > 1, "the primary had no record");
   assert.ok(clock.now() - startedAt < 500, `${clock.now() - startedAt} ms`);
 });

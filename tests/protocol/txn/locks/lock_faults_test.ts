@@ -52,21 +52,21 @@ const PATHS: Readonly<Record<string, { readonly run: Path; readonly options?: Tr
   "single keys with fair locking": {
     run: async (txn, interfere) => {
       await interfere();
-      for (const key of KEYS) txn.put(key, plus(await txn.getForUpdate(key)));
+      for (const key of KEYS) txn.put(key, increment(await txn.getForUpdate(key)));
     },
   },
   "single keys without fair locking": {
     options: { fairLocking: false },
     run: async (txn, interfere) => {
       await interfere();
-      for (const key of KEYS) txn.put(key, plus(await txn.getForUpdate(key)));
+      for (const key of KEYS) txn.put(key, increment(await txn.getForUpdate(key)));
     },
   },
   "a batch of keys": {
     run: async (txn, interfere) => {
       await interfere();
       const all = await txn.batchGetForUpdate(KEYS);
-      for (const key of KEYS) txn.put(key, plus(all.get(key)));
+      for (const key of KEYS) txn.put(key, increment(all.get(key)));
     },
   },
   "in a retried statement": {
@@ -76,7 +76,7 @@ const PATHS: Readonly<Record<string, { readonly run: Path; readonly options?: Tr
         await interfere();
         for (const key of KEYS) {
           await txn.lock([key]);
-          txn.put(key, plus(values.get(key)));
+          txn.put(key, increment(values.get(key)));
         }
       }, { current: true }),
   },
@@ -85,7 +85,7 @@ const PATHS: Readonly<Record<string, { readonly run: Path; readonly options?: Tr
       txn.statement(async () => {
         const values = await txn.batchGet(KEYS);
         await interfere();
-        for (const key of KEYS) txn.put(key, plus(values.get(key)));
+        for (const key of KEYS) txn.put(key, increment(values.get(key)));
       }, { current: true }),
   },
 };
@@ -109,15 +109,15 @@ async function runPoint({ path, event, eventAt, crashesAfter }: Point): Promise<
   }));
   let isArmed = false;
   let requests = 0;
-  const dead = new Promise<never>(() => {});
+  const neverSettles = new Promise<never>(() => {});
   const writer = await fixture.open({
     interceptors: [async (call, next) => {
       if (!isArmed) return await next(call);
-      const number = requests++;
-      if (number >= crashesAfter) return await dead;
-      if (number === eventAt) await EVENTS[event](fixture, call.method);
+      const requestIndex = requests++;
+      if (requestIndex >= crashesAfter) return await neverSettles;
+      if (requestIndex === eventAt) await EVENTS[event](fixture, call.method);
       const reply = await next(call);
-      return requests > crashesAfter ? await dead : reply;
+      return requests > crashesAfter ? await neverSettles : reply;
     }],
   });
   // Warms the connections and region cache, so that only the transaction's requests are counted.
@@ -130,20 +130,20 @@ async function runPoint({ path, event, eventAt, crashesAfter }: Point): Promise<
     await addTen(other.txns);
   };
   const options: TransactionOptions = { ...path.options, mode: "pessimistic", timeoutMs: 60_000 };
-  const running = writer.txns.run((txn) => path.run(txn, interfere), options);
-  running.catch(() => {});
-  const end = await clock.run(Promise.race([
-    running.then(() => "committed", (error) => error.kind as string),
+  const txnPromise = writer.txns.run((txn) => path.run(txn, interfere), options);
+  txnPromise.catch(() => {});
+  const outcome = await clock.run(Promise.race([
+    txnPromise.then(() => "committed", (error) => error.kind as string),
     new Promise<string>((resolve) => clock.timer(90_000, () => resolve("open"))),
   ]));
   const values = await clock.run(readAll(other.txns), 60_000);
-  const what = JSON.stringify({ event, eventAt, crashesAfter, end, values });
+  const label = JSON.stringify({ event, eventAt, crashesAfter, end: outcome, values });
   if (!hasInterfered) await clock.run(addTen(other.txns));
   const after = ["11", "1", "1", "1"];
   const before = [hasInterfered ? "10" : "0", "0", "0", "0"];
-  if (crashesAfter === Infinity) assert.equal(end, "committed", what);
-  if (end === "committed") assert.deepEqual(values, after, what);
-  else assert.ok([after, before].some((all) => all.join() === values.join()), what);
+  if (crashesAfter === Infinity) assert.equal(outcome, "committed", label);
+  if (outcome === "committed") assert.deepEqual(values, after, label);
+  else assert.ok([after, before].some((all) => all.join() === values.join()), label);
   // A new transaction must get the locks within their TTL.
   await clock.run(
     other.txns.run((txn) => txn.lock(KEYS), { mode: "pessimistic", timeoutMs: 60_000 }),
@@ -151,12 +151,12 @@ async function runPoint({ path, event, eventAt, crashesAfter }: Point): Promise<
   );
   await clock.advance(30_000);
   if (crashesAfter === Infinity) {
-    assert.deepEqual(await locksIn(fixture, other as RecordingClient, ["a", "b", "z"]), [], what);
+    assert.deepEqual(await locksIn(fixture, other as RecordingClient, ["a", "b", "z"]), [], label);
   }
   return requests;
 }
 
-function plus(value: Uint8Array | undefined): string {
+function increment(value: Uint8Array | undefined): string {
   return String(Number(TEXT.decode(value)) + 1);
 }
 

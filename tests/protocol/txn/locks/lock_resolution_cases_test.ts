@@ -41,25 +41,30 @@ function lockOf(init: LockInit = {}): LockInfo {
 
 const PESSIMISTIC = { lockType: Op.PessimisticLock, lockForUpdateTs: LOCK_TS + 5n };
 const OLD = { lockVersion: OLD_TS };
-const MISSING = { ...NOTHING, error: create(KeyErrorSchema, { txnNotFound: {} }) };
-const MISMATCH = { ...NOTHING, error: create(KeyErrorSchema, { primaryMismatch: {} }) };
-const ENDED = { ...NOTHING, lockTtl: 0n, commitVersion: 0n };
-const ROLLED_BACK = { ...ENDED, action: Action.TTLExpireRollback };
-const NOT_EXIST_ROLLBACK = { ...ENDED, action: Action.LockNotExistRollback };
-const RELEASED = { ...ENDED, action: Action.TTLExpirePessimisticRollback };
-const NOTHING_DONE = { ...ENDED, action: Action.LockNotExistDoNothing };
+const TXN_NOT_FOUND = { ...NOTHING, error: create(KeyErrorSchema, { txnNotFound: {} }) };
+const PRIMARY_MISMATCH = { ...NOTHING, error: create(KeyErrorSchema, { primaryMismatch: {} }) };
+const NO_LOCK = { ...NOTHING, lockTtl: 0n, commitVersion: 0n };
+const ROLLED_BACK = { ...NO_LOCK, action: Action.TTLExpireRollback };
+const NOT_EXIST_ROLLBACK = { ...NO_LOCK, action: Action.LockNotExistRollback };
+const PESSIMISTIC_ROLLBACK = { ...NO_LOCK, action: Action.TTLExpirePessimisticRollback };
+const LOCK_NOT_EXIST_DO_NOTHING = { ...NO_LOCK, action: Action.LockNotExistDoNothing };
 
-function alive(ttlMs: bigint, init?: LockInit, action: Action = Action.NoAction): unknown {
+function aliveStatus(ttlMs: bigint, init?: LockInit, action: Action = Action.NoAction): unknown {
   const lockInfo = lockOf({ key: bytes("p"), lockTtl: ttlMs, ...init });
   return { ...NOTHING, lockTtl: ttlMs, commitVersion: 0n, action, lockInfo };
 }
 
 function asyncPrimary(lockVersion: bigint): unknown {
   const secondaries = [bytes("s"), bytes("t")];
-  return alive(3_000n, { lockVersion, useAsyncCommit: true, secondaries, minCommitTs: lockVersion + 7n });
+  return aliveStatus(3_000n, {
+    lockVersion,
+    useAsyncCommit: true,
+    secondaries,
+    minCommitTs: lockVersion + 7n,
+  });
 }
 
-function held(key: string, lockVersion: bigint, init: LockInit = {}): LockInfo {
+function asyncCommitLock(key: string, lockVersion: bigint, init: LockInit = {}): LockInfo {
   return lockOf({
     key: bytes(key),
     lockVersion,
@@ -90,7 +95,7 @@ const ROWS: readonly Row[] = [
     what: "primary missing, lock expired: retries with rollback_if_not_exist",
     ids: "[TXN-162] [T-24]",
     lock: lockOf(OLD),
-    responses: [MISSING, NOT_EXIST_ROLLBACK],
+    responses: [TXN_NOT_FOUND, NOT_EXIST_ROLLBACK],
     requests: ["status p now", "status p now, roll back", "resolve s as rolled back"],
     result: { ignored: [OLD_TS] },
   },
@@ -98,7 +103,7 @@ const ROWS: readonly Row[] = [
     what: "primary missing, pessimistic lock expired: sends PessimisticRollback for that key only",
     ids: "[TXN-162] [T-24] [TXN-167] [T-26]",
     lock: lockOf({ ...OLD, ...PESSIMISTIC }),
-    responses: [MISSING, NOTHING_DONE],
+    responses: [TXN_NOT_FOUND, LOCK_NOT_EXIST_DO_NOTHING],
     requests: ["status p now, pessimistic", "status p now, roll back, pessimistic", "release s at +5"],
     result: {},
   },
@@ -106,7 +111,7 @@ const ROWS: readonly Row[] = [
     what: "primary missing, pessimistic lock alive: waits for the lock's TTL",
     ids: "[TXN-162] [T-24] [TXN-167]",
     lock: lockOf(PESSIMISTIC),
-    responses: [MISSING],
+    responses: [TXN_NOT_FOUND],
     requests: ["status p now, pessimistic"],
     result: { waitMs: 3_001 },
   },
@@ -114,7 +119,7 @@ const ROWS: readonly Row[] = [
     what: "primary missing, prewrite lock alive: retries with backoff until the primary appears",
     ids: "[TXN-162] [T-24]",
     lock: lockOf(),
-    responses: [MISSING, MISSING, COMMITTED],
+    responses: [TXN_NOT_FOUND, TXN_NOT_FOUND, COMMITTED],
     requests: ["status p now", "status p now", "status p now", "resolve s as committed"],
     result: { readThrough: [LOCK_TS] },
   },
@@ -122,7 +127,7 @@ const ROWS: readonly Row[] = [
     what: "PrimaryMismatch, pessimistic lock: sends PessimisticRollback for that key only",
     ids: "[TXN-167] [T-26] [T-25]",
     lock: lockOf(PESSIMISTIC),
-    responses: [MISMATCH],
+    responses: [PRIMARY_MISMATCH],
     requests: ["status p now, pessimistic", "release s at +5"],
     result: {},
   },
@@ -130,7 +135,7 @@ const ROWS: readonly Row[] = [
     what: "PrimaryMismatch, prewrite lock: protocol error",
     ids: "[T-25]",
     lock: lockOf(),
-    responses: [MISMATCH],
+    responses: [PRIMARY_MISMATCH],
     requests: ["status p now"],
     result: "protocol",
   },
@@ -138,7 +143,7 @@ const ROWS: readonly Row[] = [
     what: "primary alive: waits for the primary's TTL, not the secondary's",
     ids: "[T-77]",
     lock: lockOf({ lockTtl: 1n }),
-    responses: [alive(5_000n)],
+    responses: [aliveStatus(5_000n)],
     requests: ["status p now"],
     result: { waitMs: 5_001 },
   },
@@ -146,14 +151,14 @@ const ROWS: readonly Row[] = [
     what: "min_commit_ts pushed: a reader ignores the lock",
     ids: "[TXN-149]",
     lock: lockOf(),
-    responses: [alive(5_000n, {}, Action.MinCommitTSPushed)],
+    responses: [aliveStatus(5_000n, {}, Action.MinCommitTSPushed)],
     requests: ["status p now"],
     result: { ignored: [LOCK_TS] },
   },
   {
     what: "min_commit_ts pushed: a writer still waits",
     lock: lockOf(),
-    responses: [alive(5_000n, {}, Action.MinCommitTSPushed)],
+    responses: [aliveStatus(5_000n, {}, Action.MinCommitTSPushed)],
     options: { mode: "write" },
     requests: ["status p now"],
     result: { waitMs: 5_001 },
@@ -171,7 +176,11 @@ const ROWS: readonly Row[] = [
     ids: "[TXN-165]",
     lock: lockOf(OLD),
     responses: [asyncPrimary(OLD_TS)],
-    secondaries: { ...NOTHING, locks: [held("s", OLD_TS), held("t", OLD_TS)], commitTs: 0n },
+    secondaries: {
+      ...NOTHING,
+      locks: [asyncCommitLock("s", OLD_TS), asyncCommitLock("t", OLD_TS)],
+      commitTs: 0n,
+    },
     requests: ["status p now", "check s t", "resolve p s t as committed at +9"],
     result: { readThrough: [OLD_TS] },
   },
@@ -180,7 +189,7 @@ const ROWS: readonly Row[] = [
     ids: "[TXN-165]",
     lock: lockOf(OLD),
     responses: [asyncPrimary(OLD_TS)],
-    secondaries: { ...NOTHING, locks: [held("s", OLD_TS)], commitTs: 0n },
+    secondaries: { ...NOTHING, locks: [asyncCommitLock("s", OLD_TS)], commitTs: 0n },
     requests: ["status p now", "check s t", "resolve p s t as rolled back"],
     result: { ignored: [OLD_TS] },
   },
@@ -189,7 +198,7 @@ const ROWS: readonly Row[] = [
     ids: "[TXN-165]",
     lock: lockOf(OLD),
     responses: [asyncPrimary(OLD_TS)],
-    secondaries: { ...NOTHING, locks: [held("s", OLD_TS)], commitTs: OLD_TS + 12n },
+    secondaries: { ...NOTHING, locks: [asyncCommitLock("s", OLD_TS)], commitTs: OLD_TS + 12n },
     requests: ["status p now", "check s t", "resolve p s t as committed at +12"],
     result: { readThrough: [OLD_TS] },
   },
@@ -200,7 +209,10 @@ const ROWS: readonly Row[] = [
     responses: [asyncPrimary(OLD_TS), ROLLED_BACK],
     secondaries: {
       ...NOTHING,
-      locks: [held("s", OLD_TS, { useAsyncCommit: false, minCommitTs: 0n }), held("t", OLD_TS)],
+      locks: [
+        asyncCommitLock("s", OLD_TS, { useAsyncCommit: false, minCommitTs: 0n }),
+        asyncCommitLock("t", OLD_TS),
+      ],
       commitTs: 0n,
     },
     requests: ["status p now", "check s t", "status p now, force sync", "resolve s as rolled back"],
@@ -211,7 +223,7 @@ const ROWS: readonly Row[] = [
     ids: "[TXN-165]",
     lock: lockOf(OLD),
     responses: [asyncPrimary(OLD_TS)],
-    secondaries: { ...NOTHING, locks: [held("s", OLD_TS)], commitTs: OLD_TS + 8n },
+    secondaries: { ...NOTHING, locks: [asyncCommitLock("s", OLD_TS)], commitTs: OLD_TS + 8n },
     requests: ["status p now", "check s t"],
     result: "protocol",
   },
@@ -274,7 +286,7 @@ const ROWS: readonly Row[] = [
     what: "TTLExpirePessimisticRollback, prewrite lock: protocol error",
     ids: "[T-26]",
     lock: lockOf(),
-    responses: [RELEASED],
+    responses: [PESSIMISTIC_ROLLBACK],
     requests: ["status p now"],
     result: "protocol",
   },
@@ -282,7 +294,7 @@ const ROWS: readonly Row[] = [
     what: "TTLExpirePessimisticRollback, pessimistic lock: sends PessimisticRollback for that key only",
     ids: "[TXN-167] [T-26]",
     lock: lockOf(PESSIMISTIC),
-    responses: [RELEASED],
+    responses: [PESSIMISTIC_ROLLBACK],
     requests: ["status p now, pessimistic", "release s at +5"],
     result: {},
   },
@@ -317,7 +329,7 @@ const ROWS: readonly Row[] = [
     what: "expired pessimistic lock on the primary: sends no PessimisticRollback",
     ids: "[TXN-167] [T-26]",
     lock: lockOf({ ...PESSIMISTIC, key: bytes("p") }),
-    responses: [RELEASED],
+    responses: [PESSIMISTIC_ROLLBACK],
     requests: ["status p now, pessimistic"],
     result: {},
   },
@@ -325,7 +337,7 @@ const ROWS: readonly Row[] = [
     what: "shared pessimistic lock: sends PessimisticRollback as for an exclusive lock",
     ids: "[TXN-167]",
     lock: lockOf({ ...PESSIMISTIC, lockType: Op.SharedPessimisticLock }),
-    responses: [RELEASED],
+    responses: [PESSIMISTIC_ROLLBACK],
     requests: ["status p now, pessimistic", "release s at +5"],
     result: {},
   },
@@ -333,7 +345,7 @@ const ROWS: readonly Row[] = [
     what: "TTL of 0: sends CheckTxnStatus with the maximum current_ts, as GC does",
     ids: "[TXN-162] [T-23]",
     lock: lockOf({ lockTtl: 0n }),
-    responses: [MISSING, NOT_EXIST_ROLLBACK],
+    responses: [TXN_NOT_FOUND, NOT_EXIST_ROLLBACK],
     options: { mode: "write" },
     requests: ["status p max", "status p max, roll back", "resolve s as rolled back"],
     result: {},
@@ -406,14 +418,14 @@ for (const row of ROWS) {
       }
     });
     const options: ResolveOptions = { callerTs: READ_TS, mode: "read", ...row.options };
-    const resolving = fixture.locks.resolve([row.lock], options, fixture.operation());
+    const resolvePromise = fixture.locks.resolve([row.lock], options, fixture.operation());
     if (typeof row.result === "string") {
       await assert.rejects(
-        fixture.clock.run(resolving),
+        fixture.clock.run(resolvePromise),
         (error) => TikvError.is(error) && error.kind === row.result,
       );
     } else {
-      const result = await fixture.clock.run(resolving);
+      const result = await fixture.clock.run(resolvePromise);
       assert.deepEqual(result, { waitMs: 0, ignored: [], readThrough: [], ...row.result });
     }
     await fixture.clock.advance(0);

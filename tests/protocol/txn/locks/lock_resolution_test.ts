@@ -69,13 +69,13 @@ test("[TXN-164] [T-69] lock cleanup continues past a reader's deadline, but stop
       if (method === "KvCheckTxnStatus") return COMMITTED;
       return operation.deadline.sleep(1_000, "resolve the lock").then(() => NOTHING);
     });
-    const resolving = fixture.locks.resolve([lockOf("s")], options, fixture.operation(500));
+    const resolvePromise = fixture.locks.resolve([lockOf("s")], options, fixture.operation(500));
     if (options.mode === "read") {
-      assert.deepEqual((await fixture.clock.run(resolving)).readThrough, [LOCK_TS]);
+      assert.deepEqual((await fixture.clock.run(resolvePromise)).readThrough, [LOCK_TS]);
       await fixture.clock.advance(2_000);
       assert.deepEqual(fixture.events.filter(({ type }) => type === "warning"), []);
     } else {
-      await assert.rejects(fixture.clock.run(resolving), hasKind("timeout"));
+      await assert.rejects(fixture.clock.run(resolvePromise), hasKind("timeout"));
     }
     assert.equal(fixture.regions.inFlight, 0);
   }
@@ -88,14 +88,14 @@ test("[TXN-163] a writer retries a slow region-wide ResolveLock until its deadli
     requests++;
     return operation.deadline.sleep(requests < 3 ? 60_000 : 1_000, "resolve the locks").then(() => NOTHING);
   });
-  const many = lockOf("s", { txnSize: 100_000n });
-  await fixture.clock.run(fixture.locks.resolve([many], WRITE, fixture.operation(120_000)));
+  const largeTxnLock = lockOf("s", { txnSize: 100_000n });
+  await fixture.clock.run(fixture.locks.resolve([largeTxnLock], WRITE, fixture.operation(120_000)));
   assert.equal(requests, 3);
   requests = 0;
   const other = lockOf("t", { txnSize: 100_000n, lockVersion: OLD_TS });
   const before = fixture.clock.now();
-  const short = fixture.locks.resolve([other], WRITE, fixture.operation(30_000));
-  await assert.rejects(fixture.clock.run(short), hasKind("timeout"));
+  const shortDeadlineResolve = fixture.locks.resolve([other], WRITE, fixture.operation(30_000));
+  await assert.rejects(fixture.clock.run(shortDeadlineResolve), hasKind("timeout"));
   assert.equal(fixture.clock.now() - before, 30_000);
 });
 
@@ -128,12 +128,12 @@ test("[TXN-164] readers resolve locks synchronously once 256 background cleanups
   const environment = { clock, random: new SeededRandom(1) };
   const events: ClientEvent[] = [];
   const background = new Background(() => {});
-  const cleanUp = new LockCleaner({ background, environment, observe: (event) => events.push(event) });
+  const cleaner = new LockCleaner({ background, environment, observe: (event) => events.push(event) });
   let release: () => void = () => {};
   const held = new Promise<void>((resolve) => release = resolve);
   const operation = operationOn(clock);
   const job = (id: number, work: () => Promise<void>): Promise<void> =>
-    cleanUp.run({ operation, isDetached: true, context: undefined, id: `t${id}`, keys: [bytes("k")], work });
+    cleaner.run({ operation, isDetached: true, context: undefined, id: `t${id}`, keys: [bytes("k")], work });
   for (let id = 0; id < 256; id++) await job(id, () => held);
   assert.equal(background.size, 256);
   let isDone = false;
@@ -183,11 +183,11 @@ test("[TXN-165] async commit recovery checks secondaries per region, concurrentl
   });
   fixture.regions.splitAt(["m"]);
   const lock = lockOf("a", { lockVersion: OLD_TS, useAsyncCommit: true });
-  const resolving = fixture.locks.resolve([lock], READ, fixture.operation());
+  const resolvePromise = fixture.locks.resolve([lock], READ, fixture.operation());
   await fixture.clock.advance(0);
   assert.equal(gate.length, 3);
   for (const open of gate) open();
-  assert.deepEqual((await fixture.clock.run(resolving)).readThrough, [OLD_TS]);
+  assert.deepEqual((await fixture.clock.run(resolvePromise)).readThrough, [OLD_TS]);
   await fixture.clock.advance(0);
   const checked = fixture.regions.sent.filter(({ method }) => method === "KvCheckSecondaryLocks").map(keysOf);
   assert.deepEqual(checked.map((keys) => keys.join("")).sort(), ["a", "ab", "b", "nx"]);
@@ -306,10 +306,17 @@ test("[TXN-168] [TXN-165] forceResolve() recovers an async commit, and sets forc
 });
 
 test("[TXN-168] forceResolve() returns false on a region error and fails if a transaction stays alive", async () => {
-  const moved = scriptedFixture(({ method }) => method === "KvCheckTxnStatus" ? COMMITTED : STALE);
-  const region = await moved.regions.locate(bytes("s"));
-  const operation = moved.operation();
-  assert.equal(await moved.clock.run(moved.locks.forceResolve([lockOf("s")], region, { operation })), false);
+  const staleRegionFixture = scriptedFixture(({ method }) =>
+    method === "KvCheckTxnStatus" ? COMMITTED : STALE
+  );
+  const region = await staleRegionFixture.regions.locate(bytes("s"));
+  const operation = staleRegionFixture.operation();
+  assert.equal(
+    await staleRegionFixture.clock.run(
+      staleRegionFixture.locks.forceResolve([lockOf("s")], region, { operation }),
+    ),
+    false,
+  );
   const alive = scriptedFixture(() => ({
     ...NOTHING,
     lockTtl: 9n,
@@ -345,16 +352,16 @@ test("[T-34] [TXN-168] each shared lock is resolved separately, and the enclosin
     const operation = fixture.operation();
     if (isGc) await fixture.clock.run(fixture.locks.forceResolve([wrapper], region, { operation }));
     else await fixture.clock.run(fixture.locks.resolve([wrapper], WRITE, operation));
-    const of = (method: string): Record<string, unknown>[] =>
+    const requestBodies = (method: string): Record<string, unknown>[] =>
       fixture.regions.sent.filter((one) => one.method === method).map(({ body }) =>
         body as Record<string, unknown>
       );
-    assert.deepEqual(of("KvCheckTxnStatus").map(({ lockTs }) => lockTs), [LOCK_TS, LOCK_TS + 1n]);
-    assert.deepEqual(of("KVPessimisticRollback").map(({ startVersion }) => startVersion), [
+    assert.deepEqual(requestBodies("KvCheckTxnStatus").map(({ lockTs }) => lockTs), [LOCK_TS, LOCK_TS + 1n]);
+    assert.deepEqual(requestBodies("KVPessimisticRollback").map(({ startVersion }) => startVersion), [
       LOCK_TS,
       LOCK_TS + 1n,
     ]);
-    assert.deepEqual(of("KvResolveLock"), []);
+    assert.deepEqual(requestBodies("KvResolveLock"), []);
   }
 });
 
@@ -400,13 +407,13 @@ test("[T-33] a lock request is retried without lock resolution if the blocking l
   }];
   const fixture = scriptedFixture(({ method }) => {
     if (method === "KvPessimisticLock") return responses.shift();
-    const released = {
+    const rollbackStatus = {
       ...NOTHING,
       lockTtl: 0n,
       commitVersion: 0n,
       action: Action.TTLExpirePessimisticRollback,
     };
-    return method === "KvCheckTxnStatus" ? released : { ...NOTHING, errors: [] };
+    return method === "KvCheckTxnStatus" ? rollbackStatus : { ...NOTHING, errors: [] };
   });
   const { clock, regions } = fixture;
   const txn = await clock.run(new Transactions(fixture.parts, {}).begin({ mode: "pessimistic" }));

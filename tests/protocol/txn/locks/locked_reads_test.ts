@@ -19,12 +19,12 @@ const READS = {
   has: async (txn, key) => await txn.has(key) ? "present" : undefined,
   batchGet: async (txn, key) => text((await txn.batchGet([key, "other"])).get(key)),
   scan: async (txn, key) => {
-    const found = await txn.scan({ start: "a", end: "z" }).toArray();
-    return text(found.find((entry) => text(entry.key) === key)?.value);
+    const results = await txn.scan({ start: "a", end: "z" }).toArray();
+    return text(results.find((entry) => text(entry.key) === key)?.value);
   },
   scanKeys: async (txn, key) => {
-    const found = await txn.scanKeys({ start: "a", end: "z" }, { reverse: true }).toArray();
-    return found.some((one) => text(one) === key) ? "present" : undefined;
+    const results = await txn.scanKeys({ start: "a", end: "z" }, { reverse: true }).toArray();
+    return results.some((one) => text(one) === key) ? "present" : undefined;
   },
 } as const satisfies Record<string, (txn: Transaction, key: string) => Promise<string | undefined>>;
 
@@ -34,16 +34,21 @@ for (const [name, read] of Object.entries(READS)) {
     const { client, clock } = fixture;
     await seed(fixture, client, { changed: "old", deleted: "old", other: "old", unlocked: "old" });
     const txn = await begin(fixture, client);
-    const others = await openRecording(fixture);
-    await seed(fixture, others, { changed: "new", made: "new", unlocked: "new", "made/unlocked": "new" });
-    await clock.run(others.txns.run((one) => one.delete("deleted")));
+    const otherClient = await openRecording(fixture);
+    await seed(fixture, otherClient, {
+      changed: "new",
+      made: "new",
+      unlocked: "new",
+      "made/unlocked": "new",
+    });
+    await clock.run(otherClient.txns.run((one) => one.delete("deleted")));
     await clock.run(txn.lock(["changed", "deleted", "made"]));
-    const seen: Record<string, string | undefined> = {};
+    const values: Record<string, string | undefined> = {};
     for (const key of ["changed", "deleted", "made", "unlocked", "made/unlocked"]) {
-      seen[key] = await clock.run(read(txn, key));
+      values[key] = await clock.run(read(txn, key));
     }
     const [fresh, old] = name === "has" || name === "scanKeys" ? ["present", "present"] : ["new", "old"];
-    assert.deepEqual(seen, {
+    assert.deepEqual(values, {
       changed: fresh,
       deleted: undefined,
       made: fresh,
@@ -86,8 +91,8 @@ test("a scan's limit accounts for locked keys that were created or deleted after
   const keys = ["a", "c", "e", "g", "i"];
   await seed(fixture, client, Object.fromEntries(keys.map((key) => [key, "old"])));
   const txn = await begin(fixture, client);
-  const others = await openRecording(fixture);
-  await clock.run(others.txns.run((one) => {
+  const otherClient = await openRecording(fixture);
+  await clock.run(otherClient.txns.run((one) => {
     one.delete("a");
     one.delete("c");
     one.put("d", "new");
