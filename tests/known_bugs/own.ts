@@ -549,7 +549,7 @@ export const OWN: readonly KnownBug[] = [
     from: "240eb9a",
     patches: [{
       file: "src/txn/transaction/plan.ts",
-      text: 'pessimisticActionOf(facts) === "constraint";',
+      text: 'pessimisticActionOf(bufferedKey) === "constraint";',
       replacement: "hasFlag(flags, KEY_FLAG.needConstraintCheckInPrewrite);",
     }],
     caughtBy: {
