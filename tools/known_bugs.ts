@@ -10,7 +10,7 @@ import { KNOWN_BUGS } from "../tests/known_bugs/all.ts";
 import { parseJunit } from "./gate/junit.ts";
 import { CACHE_DIR, ROOT } from "./runtimes.ts";
 
-const SOURCES = ["mod.ts", "src", "gen", "cli", "tests", "tools"];
+const SOURCES = ["mod.ts", "src", "bench", "gen", "cli", "tests", "tools"];
 const TEST_TIMEOUT_MS = 180_000;
 
 /** Whether a test detected a bug. */

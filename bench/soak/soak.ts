@@ -49,7 +49,7 @@ async function chaos(cluster: Playground, random: SeededRandom, endsAt: number):
     () => cluster.movePdLeader(),
     () => cluster.disconnectStore(anyStore()),
     () => cluster.faults.add({ times: 3 }, fault.dropReply()),
-    () => cluster.faults.add({ times: 2 }, fault.cutStream({ isExecuted: random.int(2) === 0 })),
+    () => cluster.faults.add({ times: 2 }, fault.resetConnection({ isExecuted: random.int(2) === 0 })),
   ];
   let done = 0;
   while (Date.now() < endsAt) {

@@ -28,8 +28,11 @@ export interface StoreCrash {
   readonly reason: string;
 }
 
-/** A store's reaction to a crash: stay down, restart, or (unlike TiKV) only reject the request. */
-export type CrashAction = "stop" | "restart" | "refuse";
+/**
+ * A store's reaction to a crash: stay down, restart, or (unlike TiKV) only reject the request. `"refuse"` is a
+ * deprecated alias of `"reject"`.
+ */
+export type CrashAction = "stop" | "restart" | "reject" | "refuse";
 
 /** Thrown to reject a request with a region error (`errorpb.Error`). */
 export class RaftStoreError extends Error {

@@ -29,16 +29,22 @@ export const fault = {
   dropReply: (): FaultEffect => ({ type: "drop-reply" }),
 
   /** An internal store error: a batched command gets no response, and a unary call is cancelled. */
-  failInside: (options: FaultExecution = {}): FaultEffect => ({
+  internalError: (options: FaultExecution = {}): FaultEffect => ({
     type: "fail-inside",
     isExecuted: isExecuted(options) ?? false,
   }),
 
   /** The connection breaks. The request was not executed unless `isExecuted`. */
-  cutStream: (options: { readonly isExecuted?: boolean } = {}): FaultEffect => ({
+  resetConnection: (options: { readonly isExecuted?: boolean } = {}): FaultEffect => ({
     type: "cut",
     isExecuted: isExecuted(options) ?? false,
   }),
+
+  /** @deprecated Use `internalError()`. */
+  failInside: (options?: FaultExecution): FaultEffect => fault.internalError(options),
+
+  /** @deprecated Use `resetConnection()`. */
+  cutStream: (options?: { readonly isExecuted?: boolean }): FaultEffect => fault.resetConnection(options),
 
   /** The request is executed twice; on a batch stream it also gets two responses. */
   duplicate: (): FaultEffect => ({ type: "duplicate" }),

@@ -312,7 +312,7 @@ export function resolveConfig(options: PlaygroundOptions): PlaygroundConfig {
     ports,
     limits: { ...DEFAULT_LIMITS, ...limits },
     clusterId: options.clusterId ?? DEFAULT_CLUSTER_ID,
-    crashAction: oneOf("crashAction", options.crashAction ?? "stop", ["stop", "restart", "refuse"]),
+    crashAction: oneOf("crashAction", options.crashAction ?? "stop", ["stop", "restart", "reject", "refuse"]),
     onCrash: options.onCrash,
     maxTsAction: oneOf("maxTsAction", options.maxTsAction ?? "panic", ["panic", "error", "log"]),
     version,

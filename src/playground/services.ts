@@ -59,8 +59,13 @@ export class ServiceControl {
   }
 
   /** Drops every connection to a server, which keeps running. */
-  cut(name: string): void {
+  disconnect(name: string): void {
     this.#nodes.service(name).disconnect();
+  }
+
+  /** @deprecated Use `disconnect()`. */
+  cut(name: string): void {
+    this.disconnect(name);
   }
 
   /** Transfers a group's TSO primary to the named member, or the next running one. */

@@ -161,10 +161,22 @@ test("deprecated playground actions call their replacements", async () => {
   cluster.troubleFeeds({ repeats: 1 });
   cluster.cutStore(1n);
   cluster.cutPd("pd-1");
+  cluster.services.disconnect = (name) => void calls.push(["disconnect", name]);
+  cluster.services.cut("tso-1");
   assert.deepEqual(calls, [
     ["splitBuckets", "a", ["b"], { isEncoded: true }],
     ["setFeedFaults", { repeats: 1 }],
     ["disconnectStore", 1n],
     ["disconnectPd", "pd-1"],
+    ["disconnect", "tso-1"],
   ]);
+  assert.deepEqual(fault.failInside({ isExecuted: true }), fault.internalError({ isExecuted: true }));
+  assert.deepEqual(fault.cutStream({ isExecuted: true }), fault.resetConnection({ isExecuted: true }));
+});
+
+test('"refuse" is accepted for "reject"', async () => {
+  await using cluster = await Playground.start({ crashAction: "refuse" });
+  await using client = await connect(cluster);
+  await client.transaction((txn) => txn.put("a", "1"), { onFullDisk: "refuse" });
+  assert.equal(await (await client.snapshot()).has("a"), true);
 });

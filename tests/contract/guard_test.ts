@@ -78,9 +78,9 @@ test("[RAW-011] deleteRange() rejects explicitly undefined bounds", async () => 
 
 test("[RAW-017] an atomic deleteRange() is not retried after a lost response, but a plain one is", async () => {
   await withClient({}, async (client, cluster) => {
-    cluster.faults.add({ method: "RawDeleteRange", times: 1 }, fault.cutStream({ isExecuted: true }));
+    cluster.faults.add({ method: "RawDeleteRange", times: 1 }, fault.resetConnection({ isExecuted: true }));
     await assert.rejects(client.raw.atomic().deleteRange({ prefix: "k" }), hasKind("undetermined"));
-    cluster.faults.add({ method: "RawDeleteRange", times: 1 }, fault.cutStream({ isExecuted: true }));
+    cluster.faults.add({ method: "RawDeleteRange", times: 1 }, fault.resetConnection({ isExecuted: true }));
     await client.raw.deleteRange({ prefix: "k" });
   });
 });

@@ -131,8 +131,8 @@ function controlOf(cluster: Playground): ClusterControl {
 const FAULTS: Readonly<Record<FaultName, ReturnType<typeof fault.dropReply>>> = {
   "drop-request": fault.dropRequest(),
   "drop-reply": fault.dropReply(),
-  "cut": fault.cutStream(),
-  "cut-executed": fault.cutStream({ isExecuted: true }),
+  "cut": fault.resetConnection(),
+  "cut-executed": fault.resetConnection({ isExecuted: true }),
   "epoch-not-match": fault.epochNotMatch(),
   "pad": fault.pad(2 * 1024 * 1024),
   "corrupt": fault.corrupt(),

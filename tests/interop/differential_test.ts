@@ -58,7 +58,7 @@ async function throughClientGo(path: string, api: Api, seed: number): Promise<Ca
     stores: 3,
     apiVersion: api,
     ports: {},
-    crashAction: "refuse",
+    crashAction: "reject",
   });
   return await goHistory(path, ["--pd", cluster.pdAddresses.join(","), "--api", api], { seed, cluster });
 }
@@ -81,7 +81,7 @@ async function throughThisClient(api: Api, seed: number): Promise<CallResult[]> 
     stores: 3,
     apiVersion: api,
     ports: {},
-    crashAction: "refuse",
+    crashAction: "reject",
   });
   await using client = await connect(cluster.pdAddresses, { apiVersion: API_VERSIONS[api] });
   const changes = {

@@ -39,7 +39,7 @@ export const OUR_SCENARIOS: readonly Scenario[] = [
       const txn = (await ours.begin()).inner;
       for (const name of ["a", "m"]) txn.put(key(name), "new");
       const commit = { method: "KvCommit", key: key("a") };
-      if (isExecuted) cluster.faults.add({ ...commit, times: 1 }, fault.cutStream({ isExecuted }));
+      if (isExecuted) cluster.faults.add({ ...commit, times: 1 }, fault.resetConnection({ isExecuted }));
       using _undetermined = cluster.faults.add(commit, fault.undeterminedResult());
       const error: unknown = await txn.commit().catch((thrown) => thrown);
       assert.ok(error instanceof UndeterminedError, String(error));

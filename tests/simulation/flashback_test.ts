@@ -148,7 +148,7 @@ function disturb({ cluster, random }: Simulation): void {
       fault.dropReply(),
       fault.dropRequest(),
       fault.delay(2_000 * random.next()),
-      fault.cutStream({ isExecuted: random.int(2) === 0 }),
+      fault.resetConnection({ isExecuted: random.int(2) === 0 }),
       fault.staleCommand({ isExecuted: random.int(2) === 0 }),
       fault.regionNotFound({ isExecuted: random.int(2) === 0 }),
       fault.notLeader(),

@@ -176,14 +176,14 @@ export class Nemesis {
       () => fault.dropRequest(),
       () => fault.delay(3_000 * random.next()),
       () => fault.delay(15_000 * random.next()),
-      () => fault.cutStream({ isExecuted: random.int(2) === 0 }),
+      () => fault.resetConnection({ isExecuted: random.int(2) === 0 }),
       // Transactional requests are idempotent. Raw writes are not, and no real connection duplicates a
       // request.
-      () => isRaw ? fault.cutStream() : fault.duplicate(),
+      () => isRaw ? fault.resetConnection() : fault.duplicate(),
       () => fault.serverIsBusy({ estimatedWaitMs: random.int(100) }),
       () => fault.staleCommand({ isExecuted: random.int(2) === 0 }),
       () => fault.regionNotFound({ isExecuted: random.int(2) === 0 }),
-      () => fault.failInside({ isExecuted: random.int(2) === 0 }),
+      () => fault.internalError({ isExecuted: random.int(2) === 0 }),
       () => fault.epochNotMatch(),
       () => fault.notLeader(),
     ])();

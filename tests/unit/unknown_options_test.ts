@@ -34,7 +34,7 @@ test("every options object rejects an unknown name and suggests the closest one"
     "cluster.movePdLeader": ["electionms", "electionMs", (o) => cluster.movePdLeader(undefined, o)],
     "cluster.createKeyspace": ["ID", "id", (o) => cluster.createKeyspace("b", o)],
     "cluster.faults.add": ["methods", "method", (o) => cluster.faults.add(o, fault.dropReply())],
-    "fault.cutStream": ["executed", "isExecuted", (o) => fault.cutStream(o)],
+    "fault.resetConnection": ["executed", "isExecuted", (o) => fault.resetConnection(o)],
     "fault.regionNotFound": ["executed", "isExecuted", (o) => fault.regionNotFound(o)],
     "fault.serverIsBusy": ["backOffMs", "backoffMs", (o) => fault.serverIsBusy(o)],
     "MemoryNetwork": ["latency", "latencyMs", (o) => new MemoryNetwork(environment, o)],

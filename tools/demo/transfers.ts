@@ -115,7 +115,7 @@ async function injectFault(cluster: Playground, account: string, seed: number): 
   const key = `account/${account}`;
   if (seed % 3 === 0) await cluster.split(key);
   else if (seed % 3 === 1) await cluster.moveLeader(key);
-  else cluster.faults.add({ method: "KvPrewrite", times: 1 }, fault.cutStream({ isExecuted: true }));
+  else cluster.faults.add({ method: "KvPrewrite", times: 1 }, fault.resetConnection({ isExecuted: true }));
 }
 
 /** Verifies the total balance in successive snapshots until the transfers finish. */

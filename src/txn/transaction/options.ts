@@ -172,9 +172,9 @@ export interface BeginOptions extends CallOptions, ReplicaReadOptions, ContextOp
    * Whether writes are allowed on almost full disks. TiKV treats `"write-full"` like `"write-almost-full"`: a
    * full disk rejects every write.
    *
-   * @default {"refuse"}
+   * @default {"reject"} of which `"refuse"` is a deprecated alias
    */
-  readonly onFullDisk?: "refuse" | "write-almost-full" | "write-full" | undefined;
+  readonly onFullDisk?: "reject" | "refuse" | "write-almost-full" | "write-full" | undefined;
   /**
    * Requires stores to sync writes to disk. TiKV 5.0 and later always do.
    *
@@ -351,7 +351,7 @@ const ASSERTION_LEVELS = {
   strict: AssertionLevel.Strict,
 };
 // `kvrpcpb.DiskFullOpt`.
-const DISK_FULL_OPTIONS = { "refuse": 0, "write-almost-full": 1, "write-full": 2 };
+const DISK_FULL_OPTIONS = { "reject": 0, "refuse": 0, "write-almost-full": 1, "write-full": 2 };
 
 /** The schema fields shared by `begin()` and `transaction()`. */
 const COMMON_FIELDS: schema.Fields<Omit<BeginOptions, "startTs">, CheckedBegin> = {

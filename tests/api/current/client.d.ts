@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 // Written by `deno task api`. Do not edit.
 
+import type { LockInfo } from "../../../gen/kvrpcpb_pb.ts";
 import type { StandardSchema } from "./codec.d.ts";
+import type { Http2TransportOptions } from "./connect-node.d.ts";
 import type {
   Deadline,
   Endpoint,
@@ -16,19 +18,17 @@ import type {
   BufferCheckpoint,
   ClusterTime,
   CommandFacts,
-  DataErrors,
   Descriptors,
   DetailedReply,
+  ErrorClassByKind,
   GcSteps,
   MeasuredReply,
   Operation,
   PdMeta,
-  Ranges,
-  ReadAnswer,
-  ResourceBudgets,
+  ResourceGroupsController,
+  ServedRead,
   SnapshotBound,
   TransactionState,
-  TransportMaker,
   Version2Weights,
 } from "./internal.d.ts";
 import type {
@@ -57,13 +57,12 @@ import type {
   PdStore,
   PdStoresOptions,
 } from "./pd.d.ts";
-import type { KvCommands } from "./plan.d.ts";
-import type { Locks, PipelinedOptions } from "./txn.d.ts";
+import type { RpcCommands } from "./plan.d.ts";
 import type { Transport as Transport2 } from "@connectrpc/connect";
 export * as codec from "./codec.d.ts";
 
 export type AnyTikvError = {
-  [K in ErrorKind]: K extends keyof DataErrors ? DataErrors[K] : TikvError<K>;
+  [K in ErrorKind]: K extends keyof ErrorClassByKind ? ErrorClassByKind[K] : TikvError<K>;
 }[ErrorKind];
 export type ApiVersion = 1 | "v1ttl" | 2;
 export type ApiVersionInput = 1 | 2 | "v1" | "v1ttl" | "v2";
@@ -123,7 +122,7 @@ export interface BeginOptions extends CallOptions, ReplicaReadOptions, ContextOp
   readonly filter?: ((write: PlannedWrite) => boolean) | undefined;
   readonly onLock?: "resolve" | "conflict" | undefined;
   readonly assertions?: "off" | "fast" | "strict" | undefined;
-  readonly onFullDisk?: "refuse" | "write-almost-full" | "write-full" | undefined;
+  readonly onFullDisk?: "reject" | "refuse" | "write-almost-full" | "write-full" | undefined;
   readonly syncLog?: boolean | undefined;
   readonly txnSource?: number | bigint | undefined;
   readonly maxEntryBytes?: number | undefined;
@@ -172,6 +171,8 @@ export interface Changes<K extends KeyCodec<unknown> = ByteKeys, V extends Codec
 }
 export interface ChangesOptions {
   readonly since?: Timestamp | string | undefined;
+  readonly cursor?: string | undefined;
+  readonly dataMode?: "raw" | "txn" | undefined;
   readonly mode?: "raw" | "txn" | undefined;
   readonly signal?: AbortSignal | undefined;
   readonly exceptSource?: number | bigint | undefined;
@@ -444,6 +445,7 @@ export type ClientEvent = {
 export interface ClientOptions {
   readonly apiVersion?: ApiVersionInput | undefined;
   readonly keyspace?: string | undefined;
+  readonly dataMode?: "raw" | "txn" | "mixed" | undefined;
   readonly mode?: "raw" | "txn" | "mixed" | undefined;
   readonly timeoutMs?: number | undefined;
   readonly attemptTimeoutMs?: number | undefined;
@@ -452,8 +454,10 @@ export interface ClientOptions {
   readonly closeTimeoutMs?: number | undefined;
   readonly waitForPd?: boolean | undefined;
   readonly allowForwarding?: boolean | undefined;
+  readonly tsoConcurrency?: number | undefined;
   readonly parallelTimestampRequests?: number | undefined;
   readonly tsoBatchWaitMs?: number | undefined;
+  readonly tsoFollowerProxy?: boolean | undefined;
   readonly timestampsThroughFollowers?: boolean | undefined;
   readonly pdTimeoutMs?: number | undefined;
   readonly pdCircuitBreaker?: PdCircuitBreakerOptions | undefined;
@@ -468,6 +472,7 @@ export interface ClientOptions {
   readonly overloadThreshold?: number | undefined;
   readonly compression?: "none" | "gzip" | undefined;
   readonly maxInFlightRequests?: number | undefined;
+  readonly regionConcurrency?: number | undefined;
   readonly maxConcurrentParts?: number | undefined;
   readonly regionCacheBytes?: number | undefined;
   readonly regionCacheTtlMs?: number | undefined;
@@ -495,6 +500,7 @@ export interface ClientOptions {
   readonly localLatches?: number | undefined;
   readonly resourceGroup?: string | undefined;
   readonly resourceControl?: boolean | ResourceControlOptions | undefined;
+  readonly gcSchedule?: GcScheduleOptions | undefined;
   readonly gc?: GcScheduleOptions | undefined;
   readonly interceptors?: readonly Interceptor[] | undefined;
   readonly tracer?: TracerLike | undefined;
@@ -516,6 +522,7 @@ export interface Clock {
     readonly background?: boolean;
   }): Timer;
   turn?(callback: () => void): void;
+  onCollected?(object: object, callback: () => void): Timer;
   afterLife?(object: object, callback: () => void): Timer;
   pauseFor?<T>(work: Promise<T>): Promise<T>;
 }
@@ -573,7 +580,7 @@ export interface CoprocessorReply {
 }
 export interface CoprocessorRequest<K extends KeyCodec<unknown> = ByteKeys> {
   readonly version: string;
-  readonly ranges: Iterable<RawRange<K>>;
+  readonly ranges: Iterable<ViewRange<K>>;
   readonly data: Uint8Array | ((ranges: readonly CoprocessorRange[]) => Uint8Array);
 }
 export type CountOf<V> = Extract<ValueOf<V>, bigint | number>;
@@ -650,6 +657,7 @@ export interface ErrorContext {
   readonly regionId?: bigint | undefined;
   readonly storeId?: bigint | undefined;
   readonly address?: string | undefined;
+  readonly waits?: readonly RetryCause[] | undefined;
   readonly causes?: readonly RetryCause[] | undefined;
   readonly requests?: readonly StoreTimes[] | undefined;
   readonly steps?: StepTimes | undefined;
@@ -769,7 +777,7 @@ export type Interceptor = (
   call: InterceptedCall,
   next: (call: InterceptedCall) => Promise<unknown>,
 ) => Promise<unknown>;
-export type IsolationLevel = "snapshot" | "read-committed" | "read-committed-check-ts";
+export type IsolationLevel = ReadIsolation;
 export type KeyArgument<K> = K | (K extends Uint8Array ? KeyInput : never);
 export interface KeyCodec<T> extends Codec<T> {
   readonly ordered: boolean;
@@ -841,7 +849,7 @@ export interface KeyVersion {
   readonly commitTs: Timestamp | undefined;
   readonly value: Uint8Array | undefined;
 }
-export declare const Kv: KvCommands;
+export declare const Kv: RpcCommands;
 export type Liveness = "reachable" | "unreachable" | "unknown";
 export interface LoadOptions extends PutOptions {
   readonly onProgress?: ((progress: LoadProgress) => void) | undefined;
@@ -854,13 +862,7 @@ export interface LockOptions extends CallOptions {
   readonly waitMs?: number | undefined;
   readonly shared?: boolean | undefined;
 }
-export interface LockScanOptions<K = never> extends CallOptions {
-  readonly limit: number;
-  readonly reverse?: boolean | undefined;
-  readonly after?: K | undefined;
-  readonly waitMs?: number | undefined;
-  readonly skipLocked?: boolean | undefined;
-}
+export type LockScanOptions<K = never> = ScanForUpdateOptions<K>;
 export declare class LockWaitTimeoutError extends TikvError<"lock-wait-timeout"> {
   readonly key: Uint8Array;
   readonly lockTs: Timestamp;
@@ -869,6 +871,19 @@ export declare class LockWaitTimeoutError extends TikvError<"lock-wait-timeout">
 export interface LockWaitTimeoutErrorOptions extends TikvErrorOptions {
   readonly key: Uint8Array;
   readonly lockTs: Timestamp;
+}
+export interface Locks {
+  waiting(): readonly ResolvingLock[];
+  outcome(txn: {
+    readonly startTs: Timestamp;
+    readonly primary: KeyInput;
+  }, options?: CallOptions): Promise<WriteOutcome>;
+  endOf(txn: {
+    readonly startTs: Timestamp;
+    readonly primary: KeyInput;
+  }, options?: CallOptions): Promise<WriteOutcome>;
+  resolve(locks: Iterable<LockInfo>, options?: ResolveLocksOptions): Promise<ResolvedLocks>;
+  scan(range: RangeInput, options?: ScanLocksOptions): AsyncGenerator<LockInfo, void, undefined>;
 }
 export interface LoggerLike {
   debug(message: string, ...details: unknown[]): unknown;
@@ -891,6 +906,7 @@ export type Observer = (event: ClientEvent) => void;
 export declare class Pd {
   readonly keyspaces: PdKeyspaces;
   readonly config: PdConfig;
+  readonly safePoints: PdGc;
   readonly gc: PdGc;
   readonly placement: PdPlacement;
   readonly labels: PdLabels;
@@ -917,7 +933,9 @@ export declare class Pd {
   regions(range: RangeInput | readonly RangeInput[], options?: PdRegionsOptions): AsyncIterable<PdRegion>;
   store(id: StoreId, options?: CallOptions): Promise<PdStore | undefined>;
   stores(options?: PdStoresOptions): Promise<PdStore[]>;
+  splitRegions(keys: readonly KeyInput[], options?: PdSplitOptions): Promise<PdSplit>;
   split(keys: readonly KeyInput[], options?: PdSplitOptions): Promise<PdSplit>;
+  scatterRegions(ids: readonly RegionId[], options?: PdScatterOptions): Promise<PdScatter>;
   scatter(ids: readonly RegionId[], options?: PdScatterOptions): Promise<PdScatter>;
   operator(regionId: RegionId, options?: CallOptions): Promise<PdOperator | undefined>;
   hotRegions(kind: "read" | "write", options?: CallOptions): Promise<PdHotRegion[]>;
@@ -930,7 +948,7 @@ export declare class Pd {
   timestampWithin(operation: Operation): Promise<Timestamp>;
   get time(): ClusterTime;
   txnSafePointWithin(operation: Operation): Promise<SnapshotBound>;
-  createBudgets(): ResourceBudgets;
+  createBudgets(): ResourceGroupsController;
   get gcSteps(): GcSteps;
 }
 export interface PdCircuitBreakerOptions {
@@ -939,6 +957,12 @@ export interface PdCircuitBreakerOptions {
   readonly minCallsPerSecond?: number | undefined;
   readonly coolDownMs?: number | undefined;
   readonly probes?: number | undefined;
+}
+export interface PipelinedOptions {
+  readonly flushBytes?: number | undefined;
+  readonly flushConcurrency?: number | undefined;
+  readonly resolveConcurrency?: number | undefined;
+  readonly writeThrottleRatio?: number | undefined;
 }
 export interface Plan<O, A> {
   retryRegionErrors(): Plan<O, A>;
@@ -957,14 +981,15 @@ export interface PlannedWrite {
   readonly isInsert: boolean;
   readonly isLocked: boolean;
 }
-export interface PoolTally {
+export interface PoolStats {
   readonly polls: number;
   readonly wallMs: number;
   readonly queueMs: number;
   readonly maxQueueMs: number;
   readonly cpuMs: number;
 }
-export type PrefixIn<K> = Extract<RawRange<K>, {
+export type PoolTally = PoolStats;
+export type PrefixIn<K> = Extract<ViewRange<K>, {
   readonly prefix: unknown;
 }>["prefix"];
 export interface PrefixInput<P = KeyInput> {
@@ -1020,15 +1045,31 @@ export interface RangeRunOptions extends CallOptions {
   readonly countsRegions?: boolean | undefined;
   readonly onProgress?: ((progress: RangeProgress) => void) | undefined;
 }
-export interface RangeTally {
+export interface RangeStats {
   readonly keys?: number | undefined;
   readonly bytes?: number | undefined;
 }
+export type RangeTally = RangeStats;
 export interface RangeTask {
   readonly range: KeyRange;
   readonly regions: number;
   readonly signal: AbortSignal;
-  count(done: RangeTally): void;
+  count(done: RangeStats): void;
+}
+export interface Ranges {
+  run(
+    range: RangeInput,
+    work: (task: RangeTask) => Promise<unknown> | unknown,
+    options?: RangeRunOptions,
+  ): Promise<RangeProgress>;
+  unsafeDestroy(range: RangeInput, options?: DestroyRangeOptions): Promise<DestroyedRange>;
+  destroy(range: RangeInput, options?: DestroyRangeOptions): Promise<DestroyedRange>;
+  delete(range: RangeInput, options?: DeleteRangeOptions): Promise<DeletedRange>;
+  split(range: RangeInput, into: SplitTarget, options?: SplitRangeOptions): Promise<SplitRange>;
+  scatter(range: RangeInput, options?: ScatterRangeOptions): Promise<ScatteredRange>;
+  checksum(range: RangeInput, options?: RangeChecksumOptions): Promise<RangeChecksum>;
+  flashback(range: RangeInput, options: FlashbackOptions): Promise<FlashbackResult>;
+  reopen(range: RangeInput, options?: ReopenRangeOptions): Promise<ReopenedRange>;
 }
 export interface Raw<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<unknown> = ByteValues>
   extends RawView<K, V> {
@@ -1047,10 +1088,12 @@ export interface Raw<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<unk
 }
 export interface RawChecksum {
   readonly checksum: bigint;
+  readonly keys: number;
+  readonly bytes: number;
   readonly totalKeys: bigint;
   readonly totalBytes: bigint;
 }
-export type RawRange<K> = PrefixInput<KeyArgument<PrefixOf<K>>> | BoundsInput<KeyArgument<BoundOf<K>>>;
+export type RawRange<K> = ViewRange<K>;
 export interface RawView<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<unknown> = ByteValues> {
   get(key: KeyIn<K>, options?: CallOptions): Promise<ValueOut<V> | undefined>;
   has(key: KeyIn<K>, options?: CallOptions): Promise<boolean>;
@@ -1063,31 +1106,31 @@ export interface RawView<K extends KeyCodec<unknown> = ByteKeys, V extends Codec
     options?: LoadOptions,
   ): Promise<LoadProgress>;
   batchDelete(keys: Iterable<KeyIn<K>>, options?: CallOptions): Promise<void>;
-  deleteRange(range: RawRange<K>, options?: CallOptions): Promise<void>;
+  deleteRange(range: ViewRange<K>, options?: CallOptions): Promise<void>;
   deletePrefix(prefix: PrefixIn<K>, options?: CallOptions): Promise<void>;
-  scan(range: RawRange<K>, options?: ScanOptions<KeyIn<K>>): ScanResult<Entry<KeyOut<K>, ValueOut<V>>>;
-  scanKeys(range: RawRange<K>, options?: ScanOptions<KeyIn<K>>): ScanResult<KeyOut<K>>;
-  count(range: RawRange<K>, options?: CallOptions): Promise<number>;
+  scan(range: ViewRange<K>, options?: ScanOptions<KeyIn<K>>): ScanResult<Entry<KeyOut<K>, ValueOut<V>>>;
+  scanKeys(range: ViewRange<K>, options?: ScanOptions<KeyIn<K>>): ScanResult<KeyOut<K>>;
+  count(range: ViewRange<K>, options?: CallOptions): Promise<number>;
   batchScan(
-    ranges: Iterable<RawRange<K>>,
+    ranges: Iterable<ViewRange<K>>,
     options: BatchScanOptions,
   ): Promise<Entry<KeyOut<K>, ValueOut<V>>[][]>;
-  batchScanKeys(ranges: Iterable<RawRange<K>>, options: BatchScanOptions): Promise<KeyOut<K>[][]>;
-  checksum(range: RawRange<K>, options?: CallOptions): Promise<RawChecksum>;
+  batchScanKeys(ranges: Iterable<ViewRange<K>>, options: BatchScanOptions): Promise<KeyOut<K>[][]>;
+  checksum(range: ViewRange<K>, options?: CallOptions): Promise<RawChecksum>;
   ttl(key: KeyIn<K>, options?: CallOptions): Promise<number | undefined>;
 }
 export declare class ReadDetails {
-  get requests(): ReadonlyMap<string, RequestTally>;
+  get requests(): ReadonlyMap<string, RequestStats>;
   get waits(): ReadonlyMap<string, RetryCause>;
   get cacheHits(): number;
   get locks(): number;
   get lockMs(): number;
-  get scan(): ScanTally;
-  get time(): TimeTally;
-  get pool(): PoolTally;
-  get replicas(): ReplicaTally;
-  get units(): UnitTally;
-  get traffic(): TrafficTally;
+  get scan(): ScanStats;
+  get time(): TimeStats;
+  get pool(): PoolStats;
+  get replicas(): ReplicaStats;
+  get units(): UnitStats;
+  get traffic(): TrafficStats;
   merge(other: ReadDetails): void;
   toJSON(): Record<string, unknown>;
   toString(): string;
@@ -1097,12 +1140,13 @@ export declare class ReadDetails {
     readonly reply: (Partial<DetailedReply> & MeasuredReply) | undefined;
   }): void;
   addWaits(operation: Operation): void;
-  readonly addAnswer: (answer: ReadAnswer) => void;
-  addUnits(units: UnitTally): void;
-  addTraffic(traffic: TrafficTally): void;
+  readonly addAnswer: (response: ServedRead) => void;
+  addUnits(units: UnitStats): void;
+  addTraffic(traffic: TrafficStats): void;
   addLocks(count: number, durationMs: number): void;
   addCacheHits(count: number): void;
 }
+export type ReadIsolation = "snapshot" | "read-committed" | "read-committed-check-ts";
 export interface ReadLockOptions extends CallOptions {
   readonly waitMs?: number | undefined;
   readonly onlyIfExists?: boolean | undefined;
@@ -1113,9 +1157,9 @@ export interface Reader<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<
   get(key: KeyIn<K>, options?: CallOptions): Promise<ValueOut<V> | undefined>;
   has(key: KeyIn<K>, options?: CallOptions): Promise<boolean>;
   batchGet(keys: Iterable<KeyIn<K>>, options?: CallOptions): Promise<ReadonlyKeyMap<ValueOut<V>, KeyOut<K>>>;
-  scan(range: RawRange<K>, options?: ReadScanOptions<KeyIn<K>>): ScanResult<Entry<KeyOut<K>, ValueOut<V>>>;
-  scanKeys(range: RawRange<K>, options?: ReadScanOptions<KeyIn<K>>): ScanResult<KeyOut<K>>;
-  count(range: RawRange<K>, options?: CallOptions): Promise<number>;
+  scan(range: ViewRange<K>, options?: ReadScanOptions<KeyIn<K>>): ScanResult<Entry<KeyOut<K>, ValueOut<V>>>;
+  scanKeys(range: ViewRange<K>, options?: ReadScanOptions<KeyIn<K>>): ScanResult<KeyOut<K>>;
+  count(range: ViewRange<K>, options?: CallOptions): Promise<number>;
   sub<K2 extends KeyCodec<unknown> = K, V2 extends Codec<unknown> = V>(
     prefix: KeyInput,
     codecs?: ViewCodecs<K2, V2>,
@@ -1123,7 +1167,7 @@ export interface Reader<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<
 }
 export interface ReaderLike<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<unknown> = ByteValues>
   extends Pick<Reader<K, V>, "get" | "has" | "batchGet" | "scan" | "scanKeys"> {
-  count?(range: RawRange<K>, options?: CallOptions): Promise<number>;
+  count?(range: ViewRange<K>, options?: CallOptions): Promise<number>;
   sub<K2 extends KeyCodec<unknown> = K, V2 extends Codec<unknown> = V>(
     prefix: KeyInput,
     codecs?: ViewCodecs<K2, V2>,
@@ -1147,24 +1191,26 @@ export interface ReopenRangeOptions extends CallOptions {
 export interface ReopenedRange {
   readonly regions: number;
 }
-export type ReplicaRead = "leader" | "follower" | "mixed" | "prefer-leader" | "learner" | "closest";
+export type ReplicaRead = "leader" | "follower" | "any" | "mixed" | "prefer-leader" | "learner" | "closest";
 export interface ReplicaReadOptions {
   readonly replicaRead?: ReplicaRead | ((keys: number) => ReplicaRead) | undefined;
   readonly matchLabels?: Readonly<Record<string, string>> | undefined;
   readonly matchStores?: readonly bigint[] | undefined;
   readonly busyThresholdMs?: number | undefined;
 }
-export interface ReplicaTally {
+export interface ReplicaStats {
   readonly leaders: number;
   readonly followers: number;
   readonly staleHits: number;
   readonly staleMisses: number;
 }
+export type ReplicaTally = ReplicaStats;
 export type RequestLog = "requests" | "reads" | "writes" | "immediately";
-export interface RequestTally {
+export interface RequestStats {
   readonly count: number;
   readonly totalMs: number;
 }
+export type RequestTally = RequestStats;
 export interface RequestTrace {
   readonly id?: string | Uint8Array | undefined;
   readonly log?: readonly RequestLog[] | undefined;
@@ -1174,6 +1220,7 @@ export type ResolveAddress = (address: string, about: {
 }) => string | DialTarget | undefined | Promise<string | DialTarget | undefined>;
 export interface ResolveLocksOptions extends CallOptions {
   readonly readTs?: Timestamp | undefined;
+  readonly lite?: boolean | undefined;
   readonly onlyThese?: boolean | undefined;
   readonly requestSource?: string | undefined;
 }
@@ -1198,7 +1245,15 @@ export interface RetryCause {
   readonly count: number;
   readonly waitedMs: number;
 }
+export declare const Rpc: RpcCommands;
 export type Savepoint = BufferCheckpoint;
+export interface ScanForUpdateOptions<K = never> extends CallOptions {
+  readonly limit: number;
+  readonly reverse?: boolean | undefined;
+  readonly after?: K | undefined;
+  readonly waitMs?: number | undefined;
+  readonly skipLocked?: boolean | undefined;
+}
 export interface ScanLocksOptions extends CallOptions {
   readonly maxTs?: Timestamp | undefined;
 }
@@ -1228,7 +1283,7 @@ export declare class ScanResult<T> implements AsyncIterable<T> {
   toPage(): Promise<ScanPage<T>>;
   mapPages<U>(change: (page: readonly T[]) => readonly U[] | Promise<readonly U[]>): ScanResult<U>;
 }
-export interface ScanTally {
+export interface ScanStats {
   readonly processedVersions: bigint;
   readonly processedBytes: bigint;
   readonly totalVersions: bigint;
@@ -1238,6 +1293,7 @@ export interface ScanTally {
   readonly skippedKeys: bigint;
   readonly skippedDeletes: bigint;
 }
+export type ScanTally = ScanStats;
 export interface ScatterRangeOptions extends CallOptions {
   readonly timeoutMs?: number | undefined;
 }
@@ -1259,10 +1315,10 @@ export interface Snapshot<K extends KeyCodec<unknown> = ByteKeys, V extends Code
     options?: CallOptions,
   ): Promise<ReadonlyKeyMap<VersionedValue<ValueOut<V>>, KeyOut<K>>>;
   scan(
-    range: RawRange<K>,
+    range: ViewRange<K>,
     options?: SnapshotScanOptions<KeyIn<K>>,
   ): ScanResult<Entry<KeyOut<K>, ValueOut<V>>>;
-  scanKeys(range: RawRange<K>, options?: SnapshotScanOptions<KeyIn<K>>): ScanResult<KeyOut<K>>;
+  scanKeys(range: ViewRange<K>, options?: SnapshotScanOptions<KeyIn<K>>): ScanResult<KeyOut<K>>;
   sub<K2 extends KeyCodec<unknown> = K, V2 extends Codec<unknown> = V>(
     prefix: KeyInput,
     codecs?: ViewCodecs<K2, V2>,
@@ -1275,7 +1331,7 @@ export interface SnapshotOptions extends CallOptions, ReplicaReadOptions, Contex
   readonly staleMs?: number | undefined;
   readonly maxStaleMs?: number | undefined;
   readonly staleRead?: boolean | undefined;
-  readonly isolation?: IsolationLevel | undefined;
+  readonly isolation?: ReadIsolation | undefined;
   readonly fillCache?: boolean | undefined;
   readonly taskId?: bigint | undefined;
   readonly firstAttemptTimeoutMs?: number | undefined;
@@ -1315,6 +1371,7 @@ export interface SpanStart {
 }
 export type SpanValue = string | number | boolean;
 export interface SplitRange extends ScatteredRange {
+  readonly boundaries: readonly Uint8Array[];
   readonly borders: readonly Uint8Array[];
 }
 export interface SplitRangeOptions extends ScatterRangeOptions {
@@ -1332,10 +1389,11 @@ export interface StatementOptions {
   readonly maxRuns?: number | undefined;
   readonly waitMs?: number | undefined;
 }
-export interface StepTally {
+export interface StepStats {
   readonly count: number;
   readonly totalMs: number;
 }
+export type StepTally = StepStats;
 export type StepTimes = {
   readonly [S in CallStep]?: number;
 };
@@ -1383,7 +1441,7 @@ export interface TikvErrorOptions {
   readonly cause?: unknown;
   readonly context?: ErrorContext | undefined;
 }
-export interface TimeTally {
+export interface TimeStats {
   readonly waitMs: number;
   readonly processMs: number;
   readonly kvReadMs: number;
@@ -1392,12 +1450,13 @@ export interface TimeTally {
   readonly blockReadMs: number;
   readonly rpcMs: number;
 }
+export type TimeTally = TimeStats;
 export declare class TimeoutError extends TikvError<"timeout"> {
   constructor(message: string, options?: TikvErrorOptions);
 }
 export interface Timer {
   cancel(): void;
-  readonly keepAlive?: ((isKept: boolean) => void) | undefined;
+  readonly keepAlive?: ((shouldRef: boolean) => void) | undefined;
 }
 export type Timestamp = bigint & {
   readonly __brand: "Timestamp";
@@ -1415,12 +1474,13 @@ export interface TracerLike {
   startSpan(name: string, options?: SpanStart): SpanLike;
   startActiveSpan?<T>(name: string, options: SpanStart, work: (span: SpanLike) => T): T;
 }
-export interface TrafficTally {
+export interface TrafficStats {
   readonly sentBytes: number;
   readonly receivedBytes: number;
   readonly otherZoneSentBytes: number;
   readonly otherZoneReceivedBytes: number;
 }
+export type TrafficTally = TrafficStats;
 export interface Transaction<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<unknown> = ByteValues>
   extends Reader<K, V>, AsyncDisposable {
   readonly startTs: Timestamp;
@@ -1446,8 +1506,8 @@ export interface Transaction<K extends KeyCodec<unknown> = ByteKeys, V extends C
     options?: ReadLockOptions,
   ): Promise<ReadonlyKeyMap<ValueOut<V>, KeyOut<K>>>;
   scanForUpdate(
-    range: RawRange<K>,
-    options: LockScanOptions<KeyIn<K>>,
+    range: ViewRange<K>,
+    options: ScanForUpdateOptions<KeyIn<K>>,
   ): Promise<Entry<KeyOut<K>, ValueOut<V>>[]>;
   update(
     key: KeyIn<K>,
@@ -1472,14 +1532,14 @@ export interface Transaction<K extends KeyCodec<unknown> = ByteKeys, V extends C
 }
 export declare class TransactionDetails {
   readonly reads: ReadDetails;
-  get requests(): ReadonlyMap<string, WriteTally>;
-  get steps(): ReadonlyMap<TransactionStep, StepTally>;
+  get requests(): ReadonlyMap<string, WriteStats>;
+  get steps(): ReadonlyMap<TransactionStep, StepStats>;
   get waits(): ReadonlyMap<string, RetryCause>;
   get locks(): number;
   get resolveMs(): number;
-  get time(): TimeTally;
-  get units(): UnitTally;
-  get traffic(): TrafficTally;
+  get time(): TimeStats;
+  get units(): UnitStats;
+  get traffic(): TrafficStats;
   get writeTime(): WriteTime;
   get attempts(): number;
   get writtenKeys(): number;
@@ -1491,8 +1551,8 @@ export declare class TransactionDetails {
   addMutations(keys: number, bytes: number): void;
   addStep(step: TransactionStep, durationMs: number): void;
   addWaits(operation: Operation): void;
-  addUnits(units: UnitTally): void;
-  addTraffic(traffic: TrafficTally): void;
+  addUnits(units: UnitStats): void;
+  addTraffic(traffic: TrafficStats): void;
   addLocks(count: number, durationMs: number): void;
   beginRequest(name: string, { regionId, storeId, now }: {
     readonly regionId: bigint;
@@ -1519,6 +1579,7 @@ export interface Transport {
   close(): Promise<void>;
   readonly waitsForEnds?: boolean | undefined;
 }
+export type TransportMaker = (options: Http2TransportOptions) => Transport | Promise<Transport>;
 export declare class TxnAbortedError extends TikvError<"txn-aborted"> {
   readonly startTs: Timestamp | undefined;
   constructor(message: string, options?: TxnAbortedErrorOptions);
@@ -1530,12 +1591,12 @@ export declare class UndeterminedError extends TikvError<"undetermined"> {
   readonly startTs: Timestamp | undefined;
   readonly primary: Uint8Array | undefined;
   constructor(message: string, options?: UndeterminedErrorOptions);
-  resolve(options?: CallOptions): Promise<WriteFate>;
+  resolve(options?: CallOptions): Promise<WriteOutcome>;
 }
 export interface UndeterminedErrorOptions extends TikvErrorOptions {
   readonly startTs?: Timestamp | undefined;
   readonly primary?: Uint8Array | undefined;
-  readonly resolve?: ((options?: CallOptions) => Promise<WriteFate>) | undefined;
+  readonly resolve?: ((options?: CallOptions) => Promise<WriteOutcome>) | undefined;
 }
 export declare class UnfinishedFlashbackError extends UndeterminedError {
   readonly cursor: string;
@@ -1545,12 +1606,13 @@ export interface UnfinishedFlashbackErrorOptions extends TikvErrorOptions {
   readonly startTs: Timestamp;
   readonly cursor: string;
 }
-export interface UnitTally {
+export interface UnitStats {
   readonly read: number;
   readonly write: number;
   readonly version2: number;
   readonly waitMs: number;
 }
+export type UnitTally = UnitStats;
 export interface UpdateOptions extends CallOptions {
   readonly waitMs?: number | undefined;
 }
@@ -1576,6 +1638,7 @@ export interface ViewOptions extends CallOptions {
   readonly ttlSeconds?: number | undefined;
   readonly resourceGroup?: string | undefined;
 }
+export type ViewRange<K> = PrefixInput<KeyArgument<PrefixOf<K>>> | BoundsInput<KeyArgument<BoundOf<K>>>;
 export interface WarmUp {
   readonly regions: number;
   readonly stores: number;
@@ -1625,7 +1688,8 @@ export type WriteConflictReason =
   | "not-locked-key-conflict"
   | "local-latch"
   | "read-validation";
-export type WriteFate = {
+export type WriteFate = WriteOutcome;
+export type WriteOutcome = {
   readonly state: "committed";
   readonly commitTs: Timestamp;
 } | {
@@ -1633,13 +1697,14 @@ export type WriteFate = {
 } | {
   readonly state: "unknown";
 };
-export interface WriteTally {
+export interface WriteStats {
   readonly count: number;
   readonly totalMs: number;
   readonly busyMs: number;
   readonly regions: number;
   readonly slowest: SlowestRequest;
 }
+export type WriteTally = WriteStats;
 export interface WriteTime {
   readonly latchMs: number;
   readonly lockWaitMs: number;

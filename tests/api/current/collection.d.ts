@@ -15,7 +15,6 @@ import type {
   KeyOut,
   PrefixKeyCodec,
   Raw,
-  RawRange,
   Reader,
   ReaderLike,
   ScanOptions,
@@ -26,6 +25,7 @@ import type {
   ValueOf,
   ValueOut,
   ViewCodecs,
+  ViewRange,
 } from "./client.d.ts";
 import type { TupleItem, TuplePrefix } from "./codec.d.ts";
 
@@ -74,7 +74,7 @@ export interface EntryWriter<K extends KeyCodec<unknown>, V extends Codec<unknow
 }
 export type Given<I> = string extends keyof I ? NoIndexes : I;
 export type IndexRange<F> = PartsOf<F> extends infer P extends readonly TupleItem[]
-  ? RawRange<PrefixKeyCodec<P, TuplePrefix<P>>>
+  ? ViewRange<PrefixKeyCodec<P, TuplePrefix<P>>>
   : never;
 export interface IndexReader<K extends KeyCodec<unknown>, V extends Codec<unknown>, F> {
   find(value: IndexedBy<F>, options?: ScanOptions): ScanResult<Entry<KeyOut<K>, ValueOut<V>>>;

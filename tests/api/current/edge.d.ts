@@ -40,12 +40,15 @@ export declare class Deadline {
   elapsedMs(): number;
   get isAborted(): boolean;
   isAbortReason(error: unknown): boolean;
+  isExpired(): boolean;
   isOver(): boolean;
-  throwIfOver(what: string): void;
-  timeoutError(what: string, cause?: unknown): TimeoutError;
-  race<T>(promise: Promise<T>, what: string): Promise<T>;
-  onOver(what: string, callback: (reason: unknown) => void): () => void;
-  sleep(ms: number, what: string): Promise<void>;
+  throwIfExpired(action: string): void;
+  throwIfOver(action: string): void;
+  timeoutError(action: string, cause?: unknown): TimeoutError;
+  race<T>(promise: Promise<T>, action: string): Promise<T>;
+  onExpired(action: string, callback: (reason: unknown) => void): () => void;
+  onOver(action: string, callback: (reason: unknown) => void): () => void;
+  sleep(ms: number, action: string): Promise<void>;
 }
 export interface DialOptions {
   readonly host: string;
@@ -131,7 +134,7 @@ export interface TxnClient
     AsyncDisposable {
   with(options: CallOptions): TxnClient;
 }
-export type TxnConnectOptions = Omit<ConnectOptions, "meter" | "resourceControl" | "gc">;
+export type TxnConnectOptions = Omit<ConnectOptions, "meter" | "resourceControl" | "gcSchedule" | "gc">;
 export interface UnaryReply {
   readonly headers: Metadata;
   readonly trailers: Metadata;

@@ -10,7 +10,6 @@ import type {
   KeyIn,
   KeyInput,
   KeyOut,
-  RawRange,
   Reader,
   ReaderLike,
   ReadonlyKeyMap,
@@ -20,6 +19,7 @@ import type {
   Transaction,
   ValueIn,
   ValueOut,
+  ViewRange,
 } from "./client.d.ts";
 
 export interface Expiring<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
@@ -44,11 +44,11 @@ export interface ExpiringReader<K extends KeyCodec<unknown>, V extends Codec<unk
   has(key: KeyIn<K>, options?: CallOptions): Promise<boolean>;
   batchGet(keys: Iterable<KeyIn<K>>, options?: CallOptions): Promise<ReadonlyKeyMap<ValueOut<V>, KeyOut<K>>>;
   scan(
-    range: RawRange<K>,
+    range: ViewRange<K>,
     options?: ExpiringScanOptions<KeyIn<K>>,
   ): ScanResult<Entry<KeyOut<K>, ValueOut<V>>>;
-  scanKeys(range: RawRange<K>, options?: ExpiringScanOptions<KeyIn<K>>): ScanResult<KeyOut<K>>;
-  count(range: RawRange<K>, options?: CallOptions): Promise<number>;
+  scanKeys(range: ViewRange<K>, options?: ExpiringScanOptions<KeyIn<K>>): ScanResult<KeyOut<K>>;
+  count(range: ViewRange<K>, options?: CallOptions): Promise<number>;
   expiresAtMs(key: KeyIn<K>, options?: CallOptions): Promise<number | undefined>;
 }
 export type ExpiringScanOptions<K = never> = ScanOptions<K>;

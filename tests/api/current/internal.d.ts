@@ -85,43 +85,22 @@ import type {
   AssertionFailedError,
   CommandName,
   DeadlockError,
-  DeletedRange,
-  DeleteRangeOptions,
-  DestroyedRange,
-  DestroyRangeOptions,
   DialTarget,
-  FlashbackOptions,
-  FlashbackResult,
   KeyExistsError,
   LockWaitTimeoutError,
-  RangeChecksum,
-  RangeChecksumOptions,
-  RangeInput,
-  RangeProgress,
-  RangeRunOptions,
-  RangeTask,
-  ReopenedRange,
-  ReopenRangeOptions,
-  ScatteredRange,
-  ScatterRangeOptions,
   SnapshotTooOldError,
-  SplitRange,
-  SplitRangeOptions,
-  SplitTarget,
   TimeoutError,
   Timestamp,
-  Transport,
   TxnAbortedError,
   UndeterminedError,
   WriteConflictError,
 } from "./client.d.ts";
-import type { Http2TransportOptions } from "./connect-node.d.ts";
 import type { Deadline, Endpoint, Metadata } from "./edge.d.ts";
-import type { ApiKeyCodec, ApiVersion } from "./pd.d.ts";
+import type { ApiKeyCodec, ApiVersionName } from "./pd.d.ts";
 import type { DescMessage, Message, MessageInitShape } from "@bufbuild/protobuf";
 import type { GenMessage } from "@bufbuild/protobuf/codegenv2";
 
-export interface DataErrors {
+export interface ErrorClassByKind {
   "timeout": TimeoutError;
   "undetermined": UndeterminedError;
   "write-conflict": WriteConflictError;
@@ -132,20 +111,6 @@ export interface DataErrors {
   "key-exists": KeyExistsError;
   "assertion-failed": AssertionFailedError;
 }
-export interface Ranges {
-  run(
-    range: RangeInput,
-    work: (task: RangeTask) => Promise<unknown> | unknown,
-    options?: RangeRunOptions,
-  ): Promise<RangeProgress>;
-  destroy(range: RangeInput, options?: DestroyRangeOptions): Promise<DestroyedRange>;
-  delete(range: RangeInput, options?: DeleteRangeOptions): Promise<DeletedRange>;
-  split(range: RangeInput, into: SplitTarget, options?: SplitRangeOptions): Promise<SplitRange>;
-  scatter(range: RangeInput, options?: ScatterRangeOptions): Promise<ScatteredRange>;
-  checksum(range: RangeInput, options?: RangeChecksumOptions): Promise<RangeChecksum>;
-  flashback(range: RangeInput, options: FlashbackOptions): Promise<FlashbackResult>;
-  reopen(range: RangeInput, options?: ReopenRangeOptions): Promise<ReopenedRange>;
-}
 export interface CommandFacts<I, O> extends MessageCodec<I, O> {
   readonly path: string;
   readonly batchTag: number | undefined;
@@ -155,8 +120,10 @@ export interface CommandFacts<I, O> extends MessageCodec<I, O> {
   readonly isIdempotent: boolean;
   readonly isLong?: boolean | undefined;
   readonly mayReadReplica?: boolean | undefined;
-  readonly gone?: string | undefined;
+  readonly unsupportedReason?: string | undefined;
   readonly since?: string | undefined;
+  maySeeOwnWrite?(reply: O): boolean;
+  readonly gone?: string | undefined;
   meetsItself?(reply: O): boolean;
 }
 export type Descriptors = {
@@ -209,7 +176,6 @@ export type Descriptors = {
   readonly Compact: typeof Compact;
   readonly Empty: typeof Empty;
 };
-export type TransportMaker = (options: Http2TransportOptions) => Transport | Promise<Transport>;
 export declare class PdMeta {}
 export declare class Operation {}
 export interface ClusterTime {
@@ -220,7 +186,7 @@ export interface SnapshotBound {
   readonly ts: Timestamp;
   readonly isCollecting: boolean;
 }
-export declare class ResourceBudgets {}
+export declare class ResourceGroupsController {}
 export interface GcSteps {
   readonly calls: GcCalls;
   readonly scope: GcScope;
@@ -232,7 +198,7 @@ export interface MeasuredReply {
   readonly execDetailsV2Bytes?: Uint8Array | undefined;
   readonly execDetailsV2?: ExecDetailsV2 | undefined;
 }
-export interface ReadAnswer {
+export interface ServedRead {
   readonly isLeader: boolean;
   readonly isStale: boolean;
   readonly isFirst: boolean;
@@ -260,32 +226,32 @@ export type TransactionState =
   | RolledBackState;
 export type BodyOf<C extends CommandName> = Parameters<Descriptors[C]["encode"]>[0];
 export type ReplyOf<C extends CommandName> = ReturnType<Descriptors[C]["decode"]>;
-export interface ListenTlsOptions extends Pick<TlsMaterial, "ca" | "cert" | "key"> {
+export interface ListenTlsOptions extends Pick<TransportTlsMaterial, "ca" | "cert" | "key"> {
   readonly requireClientCertificate?: boolean | undefined;
 }
-export type Callback<T> = (error: unknown, result?: T) => void;
+export type NodeCallback<T> = (error: unknown, result?: T) => void;
 export type Service = (call: ServerCall) => ServerHandlers | undefined;
 export interface Listener {
   readonly address: string;
   close(): Promise<void>;
   disconnectAll(): void;
 }
-export interface Lag {
+export interface ReplicationLag {
   readonly ms: number;
   readonly sinceMs: number;
   readonly sinceTs: bigint;
 }
-export interface TlsOptions extends TlsMaterial {
-  readonly reload?: (() => TlsMaterial | Promise<TlsMaterial>) | undefined;
+export interface TransportTlsOptions extends TransportTlsMaterial {
+  readonly reload?: (() => TransportTlsMaterial | Promise<TransportTlsMaterial>) | undefined;
 }
-export type ResolveEndpoint = (address: string, about: {
+export type ResolveEndpoint = (address: string, context: {
   readonly kind: Endpoint["kind"];
 }) => DialTarget | Promise<DialTarget>;
 export type DialWatcher = (address: string) => (failure: Error | undefined) => void;
 export interface MessageCodec<I, O> {
   encode(body: I): Uint8Array;
   decode(bytes: Uint8Array): O;
-  readonly decodeFrom?: ((reader: Reader) => O) | undefined;
+  readonly decodeFrom?: ((reader: ProtoReader) => O) | undefined;
 }
 export declare const KvGet: Descriptor<GetBody, GetReply>;
 export declare const KvBatchGet: Descriptor<BatchGetBody, BatchGetReply>;
@@ -377,7 +343,7 @@ export interface RolledBackState {
   readonly name: "rolled-back";
   readonly cause: unknown;
 }
-export interface TlsMaterial {
+export interface TransportTlsMaterial {
   readonly ca?: string | Uint8Array | undefined;
   readonly cert?: string | Uint8Array | undefined;
   readonly key?: string | Uint8Array | undefined;
@@ -398,13 +364,13 @@ export interface ServerHandlers {
   onEnd?(): void;
   onDrain?(): void;
 }
-export declare class Reader {}
+export declare class ProtoReader {}
 export interface Descriptor<I, O> extends CommandFacts<I, O>, Policies<I> {
   readonly name: string;
   encodeKeys(body: I, keys: ApiKeyCodec): I;
   decodeKeys(reply: O, keys: ApiKeyCodec): O;
   readonly quirks: Quirks<I, O>;
-  readonly needs: Callback2<[body: I], Capability | undefined> | undefined;
+  readonly needs: Callback<[body: I], Capability | undefined> | undefined;
 }
 export interface GetBody {
   readonly key: Uint8Array;
@@ -558,8 +524,8 @@ export interface ServerStatus {
   readonly trailers?: Metadata | undefined;
 }
 export interface Policies<I> {
-  readonly timestamp: Callback2<[body: I], bigint | undefined> | undefined;
-  readonly guard: Callback2<[body: I, apiVersion: ApiVersion | undefined], string | undefined> | undefined;
+  readonly timestamp: Callback<[body: I], bigint | undefined> | undefined;
+  readonly guard: Callback<[body: I, apiVersion: ApiVersionName | undefined], string | undefined> | undefined;
   readonly cost: {
     readonly writesData: boolean;
     readonly endsLocks: boolean;
@@ -582,7 +548,7 @@ export interface Quirks<I, O> {
   };
   keysRead?(reply: O): number;
 }
-export type Callback2<A extends unknown[], R> = {
+export type Callback<A extends unknown[], R> = {
   call(...parameters: A): R;
 }["call"];
 export interface Capability {

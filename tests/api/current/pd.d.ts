@@ -12,8 +12,8 @@ import type {
   TikvError,
   Timestamp,
   Transport as Transport2,
+  TransportMaker,
 } from "./client.d.ts";
-import type { TransportMaker } from "./internal.d.ts";
 import type { Transport } from "@connectrpc/connect";
 export {
   BoundsInput,
@@ -30,7 +30,7 @@ export {
 } from "./client.d.ts";
 
 export interface ApiKeyCodec {
-  readonly apiVersion: ApiVersion;
+  readonly apiVersion: ApiVersionName;
   readonly mode: KeyMode;
   readonly keyspaceId: number;
   encodeKey(key: Uint8Array): Uint8Array;
@@ -43,7 +43,8 @@ export interface ApiKeyCodec {
   decodeRegionRange(encoded: KeyRange): KeyRange | undefined;
   decodeBucketKeys(encoded: readonly Uint8Array[]): Uint8Array[];
 }
-export type ApiVersion = "v1" | "v1ttl" | "v2";
+export type ApiVersion = ApiVersionName;
+export type ApiVersionName = "v1" | "v1ttl" | "v2";
 export type ControlTransport = Transport | ((address: string) => Transport);
 export type KeyMode = "raw" | "txn";
 export type PdBurst = number | "moderated" | "unlimited";
@@ -90,8 +91,10 @@ export type PdConnectionOptions = Pick<
   | "waitForPd"
   | "pdTimeoutMs"
   | "pdCircuitBreaker"
-  | "parallelTimestampRequests"
+  | "tsoConcurrency"
   | "tsoBatchWaitMs"
+  | "tsoFollowerProxy"
+  | "parallelTimestampRequests"
   | "timestampsThroughFollowers"
   | "tls"
   | "addressMap"
@@ -120,7 +123,12 @@ export interface PdConsumption {
 }
 export type PdDynamicOptions = Pick<
   PdOptions,
-  "tsoBatchWaitMs" | "parallelTimestampRequests" | "timestampsThroughFollowers" | "allowFollowers"
+  | "tsoBatchWaitMs"
+  | "tsoConcurrency"
+  | "tsoFollowerProxy"
+  | "allowFollowers"
+  | "parallelTimestampRequests"
+  | "timestampsThroughFollowers"
 >;
 export declare class PdGc {
   private constructor();

@@ -31,4 +31,5 @@ export {
   ValueOut,
   ViewCodecs,
   ViewOptions,
+  ViewRange,
 } from "./client.d.ts";

@@ -96,7 +96,7 @@ test("[TXN-182] unsafeDestroy() is undetermined if a store's response is lost or
     const range = { start: "b", end: "f" };
     cluster.faults.add(
       { method: "UnsafeDestroyRange", storeId: 2n, times: 1 },
-      fault.cutStream({ isExecuted: true }),
+      fault.resetConnection({ isExecuted: true }),
     );
     await assert.rejects(client.ranges.unsafeDestroy(range), hasKind("undetermined"));
     assert.equal((await client.ranges.unsafeDestroy(range)).stores, 3);

@@ -228,7 +228,7 @@ test("[OBS-002] [OBS-004] [OBS-007] [OBS-019] [OBS-033] [OBS-038] [RPC-027] [RPC
     cluster.setSlowScore(id, 100);
   }
   await clock.run(client.transaction((txn) => txn.put("k", "v")));
-  cluster.faults.add({ method: "KvGet", times: 1 }, fault.cutStream());
+  cluster.faults.add({ method: "KvGet", times: 1 }, fault.resetConnection());
   cluster.faults.add({ method: "KvGet", times: 1 }, fault.serverIsBusy());
   const snapshot = await clock.run(
     client.snapshot({ requestSource: "report", replicaRead: "prefer-leader" }),

@@ -19,7 +19,10 @@ async function withGroups(
 test("[PD-076] delete() returns true if it is retried after a lost response", async () => {
   await withGroups(async (groups, cluster) => {
     await groups.add("reports", { unitsPerSecond: 100 });
-    cluster.faults.add({ method: "DeleteResourceGroup", times: 1 }, fault.cutStream({ isExecuted: true }));
+    cluster.faults.add(
+      { method: "DeleteResourceGroup", times: 1 },
+      fault.resetConnection({ isExecuted: true }),
+    );
     assert.equal(await groups.delete("reports"), true);
     assert.equal(cluster.calls.get("DeleteResourceGroup"), 2);
   });

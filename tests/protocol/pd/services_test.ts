@@ -79,7 +79,7 @@ test("[PD-014] [PD-015] [PD-030] the client fetches timestamps directly from the
     await cluster.services.stop("tso-2");
     await nextTimestamp();
     await cluster.services.start("tso-2");
-    cluster.services.cut("tso-1");
+    cluster.services.disconnect("tso-1");
     await nextTimestamp();
     assert.equal(clock.now(), before, "no call was delayed");
     tsoRequests();
@@ -109,7 +109,7 @@ test("[PD-015] TSO requests go through PD while the TSO primary is unreachable, 
     for (let i = 0; i < 4; i++) await nextTimestamp();
     const address = addressOf(cluster, "tso-1");
     cluster.network.setLink(address, "refusing");
-    cluster.services.cut("tso-1");
+    cluster.services.disconnect("tso-1");
     tsoRequests();
     for (let i = 0; i < 3; i++) await nextTimestamp();
     assert.deepEqual(tsoRequests(), { "pd-1": 3 });
@@ -378,7 +378,7 @@ test("[PD-043] [PD-015] timestamps increase under random elections, restarts and
         () => services.start(random.pick(names)),
         () => services.start(random.pick(names)),
         () => cluster.movePdLeader(undefined, { electionMs: random.int(500) }),
-        () => services.cut(random.pick(names)),
+        () => services.disconnect(random.pick(names)),
         () =>
           network.setLink(`${random.pick(names)}.playground:3379`, random.pick(["silent", "refusing", "up"])),
       ] as const;

@@ -51,7 +51,7 @@ const SCENARIOS: Record<string, [expected: object, Scenario]> = {
   }],
   "a new leader": [{ value: ONE }, getWithFault(fault.notLeader())],
   "a stale epoch": [{ value: ONE }, getWithFault(fault.epochNotMatch())],
-  "a cut stream": [{ value: ONE }, getWithFault(fault.cutStream())],
+  "a cut stream": [{ value: ONE }, getWithFault(fault.resetConnection())],
   "a lost response": [{ value: ONE }, getWithFault(fault.dropReply())],
   "a server error": [{ error: "server" }, getWithFault(fault.requestError("broken"))],
   "a timeout": [{ error: "timeout" }, getWithFault(fault.dropRequest(), 1_000)],

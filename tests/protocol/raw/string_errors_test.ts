@@ -58,7 +58,7 @@ test("a raw write is undetermined if the store reports an undetermined result or
 
 test("a raw write stays undetermined if its response is lost and the retry fails", () =>
   withVirtualCluster(async ({ client, cluster }) => {
-    cluster.faults.add({ method: "RawPut", times: 1 }, fault.cutStream({ isExecuted: true }));
+    cluster.faults.add({ method: "RawPut", times: 1 }, fault.resetConnection({ isExecuted: true }));
     cluster.faults.add({ method: "RawPut" }, fault.requestError("unknown error"));
     await rejectsKind(client.raw.put("a", "1"), "undetermined");
   }, API_V2));

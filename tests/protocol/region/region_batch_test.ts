@@ -45,7 +45,7 @@ test("[PD-051] [PD-002] lookups fall back to GetRegion if QueryRegion is unimple
   const faults = [
     [fault.grpcStatus(12, "unknown method QueryRegion for service pdpb.PD"), 1],
     [fault.grpcStatus(), undefined],
-    [fault.cutStream(), undefined],
+    [fault.resetConnection(), undefined],
     [fault.corrupt(), undefined],
     [fault.pdError(2, "cluster is not bootstrapped"), undefined],
     [fault.dropReply(), undefined],

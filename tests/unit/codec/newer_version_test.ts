@@ -232,11 +232,11 @@ test("put() of an atomic raw view with a schema is retried after a lost response
   await using client = await connect(cluster);
   const users = client.raw.atomic().sub("u/", FIRST);
   for (const isExecuted of [true, false]) {
-    cluster.faults.add({ method: "RawCompareAndSwap", times: 1 }, fault.cutStream({ isExecuted }));
+    cluster.faults.add({ method: "RawCompareAndSwap", times: 1 }, fault.resetConnection({ isExecuted }));
     await users.put("a", { name: `${isExecuted}` }, { ttlSeconds: isExecuted ? 1_000 : 0 });
     assert.deepEqual(await users.get("a"), { name: `${isExecuted}` });
     assert.equal(Number.isFinite(await users.ttl("a")), isExecuted);
   }
-  cluster.faults.add({ method: "RawCompareAndSwap" }, fault.cutStream({ isExecuted: true }));
+  cluster.faults.add({ method: "RawCompareAndSwap" }, fault.resetConnection({ isExecuted: true }));
   await assert.rejects(users.put("a", ADA), { kind: "undetermined" });
 });

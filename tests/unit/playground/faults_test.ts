@@ -126,7 +126,7 @@ test("[TST-010] faults inject region errors, request errors, gRPC errors and cor
   await assert.rejects(call(), { code: 13, message: /inside/ });
   injectOnce(fault.corrupt());
   await assert.rejects(call(), /premature EOF|invalid/i);
-  injectOnce(fault.cutStream());
+  injectOnce(fault.resetConnection());
   await assert.rejects(call(), { origin: "transport", isMaybeExecuted: true });
   assert.equal((await call()).error, "");
   assert.equal(cluster.calls.get("RawPut"), 6);
@@ -162,7 +162,7 @@ test("faults apply to PD streams and health checks", async () => {
   tso.send({ header, count: 5 });
   tso.send({ header, count: 1 });
   assert.equal((await tso.until(1))[0]?.timestamp?.logical, 6n);
-  cluster.faults.add({ method: "Tso", times: 1 }, fault.cutStream());
+  cluster.faults.add({ method: "Tso", times: 1 }, fault.resetConnection());
   tso.send({ header, count: 1 });
   assert.equal((await tso.closed).origin, "transport");
   cluster.faults.add({ method: "QueryRegion", times: 1 }, fault.pdError(ErrorType.NOT_BOOTSTRAPPED));

@@ -148,8 +148,8 @@ test("[TST-010] dropRequest() skips execution and the response, and dropReply() 
 
 test("an internal failure in a batch gets no response, whether or not the command executed", async () => {
   await using store = await start();
-  store.fail("RawPut", fault.failInside(), "a");
-  store.fail("RawPut", fault.failInside({ isExecuted: true }), "b");
+  store.fail("RawPut", fault.internalError(), "a");
+  store.fail("RawPut", fault.internalError({ isExecuted: true }), "b");
   const gc = { cmd: { case: "GC", value: {} } } as BatchRequest;
   store.send([1n, store.put("a", "1")], [2n, store.put("b", "2")], [3n, gc], [4n, store.get("a")], [
     5n,
@@ -165,7 +165,7 @@ test("a unary call returns CANCELLED on an internal failure, and KvGC returns UN
   await using store = await start();
   const { transport } = store.cluster.connectOptions();
   const address = store.cluster.stores()[0]?.address ?? "";
-  store.fail("RawPut", fault.failInside());
+  store.fail("RawPut", fault.internalError());
   const context = contextFor(store.cluster.regionOf("a"));
   await assert.rejects(unary(transport, address, Tikv.method.rawPut, { context, key: bytes("a") }), {
     code: 1,
@@ -206,10 +206,10 @@ test("pad() enlarges the response to the given size", async () => {
   assert.equal(cmd?.case === "RawGet" && (cmd.value.$unknown?.[0]?.data.length ?? 0) >= 5_000, true);
 });
 
-test("cutStream() drops the connection before or after execution", async () => {
+test("resetConnection() drops the connection before or after execution", async () => {
   for (const isExecuted of [false, true]) {
     await using store = await start();
-    store.fail("RawPut", fault.cutStream({ isExecuted }), "a");
+    store.fail("RawPut", fault.resetConnection({ isExecuted }), "a");
     store.send([1n, store.put("a", "1")]);
     const status = await store.stream.closed;
     assert.deepEqual([status.code, status.origin], [14, "transport"]);

@@ -69,8 +69,8 @@ export const EVENTS = {
   "stale-executed": { effect: fault.staleCommand({ isExecuted: true }) },
   "gone-executed": { effect: fault.regionNotFound({ isExecuted: true }) },
   "stale-executed-rival": { act: startRival, effect: fault.staleCommand({ isExecuted: true }) },
-  "cut": { effect: fault.cutStream() },
-  "cut-executed": { effect: fault.cutStream({ isExecuted: true }) },
+  "cut": { effect: fault.resetConnection() },
+  "cut-executed": { effect: fault.resetConnection({ isExecuted: true }) },
   "twice": { effect: fault.duplicate() },
   // The request arrives after all timeouts and TTLs have expired.
   "late": { effect: fault.delay(45_000) },

@@ -34,7 +34,7 @@ const EVENTS = {
     return Promise.resolve();
   },
   "cut-executed": ({ cluster }, method) => {
-    cluster.faults.add({ method, times: 1 }, fault.cutStream({ isExecuted: true }));
+    cluster.faults.add({ method, times: 1 }, fault.resetConnection({ isExecuted: true }));
     return Promise.resolve();
   },
   "locks-lost": ({ cluster }) => {
