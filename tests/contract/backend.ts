@@ -97,7 +97,7 @@ export interface OpenCluster {
   readonly target: Parameters<typeof import("../../mod.ts").connect>[0];
   /** Options required to connect. */
   readonly options: ConnectOptions;
-  /** Reports calls still open and stores that crashed, after all clients have closed. */
+  /** Reports leaked RPCs and crashed stores, after all clients have closed. */
   leaks(): readonly string[];
   close(): Promise<void>;
 }
@@ -135,7 +135,7 @@ export interface ContractOptions {
   readonly client?: ConnectOptions;
 }
 
-/** Names of the omitted tests, by reason. */
+/** Names of the skipped tests, grouped by reason. */
 const omitted = new Map<string, string[]>();
 const applied = new Set<string>();
 const isInShard = sharding();
@@ -160,7 +160,7 @@ export function contract(
   if (isInShard()) test(title, () => runTest(backend, options, body));
 }
 
-/** Returns the tests that no backend has registered so far, by reason. */
+/** Returns the tests that every backend so far has skipped, grouped by reason. */
 export function omittedEverywhere(): [reason: string, names: string[]][] {
   return [...omitted].flatMap(([reason, all]): [string, string[]][] => {
     const names = all.filter((name) => !applied.has(name));

@@ -17,7 +17,7 @@ const WAIT_MS = 120_000;
 const DATA = { "café": "thé\r\n", "formula": "=1+1", "path": "C:\\x41\\\\", "phone": "+44 20" };
 
 interface CliFixture extends Fixture {
-  /** The options that address the cluster and its data mode. */
+  /** The CLI flags that select the cluster and its data mode. */
   readonly at: readonly string[];
   file(name: string): string;
 }
@@ -71,7 +71,7 @@ function keysAndDumps(backend: Backend): void {
 
   cliContract(
     backend,
-    "count counts the keys of a prefix or range",
+    "count prints the number of keys in a prefix or range",
     [backend.mode === "txn" ? "txn-checksum" : "checksum"],
     async ({ at, prefix }) => {
       for (const key of ["a", "b", "c"]) await tikvOk(...at, "put", prefix + key, "1");
@@ -93,7 +93,7 @@ export function rawCliSuite(backend: Backend): void {
     async ({ at, client, prefix, file }) => {
       const raw = client.raw.sub(prefix);
       await raw.batchPut([{ key: "session", value: "ada", ttlSeconds: 86_400 }, ["user", ""]]);
-      // A V1 cluster with TTL support also serves clients that do not declare it.
+      // A V1 cluster with TTL support also serves clients that use plain API V1.
       const plain = at.map((word) => word === "v1ttl" ? "v1" : word);
       const expired = JSON.stringify({
         key: `${prefix}old`,
@@ -132,7 +132,7 @@ interface Target extends AsyncDisposable {
   readonly copy: readonly string[];
 }
 
-/** Another keyspace if the cluster can create one, else a playground. */
+/** Opens the copy target: another keyspace if the cluster can create one, otherwise a playground. */
 async function targetOf(backend: Backend, fixture: CliFixture): Promise<Target> {
   const { prefix, cluster, control } = fixture;
   const copy = [...fixture.at, "copy", "--state", fixture.file("state"), "--to"];
@@ -154,7 +154,7 @@ async function barriersOf({ client }: Fixture): Promise<string[]> {
   return (await client.pd.safePoints.state()).barriers.map(({ name }) => name);
 }
 
-/** Runs `work` while the store that led a key is down. */
+/** Runs `work` while the store with the leader of the key's region is down. */
 async function withoutLeader(
   { client, control, prefix }: Fixture,
   key: string,
@@ -189,17 +189,22 @@ export function txnCliSuite(backend: Backend): void {
     }
   });
 
-  cliContract(backend, "dump holds back GC while its consumer is slow", ["gc"], async (fixture) => {
-    const { at, client, prefix } = fixture;
-    await write(fixture, { a: "1" });
-    const [ts, before] = [await client.pd.timestamp(), await barriersOf(fixture)];
-    let isHeld = false;
-    const code = await main([...at, "dump", "--prefix", prefix, "--ts", String(ts)], async () => {
-      isHeld = (await client.gc(await client.pd.timestamp(), { waitMs: 0 })).safePoint <= ts;
-    });
-    assert.deepEqual([code, isHeld], [0, true]);
-    assert.deepEqual((await barriersOf(fixture)).filter((name) => !before.includes(name)), []);
-  });
+  cliContract(
+    backend,
+    "dump blocks GC with a barrier while its consumer is slow",
+    ["gc"],
+    async (fixture) => {
+      const { at, client, prefix } = fixture;
+      await write(fixture, { a: "1" });
+      const [ts, before] = [await client.pd.timestamp(), await barriersOf(fixture)];
+      let isHeld = false;
+      const code = await main([...at, "dump", "--prefix", prefix, "--ts", String(ts)], async () => {
+        isHeld = (await client.gc(await client.pd.timestamp(), { waitMs: 0 })).safePoint <= ts;
+      });
+      assert.deepEqual([code, isHeld], [0, true]);
+      assert.deepEqual((await barriersOf(fixture)).filter((name) => !before.includes(name)), []);
+    },
+  );
 }
 
 function exportTests(backend: Backend): void {
@@ -242,7 +247,7 @@ function exportTests(backend: Backend): void {
     const path = fixture.file("a.tikv");
     await splitAt(fixture, "m");
     await write(fixture, DATA);
-    // A prewrite lock keeps the export in the second region until the store is down.
+    // A prewrite lock blocks the export in the second region until the store is down.
     const [prewritten, killed] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
     const writer = await fixture.connect({
       interceptors: [async (call, next) => {
@@ -336,7 +341,7 @@ function copyTests(backend: Backend): void {
 }
 
 function backupTests(backend: Backend): void {
-  cliContract(backend, "a backup restores each commit, also to another keyspace or cluster", [
+  cliContract(backend, "a backup can be restored to any commit, even into another keyspace or cluster", [
     "change-feed",
   ], async (fixture) => {
     await using target = await targetOf(backend, fixture);

@@ -19,7 +19,7 @@ export function clusterControl(target: readonly string[], options: ConnectOption
     async split(key): Promise<void> {
       await using client = await connect([...target], { ...options, dataMode: options.dataMode ?? "raw" });
       const start = toBytes(key);
-      // PD waits for a split that never happens if another operator holds the region, so retry.
+      // If the region already has an operator, PD waits for a split that never happens, so retry.
       await until(
         async () => {
           await client.pd.splitRegions([start], { timeoutMs: SPLIT_LIMIT_MS }).catch(ignoreTimeouts);
@@ -80,14 +80,17 @@ export function clusterControl(target: readonly string[], options: ConnectOption
       try {
         await client.pd.http("POST", "/pd/api/v2/keyspaces", { body: { name, config } });
       } catch (cause) {
-        // An existing keyspace is fine.
+        // Ignore the error if the keyspace already exists.
         await client.pd.keyspaces.getEnabled(name).catch(() => Promise.reject(cause));
       }
     },
   };
 }
 
-/** After a split, PD has a gap until it has received the heartbeats of both halves. */
+/**
+ * Polls for the key's region: after a split, PD's region tree has a hole until both halves have sent a
+ * heartbeat.
+ */
 function regionOf(client: Client, key: KeyInput): Promise<PdRegion> {
   const start = toBytes(key);
   return poll("PD has a region for the key", async () => {

@@ -84,7 +84,7 @@ function clusterBackend(target: string): Backend {
     dataMode: mode === "txn" ? mode : undefined,
     tls: tlsOf(),
     transport: usesEdgeTransport ? streamTransport(socketDialer) : undefined,
-    // The cluster may be loaded or remote.
+    // The cluster may be under load or remote.
     timeoutMs: 60_000,
     logger: undefined,
   };

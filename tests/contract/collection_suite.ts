@@ -113,8 +113,8 @@ export function collectionSuite(backend: Backend): void {
             (clients[i] ?? client).transaction(async (txn) => {
               attempts++;
               await users.in(txn.sub(within)).insert(name, { email: "same", city: "x", age: 1 });
-              // Optimistic: both see the value as free before either commits. Pessimistic: the second waits
-              // for the lock.
+              // Optimistic: both transactions find the unique value unused before either commits.
+              // Pessimistic: the second waits for the lock.
               inserted++;
               if (mode === "optimistic") await until(() => inserted >= 2, "both insert");
             }, { mode })
@@ -128,7 +128,7 @@ export function collectionSuite(backend: Backend): void {
         assert.match(error.message, /"byEmail"/);
         const now = users.in((await client.snapshot()).sub(within));
         assert.equal((await now.scan({}).toArray()).length, 1);
-        // The optimistic loser was retried.
+        // In optimistic mode, the transaction that lost the write conflict was retried.
         assert.equal(attempts, mode === "optimistic" ? 3 : 2);
       }
     },
@@ -136,7 +136,7 @@ export function collectionSuite(backend: Backend): void {
 
   contract(
     backend,
-    "a rejected collection write leaves nothing in its transaction",
+    "a rejected collection write leaves no partial writes in its transaction",
     { needs: ["missing-keys"] },
     async ({ client, prefix }) => {
       for (const mode of MODES) {
@@ -254,7 +254,7 @@ export function collectionSuite(backend: Backend): void {
 export function rawCollectionSuite(backend: Backend): void {
   contract(
     backend,
-    "a collection works on raw data unless it has indexes",
+    "a collection supports RawKV unless it has indexes",
     { needs: ["atomic"] },
     async ({ client, prefix }) => {
       const counts = defineCollection({ prefix: "n/", key: codec.utf8, value: codec.uint64 });

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The suites over the HTTP/2 sessions of `@connectrpc/connect-node`, in Node and Bun.
+// Runs the suites over the HTTP/2 sessions of `@connectrpc/connect-node`, in Node and Bun.
 
 import { createConnectNodeTransport } from "../../src/rpc/connect_node/mod.ts";
 import { playgroundBackend, type PlaygroundBackendOptions } from "./playground_backend.ts";

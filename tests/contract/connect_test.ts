@@ -60,7 +60,7 @@ async function connectFails(
   return error;
 }
 
-test("[RAW-001] connect() to a closed port fails with an error that names the port", async () => {
+test("[RAW-001] connect() to a closed port fails with an error that includes the port", async () => {
   const address = await freeAddress();
   const error = await connectFails(address, ["connection", "timeout"]);
   assert.ok(
@@ -109,7 +109,7 @@ test("connect() to a store instead of PD fails", async () => {
   }
 });
 
-test("connect() with https:// to a cluster without TLS fails with kind tls or connection", async () => {
+test("connect() with https:// to a cluster without TLS fails with a TLS or connection error", async () => {
   const cluster = await Playground.start({ ports: {} });
   try {
     await connectFails(`https://${cluster.pdAddresses[0]}`, ["tls", "connection", "timeout"]);

@@ -68,7 +68,7 @@ export function rawCountSuite(backend: Backend): void {
       assert.equal(await raw.count({}), 7);
       assert.deepEqual(new Set(methods), new Set(["RawChecksum"]));
       await assertCounts(raw, 7);
-      // Other tests own the keys that follow on a shared cluster, so only the lower bound is known.
+      // On a shared cluster, keys of other tests may follow the prefix, so assert only a lower bound.
       assert.ok(await client.raw.count({ start: fixture.prefix }) >= 7);
       const numbers = raw.sub("n/", { key: codec.uint64 }).atomic();
       await numbers.batchPut([[1n, "x"], [255n, "x"], [256n, "x"]]);
@@ -190,7 +190,7 @@ export function txnCountSuite(backend: Backend): void {
       for (const options of [{ ts: during.ts, staleRead: true }, { replicaRead: "follower" }] as const) {
         await assert.rejects((await client.snapshot(options)).count({ prefix }), closed);
       }
-      // This part of the closed region does not contain the flashback's lock.
+      // This subrange of the region in flashback does not contain the flashback's lock.
       await assert.rejects(during.sub(prefix).count({ start: "g" }), closed);
       await assert.rejects(client.transaction((txn) => txn.count({ prefix })), closed);
       await assert.rejects(client.ranges.checksum({ prefix }), closed);
@@ -232,7 +232,7 @@ export function txnCountSuite(backend: Backend): void {
 
   contract(
     backend,
-    "count() sees locked keys and current statements as a scan does",
+    "count() matches a scan after pessimistic locks and in a current-read statement",
     { needs },
     async (fixture) => {
       await fill(fixture);
@@ -250,7 +250,7 @@ export function txnCountSuite(backend: Backend): void {
 
   contract(
     backend,
-    "count() includes flushed writes for their transaction only",
+    "count() includes flushed writes only in the transaction that flushed them",
     { needs },
     async (fixture) => {
       await fill(fixture);
@@ -274,7 +274,7 @@ export function txnCountSuite(backend: Backend): void {
 
   contract(
     backend,
-    "count() in a serializable transaction conflicts with a phantom",
+    "a phantom in a counted range causes a conflict in a serializable transaction",
     { needs },
     async (fixture) => {
       await fill(fixture);
@@ -321,32 +321,37 @@ export function txnCountSuite(backend: Backend): void {
     });
   });
 
-  contract(backend, "count() omits expired entries that are not swept", { needs }, async (fixture) => {
-    const codes = defineExpiring({ prefix: "code/", key: codec.uint64, value: codec.utf8 });
-    await write(fixture, (txn) => {
-      // Of 400 entries, 100 never expire and 100 expire later. The others expired long ago, or just now.
-      const times = [Infinity, physicalMsOf(txn.readTs) + 3_600_000, 1, physicalMsOf(txn.readTs)];
-      for (let n = 0; n < 400; n++) codes.in(txn).put(BigInt(n), "", { expiresAtMs: times[n % 4] });
-    });
-    // These leave stale expiry index keys: for a live entry, a deleted entry, and a duplicate for an expired
-    // one.
-    await write(fixture, (txn) => {
-      codes.in(txn).put(2n, "revived");
-      codes.in(txn).delete(6n);
-      codes.in(txn).put(10n, "", { expiresAtMs: 60_000 });
-    });
-    const { client, methods } = await recordingClient(fixture);
-    const view = codes.in((await client.snapshot()).sub(fixture.prefix));
-    assert.equal(await view.count({}), 201);
-    assert.ok(methods.includes("Coprocessor"));
-    assert.equal(await view.count({ start: 100n }), 150);
-    assert.equal(await view.count({ end: 12n }), 7);
-    assert.equal(await view.count({ start: 400n }), 0);
-    await write(fixture, async (txn) => {
-      codes.in(txn).put(0n, "", { ttlMs: 0 });
-      codes.in(txn).put(3n, "");
-      codes.in(txn).put(400n, "");
-      assert.equal(await codes.in(txn).count({}), 202);
-    });
-  });
+  contract(
+    backend,
+    "count() omits expired entries that have not been swept yet",
+    { needs },
+    async (fixture) => {
+      const codes = defineExpiring({ prefix: "code/", key: codec.uint64, value: codec.utf8 });
+      await write(fixture, (txn) => {
+        // Of 400 entries, 100 never expire and 100 expire later. The others expired long ago, or just now.
+        const times = [Infinity, physicalMsOf(txn.readTs) + 3_600_000, 1, physicalMsOf(txn.readTs)];
+        for (let n = 0; n < 400; n++) codes.in(txn).put(BigInt(n), "", { expiresAtMs: times[n % 4] });
+      });
+      // These writes leave three stale expiry index keys: one for a live entry, one for a deleted entry, and a
+      // duplicate for an expired entry.
+      await write(fixture, (txn) => {
+        codes.in(txn).put(2n, "revived");
+        codes.in(txn).delete(6n);
+        codes.in(txn).put(10n, "", { expiresAtMs: 60_000 });
+      });
+      const { client, methods } = await recordingClient(fixture);
+      const view = codes.in((await client.snapshot()).sub(fixture.prefix));
+      assert.equal(await view.count({}), 201);
+      assert.ok(methods.includes("Coprocessor"));
+      assert.equal(await view.count({ start: 100n }), 150);
+      assert.equal(await view.count({ end: 12n }), 7);
+      assert.equal(await view.count({ start: 400n }), 0);
+      await write(fixture, async (txn) => {
+        codes.in(txn).put(0n, "", { ttlMs: 0 });
+        codes.in(txn).put(3n, "");
+        codes.in(txn).put(400n, "");
+        assert.equal(await codes.in(txn).count({}), 202);
+      });
+    },
+  );
 }

@@ -32,7 +32,10 @@ function seriesOf(page: string): Series[] {
   });
 }
 
-/** Asserts that a query selects at least one series, and that it has the labels in `by (…)`. */
+/**
+ * Asserts that a query selects at least one series, and that the series has the labels of the query's `by
+ * (…)` clause.
+ */
 function assertHasSeries(series: readonly Series[], { title, expr }: { title: string; expr: string }): void {
   const groups = [...expr.matchAll(/by \(([^)]*)\)/g)].flatMap(([, names = ""]) => names.split(/, */));
   const selectors = [...expr.matchAll(/(\w+)\{([^}]*)\}/g)];
@@ -139,7 +142,7 @@ async function injectFaults({ cluster, client }: Observed): Promise<void> {
   await waiting;
 }
 
-/** Stops a region leader's store until the client detects the failure. */
+/** Stops a region leader's store, waits until the client detects the failure, and restarts the store. */
 async function loseStore({ cluster, client }: Observed, isDetected: () => boolean): Promise<void> {
   const storeId = cluster.regionOf("k1").leader?.storeId ?? 1n;
   await cluster.stopStore(storeId);

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Sends hand-built protobuf requests that bypass the client, including ones that it would never send.
+// Sends hand-built protobuf requests without the client, including requests that the client would never send.
 
 import assert from "node:assert/strict";
 import type {

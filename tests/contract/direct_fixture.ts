@@ -116,7 +116,10 @@ export async function directFixture(
   };
 }
 
-/** Sends a request and checks the response. Retries if the check fails on NotLeader during an election. */
+/**
+ * Sends a request and checks the response. Retries if the check fails because of NotLeader during an
+ * election.
+ */
 async function checkResponse(send: () => Promise<unknown>, check: (reply: unknown) => void): Promise<void> {
   await until(async () => {
     const reply = await send();

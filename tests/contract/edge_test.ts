@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The suites over the HTTP/2 client of `@tikv/client/edge`.
+// Runs the suites over the HTTP/2 client of `@tikv/client/edge`.
 
 import { streamTransport } from "../../src/rpc/edge/mod.ts";
 import { socketDialer } from "../helpers/transports.ts";

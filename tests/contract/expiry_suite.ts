@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Expired entries are invisible, and sweepers delete only those.
+// Expired entries are invisible to reads, and sweepers never delete live entries.
 
 import assert from "node:assert/strict";
 import { type Client, codec, type Transaction } from "../../mod.ts";
@@ -78,7 +78,7 @@ export function expirySuite(backend: Backend): void {
       const three = await Promise.all([1, 2, 3].map(() => sessions.sweep(client, { within: prefix })));
       const rest = await sessions.sweep(client, { within: prefix });
       assert.equal([...three, rest].reduce((sum, { removed }) => sum + removed, 0), names.length);
-      // Two entries, plus the one index key that is not due yet.
+      // Two live entries, plus the expiry index key of the one with a TTL.
       assert.equal(await countKeys(client, prefix), 3);
       const left = await sessions.in((await client.snapshot()).sub(prefix)).scan({}).toArray();
       assert.deepEqual(left.map(({ key }) => key), ["again", "lasting"]);

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// A change feed never skips a change, leaves its range, or stalls.
+// A change feed never skips a change, emits a key outside its range, or stalls.
 
 import assert from "node:assert/strict";
 import { tmpdir } from "node:os";
@@ -24,23 +24,29 @@ export function feedSafetySuite(backend: Backend): void {
     }
   });
 
-  contract(backend, "feed: a rollback without a record does not stall it", { needs }, async (fixture) => {
-    const { client, prefix } = fixture;
-    // Keeps the store's lock tracker alive, so that subscribing again does not help.
-    const other = await fixture.connect();
-    const [feed] = await Promise.all([
-      started(client.changes({ prefix: `${prefix}s` }).sub(prefix)),
-      started(other.changes({ prefix: `${prefix}t` })),
-    ]);
-    await leaveStaleLock(client, `${prefix}s`);
-    await write(fixture, { s2: "2" });
-    assert.deepEqual(await changesUpTo(feed, await client.pd.timestamp()), ["s=1", "s2=2"]);
-    assert.equal(text(await (await client.snapshot()).get(`${prefix}s`)), "1");
-  });
+  contract(
+    backend,
+    "feed: a rollback that writes no rollback record does not stall the feed",
+    { needs },
+    async (fixture) => {
+      const { client, prefix } = fixture;
+      // A second subscriber keeps the store's lock resolver state alive, so resubscribing does not clear the
+      // stale lock.
+      const other = await fixture.connect();
+      const [feed] = await Promise.all([
+        started(client.changes({ prefix: `${prefix}s` }).sub(prefix)),
+        started(other.changes({ prefix: `${prefix}t` })),
+      ]);
+      await leaveStaleLock(client, `${prefix}s`);
+      await write(fixture, { s2: "2" });
+      assert.deepEqual(await changesUpTo(feed, await client.pd.timestamp()), ["s=1", "s2=2"]);
+      assert.equal(text(await (await client.snapshot()).get(`${prefix}s`)), "1");
+    },
+  );
 
   contract(
     backend,
-    'feed: the commit of a neighboring "r" key does not stall it',
+    'feed: committing a neighboring key that starts with "r" does not stall the feed',
     { needs },
     async (fixture) => {
       const { client } = fixture;
@@ -50,14 +56,16 @@ export function feedSafetySuite(backend: Backend): void {
       const feeds: AsyncIterator<ChangeEvent, never>[] = [];
       const writer = await fixture.connect({
         interceptors: [async (call, next) => {
-          // The feeds find the lock in their scans. Each keeps the store's lock tracker alive for the other.
+          // Both feeds find the lock in their incremental scans. Each subscription keeps the store's lock
+          // resolver state alive for the other.
           for (const reader of call.method === "KvCommit" ? readers.splice(0) : []) {
             feeds.push(await started(reader.changes({ prefix }, { since }).sub(prefix)));
           }
           return await next(call);
         }],
       });
-      // In API V1, TiKV's CDC mistakes a commit record that ends in this byte for raw data.
+      // In API V1, TiKV's CDC mistakes the commit record of an "r" key for raw data if the value ends in a
+      // zero byte.
       await writer.transaction((txn) => txn.put(`r${fixture.prefix}`, Uint8Array.of(0)), { commit: "2pc" });
       await write({ client, prefix }, { a: "1" });
       const end = await client.pd.timestamp();
@@ -97,7 +105,7 @@ export function feedSafetySuite(backend: Backend): void {
 
   contract(
     backend,
-    "feed: a backlog above maxResponseBytes and the buffer is delivered in full",
+    "feed: a backlog larger than maxResponseBytes and maxBufferedBytes is delivered in full",
     { needs },
     async (fixture) => {
       const { prefix } = fixture;
@@ -121,17 +129,24 @@ export function feedSafetySuite(backend: Backend): void {
     await assert.rejects(feed.next(), stop.signal.reason);
   });
 
-  contract(backend, "feed: deleting a missing key is a change without values", { needs }, async (fixture) => {
-    const { client, prefix } = fixture;
-    const { ts: since } = await client.snapshot();
-    await client.transaction((txn) => txn.delete(`${prefix}a`));
-    for await (const { changes } of client.changes({ prefix }, { since }).sub(prefix, { key: codec.utf8 })) {
-      if (changes.length === 0) continue;
-      return assert.deepEqual(changes, [{ key: "a", value: undefined, oldValue: undefined }]);
-    }
-  });
+  contract(
+    backend,
+    "feed: deleting a missing key emits a change with no old or new value",
+    { needs },
+    async (fixture) => {
+      const { client, prefix } = fixture;
+      const { ts: since } = await client.snapshot();
+      await client.transaction((txn) => txn.delete(`${prefix}a`));
+      for await (
+        const { changes } of client.changes({ prefix }, { since }).sub(prefix, { key: codec.utf8 })
+      ) {
+        if (changes.length === 0) continue;
+        return assert.deepEqual(changes, [{ key: "a", value: undefined, oldValue: undefined }]);
+      }
+    },
+  );
 
-  contract(backend, "feed: killing each store in turn loses and repeats nothing", {
+  contract(backend, "feed: no change is lost or duplicated when the stores are killed one at a time", {
     needs: ["change-feed", "split", "stores"],
     client: { timeoutMs: 120_000 },
   }, async (fixture) => {
@@ -145,8 +160,8 @@ export function feedSafetySuite(backend: Backend): void {
       await write(fixture, { a: "up", z: "up" });
       await control.stopStore(id);
       try {
-        // An async commit would be undetermined if it lost a prewrite and then hit a lock of the previous
-        // write.
+        // Use 2PC: an async commit would be undetermined if a prewrite response were lost and the retry hit a
+        // lock of the previous write.
         await client.transaction((txn) => {
           for (const key of ["a", "z"]) txn.put(prefix + key, `${id}`);
         }, { commit: "2pc" });

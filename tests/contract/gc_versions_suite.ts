@@ -10,7 +10,7 @@ import { text, write } from "./txn_fixture.ts";
 const NOW = { waitMs: 0 };
 const HOUR_MS = 3_600_000;
 
-/** Asserts that the error names the required and the actual PD version. */
+/** Asserts that the error message includes the required and the actual PD version. */
 async function assertNeedsPd9(call: Promise<unknown>, { pd }: Client): Promise<void> {
   const { message } = await rejectsKind(call, "unsupported");
   assert.match(message, /PD 9\.0/);
@@ -23,7 +23,7 @@ export function gcVersionsSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[KV-006] [TXN-018] gc: the safe point is published to PD and etcd before the wait",
+    "[KV-006] [TXN-018] gc: the txn safe point is saved to PD and etcd before waiting for clients to observe it",
     { needs },
     async (fixture) => {
       const { client, prefix } = fixture;
@@ -46,7 +46,7 @@ export function gcVersionsSuite(backend: Backend): void {
 
   contract(
     backend,
-    "gc: the target of a blocked run does not affect later calls",
+    "gc: the target safe point of a blocked run does not affect later runs",
     { needs },
     async (fixture) => {
       const { client, prefix } = fixture;
@@ -65,13 +65,18 @@ export function gcVersionsSuite(backend: Backend): void {
     },
   );
 
-  contract(backend, "gc: the GC safe point cannot pass the txn safe point", { needs }, async ({ client }) => {
-    const { gcSafePoint } = await client.pd.safePoints.state();
-    await assert.rejects(client.pd.safePoints.advanceGcSafePoint(await client.pd.timestamp()), RangeError);
-    assert.equal((await client.pd.safePoints.state()).gcSafePoint, gcSafePoint);
-  });
+  contract(
+    backend,
+    "gc: the GC safe point cannot exceed the txn safe point",
+    { needs },
+    async ({ client }) => {
+      const { gcSafePoint } = await client.pd.safePoints.state();
+      await assert.rejects(client.pd.safePoints.advanceGcSafePoint(await client.pd.timestamp()), RangeError);
+      assert.equal((await client.pd.safePoints.state()).gcSafePoint, gcSafePoint);
+    },
+  );
 
-  contract(backend, "gc: barrier names that resemble paths are distinct", { needs }, async ({ client }) => {
+  contract(backend, "gc: barrier names that resemble paths do not collide", { needs }, async ({ client }) => {
     const { pd } = client;
     const names = [
       "../exports/today",
@@ -146,7 +151,7 @@ export function gcVersionsSuite(backend: Backend): void {
 
   contract(
     backend,
-    "moderated burst is unsupported before PD 9",
+    "a resource group with moderated burst is unsupported before PD 9",
     { needs: ["old-pd"] },
     async ({ client }) => {
       const settings = { unitsPerSecond: 1, burst: "moderated" } as const;
@@ -156,7 +161,7 @@ export function gcVersionsSuite(backend: Backend): void {
 
   contract(
     backend,
-    "gc: keyspace-level GC is unsupported before PD 9, and holds still protect the keyspace",
+    "gc: keyspace-level GC is unsupported before PD 9, but GC barriers still protect the keyspace",
     { needs: ["gc", "old-pd", "keyspaces"] },
     async ({ client, control, connect }) => {
       await control.createKeyspace("own_gc", { gc_management_type: "keyspace_level" });

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// User code inside a call (interceptors, tracers) cannot hang it, fail it or hide its outcome.
+// User code that runs inside a call (interceptors, tracers) cannot hang the call, break it or mask its
+// result.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";

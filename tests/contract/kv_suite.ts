@@ -36,7 +36,7 @@ export function kvSuite(backend: Backend): void {
 
   contract(
     backend,
-    "concurrent KV sums add up, with increasing versionstamps",
+    "concurrent KV sum mutations lose no update and get increasing versionstamps",
     { hasContention: true },
     async ({ client, prefix, connect }) => {
       const databases = [open(client, prefix), open(await connect(), prefix), open(client, prefix)];
@@ -70,7 +70,7 @@ export function kvSuite(backend: Backend): void {
       assert.equal(all.filter(({ ok }) => ok).length, 1);
       const { value } = await kv.get(["seat"]);
       assert.deepEqual(await keysOf(kv, ["by"]), [["by", value]]);
-      // A key that is only checked is protected too.
+      // A key that is checked but not written is also protected from concurrent writes.
       const seat = await kv.get(["seat"]);
       const late = kv.atomic().check(seat).set(["x"], 1).commit();
       const other = kv.set(["seat"], "taken");
@@ -103,7 +103,7 @@ export function kvSuite(backend: Backend): void {
 
   contract(
     backend,
-    "a KV check for a missing key passes once across clients",
+    "a KV set-if-absent succeeds for only one of two clients",
     { hasContention: true },
     async ({ client, prefix, connect }) => {
       using one = open(client, prefix);
@@ -150,7 +150,7 @@ export function kvSuite(backend: Backend): void {
 
   contract(
     backend,
-    "a KV queue message goes to one listener and is redelivered on failure",
+    "a KV queue message is delivered to one listener and redelivered on failure",
     { hasContention: true },
     async ({ client, prefix }) => {
       const seen: unknown[] = [];

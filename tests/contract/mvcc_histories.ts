@@ -15,7 +15,7 @@ export interface History {
   readonly steps: readonly Step[];
 }
 
-/** The keys and timestamps of one run. */
+/** Builds the keys and timestamps for one replay of a history. */
 export interface Run {
   readonly key: (name: string) => Uint8Array;
   /** The timestamp `ms` (under 10 s) after the start of the run. `Infinity` reads the latest version. */
@@ -297,7 +297,7 @@ export const HISTORIES: readonly History[] = [
     ],
   },
   {
-    what: "a Del lock blocks reads, but a Lock lock does not",
+    what: "a lock of type Del blocks reads, but a lock of type Lock does not",
     steps: [
       ["KvPrewrite", prewrite(["a", "b"], 10), "done"],
       ["KvCommit", commit(["a", "b"], 10, 20), "done"],
@@ -334,7 +334,8 @@ export const HISTORIES: readonly History[] = [
     ],
   },
   {
-    what: "pessimistic locks return values, conflict, roll back and become prewrite locks",
+    what:
+      "PessimisticLock returns values and detects conflicts, and its locks can be rolled back or prewritten",
     steps: [
       ["KvPrewrite", prewrite(["a"], 10), "done"],
       ["KvCommit", commit(["a"], 10, 20), "done"],
@@ -458,7 +459,7 @@ export const HISTORIES: readonly History[] = [
     ],
   },
   {
-    what: "1PC and async commit fall back to 2PC beyond maxCommitTs",
+    what: "1PC and async commit fall back to 2PC if the commitTs would exceed maxCommitTs",
     steps: [
       [
         "KvPrewrite",

@@ -117,7 +117,8 @@ class Summarizer {
   ): string {
     const kind = LOCK_TYPES[lockType] ?? String(lockType);
     const forUpdate = lockForUpdateTs === 0n ? "" : ` for=${this.#ms(lockForUpdateTs)}`;
-    // The store picks minCommitTs for async commit, and need not keep it for a pessimistic lock.
+    // Omit minCommitTs where stores differ: they compute it for async commit, and may not record it for a
+    // pessimistic lock.
     const isLeast = minCommitTs <= lockVersion + 1n;
     const least = useAsyncCommit || isLeast || kind === "pessimistic" ? "" : ` min=${this.#ms(minCommitTs)}`;
     const rest = secondaries.length === 0 ? "" : ` of ${secondaries.map((one) => this.#key(one)).join()}`;
@@ -204,7 +205,7 @@ async function runHistory(direct: DirectFixture, { steps }: History, { prefix, b
     const reply = await calls.unary(address, methodOf(method), request as never);
     actual.push(`${index} ${method}: ${summarizer.of(method).summarize(reply)}`);
     expected.push(`${index} ${method}: ${response}`);
-    // Later steps depend on this one.
+    // Stop at the first mismatch, because later steps depend on this one.
     if (actual.at(-1) !== expected.at(-1)) break;
   }
   assert.deepEqual(actual, expected);
@@ -215,7 +216,7 @@ export function mvccSuite(backend: Backend): void {
     const needs: Capability[] = ["split", ...history.needs ?? []];
     contract(backend, `mvcc: ${history.what}`, { needs }, async (fixture) => {
       await using direct = await directFixture(fixture, "txn");
-      // Use past timestamps: a store crashes on one that is ahead of PD.
+      // Use past timestamps: a store panics on a timestamp that is ahead of PD's TSO.
       const base = await fixture.client.pd.timestamp() - (LONGEST_MS << 18n);
       await runHistory(direct, history, { prefix: fixture.prefix, base });
     });

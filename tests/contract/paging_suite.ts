@@ -36,7 +36,7 @@ async function eachReader(
     for (const n of NUMBERS.filter((n) => n % 3n !== 0n)) view.put(n, `v${n}`);
     view.put(10n, "v10");
   });
-  // A transaction pages through its own writes as well.
+  // A transaction's scan also paginates over its buffered writes.
   await using txn = await client.begin();
   const view = txn.sub(prefix, CODECS);
   for (const n of [3n, 6n, 9n]) view.put(n, `v${n}`);
@@ -51,7 +51,7 @@ export function pagingSuite(backend: Backend): void {
 
   contract(
     backend,
-    "a scan with `after` starts past that key, in its direction and within its range",
+    "a scan with `after` resumes past that key in either direction and stays within its range",
     {},
     async (fixture) => {
       await eachReader(fixture, isRaw, async (numbers) => {

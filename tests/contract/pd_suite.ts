@@ -26,29 +26,34 @@ export function pdSuite(backend: Backend): void {
     },
   );
 
-  contract(backend, "[PD-053] regions() lists the regions of several ranges once, in order", {
-    needs: ["split"],
-  }, async (fixture) => {
-    const { pd } = await fixture.connect({ dataMode: backend.mode });
-    const key = (name: string): string => fixture.prefix + name;
-    for (const name of "abcdef") await fixture.control.split(key(name));
-    const range = (start: string, end: string) => ({ start: key(start), end: key(end) });
-    const ranges = [
-      range("e", "e5"),
-      range("a1", "a2"),
-      range("a3", "b5"),
-      range("b", "c1"),
-      range("d", "d"),
-    ];
-    for (const pageSize of [1, 2, 3, 256]) {
-      const starts: string[] = [];
-      for await (const { start } of pd.regions(ranges, { pageSize })) {
-        starts.push(new TextDecoder().decode(start));
+  contract(
+    backend,
+    "[PD-053] regions() lists the regions of several ranges in order and without duplicates",
+    {
+      needs: ["split"],
+    },
+    async (fixture) => {
+      const { pd } = await fixture.connect({ dataMode: backend.mode });
+      const key = (name: string): string => fixture.prefix + name;
+      for (const name of "abcdef") await fixture.control.split(key(name));
+      const range = (start: string, end: string) => ({ start: key(start), end: key(end) });
+      const ranges = [
+        range("e", "e5"),
+        range("a1", "a2"),
+        range("a3", "b5"),
+        range("b", "c1"),
+        range("d", "d"),
+      ];
+      for (const pageSize of [1, 2, 3, 256]) {
+        const starts: string[] = [];
+        for await (const { start } of pd.regions(ranges, { pageSize })) {
+          starts.push(new TextDecoder().decode(start));
+        }
+        assert.deepEqual(starts, [..."abce"].map(key), `pages of ${pageSize}`);
       }
-      assert.deepEqual(starts, [..."abce"].map(key), `pages of ${pageSize}`);
-    }
-    for await (const region of pd.regions([])) assert.fail(`region ${region.id} of no range`);
-  });
+      for await (const region of pd.regions([])) assert.fail(`region ${region.id} of no range`);
+    },
+  );
 
   contract(backend, "[PD-081] region label rules round-trip their key ranges", {}, async (fixture) => {
     const { labels } = (await fixture.connect({ dataMode: backend.mode })).pd;
@@ -70,7 +75,7 @@ export function pdSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[PD-076] resource groups are added, changed, listed and deleted",
+    "[PD-076] resource groups can be added, modified, listed and deleted",
     {},
     async (fixture) => {
       const { resourceGroups } = fixture.client.pd;

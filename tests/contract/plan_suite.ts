@@ -34,7 +34,7 @@ export function planSuite(backend: Backend): void {
     assert.equal(found, 3);
   });
 
-  contract(backend, "a plan fails on a region error unless it retries", {
+  contract(backend, "a plan fails on a region error unless retryRegionErrors() is set", {
     needs: ["faults"],
   }, async ({ client, prefix, control }) => {
     await client.raw.put(prefix, "v");
@@ -48,7 +48,7 @@ export function planSuite(backend: Backend): void {
 
   contract(
     backend,
-    "a store plan sends one request to each store",
+    "a plan with toStores() sends one request to each store",
     { needs: ["faults"] },
     async ({ client, control }) => {
       const replies = await client.plan(Rpc.getStoreSafeTS, {}).toStores().run();

@@ -138,7 +138,7 @@ const FAULTS: Readonly<Record<FaultName, ReturnType<typeof fault.dropReply>>> = 
   "corrupt": fault.corrupt(),
 };
 
-/** A request that crashes an emulated store would crash a real one too. */
+/** Lists emulated store crashes. The same requests would crash a real store. */
 function crashesOf({ crashes }: Playground): string[] {
   return crashes.map(({ storeId, method, reason }) => `${method} crashed store ${storeId}: ${reason}`);
 }

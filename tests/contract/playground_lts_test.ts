@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The suites that depend on the version of PD, on the playground's emulation of 8.5.
+// Runs the suites that depend on the PD version against the playground's emulation of 8.5.
 
 import { rawCliSuite, txnCliSuite } from "./cli_suite.ts";
 import { feedSafetySuite, rawFeedSuite } from "./feed_safety_suite.ts";

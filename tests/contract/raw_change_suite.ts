@@ -162,7 +162,7 @@ export function rawChangeSuite(backend: Backend): void {
 
   contract(
     backend,
-    "load() writes every entry, keeps the last duplicate and applies backpressure",
+    "load() writes every entry, keeps the last value of a duplicate key and applies backpressure",
     {},
     async ({ client, prefix }) => {
       const view = client.raw.sub(prefix, TEXTS);

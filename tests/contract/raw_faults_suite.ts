@@ -61,7 +61,7 @@ export function rawFaultsSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[BO-004] [REG-055] a read aborted before or in flight rejects with the abort reason",
+    "[BO-004] [REG-055] a read aborted before or after it is sent rejects with the abort reason",
     {
       needs: ["faults"],
     },
@@ -85,7 +85,7 @@ export function rawFaultsSuite(backend: Backend): void {
     },
   );
 
-  contract(backend, "a write that was aborted in flight is undetermined, with the reason as its cause", {
+  contract(backend, "a write aborted in flight is undetermined, with the abort reason as the cause", {
     needs: ["faults"],
   }, async ({ client, prefix, control }) => {
     const raw = client.raw.sub(prefix);
@@ -103,22 +103,27 @@ export function rawFaultsSuite(backend: Backend): void {
     await stillWorks(raw);
   });
 
-  contract(backend, "on timeout, a read fails with timeout and a write with undetermined", {
-    needs: ["faults"],
-  }, async ({ client, prefix, control }) => {
-    const raw = client.raw.sub(prefix);
-    await raw.get("k");
-    control.fail("RawGet", "drop-reply", { times: 1 });
-    const error = await rejectsKind(raw.get("k", { timeoutMs: 30 }), "timeout");
-    assert.equal(error.context.operation, "raw.get");
-    control.fail("RawPut", "drop-reply", { times: 1 });
-    await rejectsKind(raw.put("k", "v", { timeoutMs: 30 }), "undetermined");
-    control.fail("RawBatchPut", "drop-reply", { times: 1 });
-    await rejectsKind(raw.batchPut([["k", "v"]], { timeoutMs: 30 }), "undetermined");
-    control.fail("RawPut", "drop-reply", { times: 1 });
-    await rejectsKind(raw.with({ timeoutMs: 30 }).put("k", "v"), "undetermined");
-    await stillWorks(raw);
-  });
+  contract(
+    backend,
+    "a read that times out fails with a timeout error, and a write with an undetermined error",
+    {
+      needs: ["faults"],
+    },
+    async ({ client, prefix, control }) => {
+      const raw = client.raw.sub(prefix);
+      await raw.get("k");
+      control.fail("RawGet", "drop-reply", { times: 1 });
+      const error = await rejectsKind(raw.get("k", { timeoutMs: 30 }), "timeout");
+      assert.equal(error.context.operation, "raw.get");
+      control.fail("RawPut", "drop-reply", { times: 1 });
+      await rejectsKind(raw.put("k", "v", { timeoutMs: 30 }), "undetermined");
+      control.fail("RawBatchPut", "drop-reply", { times: 1 });
+      await rejectsKind(raw.batchPut([["k", "v"]], { timeoutMs: 30 }), "undetermined");
+      control.fail("RawPut", "drop-reply", { times: 1 });
+      await rejectsKind(raw.with({ timeoutMs: 30 }).put("k", "v"), "undetermined");
+      await stillWorks(raw);
+    },
+  );
 
   for (const how of ["cut", "cut-executed"] as const satisfies readonly FaultName[]) {
     contract(backend, `reads and puts are retried when the connection breaks (${how})`, {
@@ -293,7 +298,7 @@ export function rawFaultsSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[RAW-025] [OBS-008] spans, interceptors and events cover requests, and events omit keys",
+    "[RAW-025] [OBS-008] raw calls are reported to the tracer, interceptors and observer, and events omit keys",
     {
       needs: ["split"],
     },

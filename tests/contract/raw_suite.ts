@@ -130,7 +130,7 @@ export function rawSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[RAW-005] [RAW-008] [RAW-010] batches write, read and remove many keys",
+    "[RAW-005] [RAW-008] [RAW-010] batchPut(), batchGet() and batchDelete() handle 1,200 keys",
     {},
     async (fixture) => {
       const raw = fixture.client.raw.sub(fixture.prefix);
@@ -218,7 +218,7 @@ export function rawSuite(backend: Backend): void {
     assert.deepEqual(await raw.get("k"), bytes("v"));
   });
 
-  contract(backend, "[RAW-007] ttl() is not sent to plain V1 stores, which would panic", {
+  contract(backend, "[RAW-007] ttl() sends no request to V1 stores without TTL support, which would panic", {
     needs: ["plain-v1"],
   }, async ({ client, prefix, control }) => {
     const raw = client.raw.sub(prefix);
@@ -368,7 +368,7 @@ export function rawSuite(backend: Backend): void {
     },
   );
 
-  contract(backend, "[RAW-027] an unknown coprocessor plugin is unsupported", {
+  contract(backend, "[RAW-027] calling an unknown coprocessor plugin fails with an unsupported error", {
     needs: ["coprocessor"],
   }, async (fixture) => {
     // Concurrent requests on the same stream must be unaffected.

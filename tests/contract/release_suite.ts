@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// A rolling deployment: two releases write one collection side by side, while migrations run and crash.
+// A rolling deployment: two application releases write to one collection concurrently, while migrations run
+// and crash.
 
 import assert from "node:assert/strict";
 import { type Client, codec, type Reader } from "../../mod.ts";
@@ -29,7 +30,7 @@ const COUNTERS = ["c0", "c1", "c2"];
 export function releaseSuite(backend: Backend): void {
   contract(
     backend,
-    "indexes match the records while two releases write and a migration crashes",
+    "indexes match the records while two application releases write and a migration crashes",
     { needs: ["missing-keys", "lock-records"], hasContention: true },
     async (fixture) => {
       const seen = new Set<string>();
@@ -88,7 +89,7 @@ async function deploy(fixture: Fixture, seed: number, seen: Set<string>): Promis
   const migrateWithCrashes = async (): Promise<void> => {
     const random = new SeededRandom(seed);
     for (const bound of [4, 12, 24]) {
-      // The client sends nothing after the request at which it crashes, not even a rollback.
+      // After the simulated crash, the client sends no more requests, not even a rollback.
       let left = 1 + random.int(bound);
       const crashing = await fixture.connect({
         interceptors: [async (call, next) => {
@@ -120,7 +121,8 @@ async function deploy(fixture: Fixture, seed: number, seen: Set<string>): Promis
   await Promise.all([writeMany(FIRST, 30), writeMany(SECOND, 30), migrateWithCrashes()]);
   await writeMany(FIRST, 5);
 
-  // The first release has stopped. The operator migrates again and deletes the records that fail.
+  // The first release has stopped. The operator migrates again and deletes the records that failed to
+  // migrate.
   const { skipped } = await SECOND.migrate(client, { within });
   await assertConsistent(await snapshot());
   if (skipped.some(({ key }) => key === "untouched")) seen.add("invalid");

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The client measures sizes as TiKV does: it accepts what a store accepts, and rejects the rest before sending.
+// The client measures sizes as TiKV does, and rejects oversized keys and entries before sending them.
 
 import assert from "node:assert/strict";
 import type { Client, Transaction } from "../../mod.ts";
@@ -20,8 +20,8 @@ function longestTxnKeyBytes({ cluster }: Fixture): number {
 }
 
 /**
- * Binary-searches the client's value size limit. Asserts that a store rejects the first size above it, and
- * accepts a value that is shorter by the variable part of a Raft entry.
+ * Binary-searches the client's value size limit. Asserts that a store rejects the first size above the limit,
+ * and accepts a value 40 bytes below it (the margin for variable-length fields of a Raft entry).
  */
 async function assertEntryLimit(
   fixture: Fixture,
@@ -53,37 +53,50 @@ export function rawSizeLimitsSuite(backend: Backend): void {
     assert.equal(await raw.has("a"), true);
   });
 
-  contract(backend, "a raw write rejects an entry when a store would", { needs }, async (fixture) => {
-    const key = fixture.prefix.padEnd(4_000, "k");
-    const signal = AbortSignal.abort("accepted");
-    await assertEntryLimit(fixture, {
-      accepts: (value) =>
-        fixture.client.raw.put(key, value, { signal }).then(() => true, (e) => e === "accepted"),
-      write: ({ raw }, value) => raw.put(key, value),
-    });
-    await fixture.client.raw.delete(key);
-    const entries = [[`${fixture.prefix}a`, "1"], [key, new Uint8Array(ENTRY_BYTES - key.length)]] as const;
-    await assert.rejects(fixture.client.raw.batchPut(entries), { ...TOO_LARGE, message: /"maxEntryBytes"/ });
-    assert.equal(await fixture.client.raw.has(`${fixture.prefix}a`), false);
-  });
+  contract(
+    backend,
+    "a raw write enforces the same entry size limit as the store",
+    { needs },
+    async (fixture) => {
+      const key = fixture.prefix.padEnd(4_000, "k");
+      const signal = AbortSignal.abort("accepted");
+      await assertEntryLimit(fixture, {
+        accepts: (value) =>
+          fixture.client.raw.put(key, value, { signal }).then(() => true, (e) => e === "accepted"),
+        write: ({ raw }, value) => raw.put(key, value),
+      });
+      await fixture.client.raw.delete(key);
+      const entries = [[`${fixture.prefix}a`, "1"], [key, new Uint8Array(ENTRY_BYTES - key.length)]] as const;
+      await assert.rejects(fixture.client.raw.batchPut(entries), {
+        ...TOO_LARGE,
+        message: /"maxEntryBytes"/,
+      });
+      assert.equal(await fixture.client.raw.has(`${fixture.prefix}a`), false);
+    },
+  );
 }
 
 export function txnSizeLimitsSuite(backend: Backend): void {
-  contract(backend, "a transaction rejects an entry when a store would", { needs }, async (fixture) => {
-    const key = fixture.prefix.padEnd(4_000, "k");
-    await assertEntryLimit(fixture, {
-      accepts: async (value) => {
-        await using txn = await fixture.client.begin();
-        try {
-          txn.put(key, value);
-          return true;
-        } catch {
-          return false;
-        }
-      },
-      write: (client, value) => client.transaction((txn) => txn.put(key, value)),
-    });
-  });
+  contract(
+    backend,
+    "a transaction enforces the same entry size limit as the store",
+    { needs },
+    async (fixture) => {
+      const key = fixture.prefix.padEnd(4_000, "k");
+      await assertEntryLimit(fixture, {
+        accepts: async (value) => {
+          await using txn = await fixture.client.begin();
+          try {
+            txn.put(key, value);
+            return true;
+          } catch {
+            return false;
+          }
+        },
+        write: (client, value) => client.transaction((txn) => txn.put(key, value)),
+      });
+    },
+  );
 
   contract(
     backend,
@@ -100,7 +113,7 @@ export function txnSizeLimitsSuite(backend: Backend): void {
 
   contract(
     backend,
-    "an adapter and KV reject only the write whose key is too large",
+    "the Keyv adapter and KV reject an oversized key without failing other writes",
     { needs },
     async (fixture) => {
       const { client, prefix } = fixture;
@@ -118,43 +131,53 @@ export function txnSizeLimitsSuite(backend: Backend): void {
     },
   );
 
-  contract(backend, "a transaction rejects a key exactly when a store would", { needs }, async (fixture) => {
-    const longest = fixture.prefix.padEnd(longestTxnKeyBytes(fixture), "k");
-    const longer = `${longest}k`;
-    const unchecked = await fixture.connect({ maxKeyBytes: 16_384 });
-    for (const options of [{}, { mode: "pessimistic" }, { pipelined: { flushBytes: 1 } }] as const) {
-      await fixture.client.transaction((txn) => txn.put(longest, "1"), options);
-      await assert.rejects(unchecked.transaction((txn) => txn.put(longer, "1"), options), TOO_LARGE);
-    }
-    await using txn = await fixture.client.begin({ mode: "pessimistic" });
-    const rejected = { ...TOO_LARGE, message: new RegExp(`the limit is ${longest.length} .*encod`) };
-    assert.throws(() => txn.put(longer, "1"), rejected);
-    assert.throws(() => txn.insert(longer, "1"), rejected);
-    assert.throws(() => txn.delete(longer), rejected);
-    assert.throws(() => txn.sub(longest).put("k", "1"), rejected);
-    await assert.rejects(txn.lock([longer]), rejected);
-    await assert.rejects(txn.getForUpdate(longer), rejected);
-    await assert.rejects(txn.update(longer, () => "1"), rejected);
-    // Stores do not limit the keys of reads.
-    assert.equal(await txn.get(longer), undefined);
-    txn.assertNotExists(longer);
-    txn.delete(longest);
-    await txn.commit();
-  });
+  contract(
+    backend,
+    "a transaction enforces exactly the same key size limit as the store",
+    { needs },
+    async (fixture) => {
+      const longest = fixture.prefix.padEnd(longestTxnKeyBytes(fixture), "k");
+      const longer = `${longest}k`;
+      const unchecked = await fixture.connect({ maxKeyBytes: 16_384 });
+      for (const options of [{}, { mode: "pessimistic" }, { pipelined: { flushBytes: 1 } }] as const) {
+        await fixture.client.transaction((txn) => txn.put(longest, "1"), options);
+        await assert.rejects(unchecked.transaction((txn) => txn.put(longer, "1"), options), TOO_LARGE);
+      }
+      await using txn = await fixture.client.begin({ mode: "pessimistic" });
+      const rejected = { ...TOO_LARGE, message: new RegExp(`the limit is ${longest.length} .*encod`) };
+      assert.throws(() => txn.put(longer, "1"), rejected);
+      assert.throws(() => txn.insert(longer, "1"), rejected);
+      assert.throws(() => txn.delete(longer), rejected);
+      assert.throws(() => txn.sub(longest).put("k", "1"), rejected);
+      await assert.rejects(txn.lock([longer]), rejected);
+      await assert.rejects(txn.getForUpdate(longer), rejected);
+      await assert.rejects(txn.update(longer, () => "1"), rejected);
+      // Stores do not enforce the key size limit on reads.
+      assert.equal(await txn.get(longer), undefined);
+      txn.assertNotExists(longer);
+      txn.delete(longest);
+      await txn.commit();
+    },
+  );
 
-  contract(backend, "a collection rejects an index key that a store would", { needs }, async (fixture) => {
-    const names = defineCollection({
-      prefix: `${fixture.prefix}name/`,
-      key: codec.utf8,
-      value: codec.utf8,
-      indexes: { byName: (name) => name },
-    });
-    await fixture.client.transaction(async (txn) => {
-      await assert.rejects(names.in(txn).put("a", "n".repeat(7_500)), { ...TOO_LARGE, message: /byName/ });
-      await names.in(txn).put("b", "n".repeat(7_200));
-    });
-    assert.deepEqual(await names.in(await fixture.client.snapshot()).byName.scanKeys({}).toArray(), ["b"]);
-  });
+  contract(
+    backend,
+    "a collection rejects an index key that exceeds the store's key size limit",
+    { needs },
+    async (fixture) => {
+      const names = defineCollection({
+        prefix: `${fixture.prefix}name/`,
+        key: codec.utf8,
+        value: codec.utf8,
+        indexes: { byName: (name) => name },
+      });
+      await fixture.client.transaction(async (txn) => {
+        await assert.rejects(names.in(txn).put("a", "n".repeat(7_500)), { ...TOO_LARGE, message: /byName/ });
+        await names.in(txn).put("b", "n".repeat(7_200));
+      });
+      assert.deepEqual(await names.in(await fixture.client.snapshot()).byName.scanKeys({}).toArray(), ["b"]);
+    },
+  );
 
   const writes = {
     optimistic: { commit: "2pc" },
@@ -164,10 +187,11 @@ export function txnSizeLimitsSuite(backend: Backend): void {
   for (const [name, options] of Object.entries(writes)) {
     contract(
       backend,
-      `many short keys commit with a long primary key: ${name}`,
+      `a transaction with a long primary key and many short keys commits: ${name}`,
       { needs },
       async (fixture) => {
-        // The prefix lengthens the keys, so larger batches are needed to hold as many of them.
+        // The test prefix makes each key longer, so raise the batch size to fit as many keys per request as
+        // without it.
         const client = await fixture.connect({ commitBatchBytes: 64 * 1024 });
         const keys = Array.from({ length: 2_400 }, (_, n) => `w/${n}`);
         await client.transaction(async (whole: Transaction) => {

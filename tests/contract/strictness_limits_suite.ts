@@ -70,7 +70,8 @@ const ROWS: readonly InvalidRequest[] = [
     text: /Api version in request does not match|ApiVersionNotMatched/,
   },
   {
-    // V2 stores accept V1 requests for TiDB's key prefixes, so the error is about the key.
+    // V2 stores accept V1 requests for TiDB's key prefixes, so the error reports the key mode, not the API
+    // version.
     what: "with API V1 to a V2 store",
     needs: ["strict-api", "prefixes"],
     appliesTo: ({ checksApiVersion, mode }) => checksApiVersion === true && mode === "txn",
@@ -169,7 +170,8 @@ export function strictnessLimitsSuite(backend: Backend): void {
           );
           const { batchCase } = request;
           if (batchCase === undefined) continue;
-          // On BatchCommands, TiKV's INVALID_ARGUMENT status can be lost and the stream is just cancelled.
+          // On BatchCommands, TiKV's INVALID_ARGUMENT status can be lost, and the client then receives
+          // CANCELLED.
           const isEnded = hasCode(GRPC.INVALID_ARGUMENT, GRPC.CANCELLED);
           await assert.rejects(calls.batched(address, batchCase, sent), isEnded, batchCase);
         }
@@ -233,7 +235,7 @@ export function strictnessLimitsSuite(backend: Backend): void {
       await using direct = await directFixture(fixture, "raw");
       const { context, key } = direct;
       const split = REQUESTS.find(({ name }) => name === "SplitRegion") ?? assert.fail("no such request");
-      // No split key, and the region's start key.
+      // Two cases: no split key, and the region's start key.
       for (const splitKeys of [[], [key("")]]) {
         const { regionError } = await direct.unary(split, { context, splitKeys, isRawKv: true }) as {
           regionError?: RegionError;

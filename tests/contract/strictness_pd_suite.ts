@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Invalid PD requests. The Go test servers include a real PD, so these rows verify the emulator against it.
+// Invalid PD requests. The Go test servers include a real PD, so these cases verify the emulator against it.
 
 import assert from "node:assert/strict";
 import type { DescMethodUnary } from "@bufbuild/protobuf";
@@ -113,7 +113,7 @@ const ROWS: readonly Row[] = [
     what: "a service safe point without a service ID",
     method: pd.updateServiceGCSafePoint,
     request: { serviceId: EMPTY, TTL: 100n, safePoint: 1000n },
-    // In newer versions the message ends with the empty name.
+    // In newer PD versions, the message ends with the (empty) barrier ID.
     expected: { grpc: GRPC.UNKNOWN, text: /empty|invalid argument for barrierID: $/ },
   },
   {
@@ -286,7 +286,7 @@ function hasCode(code: number, text: RegExp, what: string): (error: unknown) => 
   };
 }
 
-/** Another cluster's ID, and an unset one. */
+/** Returns another cluster's ID and 0 (unset). */
 function wrongIds({ clusterId }: DirectCalls): readonly bigint[] {
   return [clusterId + 1n, 0n];
 }

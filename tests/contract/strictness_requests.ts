@@ -6,7 +6,7 @@ import { concatBytes } from "../../src/bytes/concat.ts";
 
 export type RequestMode = "raw" | "txn";
 
-/** Matches the message for a key outside the region, in a region error or a later read error. */
+/** Matches the message for a key outside the region, whether a region error or a failed read reports it. */
 export const KEY_NOT_IN_REGION = /not in region|is out of \[region/;
 
 export interface KeyRequest {
@@ -16,7 +16,10 @@ export interface KeyRequest {
   readonly batchCase?: string;
   /** The whole request fails if a key is outside the region. */
   readonly isBoundToRegion?: boolean;
-  /** The request reads first, so a key outside the region may be reported only as a message. */
+  /**
+   * The RPC reads from a snapshot first, so a key outside the region may cause a plain error message instead
+   * of a region error.
+   */
   readonly readsFirst?: boolean;
   /** TiKV does not check the context's store or peer ID. */
   readonly ignoresPeer?: boolean;
@@ -33,7 +36,7 @@ export interface KeyRequest {
   readonly body: (key: Uint8Array, value: Uint8Array) => object;
 }
 
-/** The immediate successor of `key`. */
+/** Returns the immediate successor of `key`. */
 function after(key: Uint8Array): Uint8Array {
   return concatBytes(key, new Uint8Array([0]));
 }
@@ -42,7 +45,7 @@ function rangeOf(key: Uint8Array): { readonly startKey: Uint8Array; readonly end
   return { startKey: key, endKey: after(key) };
 }
 
-/** The batch case of a raw request equals its RPC name. */
+/** Describes a raw RPC. Its BatchCommands case has the same name. */
 function raw(
   name: string,
   traits: Omit<KeyRequest, "name" | "mode" | "batchCase" | "body"> & { readonly isUnaryOnly?: boolean },
@@ -53,7 +56,7 @@ function raw(
   return { name, mode: "raw", checksApiVersion: true, ...rest, ...batchCase, body };
 }
 
-/** The batch case of a transactional request is its RPC name without "Kv". */
+/** Describes a transactional RPC. Its BatchCommands case is the RPC name without "Kv". */
 function txn(
   name: string,
   traits: Omit<KeyRequest, "name" | "mode" | "batchCase" | "body"> & { readonly isUnaryOnly?: boolean },

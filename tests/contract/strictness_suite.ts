@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Region errors. Each row is sent with every RPC, unary and batched, and every backend must return the same
+// Region errors. Each case is sent with every RPC, unary and batched, and every backend must return the same
 // error with the same fields.
 
 import assert from "node:assert/strict";
@@ -26,7 +26,7 @@ import {
 interface Row {
   readonly what: string;
   readonly needs?: readonly Capability[];
-  /** Selects the RPCs that the row applies to. Default: all. */
+  /** Selects the RPCs that the case applies to. Default: all. */
   readonly appliesTo?: (request: KeyRequest) => boolean;
   readonly context: (direct: DirectFixture) => Context;
   /** The target store. Default: the left region's leader. */
@@ -96,7 +96,7 @@ const ROWS: readonly Row[] = [
     context: (direct) => withEpoch(direct, { at: direct.right, version: -1n }),
     storeId: ({ right }) => right.leader.storeId,
     key: RIGHT_KEY,
-    // The error carries both halves, so the client need not query PD.
+    // The error includes both regions of the split, so the client need not query PD.
     error: ({ left, right }) => ({ epochNotMatch: { currentRegions: [right.region, left.region] } }),
     appliesTo: ({ name }) => name !== "SplitRegion",
   },
@@ -118,7 +118,8 @@ const ROWS: readonly Row[] = [
     context: ({ context }) => context,
     key: RIGHT_KEY,
     appliesTo: (request) => isBound(request) && request.name !== "SplitRegion",
-    // A later row checks the key's encoding. Check the key here only if both encodings are equal.
+    // A later case checks the key's encoding. Check the key here only if its wire and stored encodings are
+    // equal.
     error: ({ left, key, stored }) => {
       const [sent, kept] = [key(RIGHT_KEY), stored(RIGHT_KEY)];
       return { keyNotInRegion: { ...boundsOf(left), ...(equalBytes(sent, kept) ? { key: sent } : {}) } };
@@ -141,7 +142,7 @@ const ROWS: readonly Row[] = [
     error: ({ left, stored }) => ({ keyNotInRegion: { ...boundsOf(left), key: stored(RIGHT_KEY) } }),
   },
   {
-    what: "with a key outside the region (reported as stored)",
+    what: "with a key outside the region (reported in its stored encoding)",
     needs: ["stored-keys"],
     context: ({ context }) => context,
     key: RIGHT_KEY,
@@ -175,7 +176,7 @@ function errorOf(
     const { id, storeId } = notLeader.leader;
     return { ...error, notLeader: { ...notLeader, leader: { id, storeId } } };
   }
-  // Compare the key only if the row specifies it.
+  // Compare the key only if the expected error specifies it.
   const isKeyExpected = "key" in (expected["keyNotInRegion"] as object | undefined ?? {});
   if (keyNotInRegion !== undefined && !isKeyExpected) {
     const { key: _, ...bounds } = keyNotInRegion;
@@ -227,7 +228,7 @@ async function assertRejected(direct: DirectFixture, row: Row): Promise<void> {
 async function assertUntouched({ mode, calls, left, key, context }: DirectFixture): Promise<void> {
   const address = left.addressOf(left.leader.storeId);
   const name = mode === "raw" ? "RawGet" : "KvGet";
-  // u64::MAX reads the latest version. Any other timestamp ahead of PD crashes a real store.
+  // u64::MAX reads the latest version. Any other timestamp ahead of PD's TSO makes a real store panic.
   const request = { key: key(LEFT_KEY), version: 2n ** 64n - 1n, context };
   const reply = await calls.unary(address, methodOf(name), request as never);
   // Not every store sets `not_found` in a KvGet response.
@@ -291,7 +292,7 @@ export function strictnessSuite(backend: Backend): void {
 
   contract(
     backend,
-    "a leaderless region returns NotLeader without a leader",
+    "a leaderless region returns NotLeader without a leader hint",
     { needs: ["split", "leaderless"] },
     async (fixture) => {
       await using direct = await directFixture(fixture, "raw");

@@ -13,9 +13,9 @@ type Table = Transaction<typeof ROWS.key, typeof ROWS.value>;
 interface AnomalyFixture {
   readonly isSerializable: boolean;
   begin(): Promise<Table>;
-  /** Returns false after a conflict. */
+  /** Commits the transaction. Returns false on a write conflict. */
   commits(txn: Table): Promise<boolean>;
-  /** Asserts the committed rows. */
+  /** Asserts that the committed rows equal `rows`. */
   holds(rows: Readonly<Record<string, number>>): Promise<void>;
 }
 

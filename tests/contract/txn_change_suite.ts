@@ -32,7 +32,7 @@ export function txnChangeSuite(backend: Backend): void {
 
   contract(
     backend,
-    "concurrent updates of a key in one transaction are serialized, and undefined is a no-op",
+    "concurrent updates of a key in one transaction are serialized, and returning undefined is a no-op",
     { needs: ["missing-keys"] },
     async ({ client, prefix }) => {
       for (const mode of ["optimistic", "pessimistic"] as const) {
@@ -68,7 +68,7 @@ export function txnChangeSuite(backend: Backend): void {
 
   contract(
     backend,
-    "skipLocked skips keys that other transactions hold, without waiting",
+    "skipLocked skips keys locked by other transactions, without waiting",
     {},
     async ({ client, prefix }) => {
       await client.transaction((txn) => {
@@ -95,7 +95,8 @@ export function txnChangeSuite(backend: Backend): void {
       assert.equal(await jobs.hasForUpdate(2n, { skipLocked: true }), false);
       const found = await jobs.batchGetForUpdate([1n, 4n, 3n], { skipLocked: true });
       assert.deepEqual([...found], [[4n, "job 4"]]);
-      // A job deleted before the lock is skipped, even though this transaction started earlier.
+      // A job deleted before it is locked is skipped, even though the locking transaction started before the
+      // delete.
       a.sub(prefix, JOBS).delete(1n);
       await a.commit();
       await b.rollback();

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// This client's transactions reject empty values, but must read those that other clients wrote.
+// This client's transactions cannot write empty values, but must be able to read empty values written by
+// other clients.
 
 import assert from "node:assert/strict";
 import { codec, type Reader, Rpc, type Timestamp } from "../../mod.ts";
@@ -89,7 +90,7 @@ export function txnEmptySuite(backend: Backend): void {
   for (const mode of ["optimistic", "pessimistic"] as const) {
     contract(
       backend,
-      `[TXN-030] [TXN-031] a transaction reads and locks an empty value as a value (${mode})`,
+      `[TXN-030] [TXN-031] reads, locking reads and inserts treat a key with an empty value as existing (${mode})`,
       { needs: ["missing-keys"] },
       async (fixture) => {
         const { client, prefix } = fixture;

@@ -57,7 +57,7 @@ export function txnFaultsSuite(backend: Backend): void {
           { commit: "2pc", before: { KvPrewrite: 1 }, outcome: OLD },
           { commit: "2pc", before: { KvPrewrite: 2 }, outcome: OLD },
           { commit: "2pc", before: { KvCommit: 0 }, outcome: OLD },
-          // The primary is committed, so the transaction is.
+          // Once the primary key is committed, the transaction is committed.
           { commit: "2pc", before: { KvCommit: 1 }, outcome: NEW },
           { commit: "2pc", before: { KvCommit: 2 }, outcome: NEW },
           { commit: "async", before: { KvPrewrite: 1 }, outcome: OLD },
@@ -135,7 +135,7 @@ export function txnFaultsSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-015] a transaction survives splits and leader transfers between its steps",
+    "[TXN-015] a transaction commits despite splits and leader transfers between its RPCs",
     { needs: ["split", "leaders"] },
     async (fixture) => {
       const names = namesOf(40);
@@ -261,7 +261,7 @@ export function txnFaultsSuite(backend: Backend): void {
   for (const [commit, needs] of [["2pc", []], ["auto", ["memory-locks"]]] as const) {
     contract(
       backend,
-      `concurrent transfers keep the sum of all accounts, in every snapshot (${commit})`,
+      `concurrent bank transfers preserve the total balance in every snapshot (${commit})`,
       { needs: ["split", ...needs] },
       (fixture) => transferMoney(fixture, commit),
     );
@@ -270,7 +270,7 @@ export function txnFaultsSuite(backend: Backend): void {
   for (const how of ["cut", "cut-executed", "epoch-not-match"] as const satisfies readonly FaultName[]) {
     contract(
       backend,
-      `[TXN-077] [T-02] [TXN-079] "${how}" during a prewrite or commit is retried successfully`,
+      `[TXN-077] [T-02] [TXN-079] a prewrite or commit is retried successfully after the "${how}" fault`,
       { needs: ["faults", "split"] },
       async (fixture) => {
         await splitAt(fixture, "m", "y");
@@ -369,7 +369,10 @@ export function txnFaultsSuite(backend: Backend): void {
 
 const STEPS: ReadonlySet<string> = new Set(["KvBatchGet", "KvPessimisticLock", "KvPrewrite", "KvCommit"]);
 
-/** The request that is the commit point, and how many requests of that method precede it. */
+/**
+ * For each commit protocol, the request that is the commit point, and how many requests of that method
+ * precede it.
+ */
 const UNDETERMINED = [
   { commit: "1pc", method: "KvPrewrite", skip: 0 },
   { commit: "async", method: "KvPrewrite", skip: 0 },

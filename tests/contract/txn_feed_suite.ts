@@ -6,7 +6,7 @@ import { type ChangeEvent, codec, type Timestamp } from "../../mod.ts";
 import { type Backend, contract, type Fixture } from "./backend.ts";
 import { scanAll, splitAt, text, write } from "./txn_fixture.ts";
 
-/** Applies a feed's changes to a map until `isEnough` returns true. */
+/** Applies a feed's changes to a map until `shouldStop` returns true. */
 async function follow(
   { client, prefix }: Pick<Fixture, "client" | "prefix">,
   since: Timestamp | string | undefined,
@@ -78,7 +78,7 @@ export function txnFeedSuite(backend: Backend): void {
     });
   }
 
-  contract(backend, "splits and leader transfers neither lose nor repeat changes", {
+  contract(backend, "a feed neither loses nor duplicates changes during splits and leader transfers", {
     needs: ["change-feed", "split", "leaders"],
   }, async (fixture) => {
     const { client, control, prefix } = fixture;

@@ -142,11 +142,12 @@ export async function crashingClient(fixture: Fixture, options: CrashOptions): P
   };
   const client = await fixture.connect({
     ...options.client,
-    // Speed up timers after the crash, so that close() does not wait out its drain timeout.
+    // Speed up timers after the crash, so that close() reaches its drain timeout quickly.
     environment: fasterEnvironment(fixture.cluster.options.environment, 50, () => hasCrashed),
     interceptors: [async (call, next) => {
-      // A region error refunds a request's allowance, so the others wait for in-flight responses. An admitted
-      // request is registered synchronously, or a concurrent one could trigger the crash first.
+      // A request that hits a region error does not count against the limit, so wait for in-flight responses
+      // before crashing. An admitted request is registered synchronously, or a concurrent one could trigger
+      // the crash first.
       while (!hasCrashed && left.has(call.method) && !take(call)) {
         if (inFlight.size > 0) await Promise.all(inFlight);
         else hasCrashed = true;

@@ -29,17 +29,22 @@ export function txnGcSuite(backend: Backend): void {
   const needs = ["gc"] as const;
   const withFlush = { needs: ["gc", "flushed-keys"] } as const;
 
-  contract(backend, "gc: a transaction that starts at the safe point commits", withFlush, async (fixture) => {
-    const { client } = fixture;
-    const txn = await flushed(fixture);
-    await using _history = await client.holdHistory({ ts: txn.startTs });
-    const { safePoint } = await client.gc(await client.pd.timestamp(), NOW);
-    assert.equal(safePoint, txn.startTs);
-    txn.put(`${fixture.prefix}count`, "2");
-    txn.put(`${fixture.prefix}row/2`, "x");
-    await txn.commit();
-    assert.deepEqual(await scanAll(fixture), { "count": "2", "row/1": "x", "row/2": "x" });
-  });
+  contract(
+    backend,
+    "gc: a transaction whose startTs equals the safe point commits",
+    withFlush,
+    async (fixture) => {
+      const { client } = fixture;
+      const txn = await flushed(fixture);
+      await using _history = await client.holdHistory({ ts: txn.startTs });
+      const { safePoint } = await client.gc(await client.pd.timestamp(), NOW);
+      assert.equal(safePoint, txn.startTs);
+      txn.put(`${fixture.prefix}count`, "2");
+      txn.put(`${fixture.prefix}row/2`, "x");
+      await txn.commit();
+      assert.deepEqual(await scanAll(fixture), { "count": "2", "row/1": "x", "row/2": "x" });
+    },
+  );
 
   contract(
     backend,
@@ -64,21 +69,28 @@ export function txnGcSuite(backend: Backend): void {
     },
   );
 
-  contract(backend, "gc: unnamed holds share one barrier at the oldest", { needs }, async ({ client }) => {
-    const ts = await client.pd.timestamp();
-    const first = await client.holdHistory();
-    const others = await Promise.all(Array.from({ length: 200 }, () => client.holdHistory()));
-    const oldest = await client.holdHistory({ ts });
-    const held = async (): Promise<bigint[]> =>
-      (await client.pd.safePoints.state()).barriers.map(({ ts }) => ts);
-    assert.deepEqual(await held(), [ts]);
-    await oldest.release();
-    assert.deepEqual(await held(), [first.ts]);
-    await Promise.all([first, ...others].map((each) => each.release()));
-    assert.deepEqual(await held(), []);
-  });
+  contract(
+    backend,
+    "gc: unnamed holdHistory() calls share one GC barrier at the oldest timestamp",
+    { needs },
+    async ({ client }) => {
+      const ts = await client.pd.timestamp();
+      const first = await client.holdHistory();
+      const others = await Promise.all(Array.from({ length: 200 }, () => client.holdHistory()));
+      const oldest = await client.holdHistory({ ts });
+      const held = async (): Promise<bigint[]> =>
+        (await client.pd.safePoints.state()).barriers.map(({ ts }) => ts);
+      assert.deepEqual(await held(), [ts]);
+      await oldest.release();
+      assert.deepEqual(await held(), [first.ts]);
+      await Promise.all([first, ...others].map((each) => each.release()));
+      assert.deepEqual(await held(), []);
+    },
+  );
 
-  contract(backend, "gc: the next run takes over a detached barrier", { needs }, async (fixture) => {
+  contract(backend, "gc: a detached barrier outlives its client, and another client can release it by name", {
+    needs,
+  }, async (fixture) => {
     const { client } = fixture;
     const before = await fixture.connect();
     const history = await before.holdHistory({ name: "nightly-job" });
@@ -94,7 +106,7 @@ export function txnGcSuite(backend: Backend): void {
 
   contract(
     backend,
-    "gc: clears more expired barriers than PD can",
+    "gc: gc() removes expired barriers even if there are too many for PD to clean up",
     { needs: ["gc", "new-pd"] },
     async ({ client }) => {
       const { safePoints } = client.pd;
@@ -102,7 +114,8 @@ export function txnGcSuite(backend: Backend): void {
       for (let i = 0; i < 130; i++) {
         await safePoints.setBarrier({ name: `tikv-client-${i}`, ts, ttlMs: 1_000 }, { isGlobal: i < 10 });
       }
-      // PD reports a TTL of 0 during a barrier's last second, so wait for one that lasts a second longer.
+      // PD reports a TTL of 0 during a barrier's last second, so wait for the expiry of a barrier whose TTL
+      // is one second longer.
       await safePoints.setBarrier({ name: "last", ts, ttlMs: 2_000 });
       await until(
         async () => (await safePoints.state()).barriers.length === 0,
@@ -122,7 +135,7 @@ export function txnGcSuite(backend: Backend): void {
 
   contract(
     backend,
-    "gc: a hold in a keyspace with its own GC stops shared GC",
+    "gc: a barrier in a keyspace with keyspace-level GC also blocks unified GC",
     { needs: [...withFlush.needs, "keyspaces"] },
     async (fixture) => {
       const { client, prefix } = fixture;
@@ -150,7 +163,7 @@ export function txnGcSuite(backend: Backend): void {
 
   contract(
     backend,
-    "gc: a keyspace with its own GC obeys the shared safe point",
+    "gc: a keyspace with keyspace-level GC rejects reads below the unified GC safe point",
     ofKeyspaces,
     async (fixture) => {
       const { client, prefix } = fixture;

@@ -30,7 +30,7 @@ async function lockingTxn({ client, prefix }: Pick<Fixture, "client" | "prefix">
   return { txn, view: txn.sub(prefix) };
 }
 
-/** Whether a call is still pending after more round trips than it would need if nothing blocked it. */
+/** Returns whether a call is blocked, by checking that it is still pending after ten unrelated reads. */
 async function isPending(fixture: Fixture, call: Promise<unknown>): Promise<boolean> {
   let isSettled = false;
   call.finally(() => isSettled = true).catch(() => {});
@@ -41,7 +41,7 @@ async function isPending(fixture: Fixture, call: Promise<unknown>): Promise<bool
 export function txnLocksSuite(backend: Backend): void {
   contract(
     backend,
-    "[TXN-114] batchGetForUpdate() returns values that exceed one response",
+    "[TXN-114] batchGetForUpdate() returns values whose total size exceeds maxResponseBytes",
     { client: { maxResponseBytes: 1_000_000 } },
     async (fixture) => {
       const names = namesOf(30);
@@ -278,7 +278,7 @@ export function txnLocksSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-112] [TXN-116] locking an insert of an existing key fails without aborting the transaction",
+    "[TXN-112] [TXN-116] locking a buffered insert fails if the key exists, without aborting the transaction",
     {},
     async (fixture) => {
       await write(fixture, { there: "1" });
@@ -337,7 +337,7 @@ export function txnLocksSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-110] an unlocked write is checked for conflicts since startTs at commit",
+    "[TXN-110] commit checks a write without a pessimistic lock for conflicts since startTs",
     {},
     async (fixture) => {
       await write(fixture, { a: "1", b: "1" });

@@ -139,7 +139,7 @@ export function txnOptionsSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-087] onLock: conflict fails a prewrite without resolving the lock",
+    "[TXN-087] with onLock set to conflict, a prewrite fails on a lock instead of resolving it",
     {},
     async (fixture) => {
       await write(fixture, { a: "1" });
@@ -160,7 +160,7 @@ export function txnOptionsSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-037] filter drops writes at commit and releases their locks",
+    "[TXN-037] the filter option drops writes at commit and releases their locks",
     {},
     async (fixture) => {
       for (const mode of ["optimistic", "pessimistic"] as const) {

@@ -140,7 +140,7 @@ export function txnPipelinedSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-132] [TXN-134] a pipelined transaction is atomic if its client crashes at any flush",
+    "[TXN-132] [TXN-134] a pipelined transaction stays atomic if its client crashes during any flush",
     { needs: ["split"] },
     async (fixture) => {
       await splitAt(fixture, "m");

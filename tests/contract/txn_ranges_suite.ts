@@ -9,7 +9,7 @@ import { until } from "../helpers/until.ts";
 import { type Backend, contract, type Fixture } from "./backend.ts";
 import { lockedKeys, scanAll, splitAt, text, write } from "./txn_fixture.ts";
 
-/** An even number of equal changes in each region: they cancel out in TiKV's checksum. */
+/** Each region gets an even number of identical changes, which cancel out in TiKV's XOR checksum. */
 const OLD = { a1: "3", a2: "3", m1: "3", m2: "3" };
 const NEW = { a1: "0", a2: "0", m1: "0", m2: "0" };
 
@@ -76,7 +76,7 @@ const needs = ["split", "change-feed"] as const;
 
 function flashbackTests(backend: Backend): void {
   contract(backend, "ranges: reopen() removes the locks and the GC barrier", { needs }, async (whole) => {
-    // The primary of a flashback's lock has 0xff after the first 8 bytes, so it lies in a later region.
+    // The flashback lock's primary key has 0xff after the first 8 bytes, so it falls into a later region.
     const fixture = { ...whole, prefix: `fb/order/${whole.prefix}` };
     const range = { prefix: "fb/" };
     const { client } = fixture;
@@ -135,14 +135,16 @@ function flashbackTests(backend: Backend): void {
     },
   );
 
-  contract(backend, "ranges: an old cursor leaves a newer flashback alone", { needs }, async (fixture) => {
+  contract(backend, "ranges: resuming from a stale cursor fails without affecting a newer flashback", {
+    needs,
+  }, async (fixture) => {
     const { client, prefix } = fixture;
     const to = await changed(fixture);
     const old = await interrupted(fixture, to);
     await client.ranges.reopen({ prefix });
     const cursor = await interrupted(fixture, to);
     await assert.rejects(client.ranges.flashback({ prefix }, { to, cursor: old }), UnfinishedFlashbackError);
-    // The second call finds every region restored.
+    // The second call is a no-op, because every region is already restored.
     for (let i = 0; i < 2; i++) await client.ranges.flashback({ prefix }, { to, cursor });
     assert.deepEqual(await scanAll(fixture), OLD);
     assert.deepEqual(await barriersOf(client), []);
@@ -150,7 +152,7 @@ function flashbackTests(backend: Backend): void {
 
   contract(
     backend,
-    "ranges: flashback includes its start and `to`, not its end",
+    "ranges: flashback restores [start, end) and includes a commit exactly at `to`",
     { needs },
     async (fixture) => {
       const { client, prefix } = fixture;
@@ -210,7 +212,7 @@ function splitTests(backend: Backend): void {
       await using alone = await Pd.connect(addresses, { transport: reach.transport, tls: options.tls });
       await rejectsKind(alone.splitRegions([key]), "misuse");
       assert.deepEqual(await scanAll({ ...fixture, client }), { ada: "1" });
-      // This `pd` handle predates the detection of the data mode.
+      // This `pd` handle was created before the client detected the data mode.
       await rejectsKind(pd.splitRegions([key]), "misuse");
       await client.pd.splitRegions([key]);
       await assertBoundary(fixture.client, key);

@@ -65,7 +65,7 @@ export function txnReadsSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-148] read-committed ignores locks, and check-ts fails on a newer version",
+    "[TXN-148] read-committed ignores locks, and read-committed-check-ts fails on a newer version",
     {},
     async (fixture) => {
       await write(fixture, { a: "1", b: "1" });
@@ -162,7 +162,7 @@ export function txnReadsSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-142] [TXN-154] batchGet() splits an oversized response and counts every request",
+    "[TXN-142] [TXN-154] batchGet() splits a batch whose response is too large, and ReadDetails counts every request",
     {},
     async (fixture) => {
       const names = namesOf(40);
@@ -231,7 +231,7 @@ export function txnReadsSuite(backend: Backend): void {
 
   contract(
     backend,
-    "in API V1 the client rejects calls of the other data mode",
+    "in API V1, a transactional client rejects raw calls and vice versa",
     { needs: ["no-prefixes"] },
     async (fixture) => {
       await write(fixture, { a: "1" });
@@ -277,7 +277,7 @@ export function txnGarbageSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-183] [TXN-184] gc() stops at a history hold and advances after its release",
+    "[TXN-183] [TXN-184] gc() stops at the GC barrier of holdHistory() and advances after its release",
     { needs: ["gc"] },
     async (fixture) => {
       const { client } = fixture;

@@ -13,7 +13,10 @@ const MODES = ["optimistic", "pessimistic"] as const;
 const ROWS = { b: "1", d: "1", f: "1" };
 const RANGE = { start: "a", end: "h" };
 
-/** A read of `ROWS`, and concurrent changes: "+k" writes a new value to the key, "-k" deletes it. */
+/**
+ * A read of `ROWS`, and the concurrent changes that do or do not conflict with it. "+k" writes a new value to
+ * key k, and "-k" deletes it.
+ */
 interface Dependency {
   readonly read: (txn: Transaction) => Promise<unknown>;
   readonly conflicts: readonly string[];
@@ -57,7 +60,7 @@ const DEPENDENCIES: Readonly<Record<string, Dependency>> = {
     conflicts: ["+c", "-b"],
     passes: ["+b"],
   },
-  "count() over an own write": {
+  "count() over a buffered write": {
     read: (txn) => {
       txn.put("aa", "1");
       return txn.count(RANGE);
@@ -110,7 +113,7 @@ const DEPENDENCIES: Readonly<Record<string, Dependency>> = {
     conflicts: ["+b"],
     passes: ["+d"],
   },
-  "a result that the caller overwrites": {
+  "a read whose returned buffers the caller mutates": {
     read: async (txn) => {
       (await txn.get("b"))?.fill(0);
       for await (const { key, value } of txn.scan(RANGE)) for (const bytes of [key, value]) bytes.fill(0);
@@ -193,26 +196,31 @@ export function txnSerializableSuite(backend: Backend): void {
     }
   });
 
-  contract(backend, "serializable: a caught key-exists is a read", {}, async (fixture) => {
-    await write(fixture, ROWS);
-    const txn = (await fixture.client.begin({ ...SERIALIZABLE, mode: "pessimistic" })).sub(fixture.prefix);
-    const savepoint = txn.savepoint();
-    txn.insert("b", "2");
-    await assert.rejects(txn.lock(["b"]), KeyExistsError);
-    txn.rollbackTo(savepoint);
-    await fixture.client.transaction((other) => other.delete(fixture.prefix + "b"));
-    txn.put("z", "b exists");
-    assert.equal(await conflictOf(fixture, txn), "b");
-  });
+  contract(
+    backend,
+    "serializable: a caught KeyExistsError adds the key to the read set",
+    {},
+    async (fixture) => {
+      await write(fixture, ROWS);
+      const txn = (await fixture.client.begin({ ...SERIALIZABLE, mode: "pessimistic" })).sub(fixture.prefix);
+      const savepoint = txn.savepoint();
+      txn.insert("b", "2");
+      await assert.rejects(txn.lock(["b"]), KeyExistsError);
+      txn.rollbackTo(savepoint);
+      await fixture.client.transaction((other) => other.delete(fixture.prefix + "b"));
+      txn.put("z", "b exists");
+      assert.equal(await conflictOf(fixture, txn), "b");
+    },
+  );
 
   contract(
     backend,
-    "serializable: locking an insert is a read, also if it is undone",
+    "serializable: locking an insert adds the key to the read set, even if the insert is rolled back",
     {},
     async (fixture) => {
       const begin = async (): Promise<Transaction> =>
         (await fixture.client.begin({ ...SERIALIZABLE, mode: "pessimistic" })).sub(fixture.prefix);
-      // A failed statement releases its locks, so nothing keeps the key absent.
+      // A failed statement releases its locks, so another transaction can create the key.
       const writer = await begin();
       const dryRun = writer.statement(async () => {
         writer.insert("b", "1");
@@ -224,7 +232,7 @@ export function txnSerializableSuite(backend: Backend): void {
       writer.put("z", "b is absent");
       assert.equal(await conflictOf(fixture, writer), "b");
 
-      // A read-only transaction: no snapshot had "b" absent and "d" present.
+      // A read-only transaction conflicts too: no snapshot had "b" absent and "d" present.
       const reader = await begin();
       assert.equal(await reader.has("d"), true);
       await fixture.client.transaction((other) =>
@@ -256,7 +264,7 @@ export function txnSerializableSuite(backend: Backend): void {
 
   contract(
     backend,
-    "serializable: values that a lock or a rerun has superseded cause no conflict",
+    "serializable: a stale read causes no conflict once a locking read or statement retry replaces it",
     {},
     async (fixture) => {
       await write(fixture, ROWS);
@@ -276,7 +284,8 @@ export function txnSerializableSuite(backend: Backend): void {
   );
 
   for (const [name, { read, conflicts: [change = ""], needs = [] }] of Object.entries(DEPENDENCIES)) {
-    // Locks would block the change, and `current` statements do not nest.
+    // Skip reads whose locks would block the change, and the statement case, because `current` statements do
+    // not nest.
     if (change === "" || /ForUpdate|failed statement/.test(name)) continue;
     contract(
       backend,
@@ -337,7 +346,7 @@ export function txnSerializableSuite(backend: Backend): void {
 
   contract(
     backend,
-    "serializable: 50 writers that each extend one range all finish",
+    "serializable: 50 transactions that scan and insert into the same range all commit",
     { hasContention: true },
     async (fixture) => {
       await splitAt(fixture, "w3");
@@ -356,7 +365,7 @@ export function txnSerializableSuite(backend: Backend): void {
   );
 }
 
-/** Commits, and returns the key on which validation fails, without the prefix of the test. */
+/** Commits the transaction, and returns the key that failed read validation, without the test prefix. */
 async function conflictOf(fixture: Fixture, txn: Transaction): Promise<string | undefined> {
   const error = await txn.commit().then(() => undefined, (error: unknown) => error);
   await resolveAllLocks(fixture);

@@ -64,7 +64,7 @@ export function txnSettingsSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[CFG-007] [TXN-093] [TXN-095] a commit that misses asyncCommitWindowMs falls back to 2PC",
+    "[CFG-007] [TXN-093] [TXN-095] a commit falls back to 2PC if its commitTs would exceed asyncCommitWindowMs",
     {},
     async (fixture) => {
       for (const [asyncCommitWindowMs, path] of [[60_000, "1pc"], [1, "2pc"]] as const) {
@@ -104,14 +104,15 @@ export function txnSettingsSuite(backend: Backend): void {
       await commit({ ...fixture, client }, entries, { commit: "2pc" });
       const sizes = (): number[] => sent<{ keys: unknown[] }>("KvCommit").map(({ keys }) => keys.length);
       await until(() => sizes().reduce((sum, size) => sum + size) >= 5_200, "all keys are committed");
-      // Each write record can contain a value of 255 bytes, which the size of the request does not show.
+      // Each write record can embed a short value of up to 255 bytes, so the Raft entry is larger than the
+      // request.
       assert.ok(Math.max(...sizes()) <= 4_096, `${sizes()}`);
     },
   );
 
   contract(
     backend,
-    "[CFG-007] async commit is not used where a value leaves no room for the secondaries",
+    "[CFG-007] async commit is skipped if the primary's value plus the secondary keys exceed maxEntryBytes",
     {},
     async (fixture) => {
       const options = {
@@ -130,12 +131,13 @@ export function txnSettingsSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-082] a commit that fails on a key that it only checks is not recovered as committed",
+    "[TXN-082] lock resolution does not commit a transaction whose CheckNotExists mutation failed",
     {},
     async (fixture) => {
       await write(fixture, { z: "1" });
       await untilUnlocked(fixture);
-      // Each key has its own request, in order. The client crashes before it can roll back "a".
+      // Each key is prewritten in a separate request, in order. The client crashes before it can roll back
+      // "a".
       const client = { commitBatchBytes: 1, regionConcurrency: 1, asyncCommitWindowMs: 60_000 };
       await crash(fixture, { before: { KvBatchRollback: 0 }, client }, async (client) => {
         const txn = (await client.begin()).sub(fixture.prefix);
@@ -172,7 +174,7 @@ export function txnSettingsSuite(backend: Backend): void {
   );
 }
 
-/** Connects a client that records the requests that stores served. */
+/** Connects a client that records the requests that returned no region error. */
 async function recording(
   fixture: Fixture,
   options: ConnectOptions,
@@ -191,7 +193,7 @@ async function recording(
   return { client, sent };
 }
 
-/** Commits the entries once no earlier commit has locks on them. */
+/** Waits until earlier commits have released their locks, then commits the entries. */
 async function commit(
   fixture: Fixture,
   entries: Readonly<Record<string, string>>,

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Statements that read current data, fair locking and lazy inserts.
+// Current-read statements, fair locking and lazy inserts.
 
 import assert from "node:assert/strict";
 import { codec, KeyExistsError } from "../../mod.ts";
@@ -14,7 +14,7 @@ const COUNTS = { key: codec.utf8, value: codec.uint64 };
 export function txnStatementsSuite(backend: Backend): void {
   contract(
     backend,
-    "[TXN-121] [TXN-122] a current statement reruns after a concurrent write and loses no update",
+    "[TXN-121] [TXN-122] a current-read statement is retried after a concurrent write and loses no update",
     {},
     async (fixture) => {
       for (const fairLocking of [true, false]) {
@@ -42,7 +42,7 @@ export function txnStatementsSuite(backend: Backend): void {
 
   contract(
     backend,
-    "a rerun statement gets locked values that no earlier run has modified",
+    "locking reads in a retried statement return buffers that no earlier run has modified",
     {},
     async (fixture) => {
       for (const isBatch of [false, true]) {
@@ -125,23 +125,28 @@ export function txnStatementsSuite(backend: Backend): void {
     },
   );
 
-  contract(backend, "[TXN-125] a lazy insert is checked at commit", {}, async (fixture) => {
-    await write(fixture, { old: "1" });
-    const insert = async (key: string): Promise<void> => {
-      const txn = await fixture.client.begin({ mode: "pessimistic" });
-      const view = txn.sub(fixture.prefix);
-      await view.lock(["own"]);
-      view.insert(key, "2", { lazy: true });
-      assert.deepEqual(await lockedKeys(fixture), ["own"]);
-      if (key === "late") await write(fixture, { late: "1" });
-      await txn.commit();
-    };
-    await insert("new");
-    await rejectsKind(insert("old"), "key-exists");
-    await resolveAllLocks(fixture);
-    await rejectsKind(insert("late"), "write-conflict");
-    await resolveAllLocks(fixture);
-    assert.deepEqual(await scanAll(fixture), { late: "1", new: "2", old: "1" });
-    await untilUnlocked(fixture);
-  });
+  contract(
+    backend,
+    "[TXN-125] a lazy insert defers its uniqueness check to the commit",
+    {},
+    async (fixture) => {
+      await write(fixture, { old: "1" });
+      const insert = async (key: string): Promise<void> => {
+        const txn = await fixture.client.begin({ mode: "pessimistic" });
+        const view = txn.sub(fixture.prefix);
+        await view.lock(["own"]);
+        view.insert(key, "2", { lazy: true });
+        assert.deepEqual(await lockedKeys(fixture), ["own"]);
+        if (key === "late") await write(fixture, { late: "1" });
+        await txn.commit();
+      };
+      await insert("new");
+      await rejectsKind(insert("old"), "key-exists");
+      await resolveAllLocks(fixture);
+      await rejectsKind(insert("late"), "write-conflict");
+      await resolveAllLocks(fixture);
+      assert.deepEqual(await scanAll(fixture), { late: "1", new: "2", old: "1" });
+      await untilUnlocked(fixture);
+    },
+  );
 }

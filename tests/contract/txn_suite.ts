@@ -92,7 +92,7 @@ export function txnSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-030] [TXN-031] [TXN-032] [TXN-050] a transaction sees its own writes over the snapshot, across regions",
+    "[TXN-030] [TXN-031] [TXN-032] [TXN-050] a transaction's reads merge its buffered writes with the snapshot, across regions",
     { needs: ["split"] },
     async (fixture) => {
       await write(fixture, { a: "1", b: "2", c: "3", d: "4", e: "5" });
@@ -249,7 +249,7 @@ export function txnSuite(backend: Backend): void {
         await write(fixture, { n: "0" });
         let runs = 0;
         const others = [fixture.client, await fixture.connect(), await fixture.connect()];
-        // All clients read before any writes, which guarantees a conflict.
+        // Every client reads before any client writes, which guarantees a conflict.
         const pendingReaders = new Set(others);
         const { promise: allHaveRead, resolve: release } = Promise.withResolvers<void>();
         const add = (client: typeof fixture.client): Promise<string> =>
