@@ -18,7 +18,7 @@ const OPTIONS = schema.object<Options>({
 const DEFAULTS = { count: 3, isOn: true, inner: undefined };
 const read = (options: unknown): unknown => OPTIONS.read("the options", options as Options);
 
-test("a schema fills in defaults for absent and undefined options, and never changes them", () => {
+test("a schema fills in defaults for absent and undefined options, and never mutates the defaults", () => {
   assert.deepEqual(read({ count: 5, isOn: false }), { ...DEFAULTS, count: 5, isOn: false });
   assert.deepEqual(read({ count: undefined }), DEFAULTS);
 });
@@ -29,12 +29,12 @@ test("a schema reads inherited and non-enumerable options", () => {
   assert.deepEqual(read(hidden), { ...DEFAULTS, count: 5 });
 });
 
-test("null is absent only where the row allows it", () => {
+test("null is treated as absent only for options declared with orNull()", () => {
   assert.deepEqual(read({ isOn: null }), DEFAULTS);
   assert.throws(() => read({ count: null }), { name: "TypeError", message: /null as "count"/ });
 });
 
-test("errors name a nested option by its path", () => {
+test("the error for a nested option includes its full path", () => {
   assert.throws(() => read({ inner: {} }), { name: "TypeError", message: /undefined as "inner.size"/ });
   assert.throws(() => read({ inner: { size: -1 } }), { name: "RangeError", message: /"inner.size"/ });
   assert.throws(() => read({ inner: { sise: 1 } }), { message: /"inner": unknown option "sise", did you/ });

@@ -9,7 +9,7 @@ import { fault, MemoryNetwork, Playground } from "../../src/playground/mod.ts";
 /** An untyped call, as from JavaScript. */
 type Loose = (...given: unknown[]) => unknown;
 
-test("every options object rejects an unknown name and suggests the closest one", async () => {
+test("every options object rejects an unknown option and suggests the closest name", async () => {
   await using cluster = await Playground.start({ apiVersion: 2, keyspaces: ["orders"] });
   const { pd: addresses, environment, transport } = cluster.connectOptions();
   await using client = await connect(cluster);

@@ -49,17 +49,17 @@ test("handlers share an entry until it expires or one of its tags is invalidated
   assert.equal(await read("a"), "page a2");
 });
 
-test("a tag with a future expiry marks its entries stale immediately, and one with none expires them", async () => {
+test("updateTags() marks entries stale if it has a future expiry, and expires them otherwise", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
   const handler = createNextCacheHandler(client, { sweepEveryMs: 0 });
   const revalidateOf = async (key: string, softTags: string[] = []): Promise<number | undefined> =>
     (await handler.get(key, softTags))?.revalidate;
   await handler.set("a", entry("page"));
-  // As revalidateTag("posts", "max") does.
+  // Equivalent to revalidateTag("posts", "max").
   await handler.updateTags(["posts"], { expire: 31_536_000 });
   assert.equal(await revalidateOf("a"), -1);
-  // Next.js treats entries older than this time as expired.
+  // Next.js treats entries older than the returned time as expired.
   assert.equal(await handler.getExpiration(["posts"]), 0);
   await handler.set("a", entry("page 2", { timestamp: Date.now() + 1 }));
   assert.equal(await revalidateOf("a"), 30);
@@ -91,7 +91,7 @@ test("get() waits for a pending set() of the same key", async () => {
   await failing;
 });
 
-test("an entry may have a key of any length", async () => {
+test("cache keys can exceed TiKV's key size limit", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
   const handler = createNextCacheHandler(client, { sweepEveryMs: 0 });
@@ -113,7 +113,7 @@ test("reads are cache misses and updateTags() rejects once the client is closed"
   await assert.rejects(handler.updateTags(["posts"]));
 });
 
-test("an entry of the default profile is evicted after 30 days", () =>
+test("an entry with the default cacheLife profile is evicted after 30 days", () =>
   withAdapterFixture(async ({ client, clock, cluster }) => {
     const handler = createNextCacheHandler(client, { sweepEveryMs: 0 });
     await handler.set("a", entry("page", { timestamp: clock.wallNow(), expire: 0xffff_fffe }));
@@ -124,7 +124,7 @@ test("an entry of the default profile is evicted after 30 days", () =>
     }
   }));
 
-test("a hit reads its soft tags once", () =>
+test("get() and getExpiration() read the soft tags only once on a cache hit", () =>
   withAdapterFixture(async ({ client, clock, cost }) => {
     const handler = createNextCacheHandler(client, { sweepEveryMs: 0 });
     await handler.set("a", entry("page", { timestamp: clock.wallNow() }));

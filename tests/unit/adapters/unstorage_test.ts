@@ -49,7 +49,7 @@ test("a watch resumes from its cursor when the feed fails", () =>
     await here.dispose();
   }));
 
-test("a local write is reported immediately, and the last event of a key is its current state", () =>
+test("a local write is reported immediately, and the last event for a key reflects its current state", () =>
   withAdapterFixture(async ({ client, sleep }) => {
     const here = open(client);
     const seen: string[] = [];
@@ -66,7 +66,7 @@ test("a local write is reported immediately, and the last event of a key is its 
     await here.dispose();
   }));
 
-test("writes of a key are merged in call order and keep the value they were called with", () =>
+test("concurrent writes to a key are coalesced in call order and copy their values at call time", () =>
   withAdapterFixture(async ({ client, cost }) => {
     const driver = open(client);
     const value = new Uint8Array(1);

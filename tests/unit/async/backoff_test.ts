@@ -202,7 +202,7 @@ test("[BO-003] [TXN-014] an exhausted budget reports the reason with the longest
   assert.deepEqual(error.context.waits?.map(({ reason }) => reason), ["tikvDiskFull", "regionMiss"]);
 });
 
-test("[BO-006] a budget of 0 means no retry", async () => {
+test("[BO-006] a backoff budget of 0 disables retries", async () => {
   const { clock, backoffs, waits } = setup({ budgetMs: 0 });
   assert.equal((await failure(clock, backoffs.wait("pdRPC", new Error()))).kind, "connection");
   assert.deepEqual(waits, []);

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { BurstLimiter } from "../../../src/async/time/time_slice.ts";
 import { ManualClock } from "../../../src/testing/manual_clock.ts";
 
-test("BurstLimiter admits 1,024 calls immediately, then 512 per event loop turn until none waits", async () => {
+test("BurstLimiter admits 1,024 calls immediately, then 512 per event loop turn until the queue is empty", async () => {
   const turns: (() => void)[] = [];
   const turn = (callback: () => void): void => void turns.push(callback);
   const limiter = new BurstLimiter(Object.assign(new ManualClock(), { turn }));

@@ -15,7 +15,7 @@ test("within() only shortens a deadline and keeps its start time", async () => {
   assert.deepEqual([inner.remainingMs(), inner.elapsedMs()], [20, 10]);
 });
 
-test("race() settles like the promise and cancels its timer", async () => {
+test("race() settles with the promise's result and cancels its timer", async () => {
   const clock = new ManualClock();
   const { signal } = new AbortController();
   assert.equal(await Deadline.after(clock, 5, signal).race(Promise.resolve(7), "wait"), 7);
@@ -26,7 +26,7 @@ test("race() settles like the promise and cancels its timer", async () => {
   assert.equal(clock.pendingTimers, 0);
 });
 
-test("race() times out with an error that names the operation", async () => {
+test("race() times out with an error that includes the operation name", async () => {
   const clock = new ManualClock();
   const racing = Deadline.after(clock, 5).race(new Promise(() => {}), "load the region");
   await assert.rejects(clock.run(racing), (error) => {

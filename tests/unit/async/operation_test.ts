@@ -26,7 +26,7 @@ function setup(signal?: AbortSignal): Setup {
   return { clock, events, operation };
 }
 
-test("fail() adds the operation's context without overwriting the error's", async () => {
+test("fail() adds the operation's context without overwriting fields that the error already has", async () => {
   const { clock, operation } = setup();
   operation.attempts = 3;
   await clock.run(operation.backoffs.wait("regionMiss", new Error()));
@@ -95,7 +95,7 @@ test("[BO-004] fail() returns the abort reason unchanged unless a write is undet
   assert.equal(error.cause, reason);
 });
 
-test("forks propagate attempts and undetermined state to the parent; clearing affects only the fork", () => {
+test("forks propagate attempts and undetermined state to the parent; clearUndetermined() affects only the fork", () => {
   const { operation } = setup();
   const [first, second] = [operation.fork(), operation.fork()];
   first.attempts++;
@@ -110,7 +110,7 @@ test("forks propagate attempts and undetermined state to the parent; clearing af
   assert.deepEqual([first.isUndetermined, operation.isUndetermined], [false, true]);
 });
 
-test("[BO-005] forks back off independently, report to the parent, and are charged to it by join()", async () => {
+test("[BO-005] forks back off independently and emit retry events, and join() adds their backoff time to the parent", async () => {
   const { clock, events, operation } = setup();
   const part = operation.fork();
   await clock.run(operation.backoffs.wait("regionMiss", new Error()));

@@ -61,7 +61,7 @@ test("acquire() rejects with the abort reason even if a permit is free", async (
   assert.equal(semaphore.free, 1);
 });
 
-test("tryAcquire() never waits", () => {
+test("tryAcquire() returns undefined instead of waiting if no permit is free", () => {
   const semaphore = new Semaphore(1);
   const permit = semaphore.tryAcquire();
   assert.notEqual(permit, undefined);

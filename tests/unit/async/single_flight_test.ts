@@ -49,7 +49,7 @@ test("run() shares one task per key", async () => {
   assert.equal(started.length, 3);
 });
 
-test("an error reaches all current waiters and is not cached", async () => {
+test("an error is propagated to all current waiters and is not cached", async () => {
   const { startedAt, run } = setup();
   const calls = [run("a"), run("a")];
   const error = new Error("no");
@@ -87,7 +87,7 @@ test("a waiter's abort or timeout does not affect the other waiters", async () =
   assert.equal(clock.pendingTimers, 0);
 });
 
-test("the task is aborted when its last waiter leaves, and the next call starts a new one", async () => {
+test("the task is aborted when its last waiter times out, and the next call starts a new task", async () => {
   const { started, startedAt, run } = setup();
   const only = assert.rejects(run("a", Deadline.after(clock, 5)), TimeoutError);
   await clock.advance(5);

@@ -8,7 +8,7 @@ import { keys } from "../../helpers/arbitraries.ts";
 
 const b = (...bytes: number[]) => Uint8Array.from(bytes);
 
-test("[TXN-156] compareBytes() orders unsigned bytes, a prefix first", () => {
+test("[TXN-156] compareBytes() compares unsigned bytes lexicographically, and a prefix sorts first", () => {
   const sorted = [b(), b(0), b(0, 0), b(0, 255), b(1), b(127), b(128), b(255), b(255, 0), b(255, 255)];
   for (const [i, left] of sorted.entries()) {
     for (const [j, right] of sorted.entries()) {
@@ -34,7 +34,7 @@ test("equalBytes() compares content, not identity", () => {
   assert.equal(equalBytes(b(9, 1, 2, 3).subarray(1), bytes), true);
 });
 
-test("startsWith() is true exactly for prefixes", () => {
+test("startsWith() returns true if and only if the bytes have the prefix", () => {
   fc.assert(fc.property(keys(), keys(3), (bytes, prefix) => {
     const head = Array.from(bytes.slice(0, prefix.length));
     assert.equal(startsWith(bytes, prefix), head.join() === Array.from(prefix).join());

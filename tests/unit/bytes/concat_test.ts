@@ -16,7 +16,7 @@ test("concatBytes() copies its arguments into a new array", () => {
 
 test("copyBytes() returns a plain copy of a view or a subclass", () => {
   class Shared extends Uint8Array {
-    // Like Node's Buffer, returns a view.
+    // Returns a view instead of a copy, as Node's Buffer does.
     override slice(start?: number, end?: number): Uint8Array<ArrayBuffer> {
       return new Uint8Array(this.buffer as ArrayBuffer).subarray(start, end);
     }

@@ -33,11 +33,11 @@ test("escapeBytes() gives each byte a distinct printable form", () => {
   for (const form of forms) assert.match(form, /^(?:[ -[\]-~]|\\\\|\\x[0-9a-f]{2})$/);
 });
 
-test("escapeBytes() shows printable ASCII and escapes the rest", () => {
+test("escapeBytes() keeps printable ASCII and escapes all other bytes", () => {
   assert.equal(escapeBytes(utf8Encode('a b~"\\\n\x7fé')), 'a b~"\\\\\\x0a\\x7f\\xc3\\xa9');
 });
 
-test("shortKey() shows only the length unless keys are revealed", () => {
+test("shortKey() redacts the key and prints only its length unless revealKeys is set", () => {
   assert.equal(shortKey(Uint8Array.of(1, 2), false), "<redacted> (2 bytes)");
   assert.equal(shortKey(Uint8Array.of(1), false), "<redacted> (1 byte)");
   assert.equal(shortKey(Uint8Array.of(), false), "<redacted> (0 bytes)");

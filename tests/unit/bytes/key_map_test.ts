@@ -37,7 +37,7 @@ test("KeySet distinguishes all 256 byte values", () => {
   const content = new TextDecoder("latin1").decode(Uint8Array.from({ length: 256 }, (_, byte) => byte));
   assert.equal(content.length, 256);
   assert.equal(new Set(content).size, 256);
-  // The ASCII fast path relies on this identity.
+  // The ASCII fast path requires each byte below 128 to decode to the same char code.
   for (let byte = 0; byte < 128; byte++) assert.equal(content.charCodeAt(byte), byte);
 });
 
@@ -62,7 +62,7 @@ test("KeyMap preserves insertion order", () => {
   assert.deepEqual(seen, expected);
 });
 
-test("KeyMap behaves like a Map over the hex of its keys", () => {
+test("KeyMap behaves like a Map keyed by hex-encoded keys", () => {
   const key = fc.oneof(
     keys(2),
     texts().map((text) => text.slice(0, 1)).filter((text) => text.isWellFormed()),

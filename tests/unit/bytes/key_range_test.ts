@@ -25,7 +25,7 @@ import { keys } from "../../helpers/arbitraries.ts";
 
 const b = (...bytes: number[]) => Uint8Array.from(bytes);
 
-// Short keys, so that equal, adjacent and enclosed keys are common.
+// Keys are short, so that equal, adjacent and nested ranges are common.
 const near = () => keys(3);
 const ranges = (): fc.Arbitrary<KeyRange> =>
   fc.record({ start: near(), end: near() }, { noNullPrototype: true });
@@ -81,7 +81,7 @@ test("toRange() throws a TypeError for malformed ranges", () => {
   }
 });
 
-test("[TXN-156] prefixEnd() is the first key after all keys with the prefix, and empty when there is none", () => {
+test("[TXN-156] prefixEnd() returns the first key after all keys with the prefix, or an empty key if there is none", () => {
   assert.deepEqual(prefixEnd(b(1, 2)), b(1, 3));
   assert.deepEqual(prefixEnd(b(1, 0xff, 0xff)), b(2));
   assert.deepEqual(prefixEnd(b(0xff, 0xff)), EMPTY);
@@ -144,13 +144,13 @@ test("intersect() contains exactly the keys that are in both ranges", () => {
   }));
 });
 
-test("isEmptyRange() is true exactly if the range does not contain its start", () => {
+test("isEmptyRange() is true if and only if the range does not contain its start", () => {
   fc.assert(fc.property(ranges(), (range) => {
     assert.equal(isEmptyRange(range), !contains(range, range.start));
   }));
 });
 
-test("covers() is true exactly if the intersection equals the inner range", () => {
+test("covers() is true if and only if the intersection equals the inner range", () => {
   fc.assert(fc.property(ranges(), ranges(), (outer, inner) => {
     const both = intersect(outer, inner);
     const same = both !== undefined && compareBytes(both.start, inner.start) === 0 &&

@@ -11,7 +11,7 @@ import { throwsKind } from "../../helpers/error_kind.ts";
 const reader = (digits: string) => new ProtoReader(parseHex(digits));
 const uint64s = () => fc.oneof(fc.bigInt({ min: 0n, max: 2n ** 64n - 1n }), edges());
 
-// 2^n and 2^n ± 1, where the varint length changes and 32-bit halves carry.
+// Generates 2^n and 2^n ± 1, where the varint length changes or the low 32 bits overflow.
 function edges(): fc.Arbitrary<bigint> {
   const around = fc.tuple(fc.integer({ min: 0, max: 64 }), fc.constantFrom(-1n, 0n, 1n));
   return around.map(([bits, off]) => 2n ** BigInt(bits) + off).filter((value) =>
@@ -19,7 +19,7 @@ function edges(): fc.Arbitrary<bigint> {
   );
 }
 
-test("varint64(), varintNumber() and varint32() read what protobuf writes", () => {
+test("varint64(), varintNumber() and varint32() decode the output of protobuf's BinaryWriter", () => {
   fc.assert(
     fc.property(uint64s(), (value) => {
       const bytes = new BinaryWriter().uint64(value).finish();
@@ -44,7 +44,7 @@ test("varint64(), varintNumber() and varint32() read what protobuf writes", () =
   );
 });
 
-test("varint32() reads a negative int32 of 10 bytes", () => {
+test("varint32() decodes a negative int32 encoded in 10 bytes", () => {
   const bytes = new BinaryWriter().int32(-2).finish();
   assert.equal(bytes.length, 10);
   assert.equal(new ProtoReader(bytes).varint32() | 0, -2);
@@ -94,7 +94,7 @@ test("tag() returns the field number and wire type, and rejects field 0", () => 
   for (const digits of ["00", "02", "07"]) throwsKind(() => reader(digits).tag(), "protocol");
 });
 
-test("double() is little endian, at any offset", () => {
+test("double() reads little-endian values at unaligned offsets", () => {
   const at = new ProtoReader(parseHex("ff00000000000004c0ff").subarray(1));
   assert.equal(at.double(), -2.5);
   assert.equal(at.end - at.pos, 1);
@@ -151,7 +151,7 @@ test("sharedBytes() never shares a block between messages", () => {
     two.startSharing();
     const [first, second] = [two.sharedBytes(), two.sharedBytes()];
     two.leave(outer);
-    // Blocks are shared only in runtimes where an allocation per field costs more.
+    // Blocks are shared only in runtimes where that is faster than one allocation per field.
     const isShared = !("Bun" in globalThis);
     assert.equal(first.buffer === second.buffer, isShared);
     assert.equal(first.buffer.byteLength, isShared ? inner.length - 1 : first.length);
@@ -193,7 +193,7 @@ test("reads fail at the end of a nested message even if the buffer continues", (
   assert.deepEqual(at.bytes(), Uint8Array.of(0xaa));
 });
 
-test("bytes() of a subclass, such as a Buffer, is a plain Uint8Array", () => {
+test("bytes() returns a plain Uint8Array even if the input is a subclass such as Buffer", () => {
   class Chunk extends Uint8Array {}
   const chunk = Chunk.from([0, 2, 7, 8, 9]).subarray(1);
   const bytes = new ProtoReader(chunk).bytes();
@@ -202,7 +202,7 @@ test("bytes() of a subclass, such as a Buffer, is a plain Uint8Array", () => {
   assert.equal(bytes.buffer, chunk.buffer);
 });
 
-test("a length past the end is rejected, without truncation to 32 bits", () => {
+test("a length prefix beyond the end of the input is rejected, not truncated to 32 bits", () => {
   for (
     const digits of ["01", "02aa", "ffffffff0f00", "ffffffff07", "80808080808001aa", "ffffffffffffffffff01"]
   ) {
@@ -220,7 +220,7 @@ test("string() replaces malformed UTF-8 and keeps a byte order mark", () => {
 });
 
 test("enter() and leave() keep reads within nested messages", () => {
-  // field 1 { field 2 { varint 7, one unread byte }, one more } then a last byte
+  // Field 1 { field 2 { varint 7, one unread byte }, field 3 }, followed by a trailing byte.
   const at = reader("0a06" + "12020799" + "18aa" + "05");
   assert.equal(at.tag(), 10);
   const outer = at.enter();

@@ -23,7 +23,7 @@ test("utf8Encode() encodes ASCII on both sides of the fast path's length limit",
   }
 });
 
-test("utf8Encode() falls back correctly for a short non-ASCII string", () => {
+test("utf8Encode() falls back from the ASCII fast path for a short non-ASCII string", () => {
   assert.deepEqual(utf8Encode("aé"), Uint8Array.of(0x61, 0xc3, 0xa9));
 });
 
@@ -70,7 +70,7 @@ test("toBytes() accepts a Uint8Array from another realm", () => {
   assert.deepEqual(bytes, Uint8Array.of(2, 3));
 });
 
-test("nameOf() names the type and never the content", () => {
+test("nameOf() describes a value's type without revealing its content", () => {
   const seen = [undefined, null, "secret", 1, {}, [], new Map(), Object.create(null)].map(nameOf);
   assert.deepEqual(seen, [
     "undefined",

@@ -9,7 +9,7 @@ import { hex } from "../../../src/bytes/hex.ts";
 import { ProtoWriter, varintSize } from "../../../src/bytes/writer.ts";
 import { keys, texts } from "../../helpers/arbitraries.ts";
 
-/** The same write applied to `Writer` and to the reference `BinaryWriter`. */
+/** The same write applied to `ProtoWriter` and to the reference `BinaryWriter`. */
 type Step = { readonly ours: (w: ProtoWriter) => unknown; readonly theirs: (w: BinaryWriter) => unknown };
 
 function steps(): fc.Arbitrary<Step> {
@@ -38,7 +38,7 @@ function steps(): fc.Arbitrary<Step> {
   );
 }
 
-/** Nested messages, some with a wrong length hint. */
+/** Generates nested messages, some with a wrong length hint. */
 function messages(depth = 3): fc.Arbitrary<Step> {
   const step = depth === 0 ? steps() : fc.oneof({ weight: 4, arbitrary: steps() }, {
     weight: 1,
@@ -63,7 +63,7 @@ function messages(depth = 3): fc.Arbitrary<Step> {
   }));
 }
 
-test("Writer matches BinaryWriter for any chunk size", () => {
+test("ProtoWriter matches BinaryWriter for any chunk size", () => {
   const chunkBytes = fc.constantFrom(1, 7, 64, 16 * 1024);
   fc.assert(
     fc.property(fc.array(messages(), { maxLength: 4 }), chunkBytes, (parts, size) => {
@@ -79,7 +79,7 @@ test("Writer matches BinaryWriter for any chunk size", () => {
         finished.push(writer.finish());
         expected.push(message);
       }
-      // Compared last, to detect a message that overwrites an earlier one.
+      // Compare at the end, to detect a message that overwrites an earlier one.
       assert.deepEqual(finished.map(hex), expected.map(hex));
     }),
     { numRuns: 500 },
@@ -121,7 +121,7 @@ test("reset() discards only the unfinished message", () => {
   assert.deepEqual(kept, Uint8Array.of(1));
 });
 
-test("Writer rejects out-of-range values without writing anything", () => {
+test("ProtoWriter rejects out-of-range values without writing anything", () => {
   const writer = new ProtoWriter();
   const wrong: (() => unknown)[] = [
     ...[-1, 0.5, NaN, Infinity, 2 ** 53].map((v) => () => writer.varint(v)),

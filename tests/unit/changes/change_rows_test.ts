@@ -41,7 +41,7 @@ function changesOf(rows: readonly Event_Row[], checkpointTs = 10n): readonly [st
   return [seen, outcome];
 }
 
-test("a transaction beyond the budget is dropped, and its commit is reported as missed", () => {
+test("a transaction that exceeds the memory budget is dropped, and its commitTs is reported as missed", () => {
   const value = "v".repeat(10_000);
   const prewrites = ["a", "b", "c", "d"].map((key) => row("PREWRITE", 20n, { key, value }));
   const [commit, initialized] = [row("COMMIT", 20n, { key: "a", commitTs: 25n }), row("INITIALIZED")];
@@ -63,7 +63,7 @@ test("a transaction beyond the budget is dropped, and its commit is reported as 
   }
 });
 
-test("a commit that arrives before its prewrite is held until the incremental scan ends", () => {
+test("a commit that arrives before its prewrite is buffered until the incremental scan ends", () => {
   const rows = [
     row("COMMIT", 20n, { commitTs: 21n }),
     row("PREWRITE", 20n, { value: "v" }),
@@ -72,7 +72,7 @@ test("a commit that arrives before its prewrite is held until the incremental sc
   assert.deepEqual(changesOf(rows), [["21:v"], "initialized"]);
 });
 
-test("a COMMIT needs no prewrite if the scan sent a COMMITTED row, but does after the scan", () => {
+test("a COMMIT without a prewrite is ignored during the incremental scan, but is a lost prewrite after it", () => {
   const early = [row("COMMIT", 20n, { commitTs: 21n }), row("COMMITTED", 20n, { commitTs: 21n, value: "v" })];
   assert.deepEqual(changesOf([...early, row("INITIALIZED")]), [["21:v"], "initialized"]);
   const late = [row("INITIALIZED"), row("COMMIT", 20n, { commitTs: 21n })];

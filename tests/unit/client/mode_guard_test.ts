@@ -32,7 +32,7 @@ for (const [first, second] of [["raw", "txn"], ["txn", "raw"]] as const) {
   });
 }
 
-test("the mode is raw before first use", () => {
+test("the data mode defaults to raw before first use", () => {
   const modes: readonly (DataMode | "mixed" | undefined)[] = [undefined, "mixed", "raw"];
   for (const mode of modes) assert.equal(new ModeGuard(mode, false).mode, "raw");
 });

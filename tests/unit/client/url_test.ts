@@ -22,8 +22,8 @@ test("[CFG-034] splitTikvUrl() rejects unknown or invalid options", () => {
   assert.throws(() => splitTikvUrl("tikv://a:1?keyspce=x"), /did you mean "keyspace"/);
 });
 
-test("[CFG-034] connect() rejects addresses that name different keyspaces", async () => {
-  // The in-memory transport confines any accepted address to this cluster.
+test("[CFG-034] connect() rejects addresses that specify different keyspaces", async () => {
+  // Use the in-memory transport, so that an accepted address can reach only this cluster.
   await using cluster = await Playground.start({ apiVersion: "v2" });
   const { pd: [pd = ""], transport } = cluster.connectOptions();
   for (const name of ["x", "y"]) cluster.createKeyspace(name);
@@ -42,7 +42,7 @@ test("[CFG-034] connect() rejects addresses that name different keyspaces", asyn
   }
 });
 
-test("[CFG-034] splitTikvUrl() rejects certificate paths and points to the tls option", () => {
+test("[CFG-034] splitTikvUrl() rejects certificate paths and suggests the tls option", () => {
   const url = "tikv://pd/jfs?ca=/etc/tikv/ca.crt&cert=/etc/tikv/client.crt&key=/etc/tikv/client.key";
   assert.throws(() => splitTikvUrl(url), { name: "TypeError", message: /"ca".*no files are read.*"tls"/ });
   assert.throws(() => splitTikvUrl("tikv://pd?key=x"), /"key" in the address of PD/);

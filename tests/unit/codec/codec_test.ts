@@ -18,7 +18,7 @@ import { toRange } from "../../../src/bytes/key_range.ts";
 const { toKeyRange } = codec;
 const eventKey = codec.tuple<[day: string, seq: bigint]>();
 
-/** A custom key codec that is unordered and has no prefixes. */
+/** A custom key codec that neither preserves order nor supports prefix ranges. */
 const shuffled: KeyCodec<string> = {
   ordered: false,
   encode: (value) => new TextEncoder().encode(value).reverse(),
@@ -58,7 +58,7 @@ test("toKeyRange() throws a RangeError if start is after end", () => {
   assert.throws(() => toKeyRange(eventKey, { start: ["b"], end: ["a", 1n] }), RangeError);
 });
 
-test("toKeyRange() rejects a prefix if the codec has no prefixes, at compile time and at runtime", () => {
+test("toKeyRange() rejects a prefix if the codec does not support prefixes, at compile time and at runtime", () => {
   // @ts-expect-error an integer has no prefixes
   assert.throws(() => toKeyRange(codec.uint64, { prefix: 1n }), TypeError);
   // @ts-expect-error this codec has no prefixes

@@ -23,7 +23,7 @@ const b = parseHex;
 const range = (start: string, end: string): KeyRange => ({ start: b(start), end: b(end) });
 const hexRange = (r: KeyRange | undefined) => r === undefined ? undefined : [hex(r.start), hex(r.end)];
 
-// Keyspace 0x010203, txn: all keys from 78010203 up to 78010204.
+// Transactional keyspace 0x010203 covers the keys in [78010203, 78010204).
 const txn = v2Codec("txn", 0x010203);
 const raw = v2Codec("raw", 0);
 
@@ -118,7 +118,7 @@ test("[KS-003] the V2 prefix is the mode byte and a 24-bit keyspace ID, and the 
   }
 });
 
-test("[KS-003] a keyspace ID that does not fit 24 bits is a RangeError", () => {
+test("[KS-003] a keyspace ID that does not fit in 24 bits throws a RangeError", () => {
   for (const id of [-1, 0x1000000, NULL_KEYSPACE_ID, 1.5, NaN, Infinity]) {
     assert.throws(() => v2Codec("raw", id), RangeError);
     assert.throws(() => v2Codec("txn", id), RangeError);
@@ -140,7 +140,7 @@ test("[KS-003] encoded keys never share memory with each other, the key or the c
   assert.deepEqual(key, b("6b"));
 });
 
-test("[KS-004] a key of another keyspace or mode is a codec error that redacts the key", () => {
+test("[KS-004] decoding a key of another keyspace or mode throws a codec error that redacts the key", () => {
   for (const foreign of ["780102046b", "780102026b", "720102036b", "780102", "78", "6b"]) {
     const error = throwsKind(() => txn.decodeKey(b(foreign)), "codec");
     assert.equal(error.message.includes(foreign), false);
@@ -152,7 +152,7 @@ test("[KS-004] decodeKey() leaves an empty (unset) key empty", () => {
   for (const codec of ALL) assert.deepEqual(codec.decodeKey(EMPTY), EMPTY);
 });
 
-test("[KS-005] V2 region keys are memcomparable with the prefix, for raw data too", () => {
+test("[KS-005] V2 region keys are prefixed and memcomparable-encoded, even for raw data", () => {
   for (const codec of V2) {
     const whole = codec.encodeRange(range("", ""));
     fc.assert(fc.property(keys(), (key) => {
@@ -216,7 +216,7 @@ test("[KS-006] decodeRange() contains exactly the user keys whose encoding is in
   );
 });
 
-test("[KS-006] malformed region boundaries are a codec error", () => {
+test("[KS-006] malformed region boundaries throw a codec error", () => {
   for (const codec of V2) {
     for (const bad of ["78010203", "78010203000000fb", "ffffffffffffffffff", "7801020300000001fb"]) {
       throwsKind(() => codec.decodeRegionRange(range(bad, "")), "codec");
@@ -226,7 +226,7 @@ test("[KS-006] malformed region boundaries are a codec error", () => {
   }
 });
 
-test("[KS-010] decodeBucketKeys() clamps the outer boundaries, strips the inner ones and drops the rest", () => {
+test("[KS-010] decodeBucketKeys() clamps the outer boundaries, strips the prefix from inner ones and drops those of other keyspaces", () => {
   const decode = (...boundaries: string[]) =>
     txn.decodeBucketKeys(boundaries.map((key) => key === "" ? EMPTY : encodeBytes(b(key)))).map(hex);
   assert.deepEqual(decode("78010203", "7801020361", "7801020362", "78010204"), ["", "61", "62", ""]);

@@ -28,7 +28,7 @@ async function scanAll(client: Client): Promise<unknown> {
 }
 
 for (const [mode, options] of Object.entries(MODES)) {
-  test(`a blind write of a view or an expiring entry does not commit over a later version (${mode})`, () =>
+  test(`a blind write to a view or an expiring entry cannot overwrite a newer schema version (${mode})`, () =>
     withAdapterFixture(async ({ client }) => {
       await client.transaction((txn) => {
         txn.sub("t/u/", SECOND).put("a", ADA);
@@ -56,7 +56,7 @@ for (const [mode, options] of Object.entries(MODES)) {
       assert.deepEqual(await scanAll(client), before);
     }));
 
-  test(`a blind write replaces earlier versions, invalid values and expired entries (${mode})`, () =>
+  test(`a blind write replaces older schema versions, invalid values and expired entries (${mode})`, () =>
     withAdapterFixture(async ({ client, sleep }) => {
       await client.transaction((txn) => {
         txn.sub("u/", FIRST).put("a", ADA);
@@ -78,7 +78,7 @@ for (const [mode, options] of Object.entries(MODES)) {
     }));
 }
 
-test("a blind write does not commit over a later version that was written after the transaction began", () =>
+test("a blind write cannot overwrite a newer schema version written after the transaction began", () =>
   withAdapterFixture(async ({ client }) => {
     for (const [key, kind] of [["unlocked", "write-conflict"], ["locked", "codec"]] as const) {
       await using txn = await client.begin({ mode: "pessimistic" });
@@ -89,7 +89,7 @@ test("a blind write does not commit over a later version that was written after 
     }
   }));
 
-test("a write that was rolled back is not checked, and a view of bytes replaces any version", () =>
+test("the schema version check skips rolled-back writes and writes without a codec", () =>
   withAdapterFixture(async ({ client }) => {
     await client.transaction((txn) => ["a", "b"].forEach((key) => txn.sub("u/", SECOND).put(key, ADA)));
     await client.transaction((txn) => {
@@ -101,7 +101,7 @@ test("a write that was rolled back is not checked, and a view of bytes replaces 
     assert.deepEqual(await (await client.snapshot()).sub("u/", SECOND).scanKeys({}).toArray(), ["a"]);
   }));
 
-test("the version check costs one request for all keys, and none for keys already read or without a schema", () =>
+test("the schema version check takes one request for all keys, and none for keys already read or without a schema", () =>
   withAdapterFixture(async ({ client, cost }) => {
     const requests = async (body: (txn: Transaction) => unknown): Promise<number> =>
       (await cost(() => client.transaction(body)))[1];
@@ -120,7 +120,7 @@ function inverted(inner: SchemaCodec<User, User>): Codec<User> {
   return { encode: (user) => invert(inner.encode(user)), decode: (bytes) => inner.decode(invert(bytes)) };
 }
 
-test("a blind write with a wrapper that exposes its schema does not commit over a later version", () =>
+test("a blind write through a wrapper codec that exposes its schema cannot overwrite a newer schema version", () =>
   withAdapterFixture(async ({ client }) => {
     const [older, newer] = [FIRST, SECOND].map(({ key, value }) => ({
       key,
@@ -139,7 +139,7 @@ test("a blind write with a wrapper that exposes its schema does not commit over 
   }));
 
 for (const [mode, options] of Object.entries(MODES)) {
-  test(`a collection without indexes or a schema does not commit over a later version (${mode})`, () =>
+  test(`a collection without indexes or a schema cannot overwrite a newer schema version (${mode})`, () =>
     withAdapterFixture(async ({ client }) => {
       const releases: [Codec<User>, Codec<User>][] = [
         [codec.json(), SECOND.value],
@@ -162,7 +162,7 @@ for (const [mode, options] of Object.entries(MODES)) {
     }));
 }
 
-test("a collection without indexes checks versions in one request, and not with a scalar codec", () =>
+test("a collection without indexes checks schema versions in one request, and skips the check for a scalar codec", () =>
   withAdapterFixture(async ({ client, cost }) => {
     const requests = [];
     for (const value of [codec.json<string>(), codec.utf8]) {
@@ -175,7 +175,7 @@ test("a collection without indexes checks versions in one request, and not with 
     assert.deepEqual(requests, [2, 1]);
   }));
 
-test("put() of an atomic raw view rejects a later version, also one written after its read", async () => {
+test("put() on an atomic raw view does not overwrite a newer schema version, even one written concurrently", async () => {
   let race: (() => Promise<void>) | undefined;
   await using cluster = await Playground.start();
   await using client = await connect(cluster, {
@@ -198,7 +198,7 @@ test("put() of an atomic raw view rejects a later version, also one written afte
   assert.deepEqual(await newer.get("a"), { ...ADA, role: "member" });
 });
 
-test("an undecodable value is replaced and deleted if no schema codec could have written it", () =>
+test("an undecodable value can be replaced or deleted if no schema codec could have written it", () =>
   withAdapterFixture(async ({ client }) => {
     const encrypted: Codec<string> = {
       encode: (text) => codec.utf8.encode(`v3:${text}`),
@@ -218,7 +218,7 @@ test("an undecodable value is replaced and deleted if no schema codec could have
     }
   }));
 
-test("a codec whose schema property is not a Standard Schema keeps its blind writes", () =>
+test("writes skip the version check if the codec's schema property is not a Standard Schema", () =>
   withAdapterFixture(async ({ client, cost }) => {
     for (const schema of [{ type: "record" }, "user.proto", undefined, null]) {
       const value = { ...codec.json<User>(), schema };
@@ -227,7 +227,7 @@ test("a codec whose schema property is not a Standard Schema keeps its blind wri
     }
   }));
 
-test("put() of an atomic raw view with a schema is retried after a lost response, and sets the TTL", async () => {
+test("put() on an atomic raw view with a schema is retried after a lost response, and sets the TTL", async () => {
   await using cluster = await Playground.start({ apiVersion: "v1ttl" });
   await using client = await connect(cluster);
   const users = client.raw.atomic().sub("u/", FIRST);

@@ -39,7 +39,7 @@ function assertGolden<T>(codec: KeyCodec<T>, rows: readonly (readonly [value: T,
   }
 }
 
-/** The total order of doubles: -0 before 0, NaN last. */
+/** Compares doubles in total order: -0 before 0, NaN last. */
 function compareDoubles(a: number, b: number): number {
   if (Object.is(a, b)) return 0;
   if (Number.isNaN(a)) return 1;
@@ -48,7 +48,7 @@ function compareDoubles(a: number, b: number): number {
   return a < b ? -1 : 1;
 }
 
-test("bytes returns the same array from encode() and decode()", () => {
+test("the bytes codec returns its input unchanged from encode() and decode()", () => {
   const value = Uint8Array.of(1, 2);
   assert.equal(bytes.encode(value), value);
   assert.equal(bytes.decode(value), value);
@@ -133,12 +133,12 @@ test("fixed-length codecs reject input of any other length", () => {
   }
 });
 
-test("integers out of range are a RangeError", () => {
+test("encoding an out-of-range integer throws a RangeError", () => {
   for (const value of [-1n, 2n ** 64n]) assert.throws(() => uint64.encode(value), RangeError);
   for (const value of [-(2n ** 63n) - 1n, 2n ** 63n]) assert.throws(() => int64.encode(value), RangeError);
 });
 
-test("values of the wrong type are a TypeError", () => {
+test("encoding a value of the wrong type throws a TypeError", () => {
   const wrong: readonly (readonly [encode: (value: never) => unknown, values: readonly unknown[]])[] = [
     [bytes.encode, ["a", 1, undefined, null, [1]]],
     [bytes.rangeOfPrefix, ["a", undefined]],

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Versions and argument checks. tests/integrations/schema_libraries_test.ts runs Zod, Valibot and ArkType.
+// Schema versioning and argument validation. tests/integrations/schema_libraries_test.ts covers Zod, Valibot
+// and ArkType.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -20,7 +21,7 @@ test("decode() applies the missing upgrades, and encode() writes the latest vers
   assert.deepEqual(structured(LIST, { upgrades: UPGRADES }).decode(structured().encode("7")), [7]);
 });
 
-test("a later version, a malformed header and a failing upgrade are codec errors", () => {
+test("decode() throws a codec error for a newer version, a malformed header or a failing upgrade", () => {
   const lists = json(LIST, { upgrades: UPGRADES });
   assert.throws(() => lists.decode(utf8.encode("v10:[7]")), {
     kind: "codec",
@@ -38,7 +39,7 @@ test("a later version, a malformed header and a failing upgrade are codec errors
   });
 });
 
-test("with a downgrade, a write stores the previous version only if nothing is lost", () => {
+test("encode() downgrades to the previous version only if the downgrade is lossless", () => {
   const lists = json(LIST, { upgrades: UPGRADES, downgrade: (list) => list[0] ?? null });
   assert.deepEqual([[7], [7, 8], []].map((list) => utf8.decode(lists.encode(list))), [
     "v2:7",
@@ -47,7 +48,7 @@ test("with a downgrade, a write stores the previous version only if nothing is l
   ]);
 });
 
-test("invalid input is a TypeError with the issues, which are not serialized", () => {
+test("encode() throws a ValidationError for invalid input, and JSON.stringify() omits its issues", () => {
   assert.throws(() => json(LIST).encode(1 as never), (error) => {
     assert.ok(error instanceof ValidationError && error instanceof TypeError);
     assert.deepEqual([error.message, error.issues], ["Invalid value: not a list", [{

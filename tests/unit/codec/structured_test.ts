@@ -15,7 +15,7 @@ function roundTrip(value: unknown): unknown {
   return codec.decode(codec.encode(value));
 }
 
-/** Golden encodings. They are stored in databases, so a row must never change. */
+/** Golden encodings. This format is persisted, so existing entries must never change. */
 const GOLDEN: readonly (readonly [value: unknown, digits: string])[] = [
   [null, "01f6"],
   [undefined, "01f7"],
@@ -218,7 +218,7 @@ test("structured() stores __proto__ as an ordinary field", () => {
   assert.deepEqual(Object.keys(decoded), ["__proto__"]);
 });
 
-test("structured() stores only a typed array's own bytes, and decodes to a copy", () => {
+test("structured() stores only the bytes that a typed array views, and decodes to a copy", () => {
   const buffer = new Uint8Array([0, 1, 0, 2, 0, 3]).buffer;
   const decoded = roundTrip(new Uint8Array(buffer, 1, 1)) as Uint8Array;
   assert.deepEqual([decoded, decoded.buffer.byteLength], [new Uint8Array([1]), 1]);

@@ -111,7 +111,7 @@ function compareTuples(a: readonly TupleItem[], c: readonly TupleItem[]): number
   return a.length - c.length;
 }
 
-test("tuple() writes and reads the bytes of FoundationDB's tuple layer", () => {
+test("tuple() is byte-compatible with FoundationDB's tuple layer", () => {
   for (const [value, digits] of GOLDEN) {
     assert.equal(hex(any.encode(value)), digits);
     assert.deepEqual(any.decode(parseHex(digits)), value);

@@ -62,7 +62,7 @@ const CHANGES: Record<string, [from: Codec<User>, to: Codec<User>]> = {
 };
 
 for (const [change, [from, to]] of Object.entries(CHANGES)) {
-  test(`after a change from ${change}, each write leaves exactly the record's entries`, () =>
+  test(`after a codec change from ${change}, every write leaves the index entries consistent with the record`, () =>
     withAdapterFixture(async ({ client }) => {
       const [before, after] = [usersWith(from), usersWith(to)];
       for (const mode of MODES) {
@@ -124,7 +124,7 @@ for (const [name, [from, to]] of Object.entries(REJECTIONS)) {
     }));
 }
 
-test("a delete removes entries that reindex() derived with an intermediate schema", () =>
+test("a delete removes index entries that reindex() created with an intermediate schema", () =>
   withAdapterFixture(async ({ client }) => {
     await client.transaction((txn) => usersWith(JSON_CODEC).in(txn).put("ada", ADA));
     await usersWith(codec.json(SECOND_SCHEMA)).reindex(client);
@@ -135,7 +135,7 @@ test("a delete removes entries that reindex() derived with an intermediate schem
     assert.deepEqual(await storedEntries(await client.snapshot()), []);
   }));
 
-test("a pessimistic write finds entries that another release wrote after its start", () =>
+test("a pessimistic delete removes index entries that another release wrote after the transaction began", () =>
   withAdapterFixture(async ({ client }) => {
     await using txn = await client.begin({ mode: "pessimistic" });
     await client.transaction((other) => usersWith(scrambled(JSON_CODEC)).in(other).put("ada", ADA));
@@ -144,7 +144,7 @@ test("a pessimistic write finds entries that another release wrote after its sta
     assert.deepEqual(await storedEntries(await client.snapshot()), []);
   }));
 
-test("reindex() conflicts with a delete by a release that derives other entries", () =>
+test("reindex() conflicts with a concurrent delete by a release whose codec yields different index entries", () =>
   withAdapterFixture(async ({ client }) => {
     await client.transaction((txn) => txn.put("user/ada", JSON.stringify(ADA)));
     await client.transaction((txn) => txn.put("user/bob", '{"name":"Bob"}'));
@@ -165,7 +165,7 @@ test("reindex() conflicts with a delete by a release that derives other entries"
   }));
 
 for (const mode of MODES) {
-  test(`exactly one of two concurrent writes takes over the value of a missing record (${mode})`, () =>
+  test(`exactly one of two concurrent writes claims the unique value of an orphaned index entry (${mode})`, () =>
     withAdapterFixture(async ({ client }) => {
       const users = usersWith(JSON_CODEC);
       await client.transaction((txn) => users.in(txn).put("ada", ADA));
@@ -178,7 +178,7 @@ for (const mode of MODES) {
     }));
 }
 
-test("a release does not take over a value that another release derives from a live record", () =>
+test("a release cannot claim a unique value that another release's codec derives from a live record", () =>
   withAdapterFixture(async ({ client }) => {
     await client.transaction((txn) => usersWith(NORMALIZING).in(txn).put("ada", ADA));
     const eve = { name: "Eve", email: "ada@x" };
@@ -197,7 +197,7 @@ const WITHOUT_DEFAULT: Record<string, [from: Codec<User>, to: Codec<User>]> = {
 };
 
 for (const [name, [from, to]] of Object.entries(WITHOUT_DEFAULT)) {
-  test(`a unique default that ${name} does not apply is taken until a delete or reindex()`, () =>
+  test(`after switching to ${name} without the default, a defaulted unique value stays reserved until a delete or reindex()`, () =>
     withAdapterFixture(async ({ client }) => {
       const eve = { name: "Eve", email: "ada@x" };
       for (const mode of MODES) {
@@ -227,7 +227,7 @@ for (const [name, [from, to]] of Object.entries(WITHOUT_DEFAULT)) {
     }));
 }
 
-test("the previous release does not take a unique value that a downgrade left out of the stored record", () =>
+test("the previous release cannot claim a unique value that a downgrade omitted from the stored record", () =>
   withAdapterFixture(async ({ client }) => {
     const next = usersWith(codec.json(FIRST_SCHEMA, {
       upgrades: [(user: User): User => ({ ...user, email: user.email ?? `${user.name}@x` })],
@@ -294,7 +294,7 @@ test("a live record keeps a stored unique value that the codec strips or the ind
     });
   }));
 
-test("after a normalization is removed in an index too large to search, only a delete frees the old value", () =>
+test("after normalization is removed from a codec, only a delete frees the old unique value if the index is too large to scan", () =>
   withAdapterFixture(async ({ client }) => {
     await fillEmailIndex(client);
     for (const [i, next] of [{ name: "A" }, { name: "A", email: "new@x" }, undefined].entries()) {
@@ -316,7 +316,7 @@ test("after a normalization is removed in an index too large to search, only a d
     }
   }));
 
-test("two writes of a pipelined transaction do not both take over a value when a flush is between them", async () => {
+test("two writes of a pipelined transaction cannot both claim an orphaned unique value across a flush", async () => {
   let hold: Promise<void> | undefined;
   const held = Promise.withResolvers<void>();
   await withAdapterFixture(async ({ client }) => {
@@ -346,7 +346,7 @@ test("two writes of a pipelined transaction do not both take over a value when a
   });
 });
 
-test("a record whose normalized unique value is a duplicate keeps its old entry, and put() is rejected", () =>
+test("a record whose normalized unique value is a duplicate keeps its old index entry, and put() is rejected", () =>
   withAdapterFixture(async ({ client }) => {
     const after = usersWith(codec.json(SECOND_SCHEMA));
     await client.transaction(async (txn) => {
@@ -358,7 +358,7 @@ test("a record whose normalized unique value is a duplicate keeps its old entry,
     assert.deepEqual(await after.in(await client.snapshot()).byEmail.scanKeys({}).toArray(), ["ada", "eve"]);
   }));
 
-test("a release never overwrites or deletes a record of a later version", () =>
+test("a release never overwrites or deletes a record with a newer schema version", () =>
   withAdapterFixture(async ({ client }) => {
     const second = usersWith(codec.json(SECOND_SCHEMA, { upgrades: UPGRADES }));
     await client.transaction((txn) => second.in(txn).put("ada", ADA));
@@ -391,7 +391,7 @@ test("a release never overwrites or deletes a record of a later version", () =>
     assert.deepEqual(await (await client.snapshot()).scan({}).toArray(), stored);
   }));
 
-test("a release whose codec wraps a schema codec does not overwrite a record of a later version", () =>
+test("a release whose codec wraps a schema codec does not overwrite a record with a newer schema version", () =>
   withAdapterFixture(async ({ client }) => {
     const second = usersWith(scrambled(codec.json(SECOND_SCHEMA, { upgrades: UPGRADES })));
     await client.transaction((txn) => second.in(txn).put("ada", ADA));
@@ -402,7 +402,7 @@ test("a release whose codec wraps a schema codec does not overwrite a record of 
     });
   }));
 
-test("values that resemble a version header are replaced and deleted", () =>
+test("values that resemble a version header can be replaced and deleted", () =>
   withAdapterFixture(async ({ client }) => {
     for (const value of [codec.utf8, codec.json<string>(), codec.json(schemaOf((text: string) => text))]) {
       const texts = defineCollection({
@@ -442,7 +442,7 @@ test("with opaque codecs and a large index, writes succeed and a delete frees th
     });
   }));
 
-test("a write that cannot find its entry in a large index is rejected, unless the value does not decode", () =>
+test("a write that cannot locate its old entry in a large index is rejected, unless the stored value is undecodable", () =>
   withAdapterFixture(async ({ client }) => {
     await fillEmailIndex(client);
     const after = usersWith(scrambled(NORMALIZING));
@@ -473,7 +473,7 @@ function fillEmailIndex(client: Client): Promise<void> {
   });
 }
 
-test("with a schema, put() with unchanged entries costs one read and update() costs two", () =>
+test("with a schema, put() takes one read and update() takes two if the index entries are unchanged", () =>
   withAdapterFixture(async ({ client, cost }) => {
     const users = usersWith(codec.json(SECOND_SCHEMA));
     const put = (): Promise<void> => client.transaction((txn) => users.in(txn).put("bob", { name: "Bob" }));
@@ -483,7 +483,7 @@ test("with a schema, put() with unchanged entries costs one read and update() co
     assert.equal((await cost(update))[1], 3);
   }));
 
-test("after reverting to a plain codec, update() restores the unique entry of an unchanged value", () =>
+test("after reverting to a plain codec, update() restores the unique index entry of an unchanged value", () =>
   withAdapterFixture(async ({ client }) => {
     const [normalizing, plain] = [usersWith(NORMALIZING), usersWith(JSON_CODEC)];
     await client.transaction((txn) => plain.in(txn).put("ada", ADA));

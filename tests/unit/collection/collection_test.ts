@@ -75,7 +75,7 @@ test("the next write or reindex() repairs the index after a write that bypassed 
   assert.deepEqual(await indexed(), [undefined, 1n]);
 });
 
-test("changing or deleting an unindexed duplicate keeps the unique entry of the other record", async () => {
+test("changing or deleting an unindexed duplicate keeps the other record's unique index entry", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
   const codecs = { key: codec.uint64, value: codec.json<Book>() };
@@ -127,7 +127,7 @@ test("put() and delete() send the expected RPCs", async () => {
   assert.deepEqual(methods.splice(0), ["KvBatchGet", "KvPrewrite"]);
   await client.transaction((txn) => books.in(txn).put(1n, { ...book, year: 1962 }));
   assert.deepEqual(methods.splice(0), ["KvBatchGet", "KvPrewrite"]);
-  // The old unique entry is read to verify its owner before it is deleted.
+  // Before deleting the old unique index entry, put() reads it to verify that it points to this record.
   await client.transaction((txn) => books.in(txn).put(1n, { ...book, isbn: "2" }));
   assert.deepEqual(methods.splice(0), ["KvBatchGet", "KvBatchGet", "KvPrewrite"]);
   await client.transaction((txn) => books.in(txn).delete(1n));
@@ -135,13 +135,13 @@ test("put() and delete() send the expected RPCs", async () => {
 });
 
 const GOLDEN: readonly (readonly [key: string, value: string])[] = [
-  // Records.
+  // The records.
   [
     "626f6f6b2f0000000000000007",
     "7b226973626e223a22782d31222c22617574686f72223a224c656d222c2279656172223a313936317d",
   ],
   ["626f6f6b2f0000000000000008", "7b22617574686f72223a224c656d222c2279656172223a317d"],
-  // "index/book/", index name, author, year, record ID.
+  // byAuthor entries: "index/book/", index name, author, year, record ID.
   [
     "696e6465782f626f6f6b2f026279417574686f7200024c656d0021bff00000000000000100ff00ff00ff00ff00ff00ff00ff0800",
     "01",
@@ -150,9 +150,9 @@ const GOLDEN: readonly (readonly [key: string, value: string])[] = [
     "696e6465782f626f6f6b2f026279417574686f7200024c656d0021c09ea400000000000100ff00ff00ff00ff00ff00ff00ff0700",
     "01",
   ],
-  // "index/book/", index name, ISBN. The value holds the record ID.
+  // The byIsbn entry: "index/book/", index name, ISBN. The value holds the record ID.
   ["696e6465782f626f6f6b2f0262794973626e0002782d3100", "010000000000000007"],
-  // "index/book/", index name, year, record ID.
+  // byYear entries: "index/book/", index name, year, record ID.
   ["696e6465782f626f6f6b2f026279596561720021bff00000000000000100ff00ff00ff00ff00ff00ff00ff0800", "01"],
   ["696e6465782f626f6f6b2f026279596561720021c09ea400000000000100ff00ff00ff00ff00ff00ff00ff0700", "01"],
 ];

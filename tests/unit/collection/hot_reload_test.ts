@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// After a hot reload, a second copy of the modules uses the client of the first.
+// After a hot reload, the reloaded modules use a client that the original modules created.
 
 import assert from "node:assert/strict";
 import { cp, mkdir, mkdtemp, rm, symlink } from "node:fs/promises";

@@ -30,7 +30,7 @@ async function scanAll(client: Client): Promise<unknown> {
   return await (await client.snapshot()).scan({}).toArray();
 }
 
-test("a dry run writes nothing and lists the failures of the real run, including duplicates across pages", () =>
+test("a dry run writes nothing and reports the same failures as a real run, including duplicates across pages", () =>
   withAdapterFixture(async ({ client, warnings }) => {
     await fill(client, 300, {
       u101: { name: "" },
@@ -58,7 +58,7 @@ test("a dry run writes nothing and lists the failures of the real run, including
     assert.deepEqual(await second.migrate(client), { ...real, rewritten: 0, added: 0, removed: 0 });
   }));
 
-test("migrate() resumes after the last transaction, and rejects the cursor of another job", () =>
+test("migrate() resumes after the last committed page, and rejects a cursor from a run with different options", () =>
   withAdapterFixture(async ({ client }) => {
     await fill(client, 300);
     let cursor: string | undefined;
@@ -89,7 +89,7 @@ test("migrate() resumes after the last transaction, and rejects the cursor of an
     await assert.rejects(second.migrate(client, { dry: true } as never), TypeError);
   }));
 
-test("migrate() keeps the first 1,000 failures and passes all of them to onProgress", () =>
+test("migrate() returns only the first 1,000 failures, but reports every failure to onProgress", () =>
   withAdapterFixture(async ({ client }) => {
     await client.transaction((txn) => {
       for (let i = 0; i < 1_100; i++) txn.put(`user/${i}`, "{");
@@ -110,7 +110,7 @@ test("migrate() lets two records swap their unique values", () =>
     ]);
   }));
 
-test("reindex() does not index a random default, and migrate() stores it", () =>
+test("reindex() skips a record with a nondeterministic default, and migrate() persists the default", () =>
   withAdapterFixture(async ({ client }) => {
     await fill(client, 1, { u100: { name: "N" } });
     let next = 0;
@@ -124,7 +124,7 @@ test("reindex() does not index a random default, and migrate() stores it", () =>
     assert.equal((await all.byEmail.get((await all.get("u100"))?.email ?? ""))?.key, "u100");
   }));
 
-test("migrate() does not rewrite with a codec that transforms twice, or with plain JSON", () =>
+test("migrate() does not rewrite a record if the codec's transform is not idempotent, or if the codec is plain JSON", () =>
   withAdapterFixture(async ({ client }) => {
     await client.transaction((txn) => txn.put("n/a", "5.0"));
     const before = await scanAll(client);
@@ -158,7 +158,7 @@ test("migrate() splits a page above the transaction size limit, and reports a si
     }
   }));
 
-test("migrate() rewrites with a randomized codec, as in a rotation of encryption keys", () =>
+test("migrate() rewrites records with a randomized codec, as in encryption key rotation", () =>
   withAdapterFixture(async ({ client }) => {
     let nonce = 0;
     const notesWith = (keyId: number) =>
@@ -177,7 +177,7 @@ test("migrate() rewrites with a randomized codec, as in a rotation of encryption
     assert.deepEqual([(await now.get("n/a"))?.[0], await notesWith(2).in(now).get("a")], [2, "text"]);
   }));
 
-test("a full reservation table calls onFull once and keeps its entries", () => {
+test("Reservations calls onFull once at capacity and keeps its existing entries", () => {
   const spec = { name: "byEmail", isUnique: true, extract: () => undefined };
   const entry = (key: number, owner = key) => ({
     spec,
@@ -206,7 +206,7 @@ test("a full reservation table calls onFull once and keeps its entries", () => {
   assert.equal(reservations.isOwner(entry(1, 2)), false);
 });
 
-test("migrate() leaves the entries of a duplicate as they are, so the previous release can still delete them", () =>
+test("migrate() keeps a duplicate's index entries unchanged, so the previous release can still delete them", () =>
   withAdapterFixture(async ({ client }) => {
     await fill(client, 2, { u100: { name: "A", email: "Same@x" }, u101: { name: "B", email: "SAME@x" } });
     assert.deepEqual((await second.migrate(client)).skipped.map(({ key }) => key), ["u101"]);

@@ -27,7 +27,7 @@ const UNINDEXABLE = [{ city: "Rome" }, { ...GOOD, city: "x".repeat(9_000) }, {
 }];
 
 for (const mode of ["optimistic", "pessimistic"] as const) {
-  test(`records that a new index rejects can be updated, repaired and deleted (${mode})`, () =>
+  test(`records that cannot be indexed by a new index can be updated, repaired and deleted (${mode})`, () =>
     withAdapterFixture(async ({ client }) => {
       for (const old of UNINDEXABLE) {
         await client.transaction(async (txn) => {
@@ -70,7 +70,7 @@ test("reindex() indexes valid records and reports the others as skipped", () =>
     assert.match(warnings.join(), /cannot be indexed/);
   }));
 
-test("reindex() reports duplicates in a new unique index, and they can still be updated", () =>
+test("reindex() reports duplicates in a new unique index, and the duplicate records can still be updated", () =>
   withAdapterFixture(async ({ client }) => {
     await client.transaction(async (txn) => {
       for (const key of ["a", "b", "c"]) await before.in(txn).put(key, { ...GOOD, email: "same" });
@@ -107,7 +107,7 @@ test("reindex() finishes although its first 15 commits race with a writer", () =
     assert.deepEqual(await users.reindex(client), { entries: 30, added: 0, removed: 0 });
   }));
 
-test("an update that changes no index costs one read and one commit, and one more read to confirm a unique value", () =>
+test("an update that changes no index takes one read and one commit, plus one read to verify a unique index entry", () =>
   withAdapterFixture(async ({ client, cost }) => {
     await client.transaction((txn) => users.in(txn).put("a", GOOD));
     await client.transaction((txn) => users.in(txn).put("b", { ...GOOD, email: "b" }));
@@ -116,7 +116,7 @@ test("an update that changes no index costs one read and one commit, and one mor
     assert.deepEqual([await cost(update("a")), await cost(update("b"))], [[2, 2], [2, 3]]);
   }));
 
-test("find() matches the whole value, and accepts the prefix cursors of earlier releases", () =>
+test("find() matches the exact index value, and accepts the prefix scan cursors of earlier releases", () =>
   withAdapterFixture(async ({ client }) => {
     type Path = [string, ...(string | null | Uint8Array)[]];
     const paths = defineCollection({

@@ -23,7 +23,8 @@ test("expiring entries are stored in the documented format", async () => {
   assert.deepEqual(stored.map(({ key, value }) => [hex(key), hex(value)]), [
     ["632f61", "0078"],
     ["632f62", "01000000000000753179"],
-    // "expiry/c/", 0x62 modulo 16, 60,000 and "b".
+    // The expiry index key: "expiry/c/", the shard (0x62 modulo 16), the expiry time rounded up to 60,000,
+    // and "b".
     ["6578706972792f632f02000000000000ea6062", "01"],
   ]);
 });

@@ -13,12 +13,12 @@ async function storedKeys(client: Client): Promise<Uint8Array[]> {
   return await (await client.snapshot()).scanKeys({}).toArray();
 }
 
-test("an empty sweep takes one timestamp", () =>
+test("a sweep with no expired entries fetches only one timestamp", () =>
   withAdapterFixture(async ({ client, cost }) => {
     assert.deepEqual(await cost(() => defineExpiring(OPTIONS).sweep(client)), [1, 16]);
   }));
 
-test("an idle sweeper does not scan the keys it has deleted, but finds backdated entries", () => {
+test("an idle sweeper does not rescan deleted keys, but still finds entries written with a past expiry time", () => {
   const scans: { startKey: Uint8Array; endKey: Uint8Array }[] = [];
   return withAdapterFixture(async ({ client, cluster, sleep }) => {
     const codes = defineExpiring(OPTIONS);
@@ -87,7 +87,7 @@ test("a sweeper stops when its client is closed", () =>
     assert.deepEqual([errors.length, warnings], [1, []]);
   }));
 
-test("a foreign value is kept and does not block the sweep", () =>
+test("a value without an expiry header is kept and does not block the sweep", () =>
   withAdapterFixture(async ({ client, warnings }) => {
     const codes = defineExpiring(OPTIONS);
     await client.transaction((txn) => {
@@ -99,7 +99,7 @@ test("a foreign value is kept and does not block the sweep", () =>
     assert.match(warnings.join(), /no valid expiry header/);
   }));
 
-test("get() follows PD's clock when the local clock is behind", () =>
+test("get() uses PD's time for expiry when the local clock is behind", () =>
   withAdapterFixture(async ({ client, cluster, cost, sleep }) => {
     const codes = defineExpiring(OPTIONS);
     cluster.jumpTso(3_600_000);

@@ -164,7 +164,7 @@ const TARGETS: Readonly<Record<string, Target>> = {
 };
 
 const INPUTS = 1_500;
-/** Far more than any sample needs. */
+/** The heap growth limit, far more than any valid sample needs. */
 const MAX_GROWTH_BYTES = 256 * 1024 * 1024;
 
 for (const [name, { samples, read, mayFail = false }] of Object.entries(TARGETS)) {

@@ -41,7 +41,7 @@ function factsOf(field: DescField): object {
   };
 }
 
-/** Sets every field, to a depth of three messages. Of a oneof, the last field remains. */
+/** Builds a message with every field set, three levels deep. In a oneof, the last field wins. */
 function sampleOf(desc: DescMessage, depth = 3): Record<string, unknown> {
   const sample: Record<string, unknown> = {};
   for (const field of desc.fields) {
@@ -85,7 +85,7 @@ test("each compact message encodes and decodes like the generated one, in binary
   }
 });
 
-test("each compact method matches the generated one, and can be translated to it", () => {
+test("each compact method matches the generated one, and generatedMethod() maps to it", () => {
   const facts = ({ name, localName, methodKind, idempotency, input, output }: DescMethod): unknown[] => [
     name,
     localName,

@@ -7,14 +7,14 @@ import { DefinitionError, entryModule } from "../../../tools/gen/entry_module.ts
 const PIN = "module example.org/definitions\nversion v1.2.3\ndate 2026-01-02\n";
 
 describe("entryModule()", () => {
-  test("exports one namespace per file, in order, from any folder", () => {
+  test("exports one namespace per proto file in sorted order, including files in subfolders", () => {
     const text = entryModule(["metapb.proto", "grpc/health/v1/health.proto"], PIN);
     const health = 'export * as health from "./grpc/health/v1/health_pb.ts";';
     const metapb = 'export * as metapb from "./metapb_pb.ts";';
     assert.deepEqual(text.split("\n").filter((line) => line.startsWith("export")), [health, metapb]);
   });
 
-  test("names the pinned version in the module's documentation", () => {
+  test("includes the pinned version in the module's documentation", () => {
     assert.match(entryModule(["metapb.proto"], PIN), /follow kvproto `v1\.2\.3`/);
   });
 

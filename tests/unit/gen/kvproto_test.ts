@@ -89,11 +89,11 @@ describe("gen/ equals the pinned kvproto package", () => {
   const actual = describeAll();
 
   for (const part of ["files", "messages", "enums", "services"] as const) {
-    test(`the names of the ${part} are the same`, () => {
+    test(`the generated ${part} have the same names as in the golden file`, () => {
       assert.deepEqual(Object.keys(actual[part]).sort(), Object.keys(golden[part]).sort());
     });
 
-    test(`each of the ${part} has the same members`, () => {
+    test(`the generated ${part} have the same members as in the golden file`, () => {
       for (const [name, lines] of Object.entries(golden[part])) {
         assert.deepEqual(actual[part][name], lines, name);
       }
@@ -119,7 +119,7 @@ describe("gen/ equals the pinned kvproto package", () => {
     assert.ok(!Object.keys(golden.messages).some((name) => name.endsWith("NotifyTxnStatus")));
   });
 
-  test("the entry module names the pinned version", () => {
+  test("the entry module includes the pinned version", () => {
     const version = /^version (\S+)$/m.exec(read("PIN"))?.[1];
     assert.ok(version !== undefined);
     const entry = readFileSync(new URL("../../../gen/mod.ts", import.meta.url), "utf8");
@@ -133,7 +133,7 @@ describe("the exports of gen/", () => {
     return type.typeName.slice(type.file.proto.package.length + 1).replaceAll(".", "_");
   }
 
-  test("each export describes the type it is named after, and enum objects hold its values", () => {
+  test("each exported descriptor matches its name, and each enum object has the enum's values", () => {
     for (const { exports, file } of modules) {
       for (const type of nestedTypes(file)) {
         if (type.kind === "extension") continue;

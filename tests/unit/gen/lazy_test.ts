@@ -35,7 +35,7 @@ const KINDS = {
 
 describe("lazy descriptors", () => {
   for (const [kind, make] of Object.entries(KINDS)) {
-    test(`a lazy ${kind} has every field of the eager one, whichever is read first`, () => {
+    test(`a lazy ${kind} descriptor matches the eager one, regardless of which field is read first`, () => {
       const want = make(library);
       for (const field of Object.keys(want)) {
         const desc = make(lazy);
@@ -48,7 +48,7 @@ describe("lazy descriptors", () => {
     });
   }
 
-  test("work with create(), toBinary(), fromBinary() and registries", () => {
+  test("a lazy descriptor works with create(), toBinary(), fromBinary() and registries", () => {
     const file = lazy.fileDesc(DEFINITION);
     const schema = lazy.messageDesc(file, 0);
     const bytes = toBinary(schema, create(schema, { id: 7n } as object));

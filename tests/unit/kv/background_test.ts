@@ -20,7 +20,7 @@ async function prepareMessage(client: Client, value: string): Promise<() => Prom
   return () => txn.commit();
 }
 
-test("a local write wakes the watches and listeners of every handle", () =>
+test("a local write wakes the watches and queue listeners of every Kv handle on the client", () =>
   withKv(async ({ kv, client, sleep }) => {
     const seen = new Set<unknown>();
     const watching = kv.watch([["a"]]).pipeTo(
@@ -56,7 +56,7 @@ for (const server of ["store", "PD"]) {
     }));
 }
 
-test("an idle listener sends no requests, and still receives late commits and delayed messages", () =>
+test("an idle queue listener sends no requests, but still receives delayed messages and messages committed late", () =>
   withKv(async ({ kv, remote, client, sleep, cost }) => {
     const seen: unknown[] = [];
     const listening = kv.listenQueue((value) => void seen.push(value));
@@ -73,7 +73,7 @@ test("an idle listener sends no requests, and still receives late commits and de
     await listening;
   }));
 
-test("on stores that a feed could crash, polling finds late commits and then skips their tombstones", (t) =>
+test("on store versions where CDC is unsafe, polling finds messages committed late and then skips their tombstones", (t) =>
   withKv(async ({ kv, client, cluster, sleep }) => {
     const seen: unknown[] = [];
     const listening = kv.listenQueue((value) => void seen.push(value));
@@ -94,7 +94,7 @@ test("on stores that a feed could crash, polling finds late commits and then ski
     await listening;
   }, { storeVersion: "8.5.1" }));
 
-test("a message whose listeners never finish follows its backoff schedule", () =>
+test("a message whose handler never finishes is redelivered according to its backoff schedule", () =>
   withKv(async ({ kv, client, sleep }) => {
     await kv.enqueue("poison", { backoffSchedule: [1], keysIfUndelivered: [["dead"]] });
     let deliveries = 0;
@@ -126,7 +126,7 @@ test("a slow handler keeps its lease, and its exception is logged", () =>
     await listening;
   }));
 
-test("a listener whose client closes during a poll uses up no attempt", () =>
+test("closing the client during a poll does not consume a delivery attempt", () =>
   withKv(async ({ kv, client, remote, sleep }) => {
     await kv.enqueue("once", { backoffSchedule: [] });
     const closing = kv.listenQueue(() => assert.fail("delivered after close()"));
@@ -140,7 +140,7 @@ test("a listener whose client closes during a poll uses up no attempt", () =>
     assert.deepEqual(seen, ["once"]);
   }));
 
-test("a listener that closes during a poll uses up no attempt", () =>
+test("closing a listener during a poll does not consume a delivery attempt", () =>
   withKv(async ({ kv, remote }) => {
     await kv.enqueue("once", { backoffSchedule: [] });
     const closing = kv.listenQueue(() => assert.fail("delivered after close()"));

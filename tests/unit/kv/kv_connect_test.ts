@@ -86,7 +86,7 @@ test("invalid requests get the status codes that the protocol specifies", async 
       ["atomic_write", mutation(1, "a", bytes, 7)],
       ["atomic_write", mutation(8, "a", bytes)],
       ["atomic_write", mutation(1, "a")],
-      ["atomic_write", mutation(3, "a", bytes)], // a sum of bytes
+      ["atomic_write", mutation(3, "a", bytes)], // Invalid: a sum with a bytes operand.
       ["atomic_write", new Uint8Array([26, 2, 10, 0])],
     ] as const
   ) assert.equal((await call(handler, method, message))[0], 400, `${method} ${message.length}`);
@@ -150,7 +150,7 @@ test("the handler stops reading an oversized body, and never returns an endpoint
   assert.ok(pulls < 40, String(pulls));
 });
 
-test("the data endpoint resolves below the client's URL, also behind a proxy that changes the path", async () => {
+test("the data endpoint resolves relative to the client's URL, even behind a path-rewriting proxy", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
   const handler = createKvHandler(client, { accessToken: TOKEN });

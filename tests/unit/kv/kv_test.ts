@@ -53,7 +53,7 @@ test("watch() reports the latest state of its keys", async () => {
   const next = reader.read();
   await kv.atomic().set(["a"], 1).set(["b"], "x").commit();
   assert.deepEqual((await next).value?.map(({ value }) => value), [1, "x"]);
-  // Another client's write is not announced locally.
+  // A write by another client triggers no in-process notification.
   const late = reader.read();
   await using second = await connect(cluster);
   using remote = openKv(second, { sweepEveryMs: 0 });
@@ -84,7 +84,7 @@ test("KV entries are stored in the documented format", async () => {
   assert.match(hex(stored[2]?.value ?? new Uint8Array()), /^0003[0-9a-f]{16}07$/);
 });
 
-test("sums of numbers and bigints respect their bounds", () => {
+test("sum mutations on numbers and bigints respect their min and max bounds", () => {
   const sum = (before: unknown, by: unknown, bounds: object = {}): unknown =>
     unpackValue(applyAtomicOp(packValue(before), { type: "sum", value: packValue(by), ...bounds }));
   assert.equal(sum(1.5, 2), 3.5);

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Request counts, and merged writes under failures.
+// Request counts, and coalesced writes under failures.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -12,7 +12,7 @@ function hundred<T>(call: (i: number) => Promise<T>): Promise<T[]> {
   return Promise.all(Array.from({ length: 100 }, (_, i) => call(i)));
 }
 
-test("100 concurrent writes to one key take two transactions", () =>
+test("100 concurrent writes to one key are coalesced into two transactions", () =>
   withKv(async ({ kv, client, cost }) => {
     using twin = openKv(client, { sweepEveryMs: 0 });
     const requests = async (call: (i: number) => Promise<unknown>) => (await cost(() => hundred(call)))[1];
@@ -23,7 +23,7 @@ test("100 concurrent writes to one key take two transactions", () =>
     assert.equal(await requests((i) => kv.atomic().check(n).set(["other", i], i).commit()), 4);
   }));
 
-test("inserts, lists and eventual reads take one store request", () =>
+test("an insert, a list and an eventually consistent read each take one store request", () =>
   withKv(async ({ kv, remote, cost, sleep }) => {
     const fill = kv.atomic();
     for (let i = 0; i < 600; i++) fill.set([i], i);
@@ -44,7 +44,7 @@ test("inserts, lists and eventual reads take one store request", () =>
   }));
 
 for (const loss of ["dropReply", "dropRequest"] as const) {
-  test(`merged writes and inserts apply once when their commit is undetermined (${loss})`, () =>
+  test(`coalesced writes and inserts are applied exactly once after an undetermined commit (${loss})`, () =>
     withKv(async ({ kv, cluster }) => {
       const lose = () => cluster.faults.add({ method: "KvPrewrite", times: 4 }, fault[loss]());
       const first = kv.set(["n"], new KvU64(0n)).then(lose);
@@ -58,12 +58,12 @@ for (const loss of ["dropReply", "dropRequest"] as const) {
     }));
 }
 
-test("an unresolvable commit is undetermined only for the writes that it contains", () =>
+test("a commit with unknown status is reported as undetermined only to the writes that it contains", () =>
   withKv(async ({ client }) => {
     let state = "unknown";
     const transaction: Client["transaction"] = async (body, options) => {
       await client.transaction(body, options);
-      // As thrown by another copy of the package, after a hot reload.
+      // Simulate an error thrown by another copy of the package, as after a hot reload.
       const error = Object.setPrototypeOf(new UndeterminedError("No response"), Error.prototype);
       throw Object.assign(error, { resolve: () => Promise.resolve({ state }) });
     };
@@ -82,7 +82,7 @@ test("closing the client commits queued writes and rejects new ones", () =>
     assert.deepEqual((await remote.get(["n"])).value, new KvU64(100n));
   }));
 
-test("a limited list skips expired entries in both directions", () =>
+test("list() with a limit skips expired entries in both directions", () =>
   withKv(async ({ kv }) => {
     for (let i = 0; i < 9; i++) await kv.set([i], i, i % 4 === 0 ? {} : { expireIn: 0 });
     const list = (reverse: boolean) =>

@@ -51,7 +51,7 @@ const VIEWS = [
   new Int16Array([1, -2]),
 ];
 
-test("values round-trip", () => {
+test("encodeV8() and decodeV8() round-trip every supported type", () => {
   for (const [name, value] of Object.entries({ ...VALUES, views: VIEWS })) {
     assert.deepEqual(decodeV8(encodeV8(value)), value, name);
   }

@@ -16,7 +16,7 @@ import { withKv } from "./fixture.ts";
 
 const AES = { name: "AES-GCM", length: 128 };
 
-test("blobs, files, DOM exceptions and secret keys round-trip, in call order", async () => {
+test("blobs, files, DOM exceptions and secret keys round-trip, and their writes apply in call order", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
   using kv = openKv(client, { sweepEveryMs: 0 });
@@ -35,7 +35,7 @@ test("blobs, files, DOM exceptions and secret keys round-trip, in call order", a
   assert.equal((await kv.get(["a"])).value, 2);
 });
 
-test("objects with hidden state are rejected instead of stored empty", async () => {
+test("objects with internal slots are rejected instead of being stored as empty objects", async () => {
   const values = [
     ...[
       new URL("http://a"),
@@ -56,7 +56,7 @@ test("objects with hidden state are rejected instead of stored empty", async () 
   for (const [i, value] of values.entries()) assert.throws(() => encodeV8({ value }, []), TypeError, `${i}`);
 });
 
-test("values of other realms, tagged objects and Buffers are stored like plain ones", () => {
+test("cross-realm values, objects with a toStringTag and Buffers are stored like their plain equivalents", () => {
   const source = "[new Date(1), new Map([[1, {}]]), new Set([2]), /a/g, new Uint16Array(2), Object(1n)]";
   assert.deepEqual(encodeV8(vm.runInNewContext(source)), encodeV8(vm.runInThisContext(source)));
   class Tagged {
@@ -86,7 +86,7 @@ test("a write is unaffected by later changes to its arguments", () =>
     assert.deepEqual(entries, [[[Uint8Array.of(1)], Uint8Array.of(1)]]);
   }));
 
-test("current and whole-key cursors resume at the same entry, even if keys repeat the prefix", () =>
+test("current cursors and legacy full-key cursors resume at the same entry, even if keys repeat the prefix", () =>
   withKv(async ({ kv }) => {
     const keys = [["a"], ["a", new Uint8Array(6).fill(251)], ["a", "a"], ["a", "a", "z"], ["a", "b"], [
       "a",

@@ -223,7 +223,7 @@ const ROWS: readonly (readonly [string, readonly ClientEvent[], readonly string[
     ["tikv.client.region.without_replica", "tikv.client.request.retries", "tikv.client.stale_read.results"],
   ],
   [
-    "[OBS-027] [OBS-036] [PD-082] timestamps",
+    "[OBS-027] [OBS-036] [PD-082] TSO requests and read timestamp validations",
     [
       { type: "timestamps", address: "pd:2379", durationMs: 2, waitsMs: [2, 3] },
       { type: "timestamp-check", operation: "snapshot" },

@@ -103,7 +103,7 @@ test("label values are escaped, and names invalid in Prometheus are rejected", (
   assert.throws(() => createMetrics({ prefx: "a" } as never), /did you mean|prefix/);
 });
 
-test("a common label is rejected if a metric has a label of that name", () => {
+test("a constant label is rejected if its name collides with a metric's label", () => {
   for (const name of ["store", "type", "scope", "resource_group", "le", "quantile"]) {
     assert.throws(() => createMetrics({ labels: { [name]: "berlin" } }), {
       name: "RangeError",

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Logger libraries are detected by shape, and each is called in its own convention.
+// Logger libraries are detected by duck typing, and each is called with its own argument order.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -73,7 +73,7 @@ test("@std/log, which prints only the message, receives the details inside it", 
   }
 });
 
-test("LogTape gets a template that shows all details", () => {
+test("LogTape receives a message template that renders all details", () => {
   assert.deepEqual(linesOf({ getChild: method }), [
     ["debug", "tikv: retrying raw.get in 2 ms: regionMiss {*}", RETRY_DETAILS],
     ["warn", "tikv: Cannot {{do}} it {*}", WARNING_DETAILS],

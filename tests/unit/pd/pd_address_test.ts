@@ -25,7 +25,7 @@ test("parsePdAddresses() accepts URLs, host:port pairs and lists", () => {
   }
 });
 
-test("parsePdAddresses() rejects invalid addresses with the reason", () => {
+test("parsePdAddresses() rejects invalid addresses with an error that includes the reason", () => {
   const rows: [unknown, RegExp][] = [
     [[], /empty/],
     ["", /expected host:port/],

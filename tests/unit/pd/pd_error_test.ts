@@ -79,7 +79,7 @@ test("[PD-035] each gRPC status maps to a retry action", () => {
   assert.equal(actionOf(new Error("what")), "fail");
 });
 
-test("[PD-035] [TRAP-48] PD's messages are matched only in errors with the code UNKNOWN", () => {
+test("[PD-035] [TRAP-48] PD error messages are matched only if the error code is UNKNOWN", () => {
   for (
     const text of [
       "no leader",
@@ -154,7 +154,7 @@ test("[PD-015] a callee ID mismatch is retried, not treated as a cluster ID mism
   }
 });
 
-test("[PD-007] FAILED_PRECONDITION from PD is a cluster ID mismatch", () => {
+test("[PD-007] FAILED_PRECONDITION from PD maps to a cluster ID mismatch error", () => {
   const mismatch = withPdKind(status(GRPC.FAILED_PRECONDITION, "mismatch cluster id, need 1 but got 2"));
   assert.ok(TikvError.is(mismatch));
   assert.equal(mismatch.kind, "cluster-mismatch");

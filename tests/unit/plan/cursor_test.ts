@@ -27,7 +27,7 @@ test("a forged cursor outside the range is rejected", () => {
   }
 });
 
-test("resuming after the empty key leaves nothing in reverse, and all other keys forward", () => {
+test("resuming after the empty key yields an empty range in reverse, and all other keys in a forward scan", () => {
   const back = remainingRange(ROOT_CODING, {}, { after: "", reverse: true }).rest;
   assert.deepEqual(back, { start: Uint8Array.of(0), end: Uint8Array.of(0) });
   const on = remainingRange(ROOT_CODING, {}, { after: "", reverse: false }).rest;

@@ -34,7 +34,7 @@ test("runShards() does not fork the operation for zero or one shard", async () =
   assert.deepEqual(seen, ["a", true, "b", true]);
 });
 
-test("[RAW-021] runShards() runs the shards that replace a stale one", async () => {
+test("[RAW-021] runShards() runs the replacement shards of a shard whose region is stale", async () => {
   const done: string[] = [];
   await runShards(["a", "b"], (shard) => {
     if (shard === "a") return Promise.resolve(["a1", "a2"]);
@@ -84,7 +84,7 @@ test("runShards() throws the first failure, even if it leaves a cancelled shard 
   assert.equal(error.kind, "unsupported");
 });
 
-test("runShards() is undetermined if any shard is undetermined at the deadline", async () => {
+test("runShards() fails with an undetermined error if any shard is undetermined at the deadline", async () => {
   const clock = new ManualClock();
   const operation = operationOn(clock, { timeoutMs: 100 });
   const work = async (shard: string, child: Operation): Promise<undefined> => {
@@ -117,7 +117,7 @@ test("runShards() cancels every shard on abort and rethrows the reason", async (
   assert.equal(ended, 2);
 });
 
-test("[BO-006] runShards() backs off per shard and charges the longest total to the operation", async () => {
+test("[BO-006] runShards() backs off per shard and adds the longest total backoff to the operation", async () => {
   const clock = new ManualClock();
   const operation = operationOn(clock);
   await clock.run(runShards([1, 2, 3], async (shard, child) => {

@@ -112,7 +112,7 @@ test("[RAW-013] a reverse scan starts at the end of a bounded or unbounded range
   assert.deepEqual(table.requests.map(({ range }) => range), ["b-d"]);
 });
 
-test("[RAW-012] a scan requests only the rest of its limit and sends no extra request", async () => {
+test("[RAW-012] a scan requests only the remaining limit and sends no extra request", async () => {
   const table = tableOf({ boundaries: ["k00005"], keys: keysOf(10) });
   assert.deepEqual((await drain(table.scan({ limit: 7 }))).length, 7);
   assert.deepEqual(table.requests.map(({ limit }) => limit), [7, 2]);
@@ -147,7 +147,7 @@ test("an oversized page is retried with half the limit, which caps later pages",
   assert.deepEqual(table.requests.map(({ limit }) => limit), [256, 128, 64, 64, 64, 64, 64]);
 });
 
-test("a single entry that is too large ends the scan with that error", async () => {
+test("a scan fails with a too-large error if a single entry exceeds the response limit", async () => {
   const table = tableOf({ keys: keysOf(3) });
   const load = (): Promise<Entry[]> =>
     Promise.reject(new TikvError("too-large", "the response is too large"));
@@ -196,14 +196,14 @@ test("exiting a scan early cancels the prefetch", async () => {
   assert.equal(clock.pendingTimers, 0);
 });
 
-test("next() during a read throws, instead of ending the scan early", async () => {
+test("next() throws if a read is in flight, instead of ending the scan early", async () => {
   const pages = tableOf({ keys: keysOf(3) }).scan({ timing: "on-demand", batchSize: 2 });
   const first = pages.next();
   assert.throws(() => pages.next(), /still being read/);
   assert.deepEqual([(await first).value?.length, (await pages.next()).value?.length], [2, 1]);
 });
 
-test("return() waits for the read in flight and starts no other", async () => {
+test("return() waits for the in-flight read and does not start another", async () => {
   for (const page of [[], [{ key: new Uint8Array(1), value: new Uint8Array(1) }]]) {
     const table = tableOf({ keys: [] });
     table.regions.splitAt(["m"]);
@@ -221,7 +221,7 @@ test("return() waits for the read in flight and starts no other", async () => {
   }
 });
 
-test("a page read from another Worker request fails and is reported with its operation", async () => {
+test("scanning from a different Cloudflare Workers request fails with a misuse error that includes the operation name", async () => {
   const scopeError = new TikvError("misuse", "Cannot use a client of another request");
   const running = new InFlightCalls();
   running.assertInScope = () => {

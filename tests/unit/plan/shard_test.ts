@@ -27,7 +27,7 @@ test("[RAW-020] batchByCount() never exceeds the limit", () => {
   assert.deepEqual(sizes, [512, 512, 1]);
 });
 
-test("[RAW-020] batchByBytes() splits before the item that exceeds the limit, and isolates an oversized item", () => {
+test("[RAW-020] batchByBytes() splits before the item that exceeds the limit, and puts an oversized item in its own batch", () => {
   const size = (item: number): number => item;
   assert.deepEqual(batchByBytes([5, 5, 5, 5], size, 10), [[5, 5], [5, 5]]);
   assert.deepEqual(batchByBytes([9, 9, 1, 9], size, 10), [[9], [9, 1], [9]]);
@@ -35,7 +35,7 @@ test("[RAW-020] batchByBytes() splits before the item that exceeds the limit, an
   assert.deepEqual(batchByBytes([], size, 10), []);
 });
 
-test("shardRange() splits at region boundaries and leaves the unlocated remainder as one shard", async () => {
+test("shardRange() splits at region boundaries and returns the range beyond the located regions as one shard", async () => {
   const regions = new FakeRegions(["b", "d", "f"], () => reply);
   const shards = await shardRange(rangeOf("a", "e"), regions, operationOn());
   assert.deepEqual(shards.map(({ range }) => shown(range)), ["a-b", "b-d", "d-e"]);
@@ -101,7 +101,7 @@ test("[RAW-011] sendRange() clamps the range to each region instead of relying o
   assert.deepEqual(sent, ["a-b", "b-d", "d-"]);
 });
 
-test("[RAW-011] sendRange() locates a long range in windows and reshards a stale shard", async () => {
+test("[RAW-011] sendRange() locates the regions of a long range in batches and splits a shard again if its region is stale", async () => {
   let isStale = true;
   const regions = new FakeRegions(["b", "d", "f", "h"], ({ region }) => {
     if (utf8Decode(region.start) !== "d" || !isStale) return reply;

@@ -12,7 +12,7 @@ type Bad = never;
 
 const INVALID_CALLS: readonly [what: string, expected: ErrorConstructor, call: (raw: Raw) => unknown][] = [
   ["a number as a key", TypeError, (raw) => raw.get(5 as Bad)],
-  ["no key", TypeError, (raw) => raw.get(undefined as Bad)],
+  ["an undefined key", TypeError, (raw) => raw.get(undefined as Bad)],
   ["null as a value", TypeError, (raw) => raw.put("k", null as Bad)],
   ["a lone surrogate", TypeError, (raw) => raw.put("\ud800", "v")],
   ["an unknown option", TypeError, (raw) => raw.get("k", { timeout: 5 } as Bad)],
@@ -20,16 +20,16 @@ const INVALID_CALLS: readonly [what: string, expected: ErrorConstructor, call: (
   ["a TTL for a read", TypeError, (raw) => raw.get("k", { ttlSeconds: 5 } as Bad)],
   ["a string as a timeout", TypeError, (raw) => raw.get("k", { timeoutMs: "5" } as Bad)],
   ["a timeout of 0", RangeError, (raw) => raw.get("k", { timeoutMs: 0 })],
-  ["a timeout below 0", RangeError, (raw) => raw.delete("k", { timeoutMs: -1 })],
+  ["a negative timeout", RangeError, (raw) => raw.delete("k", { timeoutMs: -1 })],
   ["a timeout that is NaN", RangeError, (raw) => raw.put("k", "v", { timeoutMs: NaN })],
   ["an infinite timeout", RangeError, (raw) => raw.get("k", { timeoutMs: Infinity })],
   ["an invalid signal", TypeError, (raw) => raw.get("k", { signal: {} as Bad })],
-  ["a TTL below 0", RangeError, (raw) => raw.put("k", "v", { ttlSeconds: -1 })],
+  ["a negative TTL", RangeError, (raw) => raw.put("k", "v", { ttlSeconds: -1 })],
   ["a TTL that is NaN", RangeError, (raw) => raw.put("k", "v", { ttlSeconds: NaN })],
-  ["a TTL with a fraction", RangeError, (raw) => raw.put("k", "v", { ttlSeconds: 1.5 })],
+  ["a fractional TTL", RangeError, (raw) => raw.put("k", "v", { ttlSeconds: 1.5 })],
   ["a string as a TTL", TypeError, (raw) => raw.put("k", "v", { ttlSeconds: "60" as Bad })],
   [
-    "a TTL of an entry below 0",
+    "a negative TTL in a batch entry",
     RangeError,
     (raw) => raw.batchPut([{ key: "k", value: "v", ttlSeconds: -5 }]),
   ],
@@ -53,25 +53,37 @@ const INVALID_CALLS: readonly [what: string, expected: ErrorConstructor, call: (
   ["a range with an unknown field", TypeError, (raw) => raw.deleteRange({ from: "a" } as Bad)],
   ["a prefix that is undefined", TypeError, (raw) => raw.deletePrefix(undefined as Bad)],
   ["a prefix with bounds", TypeError, (raw) => raw.scan({ prefix: "a", end: "b" } as Bad)],
-  ["no range", TypeError, (raw) => raw.scan(undefined as Bad)],
+  ["an undefined range", TypeError, (raw) => raw.scan(undefined as Bad)],
   ["a limit of 0", RangeError, (raw) => raw.scan({}, { limit: 0 })],
-  ["a limit below 0", RangeError, (raw) => raw.scan({}, { limit: -1 })],
+  ["a negative limit", RangeError, (raw) => raw.scan({}, { limit: -1 })],
   ["a limit that is NaN", RangeError, (raw) => raw.scan({}, { limit: NaN })],
-  ["a limit with a fraction", RangeError, (raw) => raw.scan({}, { limit: 2.5 })],
+  ["a fractional limit", RangeError, (raw) => raw.scan({}, { limit: 2.5 })],
   ["a limit as a bigint", TypeError, (raw) => raw.scan({}, { limit: 10n as Bad })],
   ["a batch size of 0", RangeError, (raw) => raw.scan({}, { batchSize: 0 })],
-  ["a string as reverse", TypeError, (raw) => raw.scanKeys({}, { reverse: "yes" as Bad })],
+  ["a string as the reverse option", TypeError, (raw) => raw.scanKeys({}, { reverse: "yes" as Bad })],
   ["a scan with an invalid signal", TypeError, (raw) => raw.scan({}, { signal: 5 as Bad })],
   ["a scan with a timeout of 0", RangeError, (raw) => raw.scan({}, { timeoutMs: 0 })],
   ["batchScan without eachLimit", TypeError, (raw) => raw.batchScan([{}], {} as Bad)],
   ["batchScan with eachLimit 0", RangeError, (raw) => raw.batchScan([{}], { eachLimit: 0 })],
-  ["a swap without expect", TypeError, (raw) => raw.atomic().compareAndSwap("k", { value: "v" } as Bad)],
-  ["a swap without value", TypeError, (raw) => raw.atomic().compareAndSwap("k", { expect: null } as Bad)],
-  ["a swap with a bad TTL", RangeError, (raw) => raw.atomic().putIfAbsent("k", "v", { ttlSeconds: -1 })],
+  [
+    "compareAndSwap() without expect",
+    TypeError,
+    (raw) => raw.atomic().compareAndSwap("k", { value: "v" } as Bad),
+  ],
+  [
+    "compareAndSwap() without a value",
+    TypeError,
+    (raw) => raw.atomic().compareAndSwap("k", { expect: null } as Bad),
+  ],
+  [
+    "putIfAbsent() with a negative TTL",
+    RangeError,
+    (raw) => raw.atomic().putIfAbsent("k", "v", { ttlSeconds: -1 }),
+  ],
   ["an invalid codec", TypeError, (raw) => raw.sub("p/", { key: "utf8" as Bad })],
-  ["codecs under a wrong name", TypeError, (raw) => raw.sub("p/", { keys: utf8 } as Bad)],
-  ["a number as a prefix of a view", TypeError, (raw) => raw.sub(5 as Bad)],
-  ["a view option that is unknown", TypeError, (raw) => raw.with({ cf: "write" } as Bad)],
+  ["a misspelled codec option", TypeError, (raw) => raw.sub("p/", { keys: utf8 } as Bad)],
+  ["a number as a view prefix", TypeError, (raw) => raw.sub(5 as Bad)],
+  ["an unknown view option", TypeError, (raw) => raw.with({ cf: "write" } as Bad)],
   ["a non-string column family", TypeError, (raw) => raw.columnFamily(5 as Bad)],
   [
     "a value that JSON cannot encode",
@@ -86,7 +98,7 @@ const INVALID_CALLS: readonly [what: string, expected: ErrorConstructor, call: (
 ];
 
 for (const [what, expected, call] of INVALID_CALLS) {
-  test(`raw rejects ${what}`, async () => {
+  test(`the raw API rejects ${what}`, async () => {
     const { raw, regions, clock } = fakeStore();
     await assert.rejects(async () => await call(raw), expected);
     assert.equal(regions.sent.length, 0);
@@ -107,7 +119,7 @@ test("async methods reject instead of throwing synchronously", async () => {
   await Promise.all(results.map((result) => assert.rejects(result, TypeError)));
 });
 
-test("an oversized key or entry fails with too-large and is not sent", async () => {
+test("an oversized key or entry fails with a too-large error and is not sent", async () => {
   const { raw, regions } = fakeStore({ client: { maxKeyBytes: 8, maxEntryBytes: 16 } });
   const isTooLarge = (error: unknown): boolean => TikvError.is(error) && error.kind === "too-large";
   await assert.rejects(raw.get("123456789"), isTooLarge);

@@ -149,7 +149,7 @@ test("[RAW-026] [RAW-027] batchScan() reads the first entries of each range, in 
   assert.deepEqual(keys.map((list) => list.map(text)), [["c1", "b1", "a3"], ["a3", "a2", "a1"]]);
 });
 
-test("[RAW-016] compareAndSwap() expects a value or absence, and returns the previous value", async () => {
+test("[RAW-016] compareAndSwap() compares against a value or a missing key, and returns the previous value", async () => {
   const { raw, bodiesOf } = fakeStore();
   const atomic = raw.atomic();
   assert.deepEqual(await atomic.compareAndSwap("k", { expect: null, value: "1", ttlSeconds: 9 }), {
@@ -186,7 +186,7 @@ test("[RAW-017] only writes of an atomic view set forCas", async () => {
   assert.equal("compareAndSwap" in raw, false);
 });
 
-test("[RAW-018] columnFamily() sends the name with every request", async () => {
+test("[RAW-018] columnFamily() sends the column family name with every request", async () => {
   const { raw, regions } = fakeStore({ client: { apiVersion: "v1ttl" } });
   const view = raw.columnFamily("write");
   await view.get("k");
@@ -232,7 +232,7 @@ test("[RAW-011] deletePrefix() deletes exactly the prefix range, and an empty ra
   ]);
 });
 
-test("[RAW-027] coprocessor() sends each region its share of the ranges", async () => {
+test("[RAW-027] coprocessor() sends each region only the subranges that it contains", async () => {
   const { raw, bodiesOf } = fakeStore({
     splitKeys: ["m"],
     respond: ({ body }) => ({ error: "", data: (body as { data: Uint8Array }).data }),
