@@ -35,7 +35,7 @@ interface Server extends AsyncDisposable {
   kill(): void;
 }
 
-/** Runs the command, with a limit on file sizes in blocks of 512 bytes. */
+/** Starts `tikv playground`, with a file size limit in 512-byte blocks. */
 async function serve(
   runtime: typeof RUNTIMES[number],
   dataDir: string,
@@ -91,7 +91,7 @@ function slotValue(write: number): Uint8Array {
   return value;
 }
 
-/** Each function makes one write and records its acknowledgment. */
+/** Returns the writers. Each call of a writer performs one write and records it once it is acknowledged. */
 function writers(client: Client, ledger: Ledger, signal: AbortSignal): (() => Promise<void>)[] {
   return [
     ...PROTOCOLS.map((commit, writer) => async () => {
@@ -119,7 +119,7 @@ function writers(client: Client, ledger: Ledger, signal: AbortSignal): (() => Pr
   ];
 }
 
-/** Checks every acknowledged write. Each writer may have one more, which was in flight. */
+/** Checks that every acknowledged write is stored. Each writer's in-flight write may be stored too. */
 async function verify(client: Client, ledger: Ledger): Promise<void> {
   const settle = (found: number, acknowledged: number): number => {
     assert.ok(found === acknowledged || found === acknowledged + 1, `${found} of ${acknowledged} writes`);
@@ -151,7 +151,7 @@ async function verify(client: Client, ledger: Ledger): Promise<void> {
   ledger.storageWrites = settle(counter, ledger.storageWrites);
 }
 
-test(`no acknowledged write is lost in ${KILLS} kills (seed ${SEED})`, async (t) => {
+test(`no acknowledged write is lost when the playground is killed ${KILLS} times (seed ${SEED})`, async (t) => {
   await using file = await temporaryFiles();
   const dataDir = file("data");
   const temporary = join(dataDir, "playground.wal.tmp");
@@ -162,7 +162,7 @@ test(`no acknowledged write is lost in ${KILLS} kills (seed ${SEED})`, async (t)
     const runtime = RUNTIMES[kills % RUNTIMES.length] ?? "deno";
     await using server = await serve(runtime, dataDir);
     if (kills % 10 === 9) {
-      // Kill it during startup or recovery.
+      // Kill the server during startup or recovery.
       await new Promise<void>((resolve) => systemClock.timer(random.int(1_000), resolve));
       continue;
     }
@@ -199,7 +199,7 @@ test(`no acknowledged write is lost in ${KILLS} kills (seed ${SEED})`, async (t)
 });
 
 for (const runtime of RUNTIMES) {
-  test(`a full disk stops the command and loses no acknowledged write (${runtime})`, async () => {
+  test(`the playground exits on a full disk without losing an acknowledged write (${runtime})`, async () => {
     await using file = await temporaryFiles();
     const dataDir = file("data");
     await using server = await serve(runtime, dataDir, "4000");

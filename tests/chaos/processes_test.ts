@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-// A client process in each runtime works on servers that are killed, frozen and gracefully restarted. The servers
-// are the Go test servers, or the TiKV binaries that `deno task cluster test` passes in TIKV_CHAOS_SPEC.
+// A client process in each runtime sends requests while servers are killed, frozen and gracefully restarted.
+// The servers are the Go test servers, or the TiKV binaries that `deno task cluster test` passes in
+// TIKV_CHAOS_SPEC.
 
 import assert from "node:assert/strict";
 import { env } from "node:process";
@@ -38,7 +39,10 @@ async function untilCalls(
   console.log(`calls ${what} ${when}: ${Date.now() - since} ms`);
 }
 
-/** Fails if a write was undetermined although it neither timed out nor overlapped a loss of responses. */
+/**
+ * Fails if a write was undetermined although it neither timed out nor overlapped a fault that can lose
+ * responses.
+ */
 function checkOutcomes({ name, calls }: Worker, losses: readonly { from: number; to: number }[]): void {
   const byOutcome = Map.groupBy(calls, ({ outcome }) => outcome);
   console.log(name, [...byOutcome].map(([outcome, { length }]) => `${outcome}: ${length}`).join(", "));
@@ -104,8 +108,8 @@ test(
         const hasUndetermined = workers.some(({ calls }) =>
           calls.some(({ outcome }) => outcome === "undetermined")
         );
-        // A raw write to a frozen store is always undetermined; a transaction only if the fault hits its
-        // commit.
+        // A raw write to a frozen store is always undetermined. A transaction is undetermined only if the
+        // fault hits its commit.
         assert.ok(hasUndetermined || apiVersion !== "v2", "the frozen stores left no write undetermined");
         assert.equal(await totalBalance(client), TOTAL);
         assert.deepEqual(cluster.crashes(), []);

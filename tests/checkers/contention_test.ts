@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-// Several clients and client-go increment pairs of hot keys, and the MVCC history shows that no update was lost or
-// applied in part. It runs on a playground, or on the cluster in TIKV_CLUSTER_DIR while stores are killed.
+// Several clients and client-go increment pairs of hot keys, and the MVCC history shows that no update was
+// lost or partially applied. Runs on a playground, or on the cluster in TIKV_CLUSTER_DIR while stores are
+// killed.
 
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
@@ -22,7 +23,7 @@ const cluster = env.TIKV_CLUSTER_DIR ? new LocalCluster(env.TIKV_CLUSTER_DIR) : 
 const KEYS = ["a", "b", "c", "d", "w", "x", "y", "z"];
 const CALLS = cluster === undefined ? 60 : Number(env.TIKV_TRANSACTIONS ?? 600);
 
-test("hot keys shared with client-go writers lose no update", options, async () => {
+test("no update is lost when this client and client-go increment the same hot keys", options, async () => {
   await using playground = cluster ? undefined : await Playground.start({ dataMode: "txn", ports: {} });
   const addresses = cluster?.pdAddresses ?? playground?.pdAddresses ?? [];
   const open = (): Promise<Client> => connect(addresses, { dataMode: "txn", timeoutMs: 120_000 });
@@ -84,7 +85,7 @@ test("hot keys shared with client-go writers lose no update", options, async () 
     cluster && kill(cluster),
   ]);
 
-  // Locking resolves the remaining locks, which a read may bypass.
+  // A locking read resolves the remaining locks, whereas a snapshot read may bypass them.
   await using txn = await first.begin({ mode: "pessimistic" });
   const values = await txn.sub(prefix, CODECS).batchGetForUpdate(KEYS);
   const commits = new Map<bigint, (bigint | undefined)[]>();

@@ -72,16 +72,20 @@ test("simulated serializable transactions have no anomaly", options, async () =>
   assert.ok(results.committed > calls / 10);
 });
 
-test("both checkers find anomalies in the same simulation under snapshot isolation", options, async () => {
-  await using elle = new Elle(path);
-  const results = new CheckerResults();
-  for (let seed = 2; seed < 12 && !results.byElle.includes("G2-item"); seed++) {
-    await results.add(elle, await simulateMixed(seed, "snapshot"));
-  }
-  console.log(`snapshot isolation: ${results}`);
-  results.assertBothFind();
-  assert.ok(results.byElle.includes("G2-item"), "Elle finds write skew");
-});
+test(
+  "Elle and the replay checker both find serializability anomalies in a simulation under snapshot isolation",
+  options,
+  async () => {
+    await using elle = new Elle(path);
+    const results = new CheckerResults();
+    for (let seed = 2; seed < 12 && !results.byElle.includes("G2-item"); seed++) {
+      await results.add(elle, await simulateMixed(seed, "snapshot"));
+    }
+    console.log(`snapshot isolation: ${results}`);
+    results.assertBothFind();
+    assert.ok(results.byElle.includes("G2-item"), "Elle finds write skew");
+  },
+);
 
 if (folder) {
   test(
@@ -94,14 +98,18 @@ if (folder) {
     },
   );
 
-  test("both checkers find anomalies on the cluster under snapshot isolation", options, async () => {
-    (await runOnCluster(new LocalCluster(folder), "snapshot", 2 * ROUND)).assertBothFind();
-  });
+  test(
+    "Elle and the replay checker both find serializability anomalies on a real cluster under snapshot isolation",
+    options,
+    async () => {
+      (await runOnCluster(new LocalCluster(folder), "snapshot", 2 * ROUND)).assertBothFind();
+    },
+  );
 }
 
 /**
- * Runs rounds on new keys. Leaders move in each, and every fourth also kills a store and merges regions. Every
- * second round has many workers on two clients.
+ * Runs the workload in rounds, each on new keys. Every round transfers leaders; one in four kills a store,
+ * and one in four merges regions. Every second round uses hot keys and many workers on two clients.
  */
 async function runOnCluster(
   cluster: LocalCluster,

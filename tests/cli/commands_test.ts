@@ -11,7 +11,7 @@ import { VERSION } from "../../src/version.ts";
 import { CLI_REFERENCE, cliReference } from "../../tools/reference/commands_page.ts";
 import { tikvOk } from "../helpers/command_line.ts";
 
-test("every command has its own help, with its options and valid examples", async () => {
+test("every command has a help text that lists its options and valid examples", async () => {
   for (const [name, { options, examples }] of Object.entries(COMMANDS)) {
     const help = await tikvOk(...name.split(" "), "--help");
     assert.ok(help.startsWith(`Usage: tikv ${name} `), help);

@@ -27,7 +27,7 @@ const SECTIONS: Readonly<Record<string, (fixture: Fixture) => Promise<unknown>>>
       for (let at = 0; at < 100; at++) txn.put(`job/${at}`, "waits");
     }),
   "Monitoring": () => Promise.resolve(),
-  // Running GC first spares the examples the wait for safe point propagation.
+  // Run GC first, so that the examples do not wait for safe point propagation.
   "Garbage collection": async ({ client }) => client.gc(await client.pd.timestamp(), { waitMs: 0 }),
 };
 

@@ -15,7 +15,7 @@ interface Diagnosis {
   readonly code: number;
   /** The failed checks, in order. */
   readonly bad: readonly string[];
-  /** Deduplicated. */
+  /** The advice of all checks, without duplicates. */
   readonly advice: readonly string[];
 }
 
@@ -50,7 +50,7 @@ async function withServer(server: Server, work: (address: string) => Promise<voi
   }
 }
 
-test("doctor identifies a store, an HTTP server or a silent port given as the PD address", async () => {
+test("doctor diagnoses a PD address that points to a store, an HTTP server or an unresponsive port", async () => {
   await using cluster = await Playground.start({ ports: {} });
   const [pd = ""] = cluster.pdAddresses;
   const store = cluster.stores()[0]?.address ?? "";
@@ -196,7 +196,7 @@ test("doctor distinguishes the causes of TLS failures", async () => {
   );
 });
 
-test("doctor finds a raw region boundary next to transactional data", async () => {
+test("doctor reports a region boundary at a raw key next to transactional data", async () => {
   for (const key of ["user/ada", "user/zoe", undefined]) {
     await using cluster = await Playground.start({ stores: 1, ports: {} });
     const [pd = ""] = cluster.pdAddresses;

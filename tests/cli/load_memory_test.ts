@@ -35,7 +35,7 @@ const CASES: Readonly<Record<string, readonly [script: string, output: RegExp]>>
 };
 
 for (const [name, [script, output]] of Object.entries(CASES)) {
-  test(`a heap of 64 MB is enough for ${name}`, async () => {
+  test(`the CLI handles ${name} within a 64 MB heap`, async () => {
     await using cluster = await Playground.start({ stores: 1, ports: {} });
     const { out, err } = await shell(
       cluster,

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Runs the commands of the guides, with other ports: on the playground, or on the cluster of TIKV_CLUSTER_DIR.
+// Runs the commands of the guides with their ports replaced, on the playground or on the cluster in
+// TIKV_CLUSTER_DIR.
 
 import assert from "node:assert/strict";
 import { mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
@@ -37,7 +38,7 @@ test(
       "mkdir second; cd second",
       await blocksOf("backup.md", "sh"),
     ].join("\n");
-    // Inside the checkout, where the package can import itself by name.
+    // The folder must be inside the checkout, so that the example can import the package by name.
     await mkdir(CACHE_DIR, { recursive: true });
     const folder = await mkdtemp(join(CACHE_DIR, "guide-"));
     try {

@@ -14,7 +14,7 @@ for (const [version, files] of [[1, 5], [2, 11]]) {
   const FIXTURE = fileURLToPath(new URL(`backup_${version}/`, import.meta.url));
 
   test(
-    `a backup of format version ${version} verifies, and restores each recorded state`,
+    `a backup of format version ${version} passes verification and restores each recorded state`,
     { timeout: 120_000 },
     async () => {
       const states = Object.entries(JSON.parse(readFileSync(`${FIXTURE}states.json`, "utf8")));

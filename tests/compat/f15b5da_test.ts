@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Files that f15b5da wrote; see README.md.
+// Files written by commit f15b5da; see README.md.
 
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
@@ -32,7 +32,7 @@ async function assertRawEntries({ raw }: Client): Promise<void> {
   assert.equal(await raw.ttl("raw/forever"), Infinity);
 }
 
-test("f15b5da: a backup verifies, and restores each recorded state", SLOW, async () => {
+test("f15b5da: a backup passes verification and restores each recorded state", SLOW, async () => {
   assert.equal(STATES.length, 3);
   await tikvOk("backup", "verify", fixture("backup"));
   await using world = await emptyWorld({ ports: {} });
@@ -50,28 +50,32 @@ test("f15b5da: a backup verifies, and restores each recorded state", SLOW, async
   }
 });
 
-test("f15b5da: an API V1 data directory has every version, and its backup resumes", SLOW, async () => {
-  await using file = await temporaryFiles();
-  for (const name of ["playground_v1", "backup"]) await cp(fixture(name), file(name), { recursive: true });
-  await using source = await Playground.start({ dataDir: file("playground_v1"), ports: {} });
-  await using client = await connect(source, { mode: "txn", timeoutMs: 60_000 });
-  for (const [ts, state] of STATES) assert.deepEqual(await stateOf(client, BigInt(ts) as Timestamp), state);
-  await client.transaction((txn) => txn.put("file/new", "1"));
-  await tikvOk("--pd", source.pdAddresses.join(), "backup", file("backup"), "--once");
-  await using target = await emptyWorld({ ports: {} });
-  const restore = [
-    "--pd",
-    target.cluster.pdAddresses.join(),
-    "restore",
-    file("backup"),
-    "--replace",
-    "--until",
-  ];
-  for (const [until, state] of [...STATES, ["latest", await stateOf(client)] as const]) {
-    await tikvOk(...restore, until);
-    assert.deepEqual(await stateOf(target.client), state, until);
-  }
-});
+test(
+  "f15b5da: an API V1 data directory keeps every MVCC version, and its backup can be resumed",
+  SLOW,
+  async () => {
+    await using file = await temporaryFiles();
+    for (const name of ["playground_v1", "backup"]) await cp(fixture(name), file(name), { recursive: true });
+    await using source = await Playground.start({ dataDir: file("playground_v1"), ports: {} });
+    await using client = await connect(source, { mode: "txn", timeoutMs: 60_000 });
+    for (const [ts, state] of STATES) assert.deepEqual(await stateOf(client, BigInt(ts) as Timestamp), state);
+    await client.transaction((txn) => txn.put("file/new", "1"));
+    await tikvOk("--pd", source.pdAddresses.join(), "backup", file("backup"), "--once");
+    await using target = await emptyWorld({ ports: {} });
+    const restore = [
+      "--pd",
+      target.cluster.pdAddresses.join(),
+      "restore",
+      file("backup"),
+      "--replace",
+      "--until",
+    ];
+    for (const [until, state] of [...STATES, ["latest", await stateOf(client)] as const]) {
+      await tikvOk(...restore, until);
+      assert.deepEqual(await stateOf(target.client), state, until);
+    }
+  },
+);
 
 test("f15b5da: an API V2 data directory opens with all its data", SLOW, async () => {
   await using file = await temporaryFiles();

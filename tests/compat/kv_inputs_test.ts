@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Inputs that `openKv()` of 954aacd accepted, and Deno's own KV does not.
+// Inputs that `openKv()` accepted at commit 954aacd, although Deno KV rejects them.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -41,12 +41,15 @@ kvTest("enqueue() accepts ten backoff intervals, and uses all of them", async (k
   assert.equal(deliveries, 11);
 });
 
-kvTest("an atomic write accepts more than 80 KiB of keys, and counts them once", async (kv) => {
-  const operation = kv.atomic();
-  for (let at = 0; at < 900; at++) operation.set(["k".repeat(100), at], new Uint8Array(750));
-  assert.equal((await operation.commit()).ok, true);
-  assert.equal((await Array.fromAsync(kv.list({ prefix: [] }))).length, 900);
-});
+kvTest(
+  "an atomic write accepts more than 80 KiB of keys, and counts them only once toward its size limit",
+  async (kv) => {
+    const operation = kv.atomic();
+    for (let at = 0; at < 900; at++) operation.set(["k".repeat(100), at], new Uint8Array(750));
+    assert.equal((await operation.commit()).ok, true);
+    assert.equal((await Array.fromAsync(kv.list({ prefix: [] }))).length, 900);
+  },
+);
 
 kvTest("list() accepts a bound that equals the prefix, and reversed bounds", async (kv) => {
   await kv.atomic().set(["p"], 0).set(["p", 1], 1).set(["q"], 2).commit();

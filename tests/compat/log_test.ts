@@ -16,7 +16,7 @@ const { stored, entries: [trimmed, ...kept] }: {
 
 const log = defineLog({ prefix: "log/", value: codec.utf8, windowMs: 2_000 });
 
-test("a stored log keeps its entries, positions, trim mark and window, and accepts appends", () =>
+test("a log in format version 1 keeps its entries, positions, trim position and windowMs, and accepts appends", () =>
   inVirtualTime({ startMs: 1_700_000_010_000 }, async ({ client, sleep }) => {
     await client.transaction((txn) =>
       stored.forEach(([key, value]) => txn.put(parseHex(key), parseHex(value)))

@@ -222,7 +222,7 @@ test("plans send requests by region, key and store", async () => {
   assert.deepEqual([path, any.isWrite, any.path, none], ["RawGet", false, "/tikvpb.Tikv/RawGet", undefined]);
 });
 
-test("TiKV and PD messages are exported by protobuf package", () => {
+test("TiKV and PD message schemas are exported in one namespace per protobuf package", () => {
   const request: Pick<kvrpcpb.RawGetRequest, "key"> = { key: new Uint8Array(1) };
   const names = [kvrpcpb.RawGetRequestSchema, metapb.RegionSchema, pdpb.GetRegionRequestSchema].map((
     { typeName },

@@ -88,7 +88,7 @@ test("a playground listens on TCP ports", async () => {
   assert.equal(await client.raw.has("a"), true);
 });
 
-test("the playground's region, leader, store and PD member actions work", async () => {
+test("the playground's methods for controlling regions, leaders, stores and PD members still work", async () => {
   await using cluster = await Playground.start({ stores: 3, pdMembers: 3, apiVersion: "v2" });
   const orders: Keyspace = cluster.createKeyspace("orders", { id: 9 });
   assert.deepEqual([orders.id, orders.name, orders.createdAt >= 0n], [9, "orders", true]);

@@ -83,7 +83,7 @@ test("raw: point, batch and range calls accept every option", async () => {
   assert.deepEqual((await raw.scanKeys({}).toArray()).map(text), ["b", "k2"]);
 });
 
-test("raw: views with codecs, default options and column families", async () => {
+test("raw: views support codecs, default options and column families", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
   interface User {
@@ -112,7 +112,7 @@ test("raw: views with codecs, default options and column families", async () => 
   assert.equal(await copy(client.raw.sub("c/", { key: codec.utf8, value: codec.utf8 })), 1);
 });
 
-test("raw: compare-and-swap", async () => {
+test("raw: putIfAbsent() and compareAndSwap() report whether they swapped, and the previous value", async () => {
   await using cluster = await Playground.start({ apiVersion: "v2" });
   await using client = await connect(cluster);
   const atomic: AtomicRaw = client.raw.atomic();

@@ -16,7 +16,7 @@ import { fault, ManualClock, Playground } from "../../src/playground/mod.ts";
 
 type Same<A, B> = [A, B] extends [B, A] ? true : false;
 
-test("deprecated type names are the types that replaced them", () => {
+test("each deprecated type name is an alias of its replacement", () => {
   const pairs: [
     Same<root.WriteFate, root.WriteOutcome>,
     Same<root.RawRange<root.ByteKeys>, root.ViewRange<root.ByteKeys>>,
@@ -37,7 +37,7 @@ test("deprecated type names are the types that replaced them", () => {
   assert.ok(pairs.every(Boolean));
 });
 
-test("deprecated client options set the current ones, which take precedence", () => {
+test("deprecated client options map to their replacements, which take precedence if both are set", () => {
   const old = {
     mode: "txn",
     gc: { keepMs: 3_600_000 },
@@ -60,7 +60,7 @@ test("deprecated client options set the current ones, which take precedence", ()
   assert.throws(() => resolveSettings({ maxConcurrentParts: 0 }), /"maxConcurrentParts"/);
 });
 
-test("the PD client accepts the deprecated TSO options, also in an update", () => {
+test("the PD client accepts the deprecated TSO options at connect time and in an options update", () => {
   const old = { parallelTimestampRequests: 3, timestampsThroughFollowers: true };
   const { tsoConcurrency, tsoFollowerProxy } = resolvePdSettings(old);
   assert.deepEqual([tsoConcurrency, tsoFollowerProxy], [3, true]);
@@ -69,7 +69,7 @@ test("the PD client accepts the deprecated TSO options, also in an update", () =
 });
 
 for (const name of ["mode", "dataMode"]) {
-  test(`"${name}" selects the data mode of a playground, a client and a feed`, async () => {
+  test(`the option "${name}" selects the data mode of a playground, a client and a change feed`, async () => {
     await assert.rejects(Playground.start({ apiVersion: "v1ttl", [name]: "txn" }), /v1ttl/);
     await using cluster = await Playground.start({ dataMode: "txn" });
     await using client = await connect(cluster, { [name]: "raw" });
@@ -127,7 +127,7 @@ test("deprecated methods and result fields of a client still work", async () => 
   assert.equal(await (await client.snapshot()).get("a"), undefined);
 });
 
-test("an error has its backoffs as both `waits` and `causes`", async () => {
+test("an error's context lists its backoffs in both `waits` and the deprecated `causes`", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
   cluster.faults.add({ method: "RawGet", times: 1_000 }, fault.staleCommand());
@@ -151,7 +151,7 @@ test("deprecated members of commands, deadlines and clocks still work", () => {
   assert.deepEqual(kinds, ["timeout"]);
 });
 
-test("deprecated playground actions call their replacements", async () => {
+test("deprecated playground methods call their replacements", async () => {
   await using cluster = await Playground.start();
   const calls: unknown[][] = [];
   for (const name of ["splitBuckets", "setFeedFaults", "disconnectStore", "disconnectPd"] as const) {

@@ -35,7 +35,7 @@ test("schema_1: stored values of each version are upgraded and found by their in
 
 for (const release of RELEASES) {
   test(
-    `${release}: a collection is version 1 of a schema, and migrates to version 2`,
+    `${release}: a collection stored without a schema is read as schema version 1 and migrates to version 2`,
     { timeout: 120_000 },
     async () => {
       await using world = await replay({}, release);

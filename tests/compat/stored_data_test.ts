@@ -112,7 +112,7 @@ for (const release of RELEASES) {
       const result = await kv.atomic().check(check).set(["new"], 1).commit();
       assert.ok(result.ok && result.versionstamp > check.versionstamp);
       world.cluster.jumpTso(2 * HOUR_MS);
-      // get() does not contact PD, so fetch a timestamp first to observe the jump.
+      // get() does not contact PD, so fetch a timestamp first to make the client observe the TSO jump.
       await world.client.snapshot();
       assert.equal((await kv.get(check.key)).value, null);
     },
@@ -193,7 +193,7 @@ for (const release of RELEASES) {
     ], ["4"]]);
   });
 
-  test(`${release}: the cursor of an unfinished flashback completes it`, SLOW, async () => {
+  test(`${release}: an unfinished flashback resumes from its cursor and completes`, SLOW, async () => {
     await using world = await replay({}, release);
     const { client } = world;
     const range = { prefix: "flash/" };

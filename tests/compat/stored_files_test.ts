@@ -44,7 +44,7 @@ for (const as of [undefined, "hex", "escaped"]) {
 }
 
 for (const extension of EXPORT_EXTENSIONS) {
-  test(`954aacd: a .${extension} export imports`, SLOW, async () => {
+  test(`954aacd: a .${extension} export can be imported`, SLOW, async () => {
     await using target = await emptyWorld({ ports: {} });
     await run(target, "txn", "import", fixture(`export.${extension}`));
     assert.deepEqual(await entriesOf(target), FILE_ENTRIES);

@@ -276,7 +276,7 @@ test("snapshot() accepts every option and supports versioned and historical read
   await close();
 });
 
-test("client.locks lists waits, reports a transaction's status and resolves locks", async () => {
+test("client.locks lists lock waits, reports a transaction's status and resolves locks", async () => {
   const { client, close } = await start();
   const locks: Locks = client.locks;
   const waiting: readonly ResolvingLock[] = locks.waiting();

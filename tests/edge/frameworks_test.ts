@@ -60,7 +60,7 @@ async function assertCounts(entry: string): Promise<void> {
   }
 }
 
-test("a SvelteKit route on Workers serves every request, although it is loaded during the first", async () => {
+test("a SvelteKit route on Workers serves later requests although its module is loaded during the first request", async () => {
   const folder = await createApp("sveltekit", {
     "@sveltejs/kit": "3.5.3",
     "@sveltejs/adapter-cloudflare": "8.0.4",

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { PROGRAMS } from "./bundle_limits.ts";
 import { bundle } from "./workerd.ts";
 
-test("programs that import neither live queries nor the log bundle neither", async () => {
+test("live queries and the log are not bundled into programs that do not import them", async () => {
   for (
     const [entry, marker] of [["live", "outside the range of the live query"], [
       "log",

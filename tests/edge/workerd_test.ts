@@ -15,9 +15,9 @@ import { until } from "../helpers/until.ts";
 import { bundle, type RunningWorker, startWorker } from "./workerd.ts";
 
 const CONCURRENCY = 50;
-/** Without Node.js compatibility: no `process`, no `setImmediate`. */
+/** A compatibility date without Node.js compatibility: no `process`, no `setImmediate`. */
 const BARE = "2025-06-01";
-/** Node.js compatibility is on by default. */
+/** A compatibility date at which Node.js compatibility is on by default. */
 const CURRENT = "2026-12-01";
 
 interface Cluster extends AsyncDisposable {
@@ -56,7 +56,7 @@ for (
     "PD_ADDRESS",
   ]] as const
 ) {
-  test(`the Worker example counts ${way} with ${CONCURRENCY} concurrent requests and a store restart`, async () => {
+  test(`the Worker example, connected ${way}, loses no increment with ${CONCURRENCY} concurrent requests and a store restart`, async () => {
     await using cluster = await openCluster();
     await using relay = way === "directly"
       ? undefined
@@ -118,7 +118,7 @@ for (
 }
 
 for (const compatibilityDate of [BARE, CURRENT]) {
-  test(`a client shared between Worker requests fails before sending anything (${compatibilityDate})`, async () => {
+  test(`a client used from another Workers request fails with a misuse error before sending anything (${compatibilityDate})`, async () => {
     await using cluster = await Playground.start({ dataMode: "txn", ports: {} });
     const variables = { PD_ADDRESS: cluster.pdAddresses.join() };
     await using worker = await startWorker(await bundle("tests/edge/shared_client_worker.js"), {
@@ -156,7 +156,7 @@ test("gzip works in a Worker with Node.js compatibility and is rejected without 
     await using bare = await startWorker(code, { variables, compatibilityDate: BARE });
     assert.match((await call<{ error: string }>(bare, "/50000")).error, /^unsupported: .*"node:zlib"/);
     await using worker = await startWorker(code, { variables, compatibilityDate: CURRENT });
-    // A batched request and a unary one.
+    // The first size is sent through BatchCommands, the second as a unary RPC.
     for (const size of [50_000, 500_000]) {
       assert.deepEqual(await call(worker, `/${size}`), { isIntact: true });
     }
@@ -169,7 +169,7 @@ test("gzip works in a Worker with Node.js compatibility and is rejected without 
 });
 
 for (const compatibilityDate of [BARE, CURRENT]) {
-  test(`a Worker that loads the package during its first request serves later ones (${compatibilityDate})`, async () => {
+  test(`a Worker that loads the package during its first request serves later requests (${compatibilityDate})`, async () => {
     await using cluster = await Playground.start({ dataMode: "txn", ports: {} });
     await using worker = await startWorker(await bundle("tests/edge/late_import_worker.js"), {
       variables: { PD_ADDRESS: cluster.pdAddresses.join() },
@@ -195,7 +195,7 @@ test("TikvError.is() recognizes an error thrown by a Durable Object's RPC method
   assert.deepEqual({ isTikvError, kind }, { isTikvError: true, kind: "write-conflict" });
 });
 
-test("a client that connects inside blockConcurrencyWhile() works in the block and after it", async () => {
+test("a client that connects inside blockConcurrencyWhile() works in the callback and afterwards", async () => {
   await using cluster = await Playground.start({ dataMode: "txn", ports: {} });
   await using worker = await startKeeper(cluster);
   await call(worker, "/write");

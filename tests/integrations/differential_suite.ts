@@ -129,7 +129,8 @@ for (const options of [{}, { ttlMs: HOUR_MS, touchAfterMs: 0 }]) {
     },
     visits: r.int(99),
   });
-  // The package allows both null and undefined for a missing session, and both an array and an object for all.
+  // express-session allows null or undefined for a missing session, and an array or an object as the result
+  // of `all()`.
   const call = async (store: Untyped, method: string, ...args: unknown[]): Promise<Untyped> =>
     await promisify(store[method]).apply(store, args) ?? null;
   differential(`express-session ${JSON.stringify(options)}`, {
@@ -173,7 +174,8 @@ for (
       ...res.toJSON(),
       isAllowed,
       msBeforeNext: res.msBeforeNext < 0 ? -1 : Math.round(res.msBeforeNext / HOUR_MS),
-      // When a block starts, the package's own store base class differs from its memory limiter here.
+      // When a key becomes blocked, the package's store base class and its memory limiter report different
+      // `isFirstInDuration` values.
       ...blocks && !isAllowed ? { isFirstInDuration: undefined } : {},
     };
   };
@@ -184,7 +186,7 @@ for (
     ],
     steps: {
       consume: (l, r) => outcome(l.consume(key(r), r.int(3), r.pick([{}, { customDuration: 10_800 }]))),
-      // The base class starts a block with a second write, which concurrent calls would overtake.
+      // The base class blocks a key with a second write, which would race with concurrent calls.
       burst: (l, r) =>
         Promise.all(
           some(r, () => outcome(l[r.pick(["reward", blocks ? "penalty" : "consume"])](key(r), r.int(3)))),

@@ -25,7 +25,7 @@ const RUNNERS = [
 ];
 
 for (const { name, version, timers, args } of RUNNERS) {
-  test(`calls work under the fake timers of ${name}`, async () => {
+  test(`client calls complete under the fake timers of ${name}`, async () => {
     const cwd = join(CACHE_DIR, "interfaces", name);
     await installPackages(cwd, { [name]: version });
     await build({

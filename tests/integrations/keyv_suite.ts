@@ -25,7 +25,7 @@ for (const variant of [{}, { useKeyPrefix: false, ttl: 3_600_000, throwOnErrors:
   compareKeyv(Keyv, { client, prefix }, variant);
 }
 
-test("entries that were stored without their namespace stay readable until it is cleared", async () => {
+test("legacy entries stored without a namespace stay readable until the namespace is cleared", async () => {
   const open = (namespace: string): typeof Keyv =>
     new Keyv({ store: store(), namespace, useKeyPrefix: false });
   const [a, b] = [open("a"), open("b")];

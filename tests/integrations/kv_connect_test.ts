@@ -59,7 +59,7 @@ for (const runtime of ["deno", "bun", "node"] as const) {
       ]);
       assert.equal(await firstLine(byPackage), "done");
     } finally {
-      // Not `server.kill()`: in Deno the exit code is then lost.
+      // Avoid `server.kill()`, which loses the exit code in Deno.
       Deno.kill(server.pid ?? 0, "SIGTERM");
       assert.equal(await ended, 0);
     }
@@ -89,7 +89,7 @@ test("tikv serve-kv serves requests and exits cleanly on SIGTERM", async () => {
   assert.equal(await ended, 0);
 });
 
-test("tikv serve-kv reports a missing or invalid setting by its variable name", async () => {
+test("tikv serve-kv reports a missing or invalid setting with the name of its environment variable", async () => {
   const run = async (token: string | undefined, ...args: readonly string[]): Promise<string> => {
     const before = Deno.env.get("DENO_KV_ACCESS_TOKEN");
     if (token === undefined) Deno.env.delete("DENO_KV_ACCESS_TOKEN");
@@ -161,7 +161,7 @@ test("a server in Deno survives clients that disconnect mid-request", async () =
   assert.equal(await ended, 0);
 });
 
-test("a closing server in Node finishes its in-flight responses", async () => {
+test("a server in Node finishes its in-flight responses during shutdown", async () => {
   const module = new URL("../../src/server/web_server.ts", import.meta.url).href;
   const servers = start(await runtimeBinary("node"), [
     "--no-warnings",

@@ -15,7 +15,7 @@ test("random programs behave the same on Deno's KV, openKv() and serveKv()", asy
   assert.ok(success, new TextDecoder().decode(stderr));
 });
 
-test("V8 and the serializer read each other's random values", async () => {
+test("encodeV8() and decodeV8() interoperate with V8's serializer on random values", async () => {
   await forEachSeed(4, (seed) => {
     const random = new SeededRandom(seed);
     for (let i = 0; i < 150; i++) {

@@ -18,7 +18,8 @@ after(close);
 
 const startMs = Date.now();
 const key = (r: SeededRandom): string => r.pick(["a", "ab", "x".repeat(9_000)]);
-// Each tag is updated in one way only: the reference lets a later update revive expired entries.
+// Each tag always gets the same durations, because in the default handler a later update can revive expired
+// entries.
 const DURATIONS = { now: undefined, zero: { expire: 0 }, stale: {}, later: { expire: 86_400 } };
 const tags = (r: SeededRandom): string[] => some(r, () => `${r.pick(Object.keys(DURATIONS))}${r.int(3)}`);
 
@@ -33,7 +34,8 @@ for (const options of [{}, { maxTtlMs: 86_400_000 }]) {
     },
     steps: {
       set: (handler, r) => {
-        // Equal, because the reference drops entries at `revalidate` instead of serving them stale.
+        // `revalidate` equals `expire`, because the default handler drops entries at `revalidate` instead of
+        // serving them stale.
         const expire = r.pick([60, 36_000, 0xffff_fffe]);
         const timestamp = startMs + r.pick([-1, -1, 1]) * 3_600_000;
         const value = new Response(`page ${r.int(99)}`).body;
@@ -49,11 +51,11 @@ for (const options of [{}, { maxTtlMs: 86_400_000 }]) {
       updateTags: async (handler, r) => {
         const [name, durations] = r.pick(Object.entries(DURATIONS));
         await handler.updateTags([`${name}${r.int(3)}`], durations);
-        // The reference rounds the time of an update, which can put it in the future.
+        // The default handler rounds the time of an update, which can put that time in the future.
         const updatedAt = performance.now();
         await until(() => performance.now() > updatedAt + 1, "the update is in the past");
       },
-      // The reference also reports expiry times that are still in the future.
+      // The default handler also reports expiry times that are still in the future.
       getExpiration: async (handler, r) =>
         await handler.getExpiration(tags(r).filter((tag) => !tag.startsWith("later"))) > 0,
     },

@@ -165,7 +165,7 @@ test("rate-limiter-flexible shares counters between limiter instances", async ()
   for (const one of [here, there]) await one.close();
 });
 
-test("a limiter with a prefix keeps the counters and blocks stored while that option was ignored", async () => {
+test("a rate limiter with a prefix reads the counters and blocks of releases that ignored the prefix option", async () => {
   const Limiter: Untyped = defineRateLimiter(require("rate-limiter-flexible"));
   const options = { storeClient: client, points: 3, duration: 3_600, keyPrefix: prefix, sweepEveryMs: 0 };
   await client.transaction((txn) => {
@@ -180,7 +180,7 @@ test("a limiter with a prefix keeps the counters and blocks stored while that op
   assert.deepEqual([await a.delete("eve"), await a.get("eve")], [true, null]);
 });
 
-test("a limiter with a prefix neither reads nor removes the counters of one without", async () => {
+test("a rate limiter with a prefix neither reads nor removes the counters of a limiter without a prefix", async () => {
   const Limiter: Untyped = defineRateLimiter(require("rate-limiter-flexible"));
   const options = { storeClient: client, points: 3, duration: 3_600, keyPrefix: prefix, sweepEveryMs: 0 };
   const [plain, own] = [new Limiter(options), new Limiter({ ...options, prefix: `${prefix}own/` })];
@@ -193,7 +193,7 @@ test("a limiter with a prefix neither reads nor removes the counters of one with
   assert.equal(await legacyEntries("limit/").get(client, `${prefix}:bob`), 5);
 });
 
-test("100 concurrent calls of two limiters are merged, also when a response is lost", () =>
+test("100 concurrent consume() calls on two limiters are coalesced and counted once, even if a response is lost", () =>
   withAdapterFixture(async ({ client, cluster, cost }) => {
     const Limiter: Untyped = defineRateLimiter(require("rate-limiter-flexible"));
     const both = [0, 1].map(() =>
@@ -213,7 +213,7 @@ test("100 concurrent calls of two limiters are merged, also when a response is l
     assert.equal((await both[0].get("ada")).consumedPoints, 200);
   }));
 
-test("a read-only request costs one read until its touch extends the session by 1%", () =>
+test("a request that does not modify its session costs one read, unless touch() would extend the TTL by at least 1%", () =>
   withAdapterFixture(async ({ client, cost, sleep }) => {
     const store: Untyped = new (defineSessionStore(require("express-session")))(client, {
       ttlMs: 100_000,
@@ -237,7 +237,7 @@ test("a read-only request costs one read until its touch extends the session by 
     assert.equal(await call("get"), null);
   }));
 
-test("a Level database with a prefix migrates, once, the entries stored while that option was ignored", () =>
+test("a Level database with a prefix migrates the entries of releases that ignored the prefix option, exactly once", () =>
   withAdapterFixture(async ({ client }) => {
     const Level: Untyped = defineLevel(require("abstract-level"));
     const count = async (options: object): Promise<number> =>
@@ -272,7 +272,7 @@ test("a Level database with a prefix migrates, once, the entries stored while th
     );
   }));
 
-test("Level databases that open concurrently send each migrated entry once", () => {
+test("Level databases that open concurrently prewrite each migrated entry only once", () => {
   let mutations = 0;
   return withAdapterFixture(async ({ client }) => {
     const Level: Untyped = defineLevel(require("abstract-level"));
@@ -306,7 +306,7 @@ test("Level's keys() requests no values and no more keys than its limit", () => 
   });
 });
 
-test("Level copies the buffers of a call before it returns", async () => {
+test("Level copies key buffers synchronously, so that the caller can reuse them", async () => {
   const db: Untyped = new (defineLevel(require("abstract-level")))(client, {
     keyPrefix: `${prefix}buffers/`,
     keyEncoding: "view",

@@ -106,7 +106,10 @@ async function runSuite(
   return result;
 }
 
-/** Each failure names the call, client-go's result and the result expected from TiKV. */
+/**
+ * Asserts that a case passed. Each failure includes the call, client-go's result and the result expected from
+ * TiKV.
+ */
 function check({ lines, exitCode, stderr }: SessionResult, name: string): void {
   const result = lines.find((line) => line["case"] === name);
   if (result === undefined) {

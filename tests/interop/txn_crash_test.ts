@@ -23,7 +23,7 @@ const EXPIRY_MS = 30_000;
 interface AbandonedTxn {
   readonly step: CrashPoint;
   readonly action: ActionName;
-  /** Makes its keys unique. */
+  /** Makes the transaction's keys unique. */
   readonly suffix: string;
 }
 
@@ -31,7 +31,7 @@ interface Encounter extends AbandonedTxn {
   readonly survivor: TxnClientDriver;
 }
 
-/** The survivor's operations on the locked keys. Reads return the values that they saw. */
+/** The surviving client's operations on the locked keys. Reads return the values that they saw. */
 const ACTIONS = {
   "get": async ({ survivor, step, suffix }) => {
     const snapshot = survivor.snapshot(await survivor.timestamp());
@@ -174,7 +174,7 @@ async function abandonAll(pair: Pair, left: readonly AbandonedTxn[], isOurs: boo
     assert.equal(own.every(({ hits }) => hits > 0), true, `a request was never sent: ${left[i]?.step.name}`);
   }
   isCrashed = true;
-  // Await only the subprocess. This client closes slowly, but can no longer send anything.
+  // Await only the client-go subprocess. This client takes long to close, but can no longer send anything.
   const ending = victim[Symbol.asyncDispose]();
   if (!isOurs) await ending;
   pair.cluster.faults.clear();

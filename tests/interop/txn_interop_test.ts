@@ -16,7 +16,7 @@ import { READ_SCENARIOS } from "./scenarios_read.ts";
 interface ScenarioRun {
   readonly name: string;
   readonly scenario: Scenario;
-  /** Whether client-go is `one`. */
+  /** Whether client-go plays the scenario's first role. */
   readonly isGoFirst: boolean;
 }
 

@@ -73,7 +73,7 @@ test("the serve-kv image installs the package, becomes healthy, and exits cleanl
   }
 });
 
-/** Command lines. */
+/** The command lines that build and run the image. */
 interface ImageCommands {
   readonly build: readonly string[];
   readonly start: readonly string[];

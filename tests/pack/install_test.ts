@@ -50,7 +50,7 @@ test("after npm install, the declarations compile, and the programs and the READ
   await consumer.assertRuns("oldestNode", "old.cjs", /^function$/m);
 });
 
-test("programs bundled from the package are within the same size limits as from the sources", async () => {
+test("programs bundled from the npm package meet the same size limits as those bundled from the sources", async () => {
   await using consumer = await Consumer.create();
   await runTool("npm", ["install", tarball], consumer.folder);
   for (const [, file, maxBytes] of PROGRAMS) {
@@ -59,7 +59,7 @@ test("programs bundled from the package are within the same size limits as from 
   }
 });
 
-test("the connect-node entry point names its missing peer dependency, and works once that is installed", async () => {
+test("the connect-node entry point reports its missing peer dependency, and works once the dependency is installed", async () => {
   await using consumer = await Consumer.create();
   await runTool("npm", ["install", tarball], consumer.folder);
   await writeFile(join(consumer.folder, "over_connect_node.js"), OVER_CONNECT_NODE);
@@ -102,13 +102,13 @@ test("npx runs the package's CLI against the playground", async () => {
   assert.match(await runTool("npx", ["tikv", "playground", "--help"], consumer.folder), /--stores N/);
 });
 
-test("pnpm installs the package, and it runs", async () => {
+test("the package runs after installation with pnpm", async () => {
   await using consumer = await Consumer.create();
   await runTool("pnpm", ["add", tarball], consumer.folder);
   await consumer.assertRuns("node");
 });
 
-test("Yarn installs the package, and it runs without a node_modules folder", async () => {
+test("the package runs without a node_modules folder after installation with Yarn", async () => {
   await using consumer = await Consumer.create();
   await runTool("yarn", ["add", `@tikv/client@file:${tarball}`], consumer.folder);
   await runTool("yarn", ["node", "--no-warnings", "main.ts"], consumer.folder);

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// The JSR route: `deno publish` to a local stand-in, then `deno add` and the README outside the checkout.
+// Installation from JSR: runs `deno publish` against a local registry, then `deno add` and the README's
+// examples outside the checkout.
 
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
@@ -15,7 +16,7 @@ import { until } from "../helpers/until.ts";
 import { Consumer, run, runTool } from "./consumer.ts";
 import { JsrRegistry } from "./jsr_registry.ts";
 
-test("after deno publish, deno add installs a package that runs the README, lazy imports and the CLI", async () => {
+test("after deno publish and deno add, the README's examples, lazy imports and the CLI run", async () => {
   await using registry = new JsrRegistry();
   const publish = ["publish", "--allow-dirty", "--no-provenance", "--token=unused"];
   await run(Deno.execPath(), publish, ROOT, { JSR_URL: registry.url });
@@ -80,7 +81,7 @@ test("the deno pack tarball compiles without skipLibCheck, and runs in Node and 
   await consumer.assertRuns("node", "lazy.ts");
 });
 
-test("at least 80% of the symbols are documented, as JSR's score counts them", async () => {
+test("at least 80% of the exported symbols are documented, counted as in the JSR score", async () => {
   const { exports } = JSON.parse(await readFile(join(ROOT, "deno.json"), "utf8"));
   // JSR sorts the entry points. A symbol's first export is its declaration; later ones are references, which
   // count as documented only if the export specifier has its own JSDoc.
@@ -115,7 +116,7 @@ interface DocModule {
   }[];
 }
 
-test("a release sets the version everywhere, and its README sends Deno to JSR and Bun and Node to npm", async () => {
+test("a release sets the version everywhere, and its README installs from JSR for Deno and from npm for Bun and Node", async () => {
   const changes = await releaseChanges("99.1.0");
   for (const file of ["deno.json", "jsr.json", "package.json"]) {
     const manifest = JSON.parse(await readFile(join(ROOT, file), "utf8"));

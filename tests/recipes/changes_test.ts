@@ -65,7 +65,7 @@ test("the search index includes existing entries and follows changes", async () 
   });
 });
 
-test("the outbox delivers every message, including those written while it was stopped", async () => {
+test("the outbox delivers every message, including messages written while it was stopped", async () => {
   await withProgram("outbox.ts", async (client, start) => {
     await put(client, "outbox/1", '{"to":"ada","text":"hello"}');
     const first = start();

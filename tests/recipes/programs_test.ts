@@ -9,7 +9,7 @@ import { connect } from "../../mod.ts";
 import { Playground } from "../../src/playground/mod.ts";
 import { openRecipe } from "./recipe.ts";
 
-test("the test file of the manual passes in the test runner of this runtime", async () => {
+test("the testing guide's example passes in the current runtime's test runner", async () => {
   await using recipe = await openRecipe("docs/guides/testing.md");
   const run = recipe.run("orders.test.ts", { isTest: true });
   assert.equal(await run.ended, 0, run.output());
@@ -45,7 +45,7 @@ test("each worker thread uses a separate client", async () => {
 
 if ("Bun" in globalThis) {
   test(
-    "a bundle runs without the package",
+    "the bundling recipe's output runs without node_modules",
     async () => {
       await using recipe = await openRecipe("docs/recipes/bundling.md");
       const bundler = recipe.start(["build", "app.ts", "--target=node", "--outfile=app.mjs"]);

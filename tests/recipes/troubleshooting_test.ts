@@ -43,7 +43,7 @@ async function assertExplained(
 
 const put = (client: Client): Promise<unknown> => client.transaction((txn) => txn.put("a", "1"));
 
-test("the page explains why connect() fails", async () => {
+test("the troubleshooting guide covers connect() errors", async () => {
   const web = createServer((_, response) => response.end("hello"));
   await new Promise<void>((resolve) => web.listen(0, "127.0.0.1", resolve));
   const port = (web.address() as AddressInfo).port;
@@ -57,7 +57,7 @@ test("the page explains why connect() fails", async () => {
   await assertExplained(`https://${cluster.pdAddresses[0]}`, {});
 });
 
-test("the page explains TLS errors", async () => {
+test("the troubleshooting guide covers TLS errors", async () => {
   const authority = createAuthority();
   const tls = { ...authority.issue({ ips: ["127.0.0.1"] }), ca: authority.cert };
   await using cluster = await Playground.start({ ports: { tls } });
@@ -66,14 +66,14 @@ test("the page explains TLS errors", async () => {
   await assertExplained(`https://${cluster.pdAddresses[0]}`, { tls: { ca: authority.cert } });
 });
 
-test("the page explains unreachable advertised addresses", async () => {
+test("the troubleshooting guide covers unreachable advertised addresses", async () => {
   await using cluster = await Playground.start({ ports: { advertiseHost: "127.0.0.9" } });
   const address = `http://127.0.0.1:${cluster.pdAddresses[0]?.split(":").at(-1)}`;
   await assertExplained(address, { timeoutMs: 400 }, put);
   await assertExplained(address, { timeoutMs: 400 }, (client) => client.raw.put("a", "1"));
 });
 
-test("the page explains mismatched settings", async () => {
+test("the troubleshooting guide covers settings that do not match the cluster", async () => {
   await using cluster = await Playground.start({ ports: {} });
   await assertExplained(cluster, { keyspace: "shop" });
   const address = `http://${cluster.pdAddresses[0]}`;
@@ -85,7 +85,7 @@ test("the page explains mismatched settings", async () => {
   });
 });
 
-test("the page explains busy stores, full disks, leaderless regions and lost responses", async () => {
+test("the troubleshooting guide covers busy stores, full disks, leaderless regions and lost responses", async () => {
   await using cluster = await Playground.start({ stores: 3 });
   await assertExplained(cluster, { timeoutMs: 1_000 }, async (client) => {
     using _busy = cluster.faults.add({ method: "KvPrewrite" }, fault.serverIsBusy());
@@ -107,7 +107,7 @@ test("the page explains busy stores, full disks, leaderless regions and lost res
   });
 });
 
-test("the page explains lock waits and API misuse", async () => {
+test("the troubleshooting guide covers lock waits and API misuse", async () => {
   await using cluster = await Playground.start();
   await using other = await connect(cluster);
   const lock = await other.begin({ mode: "pessimistic" });

@@ -90,7 +90,7 @@ test("[RPC-014] 10,000 concurrent commands each receive the matching response", 
     assert.deepEqual(await Promise.all(keys.map((key) => get(key))), keys);
     const [stats] = client.stats();
     assert.deepEqual([stats?.inFlight, stats?.batchedCommands, stats?.unknownIds], [0, 10_000, 0]);
-    // Only the last batch before a switch of connections may be partial.
+    // A batch may be partial only if it is the last one before the client switches connections.
     assert.ok((stats?.batches ?? Infinity) < 2 * (10_000 / 128), `${stats?.batches} messages`);
   });
 });
@@ -134,7 +134,8 @@ test("[RPC-014] a lost connection fails all its commands immediately, and the ne
   let isSilent = true;
   await withStore(gets((key) => isSilent ? undefined : key), async ({ listener, get }) => {
     const calls = Array.from({ length: 300 }, (_, index) => get(keyOf(index)).catch((error) => error));
-    // The store does not respond. Once this call times out, the earlier ones have arrived.
+    // The store does not respond. By the time this call times out, the earlier requests have reached the
+    // store.
     await assert.rejects(get(keyOf(1), 200), { kind: "timeout" });
     listener.disconnectAll();
     for (const error of await Promise.all(calls)) {
@@ -147,7 +148,7 @@ test("[RPC-014] a lost connection fails all its commands immediately, and the ne
   });
 });
 
-test("falls back to unary calls if the store lacks BatchCommands", async () => {
+test("StoreClient falls back to unary RPCs if the store does not implement BatchCommands", async () => {
   const service: Service = (call) => {
     if (call.path !== "/tikvpb.Tikv/RawGet") return undefined;
     // Echoes the request's key (field 2) as the response's value (field 3).

@@ -45,9 +45,9 @@ async function withProxy(
   }
 }
 
-// A request above 1 MiB is a unary call, and so is every request without batching.
+// Requests above 1 MiB use unary RPCs, as do all requests if batching is disabled.
 for (const [size, maxBatchSize] of [[50_000, 128], [500_000, 128], [1_500_000, 128], [50_000, 0]] as const) {
-  test(`[RPC-006] [CFG-003] gzip shrinks ${size} bytes both ways with maxBatchSize ${maxBatchSize}`, async () => {
+  test(`[RPC-006] [CFG-003] gzip compresses a ${size}-byte value in both directions with maxBatchSize ${maxBatchSize}`, async () => {
     for (const compression of ["gzip", undefined] as const) {
       await withProxy({ compression, maxBatchSize }, async ({ raw }, proxy) => {
         await raw.put("key", text(size));
@@ -60,7 +60,7 @@ for (const [size, maxBatchSize] of [[50_000, 128], [500_000, 128], [1_500_000, 1
   });
 }
 
-test("[RPC-006] a compressed response above maxResponseBytes fails only its own request", async () => {
+test("[RPC-006] a compressed response above maxResponseBytes fails only the request that it belongs to", async () => {
   await withProxy({ compression: "gzip", maxResponseBytes: 10_000 }, async ({ raw }) => {
     await raw.batchPut([["large", text(50_000)], ["small", text(2_000)]]);
     const [, small] = await Promise.all([rejectsKind(raw.get("large"), "too-large"), raw.get("small")]);
@@ -91,7 +91,7 @@ test("[RPC-006] small and incompressible messages stay uncompressed, and mixed f
   }
 });
 
-test("[RPC-006] decompression stops at the limit, and corrupt data is a protocol error", () => {
+test("[RPC-006] decompression stops at the message size limit, and corrupt data is a protocol error", () => {
   const push = (frame: Uint8Array): void =>
     new FrameDecoder(100_000, () => assert.fail("delivered"), undefined, gzip).push(frame);
   const whole = gzipSync(text(100_001));

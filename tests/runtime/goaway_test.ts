@@ -6,10 +6,10 @@ import process from "node:process";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 
-test("a peer that shuts down gracefully does not crash the process", () => {
+test("a peer's graceful shutdown with GOAWAY does not crash the process", () => {
   const program = fileURLToPath(new URL("goaway_program.ts", import.meta.url));
   const args = "Deno" in globalThis ? ["run", "-A", program] : [program];
-  // glibc then overwrites freed memory, so that a use after free crashes every time.
+  // Makes glibc overwrite freed memory, so that a use after free crashes every time.
   const env = { ...process.env, MALLOC_PERTURB_: "165" };
   const { stdout, stderr, signal } = spawnSync(process.execPath, args, {
     env,

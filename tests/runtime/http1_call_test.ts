@@ -79,7 +79,7 @@ test("[KV-002] [PD-080] http() uses the client's certificates", async () => {
   }
 });
 
-test("[PD-080] a request without a complete response reports whether it may have been executed", async () => {
+test("[PD-080] the error for a missing or incomplete response reports whether the request may have been executed", async () => {
   let free = "";
   await withPeer(undefined, async (address) => {
     free = address;
@@ -97,7 +97,7 @@ test("[PD-080] a request without a complete response reports whether it may have
   }
 });
 
-test("[PD-080] a request may be executed if TLS fails after the handshake", async () => {
+test("[PD-080] a request is reported as possibly executed if TLS fails after the handshake", async () => {
   await using server = await startBrokenTlsServer();
   await withTransport({ tls: { ca: server.ca } }, async (transport) => {
     const call = transport.http?.({ address: server.address, kind: "pd" }, GET, within());
@@ -106,7 +106,7 @@ test("[PD-080] a request may be executed if TLS fails after the handshake", asyn
   });
 });
 
-test("[PD-080] a request that is resolving its address fails on timeout and when the transport closes", async () => {
+test("[PD-080] a request waiting for address resolution fails on timeout or when the transport closes", async () => {
   await withTransport({ resolve: () => new Promise(() => {}) }, async (transport) => {
     const endpoint = { address: "pd:2379", kind: "pd" } as const;
     const late = await failureOf(transport.http?.(endpoint, GET, within(10)) ?? assert.fail());

@@ -112,7 +112,7 @@ test("[CFG-005] the stream and connection receive windows default to 4 MiB", asy
   });
 });
 
-test("64 concurrent calls of 2 MiB succeed on one connection (maxSessionMemory)", async () => {
+test("64 concurrent calls of 2 MiB succeed on one connection without hitting maxSessionMemory", async () => {
   await withListener(echoService(), {}, (listener) =>
     withTransport({}, async (transport) => {
       const replies = await Promise.all(Array.from({ length: 64 }, (_, index) =>
@@ -220,7 +220,7 @@ test("send() applies backpressure before the connection is ready, and loses no m
   );
 });
 
-test("an abort rejects with the signal's reason and reaches the server", async () => {
+test("aborting a call rejects it with the signal's reason and cancels it on the server", async () => {
   const calls: ServerCall[] = [];
   await withListener(echoService(calls), {}, (listener) =>
     withTransport({}, async (transport) => {

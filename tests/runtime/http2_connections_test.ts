@@ -138,7 +138,7 @@ test("calls above a GOAWAY's last stream ID fail as not executed", async () => {
   });
 });
 
-test("a GOAWAY with an error fails all calls, and those up to its last stream ID may have been executed", async () => {
+test("a GOAWAY with an error fails all calls, and reports calls up to its last stream ID as possibly executed", async () => {
   await using peer = await startPeer();
   await withTransport({}, async (transport) => {
     const calls = [1, 2].map(() => failureOf(transport.unary(store(peer.address), "/test/A", ONE, within())));
@@ -154,7 +154,7 @@ test("a GOAWAY with an error fails all calls, and those up to its last stream ID
   });
 });
 
-test("REFUSED_STREAM means not executed, and any other reset means possibly executed", async () => {
+test("a stream reset with REFUSED_STREAM fails as not executed, and with any other code as possibly executed", async () => {
   await using peer = await startPeer();
   await withTransport({}, async (transport) => {
     for (const [code, isMaybeExecuted] of [[7, false], [8, true], [2, true], [11, true]] as const) {
@@ -169,7 +169,7 @@ test("REFUSED_STREAM means not executed, and any other reset means possibly exec
 });
 
 for (const denial of ["REFUSED_STREAM", "GOAWAY"] as const) {
-  test(`a call that received headers may have been executed, even if ${denial} follows`, async () => {
+  test(`a call that received headers is reported as possibly executed, even if ${denial} follows`, async () => {
     await using peer = await startPeer();
     await withTransport({}, async (transport) => {
       const closed = Promise.withResolvers<WireStatus>();
@@ -341,7 +341,7 @@ test("[RPC-008] [RPC-007] [OBS-020] [OBS-024] [OBS-031] an idle connection close
   assert.deepEqual(events.filter((event) => event.type === "connection" && event.isError), []);
 });
 
-test("[RPC-002] [CFG-001] [PD-005] each lane of an address opens a separate connection on its first call", async () => {
+test("[RPC-002] [CFG-001] [PD-005] each lane (connection pool slot) of an address opens a separate connection on its first call", async () => {
   await withListener(echoService(), {}, async (listener) => {
     const proxy = await startTcpProxy(listener.address);
     await withTransport({}, async (transport) => {
@@ -358,7 +358,7 @@ test("[RPC-002] [CFG-001] [PD-005] each lane of an address opens a separate conn
   });
 });
 
-test("[RPC-003] closeAddress() with a version closes connections up to that version, but no newer one", async () => {
+test("[RPC-003] closeAddress() with a connection version closes connections up to that version and keeps newer ones", async () => {
   const calls: ServerCall[] = [];
   await withListener(echoService(calls), {}, (listener) =>
     withTransport({}, async (transport) => {
@@ -379,7 +379,7 @@ test("[RPC-003] closeAddress() with a version closes connections up to that vers
     }));
 });
 
-test("concurrent calls share one dial and all fail with it", async () => {
+test("concurrent calls share one dial, and all fail if the dial fails", async () => {
   await using peer = await startPeer(() => {});
   await withTransport({}, async (transport) => {
     const calls = Array.from(
@@ -484,7 +484,7 @@ test("resolve() runs for each dial, and its error fails the call", async () => {
   });
 });
 
-test("[RPC-036] close() fails in-flight, queued and later calls as closed", async () => {
+test("[RPC-036] close() fails in-flight, queued and subsequent calls with a closed error", async () => {
   const calls: ServerCall[] = [];
   await withListener(echoService(calls), {}, (listener) =>
     withTransport({}, async (transport) => {

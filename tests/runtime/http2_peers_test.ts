@@ -54,7 +54,7 @@ async function errorOfResponse(respond: (peer: PeerConnection, streamId: number)
 
 const GRPC_HEADERS = { ":status": "200", "content-type": "application/grpc" };
 
-test("the error identifies an HTTP/1 server", async () => {
+test("a call to an HTTP/1 server fails with a protocol error that includes the status line", async () => {
   await withServer(
     http.createServer((_request, response) => response.end("hello")),
     (address) =>
@@ -67,7 +67,7 @@ test("the error identifies an HTTP/1 server", async () => {
   );
 });
 
-test("the error quotes the greeting of a server with another protocol", async () => {
+test("a call to a non-HTTP server fails with a protocol error that includes the server's greeting", async () => {
   const server = net.createServer((socket) => socket.once("data", () => socket.write("220 mail ready\r\n")));
   await withServer(server, (address) =>
     withTransport({}, async (transport) => {
@@ -77,7 +77,7 @@ test("the error quotes the greeting of a server with another protocol", async ()
     }));
 });
 
-test("the error shows binary garbage in hex", async () => {
+test("a binary non-HTTP/2 response fails with a protocol error that includes its first bytes in hex", async () => {
   const server = net.createServer((socket) =>
     socket.once("data", () => socket.write(Uint8Array.of(0xff, 0xfe, 0, 1, 2, 3, 4, 5, 6, 7, 8, 9)))
   );
@@ -106,7 +106,7 @@ test("trailers without a gRPC status are a protocol error", async () => {
   assert.equal(error.kind, "protocol");
 });
 
-test("headers alone without a gRPC status are a protocol error", async () => {
+test("a headers-only response without grpc-status is a protocol error", async () => {
   const error = await errorOfResponse((peer, streamId) => peer.headers(streamId, GRPC_HEADERS, true));
   assert.equal(error.kind, "protocol");
 });
@@ -125,7 +125,8 @@ test("a trailers-only response fails the call with its status", async () => {
 });
 
 test("grpc-message keeps its leading and trailing spaces", async () => {
-  // Go produces this for an error whose last argument is empty. Spaces are not percent-encoded.
+  // A Go server sends such a message if the last argument of its error is empty. Spaces are not
+  // percent-encoded.
   const statusText = " invalid argument for barrierID: ";
   const trailers = { "grpc-status": "2", "grpc-message": statusText };
   const only = await errorOfResponse((peer, streamId) =>
@@ -263,7 +264,7 @@ test("onOutdated fires when the peer raises the initial window of an open stream
   });
 });
 
-test("mayStall() is true in Bun unless the peer's initial window is large", async () => {
+test("mayStall() is true only in Bun, and only if the peer's initial flow-control window is small or unknown", async () => {
   const INITIAL_WINDOW_SIZE = 4;
   const isBun = "Bun" in globalThis;
   // The initial windows of gRPC-Go and TiKV.
@@ -280,7 +281,8 @@ test("mayStall() is true in Bun unless the peer's initial window is large", asyn
         onOutdated: () => isOutdated = true,
         onClose: () => {},
       }, within());
-      // A later increase does not count, because the next connection would start small again.
+      // A later window increase does not change mayStall(), because the next connection would start with the
+      // small window again.
       peer.connections[0]?.settings([INITIAL_WINDOW_SIZE, 16 * 1024 * 1024]);
       await until(() => isOutdated, "the window has grown");
       assert.equal(transport.mayStall?.(peer.address), mayStall);

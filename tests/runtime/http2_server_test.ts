@@ -20,7 +20,7 @@ import {
 
 const ONE = Uint8Array.of(1);
 
-test("listening on a port in use fails with an error that names the port", async () => {
+test("listening on a port in use fails with an error that includes the port", async () => {
   await withListener(echoService(), {}, async (listener) => {
     const port = Number(listener.address.split(":")[1]);
     await assert.rejects(listenHttp2(echoService(), { port }), {
@@ -41,7 +41,7 @@ test("an unknown method returns UNIMPLEMENTED, even while the client is still se
     }));
 });
 
-test("a service that throws fails the call with the message", async () => {
+test("an exception in a service fails the call with UNKNOWN and the exception's message", async () => {
   const service = (call: ServerCall) => {
     if (call.path === "/test/Now") throw new Error("at once");
     return {
@@ -178,7 +178,7 @@ test("onEnd is called when the client half-closes", async () => {
     }));
 });
 
-test("disconnectAll() drops connections and keeps listening; close() is idempotent and final", async () => {
+test("disconnectAll() drops connections and keeps listening; close() stops listening and is idempotent", async () => {
   const calls: ServerCall[] = [];
   const listener = await listenHttp2(echoService(calls));
   await withTransport({}, async (transport) => {

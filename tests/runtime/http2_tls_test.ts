@@ -59,7 +59,7 @@ test("[CFG-020] mutual TLS succeeds with a certificate from the trusted CA", asy
   await withListener(echoService(), { tls }, (listener) => echoOver(listener.address, { ca, ...client }));
 });
 
-test("[CFG-020] mutual TLS without a certificate fails after the handshake and names the missing options", async () => {
+test("[CFG-020] mutual TLS without a client certificate fails after the handshake with an error that lists the missing options", async () => {
   const tls = { ...server, ca, requireClientCertificate: true };
   await withListener(echoService(), { tls }, async (listener) => {
     assertTls(await failureOver(listener.address, { ca }), /set "cert" and "key"/);
@@ -77,7 +77,7 @@ test("[CFG-020] mutual TLS with a certificate of another CA fails", async () => 
   });
 });
 
-test("a name mismatch fails and lists the certificate's names; serverName overrides the expected name", async () => {
+test("a name mismatch error lists the certificate's names, and serverName overrides the expected name", async () => {
   const named = authority.issue({ dnsNames: ["tikv-7"] });
   await withListener(echoService(), { tls: named }, async (listener) => {
     assertTls(
@@ -126,7 +126,7 @@ test("a TLS client fails against a plaintext server, and vice versa", async () =
   });
 });
 
-test("a peer that closes during the handshake is a lost connection, not a TLS failure", async () => {
+test("a peer that closes during the handshake causes a connection error, not a TLS error", async () => {
   await using peer = await startPeer((connection) => connection.socket.destroy());
   const error = await failureOver(peer.address, { ca });
   assert.equal(error.kind, "connection");

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Large values are sent by reference and received into reused memory. Neither may be visible to a caller.
+// Large values are sent zero-copy and received into reused buffers. Both must be transparent to the caller.
 
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
@@ -11,7 +11,7 @@ import { equalBytes } from "../../src/bytes/compare.ts";
 import { Playground } from "../../src/playground/mod.ts";
 import { createHttp2Transport } from "../../src/rpc/http2/transport.ts";
 
-/** Sizes around the thresholds for sending by reference, for the large-request stream, and for batching. */
+/** Sizes around the thresholds for zero-copy sends, for the large-request stream, and for batching. */
 const SIZES = [1, 16_383, 16_384, 65_400, 65_536, 70_000, 300_000, 1_048_400, 1_048_576, 100];
 
 function someValues(): Uint8Array[] {
@@ -23,7 +23,7 @@ function assertAllEqual(actual: readonly (Uint8Array | undefined)[], expected: r
   assert.deepEqual(differing.map(({ length }) => length), []);
 }
 
-test("raw values keep their content while the caller's buffer and the receive buffer are reused", async () => {
+test("raw values are not corrupted when the caller's buffer or the receive buffer is reused", async () => {
   await using cluster = await Playground.start({ stores: 1, ports: {}, apiVersion: "v2" });
   await using client = await connect([...cluster.pdAddresses], { apiVersion: "v2" });
   const raw = client.raw.atomic();
@@ -68,7 +68,7 @@ test("large transactional values stay intact in reads, cached reads and locking 
   for (const found of [fromStore, fromCache, locked]) assertAllEqual(found, values);
 });
 
-test("a plan uses a custom encoder for large values, and a custom decoder may retain views", async () => {
+test("a plan uses a command's custom encoder for large values, and buffer views retained by a custom decoder stay valid", async () => {
   await using cluster = await Playground.start({ stores: 1, ports: {} });
   await using client = await connect([...cluster.pdAddresses]);
   const kept: Uint8Array[] = [];
@@ -93,7 +93,7 @@ test("a plan uses a custom encoder for large values, and a custom decoder may re
   assertAllEqual(kept, values.map((value) => value.toReversed()));
 });
 
-test("large requests use unary calls if the stream may stall", async () => {
+test("large requests use unary RPCs if the BatchCommands stream may stall", async () => {
   await using cluster = await Playground.start({ stores: 1, ports: {} });
   for (const mayStall of [true, false]) {
     const batched: unknown[] = [];

@@ -6,7 +6,7 @@ import { connect } from "../../mod.ts";
 import { type Clock, nextTurn } from "../../src/async/time/clock.ts";
 import { ManualClock, Playground } from "../../src/playground/mod.ts";
 
-/** Modules take many turns of the event loop to load, as on a slow disk. */
+/** A clock on which modules take many event loop iterations to load, as on a slow disk. */
 class SlowLoadingClock extends ManualClock implements Clock {
   loads = 0;
 

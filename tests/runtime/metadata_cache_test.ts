@@ -16,7 +16,10 @@ async function put(cluster: Playground, value: string, keyspace?: string): Promi
   await client.transaction((txn) => txn.put("key", value));
 }
 
-/** Clients of one transport. Their timers run, but their caches age only through `skip()`. */
+/**
+ * Opens clients that share one transport. Their timers run in real time, but cached metadata ages only
+ * through `skip()`.
+ */
 interface SharedTransport {
   open(pd: readonly string[], options?: ConnectOptions): Promise<Client>;
   skip(ms: number): void;
@@ -52,7 +55,7 @@ const COLD = {
 };
 const WARM = { value: "1", methods: ["GetMembers"] };
 
-test("later clients of a transport load only the PD members, until the metadata is 10 seconds old", async () => {
+test("later clients of a shared transport fetch only the PD members until the cached metadata is 10 seconds old", async () => {
   await using cluster = await Playground.start(TXN);
   await put(cluster, "1");
   const { read, skip } = sharedTransport();
@@ -64,7 +67,7 @@ test("later clients of a transport load only the PD members, until the metadata 
   assert.deepEqual(await sharedTransport().read(cluster.pdAddresses), COLD);
 });
 
-test("a client with shared regions reads after a split and a leader transfer", async () => {
+test("a client that starts with stale shared regions reads correctly after a split and a leader transfer", async () => {
   await using cluster = await Playground.start({ ...TXN, stores: 3 });
   await put(cluster, "1");
   const { read } = sharedTransport();
@@ -78,7 +81,7 @@ test("a client with shared regions reads after a split and a leader transfer", a
 });
 
 for (const change of ["readdressStore", "stopStore"] as const) {
-  test(`after ${change}(), one client recovers from the shared routes and the next reloads them`, async () => {
+  test(`after ${change}(), a client recovers from stale shared store metadata, and the next client reloads it from PD`, async () => {
     await using cluster = await Playground.start({ ...TXN, stores: 3 });
     await put(cluster, "1");
     const { read, open } = sharedTransport();
@@ -104,7 +107,7 @@ test("after a PD failover, a client loads the metadata from the new leader", asy
   assert.deepEqual(await read(cluster.pdAddresses), WARM);
 });
 
-test("another cluster at the same PD address shares nothing with the first", async () => {
+test("a different cluster at the same PD address does not reuse the cached metadata", async () => {
   const { read } = sharedTransport();
   await using first = await Playground.start({ ...TXN, clusterId: 1n });
   await put(first, "old");
@@ -118,7 +121,7 @@ test("another cluster at the same PD address shares nothing with the first", asy
 });
 
 for (const option of ["addressMap", "resolveAddress"] as const) {
-  test(`clones of a cluster that only "${option}" distinguishes do not share a safe point`, async () => {
+  test(`cloned clusters that differ only in "${option}" do not share a cached safe point`, async () => {
     const { read, open } = sharedTransport();
     await using original = await Playground.start(TXN);
     await put(original, "1");
@@ -142,7 +145,7 @@ for (const option of ["addressMap", "resolveAddress"] as const) {
   });
 }
 
-test("shared stores do not replace a newer address that the client has loaded", async () => {
+test("shared store metadata does not overwrite a newer store address that the client has loaded", async () => {
   await using cluster = await Playground.start({ ...TXN, stores: 1 });
   await put(cluster, "1");
   const { read, open } = sharedTransport();
@@ -157,7 +160,7 @@ test("shared stores do not replace a newer address that the client has loaded", 
   assert.deepEqual(states, []);
 });
 
-test("keyspaces share stores but not regions, and a disabled one is rejected immediately", async () => {
+test("keyspaces share cached stores but not regions, and a disabled keyspace is rejected immediately", async () => {
   await using cluster = await Playground.start({ ...TXN, apiVersion: "v2" });
   const { read, open } = sharedTransport();
   for (const keyspace of ["a", "b"]) {
@@ -192,7 +195,7 @@ test("a client rejects a snapshot below the safe point that another client loade
   assert.equal(cluster.calls.get("GetGCState"), 0);
 });
 
-test("the cache keeps the latest 32 records, each for one clock", () => {
+test("MetadataCache keeps the latest 32 records and does not share a record between clocks", () => {
   const [cache, clock] = [new MetadataCache(), new ManualClock()];
   const records = Array.from({ length: 33 }, (_, index) => cache.get(`${index}`, clock));
   assert.equal(cache.get("1", clock), records[1]);

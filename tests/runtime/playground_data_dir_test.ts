@@ -76,7 +76,7 @@ test("compaction keeps all state and bounds the WAL's size", SLOW, async () => {
   await checkHistory(dataDir, tokens);
 });
 
-test("each change is in the WAL when its call returns", SLOW, async () => {
+test("each change is written to the WAL before its call returns", SLOW, async () => {
   await using file = await temporaryFiles();
   let copies = 0;
   const crashed = <T>(read: Parameters<typeof session<T>>[1]): Promise<T> => {
@@ -141,30 +141,34 @@ test("timestamps increase and locks expire after a restart with an earlier clock
   }));
 });
 
-test("a connected client continues after a restart on the same network", SLOW, async () => {
-  await using file = await temporaryFiles();
-  const dataDir = file("data");
-  await using first = await Playground.start({ dataDir, feedIntervalMs: 10 });
-  await using client = await connect(first, { timeoutMs: 60_000 });
-  const { ts } = await client.snapshot();
-  await client.transaction((txn) => txn.put("a1", "1"));
-  const seen: string[] = [];
-  let second: Playground | undefined;
-  try {
-    for await (const { changes } of client.changes({ prefix: "a" }, { since: ts }).sub("", TEXT)) {
-      seen.push(...changes.map(({ key }) => key));
-      if (seen.length === 2) break;
-      if (seen.length === 0 || second !== undefined) continue;
-      await first.close();
-      second = await Playground.start({ dataDir, feedIntervalMs: 10, network: first.network });
-      await client.transaction((txn) => txn.put("a2", "2"));
+test(
+  "a connected client and its change feed continue after the playground restarts on the same in-memory network",
+  SLOW,
+  async () => {
+    await using file = await temporaryFiles();
+    const dataDir = file("data");
+    await using first = await Playground.start({ dataDir, feedIntervalMs: 10 });
+    await using client = await connect(first, { timeoutMs: 60_000 });
+    const { ts } = await client.snapshot();
+    await client.transaction((txn) => txn.put("a1", "1"));
+    const seen: string[] = [];
+    let second: Playground | undefined;
+    try {
+      for await (const { changes } of client.changes({ prefix: "a" }, { since: ts }).sub("", TEXT)) {
+        seen.push(...changes.map(({ key }) => key));
+        if (seen.length === 2) break;
+        if (seen.length === 0 || second !== undefined) continue;
+        await first.close();
+        second = await Playground.start({ dataDir, feedIntervalMs: 10, network: first.network });
+        await client.transaction((txn) => txn.put("a2", "2"));
+      }
+      assert.deepEqual(seen, ["a1", "a2"]);
+    } finally {
+      await client.close();
+      await second?.close();
     }
-    assert.deepEqual(seen, ["a1", "a2"]);
-  } finally {
-    await client.close();
-    await second?.close();
-  }
-});
+  },
+);
 
 test("each directory has a distinct cluster ID and rejects changes to immutable options", SLOW, async () => {
   await using file = await temporaryFiles();
@@ -220,7 +224,7 @@ test("a second playground cannot open the directory by any path until the first 
   assert.deepEqual(await rawKeys(file("link")), []);
 });
 
-test("a socket file lock is held while its process runs, and can be acquired after SIGKILL", {
+test("a Unix socket lock is held while its process runs, and can be acquired after SIGKILL", {
   ...SLOW,
   skip: process.platform === "win32" && "Windows locks with a named pipe",
 }, async () => {
@@ -359,7 +363,7 @@ test("a failed compaction leaves the old log complete", SLOW, async () => {
   assert.deepEqual(contentsOf(dataDir), before);
 });
 
-test("a compaction after the directory was renamed leaves the log at the old path intact", async () => {
+test("compaction fails after the directory is renamed, and does not overwrite a new WAL at the old path", async () => {
   await using file = await temporaryFiles();
   const [old, current] = [new WalFile(walOf(file("data"))), new WalFile(walOf(file("data")))];
   mkdirSync(file("data"));

@@ -17,7 +17,7 @@ test("the ports of a stopped store and of its former address stay reserved", asy
   await cluster.readdressStore(1n);
   const { address } = cluster.stores()[0] ?? {};
   await cluster.stopStore(1n);
-  // More ports than one reservation group holds.
+  // Reserve more ports than one 100-port range holds.
   const others = await Promise.all(Array.from({ length: 250 }, hold));
   const ports = new Set(others.map(({ listener }) => listener));
   try {
@@ -67,8 +67,8 @@ test("listenAndHold() skips a port in use and propagates other errors", async ()
   }
 });
 
-test("releasing all ports of a group frees the group for other processes", async () => {
-  // Enough to fill a group that no other test shares.
+test("releasing every port in a reserved port range frees the range for other processes", async () => {
+  // Reserve enough ports to fill one whole 100-port range that no other test uses.
   const all = await Promise.all(Array.from({ length: 250 }, hold));
   const counts = new Map<number, number>();
   for (const { listener: port } of all) {

@@ -43,12 +43,12 @@ async function roundTrip(cluster: Playground, tls?: TransportTlsOptions): Promis
   }
 }
 
-test("a playground on ports serves plain HTTP/2", async () => {
+test("a playground on TCP ports serves plaintext HTTP/2", async () => {
   await using cluster = await Playground.start({ stores: 3, ports: {} });
   await roundTrip(cluster);
 });
 
-test("a playground on ports serves TLS, and requires client certificates if it has a CA", async () => {
+test("a playground on TCP ports serves TLS, and requires client certificates if it has a CA", async () => {
   const authority = createAuthority();
   const server = authority.issue({ ips: ["127.0.0.1"] });
   const client = authority.issue({ commonName: "client" });
@@ -117,7 +117,7 @@ function command(
   });
 }
 
-test("the command prints its addresses, and stops cleanly on SIGTERM and SIGINT", {
+test("the playground command prints its addresses, and stops cleanly on SIGTERM and SIGINT", {
   skip: process.platform === "win32" && "Windows cannot send a signal to a process",
 }, async () => {
   for (const signal of ["SIGTERM", "SIGINT"] as const) {
@@ -145,7 +145,7 @@ test("the command prints its addresses, and stops cleanly on SIGTERM and SIGINT"
   }
 });
 
-test("the command applies --cluster-id and rejects invalid IDs", async () => {
+test("the playground command applies --cluster-id and rejects invalid IDs", async () => {
   let pending: Promise<bigint> | undefined;
   await command(["--pd-port", "0", "--cluster-id", "18446744073709551615"], (seen, kill) => {
     const address = /pd-1 +(\S+)/.exec(seen)?.[1];
@@ -162,7 +162,7 @@ test("the command applies --cluster-id and rejects invalid IDs", async () => {
   }
 });
 
-test("the command logs the request that crashed a store, and restarts the store", async () => {
+test("the playground command logs the request that crashed a store, and restarts the store", async () => {
   const transport = createHttp2Transport();
   let pending: Promise<string[]> | undefined;
   const { stderr } = await command(["--pd-port", "0"], (seen, kill) => {
@@ -181,7 +181,7 @@ test("the command logs the request that crashed a store, and restarts the store"
   assert.match(stderr, /^store-1 crashed as TiKV would, and restarted: UnsafeDestroyRange: .*get_end_key/);
 });
 
-test("the command exits with 1 if the port is in use, and with 2 on usage errors", async () => {
+test("the playground command exits with 1 if the port is in use, and with 2 on usage errors", async () => {
   await using cluster = await Playground.start({ ports: {} });
   const port = cluster.pdAddresses[0]?.split(":")[1] ?? "";
   const taken = await command(["--pd-port", port]);

@@ -28,7 +28,7 @@ function through(url: string, token: string = RELAY_TOKEN): ConnectOptions {
   return { transport: streamTransport(webSocketDialer(url, { token })) };
 }
 
-/** A TCP server that echoes, or hands its sockets to `serve`. */
+/** Starts a TCP server that passes each socket to `serve`, which echoes by default. */
 async function startServer(
   serve: (socket: Socket) => void = (socket) => void socket.pipe(socket),
 ): Promise<{ readonly address: string; readonly sockets: Socket[] } & AsyncDisposable> {
@@ -60,7 +60,7 @@ async function relayTo(
 }
 
 interface Tunnel extends Disposable {
-  /** Resolves if the byte comes back. */
+  /** Sends one byte and asserts that it is echoed. */
   echo(): Promise<void>;
   read(): Promise<unknown>;
 }
@@ -140,7 +140,7 @@ test("a client without certificates reaches a cluster with mTLS and microservice
   });
 });
 
-test("a request may be executed if the relay's TLS connection fails after the handshake", async () => {
+test("a request is reported as possibly executed if the relay's TLS connection fails after the handshake", async () => {
   await using server = await startBrokenTlsServer();
   await using relay = await relayTo(server.address, { tls: tlsSourceOf({ ca: server.ca }) });
   const transport = streamTransport(webSocketDialer(`ws://${relay.address}`, { token: RELAY_TOKEN }))();
@@ -168,7 +168,7 @@ test("the relay rejects a wrong token and an address that PD does not list, with
   assert.equal(other.sockets.length, 0);
 });
 
-test("the allow-list follows a store to its new address, and includes a seed that PD does not list", async () => {
+test("the relay's allowlist tracks store address changes, and includes seed addresses that PD does not list", async () => {
   await using cluster = await Playground.start({ ports: {} });
   await using pd = await Pd.connect(cluster.pdAddresses);
   await using balancer = await startServer();
@@ -216,7 +216,7 @@ test("the relay logs a wrong token once per interval, without the token", async 
   await until(() => relay.connections === 0, "no tunnel is open");
 });
 
-test("the relay rejects a handshake that violates RFC 6455, and names the version it supports", async () => {
+test("the relay rejects a handshake that violates RFC 6455 with 426 and the supported WebSocket version", async () => {
   await using server = await startServer();
   await using relay = await relayTo(server.address);
   for (
@@ -276,7 +276,7 @@ test("a transaction that needs a new connection during the drain commits through
   await client.close();
 });
 
-test("the relay limits its connections, and closes idle ones and those left after the drain", async () => {
+test("the relay enforces maxConnections, closes idle connections, and closes the remaining ones after the drain timeout", async () => {
   const clock = new ManualClock();
   await using server = await startServer();
   const relay = await relayTo(server.address, { clock, maxConnections: 2, idleMs: 1_000 });
@@ -297,7 +297,7 @@ test("the relay limits its connections, and closes idle ones and those left afte
   await until(() => server.sockets.every((socket) => socket.destroyed), "the server's connections close");
 });
 
-test("connections that send no handshake do not lock clients out, and plain HTTP gets an explanation", async () => {
+test("connections that send no handshake do not block other clients, and a plain HTTP request gets 426 with a hint", async () => {
   await using server = await startServer();
   await using relay = await relayTo(server.address, { maxConnections: 1 });
   const silent = net.connect(parseAddress(relay.address)).on("error", () => {}).resume();
@@ -310,7 +310,7 @@ test("connections that send no handshake do not lock clients out, and plain HTTP
 });
 
 for (const stalled of ["client", "server"] as const) {
-  test(`the relay stops reading while the ${stalled} does not read`, async () => {
+  test(`the relay applies backpressure while the ${stalled} does not read`, async () => {
     await using server = await startServer((socket) => socket.pause());
     await using relay = await relayTo(server.address);
     const client = await rawDial(relay, server.address);
@@ -362,7 +362,7 @@ test("WebSocket frames are unmasked at any chunk size, and text or unmasked fram
   }
 });
 
-test("the relay needs a token, and the dialer a valid token and URL", async () => {
+test("the relay requires a token, and webSocketDialer() requires a valid token and URL", async () => {
   await using cluster = await Playground.start({ ports: {} });
   const { code, err } = await tikv("relay", "--pd", cluster.pdAddresses.join(), "--port", "0");
   assert.deepEqual([code, /needs TIKV_RELAY_TOKEN/.test(err)], [2, true]);

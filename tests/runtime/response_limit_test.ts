@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { connect } from "../../mod.ts";
 import { Playground } from "../../src/playground/mod.ts";
 
-test("an oversized response that cannot be split fails with the name of the option, batched or not", async () => {
+test("an oversized response that cannot be split fails with an error that mentions maxResponseBytes, for batched and unary RPCs", async () => {
   await using cluster = await Playground.start({ stores: 1, dataMode: "txn", ports: {} });
   await using client = await connect(cluster.pdAddresses, { dataMode: "txn", maxResponseBytes: 10_000 });
   await client.transaction((txn) => txn.put("k", new Uint8Array(20_000)));

@@ -112,7 +112,7 @@ const DAMAGED: readonly (readonly [what: string, tls: object, seen: RegExp])[] =
 ];
 
 for (const [what, tls, seen] of DAMAGED) {
-  test(`[CFG-020] connect() names the TLS option that has ${what}, without leaking its content`, async () => {
+  test(`[CFG-020] connect() reports which TLS option has ${what}, without leaking its content`, async () => {
     const message = await messageOf(tls);
     assert.match(message, seen);
     assert.doesNotMatch(message, /MII|MIG/);
@@ -136,7 +136,7 @@ const FINE: readonly (readonly [what: string, tls: TransportTlsOptions])[] = [
     cert: `subject=client\n${own.key}${own.cert}`,
     key: `${own.cert}${own.key}`,
   }],
-  ["from another realm", {
+  ["from another JavaScript realm", {
     ca: runInNewContext("(bytes) => Uint8Array.from(bytes)")([...utf8(ca)]),
     ...own,
   }],
@@ -184,7 +184,7 @@ test("[CFG-020] a failed handshake reports which certificate has expired", async
   );
 });
 
-test("[CFG-020] an invalid reload() result fails with an error that names the field", async () => {
+test("[CFG-020] an invalid reload() result fails with an error that includes the field name", async () => {
   const failureWith = async (reload: () => unknown): Promise<string> =>
     await withTransportFailure({ reload: reload as NonNullable<TransportTlsOptions["reload"]> });
   assert.match(await failureWith(() => undefined), /what "tls\.reload" returned: expected an object/);

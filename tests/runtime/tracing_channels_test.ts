@@ -70,7 +70,7 @@ test("[OBS-050] a dial is a child span of the call that waits for it, and shared
   await client.raw.get("a");
   const [connecting, [first, , ...parts] = [], ...more] = spanNames(tracer.roots);
   assert.deepEqual(connecting, ["connect", ["GetMembers", "dial"]]);
-  // The skipped span is the region lookup.
+  // The span that the destructuring skips is the region lookup.
   assert.deepEqual([first, ...parts], ["raw.get", ["RawGet", "dial"]]);
   assert.deepEqual(more, [["raw.get", "RawGet"]]);
 });

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The `transport` option, and who owns the transport.
+// The `transport` option and transport ownership.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";

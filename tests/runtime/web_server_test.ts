@@ -24,7 +24,7 @@ async function post(
   return [await head, text];
 }
 
-test("serves HTTP/1.1 and HTTP/2 on one port and limits the body size", async () => {
+test("listenWeb() serves HTTP/1.1 and HTTP/2 on one port and limits the body size", async () => {
   const server = await listenWeb(async (request) => {
     if (request.url.endsWith("/broken")) throw new Error("a fault");
     const parts = ["a", "b"];
@@ -128,7 +128,7 @@ test("the reject hook responds before the body is buffered", async () => {
   await server.close(1_000);
 });
 
-test("connections without a complete request are closed, and busy ones stay open", async () => {
+test("connections that send no complete request time out, and connections with an in-flight request stay open", async () => {
   const clock = new ManualClock();
   const release = Promise.withResolvers<void>();
   let running = 0;

@@ -15,7 +15,7 @@ const TRANSPORTS: Readonly<Record<string, ConnectOptions["transport"]>> = {
 };
 
 for (const [name, transport] of Object.entries(TRANSPORTS)) {
-  test(`[CFG-005] windowBytes is announced for streams and for the connection (${name})`, async () => {
+  test(`[CFG-005] windowBytes sets the advertised stream and connection flow-control windows (${name})`, async () => {
     const peer = await startPeer();
     const controller = new AbortController();
     const windowBytes = 128 * 1024 * 1024;
@@ -37,7 +37,7 @@ for (const [name, transport] of Object.entries(TRANSPORTS)) {
     }
   });
 
-  test(`[CFG-005] large responses arrive with the smallest and the largest window (${name})`, async () => {
+  test(`[CFG-005] large responses arrive intact with the minimum and maximum windowBytes (${name})`, async () => {
     await using cluster = await Playground.start({ stores: 1, ports: {} });
     const value = new Uint8Array(300_000).fill(7);
     for (const windowBytes of [65_535, 2 ** 31 - 1]) {

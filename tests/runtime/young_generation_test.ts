@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Finished calls must be collected in the young generation. If a promoted call retained later ones, a busy
-// service would run major GCs constantly.
+// Finished calls must be collected in the young generation. If a call promoted to the old generation retained
+// later calls, a busy service would run major GCs constantly.
 
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";

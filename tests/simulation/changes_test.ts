@@ -17,7 +17,7 @@ test("changes: the feed matches the snapshot at each resolved timestamp, with no
   const seen = { transactions: 0, resolvedEvents: 0, readers: 0 };
   const isDefaultSeeds = await forEachSeed(8, (seed) =>
     simulate(seed, {}, async (sim) => {
-      // This client never crashes, because no other would resume its feed.
+      // This client never crashes, because no other client would resume its feed.
       const reader = await SimClient.open(sim.cluster, { timeoutMs: 60_000 });
       const follower = new Follower(sim, reader, KEYS);
       // Shares the first follower's subscriptions, but joins and leaves at different times.
@@ -37,7 +37,7 @@ test("changes: the feed matches the snapshot at each resolved timestamp, with no
           return await outcomeOf(client, async () => {
             await client.client.transaction((txn) => {
               for (const key of sample(sim, KEYS, 1 + sim.random.int(4))) {
-                // Long values do not fit into the lock, and arrive as separate events.
+                // Long values are not inlined in the lock, so TiKV sends them as separate events.
                 const isLong = sim.random.int(4) === 0;
                 if (sim.random.int(5) === 0) txn.delete(key);
                 else txn.put(key, `${value++}${isLong ? "x".repeat(300) : ""}`);

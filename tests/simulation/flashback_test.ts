@@ -71,7 +71,8 @@ test("[TXN-187] flashback restores a range atomically under faults", async () =>
         const to = sim.random.pick(snapshots);
         const { beforeTs } = await flashback(sim, stableClient, { to, state, seen });
         const [restored, then] = await untilDone(sim, async () => {
-          // A delayed prepare request may have blocked a region after the flashback finished.
+          // A delayed PrepareFlashbackToVersion request may have locked a region after the flashback
+          // finished.
           await client.ranges.reopen(RANGE);
           const ts = beforeTs + 1n as Timestamp;
           return [

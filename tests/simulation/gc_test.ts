@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// The bank workload with concurrent GC. Abandoned transactions must resolve atomically, and held history must
-// stay readable.
+// The bank workload with concurrent GC. Abandoned transactions must resolve atomically, and versions
+// protected by a GC barrier must stay readable.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -20,7 +20,7 @@ import { forEachSeed } from "./seeds.ts";
 import { SimClient, simulate, type Simulation } from "./simulation.ts";
 import { OutcomeStats, randomOptions, randomReplicaRead, runWorkers, sample } from "./workers.ts";
 
-test("[TXN-168] [TXN-183] [TXN-184] GC preserves transaction outcomes and held history", async () => {
+test("[TXN-168] [TXN-183] [TXN-184] GC preserves transaction outcomes and the versions protected by a GC barrier", async () => {
   const stats = new OutcomeStats();
   const seen = { collections: 0, locks: 0, held: 0 };
   // GC encounters a lock in at most one of four seeds.
@@ -28,7 +28,7 @@ test("[TXN-168] [TXN-183] [TXN-184] GC preserves transaction outcomes and held h
     simulate(seed, {}, async (sim) => {
       const history = new History();
       await openAccounts(sim, history);
-      // This client never crashes, because its history holds would expire.
+      // This client never crashes, because its GC barriers would then expire.
       const stableClient = await SimClient.open(sim.cluster, {});
       const state = { isStopped: false };
       const collecting = repeat(sim, state, async () => {

@@ -20,7 +20,7 @@ test("list-append: the dependency graph has no cycle that snapshot isolation for
       const accesses = await runAppends(sim, { history, stats });
       return async () => {
         await resolveOutcomes(sim, history);
-        // Snapshots count too, although they never commit.
+        // Include read-only snapshot transactions, which never commit.
         edges += assertNoCycle(
           accesses,
           ({ outcome, what }) => outcome === "committed" || what === "snapshot",
@@ -32,7 +32,7 @@ test("list-append: the dependency graph has no cycle that snapshot isolation for
   if (isDefaultSeeds) assert.ok(stats.commitRatio > 0.15 && edges > 300);
 });
 
-test("list-append: calls that queue and lock ahead have snapshot isolation", async () => {
+test("list-append: hot-key transactions that are queued and pre-lock their keys satisfy snapshot isolation", async () => {
   const stats = new OutcomeStats();
   let lockedAhead = 0;
   const isDefaultSeeds = await forEachSeed(2, (seed) =>

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// The checkers of `live_data_test.ts` on the three-store cluster in TIKV_CLUSTER_DIR, while stores are killed, leaders
-// move and regions split and merge. TIKV_ROUNDS sets the length.
+// The checkers of `live_data_test.ts` on the three-store cluster in TIKV_CLUSTER_DIR, while stores are
+// killed, leaders move and regions split and merge. TIKV_ROUNDS sets the number of rounds.
 
 import assert from "node:assert/strict";
 import { env } from "node:process";
@@ -17,11 +17,11 @@ const { TIKV_CLUSTER_DIR: folder, TIKV_ROUNDS: rounds = "8" } = env;
 const sleep = (ms: number): Promise<void> => setTimeout(ms);
 
 if (folder) {
-  test("the log loses no entry and no live result stays stale while stores are killed and leaders move", async () => {
+  test("the log loses no entry and live queries converge while stores are killed and leaders move", async () => {
     assert.deepEqual(await runOnCluster(folder, { isControl: false }), []);
   });
 
-  test("both checkers find the anomalies of their negative controls on the cluster", async () => {
+  test("on a real cluster, the checkers detect the lost entries and stale results of deliberately broken implementations", async () => {
     const found = (await runOnCluster(folder, { isControl: true })).join();
     assert.match(found, /lost /);
     assert.match(found, /stale /);

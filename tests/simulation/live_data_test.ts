@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The log, live queries and watch() under the nemesis, each with a negative control.
+// The log, live queries and watch() under random faults. Each checker has a negative control.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -33,7 +33,7 @@ test("log: the checker finds lost and misordered entries in a log keyed by start
   assert.deepEqual([...kinds].sort(), ["lost", "misordered"]);
 });
 
-test("live queries and watch(): results equal snapshots and none stays stale, under faults", async () => {
+test("live queries and watch(): each result matches a snapshot, and results converge under faults", async () => {
   let results = 0;
   const isDefaultSeeds = await forEachSeed(3, async (seed) => {
     const { anomalies, workload } = await simulateLive(seed, { losesDeletes: false });

@@ -101,7 +101,7 @@ for (const commit of ["1pc", "async"] as const) {
       const clock = new ManualClock();
       await using cluster = await Playground.start({ clock, dataMode: "txn", splitKeys: ["m"], seed: 1 });
       const [first, second] = [await clock.run(connect(cluster)), await clock.run(connect(cluster))];
-      // Warm up both regions, so that their new leaders have synced max_ts with PD.
+      // Warm up both regions, so that their leaders have synced max_ts with PD.
       await clock.run(first.transaction((txn) => ["a", "z"].forEach((key) => txn.put(key, "0"))));
       const late = await clock.run(first.begin({ commit, causalConsistency }));
       late.put("a", "1");

@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { simulateMixed } from "./mixed_workload.ts";
 import { forEachSeed } from "./seeds.ts";
 
-test("serializable transactions can be replayed in the order of their commit timestamps", async () => {
+test("serializable transactions are equivalent to a serial execution in commit timestamp order", async () => {
   let [committed, lockedAhead] = [0, 0];
   const isDefaultSeeds = await forEachSeed(2, async (seed) => {
     const result = await simulateMixed(seed, "serializable");

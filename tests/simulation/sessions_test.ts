@@ -12,7 +12,7 @@ import { OutcomeStats, randomOptions, randomReplicaRead, runWorkers } from "./wo
 
 const KEYS = ["a", "e", "l", "t", "v"];
 
-test("sessions: a worker reads its own writes, and never an older one", async () => {
+test("sessions: a worker reads its own writes, and its reads are monotonic", async () => {
   const stats = new OutcomeStats();
   const isDefaultSeeds = await forEachSeed(3, (seed) =>
     simulate(seed, {}, async (sim) => {

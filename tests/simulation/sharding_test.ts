@@ -16,12 +16,12 @@ const STEPS = 20;
 
 interface Step {
   readonly client: Client;
-  /** Its regions are cached independently of those of `client`. */
+  /** A second client, with a separate region cache. */
   readonly other: Client;
   readonly range: { readonly start: string; readonly end: string };
   /** The stored keys of the range. */
   readonly keys: readonly string[];
-  /** The requests of a method that a store has executed in this step. */
+  /** Returns the requests of `method` that stores executed in this step. */
   executed<T>(method: string): T[];
   int(below: number): number;
   sleep(ms: number): Promise<void>;
@@ -151,7 +151,7 @@ const TXN: Checks = {
     await txn.ready();
     await txn.commit();
     assertKeys(mutatedKeys(step, "KvFlush"), keys);
-    // A lock scan resolves nothing, so this ends only if the commit reaches every region.
+    // A lock scan does not resolve locks, so this loop ends only if the commit resolves them in every region.
     const isLocked = async () =>
       (await Array.fromAsync(other.locks.scan(range))).some(({ lockVersion }) => lockVersion === txn.startTs);
     for (let scans = 0; await isLocked(); scans++) {
@@ -170,7 +170,7 @@ const TXN: Checks = {
   },
 };
 
-/** Returns how many requests were rejected for a stale region. */
+/** Runs one seed and returns how many requests failed with a region error. */
 async function runScenario(
   mode: "raw" | "txn",
   { check, seed }: { readonly check: Checks[string]; readonly seed: number },
@@ -210,7 +210,7 @@ async function runScenario(
     const reply = await next(call) as { regionError?: unknown; errors?: unknown[] };
     if (reply.regionError !== undefined) stale++;
     else if ((reply.errors ?? []).length === 0) calls.push(call);
-    // The playground has no plugins.
+    // The playground has no coprocessor plugins, so clear its error.
     return call.method === "RawCoprocessor" ? { ...reply, error: "" } : reply;
   };
   // Requests carry the keyspace prefix.
@@ -227,7 +227,7 @@ async function runScenario(
     await using other = await connect(cluster, { dataMode: mode });
     if (mode === "raw") await other.raw.batchPut(KEYS.map((key) => [key, "1"]));
     else await other.transaction((txn) => KEYS.forEach((key) => txn.put(key, "1")));
-    // Some caches hold only a few regions.
+    // With some seeds, the region cache holds only a few regions.
     const regionCacheBytes = seed % 3 === 0 ? 1_000 : undefined;
     await using client = await connect(cluster, {
       dataMode: mode,

@@ -31,7 +31,7 @@ test(`simulator: ${GUARANTEE}`, { timeout: LIMIT_MS }, async () => {
   if (isDefaultSeeds) assert.ok(seen.committed > 1_050 && seen.raw > 360);
 });
 
-test("a digest distinguishes values, field names, types and order", () => {
+test("Digest distinguishes values, field names, types and order", () => {
   const values: unknown[] = [
     [],
     {},

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Two doctors are on call, and each leaves if the other stays. Snapshot isolation lets both leave, unless the
-// reads are locked.
+// Two doctors are on call, and each goes off call if the other is still on call. Snapshot isolation allows
+// both to go off call, unless the reads lock their keys.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -89,7 +89,8 @@ for (const [how, { mode, read }] of Object.entries(READS)) {
           });
           return async () => {
             await resolveOutcomes(sim, history);
-            // A transaction that lost its locks may read anything, but cannot commit.
+            // A transaction whose pessimistic locks were lost may read inconsistent values, but cannot
+            // commit.
             skews += skewed.filter(({ outcome, writes }) =>
               outcome === "committed" && writes.size > 0
             ).length;

@@ -115,7 +115,7 @@ test("breakingChanges() ignores additive changes", async () => {
   assert.deepEqual(found, []);
 });
 
-test("a generated message that lost a field is listed", () => {
+test("protoBreakingChanges() reports removed messages and removed or changed fields", () => {
   const released =
     "kvrpcpb.Get\n  key: Uint8Array\n  version: bigint\nkvrpcpb.Op\nkvrpcpb.Put\n  key: Uint8Array\n";
   const current = "kvrpcpb.Get\n  key: Uint8Array\n  version: number\n  more: string\nkvrpcpb.Op\n";
@@ -125,7 +125,7 @@ test("a generated message that lost a field is listed", () => {
   ]);
 });
 
-test("comparing overloads on recursive generic types terminates", async () => {
+test("breakingChanges() terminates for overloads on recursive generic types", async () => {
   const report = (added: string): string => `
     export interface Reader<K> { sub<L>(key: L): Reader<L>; get(key: K): void; ${added} }
     export interface Writer<K> { sub<L>(key: L): Writer<L>; put(key: K): void }
@@ -137,7 +137,7 @@ test("comparing overloads on recursive generic types terminates", async () => {
   ]);
 });
 
-test("an implementable interface that gains a required member is listed, even if no function takes it", async () => {
+test("a new required member of a user-implementable interface is a breaking change, even if no function accepts the interface", async () => {
   const report = (added: string): string => `
     export interface Reader { get(key: string): void; ${added} }
     export declare function open(): Reader;
@@ -151,7 +151,7 @@ test("an implementable interface that gains a required member is listed, even if
   assert.deepEqual(await changes(report(""), report("count?(): number")), []);
 });
 
-test("a new required member of a base interface is listed for the base too", async () => {
+test("a new required member of a base interface is reported for both the base and the derived interface", async () => {
   const report = (added: string): string => `
     export interface Source { get(key: string): void; ${added} }
     export interface Sink extends Source { put(key: string): void }
@@ -164,7 +164,7 @@ test("a new required member of a base interface is listed for the base too", asy
   ]);
 });
 
-test("a new required member is listed if two overloads take its interface", async () => {
+test("a new required member is reported if two overloads accept its interface", async () => {
   const report = (added: string): string => `
     export interface Source { get(key: string): void; ${added} }
     export declare function bind(source: Source): void;

@@ -39,7 +39,7 @@ test("manifestProblems() finds nothing when the manifests agree", () => {
   assert.deepEqual(manifestProblems(DENO, { ...DENO }, NPM), []);
 });
 
-test("manifestProblems() names each field that differs", () => {
+test("manifestProblems() reports each field that differs", () => {
   for (const field of ["name", "version", "license", "exports", "imports"] as const) {
     const problems = manifestProblems(DENO, { ...DENO, [field]: field === "name" ? "x" : {} }, NPM);
     assert.equal(problems.length, 1, field);
@@ -53,7 +53,7 @@ test("manifestProblems() rejects an unexpected runtime dependency", () => {
   assert.equal(manifestProblems(deno, deno, npm).length, 1);
 });
 
-test("manifestProblems() requires a single entry point's dependency to be an optional peer at the tested version", () => {
+test("manifestProblems() requires a dependency used by only one entry point to be an optional peer at the tested version", () => {
   const name = "@connectrpc/connect-node";
   const deno = { ...DENO, imports: { ...DENO.imports, [name]: `npm:${name}@2.2.0` } };
   const npm = { ...NPM, devDependencies: { [name]: "2.2.0" }, peerDependencies: { [name]: "^2.2.0" } };
@@ -144,7 +144,7 @@ test("missingFiles() reports references to nonexistent source files", () => {
   ]);
 });
 
-test("taggedTests() finds the tests that connect, also through helpers and tables", () => {
+test("taggedTests() detects which tests call connect(), including through helpers and table-driven tests", () => {
   // Built at run time, so that the parity check finds no tags in this file.
   const tag = (number: number): string => `"[${"AB"}-00${number}] name"`;
   const sources = new Map([

@@ -40,7 +40,7 @@ async function standIns(env = (folder: string): object => ({ TIKV_BIN: folder })
     execute(Deno.execPath(), ["run", "-A", "tools/cluster/main.ts", ...args], {
       env: {
         TIKV_STATE_DIR: folder,
-        // The stand-in stores serve nothing, and the playground's HTTP API has no operators.
+        // The stub stores serve no requests, and the playground's HTTP API does not support PD operators.
         TIKV_LACKS: "stores,merge,leaders",
         // The whole suite runs on a playground in ports_test.ts.
         TIKV_SHARD: "1/8",
@@ -57,7 +57,7 @@ async function standIns(env = (folder: string): object => ({ TIKV_BIN: folder })
   };
 }
 
-test("cluster up starts the binaries of tiup and prints their address, and down stops them", async () => {
+test("cluster up starts the TiUP binaries and prints the PD address, and cluster down stops them", async () => {
   await using bin = await standIns((folder) => ({ TIKV_BIN: "", PATH: `${folder}:${Deno.env.get("PATH")}` }));
   const { text } = await bin.run("up", "--stores", "2", "--api-version", "v2");
   assert.match(text, /^TIKV_API_VERSION=v2$/m);
@@ -84,7 +84,7 @@ for (
     "exited unexpectedly": `Deno.kill(JSON.parse(Deno.readTextFileSync(store + ".json")).pid, "SIGKILL")`,
   })
 ) {
-  test(`a run whose tests all pass fails if a store ${expected}`, async () => {
+  test(`a run fails if a store ${expected}, even if all its tests pass`, async () => {
     await using bin = await standIns();
     const file = join(bin.folder, "crash_test.ts");
     const store = `const store = Deno.env.get("TIKV_CLUSTER_DIR") + "/store0";`;
@@ -105,7 +105,7 @@ for (
   });
 }
 
-test("a server counts as running during exec(), when it has no command line", async () => {
+test("a server is reported as running during exec(), while its command line is empty", async () => {
   await using bin = await standIns();
   const server = new Server(join(bin.folder, "store0"));
   const program = join(bin.folder, "wrapper");

@@ -27,7 +27,7 @@ test("issueFromLog() quotes the first failed seed in a code fence", () => {
   assert.equal(issueFromLog("2 seeds, 0 failed\n"), undefined);
 });
 
-test("a known failure gets a comment, and a new one gets an issue", async () => {
+test("file_issue.ts comments on the existing issue for a known failure, and creates an issue for a new failure", async () => {
   await using file = await temporaryFiles();
   const calls = file("calls");
   await writeFile(file("log"), LOG);

@@ -22,7 +22,7 @@ async function runCode(runtime: RuntimeName, code: string): Promise<Outcome & { 
   return { ...outcome, output };
 }
 
-test("every test file belongs to a step", () => {
+test("every test file belongs to a gate step", () => {
   const orphans = (steps: readonly Step[]) =>
     testFiles(".").filter((file) => !steps.some(({ files }) => files?.includes(file)));
   assert.deepEqual(orphans(ALL_STEPS), []);
@@ -31,7 +31,7 @@ test("every test file belongs to a step", () => {
   assert.throws(() => selectSteps(ALL_STEPS, "unit,typo"), /Unknown step "typo"/);
 });
 
-test("the nightly run repeats in every runtime what the gate runs in one or two", async () => {
+test("the nightly run uses every runtime for the suites that the gate runs in only one or two", async () => {
   const args = ["run", "-A", "tools/gate/main.ts", "--full", "--list"];
   const { text } = await execute(Deno.execPath(), args, { env: { TIKV_MATRIX: "full" } });
   const halves = ["contract in memory 1/2", "contract in memory 2/2"];
@@ -46,7 +46,7 @@ test("the quick steps have no prerequisites", () => {
   assert.deepEqual(QUICK_STEPS.flatMap(({ prerequisites }) => prerequisites ?? []), []);
 });
 
-test("a missing prerequisite is a skip with its remedy, or a failure if required", async () => {
+test("a step with a missing prerequisite is skipped with an installation hint, or fails if the prerequisite is required", async () => {
   const prerequisites = [{ name: "go", remedy: "install Go", isPresent: () => Promise.resolve(false) }];
   const steps = [{ name: "interop", prerequisites, run: () => Promise.resolve(PASSED) }];
   let output = "";
@@ -65,7 +65,7 @@ test("the output of a failed step is repeated at the end", async () => {
 });
 
 for (const broken of ["format", "lint", "types"]) {
-  test(`no test starts after a failure of ${broken}`, async () => {
+  test(`no test starts after the ${broken} step fails`, async () => {
     const started: Step[] = [];
     const steps = QUICK_STEPS.map((step) => ({
       ...step,
@@ -96,7 +96,7 @@ test("checking the API report finds drift without rewriting the report", async (
 });
 
 for (const runtime of RUNTIMES) {
-  test(`a suite fails on a failed test, a crash, or only skips (${runtime})`, async () => {
+  test(`a suite fails if a test fails, the process crashes, or all tests are skipped (${runtime})`, async () => {
     const good = `test("good", () => {});`;
     assert.equal((await runCode(runtime, good)).failed, 0);
     for (

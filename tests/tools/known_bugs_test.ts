@@ -10,7 +10,7 @@ import { applyPatch } from "../known_bugs/known_bug.ts";
 
 const ROOT = new URL("../../", import.meta.url);
 
-test("each known-bug patch applies and names an existing test file", async () => {
+test("each known-bug patch applies and refers to an existing test file", async () => {
   assert.equal(new Set(KNOWN_BUGS.map(({ name }) => name)).size, KNOWN_BUGS.length);
   for (const { name, patches, caughtBy } of KNOWN_BUGS) {
     const suite = await readFile(new URL(caughtBy.file, ROOT), "utf8");
@@ -23,7 +23,7 @@ test("each known-bug patch applies and names an existing test file", async () =>
   }
 });
 
-test("a known bug is caught only by its expected assertion", async () => {
+test("a known bug counts as caught only if the expected assertion fails", async () => {
   const bug = KNOWN_BUGS.find(({ name }) => name === "abort-reason-hides-undetermined") ?? assert.fail();
   const unrelated = {
     ...bug,

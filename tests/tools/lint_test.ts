@@ -118,7 +118,7 @@ for (const { rule, file, bad, good } of STYLE_CASES) {
   });
 }
 
-test("style/no-runtime allows only the types of node: modules below src/rpc/http2/", () => {
+test("style/no-runtime allows only type imports from node: modules in src/rpc/http2/", () => {
   const file = "src/rpc/http2/session.ts";
   assert.deepEqual(idsOf(style, file, SPDX + 'import type net from "node:net";'), []);
   assert.deepEqual(idsOf(style, file, SPDX + 'import net from "node:net";'), ["style/no-runtime"]);

@@ -14,7 +14,7 @@ test("mutants negate comparisons and shift their boundary", () => {
   assert.deepEqual(changesOf("const c = () => a < b;"), ["a < b → a <= b", "a < b → a >= b"]);
 });
 
-test("mutants remove statements and significant awaits", () => {
+test("mutants remove statements, and awaits whose removal can change behavior", () => {
   assert.deepEqual(changesOf("async function f() { await g(); return await h(); }"), [
     "await g(); → nothing",
     "await g() → g()",
@@ -44,7 +44,7 @@ test("types, imports and messages are not mutated", () => {
   assert.deepEqual(changesOf('import a from "a";\ntype B = 1 | 2;\nconst c = () => `${a + 1}`;'), []);
 });
 
-test("every explained mutant matches exactly one line of the source", async () => {
+test("every entry of EXPLAINED matches mutants on exactly one source line", async () => {
   for (const entry of EXPLAINED) {
     const { file, code, change = "any mutation" } = entry;
     const mutants = mutantsOf(file, await readFile(file, "utf8")).filter((mutant) => explains(entry, mutant));

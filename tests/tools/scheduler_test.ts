@@ -27,7 +27,7 @@ class Fixture {
   }
 }
 
-test("runJobs() fills the capacity, and lets small jobs overtake those that do not fit", async () => {
+test("runJobs() runs jobs up to its capacity, and starts small jobs ahead of queued jobs that do not fit", async () => {
   const fixture = new Fixture([
     { name: "a" },
     { name: "waits", load: 0.5 },

@@ -40,8 +40,8 @@ function mustNotCompile(): Cleanup[] {
   ];
 }
 
-test("quirks is the only optional property of a descriptor", () => {
-  // Another optional property, at any level, would be missing from this record.
+test("quirks is the only optional property of an RPC descriptor", () => {
+  // Any other optional property, at any level, would be missing from this record and fail to compile.
   const omissible: Record<
     Omissible<Whole> | Omissible<Whole["call"]> | Omissible<Whole["keys"]> | Omissible<Whole["cost"]>,
     true

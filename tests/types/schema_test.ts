@@ -12,20 +12,20 @@ interface Extended extends CurrentOptions {
 
 type Converted = typeof CLIENT extends schema.Schema<CurrentOptions, infer S> ? S : never;
 
-test("a new client option compiles only with a matching row", () => {
+test("a new client option compiles only with a matching schema field", () => {
   const define = schema.object<Extended, Converted>;
   const speed = schema.oneOf("slow", "fast").default("slow");
-  // @ts-expect-error the row is missing
+  // @ts-expect-error the schema field is missing
   define({ ...CLIENT.fields });
-  // @ts-expect-error the row has no option
+  // @ts-expect-error the schema field has no matching option
   define({ ...CLIENT.fields, speed, sped: speed });
-  // @ts-expect-error the row checks another type
+  // @ts-expect-error the schema field checks another type
   define({ ...CLIENT.fields, speed: schema.boolean.default(false) });
-  // @ts-expect-error the row rejects a documented value
+  // @ts-expect-error the schema field rejects a documented value
   define({ ...CLIENT.fields, speed: schema.oneOf("slow").default("slow") });
-  // @ts-expect-error the row accepts an undocumented value
+  // @ts-expect-error the schema field accepts an undocumented value
   define({ ...CLIENT.fields, speed: schema.oneOf("slow", "fast", "warp").default("slow") });
-  // @ts-expect-error the row has no default
+  // @ts-expect-error the schema field has no default
   define({ ...CLIENT.fields, speed: schema.oneOf("slow", "fast") });
 
   const checked = define({ ...CLIENT.fields, speed }).read("the options", { timeoutMs: 5 });

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-// Injects cluster, process and file faults in random order. Every restore must match a model or fail with the
-// cause. Runs on the playground, or on the TiKV in TIKV_CLUSTER_DIR, whose servers it restarts. TIKV_SEED
-// sets the seed, and TIKV_BACKUP_ROUNDS how often each fault is injected.
+// Injects cluster, process and file faults in random order. Every restore must match a model or fail with an
+// error that explains why. Runs on the playground, or on the TiKV in TIKV_CLUSTER_DIR, whose servers it
+// restarts. TIKV_SEED sets the seed, and TIKV_BACKUP_ROUNDS how often each fault is injected.
 
 import assert from "node:assert/strict";
 import { cp, readdir, rename, rm, truncate } from "node:fs/promises";
@@ -41,13 +41,15 @@ type State = Map<string, string>;
 class Model {
   readonly #events: { fromTs: Timestamp; toTs: Timestamp; apply(state: State): void }[] = [];
 
-  /** Records an event that took effect at one timestamp, or between two. */
+  /**
+   * Records an event that took effect at `fromTs`, or at an unknown timestamp between `fromTs` and `toTs`.
+   */
   add([fromTs, toTs = fromTs]: [Timestamp, Timestamp?], apply: (state: State) => void): void {
     this.#events.push({ fromTs, toTs, apply });
     this.#events.sort((a, b) => Number(a.toTs - b.toTs));
   }
 
-  /** The timestamps of each state change and just before it. */
+  /** The timestamps just before and at the end of each state change. */
   get times(): bigint[] {
     return this.#events.flatMap(({ fromTs, toTs }) => [fromTs - 1n, toTs]);
   }
@@ -176,7 +178,7 @@ class Drill implements AsyncDisposable {
       await delay(this.#random.next() * 1_500);
     },
     "range deletion by another client": async () => {
-      // Only the next snapshot can detect it.
+      // Only the next snapshot can detect this deletion.
       await this.#delete((prefix) => deleteUnannounced(this.#client, prefix));
       await this.#catchUp("--snapshot");
     },
@@ -200,7 +202,7 @@ class Drill implements AsyncDisposable {
       await this.#catchUp();
       const fromTs = await this.#client.pd.timestamp();
       await this.#offline((disk) => rm(disk, { recursive: true }).then(() => rename(`${disk}.copy`, disk)));
-      // PD's clock may have run ahead of the copy's.
+      // The restored PD's TSO may be behind the timestamps that PD issued before the restore.
       const toTs = await poll("PD passes its earlier time", async () => {
         const ts = await this.#client.pd.timestamp();
         return ts > fromTs && ts;
@@ -212,7 +214,7 @@ class Drill implements AsyncDisposable {
     },
   };
 
-  /** Restores from the directory, and from a copy with one more fault. */
+  /** Restores from the backup directory, and from a copy of it with one additional fault. */
   async #audit(): Promise<void> {
     const [directory, before, copy] = [
       this.#directory,
@@ -234,7 +236,8 @@ class Drill implements AsyncDisposable {
         Promise.all(
           (sealed ?? []).filter(() => this.#random.next() < 0.2).map((name) => rm(join(copy, name))),
         ),
-      // The manifest and the tail were copied first, or last.
+      // A copy taken during a backup run: the manifest and the tail are older, or newer, than the other
+      // files.
       () => Promise.all((mutable ?? []).map((name) => cp(join(before, name), join(copy, name)))),
       async () => {
         const listed = await readdir(before);
@@ -277,7 +280,8 @@ class Drill implements AsyncDisposable {
   }
 
   /**
-   * Runs the backup, with --snapshot if its error requires that. The latest state must then be restorable.
+   * Runs the backup once, and again with --snapshot if the error requires it. The latest state must then be
+   * restorable.
    */
   async #catchUp(...args: string[]): Promise<void> {
     const nowTs = await this.#client.pd.timestamp();
@@ -293,7 +297,7 @@ class Drill implements AsyncDisposable {
     return startCli([...this.#command, ...args], { runtime });
   }
 
-  /** Commits one transaction of puts and deletes in several groups. */
+  /** Commits one transaction with puts and deletes under several key prefixes. */
   async #write(valueLength: number = 8): Promise<Timestamp> {
     const text = (): string =>
       Array.from({ length: valueLength }, () => this.#below(36).toString(36)).join("");

@@ -94,7 +94,7 @@ test("--skip-damaged falls back to an older snapshot if newer ones are damaged",
   );
 });
 
-test("restoring a keyspace backup to DEFAULT requires --keyspace", async () => {
+test("restoring a named keyspace's backup into the DEFAULT keyspace requires an explicit --keyspace", async () => {
   await using file = await temporaryFiles();
   await using cluster = await Playground.start({ apiVersion: 2, keyspaces: ["shop"], ports: {} });
   await using client = await connect(cluster, { keyspace: "DEFAULT", timeoutMs: 120_000 });
@@ -129,7 +129,7 @@ test("backup and restore warn of collection indexes outside the prefix, and rein
   assertExit(await fx.restore("latest", "--to-prefix", "b/"), 0, /^(?![^]*warning)/);
 });
 
-test("the GC barrier outlives a stopped backup; without it, GC causes a gap that requires --snapshot", async () => {
+test("a stopped backup's GC barrier protects its log; without the barrier, GC causes a gap that requires --snapshot", async () => {
   await using fx = await startBackupFixture();
   const { client } = fx;
   const collect = async (): Promise<unknown> => client.gc(await client.pd.timestamp(), { waitMs: 0 });
@@ -151,7 +151,7 @@ test("the GC barrier outlives a stopped backup; without it, GC causes a gap that
   assert.deepEqual([await stateOf(client, "b/"), await stateOf(client, "c/")], [["1=31"], ["1=34"]]);
 });
 
-test("a backup directory is bound to one range and one process, and retention ignores foreign files", async () => {
+test("a backup directory rejects another key range or a second process, and retention keeps unrelated files", async () => {
   await using fx = await startBackupFixture();
   const { directory, at } = fx;
   assertExit(await tikv(...at, "backup", directory), 3, /keys that begin with "r"/);
@@ -255,7 +255,7 @@ test("--dry-run counts the differences and writes nothing", async () => {
   assert.deepEqual(await stateOf(fx.client, ""), before);
 });
 
-test("rejects a URL as the directory, and --replace with an empty range option", async () => {
+test("backup and restore reject a URL as the directory, and --replace rejects an empty --prefix, --start or --end", async () => {
   const at = ["--pd", "127.0.0.1:1"];
   for (const command of [[...at, "backup"], ["backup", "list"], [...at, "restore", "--until", "latest"]]) {
     assertExit(await tikv(...command, "s3://bucket/x"), 2, /is a URL.*rclone.*Off-site copies/);
@@ -309,7 +309,7 @@ test("--until requires a time zone and a valid date", () => {
   }
 });
 
-test("the sorter keeps the last entry of each key through several merge levels", async () => {
+test("ChangeSorter keeps the last entry of each key across several merge levels", async () => {
   const random = new SeededRandom(1);
   const sorter = new ChangeSorter(tmpdir(), 5_000);
   const expected = new Map<string, string>();

@@ -51,7 +51,7 @@ async function startFixture(stack: AsyncDisposableStack): Promise<Fixture> {
   return { addresses: cluster.pdAddresses, apiVersion: "v1", control };
 }
 
-/** Transfers money until it is disposed of. Each transfer also puts one receipt and deletes another. */
+/** Runs transfers until disposed. Each transfer also puts one receipt and deletes another. */
 class Bank implements AsyncDisposable {
   readonly commits: Timestamp[] = [];
   readonly #writers: Promise<unknown>;
@@ -92,7 +92,9 @@ class Bank implements AsyncDisposable {
   }
 }
 
-test(`restores equal the source at random timestamps (seed ${SEED})`, { timeout: 1_800_000 }, async (t) => {
+test(`a restore at a random timestamp equals the source's snapshot at that timestamp (seed ${SEED})`, {
+  timeout: 1_800_000,
+}, async (t) => {
   await using stack = new AsyncDisposableStack();
   const random = new SeededRandom(Number(SEED));
   const directory = stack.use(await temporaryFiles())("backup");
@@ -138,7 +140,9 @@ test(`restores equal the source at random timestamps (seed ${SEED})`, { timeout:
   };
   const split = async (): Promise<void> =>
     await control.split?.(`bank/account/${Math.floor(random.next() * ACCOUNTS)}`);
-  /** Deletes the barriers of dead change feeds, which would take a minute to expire, and waits for GC. */
+  /**
+   * Deletes the GC barriers of killed change feeds, which would take a minute to expire, and waits for GC.
+   */
   const collectUpTo = (ts: Timestamp): Promise<bigint> =>
     poll("scheduled GC advances", async () => {
       assert.ok(gc.isRunning, gc.output);
@@ -156,7 +160,7 @@ test(`restores equal the source at random timestamps (seed ${SEED})`, { timeout:
     await backup.kill();
     await sample();
     await control.startStore?.(storeId);
-    // Worst case: the process had just advanced its barrier, and the safe point reaches it.
+    // Worst case: the backup had just advanced its GC barrier, and the safe point advances to that barrier.
     const { checkpointTs, pendingTs = checkpointTs } = await readManifest(directory);
     const neededTs = pendingTs < checkpointTs ? pendingTs : checkpointTs;
     const left = (await client.pd.safePoints.state()).barriers.find(({ name }) => name === barrier);

@@ -57,7 +57,7 @@ test("a missing or damaged file is reported before anything is written", async (
   }
   assert.deepEqual(await stateOf(fx.client, "b/"), []);
 
-  // A torn tail, CRLF, a BOM and UTF-16 do not count as corruption.
+  // A torn write at the end of the tail file is not corruption, nor is a manifest with CRLF, a BOM or UTF-16.
   const manifestPath = join(directory, "manifest.json");
   const text = (await readFile(manifestPath, "utf8")).replaceAll("\n", "\r\n");
   const utf16 = Buffer.from(`\ufeff${text}`, "utf16le");
@@ -67,7 +67,7 @@ test("a missing or damaged file is reported before anything is written", async (
     assertExit(await tikv("backup", "verify", directory), 0, /^(?![^]*warning)/);
   }
 
-  // The changes of a damaged tail are fetched again.
+  // If the tail file is damaged, the next backup run fetches its changes again.
   await flipBit(tail, 0.5);
   assertExit(await fx.restore("latest", "--to-prefix", "b/"), 2, /tail.* is damaged[^]*pass --until \d+/);
   await fx.write({ "a/4": "value" });
@@ -80,7 +80,7 @@ test("a missing or damaged file is reported before anything is written", async (
   assertExit(await fx.restore("latest", "--to-prefix", "c/"), 0, /^4 entries/);
 });
 
-test("a corrupt log makes only the span from its checkpoint to the next snapshot unrestorable", async () => {
+test("a corrupt log file prevents restores only between its checkpoint and the next snapshot", async () => {
   await using fx = await startBackupFixture();
   const { directory, client } = fx;
   await using cli = await startCli([...fx.at, "backup", directory, "--prefix", "a/"]);
@@ -177,7 +177,7 @@ test("a copy that mixes files from different runs is a valid older backup", asyn
   }
 });
 
-test("idle runs add no files, and sealed files never change", async () => {
+test("backup runs without new changes add no files and never modify sealed files", async () => {
   await using fx = await startBackupFixture();
   const contents = async (): Promise<unknown> => {
     const names = (await readdir(fx.directory)).filter((name) => name !== TAIL && name !== "manifest.json")
@@ -239,7 +239,7 @@ test("a snapshot whose list of parts is lost or damaged does not replace its pre
   assertExit(await tikv("backup", "verify", `${directory}.copy`), 0);
 });
 
-test("a running backup replaces a lost snapshot, and fails when its tail is deleted", async () => {
+test("a running backup replaces a lost snapshot, and fails if its tail file is deleted", async () => {
   await using fx = await startBackupFixture();
   const { directory } = fx;
   await mkdir(directory);

@@ -50,7 +50,8 @@ for (const version of [undefined, "8.5"] as const) {
     await ranges.delete({ prefix: "other/" });
     assertExit(await fx.backup(), 0);
 
-    // Unread commits outside the range do not matter, and stay restorable.
+    // Commits outside the deleted range do not block the deletion even if they are not logged yet, and stay
+    // restorable.
     const lastTs = await fx.write({ "a/z": "3" });
     await ranges.delete({ prefix: "a/x/" });
     const gapTs = await fx.client.pd.timestamp();
@@ -127,7 +128,7 @@ test("restore, list and verify report timestamps not yet confirmed by a later sn
   }
 });
 
-test("an out-of-order commit is recorded, and the running backup continues from a new snapshot", async () => {
+test("a running backup records a gap for an out-of-order commit and continues from a new snapshot", async () => {
   await using fx = await startBackupFixture();
   await using cli = await startCli([...fx.at, "backup", fx.directory, "--prefix", "a/"]);
   await untilRestorable(fx.directory, await fx.client.pd.timestamp(), cli);
@@ -160,14 +161,14 @@ test("reverting the source to a disk copy ends the restore window", async () => 
   assertExit(await tikv("backup", "verify", file("backup")), 0, /went back in time/);
 });
 
-test("resuming an older copy of the directory detects a range deletion from PD's record", async () => {
+test("a backup resumed from an older copy of its directory detects a range deletion recorded in PD", async () => {
   await using fx = await startBackupFixture();
   assertExit(await fx.backup(), 0);
   await cp(fx.directory, `${fx.directory}.old`, { recursive: true });
   const ts = await fx.write({ "a/x": "1" });
   assertExit(await fx.backup(), 0);
   await fx.client.ranges.delete({ prefix: "a/x" });
-  // Retention drops the gap from the original, along with the preceding snapshot.
+  // Retention removes the gap and the preceding snapshot from the original directory.
   assertExit(await fx.backup("--retain", "0s"), 0);
   assertExit(await fx.backup(), 0);
   await rm(fx.directory, { recursive: true });

@@ -30,7 +30,7 @@ Deno.unrefTimer(setInterval(() => {
 globalThis.addEventListener("unload", () => console.error("peak MB", JSON.stringify(peak)));`;
 
 test(
-  "one huge transaction is logged, snapshotted and restored in 256 MB",
+  "backup and restore of one very large transaction use less than 256 MB of memory",
   { timeout: LIMIT_MS },
   async (t) => {
     await using file = await temporaryFiles();

@@ -192,7 +192,8 @@ test("tikv copy --replace deletes nothing if its state file is unusable or the s
 test("deleted long transactional values are not mistaken for raw data", async () => {
   await using cluster = await Playground.start({ ports: {} });
   await using client = await connect(cluster, { dataMode: "raw" });
-  // A raw scan on TiKV returns such a key until GC removes it. The playground stores them separately.
+  // A raw scan on TiKV returns the MVCC key of a long value until GC removes it. The playground stores
+  // transactional data separately, so write such a key as raw data.
   await client.raw.put(Uint8Array.of(...encodeBytes(utf8Encode("a/1")), ...new Uint8Array(8)), "x");
   const { code, out, err } = await tikv("--pd", cluster.pdAddresses.join(), "dump", "--txn");
   assert.deepEqual({ code, out, err }, { code: 0, out: "", err: "" });

@@ -22,7 +22,7 @@ function captureErrors(): { readonly lines: string[] } & Disposable {
   return { lines, [Symbol.dispose]: () => void (console.error = error) };
 }
 
-/** A cluster with mTLS, and the flags of a client whose files the test can replace. */
+/** Starts a cluster with mTLS. Returns the client's TLS flags, whose files the test can replace. */
 async function startSecured(): Promise<
   {
     readonly cluster: Playground;
@@ -83,7 +83,7 @@ test("while the certificate files are being replaced, a command keeps the last v
   assert.match(errors.lines[1] ?? "", /keeping the previous certificates: --tls-key: cannot read/);
 });
 
-test("a long-running command logs each cause of a connection failure once, and the recovery", async () => {
+test("a long-running command logs each cause of a connection failure once, and logs the reconnection", async () => {
   await using cluster = await Playground.start({ stores: 1, ports: {} });
   using errors = captureErrors();
   const options = await connectOptionsOf(parseCommandLine(["serve-kv"]));

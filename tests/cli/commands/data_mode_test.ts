@@ -77,7 +77,7 @@ test("rejects a raw value that a store would parse as a lock or write record, ev
   await tikvOk(...fixture.at, "put", "settings/theme", "Light", "--cf", "write", "--allow-mixed");
 });
 
-test("other writes to a cluster with data of the other mode succeed with a warning", async () => {
+test("writes that cannot crash a store succeed with a warning if the cluster has data of the other mode", async () => {
   await using txn = await clusterWith({ txn: "counter/visits" });
   await using raw = await clusterWith({ raw: "hits/home" });
   await using source = await clusterWith({ txn: "a/1" });
@@ -131,7 +131,8 @@ test("change feed commands fail if the cluster has raw data outside their range"
 
 test("detects a raw key after thousands of long transactional values", async () => {
   await using fixture = await clusterWith({ txn: "a/1" });
-  // TiKV stores long values under such keys; the playground stores them separately from raw data.
+  // TiKV stores long transactional values under such MVCC keys. The playground stores them separately, so
+  // write them as raw data.
   await fixture.client.raw.batchPut(Array.from({ length: 3_000 }, (_, at) => [
     Uint8Array.of(...encodeBytes(new TextEncoder().encode(`a/${at}`)), ...new Uint8Array(8)),
     "v",
@@ -151,7 +152,7 @@ test("rejects a short raw key while a backup of an empty cluster holds its GC ba
   assert.match(err, /followed by a change feed/);
 });
 
-test("writes print no warning on a single-mode cluster or on API V2", async () => {
+test("writes print no warning on API V2, or if the cluster has only raw or only transactional data", async () => {
   await using raw = await clusterWith({ raw: "a" });
   await using txn = await clusterWith({ txn: "a" });
   await using both = await clusterWith({ raw: "a", txn: "a" }, 2);
@@ -161,7 +162,7 @@ test("writes print no warning on a single-mode cluster or on API V2", async () =
   }
 });
 
-test("doctor reports a cluster with both modes, with and without --txn", async () => {
+test("doctor reports a cluster with both raw and transactional data, with and without --txn", async () => {
   await using fixture = await clusterWith({ txn: "counter/visits", raw: "user/1" });
   for (const flags of [[], ["--txn"]]) {
     const { code, out } = await fixture.run("doctor", ...flags);

@@ -296,7 +296,7 @@ test("a failed import prints the --skip-rows value to resume with", async () => 
   await from.put(rows(20_000));
   const expected = await from.checksum();
   assert.equal((await from.txn("export", file("a.tikv"))).code, 0);
-  // An error that is not retried until the timeout.
+  // This error fails the import immediately instead of being retried until the timeout.
   const fatal = fault.flashbackInProgress();
   const early = to.cluster.faults.add({ method: "KvPrewrite", key: "row/000000" }, fatal);
   assert.match((await to.txn("import", file("a.tikv"))).err, /resume with --replace/);

@@ -19,22 +19,30 @@ const EXPORT = "key,value\nphone,\\x2b44 20\n";
 const BY_ID = "--key-column id --value-column name";
 
 const REJECTED: Readonly<Record<string, readonly [content: string, options: string, message: RegExp]>> = {
-  "a data row as the header": [
+  "a file in which a data row could be the header": [
     "name,contact,E-Mail\nAda,phone,a@x\nBob,email,b@x\nCy,post,c@x\n",
     "--key-column email",
     /ambiguous header: line 3 .* line 1 .*"E-Mail"/,
   ],
-  "a title as the header": [
+  "a file in which a title line could be the header": [
     "Sorted by,id\nid,name\n1,Ada\n",
     "--key-column id",
     /ambiguous header.*--header-line/,
   ],
-  "a title with another separator": ["Sorted by,id\nid;name\n1;Ada\n", "--key-column id", /ambiguous header/],
-  "uneven rows as one column": ["1;Ada\n2;Bob;x\n", "--no-header --key-column 1", /line 2.* 3 cells/],
-  "column 0": ["1,Ada\n", "--no-header --key-column 1 --value-column 0", /1, 2, 3/],
+  "a title line with a different separator than the header": [
+    "Sorted by,id\nid;name\n1;Ada\n",
+    "--key-column id",
+    /ambiguous header/,
+  ],
+  "rows with different cell counts and no header": [
+    "1;Ada\n2;Bob;x\n",
+    "--no-header --key-column 1",
+    /line 2.* 3 cells/,
+  ],
+  "the column number 0": ["1,Ada\n", "--no-header --key-column 1 --value-column 0", /1, 2, 3/],
   "an export without its manifest": [EXPORT, "--txn", /line 2.*--format export/],
-  "an older dump as UTF-8": [OLD_DUMP, "--values utf8", /older dump.*--format dump/],
-  "an older dump as hex": [OLD_DUMP, "--keys hex", /older dump.*--format dump/],
+  "an older dump with --values utf8": [OLD_DUMP, "--values utf8", /older dump.*--format dump/],
+  "an older dump with --keys hex": [OLD_DUMP, "--keys hex", /older dump.*--format dump/],
   "a TTL in a transaction": [
     '{"key":"a","value":"1","ttlExpiresAt":"2999-01-01T00:00:00Z"}',
     "--txn",
@@ -47,13 +55,13 @@ const REJECTED: Readonly<Record<string, readonly [content: string, options: stri
     /line 1.*"value" is an array/,
   ],
   "too many cells": [`key,value\n${"a,".repeat(200_000)}`, "", /line 2.*more than 100000 cells/],
-  "a late duplicate": [
+  "a duplicate key 5,000 rows after the first": [
     `key,value\n${Array.from({ length: 5_001 }, (_, at) => `${at % 5_000},v\n`).join("")}`,
     "",
     /line 5002.* line 2\b/,
   ],
-  "a column name with ESC": ["a\x1b[2J,b\n1,2\n", "", /"a\\x1b\[2J"/],
-  "a member name with ESC": ['{"a\\u001b[2J\\n":1}', "", /"a\\x1b\[2J\\x0a"/],
+  "unknown columns and escapes ESC in their names": ["a\x1b[2J,b\n1,2\n", "", /"a\\x1b\[2J"/],
+  "unknown JSON members and escapes ESC in their names": ['{"a\\u001b[2J\\n":1}', "", /"a\\x1b\[2J\\x0a"/],
 };
 
 for (const [name, [content, options, message]] of Object.entries(REJECTED)) {
@@ -67,7 +75,7 @@ for (const [name, [content, options, message]] of Object.entries(REJECTED)) {
 const ACCEPTED: Readonly<
   Record<string, readonly [content: string, options: string, entry: readonly string[], note?: RegExp]>
 > = {
-  "a header chosen by line": [
+  "a header selected with --header-line": [
     "Sorted by,id\nid,name\n1,Ada\n",
     `${BY_ID} --header-line 2`,
     ["1", "Ada"],
@@ -79,21 +87,29 @@ const ACCEPTED: Readonly<
     ["1", "Ada"],
     /line 3 as the header/,
   ],
-  "a padded title": ["Report,\nid,name\n1,Ada\n", BY_ID, ["1", "Ada"], /line 2 as the header/],
+  "a title line padded with empty cells": [
+    "Report,\nid,name\n1,Ada\n",
+    BY_ID,
+    ["1", "Ada"],
+    /line 2 as the header/,
+  ],
   "spaces before quotes": ['"id", "name"\n"1", "Ada"\n', BY_ID, ["1", "Ada"]],
   "a 64-bit id": ['{"a":{"id":1},"id": 1234567890123456789 ,"name":"Ada"}', BY_ID, [
     "1234567890123456789",
     "Ada",
   ]],
   "a long row": [`{"a":[${"{},".repeat(1e5)}{"id":2}],"id":1,"name":"A\\u0064a"}`, BY_ID, ["1", "Ada"]],
-  "a declared export": [EXPORT, "--format export", ["phone", "+44 20"]],
+  "an export without its manifest if --format export is passed": [EXPORT, "--format export", [
+    "phone",
+    "+44 20",
+  ]],
   "literal escapes in a table": [EXPORT, "--values utf8", ["phone", "\\x5cx2b44 20"]],
-  "a path in a table": ["key,value\na,C:\\x64\n", "", ["a", "C:\\x5cx64"]],
+  "a Windows path in a table": ["key,value\na,C:\\x64\n", "", ["a", "C:\\x5cx64"]],
   "literal escapes in JSON": ['{"key":"a","value":"\\\\x00"}', "--values utf8 --format json", [
     "a",
     "\\x5cx00",
   ]],
-  "unmarked hex, with a warning": [
+  "hex keys without an encoding field, with a warning": [
     '{"key":"1001","value":"v"}',
     "--keys hex",
     ["\\x10\\x01", "v"],
@@ -109,7 +125,7 @@ for (const [name, [content, options, entry, note = /^$/]] of Object.entries(ACCE
   });
 }
 
-test("stored control characters are escaped in every listing", async () => {
+test("every command that prints stored data escapes control characters", async () => {
   await using cluster = await Playground.start({ stores: 1, ports: {} });
   await using client = await connect(cluster, { timeoutMs: 120_000 });
   await client.raw.batchPut([["a", "paid\rfree"], ["b\x1b[2J", "\x1b[2J\u009b\nx"]]);

@@ -49,7 +49,7 @@ test("tikv locks lists and explains locks, and resolves only those of finished t
   assert.match((await run("mvcc", "z")).out, /put .* 1$/);
 });
 
-test("tikv locks rejects positional arguments that could be mistaken for a range", async () => {
+test("tikv locks rejects missing or extra arguments, such as a key that could be mistaken for a prefix", async () => {
   for (const words of [["user/"], ["explain"], ["resolve", "a"], ["explain", "a", "--prefix", "a"]]) {
     const { code, err } = await tikv("--pd", "127.0.0.1:1", "locks", ...words);
     assert.equal(code, 2, err);

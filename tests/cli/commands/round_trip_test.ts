@@ -105,7 +105,7 @@ test("import and load restore every export and transactional dump", SLOW, async 
   );
 });
 
-test("a CSV export with a large binary value imports", SLOW, async () => {
+test("a large binary value round-trips through a CSV export and import", SLOW, async () => {
   await using file = await temporaryFiles();
   await using cluster = await Playground.start({ dataMode: "txn", stores: 1, ports: {} });
   await using client = await connect(cluster, { timeoutMs: 120_000 });

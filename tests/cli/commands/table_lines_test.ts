@@ -40,19 +40,19 @@ const SKIPPED: Readonly<Record<string, string>> = {
   "a repeated header": between("id,name"),
   "a repeated header with a BOM and CRLF": between("\ufeffid,name\r"),
   "a repeated header with a BOM and quotes": between('\ufeff"id","name"'),
-  "a repeated header in other case and spacing": between("ID, Name,"),
+  "a repeated header with different case and spacing": between("ID, Name,"),
   "a repeated sep= line": `sep=,\n${between("sep=,\nid,name")}`,
   "a quoted sep= line with a BOM": between('\ufeff"sep=,"'),
   "a repeated title": `People,\n${between("People,\nid,name")}`,
-  "a file name from tail": between("\n==> b.csv <==\nid,name"),
+  "a file name line printed by tail(1)": between("\n==> b.csv <==\nid,name"),
   "a psql footer": "id|name\n1|Ada\n2|Bob\n(2 rows)\n",
   "a translated psql footer": below("(2 Zeilen)"),
-  "a psql timing": below("Time: 0,412 ms"),
+  "a psql timing line": below("Time: 0,412 ms"),
   "a mysql footer": below("2 rows in set, 1 warning (0.00 sec)"),
-  "a sqlcmd rule and footer": "id,name\n--,----\n1,Ada\n2,Bob\n\n(2 rows affected)\n",
+  "a sqlcmd separator line and footer": "id,name\n--,----\n1,Ada\n2,Bob\n\n(2 rows affected)\n",
   "a SQL*Plus footer": below("2 rows selected."),
   "a separator line": between("=====,====="),
-  "a Markdown rule": "id|name\n:-|-:\n1|Ada\n2|Bob\n",
+  "a Markdown delimiter row": "id|name\n:-|-:\n1|Ada\n2|Bob\n",
   "an end-of-file marker": below("\x1a"),
   "a row of spaces": between(" , "),
 };
@@ -66,22 +66,22 @@ for (const [name, content] of Object.entries(SKIPPED)) {
 }
 
 const SUSPECT: Readonly<Record<string, readonly [content: string, line: number, options?: string]>> = {
-  "a total": [below("Total,2"), 4],
-  "a total below text keys": ["key,value\na,1\nb,2\nGrand Total,3\n", 4, ""],
-  "a total before the next file": ["key,value\na,1\nSumme,1\nkey,value\nb,2\n", 3, ""],
-  "a padded note": ["key,value\na,1\nb,2\nExported on 2024-01-31,\n", 4, ""],
+  "a totals row": [below("Total,2"), 4],
+  "a totals row after non-numeric keys": ["key,value\na,1\nb,2\nGrand Total,3\n", 4, ""],
+  "a totals row between concatenated files": ["key,value\na,1\nSumme,1\nkey,value\nb,2\n", 3, ""],
+  "a note padded with empty cells": ["key,value\na,1\nb,2\nExported on 2024-01-31,\n", 4, ""],
   "a note below an empty line": [below("\nAuthor,Cy"), 5],
   "a comment": [between("# second part, by Cy"), 3],
-  "the title of the next file": [between("February,\nid,name"), 3],
+  "a title line between concatenated files": [between("February,\nid,name"), 3],
   "a header with a renamed column": [between("id,title"), 3],
   "the repeated header of a single column": ["email\na@x\nemail\nb@x\n", 3, "--key-column email"],
   "a row of placeholders": [between("-,-"), 3],
   "a first row of wildcards": ["key,value\n*,*\na,1\n", 2, ""],
   "a first row of placeholders": ["key,value\n-,-\na,1\n", 2, ""],
   "a key of dashes with an empty value": ["key,value\na,1\n---,\n", 3, ""],
-  "a row of different markup": ["key,value\na,1\n***,___\n", 3, ""],
-  "a name that is also a status line": ["name\nreport\nCopy 2\n", 3, "--key-column name"],
-  "a message that is also a footer": ["key,value\nok,OK\nNo rows selected,\n", 3, ""],
+  "a row of mixed separator characters": ["key,value\na,1\n***,___\n", 3, ""],
+  "a cell that resembles a database shell's status line": ["name\nreport\nCopy 2\n", 3, "--key-column name"],
+  "a key that resembles a database shell's footer": ["key,value\nok,OK\nNo rows selected,\n", 3, ""],
   "a translation of the column names": ["key,value\nok,OK\nKey,Value\n", 3, ""],
   "a header with two renamed columns": ["sku,name,price\nA1,a,1\nsku,title,cost\n", 3, "--key-column sku"],
 };
@@ -113,7 +113,7 @@ for (const [name, [content, message]] of Object.entries(REJECTED)) {
 }
 
 const HARMLESS: Readonly<Record<string, readonly [content: string, options: string, stored: object]>> = {
-  "a cell that equals the key column's name in other case": [
+  "a cell that equals the key column's name except for case": [
     "id,city,state\n1,Reno,NV\n2,Boise,ID\n",
     "--key-column id",
     { 1: '{"id":"1","city":"Reno","state":"NV"}', 2: '{"id":"2","city":"Boise","state":"ID"}' },
@@ -133,7 +133,7 @@ const HARMLESS: Readonly<Record<string, readonly [content: string, options: stri
     "",
     { "No rows selected": "Keine Zeilen", "1 row selected.": "Eine Zeile" },
   ],
-  "a cell that equals the only wanted column's name": [
+  "a cell that equals the only selected column's name": [
     "contact_by,email\nemail,a@x\n",
     "--key-column email",
     { "a@x": '{"contact_by":"email","email":"a@x"}' },
@@ -141,7 +141,7 @@ const HARMLESS: Readonly<Record<string, readonly [content: string, options: stri
   "a state code below a header in capitals": ["ID,STATE\nx,ID\n", "--key-column id", {
     x: '{"ID":"x","STATE":"ID"}',
   }],
-  "keys and values that resemble other lines": [
+  "keys and values that resemble headers, footers or comments": [
     "key,value\nkey,1\nb,value\ntotal,5\n#fff,---\n(3 rows),x\nc,\n-1,-\n",
     "",
     { "key": "1", "b": "value", "total": "5", "#fff": "---", "(3 rows)": "x", "c": "", "-1": "-" },
@@ -166,12 +166,12 @@ const HARMLESS: Readonly<Record<string, readonly [content: string, options: stri
 };
 
 for (const [name, [content, options, stored]] of Object.entries(HARMLESS)) {
-  test(`load stores ${name} without a message`, async () => {
+  test(`load stores ${name} without a warning`, async () => {
     assert.deepEqual(await load(content, options), { code: 0, err: "", stored });
   });
 }
 
-test("load skips a single-column footer, and reports a late repeated header once", async () => {
+test("load skips the footer of a single-column table, and reports a header repeated after 9,000 rows once", async () => {
   const ids = Array.from({ length: 9_000 }, (_, at) => `${at},name of ${at}\n`);
   const far = await load(`id,name\n${ids.join("")}id,name\n9000,Cy\n`, BY_ID);
   assert.deepEqual([Object.keys(far.stored).length, far.err.split("\n").length], [9_001, 1]);

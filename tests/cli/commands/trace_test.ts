@@ -57,7 +57,7 @@ test("tikv trace prints the recorded spans when the read fails", async () => {
   assert.match(out, /^first read .*[^]*RawGet .* serverIsBusy .*\n {4}back-off +tikvServerBusy /m);
 });
 
-test("tikv trace get validates options as get does", async () => {
+test("tikv trace get rejects --ts without --txn, as tikv get does", async () => {
   await using cluster = await Playground.start({ stores: 1, ports: {} });
   const pd = cluster.pdAddresses.join(",");
   const { code, out, err } = await tikv("--pd", pd, "--ts", "1", "trace", "get", "a");
