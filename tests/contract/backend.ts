@@ -140,7 +140,7 @@ const omitted = new Map<string, string[]>();
 const applied = new Set<string>();
 const isInShard = sharding();
 let nextPrefix = 0;
-const run = Math.floor(performance.timeOrigin + performance.now()).toString(36);
+const runId = Math.floor(performance.timeOrigin + performance.now()).toString(36);
 
 /** Registers a test unless the backend lacks a required capability. */
 export function contract(
@@ -162,8 +162,8 @@ export function contract(
 
 /** Returns the tests that every backend so far has skipped, grouped by reason. */
 export function omittedEverywhere(): [reason: string, names: string[]][] {
-  return [...omitted].flatMap(([reason, all]): [string, string[]][] => {
-    const names = all.filter((name) => !applied.has(name));
+  return [...omitted].flatMap(([reason, omittedNames]): [string, string[]][] => {
+    const names = omittedNames.filter((name) => !applied.has(name));
     return names.length === 0 ? [] : [[reason, names]];
   });
 }
@@ -177,8 +177,8 @@ async function runTest(
   const cluster = await backend.open();
   const clients: Client[] = [];
   const environment = countingEnvironment(cluster.options.environment);
-  const open = async (extra: ConnectOptions = {}): Promise<Client> => {
-    const client = await connect(cluster.target, { ...cluster.options, environment, ...extra });
+  const open = async (overrides: ConnectOptions = {}): Promise<Client> => {
+    const client = await connect(cluster.target, { ...cluster.options, environment, ...overrides });
     clients.push(client);
     if (options.hasContention === true && backend.lacks["memory-locks"] !== undefined) {
       forceTwoPhaseCommit(client);
@@ -187,15 +187,15 @@ async function runTest(
   };
   try {
     const client = await open(options.client);
-    const prefix = `t${run}${nextPrefix++}/`;
+    const prefix = `t${runId}${nextPrefix++}/`;
     // `needs` has been checked, so every control that the test uses is defined.
     const control = cluster.control as Required<ClusterControl>;
     await body({ client, control, prefix, cluster, connect: open });
-    await Promise.all(clients.map((each) => each.close()));
+    await Promise.all(clients.map((openClient) => openClient.close()));
     await assertNoTimers(environment);
     assert.deepEqual(cluster.leaks(), []);
   } finally {
-    await Promise.all(clients.map((each) => each.close()));
+    await Promise.all(clients.map((openClient) => openClient.close()));
     await cluster.close();
   }
 }

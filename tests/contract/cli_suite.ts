@@ -18,7 +18,7 @@ const DATA = { "café": "thé\r\n", "formula": "=1+1", "path": "C:\\x41\\\\", "p
 
 interface CliFixture extends Fixture {
   /** The CLI flags that select the cluster and its data mode. */
-  readonly at: readonly string[];
+  readonly clusterArgs: readonly string[];
   file(name: string): string;
 }
 
@@ -31,15 +31,22 @@ function cliContract(
   contract(backend, `cli: ${name}`, { needs: ["command-line", ...needs] }, async (fixture) => {
     await using file = await temporaryFiles();
     const { target, options: { apiVersion = 1, keyspace, tls } } = fixture.cluster;
-    const at = ["--pd", String(target), "--api-version", String(apiVersion), "--timeout-ms", String(WAIT_MS)];
-    if (backend.mode === "txn") at.push("--txn");
-    if (keyspace !== undefined) at.push("--keyspace", keyspace);
-    for (const [part, pem] of Object.entries(tls ?? {})) {
-      if (!["ca", "cert", "key"].includes(part) || typeof pem !== "string") continue;
-      await writeFile(file(part), pem);
-      at.push(`--tls-${part}`, file(part));
+    const clusterArgs = [
+      "--pd",
+      String(target),
+      "--api-version",
+      String(apiVersion),
+      "--timeout-ms",
+      String(WAIT_MS),
+    ];
+    if (backend.mode === "txn") clusterArgs.push("--txn");
+    if (keyspace !== undefined) clusterArgs.push("--keyspace", keyspace);
+    for (const [pemKind, pem] of Object.entries(tls ?? {})) {
+      if (!["ca", "cert", "key"].includes(pemKind) || typeof pem !== "string") continue;
+      await writeFile(file(pemKind), pem);
+      clusterArgs.push(`--tls-${pemKind}`, file(pemKind));
     }
-    await body({ ...fixture, at, file });
+    await body({ ...fixture, clusterArgs, file });
   });
 }
 
@@ -48,23 +55,25 @@ function keysAndDumps(backend: Backend): void {
     backend,
     "put, get, scan, delete, dump and load round-trip keys and values",
     [],
-    async ({ at, prefix, file }) => {
+    async ({ clusterArgs, prefix, file }) => {
       const scan = async (): Promise<unknown> => {
-        const lines = (await tikvOk(...at, "scan", "--prefix", prefix, "--json")).split("\n").filter((line) =>
-          line !== ""
+        const lines = (await tikvOk(...clusterArgs, "scan", "--prefix", prefix, "--json")).split("\n").filter(
+          (line) => line !== "",
         );
         return Object.fromEntries(
           lines.map((line) => JSON.parse(line)).map(({ key, value }) => [key.slice(prefix.length), value]),
         );
       };
-      for (const [key, value] of Object.entries(DATA)) await tikvOk(...at, "put", prefix + key, value);
-      assert.equal(await tikvOk(...at, "get", `${prefix}path`), DATA.path);
-      await writeFile(file("dump"), await tikvOk(...at, "dump", "--prefix", prefix));
-      await tikvOk(...at, "delete", `${prefix}path`);
-      assert.equal((await tikv(...at, "get", `${prefix}path`)).code, 1);
-      await tikvOk(...at, "delete", "--prefix", prefix, "--yes");
+      for (const [key, value] of Object.entries(DATA)) {
+        await tikvOk(...clusterArgs, "put", prefix + key, value);
+      }
+      assert.equal(await tikvOk(...clusterArgs, "get", `${prefix}path`), DATA.path);
+      await writeFile(file("dump"), await tikvOk(...clusterArgs, "dump", "--prefix", prefix));
+      await tikvOk(...clusterArgs, "delete", `${prefix}path`);
+      assert.equal((await tikv(...clusterArgs, "get", `${prefix}path`)).code, 1);
+      await tikvOk(...clusterArgs, "delete", "--prefix", prefix, "--yes");
       assert.deepEqual(await scan(), {});
-      await tikvOk(...at, "load", file("dump"));
+      await tikvOk(...clusterArgs, "load", file("dump"));
       assert.deepEqual(await scan(), DATA);
     },
   );
@@ -73,12 +82,12 @@ function keysAndDumps(backend: Backend): void {
     backend,
     "count prints the number of keys in a prefix or range",
     [backend.mode === "txn" ? "txn-checksum" : "checksum"],
-    async ({ at, prefix }) => {
-      for (const key of ["a", "b", "c"]) await tikvOk(...at, "put", prefix + key, "1");
-      assert.equal(await tikvOk(...at, "count", "--prefix", prefix), "3");
+    async ({ clusterArgs, prefix }) => {
+      for (const key of ["a", "b", "c"]) await tikvOk(...clusterArgs, "put", prefix + key, "1");
+      assert.equal(await tikvOk(...clusterArgs, "count", "--prefix", prefix), "3");
       const range = ["--start", `${prefix}b`, "--end", `${prefix}z`];
-      assert.deepEqual(JSON.parse(await tikvOk(...at, "count", ...range, "--json")), { count: 2 });
-      assert.equal(await tikvOk(...at, "count", "--prefix", `${prefix}x`), "0");
+      assert.deepEqual(JSON.parse(await tikvOk(...clusterArgs, "count", ...range, "--json")), { count: 2 });
+      assert.equal(await tikvOk(...clusterArgs, "count", "--prefix", `${prefix}x`), "0");
     },
   );
 }
@@ -90,19 +99,22 @@ export function rawCliSuite(backend: Backend): void {
     backend,
     "dump and load preserve TTLs",
     ["ttl", "strict-api"],
-    async ({ at, client, prefix, file }) => {
+    async ({ clusterArgs, client, prefix, file }) => {
       const raw = client.raw.sub(prefix);
       await raw.batchPut([{ key: "session", value: "ada", ttlSeconds: 86_400 }, ["user", ""]]);
       // A V1 cluster with TTL support also serves clients that use plain API V1.
-      const plain = at.map((word) => word === "v1ttl" ? "v1" : word);
+      const plainV1Args = clusterArgs.map((arg) => arg === "v1ttl" ? "v1" : arg);
       const expired = JSON.stringify({
         key: `${prefix}old`,
         value: "x",
         ttlExpiresAt: "2001-01-01T00:00:00Z",
       });
-      await writeFile(file("dump"), `${await tikvOk(...plain, "dump", "--prefix", prefix)}\n${expired}`);
+      await writeFile(
+        file("dump"),
+        `${await tikvOk(...plainV1Args, "dump", "--prefix", prefix)}\n${expired}`,
+      );
       await raw.batchDelete(["session", "user"]);
-      await tikvOk(...plain, "load", file("dump"));
+      await tikvOk(...plainV1Args, "load", file("dump"));
       assert.equal(Math.round((await raw.ttl("session") ?? 0) / 3_600), 24);
       assert.deepEqual([await raw.ttl("user"), await raw.ttl("old")], [Infinity, undefined]);
     },
@@ -112,14 +124,14 @@ export function rawCliSuite(backend: Backend): void {
     backend,
     "load drops TTLs only with --no-ttl",
     ["no-ttl"],
-    async ({ at, client, prefix, file }) => {
+    async ({ clusterArgs, client, prefix, file }) => {
       await writeFile(
         file("dump"),
         JSON.stringify({ key: prefix, value: "x", ttlExpiresAt: "2999-01-01T00:00:00Z" }),
       );
-      assert.match((await tikv(...at, "load", file("dump"))).err, /--no-ttl.*nothing is written/);
+      assert.match((await tikv(...clusterArgs, "load", file("dump"))).err, /--no-ttl.*nothing is written/);
       assert.equal(await client.raw.get(prefix), undefined);
-      await tikvOk(...at, "load", file("dump"), "--no-ttl");
+      await tikvOk(...clusterArgs, "load", file("dump"), "--no-ttl");
       assert.equal(text(await client.raw.get(prefix)), "x");
     },
   );
@@ -135,7 +147,7 @@ interface Target extends AsyncDisposable {
 /** Opens the copy target: another keyspace if the cluster can create one, otherwise a playground. */
 async function targetOf(backend: Backend, fixture: CliFixture): Promise<Target> {
   const { prefix, cluster, control } = fixture;
-  const copy = [...fixture.at, "copy", "--state", fixture.file("state"), "--to"];
+  const copy = [...fixture.clusterArgs, "copy", "--state", fixture.file("state"), "--to"];
   if (backend.lacks.keyspaces === undefined) {
     await control.createKeyspace("cli_copy");
     const client = await fixture.connect({ keyspace: "cli_copy" });
@@ -176,32 +188,40 @@ export function txnCliSuite(backend: Backend): void {
   copyTests(backend);
   backupTests(backend);
 
-  cliContract(backend, "gc and doctor show a barrier that blocks GC", ["gc"], async ({ at, client }) => {
-    const ts = await client.pd.timestamp();
-    const cluster = at.filter((word) => word !== "--txn");
-    await client.pd.safePoints.setBarrier({ name: "forgotten", ts, ttlMs: Infinity });
-    try {
-      assert.match(await tikvOk(...cluster, "gc", "--keep", "0s", "--wait-ms", "0"), /further: .*forgotten/);
-      assert.match(await tikvOk(...cluster, "gc"), new RegExp(`forgotten +${ts} .*until it is deleted`));
-      assert.match((await tikv(...at, "doctor")).out, /GC barrier forgotten.*blocks GC/);
-    } finally {
-      await client.pd.safePoints.deleteBarrier("forgotten");
-    }
-  });
+  cliContract(
+    backend,
+    "gc and doctor show a barrier that blocks GC",
+    ["gc"],
+    async ({ clusterArgs, client }) => {
+      const ts = await client.pd.timestamp();
+      const cluster = clusterArgs.filter((arg) => arg !== "--txn");
+      await client.pd.safePoints.setBarrier({ name: "forgotten", ts, ttlMs: Infinity });
+      try {
+        assert.match(
+          await tikvOk(...cluster, "gc", "--keep", "0s", "--wait-ms", "0"),
+          /further: .*forgotten/,
+        );
+        assert.match(await tikvOk(...cluster, "gc"), new RegExp(`forgotten +${ts} .*until it is deleted`));
+        assert.match((await tikv(...clusterArgs, "doctor")).out, /GC barrier forgotten.*blocks GC/);
+      } finally {
+        await client.pd.safePoints.deleteBarrier("forgotten");
+      }
+    },
+  );
 
   cliContract(
     backend,
     "dump blocks GC with a barrier while its consumer is slow",
     ["gc"],
     async (fixture) => {
-      const { at, client, prefix } = fixture;
+      const { clusterArgs, client, prefix } = fixture;
       await write(fixture, { a: "1" });
       const [ts, before] = [await client.pd.timestamp(), await barriersOf(fixture)];
-      let isHeld = false;
-      const code = await main([...at, "dump", "--prefix", prefix, "--ts", String(ts)], async () => {
-        isHeld = (await client.gc(await client.pd.timestamp(), { waitMs: 0 })).safePoint <= ts;
+      let isGcBlocked = false;
+      const code = await main([...clusterArgs, "dump", "--prefix", prefix, "--ts", String(ts)], async () => {
+        isGcBlocked = (await client.gc(await client.pd.timestamp(), { waitMs: 0 })).safePoint <= ts;
       });
-      assert.deepEqual([code, isHeld], [0, true]);
+      assert.deepEqual([code, isGcBlocked], [0, true]);
       assert.deepEqual((await barriersOf(fixture)).filter((name) => !before.includes(name)), []);
     },
   );
@@ -209,13 +229,13 @@ export function txnCliSuite(backend: Backend): void {
 
 function exportTests(backend: Backend): void {
   cliContract(backend, "export and import preserve every entry", ["txn-checksum"], async (fixture) => {
-    const { at, prefix, file } = fixture;
+    const { clusterArgs, prefix, file } = fixture;
     await write(fixture, DATA);
     await writeEmpty(fixture, ["empty"]);
     for (const path of ["a.tikv", "a.jsonl", "a.csv"].map(file)) {
-      await tikvOk(...at, "txn", "export", path, "--prefix", prefix);
-      await tikvOk(...at, "delete", "--prefix", prefix, "--yes");
-      await tikvOk(...at, "txn", "import", path);
+      await tikvOk(...clusterArgs, "txn", "export", path, "--prefix", prefix);
+      await tikvOk(...clusterArgs, "delete", "--prefix", prefix, "--yes");
+      await tikvOk(...clusterArgs, "txn", "import", path);
       assert.deepEqual(await scanAll(fixture), { ...DATA, empty: "" });
     }
   });
@@ -225,25 +245,33 @@ function exportTests(backend: Backend): void {
     "import detects changes that cancel out in the checksum",
     ["txn-checksum"],
     async (fixture) => {
-      const { at, prefix } = fixture;
+      const { clusterArgs, prefix } = fixture;
       const path = fixture.file("a.jsonl");
       await write(fixture, { ada: "waits", bob: "waits" });
-      await tikvOk(...at, "txn", "export", path, "--prefix", prefix);
+      await tikvOk(...clusterArgs, "txn", "export", path, "--prefix", prefix);
       await write(fixture, { ada: "other", bob: "other" });
       for (const replace of [[], ["--replace"]]) {
-        const { code, err } = await tikv(...at, "txn", "import", path, "--skip-rows", "2", ...replace);
+        const { code, err } = await tikv(
+          ...clusterArgs,
+          "txn",
+          "import",
+          path,
+          "--skip-rows",
+          "2",
+          ...replace,
+        );
         assert.equal(code, 3, err);
         assert.match(err, /2 changed \(first: .*ada\)/);
       }
       await writeFile(path, (await readFile(path, "utf8")).replaceAll("waits", "WRONG"));
-      assert.match((await tikv(...at, "txn", "import", path, "--replace")).err, /SHA-256 mismatch/);
-      assert.match((await tikv(...at, "txn", "export", path, "--resume")).err, /SHA-256 mismatch/);
+      assert.match((await tikv(...clusterArgs, "txn", "import", path, "--replace")).err, /SHA-256 mismatch/);
+      assert.match((await tikv(...clusterArgs, "txn", "export", path, "--resume")).err, /SHA-256 mismatch/);
       assert.deepEqual(await scanAll(fixture), { ada: "other", bob: "other" });
     },
   );
 
   cliContract(backend, "export and import survive a killed store", ["stores", "split"], async (fixture) => {
-    const { at, prefix } = fixture;
+    const { clusterArgs, prefix } = fixture;
     const path = fixture.file("a.tikv");
     await splitAt(fixture, "m");
     await write(fixture, DATA);
@@ -258,16 +286,18 @@ function exportTests(backend: Backend): void {
         return await next(call);
       }],
     });
-    const writing = writer.transaction((txn) => txn.put(`${prefix}phone`, DATA.phone), { commit: "async" });
+    const writePromise = writer.transaction((txn) => txn.put(`${prefix}phone`, DATA.phone), {
+      commit: "async",
+    });
     await prewritten.promise;
-    const exporting = tikv(...at, "txn", "export", path, "--prefix", prefix);
+    const exportPromise = tikv(...clusterArgs, "txn", "export", path, "--prefix", prefix);
     await until(() => existsSync(path), "the export starts", WAIT_MS);
     await withoutLeader(fixture, "phone", async () => {
       killed.resolve();
-      const [{ code, err }] = await Promise.all([exporting, writing]);
+      const [{ code, err }] = await Promise.all([exportPromise, writePromise]);
       assert.equal(code, 0, err);
-      await tikvOk(...at, "delete", "--prefix", prefix, "--yes");
-      await tikvOk(...at, "txn", "import", path);
+      await tikvOk(...clusterArgs, "delete", "--prefix", prefix, "--yes");
+      await tikvOk(...clusterArgs, "txn", "import", path);
     });
     assert.deepEqual(await scanAll(fixture), DATA);
   });
@@ -280,24 +310,24 @@ function copyTests(backend: Backend): void {
     ...needs,
     "gc",
   ], async (fixture) => {
-    await using opened = await targetOf(backend, fixture);
+    await using copyTarget = await targetOf(backend, fixture);
     // An unbounded range must not contain the keys of other tests.
     const prefix = `\u{10ffff}${fixture.prefix}`;
-    const [source, target] = [{ ...fixture, prefix }, { ...opened, prefix }];
+    const [source, target] = [{ ...fixture, prefix }, { ...copyTarget, prefix }];
     const copy = [...target.copy, "--start", `${prefix}zone/`, "--once"];
     const before = await barriersOf(fixture);
-    const added = async (): Promise<string[]> =>
+    const newBarriers = async (): Promise<string[]> =>
       (await barriersOf(fixture)).filter((name) => !before.includes(name));
     await write(target, { "year/1": "own" });
     await writeEmpty(source, ["zone/1"]);
     await tikvOk(...copy);
-    assert.match((await added()).join(), /^tikv-copy-[0-9a-f]+$/);
+    assert.match((await newBarriers()).join(), /^tikv-copy-[0-9a-f]+$/);
     await write(source, { "year/1": "foreign", "zone/2": "2" });
     await writeEmpty(source, ["zone/3"]);
     await fixture.client.gc(await fixture.client.pd.timestamp(), { waitMs: 0 });
     await tikvOk(...copy, "--keep", "0s");
     assert.deepEqual(await scanAll(target), { "year/1": "own", "zone/1": "", "zone/2": "2", "zone/3": "" });
-    assert.deepEqual(await added(), []);
+    assert.deepEqual(await newBarriers(), []);
   });
 
   cliContract(backend, "copy detects changes that cancel out in the checksum", needs, async (fixture) => {
@@ -322,18 +352,18 @@ function copyTests(backend: Backend): void {
   cliContract(backend, "copy survives a killed store and SIGTERM", [...needs, "stores"], async (fixture) => {
     await using target = await targetOf(backend, fixture);
     const copy = [...target.copy, "--prefix", fixture.prefix];
-    const arrives = (key: string): Promise<void> =>
+    const waitForKey = (key: string): Promise<void> =>
       until(async () => key in await scanAll(target), key, WAIT_MS);
     await write(fixture, { a: "1" });
     const terminate = interruptLater("SIGTERM");
-    const following = tikv(...copy);
+    const copyPromise = tikv(...copy);
     try {
-      await arrives("a");
-      await withoutLeader(fixture, "b", () => write(fixture, { b: "2" }).then(() => arrives("b")));
+      await waitForKey("a");
+      await withoutLeader(fixture, "b", () => write(fixture, { b: "2" }).then(() => waitForKey("b")));
     } finally {
       terminate();
     }
-    assert.equal((await following).code, 143);
+    assert.equal((await copyPromise).code, 143);
     await write(fixture, { a: "3" });
     assert.match(await tikvOk(...copy, "--once", "--keep", "0s"), /^equal/);
     assert.deepEqual(await scanAll(target), { a: "3", b: "2" });
@@ -345,14 +375,14 @@ function backupTests(backend: Backend): void {
     "change-feed",
   ], async (fixture) => {
     await using target = await targetOf(backend, fixture);
-    const { at, prefix } = fixture;
-    const backup = [...at, "backup", fixture.file("backup"), "--prefix", prefix, "--once"];
+    const { clusterArgs, prefix } = fixture;
+    const backup = [...clusterArgs, "backup", fixture.file("backup"), "--prefix", prefix, "--once"];
     await write(fixture, DATA);
     await tikvOk(...backup);
     const ts = await writeEmpty(fixture, ["empty"]);
-    await tikvOk(...at, "delete", "--prefix", prefix, "--yes");
+    await tikvOk(...clusterArgs, "delete", "--prefix", prefix, "--yes");
     await tikvOk(...backup, "--hold-gc", "0s");
-    const restore = [...at, "restore", fixture.file("backup"), "--until"];
+    const restore = [...clusterArgs, "restore", fixture.file("backup"), "--until"];
     await tikvOk(...restore, String(ts - 1n));
     assert.deepEqual(await scanAll(fixture), DATA);
     const keyspace = backend.lacks.keyspaces === undefined ? ["--keyspace", "cli_copy"] : [];

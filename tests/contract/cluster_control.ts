@@ -48,20 +48,20 @@ export function clusterControl(target: readonly string[], options: ConnectOption
     },
     async moveLeader(key): Promise<void> {
       await using client = await connect([...target], options);
-      const first = (await regionOf(client, key)).leader?.storeId;
+      const oldLeaderId = (await regionOf(client, key)).leader?.storeId;
       let submittedAt = -Infinity;
       let attempts = 0;
       await until(
         async () => {
           const { id, leader, peers } = await regionOf(client, key);
-          if (leader?.storeId !== first) return true;
+          if (leader?.storeId !== oldLeaderId) return true;
           // PD rejects the operator while another one is running and cancels it if the region splits, so
           // resubmit it.
           if (performance.now() < submittedAt + RESUBMIT_INTERVAL_MS) return false;
           submittedAt = performance.now();
           // Rotate the target: PD does not transfer leaders to a slow store.
-          const others = peers.filter(({ storeId }) => storeId !== leader?.storeId);
-          const next = others[attempts++ % others.length];
+          const followers = peers.filter(({ storeId }) => storeId !== leader?.storeId);
+          const next = followers[attempts++ % followers.length];
           if (next === undefined) throw new Error(`Region ${id} has no other peer that could lead`);
           const operator = {
             name: "transfer-leader",

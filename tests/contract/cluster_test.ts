@@ -36,13 +36,13 @@ const {
   TIKV_CLUSTER_DIR: folder,
 } = process.env;
 
-const OUTSIDE = "tests must not disrupt an external cluster";
-const BASE: Readonly<Partial<Record<Capability, string>>> = {
-  "merge": OUTSIDE,
-  "leaders": OUTSIDE,
-  "leaderless": OUTSIDE,
-  "stores": OUTSIDE,
-  "gc": OUTSIDE,
+const EXTERNAL_REASON = "tests must not disrupt an external cluster";
+const DEFAULT_LACKS: Readonly<Partial<Record<Capability, string>>> = {
+  "merge": EXTERNAL_REASON,
+  "leaders": EXTERNAL_REASON,
+  "leaderless": EXTERNAL_REASON,
+  "stores": EXTERNAL_REASON,
+  "gc": EXTERNAL_REASON,
   "faults": "fault injection needs the playground",
   "own-cluster": "the cluster may be shared",
   "keyspaces": "creating keyspaces needs an administrator",
@@ -62,10 +62,10 @@ function modeOf(text: string): "raw" | "txn" {
 
 function profileOf(name: string | undefined): Readonly<Partial<Record<Capability, string>>> {
   if (name === undefined || name === "") return {};
-  const found = SERVER_PROFILES[name];
-  if (found !== undefined) return found;
-  const known = Object.keys(SERVER_PROFILES).join(", ");
-  throw new RangeError(`Cannot use TIKV_SERVER_PROFILE "${name}": expected one of ${known}`);
+  const capabilities = SERVER_PROFILES[name];
+  if (capabilities !== undefined) return capabilities;
+  const profileNames = Object.keys(SERVER_PROFILES).join(", ");
+  throw new RangeError(`Cannot use TIKV_SERVER_PROFILE "${name}": expected one of ${profileNames}`);
 }
 
 function tlsOf(): ConnectOptions["tls"] {
@@ -88,7 +88,7 @@ function clusterBackend(target: string): Backend {
     timeoutMs: 60_000,
     logger: undefined,
   };
-  const reasons: Partial<Record<Capability, string>> = { ...BASE, ...profileOf(profile) };
+  const reasons: Partial<Record<Capability, string>> = { ...DEFAULT_LACKS, ...profileOf(profile) };
   if (apiVersion === 1) reasons["ttl"] = "plain API V1 has no TTL support";
   else reasons["no-ttl"] = reasons["plain-v1"] = "the stores support TTL";
   if (apiVersion === 2) {

@@ -43,35 +43,38 @@ export function collectionSuite(backend: Backend): void {
         const write = (body: (txn: Transaction) => Promise<unknown>): Promise<unknown> =>
           client.transaction((txn) => body(txn.sub(within)), { mode });
         await write(async (txn) => {
-          const all = users.in(txn);
-          await all.put("ada", { email: "a", city: "London", age: 36 });
-          await all.insert("bob", { email: "b", city: "Paris", age: 41 });
-          await all.insert("cy", { city: "London", age: 20 });
+          const collection = users.in(txn);
+          await collection.put("ada", { email: "a", city: "London", age: 36 });
+          await collection.insert("bob", { email: "b", city: "Paris", age: 41 });
+          await collection.insert("cy", { city: "London", age: 20 });
           // A transaction sees its own writes.
-          assert.deepEqual(keysOf(await all.byCity.scan({ prefix: ["London"] }).toArray()), ["cy", "ada"]);
-          assert.equal((await all.byEmail.get("b"))?.key, "bob");
+          assert.deepEqual(keysOf(await collection.byCity.scan({ prefix: ["London"] }).toArray()), [
+            "cy",
+            "ada",
+          ]);
+          assert.equal((await collection.byEmail.get("b"))?.key, "bob");
         });
         const before = (await client.snapshot()).sub(within);
         await write(async (txn) => {
-          const all = users.in(txn);
-          await all.put("ada", { email: "a2", city: "Rome", age: 36 });
-          await all.update("cy", (user) => user && { ...user, email: "a", age: 21 });
-          await all.delete("bob");
-          await all.delete("nobody");
+          const collection = users.in(txn);
+          await collection.put("ada", { email: "a2", city: "Rome", age: 36 });
+          await collection.update("cy", (user) => user && { ...user, email: "a", age: 21 });
+          await collection.delete("bob");
+          await collection.delete("nobody");
         });
-        const now = users.in((await client.snapshot()).sub(within));
-        assert.deepEqual(await now.byEmail.get("a2"), {
+        const current = users.in((await client.snapshot()).sub(within));
+        assert.deepEqual(await current.byEmail.get("a2"), {
           key: "ada",
           value: { email: "a2", city: "Rome", age: 36 },
         });
-        assert.equal((await now.byEmail.get("a"))?.key, "cy");
-        assert.equal(await now.byEmail.get("b"), undefined);
-        assert.deepEqual(keysOf(await now.byCity.find(["London", 21]).toArray()), ["cy"]);
-        assert.deepEqual(await now.byCity.scanKeys({}, { reverse: true }).toArray(), ["ada", "cy"]);
+        assert.equal((await current.byEmail.get("a"))?.key, "cy");
+        assert.equal(await current.byEmail.get("b"), undefined);
+        assert.deepEqual(keysOf(await current.byCity.find(["London", 21]).toArray()), ["cy"]);
+        assert.deepEqual(await current.byCity.scanKeys({}, { reverse: true }).toArray(), ["ada", "cy"]);
         assert.equal(await indexSize((await client.snapshot()).sub(within)), 4);
-        const then = users.in(before);
-        assert.deepEqual(keysOf(await then.byCity.scan({}).toArray()), ["cy", "ada", "bob"]);
-        assert.equal((await then.byEmail.get("a"))?.key, "ada");
+        const previous = users.in(before);
+        assert.deepEqual(keysOf(await previous.byCity.scan({}).toArray()), ["cy", "ada", "bob"]);
+        assert.equal((await previous.byEmail.get("a"))?.key, "ada");
       }
     },
   );
@@ -83,18 +86,21 @@ export function collectionSuite(backend: Backend): void {
     async ({ client, prefix }) => {
       const names = Array.from({ length: 10 }, (_, i) => `u${i}`);
       await client.transaction(async (txn) => {
-        const all = users.in(txn.sub(prefix));
-        await Promise.all(names.map((name, i) => all.put(name, { city: i % 2 === 0 ? "A" : "B", age: i })));
+        const collection = users.in(txn.sub(prefix));
+        await Promise.all(
+          names.map((name, i) => collection.put(name, { city: i % 2 === 0 ? "A" : "B", age: i })),
+        );
       });
-      const now = users.in((await client.snapshot()).sub(prefix));
-      const first = await now.byCity.scan({ prefix: ["A"] }, { limit: 3 }).toPage();
+      const current = users.in((await client.snapshot()).sub(prefix));
+      const first = await current.byCity.scan({ prefix: ["A"] }, { limit: 3 }).toPage();
       assert.deepEqual(keysOf(first.items), ["u0", "u2", "u4"]);
-      const second = await now.byCity.scan({ prefix: ["A"] }, { limit: 3, cursor: first.cursor }).toPage();
+      const second = await current.byCity.scan({ prefix: ["A"] }, { limit: 3, cursor: first.cursor })
+        .toPage();
       assert.deepEqual(keysOf(second.items), ["u6", "u8"]);
       assert.equal(second.cursor, undefined);
-      assert.deepEqual(keysOf(await now.byCity.scan({ start: ["B", 5] }).toArray()), ["u5", "u7", "u9"]);
-      const plain = await now.scan({}, { limit: 2, after: "u3" }).toPage();
-      assert.deepEqual(keysOf(plain.items), ["u4", "u5"]);
+      assert.deepEqual(keysOf(await current.byCity.scan({ start: ["B", 5] }).toArray()), ["u5", "u7", "u9"]);
+      const recordPage = await current.scan({}, { limit: 2, after: "u3" }).toPage();
+      assert.deepEqual(keysOf(recordPage.items), ["u4", "u5"]);
     },
   );
 
@@ -126,8 +132,8 @@ export function collectionSuite(backend: Backend): void {
         assert.ok(error instanceof UniqueIndexError, String(error));
         assert.deepEqual([error.index, error.kind], ["byEmail", "key-exists"]);
         assert.match(error.message, /"byEmail"/);
-        const now = users.in((await client.snapshot()).sub(within));
-        assert.equal((await now.scan({}).toArray()).length, 1);
+        const current = users.in((await client.snapshot()).sub(within));
+        assert.equal((await current.scan({}).toArray()).length, 1);
         // In optimistic mode, the transaction that lost the write conflict was retried.
         assert.equal(attempts, mode === "optimistic" ? 3 : 2);
       }
@@ -142,26 +148,26 @@ export function collectionSuite(backend: Backend): void {
       for (const mode of MODES) {
         const within = `${prefix}${mode}/`;
         await client.transaction(async (txn) => {
-          const all = users.in(txn.sub(within));
-          await all.put("ada", { email: "a", city: "x", age: 1 });
-          const taken = all.put("eve", { email: "a", city: "y", age: 2 });
-          await assert.rejects(taken, UniqueIndexError);
+          const collection = users.in(txn.sub(within));
+          await collection.put("ada", { email: "a", city: "x", age: 1 });
+          const duplicatePut = collection.put("eve", { email: "a", city: "y", age: 2 });
+          await assert.rejects(duplicatePut, UniqueIndexError);
           await assert.rejects(
-            all.insert("ada", { city: "z", age: 3 }),
+            collection.insert("ada", { city: "z", age: 3 }),
             (error) => error instanceof KeyExistsError && !(error instanceof UniqueIndexError),
           );
           // Concurrent puts of one unique value in the same transaction: only one may succeed.
-          const both = await Promise.allSettled(
-            ["b1", "b2"].map((name) => all.put(name, { email: "b", city: "y", age: 2 })),
+          const results = await Promise.allSettled(
+            ["b1", "b2"].map((name) => collection.put(name, { email: "b", city: "y", age: 2 })),
           );
-          assert.deepEqual(both.map(({ status }) => status).sort(), ["fulfilled", "rejected"]);
+          assert.deepEqual(results.map(({ status }) => status).sort(), ["fulfilled", "rejected"]);
           // Concurrent puts of one entry leave only the last value indexed.
-          await Promise.all([1, 2, 3].map((age) => all.put("c", { city: "c", age })));
+          await Promise.all([1, 2, 3].map((age) => collection.put("c", { city: "c", age })));
         }, { mode });
         const view = (await client.snapshot()).sub(within);
-        const now = users.in(view);
-        assert.deepEqual((await now.scanKeys({}).toArray()).map((key) => key[0]), ["a", "b", "c"]);
-        assert.equal((await now.byCity.scan({ prefix: ["c"] }).toArray()).length, 1);
+        const current = users.in(view);
+        assert.deepEqual((await current.scanKeys({}).toArray()).map((key) => key[0]), ["a", "b", "c"]);
+        assert.equal((await current.byCity.scan({ prefix: ["c"] }).toArray()).length, 1);
         assert.equal(await indexSize(view), 5);
       }
     },
@@ -176,16 +182,16 @@ export function collectionSuite(backend: Backend): void {
       await Promise.all(
         Array.from({ length: 16 }, (_, i) =>
           (clients[i % 2] ?? client).transaction(async (txn) => {
-            const all = users.in(txn.sub(prefix));
+            const collection = users.in(txn.sub(prefix));
             const name = `u${i % 3}`;
-            if (i % 5 === 4) await all.delete(name);
-            else await all.update(name, (user) => ({ city: `c${i}`, age: (user?.age ?? 0) + 1 }));
+            if (i % 5 === 4) await collection.delete(name);
+            else await collection.update(name, (user) => ({ city: `c${i}`, age: (user?.age ?? 0) + 1 }));
           }, { mode: MODES[i % 2] ?? "optimistic", maxAttempts: 100 })),
       );
       const view = (await client.snapshot()).sub(prefix);
       const entries = await users.in(view).scan({}).toArray();
-      const found = await users.in(view).byCity.scan({}).toArray();
-      assert.deepEqual(keysOf(found).sort(), keysOf(entries));
+      const indexedEntries = await users.in(view).byCity.scan({}).toArray();
+      assert.deepEqual(keysOf(indexedEntries).sort(), keysOf(entries));
       assert.equal(await indexSize(view), entries.length);
     },
   );
@@ -198,54 +204,73 @@ export function collectionSuite(backend: Backend): void {
       const codecs = { key: codec.utf8, value: codec.json<User>() };
       const names = Array.from({ length: 600 }, (_, i) => `u${String(i).padStart(3, "0")}`);
       await client.transaction((txn) => {
-        const old = txn.sub(prefix).sub("user/", codecs);
-        names.forEach((name, age) => old.put(name, { email: name, city: "old", age }));
+        const unindexed = txn.sub(prefix).sub("user/", codecs);
+        names.forEach((name, age) => unindexed.put(name, { email: name, city: "old", age }));
       });
-      const later = defineCollection({
+      const indexed = defineCollection({
         ...codecs,
         prefix: "user/",
         indexes: { byAge: (user) => user.age },
         unique: { byEmail: (user) => user.email },
       });
-      const seen: number[] = [];
+      const progressCounts: number[] = [];
       let changes = 0;
       let isDone = false;
-      const others = (async () => {
+      const writer = (async () => {
         for (; !isDone; changes++) {
           const name = names[(changes * 37) % names.length] ?? "";
           await client.transaction(async (txn) => {
-            const all = later.in(txn.sub(prefix));
-            if (changes % 3 === 0) await all.delete(name);
-            else await all.put(name, { email: `${name}+${changes}`, city: "new", age: 1_000 + changes });
+            const collection = indexed.in(txn.sub(prefix));
+            if (changes % 3 === 0) await collection.delete(name);
+            else {await collection.put(name, {
+                email: `${name}+${changes}`,
+                city: "new",
+                age: 1_000 + changes,
+              });}
           }, { maxAttempts: 100 });
         }
       })();
-      await later.reindex(client, { within: prefix, onProgress: ({ entries }) => seen.push(entries) });
+      await indexed.reindex(client, {
+        within: prefix,
+        onProgress: ({ entries }) => progressCounts.push(entries),
+      });
       isDone = true;
-      await others;
-      assert.ok(changes > 0 && seen.length >= 3);
+      await writer;
+      assert.ok(changes > 0 && progressCounts.length >= 3);
       const view = (await client.snapshot()).sub(prefix);
-      const now = later.in(view);
-      const entries = await now.scan({}).toArray();
-      assert.deepEqual(keysOf(await now.byAge.scan({}).toArray()).sort(), keysOf(entries));
-      assert.deepEqual(keysOf(await now.byEmail.scan({}).toArray()).sort(), keysOf(entries));
+      const current = indexed.in(view);
+      const entries = await current.scan({}).toArray();
+      assert.deepEqual(keysOf(await current.byAge.scan({}).toArray()).sort(), keysOf(entries));
+      assert.deepEqual(keysOf(await current.byEmail.scan({}).toArray()).sort(), keysOf(entries));
       assert.equal(await indexSize(view), entries.length * 2);
-      assert.deepEqual(await later.reindex(client, { within: prefix }), {
+      assert.deepEqual(await indexed.reindex(client, { within: prefix }), {
         entries: entries.length,
         added: 0,
         removed: 0,
       });
       // reindex() drops indexes removed from the definition and rebuilds changed ones.
-      const last = defineCollection({ ...codecs, prefix: "user/", indexes: { byAge: (user) => -user.age } });
-      const done = await last.reindex(client, { within: prefix });
-      assert.deepEqual(done, { entries: entries.length, added: entries.length, removed: entries.length * 2 });
+      const redefined = defineCollection({
+        ...codecs,
+        prefix: "user/",
+        indexes: { byAge: (user) => -user.age },
+      });
+      const summary = await redefined.reindex(client, { within: prefix });
+      assert.deepEqual(summary, {
+        entries: entries.length,
+        added: entries.length,
+        removed: entries.length * 2,
+      });
       assert.deepEqual(
-        keysOf(await last.in(view).byAge.scan({}).toArray()),
+        keysOf(await redefined.in(view).byAge.scan({}).toArray()),
         [],
         "an older snapshot has the older index",
       );
-      const twice = defineCollection({ ...codecs, prefix: "user/", unique: { byCity: (user) => user.city } });
-      const error = await rejectsKind(twice.reindex(client, { within: prefix }), "key-exists");
+      const uniqueByCity = defineCollection({
+        ...codecs,
+        prefix: "user/",
+        unique: { byCity: (user) => user.city },
+      });
+      const error = await rejectsKind(uniqueByCity.reindex(client, { within: prefix }), "key-exists");
       assert.ok(error instanceof UniqueIndexError && error.index === "byCity");
     },
   );

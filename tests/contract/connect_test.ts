@@ -71,31 +71,31 @@ test("[RAW-001] connect() to a closed port fails with an error that includes the
 });
 
 test("connect() times out if the server accepts but never responds", async () => {
-  const silent = await listen(createServer());
+  const silentServer = await listen(createServer());
   try {
-    await connectFails(silent.address, ["timeout", "connection"]);
-    await until(() => silent.open() === 0, "the client closes its socket");
+    await connectFails(silentServer.address, ["timeout", "connection"]);
+    await until(() => silentServer.open() === 0, "the client closes its socket");
   } finally {
-    await silent.close();
+    await silentServer.close();
   }
 });
 
 test("connect() fails if the server closes the connection immediately", async () => {
-  const closing = await listen(createServer((socket) => socket.destroy()));
+  const closingServer = await listen(createServer((socket) => socket.destroy()));
   try {
-    await connectFails(closing.address, ["connection", "timeout", "protocol"]);
+    await connectFails(closingServer.address, ["connection", "timeout", "protocol"]);
   } finally {
-    await closing.close();
+    await closingServer.close();
   }
 });
 
 test("connect() to an HTTP/1 server fails", async () => {
-  const web = await listen(createHttpServer((_, response) => response.end("hello")));
+  const httpServer = await listen(createHttpServer((_, response) => response.end("hello")));
   try {
-    await connectFails(web.address, ["protocol", "connection", "timeout"]);
-    await until(() => web.open() === 0, "the client closes its socket");
+    await connectFails(httpServer.address, ["protocol", "connection", "timeout"]);
+    await until(() => httpServer.open() === 0, "the client closes its socket");
   } finally {
-    await web.close();
+    await httpServer.close();
   }
 });
 
@@ -132,27 +132,27 @@ test("connect() succeeds if only some PD addresses are reachable", async () => {
 });
 
 test("an aborted connect() rejects with the abort reason", async () => {
-  const silent = await listen(createServer());
+  const silentServer = await listen(createServer());
   const environment = countingEnvironment();
   const reason = new Error("enough");
   try {
     const signal = AbortSignal.abort(reason);
-    await assert.rejects(connect(silent.address, { signal, environment }), (error) => error === reason);
+    await assert.rejects(connect(silentServer.address, { signal, environment }), (error) => error === reason);
     const stop = new AbortController();
-    const pending = connect(silent.address, { signal: stop.signal, environment });
+    const pending = connect(silentServer.address, { signal: stop.signal, environment });
     const rejected = assert.rejects(pending, (error) => error === reason);
-    await until(() => silent.open() > 0, "the client connects");
+    await until(() => silentServer.open() > 0, "the client connects");
     stop.abort(reason);
     await rejected;
     await assertNoTimers(environment);
-    await until(() => silent.open() === 0, "the client closes its socket");
+    await until(() => silentServer.open() === 0, "the client closes its socket");
   } finally {
-    await silent.close();
+    await silentServer.close();
   }
 });
 
 test("connect() rejects invalid addresses and options without echoing a password", async () => {
-  const invalid: readonly [unknown, ConnectOptions | undefined, ErrorConstructor][] = [
+  const invalidCases: readonly [unknown, ConnectOptions | undefined, ErrorConstructor][] = [
     [undefined, undefined, TypeError],
     [5, undefined, TypeError],
     [[5], undefined, TypeError],
@@ -167,7 +167,7 @@ test("connect() rejects invalid addresses and options without echoing a password
     ["pd:2379", null as never, TypeError],
     ["tikv://pd:2379?keyspaceName=x", { apiVersion: 1 }, TypeError],
   ];
-  for (const [pd, options, expected] of invalid) {
+  for (const [pd, options, expected] of invalidCases) {
     await assert.rejects(connect(pd as string, options), expected, String(pd));
   }
   await assert.rejects(connect("tikv://root:secret@pd:2379"), (error) => {
@@ -196,10 +196,12 @@ test("addressMap and resolveAddress translate advertised addresses", async () =>
   try {
     const [pd = ""] = cluster.pdAddresses;
     const port = Number(pd.split(":")[1]);
-    const outside = (address: string): string => address.replace("inside.invalid", "127.0.0.1");
+    const translate = (address: string): string => address.replace("inside.invalid", "127.0.0.1");
     const addresses = [...cluster.pdAddresses, ...cluster.stores().map(({ address }) => address)];
-    const addressMap = Object.fromEntries(addresses.map((address) => [address, outside(address)]));
-    for (const options of [{ addressMap }, { resolveAddress: outside }] as const satisfies ConnectOptions[]) {
+    const addressMap = Object.fromEntries(addresses.map((address) => [address, translate(address)]));
+    for (
+      const options of [{ addressMap }, { resolveAddress: translate }] as const satisfies ConnectOptions[]
+    ) {
       const client = await connect(`127.0.0.1:${port}`, options);
       await client.raw.put("k", "v");
       assert.deepEqual(await client.raw.get("k"), new TextEncoder().encode("v"));

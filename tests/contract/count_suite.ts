@@ -28,8 +28,8 @@ const RANGES: readonly RangeInput[] = [
 ];
 
 /** Asserts the count of the whole view, and that every range agrees with a scan. */
-async function assertCounts(view: Pick<Reader, "count" | "scanKeys">, all: number): Promise<void> {
-  assert.equal(await view.count({}), all);
+async function assertCounts(view: Pick<Reader, "count" | "scanKeys">, expectedCount: number): Promise<void> {
+  assert.equal(await view.count({}), expectedCount);
   for (const range of RANGES) {
     assert.equal(
       await view.count(range),
@@ -145,14 +145,14 @@ export function txnCountSuite(backend: Backend): void {
     ) {
       await assertCounts((await client.snapshot({ ts, ...options })).sub(fixture.prefix), 7);
     }
-    const whole = await client.snapshot();
+    const root = await client.snapshot();
     assert.equal(
-      await whole.count({ start: fixture.prefix }),
-      (await whole.scanKeys({ start: fixture.prefix }).toArray()).length,
+      await root.count({ start: fixture.prefix }),
+      (await root.scanKeys({ start: fixture.prefix }).toArray()).length,
     );
-    const checking = await client.snapshot({ ts: before.ts, isolation: "read-committed-check-ts" });
-    assert.equal(await checking.sub(fixture.prefix).count({ start: "f", end: "z" }), 3);
-    await assert.rejects(checking.sub(fixture.prefix).count({}), { kind: "write-conflict" });
+    const checkTsSnapshot = await client.snapshot({ ts: before.ts, isolation: "read-committed-check-ts" });
+    assert.equal(await checkTsSnapshot.sub(fixture.prefix).count({ start: "f", end: "z" }), 3);
+    await assert.rejects(checkTsSnapshot.sub(fixture.prefix).count({}), { kind: "write-conflict" });
     await assert.rejects((await client.snapshot({ ts: "latest" })).count({}), { kind: "misuse" });
   });
 
@@ -176,36 +176,38 @@ export function txnCountSuite(backend: Backend): void {
     const { ts: to } = await client.snapshot();
     await write(fixture, (txn) => LETTERS.forEach((key) => txn.put(`${key}2`, "1")));
     const { ts: before } = await client.snapshot();
-    const stopped = await client.ranges.flashback({ prefix }, {
+    const flashbackError = await client.ranges.flashback({ prefix }, {
       to,
       concurrency: 1,
       onProgress: ({ step, regions }) => assert.ok(step === "close" || regions === 0),
     }).catch((error) => error);
-    assert.ok(stopped instanceof UnfinishedFlashbackError, String(stopped));
-    const during = await client.snapshot();
+    assert.ok(flashbackError instanceof UnfinishedFlashbackError, String(flashbackError));
+    const flashbackSnapshot = await client.snapshot();
     try {
-      const closed = { kind: "region-unavailable", message: /flashbackInProgress/ };
-      await assert.rejects(during.scanKeys({ prefix }).toArray(), closed);
-      await assert.rejects(during.count({ prefix }), closed);
-      for (const options of [{ ts: during.ts, staleRead: true }, { replicaRead: "follower" }] as const) {
-        await assert.rejects((await client.snapshot(options)).count({ prefix }), closed);
+      const flashbackRejection = { kind: "region-unavailable", message: /flashbackInProgress/ };
+      await assert.rejects(flashbackSnapshot.scanKeys({ prefix }).toArray(), flashbackRejection);
+      await assert.rejects(flashbackSnapshot.count({ prefix }), flashbackRejection);
+      for (
+        const options of [{ ts: flashbackSnapshot.ts, staleRead: true }, { replicaRead: "follower" }] as const
+      ) {
+        await assert.rejects((await client.snapshot(options)).count({ prefix }), flashbackRejection);
       }
       // This subrange of the region in flashback does not contain the flashback's lock.
-      await assert.rejects(during.sub(prefix).count({ start: "g" }), closed);
-      await assert.rejects(client.transaction((txn) => txn.count({ prefix })), closed);
-      await assert.rejects(client.ranges.checksum({ prefix }), closed);
-      assert.equal(await during.sub(prefix).count({ end: "e" }), 4);
+      await assert.rejects(flashbackSnapshot.sub(prefix).count({ start: "g" }), flashbackRejection);
+      await assert.rejects(client.transaction((txn) => txn.count({ prefix })), flashbackRejection);
+      await assert.rejects(client.ranges.checksum({ prefix }), flashbackRejection);
+      assert.equal(await flashbackSnapshot.sub(prefix).count({ end: "e" }), 4);
       assert.equal(await (await client.snapshot({ ts: before })).count({ prefix }), 16);
     } finally {
-      await client.ranges.flashback({ prefix }, { to, cursor: stopped.cursor });
+      await client.ranges.flashback({ prefix }, { to, cursor: flashbackError.cursor });
     }
-    assert.equal(await during.count({ prefix }), 8);
+    assert.equal(await flashbackSnapshot.count({ prefix }), 8);
   });
 
   contract(backend, "count() of a transaction includes its writes", { needs }, async (fixture) => {
     await fill(fixture);
-    await using whole = await fixture.client.begin();
-    const txn = whole.sub(fixture.prefix);
+    await using root = await fixture.client.begin();
+    const txn = root.sub(fixture.prefix);
     await write(fixture, (other) => other.put("later", "1"));
     txn.put("a", "overwritten");
     txn.put("ee", "new");
@@ -213,12 +215,12 @@ export function txnCountSuite(backend: Backend): void {
     txn.delete("c");
     txn.delete("missing");
     await txn.lock(["d", "unwritten"]);
-    whole.put(`${fixture.prefix.slice(0, -1)}0`, "outside");
+    root.put(`${fixture.prefix.slice(0, -1)}0`, "outside");
     await assertCounts(txn, 7);
     const savepoint = txn.savepoint();
-    const counting = txn.count({});
+    const countPromise = txn.count({});
     for (let n = 0; n < 1_100; n++) txn.put(`n${n}`, "1");
-    assert.equal(await counting, 7);
+    assert.equal(await countPromise, 7);
     assert.equal(await txn.count({}), 1_107);
     txn.rollbackTo(savepoint);
     await txn.statement(async (before) => {
@@ -236,8 +238,8 @@ export function txnCountSuite(backend: Backend): void {
     { needs },
     async (fixture) => {
       await fill(fixture);
-      await using whole = await fixture.client.begin({ mode: "pessimistic" });
-      const txn = whole.sub(fixture.prefix);
+      await using root = await fixture.client.begin({ mode: "pessimistic" });
+      const txn = root.sub(fixture.prefix);
       await write(fixture, (other) => {
         other.delete("a");
         for (const key of ["w", "x", "y", "z"]) other.put(key, "1");
@@ -254,8 +256,8 @@ export function txnCountSuite(backend: Backend): void {
     { needs },
     async (fixture) => {
       await fill(fixture);
-      await using whole = await fixture.client.begin({ pipelined: { flushBytes: 1 } });
-      const txn = whole.sub(fixture.prefix);
+      await using root = await fixture.client.begin({ pipelined: { flushBytes: 1 } });
+      const txn = root.sub(fixture.prefix);
       await assertCounts(txn, 8);
       for (const key of ["w", "x", "y", "z"]) txn.put(key, "1");
       txn.delete("a");
@@ -282,8 +284,8 @@ export function txnCountSuite(backend: Backend): void {
         change: (other: Transaction) => void,
         isExempt = false,
       ): Promise<void> => {
-        await using whole = await fixture.client.begin({ isolation: "serializable" });
-        const txn = whole.sub(fixture.prefix);
+        await using root = await fixture.client.begin({ isolation: "serializable" });
+        const txn = root.sub(fixture.prefix);
         txn.put("total", String(await (isExempt ? txn.unvalidated() : txn).count({ end: "i" })));
         await write(fixture, change);
         await txn.commit();
@@ -304,15 +306,19 @@ export function txnCountSuite(backend: Backend): void {
   contract(backend, "count() works on a collection and its indexes", { needs }, async (fixture) => {
     const options = { key: codec.utf8, value: codec.json<{ city: string }>() };
     const users = defineCollection({ ...options, prefix: "user/", indexes: { byCity: ({ city }) => city } });
-    const named = defineCollection({ ...options, prefix: "named/", indexes: { count: ({ city }) => city } });
+    const withCountIndex = defineCollection({
+      ...options,
+      prefix: "named/",
+      indexes: { count: ({ city }) => city },
+    });
     await write(fixture, async (txn) => {
       for (const key of LETTERS) await users.in(txn).put(key, { city: key < "d" ? "Oslo" : "Osloer" });
-      await named.in(txn).put("a", { city: "Rome" });
+      await withCountIndex.in(txn).put("a", { city: "Rome" });
     });
     const snapshot = (await fixture.client.snapshot()).sub(fixture.prefix);
     assert.equal(await users.in(snapshot).count({}), 8);
     assert.equal(await users.in(snapshot).byCity.count({ prefix: ["Oslo"] }), 3);
-    assert.deepEqual(await named.in(snapshot).count.scanKeys({}).toArray(), ["a"]);
+    assert.deepEqual(await withCountIndex.in(snapshot).count.scanKeys({}).toArray(), ["a"]);
     await write(fixture, async (txn) => {
       await users.in(txn).put("h", { city: "Oslo" });
       await users.in(txn).delete("g");

@@ -19,7 +19,7 @@ interface Series {
 }
 
 /** Labels that Prometheus adds when it scrapes. */
-const ADDED = new Set(["job", "instance"]);
+const SCRAPE_LABELS = new Set(["job", "instance"]);
 
 function seriesOf(page: string): Series[] {
   return page.split("\n").flatMap((line) => {
@@ -41,18 +41,18 @@ function assertHasSeries(series: readonly Series[], { title, expr }: { title: st
   const selectors = [...expr.matchAll(/(\w+)\{([^}]*)\}/g)];
   assert.ok(selectors.length > 0, `${title}: ${expr}`);
   for (const [text, name, matchers = ""] of selectors) {
-    const wanted = [...matchers.matchAll(/(\w+)(=|!=|=~)"([^"]*)"/g)].filter(([, label = ""]) =>
-      !ADDED.has(label)
+    const labelMatchers = [...matchers.matchAll(/(\w+)(=|!=|=~)"([^"]*)"/g)].filter(([, label = ""]) =>
+      !SCRAPE_LABELS.has(label)
     );
-    const found = series.filter((one) =>
-      one.name === name && wanted.every(([, label = "", operator, value]) => {
+    const matches = series.filter((candidate) =>
+      candidate.name === name && labelMatchers.every(([, label = "", operator, value]) => {
         assert.notEqual(operator, "=~", `${title}: regex matchers are not supported`);
-        return (one.labels.get(label) === value) === (operator === "=");
+        return (candidate.labels.get(label) === value) === (operator === "=");
       })
     );
-    assert.ok(found.length > 0, `${title}: nothing is exported for ${text}`);
+    assert.ok(matches.length > 0, `${title}: nothing is exported for ${text}`);
     for (const label of groups) {
-      assert.ok(found[0]?.labels.has(label), `${title}: ${name} has no label "${label}"`);
+      assert.ok(matches[0]?.labels.has(label), `${title}: ${name} has no label "${label}"`);
     }
   }
 }
@@ -136,10 +136,10 @@ async function injectFaults({ cluster, client }: Observed): Promise<void> {
   const holder = await client.begin({ mode: "pessimistic" });
   await holder.getForUpdate("k1");
   const checks = cluster.calls.get("KvCheckTxnStatus");
-  const waiting = client.transaction((txn) => txn.put("k1", "2"));
+  const blockedWrite = client.transaction((txn) => txn.put("k1", "2"));
   await until(() => cluster.calls.get("KvCheckTxnStatus") > checks + 1, "the writer waits for the lock");
   await holder.rollback();
-  await waiting;
+  await blockedWrite;
 }
 
 /** Stops a region leader's store, waits until the client detects the failure, and restarts the store. */

@@ -93,10 +93,10 @@ export async function directCalls(cluster: OpenCluster): Promise<DirectCalls> {
     unary,
     first,
     locate: async (regionKey) => {
-      const found = await unary(seed, PD.method.getRegion, { header: { clusterId }, regionKey });
+      const regionResponse = await unary(seed, PD.method.getRegion, { header: { clusterId }, regionKey });
       const stores = await unary(seed, PD.method.getAllStores, { header: { clusterId } });
-      const region = found.region ?? assert.fail("PD has no region for the key");
-      const { id, storeId } = found.leader ?? assert.fail("the region has no leader");
+      const region = regionResponse.region ?? assert.fail("PD has no region for the key");
+      const { id, storeId } = regionResponse.leader ?? assert.fail("the region has no leader");
       const addresses = new Map(stores.stores.map((store) => [store.id, store.address]));
       return {
         region,
@@ -153,7 +153,7 @@ export function contextOf({ region, leader }: RegionLocation): Context {
 }
 
 export function methodOf(name: string): DescMethodUnary<DescMessage, DescMessage> {
-  const method = Tikv.methods.find((one) => one.name === name);
+  const method = Tikv.methods.find((candidate) => candidate.name === name);
   if (method === undefined || method.methodKind !== "unary") assert.fail(`${name} is not a unary method`);
   return method as DescMethodUnary<DescMessage, DescMessage>;
 }

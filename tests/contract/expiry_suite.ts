@@ -18,18 +18,18 @@ export function expirySuite(backend: Backend): void {
   contract(backend, "entries are readable until they expire", {}, async ({ client, prefix }) => {
     const write = (body: (txn: Transaction) => unknown): Promise<void> =>
       client.transaction(async (txn) => void await body(txn.sub(prefix)));
-    const now = async (): Promise<ReturnType<typeof sessions["in"]>> =>
+    const currentView = async (): Promise<ReturnType<typeof sessions["in"]>> =>
       sessions.in((await client.snapshot()).sub(prefix));
     await write((txn) => {
-      const all = sessions.in(txn);
-      all.put("ada", "1");
-      all.put("bob", "", { ttlMs: 3_600_000 });
-      all.put("cy", "3", { ttlMs: 0 });
-      all.put("dan", "4", { expiresAtMs: 1 });
-      all.put("eve", "5", { ttlMs: 300 });
+      const entries = sessions.in(txn);
+      entries.put("ada", "1");
+      entries.put("bob", "", { ttlMs: 3_600_000 });
+      entries.put("cy", "3", { ttlMs: 0 });
+      entries.put("dan", "4", { expiresAtMs: 1 });
+      entries.put("eve", "5", { ttlMs: 300 });
     });
-    await until(async () => !await (await now()).has("eve"), "the entry has expired");
-    const view = await now();
+    await until(async () => !await (await currentView()).has("eve"), "the entry has expired");
+    const view = await currentView();
     assert.deepEqual([await view.get("ada"), await view.get("bob"), await view.get("cy")], [
       "1",
       "",
@@ -56,7 +56,7 @@ export function expirySuite(backend: Backend): void {
       assert.equal(await sessions.in(txn).touch("eve", { ttlMs: 1_000 }), false);
       assert.equal(await sessions.in(txn).touch("bob", { expiresAtMs: 8_000_000_000_000 }), true);
     });
-    assert.equal(await (await now()).expiresAtMs("bob"), 8_000_000_000_000);
+    assert.equal(await (await currentView()).expiresAtMs("bob"), 8_000_000_000_000);
     // A "latest" snapshot uses the local clock to decide expiry.
     const latest = sessions.in((await client.snapshot({ ts: "latest" })).sub(prefix));
     assert.deepEqual([await latest.get("bob"), await latest.get("dan")], ["", undefined]);
@@ -69,19 +69,24 @@ export function expirySuite(backend: Backend): void {
     async ({ client, prefix }) => {
       const names = Array.from({ length: 600 }, (_, i) => `old${i}`);
       await client.transaction((txn) => {
-        const all = sessions.in(txn.sub(prefix));
-        for (const name of names) all.put(name, "x", { expiresAtMs: 1_000 });
-        all.put("again", "x", { expiresAtMs: 1_000 });
-        all.put("lasting", "x", { ttlMs: 3_600_000 });
+        const entries = sessions.in(txn.sub(prefix));
+        for (const name of names) entries.put(name, "x", { expiresAtMs: 1_000 });
+        entries.put("again", "x", { expiresAtMs: 1_000 });
+        entries.put("lasting", "x", { ttlMs: 3_600_000 });
       });
       await client.transaction((txn) => sessions.in(txn.sub(prefix)).put("again", "y"));
-      const three = await Promise.all([1, 2, 3].map(() => sessions.sweep(client, { within: prefix })));
-      const rest = await sessions.sweep(client, { within: prefix });
-      assert.equal([...three, rest].reduce((sum, { removed }) => sum + removed, 0), names.length);
+      const concurrentSweeps = await Promise.all(
+        [1, 2, 3].map(() => sessions.sweep(client, { within: prefix })),
+      );
+      const finalSweep = await sessions.sweep(client, { within: prefix });
+      assert.equal(
+        [...concurrentSweeps, finalSweep].reduce((sum, { removed }) => sum + removed, 0),
+        names.length,
+      );
       // Two live entries, plus the expiry index key of the one with a TTL.
       assert.equal(await countKeys(client, prefix), 3);
-      const left = await sessions.in((await client.snapshot()).sub(prefix)).scan({}).toArray();
-      assert.deepEqual(left.map(({ key }) => key), ["again", "lasting"]);
+      const remaining = await sessions.in((await client.snapshot()).sub(prefix)).scan({}).toArray();
+      assert.deepEqual(remaining.map(({ key }) => key), ["again", "lasting"]);
       assert.deepEqual(await sessions.sweep(client, { within: prefix }), { removed: 0 });
     },
   );
@@ -95,7 +100,7 @@ export function expirySuite(backend: Backend): void {
         sessions.in(txn.sub(prefix)).put("ada", "old", { expiresAtMs: 1_000 })
       );
       let conflicts = 0;
-      const late: SweepClient = {
+      const racingClient: SweepClient = {
         transaction: (body, options) =>
           client.transaction(async (txn) => {
             const result = await body(txn);
@@ -107,7 +112,7 @@ export function expirySuite(backend: Backend): void {
             return result;
           }, options),
       };
-      assert.deepEqual(await sessions.sweep(late, { within: prefix }), { removed: 0 });
+      assert.deepEqual(await sessions.sweep(racingClient, { within: prefix }), { removed: 0 });
       assert.equal(conflicts, 1);
       assert.deepEqual(await sessions.sweep(client, { within: prefix }), { removed: 0 });
       assert.equal(await sessions.in((await client.snapshot()).sub(prefix)).get("ada"), "new");
@@ -125,7 +130,7 @@ export function expirySuite(backend: Backend): void {
           for (const key of keys) sessions.in(txn.sub(prefix)).put(key, "x", { expiresAtMs: 1_000 });
         });
       await write(["abc", "acb", "bac", "bca"]);
-      const racing: SweepClient = {
+      const racingClient: SweepClient = {
         transaction: (body, options) =>
           client.transaction(async (txn) => {
             const result = await body(txn);
@@ -133,7 +138,7 @@ export function expirySuite(backend: Backend): void {
             return result;
           }, options),
       };
-      assert.deepEqual(await sessions.sweep(racing, { within: prefix }), { removed: 3 });
+      assert.deepEqual(await sessions.sweep(racingClient, { within: prefix }), { removed: 3 });
       assert.equal(await countKeys(client, prefix), 2);
     },
   );

@@ -16,10 +16,10 @@ export function feedSafetySuite(backend: Backend): void {
     // The prefix is in the last region, where TiKV ignores both bounds.
     const prefix = `~${fixture.prefix}`;
     const { ts } = await client.snapshot();
-    const live = await started(client.changes({ start: `${prefix}z` }));
+    const liveFeed = await started(client.changes({ start: `${prefix}z` }));
     await write({ client, prefix }, { y: "1", z: "1" });
     const end = await client.pd.timestamp();
-    for (const feed of [live, client.changes({ start: `${prefix}z` }, { since: ts })]) {
+    for (const feed of [liveFeed, client.changes({ start: `${prefix}z` }, { since: ts })]) {
       assert.deepEqual(await changesUpTo(feed, end), [`${prefix}z=1`]);
     }
   });
@@ -85,7 +85,7 @@ export function feedSafetySuite(backend: Backend): void {
       started(client.changes({ prefix: `${prefix}pz` }).sub(prefix)),
       started(client.watch([`${prefix}pz`], { value: codec.utf8 })),
     ]);
-    const slow = await fixture.connect({
+    const slowClient = await fixture.connect({
       interceptors: [async (call, next) => {
         if (call.method === "KvFlashbackToVersion") {
           // Delay until every store has sent a resolved timestamp later than the flashback's commitTs.
@@ -98,7 +98,7 @@ export function feedSafetySuite(backend: Backend): void {
         return await next(call);
       }],
     });
-    await slow.ranges.flashback({ prefix: `${prefix}p` }, { to });
+    await slowClient.ranges.flashback({ prefix: `${prefix}p` }, { to });
     assert.deepEqual(await changesUpTo(feed, await client.pd.timestamp()), ["pz=1"]);
     assert.equal((await watch.next()).value.entries.get(`${prefix}pz`), "1");
   });
@@ -114,8 +114,8 @@ export function feedSafetySuite(backend: Backend): void {
       const entries = namesOf(4).reverse().map((key) => [key, key.repeat(40_000)] as const);
       for (const [key, value] of entries) await write(fixture, { [key]: value });
       const feed = client.changes({ prefix }, { since, maxBufferedBytes: 10_000, spillDirectory: tmpdir() });
-      const seen = await changesUpTo(feed.sub(prefix), await client.pd.timestamp());
-      assert.deepEqual(seen, entries.map((entry) => entry.join("=")));
+      const changes = await changesUpTo(feed.sub(prefix), await client.pd.timestamp());
+      assert.deepEqual(changes, entries.map((entry) => entry.join("=")));
     },
   );
 
@@ -165,8 +165,8 @@ export function feedSafetySuite(backend: Backend): void {
         await client.transaction((txn) => {
           for (const key of ["a", "z"]) txn.put(prefix + key, `${id}`);
         }, { commit: "2pc" });
-        const seen = await changesUpTo(feed, await client.pd.timestamp());
-        assert.deepEqual(seen, ["a=up", "z=up", `a=${id}`, `z=${id}`]);
+        const changes = await changesUpTo(feed, await client.pd.timestamp());
+        assert.deepEqual(changes, ["a=up", "z=up", `a=${id}`, `z=${id}`]);
         while ((await watch.next()).value.entries.get(`${prefix}z`) !== `${id}`);
       } finally {
         await control.startStore(id);

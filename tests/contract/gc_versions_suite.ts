@@ -7,7 +7,7 @@ import { rejectsKind } from "../helpers/error_kind.ts";
 import { type Backend, contract } from "./backend.ts";
 import { text, write } from "./txn_fixture.ts";
 
-const NOW = { waitMs: 0 };
+const NO_WAIT = { waitMs: 0 };
 const HOUR_MS = 3_600_000;
 
 /** Asserts that the error message includes the required and the actual PD version. */
@@ -31,13 +31,13 @@ export function gcVersionsSuite(backend: Backend): void {
       const ts = await client.pd.timestamp();
       await write(fixture, { k: "2" });
       const { gcSafePoint } = await client.pd.safePoints.state();
-      const wanted = await client.pd.timestamp();
+      const targetTs = await client.pd.timestamp();
       const stop = new AbortController();
-      await assert.rejects(client.gc(wanted, { signal: stop.signal, onProgress: () => stop.abort() }));
+      await assert.rejects(client.gc(targetTs, { signal: stop.signal, onProgress: () => stop.abort() }));
 
-      assert.equal(text(await client.pd.storage.get("/tidb/store/gcworker/saved_safe_point")), `${wanted}`);
+      assert.equal(text(await client.pd.storage.get("/tidb/store/gcworker/saved_safe_point")), `${targetTs}`);
       const state = await client.pd.safePoints.state();
-      assert.deepEqual([state.txnSafePoint, state.gcSafePoint], [wanted, gcSafePoint]);
+      assert.deepEqual([state.txnSafePoint, state.gcSafePoint], [targetTs, gcSafePoint]);
       const reader = await fixture.connect();
       await rejectsKind((await reader.snapshot({ ts })).get(`${prefix}k`), "snapshot-too-old");
       await rejectsKind(reader.holdHistory({ ts }), "snapshot-too-old");
@@ -54,14 +54,14 @@ export function gcVersionsSuite(backend: Backend): void {
       await write(fixture, { k: "1" });
       const ts = await client.pd.timestamp();
       await write(fixture, { k: "2" });
-      assert.equal((await client.gc(await client.pd.timestamp(), NOW)).safePoint, history.ts);
+      assert.equal((await client.gc(await client.pd.timestamp(), NO_WAIT)).safePoint, history.ts);
       await history.release();
 
-      assert.equal((await client.gc({ keepMs: 24 * HOUR_MS }, NOW)).safePoint, history.ts);
+      assert.equal((await client.gc({ keepMs: 24 * HOUR_MS }, NO_WAIT)).safePoint, history.ts);
       const reader = await fixture.connect();
       assert.equal(text(await (await reader.snapshot({ ts })).get(`${prefix}k`)), "1");
       await (await client.holdHistory({ ts })).release();
-      assert.equal((await client.gc(ts, NOW)).safePoint, ts);
+      assert.equal((await client.gc(ts, NO_WAIT)).safePoint, ts);
     },
   );
 
@@ -92,18 +92,18 @@ export function gcVersionsSuite(backend: Backend): void {
       "%2F/",
     ];
     names.push("tikv-client-escaped:a%2F", "é \n/../x");
-    const stamps: Timestamp[] = [];
+    const timestamps: Timestamp[] = [];
     try {
       for (const name of names) {
         const ts = await pd.timestamp();
-        stamps.push(ts);
+        timestamps.push(ts);
         await pd.safePoints.setBarrier({ name, ts, ttlMs: HOUR_MS });
       }
-      const listed = (await pd.safePoints.state()).barriers.map(({ name }) => name);
-      assert.deepEqual(listed.sort(), [...names].sort());
+      const listedNames = (await pd.safePoints.state()).barriers.map(({ name }) => name);
+      assert.deepEqual(listedNames.sort(), [...names].sort());
       for (const [index, name] of names.entries()) {
         const { now, blocker } = await pd.safePoints.advanceTxnSafePoint(await pd.timestamp());
-        assert.equal(now, stamps[index], name);
+        assert.equal(now, timestamps[index], name);
         assert.ok(blocker?.includes(name.slice(0, 2)), blocker);
         await pd.safePoints.deleteBarrier(name);
       }
@@ -119,14 +119,17 @@ export function gcVersionsSuite(backend: Backend): void {
     try {
       await safePoints.setBarrier({ name: "backup", ts, ttlMs: Infinity });
       await safePoints.setBarrier({ name: "export", ts, ttlMs: HOUR_MS });
-      const [backup, other, ...rest] = (await safePoints.state()).barriers;
-      assert.deepEqual([backup, other?.name, other?.ts, rest], [
+      const [backup, exportBarrier, ...extraBarriers] = (await safePoints.state()).barriers;
+      assert.deepEqual([backup, exportBarrier?.name, exportBarrier?.ts, extraBarriers], [
         { name: "backup", ts, ttlMs: Infinity },
         "export",
         ts,
         [],
       ]);
-      assert.ok(other && other.ttlMs > HOUR_MS / 2 && other.ttlMs <= HOUR_MS + 1_000, `${other?.ttlMs}`);
+      assert.ok(
+        exportBarrier && exportBarrier.ttlMs > HOUR_MS / 2 && exportBarrier.ttlMs <= HOUR_MS + 1_000,
+        `${exportBarrier?.ttlMs}`,
+      );
     } finally {
       for (const name of ["backup", "export"]) await safePoints.deleteBarrier(name);
     }
@@ -165,19 +168,19 @@ export function gcVersionsSuite(backend: Backend): void {
     { needs: ["gc", "old-pd", "keyspaces"] },
     async ({ client, control, connect }) => {
       await control.createKeyspace("own_gc", { gc_management_type: "keyspace_level" });
-      const own = await connect({ keyspace: "own_gc" });
+      const keyspaceClient = await connect({ keyspace: "own_gc" });
       const before = await client.pd.safePoints.state();
       const ts = await client.pd.timestamp();
       for (
         const call of [
-          () => own.gc({ keepMs: 0 }, NOW),
-          () => own.pd.safePoints.advanceTxnSafePoint(ts),
-          () => own.pd.safePoints.advanceGcSafePoint(ts),
+          () => keyspaceClient.gc({ keepMs: 0 }, NO_WAIT),
+          () => keyspaceClient.pd.safePoints.advanceTxnSafePoint(ts),
+          () => keyspaceClient.pd.safePoints.advanceGcSafePoint(ts),
         ]
       ) await assertNeedsPd9(call(), client);
       assert.deepEqual(await client.pd.safePoints.state(), before);
-      await using _history = await own.holdHistory({ ts });
-      assert.equal((await client.gc(await client.pd.timestamp(), NOW)).safePoint, ts);
+      await using _history = await keyspaceClient.holdHistory({ ts });
+      assert.equal((await client.gc(await client.pd.timestamp(), NO_WAIT)).safePoint, ts);
     },
   );
 }

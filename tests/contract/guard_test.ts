@@ -22,10 +22,10 @@ async function withClient(
   }
 }
 
-const never: ConnectOptions = { interceptors: [() => new Promise<never>(() => {})] };
+const HANGING_INTERCEPTOR: ConnectOptions = { interceptors: [() => new Promise<never>(() => {})] };
 
 test("[RPC-021] a call times out even if an interceptor never settles", async () => {
-  await withClient(never, async (client) => {
+  await withClient(HANGING_INTERCEPTOR, async (client) => {
     // Long enough for the requests to reach the interceptor on a loaded machine.
     await assert.rejects(client.raw.get("k", { timeoutMs: 300 }), hasKind("timeout"));
     await assert.rejects(client.raw.put("k", "v", { timeoutMs: 300 }), hasKind("undetermined"));
@@ -33,18 +33,18 @@ test("[RPC-021] a call times out even if an interceptor never settles", async ()
 });
 
 test("[RPC-021] abort and close() cancel a call that is blocked in an interceptor", async () => {
-  await withClient(never, async (client) => {
+  await withClient(HANGING_INTERCEPTOR, async (client) => {
     const controller = new AbortController();
     const reason = new Error("enough");
-    const aborted = client.raw.get("k", { signal: controller.signal });
-    const closed = client.raw.get("k");
-    const seen = Promise.all([
-      assert.rejects(aborted, (error) => error === reason),
-      assert.rejects(closed, hasKind("closed")),
+    const abortedGet = client.raw.get("k", { signal: controller.signal });
+    const closedGet = client.raw.get("k");
+    const rejections = Promise.all([
+      assert.rejects(abortedGet, (error) => error === reason),
+      assert.rejects(closedGet, hasKind("closed")),
     ]);
     controller.abort(reason);
     await client.close();
-    await seen;
+    await rejections;
   });
 });
 
@@ -58,8 +58,8 @@ test("a tracer that throws does not fail the call", async () => {
   const fail = (): never => {
     throw new Error("the tracer is broken");
   };
-  const broken = { setAttribute: fail, recordException: fail, setStatus: fail, end: fail };
-  for (const startSpan of [fail, () => broken]) {
+  const brokenSpan = { setAttribute: fail, recordException: fail, setStatus: fail, end: fail };
+  for (const startSpan of [fail, () => brokenSpan]) {
     await withClient({ tracer: { startSpan } }, async (client) => {
       await client.raw.put("k", "v");
       assert.equal(new TextDecoder().decode(await client.raw.get("k")), "v");

@@ -26,12 +26,12 @@ export function kvSuite(backend: Backend): void {
     assert.ok((await write.commit()).ok);
     assert.deepEqual(await keysOf(kv, ["p"]), parts.map((part) => ["p", part]));
     assert.deepEqual(await keysOf(kv, ["p", "a"]), []);
-    const [first, none] = await kv.getMany([["p", 0], ["p", 0n, "x"]]);
-    assert.deepEqual([first.value, none.value], [0, null]);
+    const [first, missingEntry] = await kv.getMany([["p", 0], ["p", 0n, "x"]]);
+    assert.deepEqual([first.value, missingEntry.value], [0, null]);
     const list = kv.list({ start: ["p", "a"], end: ["p", 1] }, { limit: 3, reverse: true });
     assert.deepEqual([(await list.next()).value?.value, (await list.next()).value?.value], [0, -1.5]);
-    const rest = kv.list({ start: ["p", "a"], end: ["p", 1] }, { cursor: list.cursor, reverse: true });
-    assert.equal((await rest.next()).value?.value, 2n ** 70n);
+    const resumedList = kv.list({ start: ["p", "a"], end: ["p", 1] }, { cursor: list.cursor, reverse: true });
+    assert.equal((await resumedList.next()).value?.value, 2n ** 70n);
   });
 
   contract(
@@ -40,19 +40,22 @@ export function kvSuite(backend: Backend): void {
     { hasContention: true },
     async ({ client, prefix, connect }) => {
       const databases = [open(client, prefix), open(await connect(), prefix), open(client, prefix)];
-      const stamps: string[] = [];
+      const versionstamps: string[] = [];
       await Promise.all(databases.map(async (kv) => {
         for (let i = 0; i < 5; i++) {
           const result = await kv.atomic().sum(["n"], 2n).set(["log", kv.commitVersionstamp()], i).commit();
           assert.ok(result.ok);
-          stamps.push(result.versionstamp);
+          versionstamps.push(result.versionstamp);
         }
       }));
       const [kv] = databases;
       assert.ok(kv !== undefined);
       const sum = await kv.get<KvU64>(["n"]);
-      assert.deepEqual([sum.value?.value, sum.versionstamp], [30n, stamps.toSorted().at(-1)]);
-      assert.deepEqual(await keysOf(kv, ["log"]), stamps.toSorted().map((stamp) => ["log", stamp]));
+      assert.deepEqual([sum.value?.value, sum.versionstamp], [30n, versionstamps.toSorted().at(-1)]);
+      assert.deepEqual(
+        await keysOf(kv, ["log"]),
+        versionstamps.toSorted().map((versionstamp) => ["log", versionstamp]),
+      );
       for (const each of databases) each.close();
     },
   );
@@ -63,21 +66,23 @@ export function kvSuite(backend: Backend): void {
     { hasContention: true },
     async ({ client, prefix }) => {
       using kv = open(client, prefix);
-      const free = { key: ["seat"], versionstamp: null };
-      const all = await Promise.all(
-        [1, 2, 3, 4].map((who) => kv.atomic().check(free).set(["by", who], who).set(["seat"], who).commit()),
+      const absentCheck = { key: ["seat"], versionstamp: null };
+      const results = await Promise.all(
+        [1, 2, 3, 4].map((clientId) =>
+          kv.atomic().check(absentCheck).set(["by", clientId], clientId).set(["seat"], clientId).commit()
+        ),
       );
-      assert.equal(all.filter(({ ok }) => ok).length, 1);
+      assert.equal(results.filter(({ ok }) => ok).length, 1);
       const { value } = await kv.get(["seat"]);
       assert.deepEqual(await keysOf(kv, ["by"]), [["by", value]]);
       // A key that is checked but not written is also protected from concurrent writes.
       const seat = await kv.get(["seat"]);
-      const late = kv.atomic().check(seat).set(["x"], 1).commit();
+      const checkedCommit = kv.atomic().check(seat).set(["x"], 1).commit();
       const other = kv.set(["seat"], "taken");
-      const [{ ok }, written] = await Promise.all([late, other]);
+      const [{ ok }, setResult] = await Promise.all([checkedCommit, other]);
       const x = await kv.get(["x"]);
       assert.equal(x.value, ok ? 1 : null);
-      assert.equal((await kv.get(["seat"])).versionstamp, written.versionstamp);
+      assert.equal((await kv.get(["seat"])).versionstamp, setResult.versionstamp);
     },
   );
 
@@ -91,13 +96,17 @@ export function kvSuite(backend: Backend): void {
       const before = [add(), add()];
       const stale = kv.atomic().check({ key: ["n"], versionstamp: null }).delete(["n"]).commit();
       const invalid = assert.rejects(kv.atomic().set(["n"], "text").sum(["n"], 1n).commit(), TypeError);
-      const stamps = (await Promise.all([...before, add(), add()])).map((each) =>
+      const versionstamps = (await Promise.all([...before, add(), add()])).map((each) =>
         each.ok && each.versionstamp
       );
       await invalid;
       assert.deepEqual(await stale, { ok: false });
-      assert.deepEqual(await keysOf(kv, ["log"]), stamps.map((stamp) => ["log", stamp]));
-      assert.deepEqual(await kv.get(["n"]), { key: ["n"], value: new KvU64(4n), versionstamp: stamps[3] });
+      assert.deepEqual(await keysOf(kv, ["log"]), versionstamps.map((versionstamp) => ["log", versionstamp]));
+      assert.deepEqual(await kv.get(["n"]), {
+        key: ["n"],
+        value: new KvU64(4n),
+        versionstamp: versionstamps[3],
+      });
     },
   );
 
@@ -106,17 +115,20 @@ export function kvSuite(backend: Backend): void {
     "a KV set-if-absent succeeds for only one of two clients",
     { hasContention: true },
     async ({ client, prefix, connect }) => {
-      using one = open(client, prefix);
+      using first = open(client, prefix);
       using other = open(await connect(), prefix);
-      const claim = async (kv: Kv, who: number): Promise<boolean> =>
-        (await kv.atomic().check({ key: ["seat"], versionstamp: null }).set(["seat"], who).set(["by", who], 0)
+      const claim = async (kv: Kv, clientId: number): Promise<boolean> =>
+        (await kv.atomic().check({ key: ["seat"], versionstamp: null }).set(["seat"], clientId).set([
+          "by",
+          clientId,
+        ], 0)
           .commit()).ok;
-      const won = await Promise.all([one, other].map(claim));
-      assert.equal(await claim(one, 2), false);
-      assert.deepEqual(won.toSorted(), [false, true]);
-      assert.deepEqual(await keysOf(one, ["by"]), [["by", won.indexOf(true)]]);
+      const outcomes = await Promise.all([first, other].map(claim));
+      assert.equal(await claim(first, 2), false);
+      assert.deepEqual(outcomes.toSorted(), [false, true]);
+      assert.deepEqual(await keysOf(first, ["by"]), [["by", outcomes.indexOf(true)]]);
       await other.delete(["seat"]);
-      assert.equal(await claim(one, 3), true);
+      assert.equal(await claim(first, 3), true);
     },
   );
 
@@ -125,12 +137,13 @@ export function kvSuite(backend: Backend): void {
     "KV checks prevent write skew between clients",
     { hasContention: true },
     async ({ client, prefix, connect }) => {
-      using one = open(client, prefix);
+      using first = open(client, prefix);
       using other = open(await connect(), prefix);
       for (let round = 0; round < 3; round++) {
         const results = await Promise.all(
-          [one, other].map((kv, who) =>
-            kv.atomic().check({ key: [round, 1 - who], versionstamp: null }).set([round, who], 0).commit()
+          [first, other].map((kv, clientId) =>
+            kv.atomic().check({ key: [round, 1 - clientId], versionstamp: null }).set([round, clientId], 0)
+              .commit()
           ),
         );
         assert.equal(results.filter(({ ok }) => ok).length, 1);
@@ -153,28 +166,33 @@ export function kvSuite(backend: Backend): void {
     "a KV queue message is delivered to one listener and redelivered on failure",
     { hasContention: true },
     async ({ client, prefix }) => {
-      const seen: unknown[] = [];
+      const messages: unknown[] = [];
       const databases = [open(client, prefix), open(client, prefix)];
       const [kv] = databases;
       assert.ok(kv !== undefined);
-      const listening = databases.map((each) =>
+      const listeners = databases.map((each) =>
         each.listenQueue((value) => {
-          seen.push(value);
-          if (value === "bad" || seen.filter((one) => one === "twice").length === 1) throw new Error("no");
+          messages.push(value);
+          if (value === "bad" || messages.filter((first) => first === "twice").length === 1) {
+            throw new Error("no");
+          }
         })
       );
       await kv.atomic().set(["order"], 1).enqueue({ order: 1 }).commit();
-      await until(() => seen.length === 1, "the first message");
+      await until(() => messages.length === 1, "the first message");
       await kv.enqueue("bad", { backoffSchedule: [1], keysIfUndelivered: [["undelivered"]] });
       await until(
         async () => (await kv.get(["undelivered"])).value === "bad",
         "the message is undeliverable",
       );
       await kv.enqueue("twice", { delay: 10, backoffSchedule: [1, 1] });
-      await until(() => seen.filter((one) => one === "twice").length === 2, "the message is redelivered");
+      await until(
+        () => messages.filter((first) => first === "twice").length === 2,
+        "the message is redelivered",
+      );
       for (const each of databases) each.close();
-      await Promise.all(listening);
-      assert.deepEqual(seen, [{ order: 1 }, "bad", "bad", "twice", "twice"]);
+      await Promise.all(listeners);
+      assert.deepEqual(messages, [{ order: 1 }, "bad", "bad", "twice", "twice"]);
       assert.deepEqual(await (await client.snapshot()).scanKeys({ prefix: `queue/${prefix}` }).toArray(), []);
     },
   );
@@ -189,8 +207,8 @@ export function kvSuite(backend: Backend): void {
       control.fail("KvPrewrite", "cut-executed", { times: 1 });
       const result = await kv.atomic().sum(["n"], 1n).commit();
       assert.ok(result.ok);
-      const found = await kv.get<KvU64>(["n"]);
-      assert.deepEqual([found.value?.value, found.versionstamp], [2n, result.versionstamp]);
+      const entry = await kv.get<KvU64>(["n"]);
+      assert.deepEqual([entry.value?.value, entry.versionstamp], [2n, result.versionstamp]);
     },
   );
 

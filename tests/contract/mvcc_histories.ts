@@ -10,7 +10,7 @@ export type Step = readonly [method: string, body: (run: Run) => object, expecte
 
 /** A sequence of requests to one region. */
 export interface History {
-  readonly what: string;
+  readonly title: string;
   readonly needs?: readonly Capability[];
   readonly steps: readonly Step[];
 }
@@ -19,7 +19,7 @@ export interface History {
 export interface Run {
   readonly key: (name: string) => Uint8Array;
   /** The timestamp `ms` (under 10 s) after the start of the run. `Infinity` reads the latest version. */
-  readonly at: (ms: number) => bigint;
+  readonly tsAt: (ms: number) => bigint;
 }
 
 const TTL = 3_000n;
@@ -28,9 +28,9 @@ const TTL = 3_000n;
 function prewrite(
   keys: readonly string[],
   startMs: number,
-  { mutation = {}, ...more }: { readonly mutation?: object } & Record<string, unknown> = {},
+  { mutation = {}, ...overrides }: { readonly mutation?: object } & Record<string, unknown> = {},
 ): (run: Run) => object {
-  return ({ key, at }) => ({
+  return ({ key, tsAt }) => ({
     mutations: keys.map((name) => ({
       op: Op.Put,
       key: key(name),
@@ -38,11 +38,11 @@ function prewrite(
       ...mutation,
     })),
     primaryLock: key(keys[0] ?? ""),
-    startVersion: at(startMs),
+    startVersion: tsAt(startMs),
     lockTtl: TTL,
     txnSize: BigInt(keys.length),
-    minCommitTs: at(startMs + 1),
-    ...resolved(more, { key, at }),
+    minCommitTs: tsAt(startMs + 1),
+    ...evaluateFields(overrides, { key, tsAt }),
   });
 }
 
@@ -50,28 +50,32 @@ function prewrite(
 function lock(
   keys: readonly string[],
   startMs: number,
-  { mutation = {}, ...more }: { readonly mutation?: object } & Record<string, unknown> = {},
+  { mutation = {}, ...overrides }: { readonly mutation?: object } & Record<string, unknown> = {},
 ): (run: Run) => object {
-  return ({ key, at }) => ({
+  return ({ key, tsAt }) => ({
     mutations: keys.map((name) => ({ op: Op.PessimisticLock, key: key(name), ...mutation })),
     primaryLock: key(keys[0] ?? ""),
-    startVersion: at(startMs),
-    forUpdateTs: at(startMs),
+    startVersion: tsAt(startMs),
+    forUpdateTs: tsAt(startMs),
     lockTtl: TTL,
     waitTimeout: -1n,
-    ...resolved(more, { key, at }),
+    ...evaluateFields(overrides, { key, tsAt }),
   });
 }
 
 /** Evaluates the fields that are functions. */
-function resolved(fields: Readonly<Record<string, unknown>>, run: Run): object {
+function evaluateFields(fields: Readonly<Record<string, unknown>>, run: Run): object {
   return Object.fromEntries(
     Object.entries(fields).map(([name, value]) => [name, typeof value === "function" ? value(run) : value]),
   );
 }
 
 function commit(keys: readonly string[], startMs: number, commitMs: number): (run: Run) => object {
-  return ({ key, at }) => ({ keys: keys.map(key), startVersion: at(startMs), commitVersion: at(commitMs) });
+  return ({ key, tsAt }) => ({
+    keys: keys.map(key),
+    startVersion: tsAt(startMs),
+    commitVersion: tsAt(commitMs),
+  });
 }
 
 function flush(
@@ -80,7 +84,7 @@ function flush(
   generation: bigint,
   mutation: object = {},
 ): (run: Run) => object {
-  return ({ key, at }) => ({
+  return ({ key, tsAt }) => ({
     mutations: keys.map((name) => ({
       op: Op.Put,
       key: key(name),
@@ -88,37 +92,43 @@ function flush(
       ...mutation,
     })),
     primaryKey: key("a"),
-    startTs: at(startMs),
+    startTs: tsAt(startMs),
     generation,
     lockTtl: TTL,
   });
 }
 
-function ofKeys(
+function keysRequest(
   keys: readonly string[],
   startMs: number,
-  more: Record<string, unknown> = {},
+  overrides: Record<string, unknown> = {},
 ): (run: Run) => object {
   return (run) => ({
     keys: keys.map(run.key),
-    startVersion: run.at(startMs),
-    ...resolved(more, run),
+    startVersion: run.tsAt(startMs),
+    ...evaluateFields(overrides, run),
   });
 }
 
 function get(name: string, ms: number, context: (run: Run) => object = () => ({})): (run: Run) => object {
-  return (run) => ({ key: run.key(name), version: run.at(ms), context: context(run) });
+  return (run) => ({ key: run.key(name), version: run.tsAt(ms), context: context(run) });
 }
 
-function scan(ms: number, more: object = {}): (run: Run) => object {
-  return ({ key, at }) => ({ startKey: key("a"), endKey: key("m"), limit: 10, version: at(ms), ...more });
+function scan(ms: number, overrides: object = {}): (run: Run) => object {
+  return ({ key, tsAt }) => ({
+    startKey: key("a"),
+    endKey: key("m"),
+    limit: 10,
+    version: tsAt(ms),
+    ...overrides,
+  });
 }
 
 function scanLock(maxMs: number, [start, end] = ["a", "m"], limit = 10): (run: Run) => object {
-  return ({ key, at }) => ({
+  return ({ key, tsAt }) => ({
     startKey: key(start ?? ""),
     endKey: key(end ?? ""),
-    maxVersion: at(maxMs),
+    maxVersion: tsAt(maxMs),
     limit,
   });
 }
@@ -126,32 +136,33 @@ function scanLock(maxMs: number, [start, end] = ["a", "m"], limit = 10): (run: R
 function status(
   name: string,
   startMs: number,
-  { nowMs = 60, callerMs, ...more }: { nowMs?: number; callerMs?: number } & Record<string, unknown> = {},
+  { nowMs = 60, callerMs, ...overrides }: { nowMs?: number; callerMs?: number } & Record<string, unknown> =
+    {},
 ): (run: Run) => object {
-  return ({ key, at }) => ({
+  return ({ key, tsAt }) => ({
     primaryKey: key(name),
-    lockTs: at(startMs),
-    callerStartTs: callerMs === undefined ? 0n : at(callerMs),
-    currentTs: at(nowMs),
+    lockTs: tsAt(startMs),
+    callerStartTs: callerMs === undefined ? 0n : tsAt(callerMs),
+    currentTs: tsAt(nowMs),
     verifyIsPrimary: true,
-    ...more,
+    ...overrides,
   });
 }
 
 export const HISTORIES: readonly History[] = [
   {
-    what: "a prewrite lock blocks reads and writes until the commit",
+    title: "a prewrite lock blocks reads and writes until the commit",
     steps: [
       ["KvGet", get("a", 10), "nothing"],
       ["KvPrewrite", prewrite(["a"], 10), "done"],
       ["KvPrewrite", prewrite(["a"], 10), "done"],
       ["KvGet", get("a", 20), "locked a 10 put min=11"],
       ["KvGet", get("a", 9), "nothing"],
-      ["KvGet", get("a", 20, ({ at }) => ({ resolvedLocks: [at(10)] })), "nothing"],
-      ["KvGet", get("a", 20, ({ at }) => ({ committedLocks: [at(10)] })), "a!"],
+      ["KvGet", get("a", 20, ({ tsAt }) => ({ resolvedLocks: [tsAt(10)] })), "nothing"],
+      ["KvGet", get("a", 20, ({ tsAt }) => ({ committedLocks: [tsAt(10)] })), "a!"],
       [
         "KvBatchGet",
-        ({ key, at }) => ({ keys: [key("a"), key("b")], version: at(20) }),
+        ({ key, tsAt }) => ({ keys: [key("a"), key("b")], version: tsAt(20) }),
         "[locked a 10 put min=11]",
       ],
       ["KvScan", scan(20), "[locked a 10 put min=11]"],
@@ -161,16 +172,16 @@ export const HISTORIES: readonly History[] = [
       ["KvGet", get("a", 29), "nothing"],
       ["KvGet", get("a", 30), "a!"],
       ["KvPrewrite", prewrite(["a"], 20), "conflict a 20 with 10..30 (1)"],
-      ["KvBatchRollback", ofKeys(["a"], 10), "finished"],
+      ["KvBatchRollback", keysRequest(["a"], 10), "finished"],
       ["KvCommit", commit(["a"], 40, 50), "finished"],
       ["KvCheckTxnStatus", status("a", 10), "committed 30"],
-      ["KvCheckSecondaryLocks", ofKeys(["a"], 10), "[] committed 30"],
+      ["KvCheckSecondaryLocks", keysRequest(["a"], 10), "[] committed 30"],
     ],
   },
   {
-    what: "Commit rejects a commitTs below minCommitTs, which readers can push",
+    title: "Commit rejects a commitTs below minCommitTs, which readers can push",
     steps: [
-      ["KvPrewrite", prewrite(["a"], 10, { minCommitTs: ({ at }: Run) => at(30) }), "done"],
+      ["KvPrewrite", prewrite(["a"], 10, { minCommitTs: ({ tsAt }: Run) => tsAt(30) }), "done"],
       ["KvCommit", commit(["a"], 10, 20), "too early 20, min 30"],
       ["KvCommit", commit(["a"], 10, 30), "done"],
       ["KvPrewrite", prewrite(["b", "c"], 40), "done"],
@@ -186,28 +197,32 @@ export const HISTORIES: readonly History[] = [
     ],
   },
   {
-    what: "a rollback record rejects later prewrites and commits",
+    title: "a rollback record rejects later prewrites and commits",
     steps: [
-      ["KvBatchRollback", ofKeys(["a", "b"], 10), "done"],
+      ["KvBatchRollback", keysRequest(["a", "b"], 10), "done"],
       ["KvPrewrite", prewrite(["a"], 10), "finished"],
       ["KvPrewrite", prewrite(["a"], 20), "done"],
-      ["KvBatchRollback", ofKeys(["a"], 20), "done"],
-      ["KvBatchRollback", ofKeys(["a"], 20), "done"],
+      ["KvBatchRollback", keysRequest(["a"], 20), "done"],
+      ["KvBatchRollback", keysRequest(["a"], 20), "done"],
       ["KvGet", get("a", 40), "nothing"],
       ["KvCommit", commit(["a"], 20, 30), "finished"],
       ["KvCheckTxnStatus", status("a", 20), "rolled back (0)"],
       [
         "KvTxnHeartBeat",
-        ({ key, at }) => ({ primaryLock: key("a"), startVersion: at(20), adviseLockTtl: 5_000n }),
+        ({ key, tsAt }) => ({ primaryLock: key("a"), startVersion: tsAt(20), adviseLockTtl: 5_000n }),
         "finished",
       ],
-      ["KvCleanup", ({ key, at }) => ({ key: key("a"), startVersion: at(50), currentTs: at(60) }), "done"],
+      [
+        "KvCleanup",
+        ({ key, tsAt }) => ({ key: key("a"), startVersion: tsAt(50), currentTs: tsAt(60) }),
+        "done",
+      ],
       ["KvCheckTxnStatus", status("a", 50), "rolled back (0)"],
       ["KvPrewrite", prewrite(["a"], 50), "finished"],
     ],
   },
   {
-    what: "CheckTxnStatus and TxnHeartBeat act on the primary lock",
+    title: "CheckTxnStatus and TxnHeartBeat act on the primary lock",
     steps: [
       ["KvCheckTxnStatus", status("a", 10), "not found"],
       ["KvCheckTxnStatus", status("a", 10, { rollbackIfNotExist: true }), "rolled back (2)"],
@@ -216,12 +231,12 @@ export const HISTORIES: readonly History[] = [
       ["KvCheckTxnStatus", status("c", 20), "not the primary: locked c 20 put min=21"],
       [
         "KvTxnHeartBeat",
-        ({ key, at }) => ({ primaryLock: key("b"), startVersion: at(20), adviseLockTtl: 5_000n }),
+        ({ key, tsAt }) => ({ primaryLock: key("b"), startVersion: tsAt(20), adviseLockTtl: 5_000n }),
         "alive 5000",
       ],
       [
         "KvTxnHeartBeat",
-        ({ key, at }) => ({ primaryLock: key("b"), startVersion: at(20), adviseLockTtl: 4_000n }),
+        ({ key, tsAt }) => ({ primaryLock: key("b"), startVersion: tsAt(20), adviseLockTtl: 4_000n }),
         "alive 5000",
       ],
       [
@@ -231,13 +246,13 @@ export const HISTORIES: readonly History[] = [
       ],
       ["KvCheckTxnStatus", status("b", 20, { nowMs: 5_021 }), "rolled back (1)"],
       ["KvCheckTxnStatus", status("b", 20, { nowMs: 5_021 }), "rolled back (0)"],
-      ["KvResolveLock", ofKeys(["c"], 20), "done"],
+      ["KvResolveLock", keysRequest(["c"], 20), "done"],
       ["KvScan", scan(9_000), "[]"],
       ["KvScanLock", scanLock(9_000), "[]"],
     ],
   },
   {
-    what: "Prewrite checks inserts and assertions against existing data",
+    title: "Prewrite checks inserts and assertions against existing data",
     steps: [
       ["KvPrewrite", prewrite(["a"], 10), "done"],
       ["KvCommit", commit(["a"], 10, 20), "done"],
@@ -275,40 +290,40 @@ export const HISTORIES: readonly History[] = [
     ],
   },
   {
-    what: "ResolveLock works by key, by region and for several transactions",
+    title: "ResolveLock works by key, by region and for several transactions",
     steps: [
       ["KvPrewrite", prewrite(["a", "b"], 10), "done"],
       ["KvPrewrite", prewrite(["c", "d"], 20), "done"],
       ["KvPrewrite", prewrite(["e", "f"], 30), "done"],
       ["KvScanLock", scanLock(100, ["a", "m"], 3), "[a 10 put min=11, b 10 put min=11, c 20 put min=21]"],
-      ["KvResolveLock", ofKeys(["a"], 10, { commitVersion: ({ at }: Run) => at(50) }), "done"],
+      ["KvResolveLock", keysRequest(["a"], 10, { commitVersion: ({ tsAt }: Run) => tsAt(50) }), "done"],
       ["KvScanLock", scanLock(15), "[b 10 put min=11]"],
-      ["KvResolveLock", ({ at }) => ({ startVersion: at(10), commitVersion: at(50) }), "done"],
+      ["KvResolveLock", ({ tsAt }) => ({ startVersion: tsAt(10), commitVersion: tsAt(50) }), "done"],
       [
         "KvResolveLock",
-        ({ at }) => ({ txnInfos: [{ txn: at(20), status: at(60) }, { txn: at(30), status: 0n }] }),
+        ({ tsAt }) => ({ txnInfos: [{ txn: tsAt(20), status: tsAt(60) }, { txn: tsAt(30), status: 0n }] }),
         "done",
       ],
       ["KvScanLock", scanLock(100), "[]"],
       ["KvScan", scan(100), "[a=a!, b=b!, c=c!, d=d!]"],
       ["KvScan", scan(59), "[a=a!, b=b!]"],
       ["KvScan", scan(100, { limit: 3 }), "[a=a!, b=b!, c=c!]"],
-      ["KvResolveLock", ofKeys(["e"], 30), "done"],
+      ["KvResolveLock", keysRequest(["e"], 30), "done"],
     ],
   },
   {
-    what: "a lock of type Del blocks reads, but a lock of type Lock does not",
+    title: "a lock of type Del blocks reads, but a lock of type Lock does not",
     steps: [
       ["KvPrewrite", prewrite(["a", "b"], 10), "done"],
       ["KvCommit", commit(["a", "b"], 10, 20), "done"],
       [
         "KvPrewrite",
-        ({ key, at }) => ({
+        ({ key, tsAt }) => ({
           mutations: [{ op: Op.Del, key: key("a") }, { op: Op.Lock, key: key("b") }],
           primaryLock: key("a"),
-          startVersion: at(30),
+          startVersion: tsAt(30),
           lockTtl: TTL,
-          minCommitTs: at(31),
+          minCommitTs: tsAt(31),
         }),
         "done",
       ],
@@ -322,7 +337,7 @@ export const HISTORIES: readonly History[] = [
     ],
   },
   {
-    what: "a committed Lock record conflicts with older transactions",
+    title: "a committed Lock record conflicts with older transactions",
     needs: ["lock-records"],
     steps: [
       ["KvPrewrite", prewrite(["b"], 30, { mutation: { op: Op.Lock } }), "done"],
@@ -334,7 +349,7 @@ export const HISTORIES: readonly History[] = [
     ],
   },
   {
-    what:
+    title:
       "PessimisticLock returns values and detects conflicts, and its locks can be rolled back or prewritten",
     steps: [
       ["KvPrewrite", prewrite(["a"], 10), "done"],
@@ -342,35 +357,35 @@ export const HISTORIES: readonly History[] = [
       ["KvPessimisticLock", lock(["a"], 15), "conflict a 15 with 10..20 (2)"],
       [
         "KvPessimisticLock",
-        lock(["a", "b"], 15, { forUpdateTs: ({ at }: Run) => at(30), returnValues: true }),
+        lock(["a", "b"], 15, { forUpdateTs: ({ tsAt }: Run) => tsAt(30), returnValues: true }),
         "[a!, nothing]",
       ],
       [
         "KvPessimisticLock",
-        lock(["a"], 15, { forUpdateTs: ({ at }: Run) => at(35), returnValues: true }),
+        lock(["a"], 15, { forUpdateTs: ({ tsAt }: Run) => tsAt(35), returnValues: true }),
         "[a!]",
       ],
       ["KvPessimisticLock", lock(["a"], 40), "locked a 15 pessimistic for=35"],
       ["KvGet", get("a", 50), "a!"],
       ["KvPrewrite", prewrite(["b"], 50), "locked b 15 pessimistic for=30"],
-      ["KVPessimisticRollback", ofKeys(["b"], 15, { forUpdateTs: ({ at }: Run) => at(29) }), "done"],
+      ["KVPessimisticRollback", keysRequest(["b"], 15, { forUpdateTs: ({ tsAt }: Run) => tsAt(29) }), "done"],
       ["KvScanLock", scanLock(100), "[a 15 pessimistic for=35, b 15 pessimistic for=30]"],
-      ["KVPessimisticRollback", ofKeys(["b"], 15, { forUpdateTs: ({ at }: Run) => at(30) }), "done"],
+      ["KVPessimisticRollback", keysRequest(["b"], 15, { forUpdateTs: ({ tsAt }: Run) => tsAt(30) }), "done"],
       ["KvScanLock", scanLock(100), "[a 15 pessimistic for=35]"],
       ["KvCheckTxnStatus", status("a", 15), "alive 3000: locked a 15 pessimistic for=35"],
       [
         "KvPrewrite",
-        prewrite(["a", "c"], 15, { forUpdateTs: ({ at }: Run) => at(35), pessimisticActions: [1, 0] }),
+        prewrite(["a", "c"], 15, { forUpdateTs: ({ tsAt }: Run) => tsAt(35), pessimisticActions: [1, 0] }),
         "done",
       ],
-      ["KVPessimisticRollback", ofKeys(["a"], 15, { forUpdateTs: ({ at }: Run) => at(90) }), "done"],
+      ["KVPessimisticRollback", keysRequest(["a"], 15, { forUpdateTs: ({ tsAt }: Run) => tsAt(90) }), "done"],
       ["KvScanLock", scanLock(100), "[a 15 put for=35 min=16, c 15 put for=35 min=16]"],
       ["KvCommit", commit(["a", "c"], 15, 60), "done"],
       ["KvScan", scan(100), "[a=a!, c=c!]"],
     ],
   },
   {
-    what: "pessimistic locks check existence and are rolled back on expiry",
+    title: "pessimistic locks check existence and are rolled back on expiry",
     steps: [
       ["KvPrewrite", prewrite(["a"], 10), "done"],
       ["KvCommit", commit(["a"], 10, 20), "done"],
@@ -394,11 +409,11 @@ export const HISTORIES: readonly History[] = [
         "rolled back (5)",
       ],
       ["KvCheckTxnStatus", status("d", 70, { nowMs: 9_000, rollbackIfNotExist: true }), "rolled back (2)"],
-      ["KvPessimisticLock", lock(["d"], 70, { forUpdateTs: ({ at }: Run) => at(700) }), "finished"],
+      ["KvPessimisticLock", lock(["d"], 70, { forUpdateTs: ({ tsAt }: Run) => tsAt(700) }), "finished"],
     ],
   },
   {
-    what: "an expired async commit primary is rolled back only with forceSyncCommit",
+    title: "an expired async commit primary is rolled back only with forceSyncCommit",
     steps: [
       ["KvPrewrite", prewrite(["a"], 10, asyncCommit(["b", "c"])), "async"],
       [
@@ -407,20 +422,20 @@ export const HISTORIES: readonly History[] = [
         "async",
       ],
       ["KvCheckTxnStatus", status("a", 10, { nowMs: 9_000 }), "alive 3000: locked a 10 put async of b,c"],
-      ["KvCheckSecondaryLocks", ofKeys(["b"], 10), "[b 10 put async] committed 0"],
-      ["KvCheckSecondaryLocks", ofKeys(["b", "c"], 10), "[] committed 0"],
-      ["KvCheckSecondaryLocks", ofKeys(["b", "c"], 10), "[] committed 0"],
+      ["KvCheckSecondaryLocks", keysRequest(["b"], 10), "[b 10 put async] committed 0"],
+      ["KvCheckSecondaryLocks", keysRequest(["b", "c"], 10), "[] committed 0"],
+      ["KvCheckSecondaryLocks", keysRequest(["b", "c"], 10), "[] committed 0"],
       ["KvCheckTxnStatus", status("a", 10, { nowMs: 9_000, forceSyncCommit: true }), "rolled back (1)"],
-      ["KvResolveLock", ({ at }) => ({ startVersion: at(10) }), "done"],
+      ["KvResolveLock", ({ tsAt }) => ({ startVersion: tsAt(10) }), "done"],
       ["KvScan", scan(100), "[]"],
     ],
   },
   {
-    what: "a secondary that CheckSecondaryLocks found missing cannot be prewritten",
+    title: "a secondary that CheckSecondaryLocks found missing cannot be prewritten",
     needs: ["secondary-checks"],
     steps: [
       ["KvPrewrite", prewrite(["a"], 10, asyncCommit(["b"])), "async"],
-      ["KvCheckSecondaryLocks", ofKeys(["b"], 10), "[] committed 0"],
+      ["KvCheckSecondaryLocks", keysRequest(["b"], 10), "[] committed 0"],
       [
         "KvPrewrite",
         prewrite(["b"], 10, { ...asyncCommit(), primaryLock: ({ key }: Run) => key("a") }),
@@ -429,52 +444,52 @@ export const HISTORIES: readonly History[] = [
     ],
   },
   {
-    what: "flushed puts and deletes are visible only to their transaction",
+    title: "flushed puts and deletes are visible only to their transaction",
     steps: [
       ["KvFlush", flush(["a", "b"], 10, 1n), "done"],
       ["KvFlush", flush(["a"], 10, 2n, { op: Op.Del, value: undefined }), "done"],
       [
         "KvBufferBatchGet",
-        ({ key, at }) => ({ keys: [key("a"), key("b"), key("c")], version: at(10) }),
+        ({ key, tsAt }) => ({ keys: [key("a"), key("b"), key("c")], version: tsAt(10) }),
         "[a=, b=b!]",
       ],
-      ["KvBufferBatchGet", ({ key, at }) => ({ keys: [key("b")], version: at(11) }), "[]"],
+      ["KvBufferBatchGet", ({ key, tsAt }) => ({ keys: [key("b")], version: tsAt(11) }), "[]"],
       ["KvFlush", flush(["b"], 20, 1n), "locked b 10 put"],
       ["KvGet", get("b", 9), "nothing"],
       ["KvCommit", commit(["a"], 10, 30), "done"],
-      ["KvResolveLock", ({ at }) => ({ startVersion: at(10), commitVersion: at(30) }), "done"],
+      ["KvResolveLock", ({ tsAt }) => ({ startVersion: tsAt(10), commitVersion: tsAt(30) }), "done"],
       ["KvScan", scan(40), "[b=b!]"],
       ["KvFlush", flush(["b"], 20, 1n), "conflict b 20 with 10..30 (1)"],
     ],
   },
   {
-    what: "MvccGetByKey and MvccGetByStartTs return locks and write records",
+    title: "MvccGetByKey and MvccGetByStartTs return locks and write records",
     steps: [
       ["MvccGetByKey", ({ key }) => ({ key: key("a") }), "no lock, no writes"],
       ["KvPrewrite", prewrite(["a"], 10), "done"],
       ["KvCommit", commit(["a"], 10, 20), "done"],
       ["KvPrewrite", prewrite(["a"], 30), "done"],
       ["MvccGetByKey", ({ key }) => ({ key: key("a") }), "put 30, writes put 10..20"],
-      ["MvccGetByStartTs", ({ at }) => ({ startTs: at(10) }), "a: put 30, writes put 10..20"],
+      ["MvccGetByStartTs", ({ tsAt }) => ({ startTs: tsAt(10) }), "a: put 30, writes put 10..20"],
     ],
   },
   {
-    what: "1PC and async commit fall back to 2PC if the commitTs would exceed maxCommitTs",
+    title: "1PC and async commit fall back to 2PC if the commitTs would exceed maxCommitTs",
     steps: [
       [
         "KvPrewrite",
-        prewrite(["a", "b"], 10, { tryOnePc: true, maxCommitTs: ({ at }: Run) => at(-60_000) }),
+        prewrite(["a", "b"], 10, { tryOnePc: true, maxCommitTs: ({ tsAt }: Run) => tsAt(-60_000) }),
         "done",
       ],
       [
         "KvPrewrite",
-        prewrite(["c"], 10, { ...asyncCommit([]), maxCommitTs: ({ at }: Run) => at(-60_000) }),
+        prewrite(["c"], 10, { ...asyncCommit([]), maxCommitTs: ({ tsAt }: Run) => tsAt(-60_000) }),
         "done",
       ],
       ["KvScanLock", scanLock(100), "[a 10 put min=11, b 10 put min=11, c 10 put min=11]"],
       [
         "KvPrewrite",
-        prewrite(["d", "e"], -20, { tryOnePc: true, maxCommitTs: ({ at }: Run) => at(60_000) }),
+        prewrite(["d", "e"], -20, { tryOnePc: true, maxCommitTs: ({ tsAt }: Run) => tsAt(60_000) }),
         "1pc",
       ],
       ["KvScanLock", scanLock(100, ["d", "m"]), "[]"],
@@ -488,6 +503,6 @@ function asyncCommit(secondaries: readonly string[] = []): Record<string, unknow
   return {
     useAsyncCommit: true,
     secondaries: ({ key }: Run) => secondaries.map(key),
-    maxCommitTs: ({ at }: Run) => at(60_000),
+    maxCommitTs: ({ tsAt }: Run) => tsAt(60_000),
   };
 }

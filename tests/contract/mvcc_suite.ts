@@ -93,8 +93,8 @@ class Summarizer {
     }
     if (assertionFailed !== undefined) {
       const { key, assertion, existingStartTs, existingCommitTs } = assertionFailed;
-      const there = `${this.#ms(existingStartTs)}..${this.#ms(existingCommitTs)}`;
-      return `asserted ${this.#key(key)} (${assertion}), existing ${there}`;
+      const existingVersion = `${this.#ms(existingStartTs)}..${this.#ms(existingCommitTs)}`;
+      return `asserted ${this.#key(key)} (${assertion}), existing ${existingVersion}`;
     }
     if (primaryMismatch?.lockInfo !== undefined) {
       return `not the primary: locked ${this.#lock(primaryMismatch.lockInfo)}`;
@@ -119,21 +119,25 @@ class Summarizer {
     const forUpdate = lockForUpdateTs === 0n ? "" : ` for=${this.#ms(lockForUpdateTs)}`;
     // Omit minCommitTs where stores differ: they compute it for async commit, and may not record it for a
     // pessimistic lock.
-    const isLeast = minCommitTs <= lockVersion + 1n;
-    const least = useAsyncCommit || isLeast || kind === "pessimistic" ? "" : ` min=${this.#ms(minCommitTs)}`;
-    const rest = secondaries.length === 0 ? "" : ` of ${secondaries.map((one) => this.#key(one)).join()}`;
-    const how = useAsyncCommit ? ` async${rest}` : "";
-    return `${this.#key(key)} ${this.#ms(lockVersion)} ${kind}${forUpdate}${least}${how}`;
+    const isDefaultMinCommitTs = minCommitTs <= lockVersion + 1n;
+    const minCommitTsText = useAsyncCommit || isDefaultMinCommitTs || kind === "pessimistic"
+      ? ""
+      : ` min=${this.#ms(minCommitTs)}`;
+    const secondariesText = secondaries.length === 0
+      ? ""
+      : ` of ${secondaries.map((secondary) => this.#key(secondary)).join()}`;
+    const asyncText = useAsyncCommit ? ` async${secondariesText}` : "";
+    return `${this.#key(key)} ${this.#ms(lockVersion)} ${kind}${forUpdate}${minCommitTsText}${asyncText}`;
   }
 
   #mvcc({ key, info }: AnyResponse): string {
     const { lock, writes = [] } = info ?? {};
-    const held = lock === undefined ? "no lock" : `${LOCK_TYPES[lock.type]} ${this.#ms(lock.startTs)}`;
+    const lockText = lock === undefined ? "no lock" : `${LOCK_TYPES[lock.type]} ${this.#ms(lock.startTs)}`;
     const actual = writes.map(({ type, startTs, commitTs }) =>
       `${LOCK_TYPES[type]} ${this.#ms(startTs)}..${this.#ms(commitTs)}`
     );
     const name = key === undefined || key.length === 0 ? "" : `${this.#key(key)}: `;
-    return `${name}${held}, ${actual.length === 0 ? "no writes" : `writes ${actual.join(", ")}`}`;
+    return `${name}${lockText}, ${actual.length === 0 ? "no writes" : `writes ${actual.join(", ")}`}`;
   }
 
   #key(key: Uint8Array): string {
@@ -195,13 +199,13 @@ async function runHistory(direct: DirectFixture, { steps }: History, { prefix, b
 }): Promise<void> {
   const { calls, left, context, key } = direct;
   const address = left.addressOf(left.leader.storeId);
-  const run: Run = { key, at: (ms) => ms === Infinity ? LATEST : base + (BigInt(ms) << 18n) };
+  const run: Run = { key, tsAt: (ms) => ms === Infinity ? LATEST : base + (BigInt(ms) << 18n) };
   const summarizer = new Summarizer(prefix, base);
   const actual: string[] = [];
   const expected: string[] = [];
   for (const [index, [method, bodyOf, response]] of steps.entries()) {
-    const { context: more, ...body } = bodyOf(run) as { context?: object };
-    const request = { ...body, context: { ...context, ...more } };
+    const { context: overrides, ...body } = bodyOf(run) as { context?: object };
+    const request = { ...body, context: { ...context, ...overrides } };
     const reply = await calls.unary(address, methodOf(method), request as never);
     actual.push(`${index} ${method}: ${summarizer.of(method).summarize(reply)}`);
     expected.push(`${index} ${method}: ${response}`);
@@ -214,7 +218,7 @@ async function runHistory(direct: DirectFixture, { steps }: History, { prefix, b
 export function mvccSuite(backend: Backend): void {
   for (const history of HISTORIES) {
     const needs: Capability[] = ["split", ...history.needs ?? []];
-    contract(backend, `mvcc: ${history.what}`, { needs }, async (fixture) => {
+    contract(backend, `mvcc: ${history.title}`, { needs }, async (fixture) => {
       await using direct = await directFixture(fixture, "txn");
       // Use past timestamps: a store panics on a timestamp that is ahead of PD's TSO.
       const base = await fixture.client.pd.timestamp() - (LONGEST_MS << 18n);

@@ -89,22 +89,22 @@ export function pagingSuite(backend: Backend): void {
       // scan() and scanKeys() share cursors, and the page size may change between pages.
       const first = await numbers.scan({ start: 2n }, { limit: 2 }).toPage();
       assert.deepEqual(first.items, [{ key: 2n, value: "v2" }, { key: 3n, value: "v3" }]);
-      const rest = await numbers.scanKeys({ start: 2n }, { limit: 50, cursor: first.cursor }).toPage();
-      assert.deepEqual(rest, { items: NUMBERS.slice(3), cursor: undefined });
-      const none = await numbers.scanKeys({ start: 50n }, { limit: 1, cursor: null }).toPage();
-      assert.deepEqual(none, { items: [], cursor: undefined });
+      const lastPage = await numbers.scanKeys({ start: 2n }, { limit: 50, cursor: first.cursor }).toPage();
+      assert.deepEqual(lastPage, { items: NUMBERS.slice(3), cursor: undefined });
+      const emptyPage = await numbers.scanKeys({ start: 50n }, { limit: 1, cursor: null }).toPage();
+      assert.deepEqual(emptyPage, { items: [], cursor: undefined });
     });
   });
 
   contract(backend, "a corrupt cursor, or one from another scan, is rejected", {}, async (fixture) => {
     await eachReader(fixture, isRaw, async (numbers) => {
       const { cursor = "" } = await numbers.scanKeys({}, { limit: 2 }).toPage();
-      const other = { name: "RangeError", message: /with another range or direction/ };
-      assert.throws(() => numbers.scanKeys({}, { cursor, reverse: true }), other);
-      assert.throws(() => numbers.scanKeys({ start: 1n }, { cursor }), other);
-      const damaged = { name: "RangeError", message: /damaged/ };
+      const mismatchError = { name: "RangeError", message: /with another range or direction/ };
+      assert.throws(() => numbers.scanKeys({}, { cursor, reverse: true }), mismatchError);
+      assert.throws(() => numbers.scanKeys({ start: 1n }, { cursor }), mismatchError);
+      const corruptError = { name: "RangeError", message: /damaged/ };
       for (const text of ["", "x", "&%", cursor.slice(1), `${cursor}A`, cursor.replace(/.$/, "!")]) {
-        assert.throws(() => numbers.scanKeys({}, { cursor: text }), damaged, text);
+        assert.throws(() => numbers.scanKeys({}, { cursor: text }), corruptError, text);
       }
       assert.throws(() => numbers.scanKeys({}, { cursor: 3 as never }), TypeError);
       assert.throws(() => numbers.scanKeys({}, { cursor, after: 1n }), TypeError);

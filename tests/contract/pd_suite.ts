@@ -59,10 +59,14 @@ export function pdSuite(backend: Backend): void {
     const { labels } = (await fixture.connect({ dataMode: backend.mode })).pd;
     const id = `contract/${fixture.prefix}`;
     await labels.set({ id, labels: { use: "test" }, ranges: [{ start: "c", end: "d" }] });
-    const found = (await labels.list()).find((rule) => rule.id === id);
+    const storedRule = (await labels.list()).find((rule) => rule.id === id);
     const text = (key?: Uint8Array): string => new TextDecoder().decode(key);
-    const [range] = found?.ranges ?? [];
-    assert.deepEqual([found?.labels.get("use"), text(range?.start), text(range?.end)], ["test", "c", "d"]);
+    const [range] = storedRule?.ranges ?? [];
+    assert.deepEqual([storedRule?.labels.get("use"), text(range?.start), text(range?.end)], [
+      "test",
+      "c",
+      "d",
+    ]);
     assert.deepEqual([await labels.delete(id), await labels.delete(id)], [true, false]);
   });
 
@@ -88,11 +92,14 @@ export function pdSuite(backend: Backend): void {
       await assert.rejects(resourceGroups.add(name, { unitsPerSecond: 1 }), { kind: "misuse" });
       await resourceGroups.change(name, { unitsPerSecond: 2_000 });
       await resourceGroups.change(name, { priority: 16 });
-      const faster = { ...group, unitsPerSecond: 2_000, burst: 2_000, priority: 16 };
-      assert.deepEqual(await resourceGroups.get(name), faster);
+      const updatedGroup = { ...group, unitsPerSecond: 2_000, burst: 2_000, priority: 16 };
+      assert.deepEqual(await resourceGroups.get(name), updatedGroup);
       await resourceGroups.change(name, { burst: "unlimited", backgroundJobs: [] });
-      const changed = { ...faster, burst: "unlimited", backgroundJobs: [] };
-      assert.deepEqual((await resourceGroups.list()).find((one) => one.name === name), changed);
+      const unlimitedGroup = { ...updatedGroup, burst: "unlimited", backgroundJobs: [] };
+      assert.deepEqual(
+        (await resourceGroups.list()).find((candidate) => candidate.name === name),
+        unlimitedGroup,
+      );
       const consumption = {
         readUnits: 0,
         writeUnits: 0,
@@ -104,7 +111,10 @@ export function pdSuite(backend: Backend): void {
         otherZoneBytes: 0,
         version2Units: 0,
       };
-      assert.deepEqual(await resourceGroups.get(name, { consumption: true }), { ...changed, consumption });
+      assert.deepEqual(await resourceGroups.get(name, { consumption: true }), {
+        ...unlimitedGroup,
+        consumption,
+      });
       assert.deepEqual([await resourceGroups.delete(name), await resourceGroups.delete(name)], [true, false]);
       await assert.rejects(resourceGroups.change(missing, { priority: 1 }), { kind: "misuse" });
       assert.equal((await resourceGroups.get("default"))?.burst, "unlimited");
@@ -124,15 +134,18 @@ export function pdSuite(backend: Backend): void {
     await assert.rejects(storage.get(key, { revision: revision + 1_000_000n }), { kind: "server" });
     await assert.rejects(storage.put(key, "4", { leaseId: 77n }), { kind: "server" });
 
-    const seen: unknown[] = [];
+    const received: unknown[] = [];
     const signal = AbortSignal.timeout(20_000);
     await storage.delete(`${prefix}b`);
     for await (const { changes } of storage.watch({ prefix }, { afterRevision: revision, signal })) {
-      seen.push(...changes.map((change) => [text(change.key), text(change.value)]));
-      if (seen.length === 2) await storage.delete(key);
-      if (seen.length === 4) break;
+      received.push(...changes.map((change) => [text(change.key), text(change.value)]));
+      if (received.length === 2) await storage.delete(key);
+      if (received.length === 4) break;
     }
-    assert.deepEqual(seen, [[key, "2"], [`${prefix}b`, "3"], [`${prefix}b`, undefined], [key, undefined]]);
+    assert.deepEqual(received, [[key, "2"], [`${prefix}b`, "3"], [`${prefix}b`, undefined], [
+      key,
+      undefined,
+    ]]);
   });
 
   contract(backend, "[PD-078] a global config watch receives changes", {}, async ({ client, prefix }) => {

@@ -26,12 +26,12 @@ export function planSuite(backend: Backend): void {
     const raw = client.raw.sub(prefix);
     await raw.batchPut([["a", "1"], ["m", "2"], ["z", "3"]]);
     await control.split(`${prefix}m`);
-    const found = await client.plan(Rpc.rawBatchGet, {})
+    const pairCount = await client.plan(Rpc.rawBatchGet, {})
       .toKeys([`${prefix}a`, `${prefix}z`, `${prefix}m`, `${prefix}a`], (keys) => ({ keys }))
       .retryRegionErrors()
       .merge(0, (count, reply) => count + reply.pairs.length)
       .run();
-    assert.equal(found, 3);
+    assert.equal(pairCount, 3);
   });
 
   contract(backend, "a plan fails on a region error unless retryRegionErrors() is set", {

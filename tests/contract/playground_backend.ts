@@ -121,8 +121,8 @@ function controlOf(cluster: Playground): ClusterControl {
       cluster.createKeyspace(name, { config });
       return Promise.resolve();
     },
-    fail: (method, how, options = {}) => {
-      cluster.faults.add({ method, ...options }, FAULTS[how]);
+    fail: (method, faultName, options = {}) => {
+      cluster.faults.add({ method, ...options }, FAULTS[faultName]);
     },
     calls: (method) => cluster.calls.get(method),
   };

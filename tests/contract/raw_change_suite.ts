@@ -15,10 +15,10 @@ export function rawChangeSuite(backend: Backend): void {
     "raw update() loses no write under contention",
     { needs: ["atomic"] },
     async ({ client, prefix, connect }) => {
-      const others = await connect();
+      const otherClient = await connect();
       const names = Array.from({ length: 12 }, (_, i) => `n${i}`);
       await Promise.all(names.map((name, i) => {
-        const lists = (i % 2 === 0 ? client : others).raw.sub(prefix, {
+        const lists = (i % 2 === 0 ? client : otherClient).raw.sub(prefix, {
           key: codec.utf8,
           value: codec.json<string[]>(),
         });
@@ -30,13 +30,16 @@ export function rawChangeSuite(backend: Backend): void {
       assert.deepEqual(await texts.update("all", () => undefined), []);
       assert.equal(await texts.update("absent", () => undefined), undefined);
       assert.equal(await texts.has("absent"), false);
-      const own = new Error("not today");
-      await assert.rejects(texts.update("all", () => Promise.reject(own)), (error) => error === own);
+      const callbackError = new Error("not today");
+      await assert.rejects(
+        texts.update("all", () => Promise.reject(callbackError)),
+        (error) => error === callbackError,
+      );
       const bytes = client.raw.sub(prefix).atomic();
       assert.deepEqual(await bytes.update("b", (value) => value ?? "1"), new TextEncoder().encode("1"));
       // The callback mutates its argument in place.
-      const changed = await bytes.update("b", (value = new Uint8Array(1)) => value.fill(7));
-      assert.deepEqual([changed, await bytes.get("b")], [Uint8Array.of(7), Uint8Array.of(7)]);
+      const updatedValue = await bytes.update("b", (value = new Uint8Array(1)) => value.fill(7));
+      assert.deepEqual([updatedValue, await bytes.get("b")], [Uint8Array.of(7), Uint8Array.of(7)]);
     },
   );
 
@@ -117,8 +120,8 @@ export function rawChangeSuite(backend: Backend): void {
       await view.atomic().update("update", () => "1");
       await view.with({ timeoutMs: 10_000 }).put("with", "1");
       for (const key of ["put", "batch", "load", "absent", "update", "with"]) {
-        const left = await view.ttl(key) ?? 0;
-        assert.ok(left > 0 && left <= 600, `${key}: ${left}`);
+        const remainingTtl = await view.ttl(key) ?? 0;
+        assert.ok(remainingTtl > 0 && remainingTtl <= 600, `${key}: ${remainingTtl}`);
       }
       assert.ok((await view.ttl("own") ?? 0) > 600);
       assert.equal(await view.ttl("never"), Infinity);
@@ -166,28 +169,30 @@ export function rawChangeSuite(backend: Backend): void {
     {},
     async ({ client, prefix }) => {
       const view = client.raw.sub(prefix, TEXTS);
-      let given = 0;
-      let isEnded = false;
+      let yieldedCount = 0;
+      let isSourceClosed = false;
       async function* source(): AsyncGenerator<PutEntry<typeof codec.utf8, typeof codec.utf8>> {
         try {
-          for (; given < 9_000; given++) yield [`k${given % 8_500}`, String(given)];
+          for (; yieldedCount < 9_000; yieldedCount++) {
+            yield [`k${yieldedCount % 8_500}`, String(yieldedCount)];
+          }
         } finally {
-          isEnded = true;
+          isSourceClosed = true;
         }
       }
       const seen: number[] = [];
-      const ahead: number[] = [];
-      const done = await view.load(source(), {
+      const readAheadCounts: number[] = [];
+      const summary = await view.load(source(), {
         onProgress: ({ entries }) => {
           seen.push(entries);
-          ahead.push(given - entries);
+          readAheadCounts.push(yieldedCount - entries);
         },
       });
-      assert.equal(done.entries, 9_000);
+      assert.equal(summary.entries, 9_000);
       assert.deepEqual(seen, seen.toSorted((a, b) => a - b));
       assert.equal(seen.at(-1), 9_000);
-      assert.ok(Math.max(...ahead) <= 8_193, String(Math.max(...ahead)));
-      assert.equal(isEnded, true);
+      assert.ok(Math.max(...readAheadCounts) <= 8_193, String(Math.max(...readAheadCounts)));
+      assert.equal(isSourceClosed, true);
       assert.equal((await view.scanKeys({}).toArray()).length, 8_500);
       assert.equal(await view.get("k0"), "8500");
       assert.equal((await view.load(new Map([["m", "1"]]))).entries, 1);
@@ -197,17 +202,17 @@ export function rawChangeSuite(backend: Backend): void {
 
   contract(backend, "load() closes a stalled source on failure or abort", {}, async ({ client, prefix }) => {
     const view = client.raw.sub(prefix, TEXTS);
-    let ends = 0;
-    const endless = (first: readonly [string, string][]): AsyncIterable<readonly [string, string]> => ({
+    let closeCount = 0;
+    const stalledSource = (first: readonly [string, string][]): AsyncIterable<readonly [string, string]> => ({
       [Symbol.asyncIterator]: () => {
-        const rest = first[Symbol.iterator]();
+        const iterator = first[Symbol.iterator]();
         return {
           next: () => {
-            const { done, value } = rest.next();
-            return done === true ? new Promise(() => {}) : Promise.resolve({ done: false, value });
+            const { done: summary, value } = iterator.next();
+            return summary === true ? new Promise(() => {}) : Promise.resolve({ done: false, value });
           },
           return: () => {
-            ends++;
+            closeCount++;
             return Promise.resolve({ done: true, value: undefined });
           },
         };
@@ -215,29 +220,29 @@ export function rawChangeSuite(backend: Backend): void {
     });
     const abort = new AbortController();
     const reason = new Error("enough");
-    const loading = view.load(endless([["a", "1"], ["b", "2"]]), {
+    const loadPromise = view.load(stalledSource([["a", "1"], ["b", "2"]]), {
       signal: abort.signal,
       onProgress: ({ entries }) => entries === 2 && abort.abort(reason),
     });
-    await assert.rejects(loading, (error) => error === reason);
-    assert.equal(ends, 1);
+    await assert.rejects(loadPromise, (error) => error === reason);
+    assert.equal(closeCount, 1);
     assert.equal(await view.get("b"), "2");
-    const tooLarge = view.load(endless([["x", "x".repeat(9_000_000)]]));
+    const tooLarge = view.load(stalledSource([["x", "x".repeat(9_000_000)]]));
     await rejectsKind(tooLarge, "too-large");
-    assert.equal(ends, 2);
-    const own = new Error("full");
-    const failing = view.load(endless([["a", "1"]]), {
+    assert.equal(closeCount, 2);
+    const callbackError = new Error("full");
+    const failedLoad = view.load(stalledSource([["a", "1"]]), {
       onProgress: () => {
-        throw own;
+        throw callbackError;
       },
     });
-    await assert.rejects(failing, (error) => error === own);
-    assert.equal(ends, 3);
+    await assert.rejects(failedLoad, (error) => error === callbackError);
+    assert.equal(closeCount, 3);
     await assert.rejects(view.load("abc" as never), TypeError);
-    const closed = view.load(endless([["a", "1"]]), {
+    const closed = view.load(stalledSource([["a", "1"]]), {
       onProgress: () => void client.close({ timeoutMs: 100 }),
     });
     await rejectsKind(closed, "closed");
-    assert.equal(ends, 4);
+    assert.equal(closeCount, 4);
   });
 }

@@ -10,7 +10,7 @@ import { rejectsKind } from "../helpers/error_kind.ts";
 
 const TEXT = new TextDecoder();
 
-async function stillWorks(raw: Raw): Promise<void> {
+async function assertUsable(raw: Raw): Promise<void> {
   await raw.put("still", "works");
   assert.equal(TEXT.decode(await raw.get("still")), "works");
 }
@@ -37,7 +37,7 @@ export function rawFaultsSuite(backend: Backend): void {
     await rejectsKind(other.pd.timestamp(), "closed");
     await rejectsKind(other.health(), "closed");
     assert.equal(other.isClosed, true);
-    await stillWorks(client.raw.sub(prefix));
+    await assertUsable(client.raw.sub(prefix));
   });
 
   contract(backend, "[RAW-002] close() cancels a call during backoff", {
@@ -53,8 +53,8 @@ export function rawFaultsSuite(backend: Backend): void {
   });
 
   contract(backend, "[RAW-003] connect() enforces expectClusterId", {}, async ({ client, connect }) => {
-    const same = await connect({ expectClusterId: client.clusterId });
-    assert.equal(same.clusterId, client.clusterId);
+    const matchingClient = await connect({ expectClusterId: client.clusterId });
+    assert.equal(matchingClient.clusterId, client.clusterId);
     assert.equal(client.pd.clusterId, client.clusterId);
     await rejectsKind(connect({ expectClusterId: client.clusterId + 1n }), "cluster-mismatch");
   });
@@ -68,20 +68,20 @@ export function rawFaultsSuite(backend: Backend): void {
     async ({ client, prefix, control }) => {
       const raw = client.raw.sub(prefix);
       const reason = new Error("the caller went away");
-      const is = (error: unknown): boolean => error === reason;
-      await assert.rejects(raw.get("k", { signal: AbortSignal.abort(reason) }), is);
-      await assert.rejects(raw.scan({}, { signal: AbortSignal.abort(reason) }).toArray(), is);
+      const isAbortReason = (error: unknown): boolean => error === reason;
+      await assert.rejects(raw.get("k", { signal: AbortSignal.abort(reason) }), isAbortReason);
+      await assert.rejects(raw.scan({}, { signal: AbortSignal.abort(reason) }).toArray(), isAbortReason);
       const stop = new AbortController();
       control.fail("RawGet", "drop-request", { times: 1 });
       const before = control.calls("RawGet");
       const pending = raw.get("k", { signal: stop.signal });
       await until(() => control.calls("RawGet") > before, "the request arrives");
       stop.abort(reason);
-      await assert.rejects(pending, is);
+      await assert.rejects(pending, isAbortReason);
       const done = new AbortController();
       await raw.put("k", "v", { signal: done.signal });
       done.abort(reason);
-      await stillWorks(raw);
+      await assertUsable(raw);
     },
   );
 
@@ -100,7 +100,7 @@ export function rawFaultsSuite(backend: Backend): void {
     const error = await rejectsKind(pending, "undetermined");
     assert.equal(error.cause, reason);
     assert.equal(TEXT.decode(await raw.get("k")), "v", "the write was applied");
-    await stillWorks(raw);
+    await assertUsable(raw);
   });
 
   contract(
@@ -121,24 +121,24 @@ export function rawFaultsSuite(backend: Backend): void {
       await rejectsKind(raw.batchPut([["k", "v"]], { timeoutMs: 30 }), "undetermined");
       control.fail("RawPut", "drop-reply", { times: 1 });
       await rejectsKind(raw.with({ timeoutMs: 30 }).put("k", "v"), "undetermined");
-      await stillWorks(raw);
+      await assertUsable(raw);
     },
   );
 
-  for (const how of ["cut", "cut-executed"] as const satisfies readonly FaultName[]) {
-    contract(backend, `reads and puts are retried when the connection breaks (${how})`, {
+  for (const faultName of ["cut", "cut-executed"] as const satisfies readonly FaultName[]) {
+    contract(backend, `reads and puts are retried when the connection breaks (${faultName})`, {
       needs: ["faults"],
     }, async ({ client, prefix, control }) => {
       const raw = client.raw.sub(prefix);
       await raw.put("k", "1");
-      control.fail("RawGet", how, { times: 1 });
+      control.fail("RawGet", faultName, { times: 1 });
       assert.equal(TEXT.decode(await raw.get("k")), "1");
-      control.fail("RawPut", how, { times: 1 });
+      control.fail("RawPut", faultName, { times: 1 });
       await raw.put("k", "2");
       assert.equal(TEXT.decode(await raw.get("k")), "2");
-      control.fail("RawBatchPut", how, { times: 1 });
+      control.fail("RawBatchPut", faultName, { times: 1 });
       await raw.batchPut([["k", "3"]]);
-      control.fail("RawScan", how, { times: 1 });
+      control.fail("RawScan", faultName, { times: 1 });
       assert.equal((await raw.scan({}).toArray()).length, 1);
     });
   }
@@ -204,7 +204,7 @@ export function rawFaultsSuite(backend: Backend): void {
         assert.ok((error.context.attempts ?? 0) > 0);
       }
       await control.moveLeader(`${prefix}k`);
-      await stillWorks(raw);
+      await assertUsable(raw);
     },
   );
 
@@ -216,7 +216,7 @@ export function rawFaultsSuite(backend: Backend): void {
     await raw.put("k", "v");
     control.fail("RawGet", "pad", { times: 1 });
     await rejectsKind(raw.get("k"), "too-large");
-    await stillWorks(raw);
+    await assertUsable(raw);
   });
 
   contract(backend, "a corrupt response causes a protocol error or a retry", {
@@ -228,7 +228,7 @@ export function rawFaultsSuite(backend: Backend): void {
     const value = await raw.get("k").catch((error) => error as unknown);
     if (TikvError.is(value)) assert.equal(value.kind, "protocol");
     else assert.equal(TEXT.decode(value as Uint8Array), "v");
-    await stillWorks(raw);
+    await assertUsable(raw);
   });
 
   contract(backend, "batchGet() fails if one of its regions is unavailable", {
@@ -250,9 +250,9 @@ export function rawFaultsSuite(backend: Backend): void {
     {},
     async ({ client, prefix }) => {
       await client.raw.put(prefix, "v");
-      const warm = await client.warmUp({ ranges: [{ prefix }] });
-      assert.ok(warm.regions >= 1);
-      assert.ok(warm.stores >= 1);
+      const warmUpResult = await client.warmUp({ ranges: [{ prefix }] });
+      assert.ok(warmUpResult.regions >= 1);
+      assert.ok(warmUpResult.stores >= 1);
       const health = await client.health();
       assert.equal(health.pd.isReachable, true);
       assert.ok(health.stores.length > 0);
@@ -268,8 +268,8 @@ export function rawFaultsSuite(backend: Backend): void {
     async ({ client, control }) => {
       assert.equal(await client.isHealthy({ timeoutMs: 10_000 }), true);
       const ids = control.storeIds();
-      const most = Math.ceil(ids.length / 2);
-      const [last, ...others] = ids.slice(0, most).toReversed() as [bigint, ...bigint[]];
+      const majority = Math.ceil(ids.length / 2);
+      const [last, ...others] = ids.slice(0, majority).toReversed() as [bigint, ...bigint[]];
       for (const id of others) await control.stopStore(id);
       assert.equal(await client.isHealthy({ timeoutMs: 10_000 }), true);
       await control.stopStore(last);
@@ -291,8 +291,8 @@ export function rawFaultsSuite(backend: Backend): void {
     assert.ok(id !== undefined);
     await control.stopStore(id);
     const health = await client.health();
-    const down = health.stores.filter((store) => store.liveness !== "reachable");
-    assert.deepEqual(down.map((store) => store.id), [id]);
+    const unreachableStores = health.stores.filter((store) => store.liveness !== "reachable");
+    assert.deepEqual(unreachableStores.map((store) => store.id), [id]);
     await control.startStore(id);
   });
 
@@ -305,8 +305,8 @@ export function rawFaultsSuite(backend: Backend): void {
     async ({ prefix, control, connect }) => {
       const events: string[] = [];
       const spans: string[] = [];
-      const seen: string[] = [];
-      const observed = await connect({
+      const interceptedCalls: string[] = [];
+      const observedClient = await connect({
         observe: (event) =>
           events.push(JSON.stringify(event, (_, value) => typeof value === "bigint" ? `${value}` : value)),
         tracer: {
@@ -317,17 +317,17 @@ export function rawFaultsSuite(backend: Backend): void {
           },
         },
         interceptors: [async (call, next) => {
-          seen.push(`${call.operation} ${call.method} ${call.attempt}`);
+          interceptedCalls.push(`${call.operation} ${call.method} ${call.attempt}`);
           return await next(call);
         }],
       });
-      const raw = observed.raw.sub(prefix);
+      const raw = observedClient.raw.sub(prefix);
       await raw.put("very-secret-key", "v");
       await control.split(`${prefix}s`);
       await raw.get("very-secret-key");
       assert.deepEqual(spans, ["raw.put", "end", "raw.get", "end"]);
-      assert.ok(seen.includes("raw.put RawPut 1"), seen.join());
-      assert.ok(seen.some((line) => line.startsWith("raw.get RawGet")), seen.join());
+      assert.ok(interceptedCalls.includes("raw.put RawPut 1"), interceptedCalls.join());
+      assert.ok(interceptedCalls.some((line) => line.startsWith("raw.get RawGet")), interceptedCalls.join());
       assert.ok(events.some((line) => line.includes('"region-load"')), events.join("\n"));
       assert.ok(!events.join().includes("secret"));
     },

@@ -43,9 +43,9 @@ export function rawSuite(backend: Backend): void {
       assert.deepEqual(await raw.get("k"), new Uint8Array(0));
       assert.equal(await raw.has("k"), true);
       assert.equal(await raw.has("absent"), false);
-      const found = await raw.batchGet(["k", "absent"]);
-      assert.deepEqual(found.get("k"), new Uint8Array(0));
-      assert.equal(found.has("absent"), false);
+      const values = await raw.batchGet(["k", "absent"]);
+      assert.deepEqual(values.get("k"), new Uint8Array(0));
+      assert.equal(values.has("absent"), false);
     },
   );
 
@@ -87,8 +87,8 @@ export function rawSuite(backend: Backend): void {
       await raw.put("alone", large);
       const sizes = { a: 12 * 1024, b: large.length, c: 1, d: large.length };
       await raw.batchPut(Object.entries(sizes).map(([key, size]) => [key, large.subarray(0, size)] as const));
-      const found = await raw.batchGet(["alone", ...Object.keys(sizes)]);
-      assert.deepEqual(Array.from(found.values(), ({ length }) => length), [
+      const values = await raw.batchGet(["alone", ...Object.keys(sizes)]);
+      assert.deepEqual(Array.from(values.values(), ({ length }) => length), [
         large.length,
         ...Object.values(sizes),
       ]);
@@ -107,11 +107,11 @@ export function rawSuite(backend: Backend): void {
       const names = Array.from({ length: 40 }, (_, i) => `k${String(i).padStart(2, "0")}`);
       for (const [i, name] of names.entries()) await raw.put(name, new Uint8Array(100_000).fill(i));
       const requested = [...names.toReversed(), "absent", "k00"];
-      const found = await raw.batchGet(requested);
-      assert.deepEqual(texts(found.keys()), names.toReversed());
+      const values = await raw.batchGet(requested);
+      assert.deepEqual(texts(values.keys()), names.toReversed());
       for (const [i, name] of names.entries()) {
         assert.deepEqual(
-          found.get(name),
+          values.get(name),
           new Uint8Array(100_000).fill(i),
         );
       }
@@ -137,9 +137,9 @@ export function rawSuite(backend: Backend): void {
       const names = Array.from({ length: 1200 }, (_, i) => `k${String(i).padStart(4, "0")}`);
       await raw.batchPut(names.map((name): [string, string] => [name, `value of ${name}`]));
       const requested = ["absent", ...names.toReversed(), "k0000"];
-      const found = await raw.batchGet(requested);
-      assert.deepEqual(texts(found.keys()), names.toReversed());
-      assert.ok(names.every((name) => TEXT.decode(found.get(name)) === `value of ${name}`));
+      const values = await raw.batchGet(requested);
+      assert.deepEqual(texts(values.keys()), names.toReversed());
+      assert.ok(names.every((name) => TEXT.decode(values.get(name)) === `value of ${name}`));
       await raw.batchDelete([...names.slice(1), "absent"]);
       assert.deepEqual(texts((await raw.batchGet(requested)).keys()), ["k0000"]);
     },
@@ -160,9 +160,9 @@ export function rawSuite(backend: Backend): void {
     for (const splitKey of ["k10", "k20", "k30", "k45"]) await control.split(prefix + splitKey);
     const value = "x".repeat(3000);
     await raw.batchPut(names.map((name): [string, string] => [name, `${name}${value}`]));
-    const found = await raw.batchGet(names);
+    const values = await raw.batchGet(names);
     assert.deepEqual(
-      Array.from(found, ([key, stored]) => TEXT.decode(stored) === TEXT.decode(key) + value),
+      Array.from(values, ([key, stored]) => TEXT.decode(stored) === TEXT.decode(key) + value),
       names.map(() => true),
     );
     await raw.batchDelete(names);
@@ -181,8 +181,8 @@ export function rawSuite(backend: Backend): void {
       assert.equal(await raw.ttl("for-ever"), Infinity);
       assert.equal(await raw.ttl("absent"), undefined);
       for (const [key, limit] of [["hour", 3600], ["batch", 7200], ["own", 50]] as const) {
-        const left = await raw.ttl(key) ?? 0;
-        assert.ok(left > limit - 30 && left <= limit, `${key}: ${left}`);
+        const remainingTtl = await raw.ttl(key) ?? 0;
+        assert.ok(remainingTtl > limit - 30 && remainingTtl <= limit, `${key}: ${remainingTtl}`);
       }
       await raw.put("hour", "v");
       assert.equal(await raw.ttl("hour"), Infinity, "a put without a TTL clears the old one");
@@ -268,10 +268,10 @@ export function rawSuite(backend: Backend): void {
       let conflicts = 0;
       const countTo = async (steps: number): Promise<void> => {
         for (let step = 0; step < steps;) {
-          const now = await counters.get("n");
+          const current = await counters.get("n");
           const { swapped } = await counters.compareAndSwap("n", {
-            expect: now ?? null,
-            value: (now ?? 0n) + 1n,
+            expect: current ?? null,
+            value: (current ?? 0n) + 1n,
           });
           if (swapped) step++;
           else conflicts++;
@@ -290,8 +290,8 @@ export function rawSuite(backend: Backend): void {
     async ({ client, prefix }) => {
       const raw = client.raw.sub(prefix).atomic();
       await raw.compareAndSwap("k", { expect: null, value: "v", ttlSeconds: 3600 });
-      const left = await raw.ttl("k") ?? 0;
-      assert.ok(left > 3500 && left <= 3600, String(left));
+      const remainingTtl = await raw.ttl("k") ?? 0;
+      assert.ok(remainingTtl > 3500 && remainingTtl <= 3600, String(remainingTtl));
     },
   );
 
@@ -407,12 +407,12 @@ export function rawSuite(backend: Backend): void {
     "[RAW-022] a client with the wrong API version gets an error",
     { needs: ["column-families", "strict-api"] },
     async (fixture) => {
-      const mistaken = await fixture.connect({ apiVersion: 2 }).catch((error) => error as unknown);
+      const clientOrError = await fixture.connect({ apiVersion: 2 }).catch((error) => error as unknown);
       // Without keyspaces, PD may reject the connection; otherwise a store rejects the first call.
-      const failed = TikvError.is(mistaken)
-        ? Promise.reject(mistaken)
-        : (mistaken as { raw: Raw }).raw.get("k");
-      await assert.rejects(failed, (error) => {
+      const firstCall = TikvError.is(clientOrError)
+        ? Promise.reject(clientOrError)
+        : (clientOrError as { raw: Raw }).raw.get("k");
+      await assert.rejects(firstCall, (error) => {
         assert.ok(TikvError.is(error));
         assert.ok(
           ["unsupported", "keyspace-not-found", "server", "codec"].includes(error.kind),

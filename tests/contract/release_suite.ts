@@ -33,14 +33,14 @@ export function releaseSuite(backend: Backend): void {
     "indexes match the records while two application releases write and a migration crashes",
     { needs: ["missing-keys", "lock-records"], hasContention: true },
     async (fixture) => {
-      const seen = new Set<string>();
-      await forEachSeed(2, (seed) => deploy(fixture, seed, seen));
-      assert.deepEqual([...seen].sort(), ["crash", "duplicate", "invalid", "newer"]);
+      const outcomes = new Set<string>();
+      await forEachSeed(2, (seed) => deploy(fixture, seed, outcomes));
+      assert.deepEqual([...outcomes].sort(), ["crash", "duplicate", "invalid", "newer"]);
     },
   );
 }
 
-async function deploy(fixture: Fixture, seed: number, seen: Set<string>): Promise<void> {
+async function deploy(fixture: Fixture, seed: number, outcomes: Set<string>): Promise<void> {
   const { client } = fixture;
   const within = `${fixture.prefix}${seed}/`;
   const visits = new Map(COUNTERS.map((key) => [key, 0]));
@@ -56,16 +56,16 @@ async function deploy(fixture: Fixture, seed: number, seen: Set<string>): Promis
         const txn = root.sub(within);
         const isNewer = users !== SECOND &&
           (await txn.getForUpdate(`user/${key}`))?.[0] === "v".charCodeAt(0);
-        const all = users.in(txn);
-        if (action === "put") await all.put(key, user);
-        else if (action === "delete") await all.delete(key);
-        else await all.update(key, (old) => old && { ...old, visits: (old.visits ?? 0) + 1 });
+        const collection = users.in(txn);
+        if (action === "put") await collection.put(key, user);
+        else if (action === "delete") await collection.delete(key);
+        else await collection.update(key, (old) => old && { ...old, visits: (old.visits ?? 0) + 1 });
         assert.ok(!isNewer, "the first release overwrote version 2");
       }, { mode: random.pick(["optimistic", "pessimistic"] as const), maxAttempts: 100, timeoutMs: 60_000 });
       if (visits.has(key)) visits.set(key, (visits.get(key) ?? 0) + 1);
     } catch (error) {
-      if (error instanceof UniqueIndexError) seen.add("duplicate");
-      else if (error instanceof codec.DecodeError) seen.add(users === SECOND ? "invalid" : "newer");
+      if (error instanceof UniqueIndexError) outcomes.add("duplicate");
+      else if (error instanceof codec.DecodeError) outcomes.add(users === SECOND ? "invalid" : "newer");
       else if (!(error instanceof codec.ValidationError && user.name === "")) throw error;
     }
   };
@@ -90,30 +90,30 @@ async function deploy(fixture: Fixture, seed: number, seen: Set<string>): Promis
     const random = new SeededRandom(seed);
     for (const bound of [4, 12, 24]) {
       // After the simulated crash, the client sends no more requests, not even a rollback.
-      let left = 1 + random.int(bound);
-      const crashing = await fixture.connect({
+      let remaining = 1 + random.int(bound);
+      const crashingClient = await fixture.connect({
         interceptors: [async (call, next) => {
-          const response = left-- > 0 ? await next(call) : undefined;
-          if (left <= 0) throw new Error("crashed");
+          const response = remaining-- > 0 ? await next(call) : undefined;
+          if (remaining <= 0) throw new Error("crashed");
           return response;
         }],
       });
-      await migrate(crashing).catch((error) => {
-        if (left > 0) throw error;
-        seen.add("crash");
+      await migrate(crashingClient).catch((error) => {
+        if (remaining > 0) throw error;
+        outcomes.add("crash");
       });
-      await crashing.close({ timeoutMs: 1 });
+      await crashingClient.close({ timeoutMs: 1 });
       await assertConsistent(await snapshot());
     }
     await migrate(client);
   };
 
   await client.transaction(async (txn) => {
-    const all = PLAIN.in(txn.sub(within));
-    await all.put("untouched", { name: "", email: "untouched@X" });
+    const collection = PLAIN.in(txn.sub(within));
+    await collection.put("untouched", { name: "", email: "untouched@X" });
     await Promise.all(
       [...KEYS, ...COUNTERS].map((key, i) =>
-        all.put(key, { name: i % 4 === 3 && i < KEYS.length ? "" : " N", email: `${key}@X` })
+        collection.put(key, { name: i % 4 === 3 && i < KEYS.length ? "" : " N", email: `${key}@X` })
       ),
     );
   });
@@ -125,7 +125,7 @@ async function deploy(fixture: Fixture, seed: number, seen: Set<string>): Promis
   // migrate.
   const { skipped } = await SECOND.migrate(client, { within });
   await assertConsistent(await snapshot());
-  if (skipped.some(({ key }) => key === "untouched")) seen.add("invalid");
+  if (skipped.some(({ key }) => key === "untouched")) outcomes.add("invalid");
   for (const { key } of skipped) await client.transaction((txn) => SECOND.in(txn.sub(within)).delete(key));
   const view = await snapshot();
   const records = await SECOND.in(view).scan({}).toArray();
@@ -136,8 +136,8 @@ async function deploy(fixture: Fixture, seed: number, seen: Set<string>): Promis
   for (const [key, count] of visits) {
     assert.equal((await SECOND.in(view).get(key))?.visits ?? 0, count, "lost update");
   }
-  const again = await SECOND.migrate(client, { within });
-  assert.deepEqual(again, {
+  const finalRun = await SECOND.migrate(client, { within });
+  assert.deepEqual(finalRun, {
     entries: records.length,
     rewritten: 0,
     added: 0,
@@ -151,7 +151,7 @@ async function deploy(fixture: Fixture, seed: number, seen: Set<string>): Promis
  * Asserts that each index has exactly one entry per record, for either its stored or its normalized value.
  */
 async function assertConsistent(view: Reader): Promise<void> {
-  const left = new Set(await storedEntries(view));
+  const remaining = new Set(await storedEntries(view));
   for (
     const { key, value } of await view.sub("user/", { key: codec.utf8, value: codec.utf8 }).scan({}).toArray()
   ) {
@@ -159,10 +159,10 @@ async function assertConsistent(view: Reader): Promise<void> {
     const forms = value.startsWith("v2:") || stored.name === "" ? [stored] : [stored, normalize(stored)];
     for (const index of ["byEmail", "byName", "byRole"]) {
       const allowed = forms.map((form) => entriesOf(key, form).find((entry) => entry.startsWith(index)));
-      const found = allowed.find((entry) => entry !== undefined && left.has(entry));
-      assert.ok(allowed.includes(found), `${key} is missing from ${index}: ${value}`);
-      left.delete(found ?? "");
+      const indexEntry = allowed.find((entry) => entry !== undefined && remaining.has(entry));
+      assert.ok(allowed.includes(indexEntry), `${key} is missing from ${index}: ${value}`);
+      remaining.delete(indexEntry ?? "");
     }
   }
-  assert.deepEqual([...left], [], "stale index entries");
+  assert.deepEqual([...remaining], [], "stale index entries");
 }

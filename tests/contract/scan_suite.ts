@@ -22,8 +22,8 @@ export function scanSuite(backend: Backend): void {
   contract(backend, "[RAW-012] a scan reads [start, end) in order", {}, async ({ client, prefix }) => {
     const raw = client.raw.sub(prefix);
     await fill(client, prefix, ["a", "b", "b1", "c", "d"]);
-    const found = await raw.scan({ start: "b", end: "d" }).toArray();
-    assert.deepEqual(found.map(({ key, value }) => [TEXT.decode(key), TEXT.decode(value)]), [
+    const results = await raw.scan({ start: "b", end: "d" }).toArray();
+    assert.deepEqual(results.map(({ key, value }) => [TEXT.decode(key), TEXT.decode(value)]), [
       ["b", "value of b"],
       ["b1", "value of b1"],
       ["c", "value of c"],
@@ -74,15 +74,15 @@ export function scanSuite(backend: Backend): void {
     }
     assert.deepEqual(texts(await raw.scanKeys({}).toArray()), names);
     assert.deepEqual(texts(await raw.scanKeys({}, { reverse: true }).toArray()), names.toReversed());
-    const seen: string[] = [];
+    const scannedKeys: string[] = [];
     for await (const page of raw.scanKeys({}, { batchSize: 10 }).pages()) {
       assert.ok(page.length > 0 && page.length <= 10);
-      seen.push(...texts(page));
-      if (seen.length % 30 === 0) {
-        await control.split(`${prefix}k${String(seen.length + 25).padStart(5, "0")}`);
+      scannedKeys.push(...texts(page));
+      if (scannedKeys.length % 30 === 0) {
+        await control.split(`${prefix}k${String(scannedKeys.length + 25).padStart(5, "0")}`);
       }
     }
-    assert.deepEqual(seen, names);
+    assert.deepEqual(scannedKeys, names);
   });
 
   contract(backend, "[RAW-012] a scan has no implicit limit", {}, async ({ client, prefix }) => {
@@ -103,9 +103,9 @@ export function scanSuite(backend: Backend): void {
     const value = new Uint8Array(300_000).fill(7);
     const names = namesOf(20);
     for (const name of names) await raw.put(name, value);
-    const found = await raw.scan({}).toArray();
-    assert.deepEqual(found.map(({ key }) => TEXT.decode(key)), names);
-    assert.ok(found.every((entry) => entry.value.length === value.length));
+    const results = await raw.scan({}).toArray();
+    assert.deepEqual(results.map(({ key }) => TEXT.decode(key)), names);
+    assert.ok(results.every((entry) => entry.value.length === value.length));
   });
 
   contract(backend, "[RAW-012] breaking out of a scan leaks nothing", {}, async ({ client, prefix }) => {
@@ -134,8 +134,8 @@ export function scanSuite(backend: Backend): void {
       await fill(fixture.client, fixture.prefix, ["a1", "a2", "a3", "b1", "c1", "c2"]);
       await fixture.control.split(`${fixture.prefix}a2`);
       const ranges = [{ prefix: "c" }, { prefix: "a" }, { prefix: "none" }, {}];
-      const found = await raw.batchScan(ranges, { eachLimit: 2 });
-      assert.deepEqual(found.map((entries) => entries.map(({ key }) => TEXT.decode(key))), [
+      const results = await raw.batchScan(ranges, { eachLimit: 2 });
+      assert.deepEqual(results.map((entries) => entries.map(({ key }) => TEXT.decode(key))), [
         ["c1", "c2"],
         ["a1", "a2"],
         [],

@@ -37,8 +37,8 @@ async function assertEntryLimit(
     if (await accepts(bytes.subarray(0, middle))) accepted = middle;
     else rejected = middle;
   }
-  const unchecked = await fixture.connect({ maxEntryBytes: 2 * ENTRY_BYTES });
-  await assert.rejects(write(unchecked, bytes.subarray(0, rejected)), { message: /raftEntryTooLarge/ });
+  const uncheckedClient = await fixture.connect({ maxEntryBytes: 2 * ENTRY_BYTES });
+  await assert.rejects(write(uncheckedClient, bytes.subarray(0, rejected)), { message: /raftEntryTooLarge/ });
   await write(fixture.client, bytes.subarray(0, accepted - 40));
 }
 
@@ -138,10 +138,10 @@ export function txnSizeLimitsSuite(backend: Backend): void {
     async (fixture) => {
       const longest = fixture.prefix.padEnd(longestTxnKeyBytes(fixture), "k");
       const longer = `${longest}k`;
-      const unchecked = await fixture.connect({ maxKeyBytes: 16_384 });
+      const uncheckedClient = await fixture.connect({ maxKeyBytes: 16_384 });
       for (const options of [{}, { mode: "pessimistic" }, { pipelined: { flushBytes: 1 } }] as const) {
         await fixture.client.transaction((txn) => txn.put(longest, "1"), options);
-        await assert.rejects(unchecked.transaction((txn) => txn.put(longer, "1"), options), TOO_LARGE);
+        await assert.rejects(uncheckedClient.transaction((txn) => txn.put(longer, "1"), options), TOO_LARGE);
       }
       await using txn = await fixture.client.begin({ mode: "pessimistic" });
       const rejected = { ...TOO_LARGE, message: new RegExp(`the limit is ${longest.length} .*encod`) };
@@ -194,15 +194,15 @@ export function txnSizeLimitsSuite(backend: Backend): void {
         // without it.
         const client = await fixture.connect({ commitBatchBytes: 64 * 1024 });
         const keys = Array.from({ length: 2_400 }, (_, n) => `w/${n}`);
-        await client.transaction(async (whole: Transaction) => {
-          const txn = whole.sub(fixture.prefix);
+        await client.transaction(async (root: Transaction) => {
+          const txn = root.sub(fixture.prefix);
           const primary = "doc/".padEnd(7_000, "p");
           if (name === "pessimistic") await txn.lock([primary, ...keys]);
           for (const key of [primary, ...keys]) txn.put(key, "1");
           await txn.ready();
         }, { ...options, timeoutMs: 120_000 });
-        const found = await (await client.snapshot()).scanKeys({ prefix: fixture.prefix }).toArray();
-        assert.equal(found.length, keys.length + 1);
+        const storedKeys = await (await client.snapshot()).scanKeys({ prefix: fixture.prefix }).toArray();
+        assert.equal(storedKeys.length, keys.length + 1);
       },
     );
   }

@@ -17,7 +17,7 @@ const MAX_KEY_BYTES = 8 * 1024;
 
 /** An invalid request that fails with an error message instead of a region error. */
 interface InvalidRequest {
-  readonly what: string;
+  readonly description: string;
   readonly needs: readonly Capability[];
   readonly appliesTo: (request: KeyRequest) => boolean;
   /** Context overrides. */
@@ -39,14 +39,14 @@ const TXN_PREFIX = 0x78;
 
 const ROWS: readonly InvalidRequest[] = [
   {
-    what: "with an oversized key",
+    description: "with an oversized key",
     needs: ["size-limits"],
     appliesTo: ({ limitsKeys }) => limitsKeys === true,
     key: ({ key }) => key(`${LEFT_KEY}${"k".repeat(MAX_KEY_BYTES)}`),
     text: /max key size exceeded|KeyTooLarge/,
   },
   {
-    what: "with a newer API version",
+    description: "with a newer API version",
     needs: ["strict-api", "no-prefixes"],
     appliesTo: ({ checksApiVersion }) => checksApiVersion === true,
     context: () => ({ apiVersion: V2 }),
@@ -54,7 +54,7 @@ const ROWS: readonly InvalidRequest[] = [
     text: /Api version in request does not match|ApiVersionNotMatched/,
   },
   {
-    what: "with an older API version",
+    description: "with an older API version",
     needs: ["strict-api", "prefixes"],
     appliesTo: ({ checksApiVersion }) => checksApiVersion === true,
     context: () => ({ apiVersion: V1TTL }),
@@ -62,7 +62,7 @@ const ROWS: readonly InvalidRequest[] = [
     text: /Api version in request does not match|ApiVersionNotMatched/,
   },
   {
-    what: "with an unsupported API version",
+    description: "with an unsupported API version",
     needs: ["strict-api", "api-v3"],
     appliesTo: ({ checksApiVersion }) => checksApiVersion === true,
     context: () => ({ apiVersion: V3 }),
@@ -72,7 +72,7 @@ const ROWS: readonly InvalidRequest[] = [
   {
     // V2 stores accept V1 requests for TiDB's key prefixes, so the error reports the key mode, not the API
     // version.
-    what: "with API V1 to a V2 store",
+    description: "with API V1 to a V2 store",
     needs: ["strict-api", "prefixes"],
     appliesTo: ({ checksApiVersion, mode }) => checksApiVersion === true && mode === "txn",
     context: () => ({ apiVersion: V1 }),
@@ -80,26 +80,26 @@ const ROWS: readonly InvalidRequest[] = [
     text: KEY_MODE,
   },
   {
-    what: "with a key that has no mode prefix",
+    description: "with a key that has no mode prefix",
     needs: ["strict-api", "prefixes"],
     appliesTo: ({ checksApiVersion }) => checksApiVersion === true,
     key: () => utf8Encode("no prefix"),
     text: KEY_MODE,
   },
   {
-    what: "with a key of the other mode",
+    description: "with a key of the other mode",
     needs: ["strict-api", "prefixes"],
     appliesTo: ({ checksApiVersion }) => checksApiVersion === true,
     key: ({ key }) => {
-      const mine = key(LEFT_KEY);
-      const other = mine.slice();
-      other[0] = mine[0] === RAW_PREFIX ? TXN_PREFIX : RAW_PREFIX;
-      return other;
+      const validKey = key(LEFT_KEY);
+      const wrongModeKey = validKey.slice();
+      wrongModeKey[0] = validKey[0] === RAW_PREFIX ? TXN_PREFIX : RAW_PREFIX;
+      return wrongModeKey;
     },
     text: KEY_MODE,
   },
   {
-    what: "with the empty key",
+    description: "with the empty key",
     needs: ["strict-api", "prefixes"],
     appliesTo: ({ checksApiVersion }) => checksApiVersion === true,
     key: () => new Uint8Array(),
@@ -110,27 +110,32 @@ const ROWS: readonly InvalidRequest[] = [
 export function strictnessLimitsSuite(backend: Backend): void {
   for (const mode of ["raw", "txn"] as const) {
     const requests = REQUESTS.filter((request) => request.mode === mode);
-    const ofMode: Capability[] = mode === "raw" ? ["split"] : ["split", "transactions"];
+    const modeNeeds: Capability[] = mode === "raw" ? ["split"] : ["split", "transactions"];
     const kind = mode === "raw" ? "a raw request" : "a transactional request";
 
-    for (const { what, needs, appliesTo, context, key, text } of ROWS) {
+    for (const { description, needs, appliesTo, context, key, text } of ROWS) {
       const applicable = requests.filter(appliesTo);
       if (applicable.length === 0) continue;
-      contract(backend, `${kind} ${what} is rejected`, { needs: [...ofMode, ...needs] }, async (fixture) => {
-        await using direct = await directFixture(fixture, mode);
-        for (const request of applicable) {
-          const body = request.body(key(direct), utf8Encode("v"));
-          await direct.send(request, { ...body, context: { ...direct.context, ...context?.(direct) } }, {
-            check: (reply, label) => assert.match(errorMessageOf(reply), text, label),
-          });
-        }
-      });
+      contract(
+        backend,
+        `${kind} ${description} is rejected`,
+        { needs: [...modeNeeds, ...needs] },
+        async (fixture) => {
+          await using direct = await directFixture(fixture, mode);
+          for (const request of applicable) {
+            const body = request.body(key(direct), utf8Encode("v"));
+            await direct.send(request, { ...body, context: { ...direct.context, ...context?.(direct) } }, {
+              check: (reply, label) => assert.match(errorMessageOf(reply), text, label),
+            });
+          }
+        },
+      );
     }
 
     contract(
       backend,
       `${kind} above the entry size limit fails with RaftEntryTooLarge`,
-      { needs: [...ofMode, "size-limits"] },
+      { needs: [...modeNeeds, "size-limits"] },
       async (fixture) => {
         await using direct = await directFixture(fixture, mode);
         for (const request of requests.filter(({ hasValue }) => hasValue === true)) {
@@ -150,7 +155,7 @@ export function strictnessLimitsSuite(backend: Backend): void {
     contract(
       backend,
       `${kind} with another cluster ID fails the call or the batch stream`,
-      { needs: [...ofMode, "cluster-checks"] },
+      { needs: [...modeNeeds, "cluster-checks"] },
       async (fixture) => {
         await using direct = await directFixture(fixture, mode);
         const { calls, left, context, key } = direct;
@@ -172,8 +177,8 @@ export function strictnessLimitsSuite(backend: Backend): void {
           if (batchCase === undefined) continue;
           // On BatchCommands, TiKV's INVALID_ARGUMENT status can be lost, and the client then receives
           // CANCELLED.
-          const isEnded = hasCode(GRPC.INVALID_ARGUMENT, GRPC.CANCELLED);
-          await assert.rejects(calls.batched(address, batchCase, sent), isEnded, batchCase);
+          const isExpectedStatus = hasCode(GRPC.INVALID_ARGUMENT, GRPC.CANCELLED);
+          await assert.rejects(calls.batched(address, batchCase, sent), isExpectedStatus, batchCase);
         }
       },
     );
@@ -187,15 +192,15 @@ export function strictnessLimitsSuite(backend: Backend): void {
       async (fixture) => {
         await using direct = await directFixture(fixture, mode);
         const { calls, contextAt, key } = direct;
-        const elsewhere = key(LEFT_KEY).slice();
-        elsewhere.set([0xab, 0xcd, 0xef], 1);
-        const place = await calls.locate(encodeBytes(elsewhere));
-        const context = { ...contextAt(place), keyspace: { case: "keyspaceId", value: 0xabcdef } };
+        const foreignKey = key(LEFT_KEY).slice();
+        foreignKey.set([0xab, 0xcd, 0xef], 1);
+        const location = await calls.locate(encodeBytes(foreignKey));
+        const context = { ...contextAt(location), keyspace: { case: "keyspaceId", value: 0xabcdef } };
         for (const request of REQUESTS.filter(({ name }) => name === "RawGet" || name === "KvGet")) {
           if (request.mode !== mode) continue;
-          const body = { ...request.body(elsewhere, utf8Encode("")), context };
+          const body = { ...request.body(foreignKey, utf8Encode("")), context };
           await direct.send(request, body, {
-            address: place.addressOf(place.leader.storeId),
+            address: location.addressOf(location.leader.storeId),
             check: (reply, label) => {
               const { regionError, value } = reply as { regionError?: unknown; value: Uint8Array };
               assert.deepEqual([regionError, errorMessageOf(reply), value.length], [undefined, "", 0], label);

@@ -20,7 +20,7 @@ type Rejection =
   | { readonly reply: Record<string, unknown> };
 
 interface Row {
-  readonly what: string;
+  readonly description: string;
   readonly method: Method;
   readonly needs?: readonly Capability[];
   readonly request: object;
@@ -34,157 +34,157 @@ const WORKER = utf8Encode("gc_worker");
 
 const pd = PD.method;
 const meta = MetaStorage.method;
-const NEW: readonly Capability[] = ["new-pd"];
+const NEEDS_NEW_PD: readonly Capability[] = ["new-pd"];
 
 const ROWS: readonly Row[] = [
   {
-    what: "GetStore for an unknown store",
+    description: "GetStore for an unknown store",
     method: pd.getStore,
     request: { storeId: UNKNOWN_ID },
     expected: { type: ErrorType.UNKNOWN, text: /invalid store ID 987654321, not found/ },
   },
   {
-    what: "GetRegionByID for an unknown region, with an empty response",
+    description: "GetRegionByID for an unknown region, with an empty response",
     method: pd.getRegionByID,
     request: { regionId: UNKNOWN_ID },
     expected: { reply: { region: undefined, leader: undefined } },
   },
   {
-    what: "GetPrevRegion for the first region, with an empty response",
+    description: "GetPrevRegion for the first region, with an empty response",
     method: pd.getPrevRegion,
     request: { regionKey: EMPTY },
     expected: { reply: { region: undefined, leader: undefined } },
   },
   {
-    what: "SplitRegions without keys",
+    description: "SplitRegions without keys",
     method: pd.splitRegions,
     request: { splitKeys: [] },
     expected: { reply: { finishedPercentage: 0n, regionsId: [] } },
   },
   {
-    what: "SplitAndScatterRegions without keys",
+    description: "SplitAndScatterRegions without keys",
     method: pd.splitAndScatterRegions,
     request: { splitKeys: [] },
     expected: { grpc: GRPC.UNKNOWN, text: /empty region/ },
   },
   {
-    what: "ScatterRegion for one unknown region",
+    description: "ScatterRegion for one unknown region",
     method: pd.scatterRegion,
     request: { regionsId: [UNKNOWN_ID] },
     expected: { grpc: GRPC.UNKNOWN, text: /region (%v )?not found/ },
   },
   {
-    what: "ScatterRegion for only unknown regions",
+    description: "ScatterRegion for only unknown regions",
     method: pd.scatterRegion,
     request: { regionsId: [UNKNOWN_ID, UNKNOWN_ID + 1n] },
     expected: { grpc: GRPC.UNKNOWN, text: /empty region/ },
   },
   {
-    what: "ScatterRegion for an unknown region in the legacy field",
+    description: "ScatterRegion for an unknown region in the legacy field",
     method: pd.scatterRegion,
     request: { regionId: UNKNOWN_ID },
     expected: { type: ErrorType.REGION_NOT_FOUND, text: /not found/ },
   },
   {
-    what: "GetOperator for an unknown region",
+    description: "GetOperator for an unknown region",
     method: pd.getOperator,
     request: { regionId: UNKNOWN_ID },
     expected: { type: ErrorType.REGION_NOT_FOUND, text: /Not Found/ },
   },
   {
-    what: "an external timestamp in the future",
+    description: "an external timestamp in the future",
     method: pd.setExternalTimestamp,
     request: { timestamp: FAR_TS },
     expected: { type: ErrorType.INVALID_VALUE, text: /should not be larger than global ts/ },
   },
   {
-    what: "an external timestamp that does not advance",
+    description: "an external timestamp that does not advance",
     method: pd.setExternalTimestamp,
     request: { timestamp: 0n },
     expected: { type: ErrorType.INVALID_VALUE, text: /should be larger than current external timestamp/ },
   },
   {
-    what: "a second Bootstrap",
+    description: "a second Bootstrap",
     method: pd.bootstrap,
     request: { store: { id: 1n, address: "nowhere:1" }, region: { id: 2n } },
     expected: { type: ErrorType.ALREADY_BOOTSTRAPPED, text: /already bootstrapped/ },
   },
   {
-    what: "a service safe point without a service ID",
+    description: "a service safe point without a service ID",
     method: pd.updateServiceGCSafePoint,
     request: { serviceId: EMPTY, TTL: 100n, safePoint: 1000n },
     // In newer PD versions, the message ends with the (empty) barrier ID.
     expected: { grpc: GRPC.UNKNOWN, text: /empty|invalid argument for barrierID: $/ },
   },
   {
-    what: "a finite TTL for the gc_worker safe point",
+    description: "a finite TTL for the gc_worker safe point",
     method: pd.updateServiceGCSafePoint,
     request: { serviceId: WORKER, TTL: 10n, safePoint: 1000n },
     expected: { grpc: GRPC.UNKNOWN, text: /must be infinity/ },
   },
   {
-    what: "removing the gc_worker safe point",
+    description: "removing the gc_worker safe point",
     method: pd.updateServiceGCSafePoint,
     request: { serviceId: WORKER, TTL: -1n, safePoint: 1000n },
     expected: { grpc: GRPC.UNKNOWN, text: /gc_worker/ },
   },
   {
-    what: "LoadKeyspace for an unknown name",
+    description: "LoadKeyspace for an unknown name",
     method: Keyspace.method.loadKeyspace,
     request: { name: "nowhere" },
     expected: { type: ErrorType.ENTRY_NOT_FOUND, text: /keyspace does not exist/ },
   },
   {
-    what: "LoadKeyspaceByID for an unknown ID",
+    description: "LoadKeyspaceByID for an unknown ID",
     method: Keyspace.method.loadKeyspaceByID,
-    needs: NEW,
+    needs: NEEDS_NEW_PD,
     request: { keyspace: { case: "id", value: 424_242 } },
     expected: { type: ErrorType.ENTRY_NOT_FOUND, text: /keyspace does not exist/ },
   },
   {
-    what: "a state change of an unknown keyspace",
+    description: "a state change of an unknown keyspace",
     method: Keyspace.method.updateKeyspaceState,
     request: { keyspace: { case: "id", value: 424_242 }, state: 1 },
     expected: { type: ErrorType.ENTRY_NOT_FOUND, text: /keyspace does not exist/ },
   },
   {
-    what: "a state change of the default keyspace",
+    description: "a state change of the default keyspace",
     method: Keyspace.method.updateKeyspaceState,
     request: { keyspace: { case: "id", value: 0 }, state: 1 },
     expected: { type: ErrorType.UNKNOWN, text: /keyspace/ },
   },
   {
-    what: "a meta storage Get without a key",
+    description: "a meta storage Get without a key",
     method: meta.get,
     request: { key: EMPTY },
     expected: { type: 1, text: /key is not provided/ },
   },
   {
-    what: "a meta storage Put without a key",
+    description: "a meta storage Put without a key",
     method: meta.put,
     request: { key: EMPTY, value: EMPTY },
     expected: { type: 1, text: /key is not provided/ },
   },
   {
-    what: "a meta storage Delete without a key",
+    description: "a meta storage Delete without a key",
     method: meta.delete,
     request: { key: EMPTY },
     expected: { type: 1, text: /key is not provided/ },
   },
   {
-    what: "a meta storage Put with an unknown lease",
+    description: "a meta storage Put with an unknown lease",
     method: meta.put,
     request: { key: utf8Encode("/strictness"), value: EMPTY, lease: 77n },
     expected: { type: 1, text: /requested lease not found/ },
   },
   {
-    what: "a meta storage Get at a future revision",
+    description: "a meta storage Get at a future revision",
     method: meta.get,
     request: { key: utf8Encode("/strictness"), revision: 1n << 50n },
     expected: { type: 1, text: /required revision is a future revision/ },
   },
   {
-    what: "unknown global config items individually",
+    description: "unknown global config items individually",
     method: pd.loadGlobalConfig,
     request: { names: ["nowhere"], configPath: "/global/config/strictness" },
     expected: {
@@ -241,7 +241,7 @@ const CHECKS_CLUSTER_ID: readonly {
   },
   { needs: ["batch-scan"], methods: [pd.batchScanRegions] },
   {
-    needs: NEW,
+    needs: NEEDS_NEW_PD,
     methods: [
       pd.advanceGCSafePoint,
       pd.advanceTxnSafePoint,
@@ -292,18 +292,18 @@ function wrongIds({ clusterId }: DirectCalls): readonly bigint[] {
 }
 
 export function strictnessPdSuite(backend: Backend): void {
-  for (const { what, method, needs = [], request, expected } of ROWS) {
-    contract(backend, `PD rejects ${what}`, { needs }, async (fixture) => {
+  for (const { description, method, needs = [], request, expected } of ROWS) {
+    contract(backend, `PD rejects ${description}`, { needs }, async (fixture) => {
       await withCalls(fixture, async (calls) => {
         const sent = { header: { clusterId: calls.clusterId }, ...request } as never;
         const pending = calls.unary(calls.pdAddress, method, sent);
         if ("grpc" in expected) {
-          return await assert.rejects(pending, hasCode(expected.grpc, expected.text, what));
+          return await assert.rejects(pending, hasCode(expected.grpc, expected.text, description));
         }
         const reply = await pending as unknown as Record<string, unknown>;
         if ("reply" in expected) {
-          const seen = Object.fromEntries(Object.keys(expected.reply).map((name) => [name, reply[name]]));
-          return assert.deepEqual(seen, expected.reply);
+          const actual = Object.fromEntries(Object.keys(expected.reply).map((name) => [name, reply[name]]));
+          return assert.deepEqual(actual, expected.reply);
         }
         const { error } = reply["header"] as { error?: { type: number; message: string } };
         assert.equal(error?.type, expected.type);
@@ -359,7 +359,7 @@ export function strictnessPdSuite(backend: Backend): void {
     });
   });
 
-  contract(backend, "AllocID echoes the requested count", { needs: NEW }, async (fixture) => {
+  contract(backend, "AllocID echoes the requested count", { needs: NEEDS_NEW_PD }, async (fixture) => {
     await withCalls(fixture, async (calls) => {
       const header = { clusterId: calls.clusterId };
       assert.equal((await calls.unary(calls.pdAddress, pd.allocID, { header })).count, 0);

@@ -51,9 +51,9 @@ function raw(
   traits: Omit<KeyRequest, "name" | "mode" | "batchCase" | "body"> & { readonly isUnaryOnly?: boolean },
   body: KeyRequest["body"],
 ): KeyRequest {
-  const { isUnaryOnly = false, ...rest } = traits;
+  const { isUnaryOnly = false, ...otherTraits } = traits;
   const batchCase = isUnaryOnly ? {} : { batchCase: name };
-  return { name, mode: "raw", checksApiVersion: true, ...rest, ...batchCase, body };
+  return { name, mode: "raw", checksApiVersion: true, ...otherTraits, ...batchCase, body };
 }
 
 /** Describes a transactional RPC. Its BatchCommands case is the RPC name without "Kv". */
@@ -62,10 +62,10 @@ function txn(
   traits: Omit<KeyRequest, "name" | "mode" | "batchCase" | "body"> & { readonly isUnaryOnly?: boolean },
   body: KeyRequest["body"],
 ): KeyRequest {
-  const { isUnaryOnly = false, ...rest } = traits;
+  const { isUnaryOnly = false, ...otherTraits } = traits;
   const batchCase = isUnaryOnly ? {} : { batchCase: name.slice(2) };
   // Every transactional request reads the lock CF first.
-  return { name, mode: "txn", readsFirst: true, ...rest, ...batchCase, body };
+  return { name, mode: "txn", readsFirst: true, ...otherTraits, ...batchCase, body };
 }
 
 const START_TS = 10n;

@@ -24,7 +24,7 @@ import {
 
 /** An invalid request and the region error that it must cause. */
 interface Row {
-  readonly what: string;
+  readonly description: string;
   readonly needs?: readonly Capability[];
   /** Selects the RPCs that the case applies to. Default: all. */
   readonly appliesTo?: (request: KeyRequest) => boolean;
@@ -65,7 +65,7 @@ function boundsOf({ region: { id, startKey, endKey } }: RegionLocation): Record<
 
 const ROWS: readonly Row[] = [
   {
-    what: "with a wrong store ID",
+    description: "with a wrong store ID",
     appliesTo: checksPeer,
     context: (direct) => withPeer(direct, { storeId: WRONG_ID }),
     error: ({ left }) => ({
@@ -73,26 +73,26 @@ const ROWS: readonly Row[] = [
     }),
   },
   {
-    what: "for an unknown region",
+    description: "for an unknown region",
     context: ({ context }) => ({ ...context, regionId: WRONG_ID }),
     error: () => ({ regionNotFound: { regionId: WRONG_ID } }),
   },
   {
-    what: "with a wrong peer ID",
+    description: "with a wrong peer ID",
     needs: ["peer-checks"],
     appliesTo: checksPeer,
     context: (direct) => withPeer(direct, { id: WRONG_ID }),
     error: ({ left }) => ({ mismatchPeerId: { requestPeerId: WRONG_ID, storePeerId: left.leader.id } }),
   },
   {
-    what: "to a follower",
+    description: "to a follower",
     needs: ["followers"],
     context: (direct) => withPeer(direct, direct.follower ?? {}),
     storeId: ({ follower, left }) => follower?.storeId ?? left.leader.storeId,
     error: ({ left }) => ({ notLeader: { regionId: left.region.id, leader: peerIn(left) } }),
   },
   {
-    what: "with a stale epoch",
+    description: "with a stale epoch",
     context: (direct) => withEpoch(direct, { at: direct.right, version: -1n }),
     storeId: ({ right }) => right.leader.storeId,
     key: RIGHT_KEY,
@@ -101,7 +101,7 @@ const ROWS: readonly Row[] = [
     appliesTo: ({ name }) => name !== "SplitRegion",
   },
   {
-    what: "to split a region with a stale epoch",
+    description: "to split a region with a stale epoch",
     context: (direct) => withEpoch(direct, { at: direct.right, version: -1n }),
     storeId: ({ right }) => right.leader.storeId,
     key: RIGHT_KEY,
@@ -109,24 +109,26 @@ const ROWS: readonly Row[] = [
     appliesTo: ({ name }) => name === "SplitRegion",
   },
   {
-    what: "with a future epoch",
+    description: "with a future epoch",
     context: (direct) => withEpoch(direct, { version: 1n }),
     error: ({ left }) => ({ epochNotMatch: { currentRegions: [left.region] } }),
   },
   {
-    what: "with a key outside the region",
+    description: "with a key outside the region",
     context: ({ context }) => context,
     key: RIGHT_KEY,
     appliesTo: (request) => isBound(request) && request.name !== "SplitRegion",
     // A later case checks the key's encoding. Check the key here only if its wire and stored encodings are
     // equal.
     error: ({ left, key, stored }) => {
-      const [sent, kept] = [key(RIGHT_KEY), stored(RIGHT_KEY)];
-      return { keyNotInRegion: { ...boundsOf(left), ...(equalBytes(sent, kept) ? { key: sent } : {}) } };
+      const [wireKey, storedKey] = [key(RIGHT_KEY), stored(RIGHT_KEY)];
+      return {
+        keyNotInRegion: { ...boundsOf(left), ...(equalBytes(wireKey, storedKey) ? { key: wireKey } : {}) },
+      };
     },
   },
   {
-    what: "to delete a range outside the region",
+    description: "to delete a range outside the region",
     needs: ["range-checks"],
     context: ({ context }) => context,
     key: RIGHT_KEY,
@@ -134,7 +136,7 @@ const ROWS: readonly Row[] = [
     error: ({ left, stored }) => ({ keyNotInRegion: { ...boundsOf(left), key: stored(RIGHT_KEY) } }),
   },
   {
-    what: "to split a region at a key outside of it",
+    description: "to split a region at a key outside of it",
     needs: ["split-checks"],
     context: ({ context }) => context,
     key: RIGHT_KEY,
@@ -142,7 +144,7 @@ const ROWS: readonly Row[] = [
     error: ({ left, stored }) => ({ keyNotInRegion: { ...boundsOf(left), key: stored(RIGHT_KEY) } }),
   },
   {
-    what: "with a key outside the region (reported in its stored encoding)",
+    description: "with a key outside the region (reported in its stored encoding)",
     needs: ["stored-keys"],
     context: ({ context }) => context,
     key: RIGHT_KEY,
@@ -150,7 +152,7 @@ const ROWS: readonly Row[] = [
     error: ({ left, stored }) => ({ keyNotInRegion: { ...boundsOf(left), key: stored(RIGHT_KEY) } }),
   },
   {
-    what: "with a stale term",
+    description: "with a stale term",
     needs: ["peer-checks"],
     appliesTo: checksPeer,
     // A new region starts with a term above 1.
@@ -166,7 +168,7 @@ function peerIn({ leader }: RegionLocation): Record<string, unknown> {
 /** Returns the response's region error without its message. */
 function errorOf(
   reply: unknown,
-  { expected, hasTimedKey }: { readonly expected: Record<string, unknown>; readonly hasTimedKey: boolean },
+  { expected, hasTsSuffix }: { readonly expected: Record<string, unknown>; readonly hasTsSuffix: boolean },
 ): unknown {
   const { regionError } = reply as { regionError?: RegionError };
   if (regionError === undefined) return `no region error: ${JSON.stringify(plain(reply), bigints)}`;
@@ -182,7 +184,7 @@ function errorOf(
     const { key: _, ...bounds } = keyNotInRegion;
     return { ...error, keyNotInRegion: bounds };
   }
-  if (keyNotInRegion !== undefined && hasTimedKey) {
+  if (keyNotInRegion !== undefined && hasTsSuffix) {
     return { ...error, keyNotInRegion: { ...keyNotInRegion, key: keyNotInRegion.key.slice(0, -TS_BYTES) } };
   }
   const regions = (expected["epochNotMatch"] as RegionErrorFields["epochNotMatch"])?.currentRegions;
@@ -214,11 +216,11 @@ async function assertRejected(direct: DirectFixture, row: Row): Promise<void> {
   for (const request of REQUESTS) {
     if (request.mode !== mode || row.appliesTo?.(request) === false) continue;
     const body = request.body(key(row.key ?? LEFT_KEY), utf8Encode("v"));
-    const hasTimedKey = request.hasTsSuffix === true && direct.context.apiVersion === APIVersion.V2;
+    const hasTsSuffix = request.hasTsSuffix === true && direct.context.apiVersion === APIVersion.V2;
     const check = (reply: unknown, label: string): void => {
       const isReportedAsMessage = "keyNotInRegion" in expected && request.readsFirst === true &&
         KEY_NOT_IN_REGION.test(errorMessageOf(reply));
-      if (!isReportedAsMessage) assert.deepEqual(errorOf(reply, { expected, hasTimedKey }), expected, label);
+      if (!isReportedAsMessage) assert.deepEqual(errorOf(reply, { expected, hasTsSuffix }), expected, label);
     };
     await direct.send(request, { ...body, context: row.context(direct) }, { address, check });
   }
@@ -238,14 +240,14 @@ async function assertUntouched({ mode, calls, left, key, context }: DirectFixtur
 
 export function strictnessSuite(backend: Backend): void {
   for (const mode of ["raw", "txn"] as const) {
-    const ofMode: Capability[] = mode === "raw" ? ["split"] : ["split", "transactions"];
+    const modeNeeds: Capability[] = mode === "raw" ? ["split"] : ["split", "transactions"];
     const kind = mode === "raw" ? "a raw request" : "a transactional request";
     for (const row of ROWS) {
       if (!REQUESTS.some((request) => request.mode === mode && row.appliesTo?.(request) !== false)) continue;
-      const needs = [...ofMode, ...row.needs ?? []];
+      const needs = [...modeNeeds, ...row.needs ?? []];
       contract(
         backend,
-        `${kind} ${row.what} returns the expected region error`,
+        `${kind} ${row.description} returns the expected region error`,
         { needs },
         async (fixture) => {
           await using direct = await directFixture(fixture, mode);
@@ -259,7 +261,7 @@ export function strictnessSuite(backend: Backend): void {
     contract(
       backend,
       `${kind} with a stale conf_ver succeeds`,
-      { needs: [...ofMode, "peer-checks"] },
+      { needs: [...modeNeeds, "peer-checks"] },
       async (fixture) => {
         await using direct = await directFixture(fixture, mode);
         const read = REQUESTS.find(({ name }) => name === (mode === "raw" ? "RawGet" : "KvGet"));
@@ -280,12 +282,12 @@ export function strictnessSuite(backend: Backend): void {
       const { calls, left, stored } = direct;
       const regionId = left.region.id;
       await fixture.control.moveLeader(`${fixture.prefix}${LEFT_KEY}`);
-      const moved = await calls.locate(stored(LEFT_KEY));
-      assert.notEqual(moved.leader.id, left.leader.id);
+      const newLocation = await calls.locate(stored(LEFT_KEY));
+      assert.notEqual(newLocation.leader.id, left.leader.id);
       await assertRejected(direct, {
-        what: "to the old leader",
+        description: "to the old leader",
         context: ({ context }) => context,
-        error: () => ({ notLeader: { regionId, leader: peerIn(moved) } }),
+        error: () => ({ notLeader: { regionId, leader: peerIn(newLocation) } }),
       });
     },
   );
@@ -299,7 +301,7 @@ export function strictnessSuite(backend: Backend): void {
       const regionId = direct.left.region.id;
       await fixture.control.dropLeader(`${fixture.prefix}${LEFT_KEY}`);
       await assertRejected(direct, {
-        what: "to a follower",
+        description: "to a follower",
         context: ({ context }) => context,
         error: () => ({ notLeader: { regionId } }),
       });

@@ -14,8 +14,8 @@ function namesOf(count: number): string[] {
 /** Puts, gets, scans and deletes all keys, and checks each result. */
 async function runWorkload(raw: Raw, names: readonly string[]): Promise<void> {
   await raw.batchPut(names.map((name): [string, string] => [name, name]));
-  const found = await raw.batchGet(names);
-  assert.deepEqual(Array.from(found.keys(), (key) => TEXT.decode(key)), names);
+  const values = await raw.batchGet(names);
+  assert.deepEqual(Array.from(values.keys(), (key) => TEXT.decode(key)), names);
   await Promise.all(
     names.slice(0, 50).map(async (name) => {
       assert.equal(TEXT.decode(await raw.get(name)), name);

@@ -40,11 +40,11 @@ export function txnChangeSuite(backend: Backend): void {
           const counts = txn.sub(`${prefix}${mode}/`, COUNTS);
           const sums = await Promise.all([1, 2, 3, 4].map(() => counts.increment("a")));
           assert.deepEqual(sums.toSorted(), [1n, 2n, 3n, 4n]);
-          const slowly = async (value: bigint = 0n): Promise<bigint> => {
+          const slowIncrement = async (value: bigint = 0n): Promise<bigint> => {
             await client.pd.timestamp();
             return value + 1n;
           };
-          await Promise.all([1, 2, 3].map(() => counts.update("a", slowly)));
+          await Promise.all([1, 2, 3].map(() => counts.update("a", slowIncrement)));
           assert.equal(await counts.get("a"), 7n);
           assert.equal(await counts.update("a", () => undefined), 7n);
           assert.equal(await counts.update("b", () => undefined), undefined);
@@ -52,16 +52,16 @@ export function txnChangeSuite(backend: Backend): void {
           assert.equal(await counts.increment("a", 5n), 5n);
           await assert.rejects(counts.increment("a", -6n), RangeError);
           await assert.rejects(txn.sub(prefix).increment("x"), TypeError);
-          const inPlace = async (bytes: Uint8Array = new Uint8Array(1)): Promise<Uint8Array> => {
+          const incrementInPlace = async (bytes: Uint8Array = new Uint8Array(1)): Promise<Uint8Array> => {
             bytes[0] = (bytes[0] ?? 0) + 1;
             return await Promise.resolve(bytes);
           };
           const bytes = txn.sub(`${prefix}bytes/${mode}/`);
-          await Promise.all([1, 2, 3].map(() => bytes.update("a", inPlace)));
+          await Promise.all([1, 2, 3].map(() => bytes.update("a", incrementInPlace)));
           assert.deepEqual(await bytes.get("a"), Uint8Array.of(3));
         }, { mode });
-        const found = await (await client.snapshot()).sub(`${prefix}${mode}/`, COUNTS).scan({}).toArray();
-        assert.deepEqual(found, [{ key: "a", value: 5n }]);
+        const entries = await (await client.snapshot()).sub(`${prefix}${mode}/`, COUNTS).scan({}).toArray();
+        assert.deepEqual(entries, [{ key: "a", value: 5n }]);
       }
     },
   );
@@ -76,9 +76,9 @@ export function txnChangeSuite(backend: Backend): void {
         for (let id = 1n; id <= 6n; id++) jobs.put(id, `job ${id}`);
       });
       const take = async (txn: Transaction, limit: number, reverse = false): Promise<bigint[]> => {
-        const found = await txn.sub(prefix, JOBS).scanForUpdate({}, { limit, reverse, skipLocked: true });
-        assert.deepEqual(found.map(({ value }) => value), found.map(({ key }) => `job ${key}`));
-        return found.map(({ key }) => key);
+        const entries = await txn.sub(prefix, JOBS).scanForUpdate({}, { limit, reverse, skipLocked: true });
+        assert.deepEqual(entries.map(({ value }) => value), entries.map(({ key }) => `job ${key}`));
+        return entries.map(({ key }) => key);
       };
       const mode = "pessimistic";
       const [a, b, c] = [
@@ -93,8 +93,8 @@ export function txnChangeSuite(backend: Backend): void {
       const jobs = c.sub(prefix, JOBS);
       assert.equal(await jobs.getForUpdate(1n, { skipLocked: true }), undefined);
       assert.equal(await jobs.hasForUpdate(2n, { skipLocked: true }), false);
-      const found = await jobs.batchGetForUpdate([1n, 4n, 3n], { skipLocked: true });
-      assert.deepEqual([...found], [[4n, "job 4"]]);
+      const entries = await jobs.batchGetForUpdate([1n, 4n, 3n], { skipLocked: true });
+      assert.deepEqual([...entries], [[4n, "job 4"]]);
       // A job deleted before it is locked is skipped, even though the locking transaction started before the
       // delete.
       a.sub(prefix, JOBS).delete(1n);

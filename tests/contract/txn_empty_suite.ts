@@ -17,13 +17,13 @@ export async function writeEmpty({ client, prefix }: Fixture, names: readonly st
   const prewritten = await client.plan(Rpc.kvPrewrite, { primaryLock, startVersion, lockTtl: 3_000n })
     .toKeys(
       keys,
-      (some) => ({ mutations: some.map((key) => ({ op: Op.Put, key, value: new Uint8Array() })) }),
+      (subset) => ({ mutations: subset.map((key) => ({ op: Op.Put, key, value: new Uint8Array() })) }),
     )
     .retryRegionErrors().run();
   assert.deepEqual(prewritten.flatMap(({ errors }) => errors), []);
   const commitVersion = await client.pd.timestamp();
   const committed = await client.plan(Rpc.kvCommit, { startVersion, commitVersion })
-    .toKeys(keys, (some) => ({ keys: [...some] })).retryRegionErrors().run();
+    .toKeys(keys, (subset) => ({ keys: [...subset] })).retryRegionErrors().run();
   assert.deepEqual(committed.map(({ error }) => error), committed.map(() => undefined));
   return commitVersion;
 }
@@ -31,12 +31,12 @@ export async function writeEmpty({ client, prefix }: Fixture, names: readonly st
 /** Reads the keys "empty", "full" and "gone" with every read method. */
 async function readAll(reader: Reader): Promise<Record<string, unknown>> {
   const names = ["empty", "full", "gone"];
-  const found = await reader.batchGet(names);
+  const values = await reader.batchGet(names);
   const texts = reader.sub("", { key: codec.utf8, value: codec.utf8 });
   return {
     get: await Promise.all(names.map(async (name) => text(await reader.get(name)))),
     has: await Promise.all(names.map((name) => reader.has(name))),
-    batchGet: Array.from(found, ([key, value]) => [text(key), text(value)]),
+    batchGet: Array.from(values, ([key, value]) => [text(key), text(value)]),
     scan: (await reader.scan({}).toArray()).map(({ key, value }) => [text(key), text(value)]),
     scanKeys: (await reader.scanKeys({}).toArray()).map(text),
     typed: [await texts.get("empty"), [...await texts.batchGet(names)], await texts.scan({}).toArray()],
@@ -96,15 +96,15 @@ export function txnEmptySuite(backend: Backend): void {
         const { client, prefix } = fixture;
         await client.transaction((txn) => txn.sub(prefix).put("full", "f"));
         await writeEmpty(fixture, ["empty"]);
-        await client.transaction(async (whole) => {
-          const txn = whole.sub(prefix);
+        await client.transaction(async (root) => {
+          const txn = root.sub(prefix);
           txn.put("new", "n");
           txn.delete("new");
           assert.deepEqual(await readAll(txn), EXPECTED);
           assert.equal(await txn.hasForUpdate("empty"), true);
           assert.equal(text(await txn.getForUpdate("empty")), "");
-          const some = await txn.batchGetForUpdate(["full", "empty", "gone"], { onlyIfExists: true });
-          assert.deepEqual(Array.from(some, ([key, value]) => [text(key), text(value)]), ALL.toReversed());
+          const subset = await txn.batchGetForUpdate(["full", "empty", "gone"], { onlyIfExists: true });
+          assert.deepEqual(Array.from(subset, ([key, value]) => [text(key), text(value)]), ALL.toReversed());
         }, { mode });
         const insert = client.transaction((txn) => txn.sub(prefix).insert("empty", "x"), { mode });
         await rejectsKind(insert, "key-exists");

@@ -37,9 +37,9 @@ function rewrite({ prefix }: Fixture, commit: "2pc" | "async" | "1pc"): (client:
 const READERS: Readonly<Record<string, (fixture: Fixture) => Promise<Record<string, string>>>> = {
   "get()": async (fixture) => {
     const snapshot = await snapshotNow(fixture);
-    const found: [string, string][] = [];
-    for (const key of ["z", "n", "a"]) found.unshift([key, text(await snapshot.get(key)) ?? ""]);
-    return Object.fromEntries(found);
+    const values: [string, string][] = [];
+    for (const key of ["z", "n", "a"]) values.unshift([key, text(await snapshot.get(key)) ?? ""]);
+    return Object.fromEntries(values);
   },
   "batchGet()": async (fixture) => entriesOf(await (await snapshotNow(fixture)).batchGet(["a", "n", "z"])),
   "scan()": scanAll,
@@ -152,11 +152,11 @@ export function txnFaultsSuite(backend: Backend): void {
             await control.split(at(round * 6 - 2 + changes));
             await control.moveLeader(at(changes * 20));
           };
-          const seen = new Set<string>();
+          const interceptedMethods = new Set<string>();
           const client = await fixture.connect({
             interceptors: [async (call: InterceptedCall, next) => {
-              if (STEPS.has(call.method) && !seen.has(call.method)) {
-                seen.add(call.method);
+              if (TXN_METHODS.has(call.method) && !interceptedMethods.has(call.method)) {
+                interceptedMethods.add(call.method);
                 await change();
                 changes++;
               }
@@ -165,13 +165,13 @@ export function txnFaultsSuite(backend: Backend): void {
           });
           await using txn = await client.begin({ mode, commit });
           const view = txn.sub(prefix);
-          const found = await view.batchGet(names);
+          const values = await view.batchGet(names);
           if (mode === "pessimistic") await view.lock(names.slice(0, 30));
-          for (const name of names) view.put(name, String(Number(text(found.get(name))) + 1));
+          for (const name of names) view.put(name, String(Number(text(values.get(name))) + 1));
           const { path } = await txn.commit();
           assert.equal(path === "1pc", false, "the keys are in several regions");
-          await until(() => changes === seen.size, "the cluster has changed", 20_000);
-          assert.ok(changes >= 2, [...seen].join());
+          await until(() => changes === interceptedMethods.size, "the cluster has changed", 20_000);
+          assert.ok(changes >= 2, [...interceptedMethods].join());
           assert.deepEqual(
             await scanAll(fixture),
             Object.fromEntries(names.map((name) => [name, String(round)])),
@@ -247,9 +247,9 @@ export function txnFaultsSuite(backend: Backend): void {
           }],
         });
         await rewrite(fixture, commit)(client);
-        const closing = client.close();
+        const closePromise = client.close();
         close();
-        await closing;
+        await closePromise;
         assert.deepEqual(await lockedKeys(fixture), [], commit);
         await rejectsKind(client.begin(), "closed");
         await rejectsKind(client.transaction(() => {}), "closed");
@@ -314,14 +314,14 @@ export function txnFaultsSuite(backend: Backend): void {
           const reason = new Error("the caller went away");
           const txn = await client.begin({ commit });
           for (const [key, value] of Object.entries(NEW)) txn.sub(fixture.prefix).put(key, value);
-          const committing = rejectsKind(txn.commit({ signal: stop.signal }), "undetermined");
+          const commitPromise = rejectsKind(txn.commit({ signal: stop.signal }), "undetermined");
           await until(() => control.calls(method) > before + skip, "the request arrives");
           if (how === "drop-reply") {
             const locks = { "1pc": 0, "async": 3, "2pc": 2 }[commit];
             await until(async () => (await lockedKeys(fixture)).length === locks, "the request is executed");
           }
           stop.abort(reason);
-          const error = await committing;
+          const error = await commitPromise;
           assert.ok(error instanceof UndeterminedError);
           assert.equal(error.cause, reason);
           assert.equal(error.startTs, txn.startTs);
@@ -367,7 +367,12 @@ export function txnFaultsSuite(backend: Backend): void {
   );
 }
 
-const STEPS: ReadonlySet<string> = new Set(["KvBatchGet", "KvPessimisticLock", "KvPrewrite", "KvCommit"]);
+const TXN_METHODS: ReadonlySet<string> = new Set([
+  "KvBatchGet",
+  "KvPessimisticLock",
+  "KvPrewrite",
+  "KvCommit",
+]);
 
 /**
  * For each commit protocol, the request that is the commit point, and how many requests of that method
@@ -406,26 +411,26 @@ async function transferMoney(fixture: Fixture, commit: "2pc" | "auto"): Promise<
         const view = txn.sub(fixture.prefix);
         const read = async (key: string): Promise<number> =>
           Number(text(await (mode === "optimistic" ? view.get(key) : view.getForUpdate(key))));
-        const [ofFrom, ofTo] = [await read(from), await read(to)];
-        view.put(from, String(ofFrom - 7));
-        view.put(to, String(ofTo + 7));
+        const [fromBalance, toBalance] = [await read(from), await read(to)];
+        view.put(from, String(fromBalance - 7));
+        view.put(to, String(toBalance + 7));
       }, { mode, commit, maxAttempts: 1_000, timeoutMs: 60_000 });
     }
   };
-  const watch = async (): Promise<void> => {
+  const checkTotals = async (): Promise<void> => {
     const client = await fixture.connect();
     while (!isDone) {
       const snapshot = await snapshotNow({ ...fixture, client });
-      const found = reads++ % 2 === 0
+      const values = reads++ % 2 === 0
         ? [...(await snapshot.batchGet(accounts)).values()]
         : (await snapshot.scan({}).toArray()).map(({ value }) => value);
-      assert.equal(found.reduce((sum, value) => sum + Number(text(value)), 0), total);
+      assert.equal(values.reduce((sum, value) => sum + Number(text(value)), 0), total);
       // Yield to the event loop: in-memory reads would starve the timers.
       await new Promise((resolve) => setTimeout(resolve, 1));
     }
   };
-  const all = Promise.all([0, 1, 2, 3].map(transfer)).finally(() => isDone = true);
-  await Promise.all([watch(), all]);
+  const writers = Promise.all([0, 1, 2, 3].map(transfer)).finally(() => isDone = true);
+  await Promise.all([checkTotals(), writers]);
   assert.ok(reads > 0, "no concurrent read ran");
   assert.ok(runs > transfers, "the writers never conflicted");
   await resolveAllLocks(fixture);

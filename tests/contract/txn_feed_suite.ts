@@ -10,20 +10,20 @@ import { scanAll, splitAt, text, write } from "./txn_fixture.ts";
 async function follow(
   { client, prefix }: Pick<Fixture, "client" | "prefix">,
   since: Timestamp | string | undefined,
-  isEnough: (data: ReadonlyMap<string, string>, event: ChangeEvent<string>) => boolean,
+  shouldStop: (data: ReadonlyMap<string, string>, event: ChangeEvent<string>) => boolean,
 ): Promise<{ readonly data: Map<string, string>; readonly cursor: string; readonly transactions: number }> {
   const data = new Map<string, string>();
   let transactions = 0;
-  let last = 0n;
+  let lastTs = 0n;
   for await (const event of client.changes({ prefix }, { since }).sub(prefix, { key: codec.utf8 })) {
-    assert.ok(event.ts >= last, "events are out of order");
-    last = event.ts;
+    assert.ok(event.ts >= lastTs, "events are out of order");
+    lastTs = event.ts;
     if (event.kind === "transaction") transactions++;
     for (const { key, value } of event.changes) {
       if (value === undefined) data.delete(key);
       else data.set(key, text(value) ?? "");
     }
-    if (isEnough(data, event)) return { data, cursor: event.cursor, transactions };
+    if (shouldStop(data, event)) return { data, cursor: event.cursor, transactions };
   }
   throw new Error("the feed ended");
 }
@@ -40,16 +40,16 @@ export function txnFeedSuite(backend: Backend): void {
       const long = "x".repeat(5_000);
       await write(fixture, { a: "1", b: long });
       await client.transaction((txn) => txn.sub(prefix).delete("a"), { commit: "2pc" });
-      const seen: string[] = [];
+      const received: string[] = [];
       for await (const { changes } of client.changes({ prefix }, { since: ts }).sub(prefix)) {
-        seen.push(
+        received.push(
           ...changes.map(({ key, value, oldValue }) =>
             `${text(key)}: ${text(oldValue)?.length} ${text(value)?.length}`
           ),
         );
-        if (seen.length === 3) break;
+        if (received.length === 3) break;
       }
-      assert.deepEqual(seen, ["a: undefined 1", "b: undefined 5000", "a: 1 undefined"]);
+      assert.deepEqual(received, ["a: undefined 1", "b: undefined 5000", "a: 1 undefined"]);
     },
   );
 
@@ -64,13 +64,13 @@ export function txnFeedSuite(backend: Backend): void {
         client.transaction((txn) => {
           for (const [key, value] of Object.entries(entries)) txn.sub(prefix).put(key, value);
         }, { commit });
-      let wrote: Promise<void> | undefined;
+      let writePromise: Promise<void> | undefined;
       const first = await follow(fixture, ts, (data, { kind }) => {
         // The first resolved event shows that all regions are subscribed.
-        if (kind === "resolved") wrote ??= put({ a: "1", z: "1" });
+        if (kind === "resolved") writePromise ??= put({ a: "1", z: "1" });
         return data.size === 2;
       });
-      await wrote;
+      await writePromise;
       assert.equal(first.transactions, 1);
       await put({ z: "2" });
       const second = await follow(fixture, first.cursor, (data) => data.size > 0);
@@ -83,7 +83,7 @@ export function txnFeedSuite(backend: Backend): void {
   }, async (fixture) => {
     const { client, control, prefix } = fixture;
     const { ts } = await client.snapshot();
-    const writing = (async () => {
+    const writer = (async () => {
       for (let n = 0; n < 12; n++) {
         await write(fixture, { [`k${n}`]: "1", same: String(n) });
         if (n % 4 === 1) await control.split(`${prefix}k${n}`);
@@ -95,7 +95,7 @@ export function txnFeedSuite(backend: Backend): void {
       ts,
       (data) => data.size === 13 && data.get("same") === "11",
     );
-    await writing;
+    await writer;
     assert.equal(transactions, 12);
     assert.deepEqual(Object.fromEntries(data), await scanAll(fixture));
   });
@@ -103,12 +103,12 @@ export function txnFeedSuite(backend: Backend): void {
   contract(backend, "a watch emits the latest state of its keys", { needs }, async (fixture) => {
     const { client, prefix } = fixture;
     await write(fixture, { a: "1", b: "1" });
-    const seen: (string | undefined)[] = [];
+    const received: (string | undefined)[] = [];
     for await (const { entries } of client.watch([`${prefix}a`, `${prefix}c`], { value: codec.utf8 })) {
-      seen.push(entries.get(`${prefix}a`), entries.get(`${prefix}c`));
-      if (seen.length > 2) break;
+      received.push(entries.get(`${prefix}a`), entries.get(`${prefix}c`));
+      if (received.length > 2) break;
       await write(fixture, { b: "2", c: "2" });
     }
-    assert.deepEqual(seen, ["1", undefined, "1", "2"]);
+    assert.deepEqual(received, ["1", undefined, "1", "2"]);
   });
 }

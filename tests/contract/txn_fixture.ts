@@ -28,14 +28,14 @@ export function text(bytes: Uint8Array | undefined): string | undefined {
 
 /** Decodes the result of a scan or batchGet into an object. */
 export function entriesOf(
-  found: Iterable<readonly [Uint8Array, Uint8Array]> | readonly { key: Uint8Array; value: Uint8Array }[],
+  pairs: Iterable<readonly [Uint8Array, Uint8Array]> | readonly { key: Uint8Array; value: Uint8Array }[],
 ): Record<string, string> {
-  const all: [string, string][] = [];
-  for (const one of found) {
-    const [key, value] = "key" in one ? [one.key, one.value] : one;
-    all.push([TEXT.decode(key), TEXT.decode(value)]);
+  const entries: [string, string][] = [];
+  for (const pair of pairs) {
+    const [key, value] = "key" in pair ? [pair.key, pair.value] : pair;
+    entries.push([TEXT.decode(key), TEXT.decode(value)]);
   }
-  return Object.fromEntries(all);
+  return Object.fromEntries(entries);
 }
 
 /** Returns `count` sorted keys of equal length. */
@@ -123,22 +123,22 @@ export interface CrashingClient {
  * being sent. Its locks have a short TTL, so tests need not wait for them.
  */
 export async function crashingClient(fixture: Fixture, options: CrashOptions): Promise<CrashingClient> {
-  const left = new Map(Object.entries(options.before));
+  const allowances = new Map(Object.entries(options.before));
   let hasCrashed = false;
   let onCrash = (): void => {};
   const inFlight = new Set<Promise<unknown>>();
-  const gone = new Promise<void>((resolve) => onCrash = resolve).then(async () => {
+  const crashPromise = new Promise<void>((resolve) => onCrash = resolve).then(async () => {
     await Promise.all(inFlight);
   });
   const take = ({ method }: InterceptedCall): boolean => {
-    const rest = left.get(method) ?? 0;
-    if (rest > 0) left.set(method, rest - 1);
-    return rest > 0;
+    const remaining = allowances.get(method) ?? 0;
+    if (remaining > 0) allowances.set(method, remaining - 1);
+    return remaining > 0;
   };
   const refund = ({ method }: InterceptedCall, reply: unknown): void => {
     const { regionError } = reply as { readonly regionError?: unknown };
-    const rest = left.get(method);
-    if (rest !== undefined && regionError !== undefined) left.set(method, rest + 1);
+    const remaining = allowances.get(method);
+    if (remaining !== undefined && regionError !== undefined) allowances.set(method, remaining + 1);
   };
   const client = await fixture.connect({
     ...options.client,
@@ -148,21 +148,21 @@ export async function crashingClient(fixture: Fixture, options: CrashOptions): P
       // A request that hits a region error does not count against the limit, so wait for in-flight responses
       // before crashing. An admitted request is registered synchronously, or a concurrent one could trigger
       // the crash first.
-      while (!hasCrashed && left.has(call.method) && !take(call)) {
+      while (!hasCrashed && allowances.has(call.method) && !take(call)) {
         if (inFlight.size > 0) await Promise.all(inFlight);
         else hasCrashed = true;
       }
       if (hasCrashed) onCrash();
       if (hasCrashed) return await new Promise<never>(() => {});
       const response = next(withTtl(call, options.ttlMs ?? 1));
-      const ended = response.then((reply) => refund(call, reply), () => {}).finally(() =>
-        inFlight.delete(ended)
+      const completion = response.then((reply) => refund(call, reply), () => {}).finally(() =>
+        inFlight.delete(completion)
       );
-      inFlight.add(ended);
+      inFlight.add(completion);
       return await response;
     }],
   });
-  return { client, crashed: gone };
+  return { client, crashed: crashPromise };
 }
 
 /** Runs `work` on a new client until that client crashes. */

@@ -8,10 +8,10 @@ import { until } from "../helpers/until.ts";
 import { type Backend, contract, type Fixture } from "./backend.ts";
 import { scanAll, text, write } from "./txn_fixture.ts";
 
-const NOW = { waitMs: 0 };
+const NO_WAIT = { waitMs: 0 };
 
 /** Begins a pipelined transaction and flushes two keys. */
-async function flushed({ client, prefix }: Pick<Fixture, "client" | "prefix">): Promise<Transaction> {
+async function beginFlushed({ client, prefix }: Pick<Fixture, "client" | "prefix">): Promise<Transaction> {
   const txn = await client.begin({ pipelined: { flushBytes: 1 } });
   txn.put(`${prefix}count`, "1");
   txn.put(`${prefix}row/1`, "x");
@@ -20,7 +20,7 @@ async function flushed({ client, prefix }: Pick<Fixture, "client" | "prefix">): 
   return txn;
 }
 
-async function connectWithOwnGc({ control, connect }: Fixture): Promise<Client> {
+async function connectWithKeyspaceGc({ control, connect }: Fixture): Promise<Client> {
   await control.createKeyspace("own_gc", { gc_management_type: "keyspace_level" });
   return await connect({ keyspace: "own_gc" });
 }
@@ -35,9 +35,9 @@ export function txnGcSuite(backend: Backend): void {
     withFlush,
     async (fixture) => {
       const { client } = fixture;
-      const txn = await flushed(fixture);
+      const txn = await beginFlushed(fixture);
       await using _history = await client.holdHistory({ ts: txn.startTs });
-      const { safePoint } = await client.gc(await client.pd.timestamp(), NOW);
+      const { safePoint } = await client.gc(await client.pd.timestamp(), NO_WAIT);
       assert.equal(safePoint, txn.startTs);
       txn.put(`${fixture.prefix}count`, "2");
       txn.put(`${fixture.prefix}row/2`, "x");
@@ -52,12 +52,12 @@ export function txnGcSuite(backend: Backend): void {
     withFlush,
     async (fixture) => {
       const { client, prefix } = fixture;
-      const txn = await flushed(fixture);
+      const txn = await beginFlushed(fixture);
       // Roll back as a reader would after the locks expire. GC may then remove the rollback records.
       await client.plan(Rpc.kvBatchRollback, { startVersion: txn.startTs })
         .toKeys([`${prefix}count`, `${prefix}row/1`], (keys) => ({ keys: [...keys] })).retryRegionErrors()
         .run();
-      await client.gc(txn.startTs, NOW);
+      await client.gc(txn.startTs, NO_WAIT);
       await rejectsKind(
         (async () => {
           txn.put(`${prefix}count`, "2");
@@ -78,13 +78,13 @@ export function txnGcSuite(backend: Backend): void {
       const first = await client.holdHistory();
       const others = await Promise.all(Array.from({ length: 200 }, () => client.holdHistory()));
       const oldest = await client.holdHistory({ ts });
-      const held = async (): Promise<bigint[]> =>
+      const barrierTimestamps = async (): Promise<bigint[]> =>
         (await client.pd.safePoints.state()).barriers.map(({ ts }) => ts);
-      assert.deepEqual(await held(), [ts]);
+      assert.deepEqual(await barrierTimestamps(), [ts]);
       await oldest.release();
-      assert.deepEqual(await held(), [first.ts]);
-      await Promise.all([first, ...others].map((each) => each.release()));
-      assert.deepEqual(await held(), []);
+      assert.deepEqual(await barrierTimestamps(), [first.ts]);
+      await Promise.all([first, ...others].map((handle) => handle.release()));
+      assert.deepEqual(await barrierTimestamps(), []);
     },
   );
 
@@ -92,14 +92,14 @@ export function txnGcSuite(backend: Backend): void {
     needs,
   }, async (fixture) => {
     const { client } = fixture;
-    const before = await fixture.connect();
-    const history = await before.holdHistory({ name: "nightly-job" });
+    const firstClient = await fixture.connect();
+    const history = await firstClient.holdHistory({ name: "nightly-job" });
     const ts = await client.pd.timestamp();
     history.advance(ts);
     await history.detach();
     await history.release();
-    await before.close();
-    assert.equal((await client.gc(await client.pd.timestamp(), NOW)).safePoint, ts);
+    await firstClient.close();
+    assert.equal((await client.gc(await client.pd.timestamp(), NO_WAIT)).safePoint, ts);
     await (await client.holdHistory({ name: "nightly-job", ts })).release();
     assert.deepEqual((await client.pd.safePoints.state()).barriers, []);
   });
@@ -124,14 +124,14 @@ export function txnGcSuite(backend: Backend): void {
       );
       await safePoints.deleteBarrier("last");
       const { expiredBarriers } = await safePoints.state();
-      const wanted = await client.pd.timestamp();
-      assert.equal((await client.gc(wanted, NOW)).safePoint, wanted);
+      const targetTs = await client.pd.timestamp();
+      assert.equal((await client.gc(targetTs, NO_WAIT)).safePoint, targetTs);
       assert.equal(expiredBarriers?.length, 120);
       assert.equal((await safePoints.state()).expiredBarriers, undefined);
     },
   );
 
-  const ofKeyspaces = { needs: [...needs, "keyspaces"] } as const;
+  const withKeyspaces = { needs: [...needs, "keyspaces"] } as const;
 
   contract(
     backend,
@@ -139,40 +139,43 @@ export function txnGcSuite(backend: Backend): void {
     { needs: [...withFlush.needs, "keyspaces"] },
     async (fixture) => {
       const { client, prefix } = fixture;
-      const own = { prefix, client: await connectWithOwnGc(fixture) };
-      await write(own, { x: "old" });
-      const history = await own.client.holdHistory();
-      await write(own, { x: "new" });
-      const txn = await flushed(own);
-      const wanted = await client.pd.timestamp();
+      const keyspaceOwner = { prefix, client: await connectWithKeyspaceGc(fixture) };
+      await write(keyspaceOwner, { x: "old" });
+      const history = await keyspaceOwner.client.holdHistory();
+      await write(keyspaceOwner, { x: "new" });
+      const txn = await beginFlushed(keyspaceOwner);
+      const targetTs = await client.pd.timestamp();
       // Advance the safe point as another GC worker, such as TiDB's, would.
-      assert.equal((await client.pd.safePoints.advanceTxnSafePoint(wanted)).now, history.ts);
-      assert.equal((await client.gc(wanted, NOW)).safePoint, history.ts);
-      assert.equal(text(await (await own.client.snapshot({ ts: history.ts })).get(`${prefix}x`)), "old");
+      assert.equal((await client.pd.safePoints.advanceTxnSafePoint(targetTs)).now, history.ts);
+      assert.equal((await client.gc(targetTs, NO_WAIT)).safePoint, history.ts);
+      assert.equal(
+        text(await (await keyspaceOwner.client.snapshot({ ts: history.ts })).get(`${prefix}x`)),
+        "old",
+      );
       await txn.commit();
       await history.release();
 
-      await own.client.pd.safePoints.setBarrier({ name: "backup", ts: txn.startTs, ttlMs: 60_000 });
-      const { safePoint, blocker } = await client.gc(wanted, NOW);
-      await own.client.pd.safePoints.deleteBarrier("backup");
+      await keyspaceOwner.client.pd.safePoints.setBarrier({ name: "backup", ts: txn.startTs, ttlMs: 60_000 });
+      const { safePoint, blocker } = await client.gc(targetTs, NO_WAIT);
+      await keyspaceOwner.client.pd.safePoints.deleteBarrier("backup");
       assert.equal(safePoint, txn.startTs);
       assert.match(blocker ?? "", /backup/);
-      assert.equal((await client.gc(wanted, NOW)).safePoint, wanted);
+      assert.equal((await client.gc(targetTs, NO_WAIT)).safePoint, targetTs);
     },
   );
 
   contract(
     backend,
     "gc: a keyspace with keyspace-level GC rejects reads below the unified GC safe point",
-    ofKeyspaces,
+    withKeyspaces,
     async (fixture) => {
       const { client, prefix } = fixture;
-      const own = await connectWithOwnGc(fixture);
+      const keyspaceOwner = await connectWithKeyspaceGc(fixture);
       const ts = await client.pd.timestamp();
-      await client.gc(await client.pd.timestamp(), NOW);
-      await rejectsKind((await own.snapshot({ ts })).get(`${prefix}x`), "snapshot-too-old");
-      await rejectsKind(own.holdHistory({ ts, name: "late" }), "snapshot-too-old");
-      assert.deepEqual((await own.pd.safePoints.state()).barriers, []);
+      await client.gc(await client.pd.timestamp(), NO_WAIT);
+      await rejectsKind((await keyspaceOwner.snapshot({ ts })).get(`${prefix}x`), "snapshot-too-old");
+      await rejectsKind(keyspaceOwner.holdHistory({ ts, name: "late" }), "snapshot-too-old");
+      assert.deepEqual((await keyspaceOwner.pd.safePoints.state()).barriers, []);
     },
   );
 }

@@ -47,9 +47,9 @@ export function txnLocksSuite(backend: Backend): void {
       const names = namesOf(30);
       for (const name of names) await write(fixture, { [name]: name.repeat(30_000) });
       const { txn, view } = await lockingTxn(fixture);
-      const found = await view.batchGetForUpdate(names);
-      assert.deepEqual([...found.keys()].map(text), names);
-      for (const name of names) assert.equal(text(found.get(name)), name.repeat(30_000));
+      const result = await view.batchGetForUpdate(names);
+      assert.deepEqual([...result.keys()].map(text), names);
+      for (const name of names) assert.equal(text(result.get(name)), name.repeat(30_000));
       assert.deepEqual(await lockedKeys(fixture), names);
       for (const name of names) view.put(name, "short");
       await txn.commit();
@@ -72,11 +72,11 @@ export function txnLocksSuite(backend: Backend): void {
       assert.deepEqual(await lockedKeys(fixture), ["a", "absent", "b"]);
       // Reads do not block on a pessimistic lock.
       assert.deepEqual(await scanAll(fixture), { a: "2", b: "2" });
-      const writing = write(fixture, { a: "3" });
-      assert.equal(await isPending(fixture, writing), true);
+      const writePromise = write(fixture, { a: "3" });
+      assert.equal(await isPending(fixture, writePromise), true);
       view.put("a", "mine");
       await txn.commit();
-      await writing;
+      await writePromise;
       assert.deepEqual(await scanAll(fixture), { a: "3", b: "2" });
       await untilUnlocked(fixture);
     },
@@ -129,15 +129,15 @@ export function txnLocksSuite(backend: Backend): void {
       await first.view.lock(["a", "b"]);
       first.view.put("a", "2");
       const second = await lockingTxn(fixture);
-      const getting = second.view.getForUpdate("a");
-      assert.equal(await isPending(fixture, getting), true);
+      const getPromise = second.view.getForUpdate("a");
+      assert.equal(await isPending(fixture, getPromise), true);
       await first.txn.commit();
-      assert.equal(text(await getting), "2");
+      assert.equal(text(await getPromise), "2");
       const third = await lockingTxn({ ...fixture, client: await fixture.connect() });
-      const locking = third.view.batchGetForUpdate(["b", "a"], { waitMs: 10_000 });
-      assert.equal(await isPending(fixture, locking), true);
+      const lockPromise = third.view.batchGetForUpdate(["b", "a"], { waitMs: 10_000 });
+      assert.equal(await isPending(fixture, lockPromise), true);
       await second.txn.rollback();
-      assert.deepEqual(entriesOf(await locking), { a: "2", b: "1" });
+      assert.deepEqual(entriesOf(await lockPromise), { a: "2", b: "1" });
       await third.txn.rollback();
       assert.deepEqual(await lockedKeys(fixture), []);
     },
@@ -160,15 +160,15 @@ export function txnLocksSuite(backend: Backend): void {
       }
       assert.deepEqual(await lockedKeys(fixture), []);
       const reason = new Error("no");
-      const failing = fixture.client.transaction(async (own) => {
+      const failedCall = fixture.client.transaction(async (own) => {
         await own.sub(fixture.prefix).lock(["z", "a"]);
         throw reason;
       }, { mode: "pessimistic" });
-      await assert.rejects(failing, (error) => error === reason);
+      await assert.rejects(failedCall, (error) => error === reason);
       assert.deepEqual(await lockedKeys(fixture), []);
-      const held = await lockingTxn(fixture);
-      await held.view.lock(["a", "z"]);
-      assert.deepEqual(await held.txn.commit(), { commitTs: undefined, path: "none" });
+      const lockHolder = await lockingTxn(fixture);
+      await lockHolder.view.lock(["a", "z"]);
+      assert.deepEqual(await lockHolder.txn.commit(), { commitTs: undefined, path: "none" });
       assert.deepEqual(await lockedKeys(fixture), []);
     },
   );
@@ -180,26 +180,26 @@ export function txnLocksSuite(backend: Backend): void {
     async (fixture) => {
       await splitAt(fixture, "m");
       await write(fixture, { a: "1", z: "1" });
-      const one = await lockingTxn(fixture);
-      const two = await lockingTxn({ ...fixture, client: await fixture.connect() });
-      await one.view.lock(["a"]);
-      await two.view.lock(["z"]);
-      const waiting = one.view.getForUpdate("z");
-      assert.equal(await isPending(fixture, waiting), true);
-      const error = await rejectsKind(two.view.getForUpdate("a"), "deadlock");
+      const first = await lockingTxn(fixture);
+      const second = await lockingTxn({ ...fixture, client: await fixture.connect() });
+      await first.view.lock(["a"]);
+      await second.view.lock(["z"]);
+      const blockedGet = first.view.getForUpdate("z");
+      assert.equal(await isPending(fixture, blockedGet), true);
+      const error = await rejectsKind(second.view.getForUpdate("a"), "deadlock");
       assert.ok(error instanceof DeadlockError);
       assert.equal(error.retry, "transaction");
       assert.equal(text(error.key), `${fixture.prefix}a`);
-      assert.equal(error.lockTs, one.txn.startTs);
+      assert.equal(error.lockTs, first.txn.startTs);
       assert.ok(error.deadlockKeyHash > 0n);
       const chain = error.waitChain.map(({ startTs, waitsForTs, key }) => [startTs, waitsForTs, text(key)]);
       assert.deepEqual(chain, [
-        [one.txn.startTs, two.txn.startTs, `${fixture.prefix}z`],
-        [two.txn.startTs, one.txn.startTs, `${fixture.prefix}a`],
+        [first.txn.startTs, second.txn.startTs, `${fixture.prefix}z`],
+        [second.txn.startTs, first.txn.startTs, `${fixture.prefix}a`],
       ]);
-      await two.txn.rollback();
-      assert.equal(text(await waiting), "1");
-      await one.txn.rollback();
+      await second.txn.rollback();
+      assert.equal(text(await blockedGet), "1");
+      await first.txn.rollback();
       assert.deepEqual(await lockedKeys(fixture), []);
     },
   );
@@ -212,19 +212,19 @@ export function txnLocksSuite(backend: Backend): void {
       await splitAt(fixture, "m");
       await write(fixture, { a: "0", z: "0" });
       let deadlocks = 0;
-      const taken = new Set<string>();
+      const heldKeys = new Set<string>();
       const add = (keys: readonly string[]): Promise<void> =>
         fixture.client.transaction(async (txn) => {
           const view = txn.sub(fixture.prefix);
           for (const key of keys) {
-            const found = await view.getForUpdate(key).catch((error) => {
+            const result = await view.getForUpdate(key).catch((error) => {
               if (error instanceof DeadlockError) deadlocks++;
               throw error;
             });
-            view.put(key, String(Number(text(found)) + 1));
+            view.put(key, String(Number(text(result)) + 1));
             // Wait until the other transaction holds its first key.
-            taken.add(key);
-            await until(() => taken.size === 2, "both keys are locked");
+            heldKeys.add(key);
+            await until(() => heldKeys.size === 2, "both keys are locked");
           }
         }, { mode: "pessimistic", maxAttempts: 100 });
       await Promise.all([
@@ -245,8 +245,8 @@ export function txnLocksSuite(backend: Backend): void {
     assert.equal(await view.getForUpdate("absent", { onlyIfExists: true }), undefined);
     assert.deepEqual(await lockedKeys(fixture), []);
     assert.equal(text(await view.getForUpdate("there", { onlyIfExists: true })), "1");
-    const many = await view.batchGetForUpdate(["other", "there"], { onlyIfExists: true });
-    assert.deepEqual(entriesOf(many), { there: "1" });
+    const values = await view.batchGetForUpdate(["other", "there"], { onlyIfExists: true });
+    assert.deepEqual(entriesOf(values), { there: "1" });
     assert.deepEqual(await lockedKeys(fixture), ["there"]);
     view.put("there", "2");
     view.put("absent", "2");
@@ -267,8 +267,8 @@ export function txnLocksSuite(backend: Backend): void {
       view.delete("y");
       assert.equal(await view.hasForUpdate("z"), true);
       assert.equal(await view.hasForUpdate("b"), false);
-      const found = await view.batchGetForUpdate(["z", "y", "b", "a"]);
-      assert.deepEqual(entriesOf(found), { z: "1", a: "own" });
+      const result = await view.batchGetForUpdate(["z", "y", "b", "a"]);
+      assert.deepEqual(entriesOf(result), { z: "1", a: "own" });
       assert.deepEqual(await lockedKeys(fixture), ["a", "b", "y", "z"]);
       await txn.commit();
       await untilUnlocked(fixture);
@@ -356,31 +356,36 @@ export function txnLocksSuite(backend: Backend): void {
     "write skew is possible with plain reads but not with locking reads",
     {},
     async (fixture) => {
-      const leave = async (mode: "optimistic" | "pessimistic", locks: boolean): Promise<number> => {
+      const runOnCallScenario = async (
+        mode: "optimistic" | "pessimistic",
+        locks: boolean,
+      ): Promise<number> => {
         await write(fixture, { ann: "on", bob: "on" });
-        const both = [await fixture.client.begin({ mode }), await fixture.client.begin({ mode })];
+        const txns = [await fixture.client.begin({ mode }), await fixture.client.begin({ mode })];
         let readers = 0;
-        const ends = await Promise.allSettled(both.map(async (txn, index) => {
+        const results = await Promise.allSettled(txns.map(async (txn, index) => {
           const view = txn.sub(fixture.prefix);
-          const found = locks
+          const result = locks
             ? await view.batchGetForUpdate(["ann", "bob"])
             : await view.batchGet(["ann", "bob"]);
-          const count = [...found.values()].filter((value) => text(value) === "on").length;
+          const count = [...result.values()].filter((value) => text(value) === "on").length;
           if (count === 2) view.put(index === 0 ? "ann" : "bob", "off");
           readers++;
           // With pessimistic locks, the second transaction reads only after the first has finished.
           if (!locks || mode === "optimistic") await until(() => readers === 2, "both have read");
           await txn.commit();
         }));
-        for (const end of ends) {
-          if (end.status === "rejected") await rejectsKind(Promise.reject(end.reason), "write-conflict");
+        for (const outcome of results) {
+          if (outcome.status === "rejected") {
+            await rejectsKind(Promise.reject(outcome.reason), "write-conflict");
+          }
         }
         return Object.values(await scanAll(fixture)).filter((value) => value === "on").length;
       };
-      assert.equal(await leave("optimistic", false), 0);
-      assert.equal(await leave("optimistic", true), 1);
-      assert.equal(await leave("pessimistic", false), 0);
-      assert.equal(await leave("pessimistic", true), 1);
+      assert.equal(await runOnCallScenario("optimistic", false), 0);
+      assert.equal(await runOnCallScenario("optimistic", true), 1);
+      assert.equal(await runOnCallScenario("pessimistic", false), 0);
+      assert.equal(await runOnCallScenario("pessimistic", true), 1);
       await untilUnlocked(fixture);
     },
   );
@@ -399,13 +404,13 @@ export function txnLocksSuite(backend: Backend): void {
       }));
       const writer = await lockingTxn(fixture);
       await rejectsKind(writer.view.lock(["a"], { waitMs: 0 }), "lock-wait-timeout");
-      const getting = writer.view.getForUpdate("a");
-      assert.equal(await isPending(fixture, getting), true);
+      const getPromise = writer.view.getForUpdate("a");
+      assert.equal(await isPending(fixture, getPromise), true);
       await holders[0]?.txn.rollback();
-      assert.equal(await isPending(fixture, getting), true);
+      assert.equal(await isPending(fixture, getPromise), true);
       holders[1]?.view.put("y", "1");
       await holders[1]?.txn.commit();
-      assert.equal(text(await getting), "1");
+      assert.equal(text(await getPromise), "1");
       await writer.txn.rollback();
       await untilUnlocked(fixture);
       assert.deepEqual(await scanAll(fixture), { a: "1", y: "1" });
@@ -469,13 +474,13 @@ export function txnLocksSuite(backend: Backend): void {
       const { txn, view } = await lockingTxn(fixture);
       view.put("a", "1");
       const reason = new Error("no");
-      const failing = view.statement(async () => {
+      const failedCall = view.statement(async () => {
         view.put("a", "2");
         view.put("b", "2");
         await view.lock(["b"]);
         throw reason;
       });
-      await assert.rejects(failing, (error) => error === reason);
+      await assert.rejects(failedCall, (error) => error === reason);
       assert.deepEqual(await lockedKeys(fixture), ["b"]);
       await txn.commit();
       assert.deepEqual(await scanAll(fixture), { a: "1" });

@@ -28,7 +28,7 @@ export function txnOptionsSuite(backend: Backend): void {
     "[TXN-038] [TXN-153] [TXN-155] priority, tags and other context options do not change results",
     {},
     async (fixture) => {
-      const common = {
+      const sharedOptions = {
         resourceGroupTag: new Uint8Array([1, 2]),
         requestSource: "contract",
       };
@@ -38,9 +38,16 @@ export function txnOptionsSuite(backend: Backend): void {
             const view = txn.sub(fixture.prefix);
             await view.lock(["locked"]);
             view.put("a", `${priority} ${mode}`);
-          }, { ...common, mode, priority, onFullDisk: "write-almost-full", txnSource: 1n, syncLog: true });
+          }, {
+            ...sharedOptions,
+            mode,
+            priority,
+            onFullDisk: "write-almost-full",
+            txnSource: 1n,
+            syncLog: true,
+          });
           const snapshot = await fixture.client.snapshot({
-            ...common,
+            ...sharedOptions,
             priority,
             fillCache: false,
             taskId: 7n,
@@ -61,18 +68,18 @@ export function txnOptionsSuite(backend: Backend): void {
     async (fixture) => {
       await splitAt(fixture, "m");
       for (const [commit, keys] of [["1pc", ["a"]], ["async", ["a", "z"]], ["2pc", ["a", "z"]]] as const) {
-        const present = await fixture.client.pd.timestamp();
-        const untilTs = timestampOf(BigInt(physicalMsOf(present)) + 200n, 0n);
+        const nowTs = await fixture.client.pd.timestamp();
+        const untilTs = timestampOf(BigInt(physicalMsOf(nowTs)) + 200n, 0n);
         const txn = await fixture.client.begin({ commit, commitWait: { untilTs } });
         for (const key of keys) txn.sub(fixture.prefix).put(key, commit);
         const { commitTs, path } = await txn.commit();
         assert.equal(path, commit);
         assert.ok(commitTs !== undefined && commitTs > untilTs);
-        const ahead = timestampOf(BigInt(physicalMsOf(commitTs)) + 60_000n, 0n);
-        const late = await fixture.client.begin({ commit, commitWait: { untilTs: ahead } });
-        for (const key of keys) late.sub(fixture.prefix).put(key, "late");
-        await rejectsKind(late.commit(), "timeout");
-        assert.equal(late.state, "rolled-back");
+        const futureTs = timestampOf(BigInt(physicalMsOf(commitTs)) + 60_000n, 0n);
+        const lateTxn = await fixture.client.begin({ commit, commitWait: { untilTs: futureTs } });
+        for (const key of keys) lateTxn.sub(fixture.prefix).put(key, "late");
+        await rejectsKind(lateTxn.commit(), "timeout");
+        assert.equal(lateTxn.state, "rolled-back");
       }
       await resolveAllLocks(fixture);
       assert.deepEqual(await scanAll(fixture), { a: "2pc", z: "2pc" });
@@ -116,17 +123,17 @@ export function txnOptionsSuite(backend: Backend): void {
         },
       ];
       for (const options of cases) {
-        const checked: Timestamp[] = [];
+        const checkedTimestamps: Timestamp[] = [];
         const txn = await fixture.client.begin({
           ...options,
           ...("acceptsCommitTs" in options
-            ? { acceptsCommitTs: (ts: Timestamp) => checked.push(ts) > 1 }
+            ? { acceptsCommitTs: (ts: Timestamp) => checkedTimestamps.push(ts) > 1 }
             : options),
         });
         for (const key of ["a", "z"]) txn.sub(fixture.prefix).put(key, "2");
         if ("acceptsCommitTs" in options) {
           await rejectsKind(txn.commit(), "txn-aborted");
-          assert.ok(checked.length === 1 && checked.every((ts) => ts > txn.startTs));
+          assert.ok(checkedTimestamps.length === 1 && checkedTimestamps.every((ts) => ts > txn.startTs));
         } else {
           await assert.rejects(txn.commit(), (error) => error === reason);
         }
@@ -217,10 +224,10 @@ export function txnOptionsSuite(backend: Backend): void {
       await fixture.client.transaction(async (txn) => {
         modes.push(txn.mode);
         const view = txn.sub(fixture.prefix);
-        const found = text(await view.getForUpdate("n"));
-        const isBeaten = txn.mode === "optimistic" && modes.length < 6;
-        if (isBeaten) await write(fixture, { n: String(modes.length) });
-        view.put("n", `${found}!`);
+        const value = text(await view.getForUpdate("n"));
+        const shouldConflict = txn.mode === "optimistic" && modes.length < 6;
+        if (shouldConflict) await write(fixture, { n: String(modes.length) });
+        view.put("n", `${value}!`);
       }, options);
       assert.deepEqual(modes, expected);
       assert.deepEqual(await scanAll(fixture), { n: `${expected.length - 1}!` });
@@ -237,7 +244,7 @@ export function txnOptionsSuite(backend: Backend): void {
       async (fixture) => {
         await write(fixture, { n: "0" });
         const clients = [fixture.client, await fixture.connect(), await fixture.connect()];
-        const ends = clients.map(async (client) => {
+        const writers = clients.map(async (client) => {
           for (let round = 0; round < 5; round++) {
             await client.transaction((txn) => addOne(txn.sub(fixture.prefix), "n"), {
               mode: "pessimistic",
@@ -246,7 +253,7 @@ export function txnOptionsSuite(backend: Backend): void {
             });
           }
         });
-        await Promise.all(ends);
+        await Promise.all(writers);
         assert.deepEqual(await scanAll(fixture), { n: "15" });
         await untilUnlocked(fixture);
       },
@@ -259,22 +266,22 @@ export function txnOptionsSuite(backend: Backend): void {
     {},
     async (fixture) => {
       await write(fixture, { a: "1" });
-      const forgotten = fixture.client.transaction((txn) => {
+      const missingAwait = fixture.client.transaction((txn) => {
         const view = txn.sub(fixture.prefix);
         view.put("a", "2");
         view.get("b").catch(() => {});
       });
-      await rejectsKind(forgotten, "misuse");
-      let kept: Transaction | undefined;
-      const endless = fixture.client.transaction(async (txn) => {
-        kept = txn;
+      await rejectsKind(missingAwait, "misuse");
+      let leakedTxn: Transaction | undefined;
+      const hangingTxn = fixture.client.transaction(async (txn) => {
+        leakedTxn = txn;
         await txn.sub(fixture.prefix).lock(["a"]);
         await new Promise(() => {});
       }, { mode: "pessimistic", timeoutMs: 200 });
-      await rejectsKind(endless, "timeout");
+      await rejectsKind(hangingTxn, "timeout");
       await untilUnlocked(fixture);
-      assert.ok(kept !== undefined);
-      await rejectsKind(kept.get("a"), "misuse");
+      assert.ok(leakedTxn !== undefined);
+      await rejectsKind(leakedTxn.get("a"), "misuse");
       assert.deepEqual(await scanAll(fixture), { a: "1" });
       assert.equal(text(await (await snapshotNow(fixture)).get("a")), "1");
     },

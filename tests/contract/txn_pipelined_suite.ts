@@ -23,7 +23,7 @@ import { rejectsKind } from "../helpers/error_kind.ts";
 const FLUSH_ALWAYS = { pipelined: { flushBytes: 1 } } as const;
 
 /** Runs `work` and waits until its writes are flushed. */
-async function flushed(txn: Transaction, work: () => void): Promise<void> {
+async function writeAndFlush(txn: Transaction, work: () => void): Promise<void> {
   work();
   await txn.ready();
   await until(() => txn.memoryBytes === 0, "the writes are flushed");
@@ -39,25 +39,25 @@ export function txnPipelinedSuite(backend: Backend): void {
       await write(fixture, { a: "old", h: "old", m: "old", z: "old" });
       const txn = await fixture.client.begin(FLUSH_ALWAYS);
       const view = txn.sub(fixture.prefix);
-      await flushed(txn, () => {
+      await writeAndFlush(txn, () => {
         view.put("a", "new");
         view.delete("h");
         view.put("z", "new");
       });
-      await flushed(txn, () => {
+      await writeAndFlush(txn, () => {
         view.put("b", "x".repeat(2_000));
         view.delete("z");
       });
-      await flushed(txn, () => view.put("z", "newest"));
-      const seen = { a: "new", b: "x".repeat(2_000), m: "old", z: "newest" };
-      assert.deepEqual(entriesOf(await view.scan({}).toArray()), seen);
-      assert.deepEqual(entriesOf(await view.scan({}, { batchSize: 1 }).toArray()), seen);
-      assert.deepEqual(entriesOf(await view.batchGet(["a", "b", "h", "m", "nowhere", "z"])), seen);
+      await writeAndFlush(txn, () => view.put("z", "newest"));
+      const expected = { a: "new", b: "x".repeat(2_000), m: "old", z: "newest" };
+      assert.deepEqual(entriesOf(await view.scan({}).toArray()), expected);
+      assert.deepEqual(entriesOf(await view.scan({}, { batchSize: 1 }).toArray()), expected);
+      assert.deepEqual(entriesOf(await view.batchGet(["a", "b", "h", "m", "nowhere", "z"])), expected);
       assert.deepEqual([text(await view.get("z")), await view.get("h")], ["newest", undefined]);
       assert.deepEqual(await lockedKeys(fixture), ["a", "b", "h", "z"]);
       const { commitTs, path } = await txn.commit();
       assert.ok(commitTs !== undefined && path === "2pc");
-      assert.deepEqual(await scanAll(fixture), seen);
+      assert.deepEqual(await scanAll(fixture), expected);
       await untilUnlocked(fixture);
     },
   );
@@ -70,8 +70,8 @@ export function txnPipelinedSuite(backend: Backend): void {
       await write(fixture, { a: "old", b: "old" });
       const txn = await fixture.client.begin(FLUSH_ALWAYS);
       const view = txn.sub(fixture.prefix);
-      await flushed(txn, () => view.delete("a"));
-      await flushed(txn, () => view.insert("a", "new"));
+      await writeAndFlush(txn, () => view.delete("a"));
+      await writeAndFlush(txn, () => view.insert("a", "new"));
       await txn.commit();
       assert.deepEqual(await scanAll(fixture), { a: "new", b: "old" });
 
@@ -80,7 +80,7 @@ export function txnPipelinedSuite(backend: Backend): void {
       await rejectsKind(second.commit(), "key-exists");
 
       const third = await fixture.client.begin(FLUSH_ALWAYS);
-      await flushed(third, () => third.sub(fixture.prefix).put("c", "mine"));
+      await writeAndFlush(third, () => third.sub(fixture.prefix).put("c", "mine"));
       await write(fixture, { b: "other" });
       third.sub(fixture.prefix).put("b", "mine");
       await rejectsKind(third.commit(), "write-conflict");
@@ -95,7 +95,7 @@ export function txnPipelinedSuite(backend: Backend): void {
     { needs: ["flushed-keys"] },
     async (fixture) => {
       const txn = await fixture.client.begin(FLUSH_ALWAYS);
-      await flushed(txn, () => txn.sub(fixture.prefix).put("a", "mine"));
+      await writeAndFlush(txn, () => txn.sub(fixture.prefix).put("a", "mine"));
       txn.sub(fixture.prefix).insert("a", "again");
       await rejectsKind(txn.commit(), "key-exists");
       await untilUnlocked(fixture);
@@ -111,7 +111,7 @@ export function txnPipelinedSuite(backend: Backend): void {
       await splitAt(fixture, "m");
       for (const keys of [["a"], ["m"], ["a", "m"]]) {
         const txn = await fixture.client.begin(FLUSH_ALWAYS);
-        await flushed(txn, () => keys.forEach((key) => txn.sub(fixture.prefix).put(key, "1")));
+        await writeAndFlush(txn, () => keys.forEach((key) => txn.sub(fixture.prefix).put(key, "1")));
         assert.deepEqual(await lockedKeys(fixture), keys);
         await txn.rollback();
         await untilUnlocked(fixture);
@@ -147,15 +147,19 @@ export function txnPipelinedSuite(backend: Backend): void {
       const entries = (value: string) => Object.fromEntries(["a", "b", "m", "z"].map((key) => [key, value]));
       await write(fixture, entries("old"));
       const before = [0, 1, 2, 3, 4, 5].map((count) => ({ KvFlush: count, KvCommit: 0 }));
-      for (const [at, last] of [...before, { KvCommit: 1, KvResolveLock: 0 }].entries()) {
-        await crash(fixture, { before: last }, (client) =>
+      for (const [index, crashPoint] of [...before, { KvCommit: 1, KvResolveLock: 0 }].entries()) {
+        await crash(fixture, { before: crashPoint }, (client) =>
           client.transaction(async (txn) => {
-            for (const [key, value] of Object.entries(entries(`new${at}`))) {
+            for (const [key, value] of Object.entries(entries(`new${index}`))) {
               txn.sub(fixture.prefix).put(key, value);
               await txn.ready();
             }
           }, FLUSH_ALWAYS));
-        assert.deepEqual(await scanAll(fixture), entries(at === before.length ? `new${at}` : "old"), `${at}`);
+        assert.deepEqual(
+          await scanAll(fixture),
+          entries(index === before.length ? `new${index}` : "old"),
+          `${index}`,
+        );
         await resolveAllLocks(fixture);
       }
     },

@@ -14,7 +14,7 @@ const OLD = { a1: "3", a2: "3", m1: "3", m2: "3" };
 const NEW = { a1: "0", a2: "0", m1: "0", m2: "0" };
 
 /** Writes both versions into two regions, and returns a timestamp between them. */
-async function changed(fixture: Fixture): Promise<Timestamp> {
+async function writeTwoVersions(fixture: Fixture): Promise<Timestamp> {
   await splitAt(fixture, "m");
   await write(fixture, OLD);
   const { ts } = await fixture.client.snapshot();
@@ -23,7 +23,7 @@ async function changed(fixture: Fixture): Promise<Timestamp> {
 }
 
 /** Stops a flashback before it restores the first region, and returns its cursor. */
-async function interrupted({ client, prefix }: Fixture, to: Timestamp): Promise<string> {
+async function interruptFlashback({ client, prefix }: Fixture, to: Timestamp): Promise<string> {
   const error = await client.ranges.flashback({ prefix }, {
     to,
     onProgress: ({ step }) => assert.equal(step, "close"),
@@ -39,7 +39,7 @@ async function barriersOf({ pd }: Client): Promise<string[]> {
 }
 
 /** Runs `work` with a client that kills the leader store of "m1" before its first `method` request. */
-async function killingAt(
+async function withStoreKilledAt(
   fixture: Fixture,
   method: string,
   work: (client: Client) => Promise<void>,
@@ -75,32 +75,37 @@ export function txnRangesSuite(backend: Backend): void {
 const needs = ["split", "change-feed"] as const;
 
 function flashbackTests(backend: Backend): void {
-  contract(backend, "ranges: reopen() removes the locks and the GC barrier", { needs }, async (whole) => {
-    // The flashback lock's primary key has 0xff after the first 8 bytes, so it falls into a later region.
-    const fixture = { ...whole, prefix: `fb/order/${whole.prefix}` };
-    const range = { prefix: "fb/" };
-    const { client } = fixture;
-    const to = await changed(fixture);
-    const onProgress = ({ step }: { step: string }): void => assert.equal(step, "close");
-    await assert.rejects(client.ranges.flashback(range, { to, onProgress }), UnfinishedFlashbackError);
-    assert.equal((await barriersOf(client)).length, 1);
-    let requests = 0;
-    const other = await fixture.connect({
-      interceptors: [(call, next) => {
-        if (call.method === "KvFlashbackToVersion") assert.ok(++requests < 200, "reopen() spins");
-        return next(call);
-      }],
-    });
-    assert.ok((await other.ranges.reopen(range, { concurrency: 1 })).regions >= 2);
-    assert.deepEqual(await lockedKeys(fixture), []);
-    assert.deepEqual(await scanAll(fixture), NEW);
-    assert.deepEqual(await barriersOf(client), []);
-  });
+  contract(
+    backend,
+    "ranges: reopen() removes the locks and the GC barrier",
+    { needs },
+    async (baseFixture) => {
+      // The flashback lock's primary key has 0xff after the first 8 bytes, so it falls into a later region.
+      const fixture = { ...baseFixture, prefix: `fb/order/${baseFixture.prefix}` };
+      const range = { prefix: "fb/" };
+      const { client } = fixture;
+      const to = await writeTwoVersions(fixture);
+      const onProgress = ({ step }: { step: string }): void => assert.equal(step, "close");
+      await assert.rejects(client.ranges.flashback(range, { to, onProgress }), UnfinishedFlashbackError);
+      assert.equal((await barriersOf(client)).length, 1);
+      let requests = 0;
+      const other = await fixture.connect({
+        interceptors: [(call, next) => {
+          if (call.method === "KvFlashbackToVersion") assert.ok(++requests < 200, "reopen() spins");
+          return next(call);
+        }],
+      });
+      assert.ok((await other.ranges.reopen(range, { concurrency: 1 })).regions >= 2);
+      assert.deepEqual(await lockedKeys(fixture), []);
+      assert.deepEqual(await scanAll(fixture), NEW);
+      assert.deepEqual(await barriersOf(client), []);
+    },
+  );
 
   contract(backend, "ranges: a flashback cannot resume after reopen()", { needs }, async (fixture) => {
     const { client, prefix } = fixture;
-    const to = await changed(fixture);
-    const cursor = await interrupted(fixture, to);
+    const to = await writeTwoVersions(fixture);
+    const cursor = await interruptFlashback(fixture, to);
     await client.ranges.reopen({ prefix });
     await assert.rejects(client.ranges.flashback({ prefix }, { to, cursor }), UnfinishedFlashbackError);
     assert.deepEqual(await scanAll(fixture), NEW);
@@ -115,10 +120,10 @@ function flashbackTests(backend: Backend): void {
     { needs },
     async (fixture) => {
       const { client, prefix } = fixture;
-      const to = await changed(fixture);
-      const cursor = await interrupted(fixture, to);
+      const to = await writeTwoVersions(fixture);
+      const cursor = await interruptFlashback(fixture, to);
       let isOpen = false;
-      const crashing = await fixture.connect({
+      const crashingClient = await fixture.connect({
         interceptors: [async (call, next) => {
           if (isOpen) throw new Error("crashed");
           const reply = await next(call);
@@ -126,10 +131,10 @@ function flashbackTests(backend: Backend): void {
           return reply;
         }],
       });
-      await assert.rejects(crashing.ranges.reopen({ prefix }, { concurrency: 1 }), /crashed/);
+      await assert.rejects(crashingClient.ranges.reopen({ prefix }, { concurrency: 1 }), /crashed/);
       await client.transaction((txn) => txn.put(`${prefix}a2`, "later"), { commit: "2pc" });
-      const resumed = client.ranges.flashback({ prefix }, { to, cursor, concurrency: 1 });
-      await assert.rejects(resumed, /not closed by this flashback/);
+      const resumePromise = client.ranges.flashback({ prefix }, { to, cursor, concurrency: 1 });
+      await assert.rejects(resumePromise, /not closed by this flashback/);
       await client.ranges.reopen({ prefix });
       assert.deepEqual(await scanAll(fixture), { ...NEW, a2: "later" });
     },
@@ -139,10 +144,10 @@ function flashbackTests(backend: Backend): void {
     needs,
   }, async (fixture) => {
     const { client, prefix } = fixture;
-    const to = await changed(fixture);
-    const old = await interrupted(fixture, to);
+    const to = await writeTwoVersions(fixture);
+    const old = await interruptFlashback(fixture, to);
     await client.ranges.reopen({ prefix });
-    const cursor = await interrupted(fixture, to);
+    const cursor = await interruptFlashback(fixture, to);
     await assert.rejects(client.ranges.flashback({ prefix }, { to, cursor: old }), UnfinishedFlashbackError);
     // The second call is a no-op, because every region is already restored.
     for (let i = 0; i < 2; i++) await client.ranges.flashback({ prefix }, { to, cursor });
@@ -164,9 +169,9 @@ function flashbackTests(backend: Backend): void {
       const range = { start: `${prefix}a2`, end: `${prefix}m2` };
       const { beforeTs } = await client.ranges.flashback(range, { to });
       assert.deepEqual(await scanAll(fixture), { ...NEW, a2: "3", m1: "3" });
-      const at = async (ts: bigint) =>
+      const readAt = async (ts: bigint) =>
         text(await (await client.snapshot({ ts: ts as Timestamp })).get(range.start));
-      assert.deepEqual([await at(beforeTs), await at(beforeTs + 1n)], ["0", "3"]);
+      assert.deepEqual([await readAt(beforeTs), await readAt(beforeTs + 1n)], ["0", "3"]);
     },
   );
 }
@@ -194,12 +199,12 @@ function splitTests(backend: Backend): void {
     async (fixture) => {
       await write(fixture, { ada: "1" });
       const { target, options } = fixture.cluster;
-      const { pd: addresses, ...reach } = typeof target === "object" && "connectOptions" in target
+      const { pd: addresses, ...networkOptions } = typeof target === "object" && "connectOptions" in target
         ? target.connectOptions()
         : { pd: target, transport: options.transport };
       // `connectOptions()` carries the data mode under its deprecated name, so clear both.
       const unknownMode = { dataMode: undefined, mode: undefined };
-      await using client = await connect(addresses, { ...options, ...reach, ...unknownMode });
+      await using client = await connect(addresses, { ...options, ...networkOptions, ...unknownMode });
       const { pd } = client;
       const key = `${fixture.prefix}m`;
       const range = { prefix: key };
@@ -209,8 +214,11 @@ function splitTests(backend: Backend): void {
         pd.placement.set({ group: "g", id: "guess", range, role: "learner", count: 1 }),
         "misuse",
       );
-      await using alone = await Pd.connect(addresses, { transport: reach.transport, tls: options.tls });
-      await rejectsKind(alone.splitRegions([key]), "misuse");
+      await using standalonePd = await Pd.connect(addresses, {
+        transport: networkOptions.transport,
+        tls: options.tls,
+      });
+      await rejectsKind(standalonePd.splitRegions([key]), "misuse");
       assert.deepEqual(await scanAll({ ...fixture, client }), { ada: "1" });
       // This `pd` handle was created before the client detected the data mode.
       await rejectsKind(pd.splitRegions([key]), "misuse");
@@ -226,7 +234,7 @@ function splitTests(backend: Backend): void {
     { needs: [...needs, "gc"] },
     async (fixture) => {
       const { client, prefix } = fixture;
-      const to = await changed(fixture);
+      const to = await writeTwoVersions(fixture);
       const path = "/pd/api/v1/config";
       const { replication } = await client.pd.http("GET", path) as {
         replication: { "max-replicas": number };
@@ -248,20 +256,20 @@ function failoverTests(backend: Backend): void {
   const options = { needs: [...needs, "stores", "gc"] } as const;
 
   contract(backend, "failover: flashback finishes while a store is killed", options, async (fixture) => {
-    const to = await changed(fixture);
-    await killingAt(fixture, "KvFlashbackToVersion", async (client) => {
+    const to = await writeTwoVersions(fixture);
+    await withStoreKilledAt(fixture, "KvFlashbackToVersion", async (client) => {
       await client.ranges.flashback({ prefix: fixture.prefix }, { to });
       assert.deepEqual(await scanAll({ ...fixture, client }), OLD);
     });
   });
 
   contract(backend, "failover: gc() resolves locks while a store is killed", options, async (fixture) => {
-    await changed(fixture);
+    await writeTwoVersions(fixture);
     const old = await fixture.client.begin({ mode: "pessimistic" });
     await old.sub(fixture.prefix).lock(["a1", "m1"]);
-    await killingAt(fixture, "KvScanLock", async (client) => {
-      const wanted = await client.pd.timestamp();
-      assert.equal((await client.gc(wanted, { waitMs: 0 })).safePoint, wanted);
+    await withStoreKilledAt(fixture, "KvScanLock", async (client) => {
+      const targetTs = await client.pd.timestamp();
+      assert.equal((await client.gc(targetTs, { waitMs: 0 })).safePoint, targetTs);
       assert.deepEqual(await lockedKeys({ ...fixture, client }), []);
       assert.deepEqual(await scanAll({ ...fixture, client }), NEW);
     });
@@ -273,18 +281,18 @@ function failoverTests(backend: Backend): void {
     "failover: a pipelined transaction commits while a store is killed",
     options,
     async (fixture) => {
-      await changed(fixture);
-      await killingAt(fixture, "KvGet", async (client) => {
+      await writeTwoVersions(fixture);
+      await withStoreKilledAt(fixture, "KvGet", async (client) => {
         const txn = await client.begin({ pipelined: { flushBytes: 1 } });
         const view = txn.sub(fixture.prefix);
         view.put("a1", "3");
         view.put("m1", "3");
         await txn.ready();
         await until(() => txn.memoryBytes === 0, "the writes are flushed", 30_000);
-        const reading = (await client.snapshot()).get(`${fixture.prefix}z`);
+        const readPromise = (await client.snapshot()).get(`${fixture.prefix}z`);
         view.put("a2", "3");
         view.put("m2", "3");
-        await Promise.all([reading, txn.commit()]);
+        await Promise.all([readPromise, txn.commit()]);
         assert.deepEqual(await scanAll({ ...fixture, client }), OLD);
       });
     },

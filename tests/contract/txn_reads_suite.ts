@@ -35,13 +35,13 @@ export function txnReadsSuite(backend: Backend): void {
       }
       await splitAt(fixture, "m");
       const snapshot = await snapshotNow(fixture);
-      const one = await snapshot.getVersioned("m");
-      assert.deepEqual([text(one?.value), one?.commitTs], ["m", commitTs.get("m")]);
+      const entry = await snapshot.getVersioned("m");
+      assert.deepEqual([text(entry?.value), entry?.commitTs], ["m", commitTs.get("m")]);
       assert.equal(await snapshot.getVersioned("x"), undefined);
-      const many = await snapshot.batchGetVersioned(["z", "x", "a"]);
-      assert.ok(many instanceof KeyMap || many.size === 2);
+      const entries = await snapshot.batchGetVersioned(["z", "x", "a"]);
+      assert.ok(entries instanceof KeyMap || entries.size === 2);
       assert.deepEqual(
-        Array.from(many, ([key, found]) => [text(key), text(found.value), found.commitTs]),
+        Array.from(entries, ([key, result]) => [text(key), text(result.value), result.commitTs]),
         [["z", "z", commitTs.get("z")], ["a", "a", commitTs.get("a")]],
       );
       // A cached value without a commitTs is fetched again.
@@ -116,15 +116,15 @@ export function txnReadsSuite(backend: Backend): void {
       await splitAt(fixture, "m");
       await write(fixture, { a: "1", z: "1" });
       const held: (() => void)[] = [];
-      const slow = await fixture.connect({
+      const slowClient = await fixture.connect({
         interceptors: [withLockTtl(60_000), async (call, next) => {
           if (call.method === "KvCommit") await new Promise<void>((resolve) => held.push(resolve));
           return await next(call);
         }],
       });
-      const txn = await slow.begin({ commit: "2pc" });
+      const txn = await slowClient.begin({ commit: "2pc" });
       for (const key of ["a", "z"]) txn.sub(fixture.prefix).put(key, "2");
-      const committing = txn.commit();
+      const commitPromise = txn.commit();
       await until(() => held.length > 0, "the commit is sent");
       const snapshot = await snapshotNow(fixture);
       assert.equal(text(await snapshot.get("a")), "1");
@@ -132,7 +132,7 @@ export function txnReadsSuite(backend: Backend): void {
       assert.deepEqual(entriesOf(await (await snapshotNow(fixture)).scan({}).toArray()), { a: "1", z: "1" });
       assert.deepEqual(await lockedKeys(fixture), ["a", "z"], "the readers have waited for the lock");
       const release = setInterval(() => held.splice(0).forEach((resolve) => resolve()), 5);
-      const { commitTs } = await committing;
+      const { commitTs } = await commitPromise;
       assert.ok(commitTs !== undefined && commitTs > snapshot.ts, "commitTs precedes a reader's timestamp");
       await untilUnlocked(fixture);
       clearInterval(release);
@@ -179,9 +179,9 @@ export function txnReadsSuite(backend: Backend): void {
       });
       const details = new ReadDetails();
       const snapshot = (await client.snapshot({ details })).sub(fixture.prefix);
-      const found = await snapshot.batchGet([...names.toReversed(), "absent", "k00"]);
+      const result = await snapshot.batchGet([...names.toReversed(), "absent", "k00"]);
       assert.deepEqual(
-        Array.from(found, ([key, value]) => [text(key), text(value)]),
+        Array.from(result, ([key, value]) => [text(key), text(value)]),
         names.toReversed().map((name) => [name, name.repeat(30_000)]),
       );
       assert.ok(sent > 4);
@@ -200,16 +200,16 @@ export function txnReadsSuite(backend: Backend): void {
       const other = { ...fixture, client: await fixture.connect({ keyspace: "elsewhere" }) };
       await write(fixture, { a: "1", b: "1" });
       await write(other, { a: "other" });
-      const mine = await fixture.client.begin();
-      const theirs = await other.client.begin({ mode: "pessimistic" });
-      await theirs.sub(fixture.prefix).lock(["a"]);
-      mine.sub(fixture.prefix).put("a", "2");
-      theirs.sub(fixture.prefix).put("a", "theirs");
-      await Promise.all([mine.commit(), theirs.commit()]);
+      const defaultTxn = await fixture.client.begin();
+      const otherTxn = await other.client.begin({ mode: "pessimistic" });
+      await otherTxn.sub(fixture.prefix).lock(["a"]);
+      defaultTxn.sub(fixture.prefix).put("a", "2");
+      otherTxn.sub(fixture.prefix).put("a", "theirs");
+      await Promise.all([defaultTxn.commit(), otherTxn.commit()]);
       assert.deepEqual(await scanAll(fixture), { a: "2", b: "1" });
       assert.deepEqual(await scanAll(other), { a: "theirs" });
-      const back = await (await snapshotNow(other)).scanKeys({}, { reverse: true }).toArray();
-      assert.deepEqual(back.map(text), ["a"]);
+      const reversedKeys = await (await snapshotNow(other)).scanKeys({}, { reverse: true }).toArray();
+      assert.deepEqual(reversedKeys.map(text), ["a"]);
     },
   );
 
@@ -284,22 +284,22 @@ export function txnGarbageSuite(backend: Backend): void {
       await write(fixture, { a: "1" });
       const history = await client.holdHistory();
       await write(fixture, { a: "2" });
-      const left = await client.begin({ mode: "pessimistic" });
-      await left.getForUpdate(`${fixture.prefix}b`);
-      const wanted = await client.pd.timestamp();
-      const held = await client.gc(wanted, { waitMs: 0 });
+      const abandonedTxn = await client.begin({ mode: "pessimistic" });
+      await abandonedTxn.getForUpdate(`${fixture.prefix}b`);
+      const targetTs = await client.pd.timestamp();
+      const held = await client.gc(targetTs, { waitMs: 0 });
       assert.equal(held.safePoint, history.ts);
       assert.ok(held.blocker?.includes(history.name), held.blocker);
-      const past = (await client.snapshot({ ts: history.ts })).sub(fixture.prefix);
-      assert.equal(text(await past.get("a")), "1");
+      const oldSnapshot = (await client.snapshot({ ts: history.ts })).sub(fixture.prefix);
+      assert.equal(text(await oldSnapshot.get("a")), "1");
       await history.release();
-      const { safePoint, locks } = await client.gc(wanted, { waitMs: 0 });
-      assert.equal(safePoint, wanted);
+      const { safePoint, locks } = await client.gc(targetTs, { waitMs: 0 });
+      assert.equal(safePoint, targetTs);
       assert.ok(locks > 0);
       for await (const lock of client.locks.scan({ prefix: fixture.prefix })) {
         assert.fail(`${lock.lockVersion} has a lock`);
       }
-      await left.rollback();
+      await abandonedTxn.rollback();
       await rejectsKind(client.holdHistory({ ts: history.ts }), "snapshot-too-old");
       assert.equal(text(await (await snapshotNow(fixture)).get("a")), "2");
     },

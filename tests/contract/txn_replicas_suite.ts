@@ -42,7 +42,7 @@ async function recordingClient(fixture: Fixture, options: ConnectOptions = {}): 
 }
 
 /** Reads the test's keys by get, batchGet and scan, and asserts that they agree. */
-async function seenBy(
+async function readAll(
   client: Client,
   prefix: string,
   options: SnapshotOptions,
@@ -80,8 +80,8 @@ export function txnReplicasSuite(backend: Backend): void {
       for (const [index, replicaRead] of REPLICA_READS.entries()) {
         const entries = { a: `${index}`, m: `${index}`, z: `${index}` };
         await write(fixture, entries);
-        const seen = await seenBy(fixture.client, fixture.prefix, { replicaRead });
-        assert.deepEqual(seen.entries, entries, replicaRead);
+        const result = await readAll(fixture.client, fixture.prefix, { replicaRead });
+        assert.deepEqual(result.entries, entries, replicaRead);
       }
     },
   );
@@ -93,10 +93,10 @@ export function txnReplicasSuite(backend: Backend): void {
     async (fixture) => {
       await write(fixture, { a: "1" });
       const { client, takeStores } = await recordingClient(fixture);
-      await seenBy(client, fixture.prefix, {});
+      await readAll(client, fixture.prefix, {});
       const leader = await leaderOf({ client, prefix: fixture.prefix });
       takeStores();
-      await seenBy(client, fixture.prefix, { replicaRead: "follower" });
+      await readAll(client, fixture.prefix, { replicaRead: "follower" });
       const followers = takeStores();
       assert.ok(
         followers.length > 0 && followers.every((id) => id !== leader),
@@ -106,7 +106,7 @@ export function txnReplicasSuite(backend: Backend): void {
       assert.ok(follower !== undefined);
       for (const id of [leader, follower]) {
         if (id === undefined) continue;
-        await seenBy(client, fixture.prefix, { replicaRead: "mixed", matchStores: [id] });
+        await readAll(client, fixture.prefix, { replicaRead: "mixed", matchStores: [id] });
         assert.deepEqual(new Set(takeStores()), new Set([id]));
       }
     },
@@ -126,7 +126,7 @@ export function txnReplicasSuite(backend: Backend): void {
           if (mode === "pessimistic") assert.equal(text(await view.getForUpdate("b")), "1");
           assert.deepEqual(entriesOf(await view.scan({}).toArray()), { a: mode, b: "1" });
         }, { mode, replicaRead: "follower" });
-        const { entries } = await seenBy(fixture.client, fixture.prefix, { replicaRead: "follower" });
+        const { entries } = await readAll(fixture.client, fixture.prefix, { replicaRead: "follower" });
         assert.deepEqual(entries, { a: mode, b: "1" });
       }
     },
@@ -145,7 +145,7 @@ export function txnReplicasSuite(backend: Backend): void {
           view.put("b", "2");
         }, { commit: "2pc" });
       });
-      const { entries } = await seenBy(fixture.client, fixture.prefix, { replicaRead: "follower" });
+      const { entries } = await readAll(fixture.client, fixture.prefix, { replicaRead: "follower" });
       assert.deepEqual(entries, { a: "1", b: "1" });
       await resolveAllLocks(fixture);
     },
@@ -157,13 +157,13 @@ export function txnReplicasSuite(backend: Backend): void {
     {},
     async (fixture) => {
       await write(fixture, { a: "old", b: "old" });
-      const then = await fixture.client.pd.timestamp();
+      const staleTs = await fixture.client.pd.timestamp();
       await write(fixture, { a: "new", c: "new" });
-      await untilPast(fixture.client, then, 50);
+      await untilPast(fixture.client, staleTs, 50);
       for (const replicaRead of REPLICA_READS) {
         if (replicaRead === "closest") continue;
-        const { entries } = await seenBy(fixture.client, fixture.prefix, {
-          ts: then,
+        const { entries } = await readAll(fixture.client, fixture.prefix, {
+          ts: staleTs,
           staleRead: true,
           replicaRead,
         });
@@ -180,14 +180,14 @@ export function txnReplicasSuite(backend: Backend): void {
       await write(fixture, { a: "1" });
       const before = await fixture.client.pd.timestamp();
       await untilPast(fixture.client, before, 300);
-      const past = await seenBy(fixture.client, fixture.prefix, { staleMs: 200 });
+      const staleResult = await readAll(fixture.client, fixture.prefix, { staleMs: 200 });
       const after = await fixture.client.pd.timestamp();
       // PD advances its physical time in steps of 50 ms.
-      assert.ok(physicalMsOf(after) - physicalMsOf(past.ts) >= 100);
+      assert.ok(physicalMsOf(after) - physicalMsOf(staleResult.ts) >= 100);
       await write(fixture, { a: "2" });
-      const again = await seenBy(fixture.client, fixture.prefix, { ts: past.ts });
-      assert.deepEqual(again.entries, past.entries);
-      assert.deepEqual(past.entries, past.ts > before ? { a: "1" } : again.entries);
+      const repeatedResult = await readAll(fixture.client, fixture.prefix, { ts: staleResult.ts });
+      assert.deepEqual(repeatedResult.entries, staleResult.entries);
+      assert.deepEqual(staleResult.entries, staleResult.ts > before ? { a: "1" } : repeatedResult.entries);
     },
   );
 
@@ -199,13 +199,16 @@ export function txnReplicasSuite(backend: Backend): void {
       await write(fixture, { a: "1" });
       for (const maxStaleMs of [60_000, 100]) {
         const first = await fixture.client.pd.timestamp();
-        const past = await seenBy(fixture.client, fixture.prefix, { maxStaleMs });
+        const staleResult = await readAll(fixture.client, fixture.prefix, { maxStaleMs });
         const last = await fixture.client.pd.timestamp();
         // The lower bound comes from the client's clock, which may be read slightly later than PD's.
-        assert.ok(physicalMsOf(past.ts) >= physicalMsOf(first) - maxStaleMs - 1_000, `${past.ts}`);
-        assert.ok(past.ts <= last);
-        const again = await seenBy(fixture.client, fixture.prefix, { ts: past.ts });
-        assert.deepEqual(again.entries, past.entries);
+        assert.ok(
+          physicalMsOf(staleResult.ts) >= physicalMsOf(first) - maxStaleMs - 1_000,
+          `${staleResult.ts}`,
+        );
+        assert.ok(staleResult.ts <= last);
+        const repeatedResult = await readAll(fixture.client, fixture.prefix, { ts: staleResult.ts });
+        assert.deepEqual(repeatedResult.entries, staleResult.entries);
       }
     },
   );
@@ -219,9 +222,9 @@ export function txnReplicasSuite(backend: Backend): void {
       await crash(fixture, { before: { KvCommit: 0 } }, async (client) => {
         await client.transaction((txn) => txn.sub(fixture.prefix).put("a", "2"), { commit: "2pc" });
       });
-      const then = await fixture.client.pd.timestamp();
-      await untilPast(fixture.client, then, 50);
-      const { entries } = await seenBy(fixture.client, fixture.prefix, { ts: then, staleRead: true });
+      const staleTs = await fixture.client.pd.timestamp();
+      await untilPast(fixture.client, staleTs, 50);
+      const { entries } = await readAll(fixture.client, fixture.prefix, { ts: staleTs, staleRead: true });
       assert.deepEqual(entries, { a: "1" });
     },
   );
@@ -232,13 +235,13 @@ export function txnReplicasSuite(backend: Backend): void {
     { needs: ["followers", "split", "leaders"] },
     async (fixture) => {
       await write(fixture, { a: "1", z: "1" });
-      const then = await fixture.client.pd.timestamp();
-      await untilPast(fixture.client, then, 50);
+      const staleTs = await fixture.client.pd.timestamp();
+      await untilPast(fixture.client, staleTs, 50);
       for (const key of ["g", "m"]) {
         await splitAt(fixture, key);
         await fixture.control.moveLeader(`${fixture.prefix}a`);
-        for (const options of [{ replicaRead: "follower" }, { ts: then, staleRead: true }] as const) {
-          const { entries } = await seenBy(fixture.client, fixture.prefix, options);
+        for (const options of [{ replicaRead: "follower" }, { ts: staleTs, staleRead: true }] as const) {
+          const { entries } = await readAll(fixture.client, fixture.prefix, options);
           assert.deepEqual(entries, { a: "1", z: "1" });
         }
       }

@@ -304,7 +304,9 @@ export function txnSerializableSuite(backend: Backend): void {
           let runs = 0;
           await txn.statement(async () => {
             await txn.get("z");
-            for (let left = ++runs === 1 ? first : final; left > 0; left--) await read(txn);
+            for (let remainingReads = ++runs === 1 ? first : final; remainingReads > 0; remainingReads--) {
+              await read(txn);
+            }
             txn.put("z", "1");
             if (runs > 1) return;
             await fixture.client.transaction((other) => {

@@ -32,9 +32,12 @@ export function txnSettingsSuite(backend: Backend): void {
       const entries = Object.fromEntries(namesOf(40).map((key) => [key, key.repeat(300)]));
       const rows = [[undefined, 3, "async"], [64 * 1024, 1, "1pc"], [1, 40, "async"]] as const;
       for (const [commitBatchBytes, prewrites, path] of rows) {
-        const { client, sent } = await recording(fixture, { commitBatchBytes, asyncCommitWindowMs: 60_000 });
+        const { client, requestsOf } = await recordingClient(fixture, {
+          commitBatchBytes,
+          asyncCommitWindowMs: 60_000,
+        });
         const result = await commit({ ...fixture, client }, entries);
-        assert.deepEqual([sent("KvPrewrite").length, result.path], [prewrites, path]);
+        assert.deepEqual([requestsOf("KvPrewrite").length, result.path], [prewrites, path]);
         assert.deepEqual(await scanAll(fixture), entries);
       }
     },
@@ -86,9 +89,9 @@ export function txnSettingsSuite(backend: Backend): void {
   );
 
   contract(backend, "[CFG-037] commitBatchBytes sets the size of lock requests", {}, async (fixture) => {
-    const { client, sent } = await recording(fixture, { commitBatchBytes: 1 });
+    const { client, requestsOf } = await recordingClient(fixture, { commitBatchBytes: 1 });
     await client.transaction((txn) => txn.sub(fixture.prefix).lock(["a", "b", "c"]), { mode: "pessimistic" });
-    assert.equal(sent("KvPessimisticLock").length, 3);
+    assert.equal(requestsOf("KvPessimisticLock").length, 3);
   });
 
   contract(
@@ -96,13 +99,14 @@ export function txnSettingsSuite(backend: Backend): void {
     "[CFG-037] with any commitBatchBytes, a commit request fits into a Raft entry",
     {},
     async (fixture) => {
-      const { client, sent } = await recording(fixture, {
+      const { client, requestsOf } = await recordingClient(fixture, {
         commitBatchBytes: 1024 * 1024,
         timeoutMs: 120_000,
       });
       const entries = Object.fromEntries(Array.from({ length: 5_200 }, (_, index) => [`${index}`, "v"]));
       await commit({ ...fixture, client }, entries, { commit: "2pc" });
-      const sizes = (): number[] => sent<{ keys: unknown[] }>("KvCommit").map(({ keys }) => keys.length);
+      const sizes = (): number[] =>
+        requestsOf<{ keys: unknown[] }>("KvCommit").map(({ keys }) => keys.length);
       await until(() => sizes().reduce((sum, size) => sum + size) >= 5_200, "all keys are committed");
       // Each write record can embed a short value of up to 255 bytes, so the Raft entry is larger than the
       // request.
@@ -156,9 +160,9 @@ export function txnSettingsSuite(backend: Backend): void {
     backend,
     "[CFG-016] at resolveLockLiteThreshold, ResolveLock covers the whole region",
     { needs: ["txn-size"] },
-    async (whole) => {
-      for (const [resolveLockLiteThreshold, left] of [[5, ["c", "d"]], [4, []]] as const) {
-        const fixture = { ...whole, prefix: `${whole.prefix}${resolveLockLiteThreshold}/` };
+    async (baseFixture) => {
+      for (const [resolveLockLiteThreshold, remainingLocks] of [[5, ["c", "d"]], [4, []]] as const) {
+        const fixture = { ...baseFixture, prefix: `${baseFixture.prefix}${resolveLockLiteThreshold}/` };
         const entries = { a: "1", b: "1", c: "1", d: "1" };
         await crash(
           fixture,
@@ -167,7 +171,7 @@ export function txnSettingsSuite(backend: Backend): void {
         );
         const client = await fixture.connect({ resolveLockLiteThreshold });
         await write({ ...fixture, client }, { b: "2" });
-        assert.deepEqual((await lockedKeys(fixture)).filter((key) => key !== "b"), left);
+        assert.deepEqual((await lockedKeys(fixture)).filter((key) => key !== "b"), remainingLocks);
         await resolveAllLocks(fixture);
       }
     },
@@ -175,10 +179,10 @@ export function txnSettingsSuite(backend: Backend): void {
 }
 
 /** Connects a client that records the requests that returned no region error. */
-async function recording(
+async function recordingClient(
   fixture: Fixture,
   options: ConnectOptions,
-): Promise<{ client: Client; sent: <T>(method: string) => T[] }> {
+): Promise<{ client: Client; requestsOf: <T>(method: string) => T[] }> {
   const calls: { method: string; request: unknown }[] = [];
   const client = await fixture.connect({
     ...options,
@@ -188,9 +192,9 @@ async function recording(
       return reply;
     }],
   });
-  const sent = <T>(method: string): T[] =>
+  const requestsOf = <T>(method: string): T[] =>
     calls.filter((call) => call.method === method).map(({ request }) => request as T);
-  return { client, sent };
+  return { client, requestsOf };
 }
 
 /** Waits until earlier commits have released their locks, then commits the entries. */

@@ -74,12 +74,12 @@ export function txnStatementsSuite(backend: Backend): void {
       const txn = await fixture.client.begin({ mode: "pessimistic" });
       const view = txn.sub(fixture.prefix);
       await view.lock(["kept"]);
-      const failing = txn.statement(async () => {
+      const failedStatement = txn.statement(async () => {
         view.put("b", "1");
         await view.lock(["c"]);
         view.insert("a", "2");
       }, CURRENT);
-      await assert.rejects(failing, (error) => error instanceof KeyExistsError);
+      await assert.rejects(failedStatement, (error) => error instanceof KeyExistsError);
       await until(
         async () => (await lockedKeys(fixture)).join() === "kept",
         "the statement's locks are released",

@@ -41,9 +41,9 @@ export function txnSuite(backend: Backend): void {
           for (const name of names) view.put(name, "small");
           view.put("l", large.subarray(0, 8 * 1024));
         }, { commit });
-        const found = await (await snapshotNow(fixture)).batchGet(["a", "l", "m", "z", ...names]);
-        assert.equal(found.size, 4 + names.length);
-        for (const key of ["a", "m", "z"]) assert.equal(found.get(key)?.length, large.length);
+        const results = await (await snapshotNow(fixture)).batchGet(["a", "l", "m", "z", ...names]);
+        assert.equal(results.size, 4 + names.length);
+        for (const key of ["a", "m", "z"]) assert.equal(results.get(key)?.length, large.length);
       },
     );
   }
@@ -111,8 +111,8 @@ export function txnSuite(backend: Backend): void {
           "new",
         ],
       );
-      const found = await view.batchGet(["f", "c", "b", "e", "x"]);
-      assert.deepEqual(entriesOf(found), { f: "new", b: "own", e: "5" });
+      const results = await view.batchGet(["f", "c", "b", "e", "x"]);
+      assert.deepEqual(entriesOf(results), { f: "new", b: "own", e: "5" });
       const scanned = [["a", "1"], ["b", "own"], ["d", "4"], ["e", "5"], ["f", "new"]];
       const pairs = async (options: { reverse?: boolean; limit?: number; batchSize?: number }) =>
         (await view.scan({}, options).toArray()).map(({ key, value }) => [text(key), text(value)]);
@@ -139,10 +139,10 @@ export function txnSuite(backend: Backend): void {
       await write(fixture, Object.fromEntries(names.map((name) => [name, `${name}!`])));
       await splitAt(fixture, "k050", "k100", "k101", "k150");
       const snapshot = await snapshotNow(fixture);
-      const wanted = ["k199", "k000", "none", "k100", "k050"];
-      const found = await snapshot.batchGet(wanted);
-      assert.deepEqual(Array.from(found.keys(), text), wanted.filter((name) => name !== "none"));
-      assert.deepEqual(entriesOf(found), {
+      const requestedKeys = ["k199", "k000", "none", "k100", "k050"];
+      const results = await snapshot.batchGet(requestedKeys);
+      assert.deepEqual(Array.from(results.keys(), text), requestedKeys.filter((name) => name !== "none"));
+      assert.deepEqual(entriesOf(results), {
         k199: "k199!",
         k000: "k000!",
         k100: "k100!",
@@ -152,19 +152,26 @@ export function txnSuite(backend: Backend): void {
       for (const batchSize of [undefined, 1, 7, 50, 1_000]) {
         const keys = (await snapshot.scanKeys({}, { batchSize }).toArray()).map(text);
         assert.deepEqual(keys, names, `pages of ${batchSize}`);
-        const back = await snapshot.scan({}, { batchSize, reverse: true }).toArray();
-        assert.deepEqual(entriesOf(back), Object.fromEntries(names.map((name) => [name, `${name}!`])));
-        assert.deepEqual(back.map(({ key }) => text(key)), names.toReversed(), `pages of ${batchSize}`);
+        const reversedEntries = await snapshot.scan({}, { batchSize, reverse: true }).toArray();
+        assert.deepEqual(
+          entriesOf(reversedEntries),
+          Object.fromEntries(names.map((name) => [name, `${name}!`])),
+        );
+        assert.deepEqual(
+          reversedEntries.map(({ key }) => text(key)),
+          names.toReversed(),
+          `pages of ${batchSize}`,
+        );
       }
-      const some = async (range: Parameters<typeof snapshot.scanKeys>[0], options = {}) =>
+      const scanKeys = async (range: Parameters<typeof snapshot.scanKeys>[0], options = {}) =>
         (await snapshot.scanKeys(range, options).toArray()).map(text);
-      assert.deepEqual(await some({ prefix: "k10" }), names.slice(100, 110));
-      assert.deepEqual(await some({ start: "k049", end: "k102" }), names.slice(49, 102));
-      assert.deepEqual(await some({ end: "k003" }, { reverse: true }), names.slice(0, 3).toReversed());
-      assert.deepEqual(await some({ start: "k098" }, { limit: 5, batchSize: 2 }), names.slice(98, 103));
-      assert.deepEqual(await some({ start: "k2" }), []);
+      assert.deepEqual(await scanKeys({ prefix: "k10" }), names.slice(100, 110));
+      assert.deepEqual(await scanKeys({ start: "k049", end: "k102" }), names.slice(49, 102));
+      assert.deepEqual(await scanKeys({ end: "k003" }, { reverse: true }), names.slice(0, 3).toReversed());
+      assert.deepEqual(await scanKeys({ start: "k098" }, { limit: 5, batchSize: 2 }), names.slice(98, 103));
+      assert.deepEqual(await scanKeys({ start: "k2" }), []);
       assert.deepEqual(
-        await some({ start: "b", end: "a" }).catch((error) => error instanceof RangeError),
+        await scanKeys({ start: "b", end: "a" }).catch((error) => error instanceof RangeError),
         true,
       );
     },
@@ -176,15 +183,15 @@ export function txnSuite(backend: Backend): void {
     await using reader = await fixture.client.begin();
     await write(fixture, { a: "2", c: "2" });
     await fixture.client.transaction((txn) => txn.sub(fixture.prefix).delete("b"));
-    const was = { a: "1", b: "1" };
-    assert.deepEqual(entriesOf(await old.scan({}).toArray()), was);
-    assert.deepEqual(entriesOf(await old.batchGet(["a", "b", "c"])), was);
+    const original = { a: "1", b: "1" };
+    assert.deepEqual(entriesOf(await old.scan({}).toArray()), original);
+    assert.deepEqual(entriesOf(await old.batchGet(["a", "b", "c"])), original);
     assert.equal(text(await old.get("a")), "1");
-    assert.deepEqual(entriesOf(await reader.sub(fixture.prefix).scan({}).toArray()), was);
+    assert.deepEqual(entriesOf(await reader.sub(fixture.prefix).scan({}).toArray()), original);
     const again = (await fixture.client.snapshot({ ts: old.ts })).sub(fixture.prefix);
-    assert.deepEqual(entriesOf(await again.scan({}, { batchSize: 1 }).toArray()), was);
+    assert.deepEqual(entriesOf(await again.scan({}, { batchSize: 1 }).toArray()), original);
     const later = await snapshotNow(fixture);
-    assert.deepEqual(entriesOf(await later.at(reader.startTs).scan({}).toArray()), was);
+    assert.deepEqual(entriesOf(await later.at(reader.startTs).scan({}).toArray()), original);
     assert.deepEqual(entriesOf(await later.scan({}).toArray()), { a: "2", c: "2" });
     const latest = (await fixture.client.snapshot({ ts: "latest" })).sub(fixture.prefix);
     assert.equal(text(await latest.get("a")), "2");
@@ -201,8 +208,8 @@ export function txnSuite(backend: Backend): void {
       const old = await snapshotNow(fixture);
       await write(fixture, { b: "2", d: "2" });
       await fixture.client.transaction((txn) => txn.sub(fixture.prefix).delete("c"));
-      const back = await old.scan({}, { reverse: true }).toArray();
-      assert.deepEqual(back.map(({ key, value }) => [text(key), text(value)]), [
+      const reversedEntries = await old.scan({}, { reverse: true }).toArray();
+      assert.deepEqual(reversedEntries.map(({ key, value }) => [text(key), text(value)]), [
         ["c", "1"],
         ["b", "1"],
         ["a", "1"],
@@ -248,9 +255,9 @@ export function txnSuite(backend: Backend): void {
       async (fixture) => {
         await write(fixture, { n: "0" });
         let runs = 0;
-        const others = [fixture.client, await fixture.connect(), await fixture.connect()];
+        const clients = [fixture.client, await fixture.connect(), await fixture.connect()];
         // Every client reads before any client writes, which guarantees a conflict.
-        const pendingReaders = new Set(others);
+        const pendingReaders = new Set(clients);
         const { promise: allHaveRead, resolve: release } = Promise.withResolvers<void>();
         const add = (client: typeof fixture.client): Promise<string> =>
           client.transaction(async (txn) => {
@@ -264,7 +271,7 @@ export function txnSuite(backend: Backend): void {
             return next;
           }, { commit, maxAttempts: 1_000 });
         const results: string[] = [];
-        await Promise.all(others.map(async (client) => {
+        await Promise.all(clients.map(async (client) => {
           for (let round = 0; round < 8; round++) results.push(await add(client));
         }));
         assert.equal(text(await (await snapshotNow(fixture)).get("n")), "24");
@@ -331,7 +338,7 @@ export function txnSuite(backend: Backend): void {
     {},
     async (fixture) => {
       await write(fixture, { there: "1" });
-      const written = (await snapshotNow(fixture)).ts;
+      const writtenTs = (await snapshotNow(fixture)).ts;
       const cases = [["there", "assertNotExists"], ["absent", "assertExists"]] as const;
       for (const [key, assertion] of cases) {
         const txn = await fixture.client.begin({ assertions: "strict" });
@@ -343,7 +350,7 @@ export function txnSuite(backend: Backend): void {
         assert.equal(text(error.key), `${fixture.prefix}${key}`);
         assert.equal(error.startTs, txn.startTs);
         assert.equal(error.assertion, key === "there" ? "not-exists" : "exists");
-        const exists = error.existingCommitTs > 0n && error.existingCommitTs <= written &&
+        const exists = error.existingCommitTs > 0n && error.existingCommitTs <= writtenTs &&
           error.existingStartTs < error.existingCommitTs;
         assert.equal(exists, key === "there");
       }
@@ -374,35 +381,35 @@ export function txnSuite(backend: Backend): void {
         for (const key of keys) view.put(key, `${commit} ${keys.length}`);
         const { commitTs, path } = await txn.commit();
         assert.ok(commitTs !== undefined && commitTs > txn.startTs);
-        const [info, ...more] = reported;
-        assert.deepEqual(more, []);
+        const [info, ...extraReports] = reported;
+        assert.deepEqual(extraReports, []);
         assert.deepEqual([info?.startTs, info?.commitTs, info?.path, info?.error], [
           txn.startTs,
           commitTs,
           path,
           undefined,
         ]);
-        const at = (await fixture.client.snapshot({ ts: commitTs })).sub(fixture.prefix);
-        assert.equal((await at.batchGet(keys)).size, keys.length);
-        for (const [, value] of await at.batchGet(keys)) {
+        const commitSnapshot = (await fixture.client.snapshot({ ts: commitTs })).sub(fixture.prefix);
+        assert.equal((await commitSnapshot.batchGet(keys)).size, keys.length);
+        for (const [, value] of await commitSnapshot.batchGet(keys)) {
           assert.equal(text(value), `${commit} ${keys.length}`);
         }
-        const before = at.at(commitTs - 1n as Timestamp);
+        const before = commitSnapshot.at(commitTs - 1n as Timestamp);
         for (const [, value] of await before.batchGet(keys)) {
           assert.notEqual(text(value), `${commit} ${keys.length}`);
         }
         return [path, info?.hasOnePcFallback, info?.hasAsyncFallback];
       };
-      const one = ["a", "b"];
-      const two = ["a", "z"];
-      assert.deepEqual(await commitOf("auto", one), ["1pc", false, false]);
-      assert.deepEqual(await commitOf("1pc", one), ["1pc", false, false]);
-      assert.deepEqual(await commitOf("async", one), ["async", false, false]);
-      assert.deepEqual(await commitOf("2pc", one), ["2pc", false, false]);
-      assert.deepEqual(await commitOf("auto", two), ["async", true, false]);
-      assert.deepEqual(await commitOf("1pc", two), ["2pc", true, false]);
-      assert.deepEqual(await commitOf("async", two), ["async", false, false]);
-      assert.deepEqual(await commitOf("2pc", two), ["2pc", false, false]);
+      const sameRegionKeys = ["a", "b"];
+      const crossRegionKeys = ["a", "z"];
+      assert.deepEqual(await commitOf("auto", sameRegionKeys), ["1pc", false, false]);
+      assert.deepEqual(await commitOf("1pc", sameRegionKeys), ["1pc", false, false]);
+      assert.deepEqual(await commitOf("async", sameRegionKeys), ["async", false, false]);
+      assert.deepEqual(await commitOf("2pc", sameRegionKeys), ["2pc", false, false]);
+      assert.deepEqual(await commitOf("auto", crossRegionKeys), ["async", true, false]);
+      assert.deepEqual(await commitOf("1pc", crossRegionKeys), ["2pc", true, false]);
+      assert.deepEqual(await commitOf("async", crossRegionKeys), ["async", false, false]);
+      assert.deepEqual(await commitOf("2pc", crossRegionKeys), ["2pc", false, false]);
       await untilUnlocked(fixture);
     },
   );
@@ -416,20 +423,20 @@ export function txnSuite(backend: Backend): void {
       const reader = await fixture.client.begin();
       assert.equal(text(await reader.sub(fixture.prefix).get("a")), "1");
       assert.deepEqual(await reader.commit(), { commitTs: undefined, path: "none" });
-      const dropped = await fixture.client.begin();
-      dropped.sub(fixture.prefix).put("a", "2");
-      await dropped.rollback();
-      await rejectsKind(dropped.commit(), "misuse");
+      const rolledBackTxn = await fixture.client.begin();
+      rolledBackTxn.sub(fixture.prefix).put("a", "2");
+      await rolledBackTxn.rollback();
+      await rejectsKind(rolledBackTxn.commit(), "misuse");
       {
         await using scoped = await fixture.client.begin();
         scoped.sub(fixture.prefix).put("a", "3");
       }
       const reason = new Error("no");
-      const failing = fixture.client.transaction((txn) => {
+      const failedTxn = fixture.client.transaction((txn) => {
         txn.sub(fixture.prefix).put("a", "4");
         throw reason;
       });
-      await assert.rejects(failing, (error) => error === reason);
+      await assert.rejects(failedTxn, (error) => error === reason);
       assert.deepEqual(await scanAll(fixture), { a: "1" });
       assert.deepEqual(await lockedKeys(fixture), []);
     },
@@ -448,9 +455,9 @@ export function txnSuite(backend: Backend): void {
       for (const name of names) view.put(name, `${name}${value}`);
       assert.equal(txn.keyCount, 1_500);
       assert.equal((await txn.commit()).path, "2pc");
-      const found = await (await snapshotNow(fixture)).scan({}).toArray();
-      assert.deepEqual(found.map(({ key }) => text(key)), names);
-      assert.ok(found.every(({ key, value: stored }) => text(stored) === `${text(key)}${value}`));
+      const results = await (await snapshotNow(fixture)).scan({}).toArray();
+      assert.deepEqual(results.map(({ key }) => text(key)), names);
+      assert.ok(results.every(({ key, value: stored }) => text(stored) === `${text(key)}${value}`));
       await untilUnlocked(fixture);
       await fixture.client.transaction((again) => {
         for (const name of names) again.sub(fixture.prefix).delete(name);
@@ -483,13 +490,13 @@ export function txnSuite(backend: Backend): void {
         ["a", 2n],
         ["a", 1n],
       ]);
-      const seen = await fixture.client.transaction(async (txn) => {
+      const txnSum = await fixture.client.transaction(async (txn) => {
         const view = txn.sub(`${fixture.prefix}t/`, codecs);
         view.put(["a", 3n], { n: 100 });
         view.delete(["a", 10n]);
         return await sum(view);
       });
-      assert.equal(seen, 103);
+      assert.equal(txnSum, 103);
       assert.deepEqual((await snapshot.batchGet([["a", 2n], ["b", 1n], ["c", 1n]])).get(["b", 1n]), { n: 0 });
     },
   );

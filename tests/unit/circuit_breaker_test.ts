@@ -24,13 +24,13 @@ function setup(options: { readonly probes?: number } = {}): {
   };
   const breaker = new CircuitBreaker(clock, settings, () => void opened++);
   const calls = (outcome: CircuitOutcome, count: number): number => {
-    let through = 0;
+    let admitted = 0;
     for (let i = 0; i < count; i++) {
       const report = breaker.enter();
       report?.(outcome);
-      if (report !== undefined) through++;
+      if (report !== undefined) admitted++;
     }
-    return through;
+    return admitted;
   };
   return { clock, breaker, opened: () => opened, calls };
 }
@@ -82,14 +82,14 @@ test("[PD-019] after the cooldown, the breaker admits only the configured number
 
 test("[PD-019] a canceled probe frees its slot, and late responses are ignored", async () => {
   const { clock, breaker, calls, opened } = setup();
-  const late = breaker.enter();
+  const reportLateCall = breaker.enter();
   calls("overloaded", 20);
   await clock.advance(10_000);
   assert.equal(breaker.enter(), undefined);
   await clock.advance(5_000);
-  const left = breaker.enter();
-  late?.("overloaded");
+  const reportProbe = breaker.enter();
+  reportLateCall?.("overloaded");
   assert.equal(breaker.enter(), undefined);
-  left?.("canceled");
+  reportProbe?.("canceled");
   assert.deepEqual([calls("served", 2), opened()], [2, 1]);
 });

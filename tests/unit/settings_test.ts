@@ -10,11 +10,11 @@ import { Playground } from "../../src/playground/mod.ts";
 import { type ClientOptions, resolveSettings } from "../../src/config/settings.ts";
 
 test("[CFG-001] [CFG-002] [CFG-009] [CFG-012] [CFG-014] [CFG-017] [CFG-022] [CFG-026] resolveSettings() fills in the defaults of TiKV and client-go", () => {
-  const { observe, environment, addressMap, ...rest } = resolveSettings();
+  const { observe, environment, addressMap, ...defaults } = resolveSettings();
   assert.equal(typeof observe, "function");
   assert.equal(environment, systemEnvironment);
   assert.equal(addressMap.size, 0);
-  assert.deepEqual(rest, {
+  assert.deepEqual(defaults, {
     timeoutMs: 20_000,
     attemptTimeoutMs: 5_000,
     longAttemptTimeoutMs: 60_000,
@@ -129,11 +129,11 @@ test("resolveSettings() throws TypeError for wrong types and RangeError for wron
 
 test("every option rejects null, so that a null keyspace cannot select the default one", async () => {
   await using cluster = await Playground.start();
-  const { observe: _, dials: __, ...all } = resolveSettings();
-  const names = [...Object.keys(all), "observe", "logger", "signal", "transport"];
+  const { observe: _, dials: __, ...defaults } = resolveSettings();
+  const names = [...Object.keys(defaults), "observe", "logger", "signal", "transport"];
   for (const name of names) {
-    const connecting = connect(cluster, { [name]: null }).then((client) => client.close());
-    await assert.rejects(connecting, { name: "TypeError", message: /null/ }, name);
+    const connectPromise = connect(cluster, { [name]: null }).then((client) => client.close());
+    await assert.rejects(connectPromise, { name: "TypeError", message: /null/ }, name);
   }
 });
 
@@ -167,14 +167,14 @@ test("resolveSettings() suggests the closest name for an unknown option", () => 
 });
 
 test("observe and logger both receive events", () => {
-  const seen: string[] = [];
+  const received: string[] = [];
   const { observe } = resolveSettings({
-    observe: (event) => seen.push(event.type),
+    observe: (event) => received.push(event.type),
     logger: {
-      debug: () => seen.push("debug"),
-      info: () => seen.push("info"),
-      warn: () => seen.push("warn"),
-      error: () => seen.push("error"),
+      debug: () => received.push("debug"),
+      info: () => received.push("info"),
+      warn: () => received.push("warn"),
+      error: () => received.push("error"),
     },
   });
   const events: ClientEvent[] = [
@@ -183,7 +183,7 @@ test("observe and logger both receive events", () => {
     { type: "rpc", method: "RawGet", address: "s:1", durationMs: 1, isError: false },
   ];
   for (const event of events) observe(event);
-  assert.deepEqual(seen, ["warn", "warning", "info", "pd-leader", "rpc"]);
+  assert.deepEqual(received, ["warn", "warning", "info", "pd-leader", "rpc"]);
 });
 
 const BAD_OPTIONS: readonly [options: unknown, expected: ErrorConstructor][] = [

@@ -7,7 +7,7 @@ import { Pd } from "../../src/pd/mod.ts";
 import { fault, MemoryNetwork, Playground } from "../../src/playground/mod.ts";
 
 /** An untyped call, as from JavaScript. */
-type Loose = (...given: unknown[]) => unknown;
+type Loose = (...args: unknown[]) => unknown;
 
 test("every options object rejects an unknown option and suggests the closest name", async () => {
   await using cluster = await Playground.start({ apiVersion: 2, keyspaces: ["orders"] });
@@ -107,14 +107,16 @@ test("every options object rejects an unknown option and suggests the closest na
   };
 
   const wrong: string[] = [];
-  for (const [name, [option, meant, call]] of Object.entries(calls)) {
-    let seen = "no error";
+  for (const [name, [option, suggestion, call]] of Object.entries(calls)) {
+    let message = "no error";
     try {
       await call({ [option]: "x" } as never);
     } catch (error) {
-      seen = error instanceof TypeError ? error.message : String(error);
+      message = error instanceof TypeError ? error.message : String(error);
     }
-    if (!seen.endsWith(`unknown option "${option}", did you mean "${meant}"`)) wrong.push(`${name}: ${seen}`);
+    if (!message.endsWith(`unknown option "${option}", did you mean "${suggestion}"`)) {
+      wrong.push(`${name}: ${message}`);
+    }
   }
   assert.deepEqual(wrong, []);
   assert.equal(await raw.sub("", { key: codec.utf8 }).get("a"), undefined);

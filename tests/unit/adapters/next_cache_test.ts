@@ -24,28 +24,28 @@ function entry(text: string, fields: Partial<NextCacheEntry> = {}): Promise<Next
 test("handlers share an entry until it expires or one of its tags is invalidated", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
-  const [here, there] = [0, 1].map(() => createNextCacheHandler(client, { sweepEveryMs: 0 }));
-  assert.ok(here !== undefined && there !== undefined);
+  const [writer, reader] = [0, 1].map(() => createNextCacheHandler(client, { sweepEveryMs: 0 }));
+  assert.ok(writer !== undefined && reader !== undefined);
   const read = async (key: string, softTags: string[] = []): Promise<string | undefined> => {
-    const found = await there.get(key, softTags);
-    return found === undefined ? undefined : await new Response(found.value).text();
+    const cached = await reader.get(key, softTags);
+    return cached === undefined ? undefined : await new Response(cached.value).text();
   };
-  await here.set("a", entry("page a"));
-  await here.set("b", entry("page b", { tags: [] }));
-  await here.set("over", entry("page", { expire: 0 }));
+  await writer.set("a", entry("page a"));
+  await writer.set("b", entry("page b", { tags: [] }));
+  await writer.set("over", entry("page", { expire: 0 }));
   assert.deepEqual([await read("a"), await read("b"), await read("over")], ["page a", "page b", undefined]);
-  assert.equal(await there.getExpiration(["posts"]), 0);
-  await here.updateTags(["later"], { expire: 3_600 });
+  assert.equal(await reader.getExpiration(["posts"]), 0);
+  await writer.updateTags(["later"], { expire: 3_600 });
   assert.equal(await read("b", ["later"]), "page b");
-  await here.updateTags(["posts", "/b"]);
+  await writer.updateTags(["posts", "/b"]);
   assert.deepEqual([await read("a"), await read("b"), await read("b", ["/b"])], [
     undefined,
     "page b",
     undefined,
   ]);
-  assert.ok(await there.getExpiration(["posts", "none"]) > 0);
+  assert.ok(await reader.getExpiration(["posts", "none"]) > 0);
   // An entry written after the invalidation is valid.
-  await there.set("a", entry("page a2", { timestamp: Date.now() + 1 }));
+  await reader.set("a", entry("page a2", { timestamp: Date.now() + 1 }));
   assert.equal(await read("a"), "page a2");
 });
 
@@ -78,17 +78,17 @@ test("get() waits for a pending set() of the same key", async () => {
   await using client = await connect(cluster);
   const handler = createNextCacheHandler(client, { sweepEveryMs: 0 });
   const pending = Promise.withResolvers<NextCacheEntry>();
-  const writing = handler.set("a", pending.promise);
-  const reading = handler.get("a", []);
+  const setPromise = handler.set("a", pending.promise);
+  const getPromise = handler.get("a", []);
   pending.resolve(entry("page"));
-  assert.equal(await new Response((await reading)?.value).text(), "page");
-  await writing;
-  const failing = assert.rejects(
+  assert.equal(await new Response((await getPromise)?.value).text(), "page");
+  await setPromise;
+  const rejection = assert.rejects(
     handler.set("b", Promise.reject(new Error("it was not rendered"))),
     /not rendered/,
   );
   assert.equal(await handler.get("b", []), undefined);
-  await failing;
+  await rejection;
 });
 
 test("cache keys can exceed TiKV's key size limit", async () => {

@@ -12,22 +12,22 @@ function open(client: Client): UnstorageDriver {
 
 test("a watch survives a throwing callback and an outage, and logs the exception", () =>
   withAdapterFixture(async ({ client, cluster, sleep, warnings }) => {
-    const [here, there] = [open(client), open(client)];
-    const seen: string[] = [];
-    await here.watch((_, key) => {
-      seen.push(key);
+    const [local, remote] = [open(client), open(client)];
+    const events: string[] = [];
+    await local.watch((_, key) => {
+      events.push(key);
       throw new Error("a bug in the callback");
     });
-    await there.setItem("a", "1");
+    await remote.setItem("a", "1");
     await sleep(3_000);
     await cluster.stopStore(1n);
     await sleep(30_000);
     await cluster.startStore(1n);
-    await there.setItem("b", "1");
+    await remote.setItem("b", "1");
     await sleep(20_000);
-    assert.deepEqual(seen, ["a", "b"]);
+    assert.deepEqual(events, ["a", "b"]);
     assert.equal(warnings.filter((message) => message.includes("watch callback")).length, 2);
-    await here.dispose();
+    await local.dispose();
   }));
 
 test("a watch resumes from its cursor when the feed fails", () =>
@@ -36,45 +36,45 @@ test("a watch resumes from its cursor when the feed fails", () =>
     const changes = client.changes.bind(client);
     client.changes = (range, options) =>
       changes(range, failure.signal.aborted ? options : { ...options, signal: failure.signal });
-    const here = open(client);
-    const seen: string[] = [];
-    await here.watch((_, key) => seen.push(key));
+    const local = open(client);
+    const events: string[] = [];
+    await local.watch((_, key) => events.push(key));
     await open(client).setItem("a", "1");
     await sleep(3_000);
     failure.abort(new TikvError("connection", "The feed broke"));
     await open(client).setItem("b", "1");
     await sleep(5_000);
-    assert.deepEqual(seen, ["a", "b"]);
+    assert.deepEqual(events, ["a", "b"]);
     assert.match(warnings.join(), /will resume/);
-    await here.dispose();
+    await local.dispose();
   }));
 
 test("a local write is reported immediately, and the last event for a key reflects its current state", () =>
   withAdapterFixture(async ({ client, sleep }) => {
-    const here = open(client);
-    const seen: string[] = [];
-    await here.watch((event) => seen.push(event));
-    await here.setItem("a", "1");
-    await here.removeItem("a");
-    assert.deepEqual(seen.splice(0), ["update", "remove"]);
+    const local = open(client);
+    const events: string[] = [];
+    await local.watch((event) => events.push(event));
+    await local.setItem("a", "1");
+    await local.removeItem("a");
+    assert.deepEqual(events.splice(0), ["update", "remove"]);
     await sleep(3_000);
-    assert.equal(seen.length, 0);
+    assert.equal(events.length, 0);
     await open(client).setItem("a", "2");
-    await here.removeItem("a");
+    await local.removeItem("a");
     await sleep(3_000);
-    assert.deepEqual(seen.slice(-2), ["update", "remove"]);
-    await here.dispose();
+    assert.deepEqual(events.slice(-2), ["update", "remove"]);
+    await local.dispose();
   }));
 
 test("concurrent writes to a key are coalesced in call order and copy their values at call time", () =>
   withAdapterFixture(async ({ client, cost }) => {
     const driver = open(client);
     const value = new Uint8Array(1);
-    const writing = cost(() =>
+    const costPromise = cost(() =>
       Promise.all(Array.from({ length: 100 }, (_, i) => driver.setItemRaw("a", value.fill(i))))
     );
     value.fill(0);
-    assert.deepEqual(await writing, [4, 2]);
+    assert.deepEqual(await costPromise, [4, 2]);
     assert.deepEqual(await driver.getItemRaw("a"), Uint8Array.of(99));
     assert.deepEqual(await cost(() => driver.removeItem("a")), [2, 1]);
   }));

@@ -8,16 +8,16 @@ import { WaitQueue } from "../../../src/async/sync/wait_queue.ts";
 
 test("onAborted() calls listeners once in registration order, except removed ones", () => {
   const controller = new AbortController();
-  const called: string[] = [];
-  const stops = ["a", "b", "c", "d"].map((name) => onAborted(controller.signal, () => called.push(name)));
+  const calls: string[] = [];
+  const stops = ["a", "b", "c", "d"].map((name) => onAborted(controller.signal, () => calls.push(name)));
   stops[1]?.();
   stops[1]?.();
   // A listener removed by an earlier listener is not called.
   onAborted(controller.signal, () => stops[4]?.());
-  stops.push(onAborted(controller.signal, () => called.push("e")));
+  stops.push(onAborted(controller.signal, () => calls.push("e")));
   controller.abort();
   for (const stop of stops) stop();
-  assert.deepEqual(called, ["a", "c", "d"]);
+  assert.deepEqual(calls, ["a", "c", "d"]);
 });
 
 test("onAborted() shares one signal listener and removes it with the last subscriber", () => {
@@ -33,18 +33,18 @@ test("onAborted() shares one signal listener and removes it with the last subscr
 
 test("WaitQueue skips finished waiters, and putBack() requeues at the front", () => {
   const queue = new WaitQueue<{ readonly name: number; isDone: boolean }>();
-  const all = Array.from({ length: 10 }, (_, name) => ({ name, isDone: false }));
-  for (const one of all) queue.add(one);
-  const [first, , third] = all;
-  for (const one of [first, third]) {
-    if (one !== undefined) one.isDone = true;
+  const waiters = Array.from({ length: 10 }, (_, name) => ({ name, isDone: false }));
+  for (const waiter of waiters) queue.add(waiter);
+  const [first, , third] = waiters;
+  for (const waiter of [first, third]) {
+    if (waiter !== undefined) waiter.isDone = true;
     queue.noteDone();
   }
   assert.deepEqual([queue.size, [...queue].map(({ name }) => name)], [8, [1, 3, 4, 5, 6, 7, 8, 9]]);
-  const taken = queue.take(3);
-  assert.deepEqual([taken.map(({ name }) => name), queue.size], [[1, 3, 4], 5]);
-  if (taken[0] !== undefined) taken[0].isDone = true;
-  queue.putBack(taken);
+  const batch = queue.take(3);
+  assert.deepEqual([batch.map(({ name }) => name), queue.size], [[1, 3, 4], 5]);
+  if (batch[0] !== undefined) batch[0].isDone = true;
+  queue.putBack(batch);
   assert.deepEqual([queue.size, queue.take(Infinity).map(({ name }) => name)], [7, [3, 4, 5, 6, 7, 8, 9]]);
   assert.deepEqual([queue.size, queue.take(1)], [0, []]);
 });

@@ -22,17 +22,17 @@ function setup(): Setup {
 test("close() waits for running tasks and rejects new ones", async () => {
   const { clock, background, errors } = setup();
   let finish = () => {};
-  let ended = false;
+  let hasFinished = false;
   background.start("commit secondaries", async (signal) => {
     await new Promise<void>((resolve) => finish = resolve);
-    ended = !signal.aborted;
+    hasFinished = !signal.aborted;
   });
   assert.equal(background.size, 1);
-  const closing = background.close(Deadline.after(clock, 1000));
+  const closePromise = background.close(Deadline.after(clock, 1000));
   assert.equal(background.start("late", () => Promise.resolve()), false);
   finish();
-  await closing;
-  assert.deepEqual([ended, background.size, errors, clock.pendingTimers], [true, 0, [], 0]);
+  await closePromise;
+  assert.deepEqual([hasFinished, background.size, errors, clock.pendingTimers], [true, 0, [], 0]);
   await background.close(Deadline.after(clock, 1000));
 });
 

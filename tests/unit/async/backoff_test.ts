@@ -59,10 +59,10 @@ test("[BO-010] [TXN-014] the backoff parameters match client-go", () => {
     regionNotInitialized: [2, 1000, "none"],
     isWitness: [1000, 10000, "equal"],
   };
-  const seen = Object.entries(BACKOFF_KINDS).map((
+  const actual = Object.entries(BACKOFF_KINDS).map((
     [name, { baseMs, capMs, jitter }],
   ) => [name, [baseMs, capMs, jitter]]);
-  assert.deepEqual(Object.fromEntries(seen), rows);
+  assert.deepEqual(Object.fromEntries(actual), rows);
 });
 
 const curve = (jitter: BackoffKind["jitter"], baseMs = 100, capMs = 1000): BackoffKind => ({
@@ -92,12 +92,12 @@ test("[BO-002] jitter stays within its bounds and covers most of the range", () 
     assert.ok(waits.every((wait) => wait >= low && wait < high), jitter);
     assert.ok(Math.min(...waits) < low + 10 && Math.max(...waits) > high - 10, jitter);
   }
-  const capped = nextWaitMs(curve("decorrelated"), {
+  const cappedWaitMs = nextWaitMs(curve("decorrelated"), {
     attempts: 9,
     lastMs: 1e6,
     random: { next: () => 0.99 },
   });
-  assert.equal(capped, 1000);
+  assert.equal(cappedWaitMs, 1000);
 });
 
 test("[BO-002] each backoff reason counts its attempts separately", async () => {
@@ -125,9 +125,9 @@ test("[BO-002] maxMs caps one backoff without affecting later ones", async () =>
 
 test("[BO-007] [OBS-002] [OBS-030] a backoff is reported with its region and store before it starts", async () => {
   const { clock, backoffs, waits } = setup(NEVER);
-  const waiting = backoffs.wait("tikvDiskFull", new Error(), { regionId: 7n, storeId: 3n });
+  const waitPromise = backoffs.wait("tikvDiskFull", new Error(), { regionId: 7n, storeId: 3n });
   assert.deepEqual(waits, [{ reason: "tikvDiskFull", attempt: 1, waitMs: 500, regionId: 7n, storeId: 3n }]);
-  await clock.run(waiting);
+  await clock.run(waitPromise);
 });
 
 test("[BO-003] [BO-001] [TXN-014] a backoff that exceeds the budget fails immediately with the cause", async () => {
@@ -147,18 +147,18 @@ test("[BO-003] [BO-001] [TXN-014] a backoff that exceeds the budget fails immedi
 
 test("[BO-003] the last backoffs are shortened to leave time for an attempt before the deadline", async () => {
   const { clock, backoffs, deadline, waits } = setup({ timeoutMs: 4_000 });
-  const left: number[] = [];
+  const remainingTimes: number[] = [];
   const error = await failure(
     clock,
     (async () => {
       for (;;) {
         await backoffs.wait("tikvDiskFull", new Error());
-        left.push(deadline.remainingMs());
+        remainingTimes.push(deadline.remainingMs());
       }
     })(),
   );
   assert.deepEqual(waits.map(({ waitMs }) => waitMs), [500, 1_000, 1_875, 468, 107]);
-  assert.deepEqual(left, [3_500, 2_500, 625, 157, 50]);
+  assert.deepEqual(remainingTimes, [3_500, 2_500, 625, 157, 50]);
   assert.equal(error.kind, "server-busy");
   assert.equal(clock.pendingTimers, 0);
 });
@@ -217,9 +217,9 @@ test("[BO-004] an abort before or during a backoff rejects with the signal's rea
   const controller = new AbortController();
   const { clock, backoffs } = setup({ signal: controller.signal });
   const reason = new Error("stop");
-  const waiting = backoffs.wait("pdRPC", new Error());
+  const waitPromise = backoffs.wait("pdRPC", new Error());
   controller.abort(reason);
-  await assert.rejects(waiting, (error) => error === reason);
+  await assert.rejects(waitPromise, (error) => error === reason);
   await assert.rejects(backoffs.wait("pdRPC", new Error()), (error) => error === reason);
   assert.equal(clock.pendingTimers, 0);
   // An aborted backoff is not counted.

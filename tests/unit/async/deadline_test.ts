@@ -28,8 +28,8 @@ test("race() settles with the promise's result and cancels its timer", async () 
 
 test("race() times out with an error that includes the operation name", async () => {
   const clock = new ManualClock();
-  const racing = Deadline.after(clock, 5).race(new Promise(() => {}), "load the region");
-  await assert.rejects(clock.run(racing), (error) => {
+  const racePromise = Deadline.after(clock, 5).race(new Promise(() => {}), "load the region");
+  await assert.rejects(clock.run(racePromise), (error) => {
     assert.ok(error instanceof TimeoutError);
     assert.deepEqual(error.context, { elapsedMs: 5 });
     return error.message.startsWith("Timed out after 5 ms trying to load the region");
@@ -51,12 +51,12 @@ test("an abort before or during a wait rejects with the signal's reason", async 
 
 test("withSignal() aborts when either signal does", async () => {
   const clock = new ManualClock();
-  for (const which of [0, 1]) {
+  for (const abortIndex of [0, 1]) {
     const controllers = [new AbortController(), new AbortController()] as const;
     const deadline = new Deadline(clock, Infinity, controllers[0].signal).withSignal(controllers[1].signal);
     const wait = deadline.race(new Promise(() => {}), "wait");
-    controllers[which === 0 ? 0 : 1].abort(which);
-    await assert.rejects(wait, (error) => error === which);
+    controllers[abortIndex === 0 ? 0 : 1].abort(abortIndex);
+    await assert.rejects(wait, (error) => error === abortIndex);
   }
 });
 

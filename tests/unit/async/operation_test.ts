@@ -112,9 +112,9 @@ test("forks propagate attempts and undetermined state to the parent; clearUndete
 
 test("[BO-005] forks back off independently and emit retry events, and join() adds their backoff time to the parent", async () => {
   const { clock, events, operation } = setup();
-  const part = operation.fork();
+  const child = operation.fork();
   await clock.run(operation.backoffs.wait("regionMiss", new Error()));
-  await clock.run(part.backoffs.wait("regionMiss", new Error(), { regionId: 9n }));
+  await clock.run(child.backoffs.wait("regionMiss", new Error(), { regionId: 9n }));
   assert.deepEqual(
     events.map((
       { type, operation, attempt, waitMs, regionId },
@@ -125,15 +125,15 @@ test("[BO-005] forks back off independently and emit retry events, and join() ad
     ],
   );
   assert.deepEqual(operation.backoffs.causes(), [{ reason: "regionMiss", count: 2, waitedMs: 4 }]);
-  operation.join(part);
+  operation.join(child);
   assert.equal(operation.backoffs.totalWaitMs, 4);
 });
 
 test("a fork can have an earlier deadline and isolate its undetermined state", () => {
   const { clock, operation } = setup();
   const deadline = operation.deadline.within(5);
-  const part = operation.fork({ deadline, isolatesUndetermined: true });
-  part.markUndetermined("in-flight");
+  const child = operation.fork({ deadline, isolatesUndetermined: true });
+  child.markUndetermined("in-flight");
   assert.equal(operation.isUndetermined, false);
-  assert.equal(part.deadline.at, clock.now() + 5);
+  assert.equal(child.deadline.at, clock.now() + 5);
 });

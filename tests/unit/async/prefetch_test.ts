@@ -36,20 +36,20 @@ test("prefetch() reads nothing before iteration starts", () => {
 
 test("prefetch() throws an error after yielding the pages before it", async () => {
   const log: string[] = [];
-  const seen: number[] = [];
+  const pages: number[] = [];
   await assert.rejects(async () => {
     for await (const page of prefetch(source(3, log, 1))) {
       for (let turn = 0; turn < 10; turn++) await Promise.resolve();
-      seen.push(page);
+      pages.push(page);
     }
   }, /no 1/);
-  assert.deepEqual(seen, [0]);
+  assert.deepEqual(pages, [0]);
 });
 
 test("an early exit cancels the in-flight read and closes the source", async () => {
   const log: string[] = [];
   const controller = new AbortController();
-  const endless = (async function* (): AsyncGenerator<number> {
+  const stalledSource = (async function* (): AsyncGenerator<number> {
     try {
       yield 0;
       log.push("reading");
@@ -61,7 +61,7 @@ test("an early exit cancels the in-flight read and closes the source", async () 
       log.push("returned");
     }
   })();
-  for await (const _ of prefetch(endless, () => controller.abort(new Error("left")))) {
+  for await (const _ of prefetch(stalledSource, () => controller.abort(new Error("left")))) {
     await Promise.resolve();
     break;
   }

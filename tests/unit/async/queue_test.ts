@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Queue } from "../../../src/async/sync/queue.ts";
 
-async function all<T>(queue: Queue<T>): Promise<T[]> {
+async function drain<T>(queue: Queue<T>): Promise<T[]> {
   const items: T[] = [];
   for await (const item of queue) items.push(item);
   return items;
@@ -13,12 +13,12 @@ async function all<T>(queue: Queue<T>): Promise<T[]> {
 test("a reader receives items pushed before and while it waits, including undefined", async () => {
   const queue = new Queue<number | undefined>();
   queue.push(1);
-  const reading = all(queue);
+  const drainPromise = drain(queue);
   queue.push(undefined);
   await Promise.resolve();
   queue.push(3);
   queue.close();
-  assert.deepEqual(await reading, [1, undefined, 3]);
+  assert.deepEqual(await drainPromise, [1, undefined, 3]);
 });
 
 test("an early exit drops the buffered items and rejects further pushes", async () => {
@@ -27,7 +27,7 @@ test("an early exit drops the buffered items and rejects further pushes", async 
   queue.push(2);
   for await (const _ of queue) break;
   assert.equal(queue.push(3), false);
-  assert.deepEqual(await all(queue), []);
+  assert.deepEqual(await drain(queue), []);
 });
 
 test("push() wakes a waiting reader", async () => {

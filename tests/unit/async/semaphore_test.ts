@@ -12,43 +12,43 @@ const never = Deadline.never(clock);
 
 test("acquire() grants up to the permit count and queues the rest in FIFO order", async () => {
   const semaphore = new Semaphore(2);
-  const entered: number[] = [];
+  const admissionOrder: number[] = [];
   const permits = [0, 1, 2, 3].map(async (index) => {
     const permit = await semaphore.acquire(never, "enter");
-    entered.push(index);
+    admissionOrder.push(index);
     return permit;
   });
   const first = await (permits[0] as (typeof permits)[0]);
   await permits[1];
-  assert.deepEqual([entered, semaphore.free, semaphore.waiting], [[0, 1], 0, 2]);
+  assert.deepEqual([admissionOrder, semaphore.free, semaphore.waiting], [[0, 1], 0, 2]);
   first.release();
   await permits[2];
   // A second release() must be a no-op.
   first.release();
-  assert.deepEqual([entered, semaphore.free, semaphore.waiting], [[0, 1, 2], 0, 1]);
+  assert.deepEqual([admissionOrder, semaphore.free, semaphore.waiting], [[0, 1, 2], 0, 1]);
   (await (permits[1] as (typeof permits)[0]))[Symbol.dispose]();
   await permits[3];
-  assert.deepEqual(entered, [0, 1, 2, 3]);
+  assert.deepEqual(admissionOrder, [0, 1, 2, 3]);
 });
 
 test("a waiter that times out is dequeued and its timer is canceled", async () => {
   const semaphore = new Semaphore(1);
-  const held = await semaphore.acquire(never, "enter");
-  const late = assert.rejects(semaphore.acquire(Deadline.after(clock, 10), "enter"), TimeoutError);
+  const permit = await semaphore.acquire(never, "enter");
+  const timeoutCheck = assert.rejects(semaphore.acquire(Deadline.after(clock, 10), "enter"), TimeoutError);
   const next = semaphore.acquire(never, "enter");
   await clock.advance(10);
-  await late;
+  await timeoutCheck;
   assert.deepEqual([semaphore.waiting, clock.pendingTimers], [1, 0]);
-  held.release();
+  permit.release();
   (await next).release();
   assert.equal(semaphore.free, 1);
 });
 
 test("granting a permit cancels the waiter's timer", async () => {
   const semaphore = new Semaphore(1);
-  const held = await semaphore.acquire(never, "enter");
+  const permit = await semaphore.acquire(never, "enter");
   const waiting = semaphore.acquire(Deadline.after(clock, 10, new AbortController().signal), "enter");
-  held.release();
+  permit.release();
   await waiting;
   assert.equal(clock.pendingTimers, 0);
 });

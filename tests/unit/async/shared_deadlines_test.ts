@@ -10,14 +10,17 @@ import { ManualClock } from "../../../src/testing/mod.ts";
 test("deadlines that share a timer each expire on time unless canceled", async () => {
   const clock = new ManualClock(0);
   const deadlines = new SharedDeadlines(clock, "wait");
-  const ends: unknown[] = [];
+  const expirations: unknown[] = [];
   const wait = (ms: number): () => void =>
-    deadlines.onExpired(Deadline.after(clock, ms), (reason) => ends.push([ms, clock.now(), kindOf(reason)]));
+    deadlines.onExpired(
+      Deadline.after(clock, ms),
+      (reason) => expirations.push([ms, clock.now(), kindOf(reason)]),
+    );
   for (const ms of [30, 10, Infinity, 20, 10]) wait(ms);
   wait(5)();
   assert.equal(clock.pendingTimers, 1);
   await clock.advance(1_000);
-  assert.deepEqual(ends, [10, 10, 20, 30].map((ms) => [ms, ms, "timeout"]));
+  assert.deepEqual(expirations, [10, 10, 20, 30].map((ms) => [ms, ms, "timeout"]));
   assert.equal(clock.pendingTimers, 0);
 });
 

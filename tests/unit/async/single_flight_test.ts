@@ -10,7 +10,7 @@ import { ManualClock } from "../../../src/testing/manual_clock.ts";
 const clock = new ManualClock();
 const never = Deadline.never(clock);
 
-interface Started {
+interface Task {
   readonly signal: AbortSignal;
   resolve(value: number): void;
   reject(error: unknown): void;
@@ -18,52 +18,51 @@ interface Started {
 
 interface Setup {
   readonly flights: SingleFlight<string, number>;
-  readonly started: Started[];
-  readonly startedAt: (index: number) => Started;
+  readonly tasks: Task[];
+  readonly taskAt: (index: number) => Task;
   readonly run: (key: string, deadline?: Deadline) => Promise<number>;
 }
 
 function setup(): Setup {
   const flights = new SingleFlight<string, number>();
-  const started: Started[] = [];
+  const tasks: Task[] = [];
   const run = (key: string, deadline = never): Promise<number> =>
     flights.run(key, {
       deadline,
       what: "load",
-      run: (signal) => new Promise((resolve, reject) => started.push({ signal, resolve, reject })),
+      run: (signal) => new Promise((resolve, reject) => tasks.push({ signal, resolve, reject })),
     });
-  const startedAt = (index: number): Started =>
-    started[index] ?? assert.fail(`task ${index} was not started`);
-  return { flights, started, startedAt, run };
+  const taskAt = (index: number): Task => tasks[index] ?? assert.fail(`task ${index} was not started`);
+  return { flights, tasks, taskAt, run };
 }
 
 test("run() shares one task per key", async () => {
-  const { flights, started, startedAt, run } = setup();
+  const { flights, tasks, taskAt, run } = setup();
   const calls = [run("a"), run("a"), run("b")];
-  assert.deepEqual([started.length, flights.size], [2, 2]);
-  startedAt(0).resolve(1);
-  startedAt(1).resolve(2);
+  assert.deepEqual([tasks.length, flights.size], [2, 2]);
+  taskAt(0).resolve(1);
+  taskAt(1).resolve(2);
   assert.deepEqual(await Promise.all(calls), [1, 1, 2]);
   assert.equal(flights.size, 0);
   void run("a");
-  assert.equal(started.length, 3);
+  assert.equal(tasks.length, 3);
 });
 
 test("an error is propagated to all current waiters and is not cached", async () => {
-  const { startedAt, run } = setup();
+  const { taskAt, run } = setup();
   const calls = [run("a"), run("a")];
   const error = new Error("no");
-  startedAt(0).reject(error);
-  for (const call of calls) await assert.rejects(call, (seen) => seen === error);
-  const again = run("a");
-  startedAt(1).resolve(7);
-  assert.equal(await again, 7);
+  taskAt(0).reject(error);
+  for (const call of calls) await assert.rejects(call, (thrown) => thrown === error);
+  const retry = run("a");
+  taskAt(1).resolve(7);
+  assert.equal(await retry, 7);
 });
 
 test("each waiter receives a separate copy of a TikvError", async () => {
-  const { startedAt, run } = setup();
+  const { taskAt, run } = setup();
   const calls = [run("a"), run("a")].map((call) => call.catch((error: unknown) => error));
-  startedAt(0).reject(new TikvError("server", "Cannot load: no"));
+  taskAt(0).reject(new TikvError("server", "Cannot load: no"));
   const [first, second] = await Promise.all(calls);
   assert.ok(TikvError.is(first) && TikvError.is(second));
   assert.notEqual(first, second);
@@ -71,46 +70,46 @@ test("each waiter receives a separate copy of a TikvError", async () => {
 });
 
 test("a waiter's abort or timeout does not affect the other waiters", async () => {
-  const { startedAt, run } = setup();
+  const { taskAt, run } = setup();
   const controller = new AbortController();
-  const impatient = run("a", new Deadline(clock, Infinity, controller.signal));
-  const short = assert.rejects(run("a", Deadline.after(clock, 5)), TimeoutError);
-  const patient = run("a");
+  const abortedCall = run("a", new Deadline(clock, Infinity, controller.signal));
+  const timedOutCall = assert.rejects(run("a", Deadline.after(clock, 5)), TimeoutError);
+  const survivingCall = run("a");
   const reason = new Error("stop");
   controller.abort(reason);
-  await assert.rejects(impatient, (error) => error === reason);
+  await assert.rejects(abortedCall, (error) => error === reason);
   await clock.advance(5);
-  await short;
-  assert.equal(startedAt(0).signal.aborted, false);
-  startedAt(0).resolve(3);
-  assert.equal(await patient, 3);
+  await timedOutCall;
+  assert.equal(taskAt(0).signal.aborted, false);
+  taskAt(0).resolve(3);
+  assert.equal(await survivingCall, 3);
   assert.equal(clock.pendingTimers, 0);
 });
 
 test("the task is aborted when its last waiter times out, and the next call starts a new task", async () => {
-  const { started, startedAt, run } = setup();
-  const only = assert.rejects(run("a", Deadline.after(clock, 5)), TimeoutError);
+  const { tasks, taskAt, run } = setup();
+  const timeoutCheck = assert.rejects(run("a", Deadline.after(clock, 5)), TimeoutError);
   await clock.advance(5);
-  await only;
-  assert.equal(startedAt(0).signal.aborted, true);
+  await timeoutCheck;
+  assert.equal(taskAt(0).signal.aborted, true);
   const next = run("a");
-  assert.equal(started.length, 2);
+  assert.equal(tasks.length, 2);
   // The aborted task's result is ignored.
-  startedAt(0).reject(new Error("aborted"));
-  startedAt(1).resolve(4);
+  taskAt(0).reject(new Error("aborted"));
+  taskAt(1).resolve(4);
   assert.equal(await next, 4);
 });
 
 test("a completed task is not aborted", async () => {
-  const { startedAt, run } = setup();
+  const { taskAt, run } = setup();
   const call = run("a");
-  startedAt(0).resolve(1);
+  taskAt(0).resolve(1);
   await call;
-  assert.equal(startedAt(0).signal.aborted, false);
+  assert.equal(taskAt(0).signal.aborted, false);
 });
 
 test("a caller with an expired deadline starts no task", async () => {
-  const { started, run } = setup();
+  const { tasks, run } = setup();
   await assert.rejects(run("a", Deadline.after(clock, 0)), TimeoutError);
-  assert.equal(started.length, 0);
+  assert.equal(tasks.length, 0);
 });

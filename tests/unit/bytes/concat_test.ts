@@ -6,10 +6,10 @@ import { concatBytes, copyBytes, EMPTY } from "../../../src/bytes/concat.ts";
 
 test("concatBytes() copies its arguments into a new array", () => {
   const part = Uint8Array.of(1, 2);
-  const whole = concatBytes(part, EMPTY, Uint8Array.of(3));
-  assert.deepEqual(whole, Uint8Array.of(1, 2, 3));
+  const result = concatBytes(part, EMPTY, Uint8Array.of(3));
+  assert.deepEqual(result, Uint8Array.of(1, 2, 3));
   part[0] = 9;
-  assert.deepEqual(whole, Uint8Array.of(1, 2, 3));
+  assert.deepEqual(result, Uint8Array.of(1, 2, 3));
   assert.notEqual(concatBytes(part), part);
   assert.deepEqual(concatBytes(), new Uint8Array(0));
 });

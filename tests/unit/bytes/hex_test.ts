@@ -9,14 +9,14 @@ import { shortKey } from "../../../src/bytes/redact.ts";
 import { utf8Encode } from "../../../src/bytes/utf8.ts";
 import { keys } from "../../helpers/arbitraries.ts";
 
-const ALL = Uint8Array.from({ length: 256 }, (_, byte) => byte);
+const ALL_BYTES = Uint8Array.from({ length: 256 }, (_, byte) => byte);
 
 test("hex() and parseHex() round-trip", () => {
   fc.assert(fc.property(keys(), (bytes) => {
     assert.deepEqual(parseHex(hex(bytes)), bytes);
     assert.deepEqual(parseHex(hex(bytes).toUpperCase()), bytes);
   }));
-  assert.deepEqual(parseHex(hex(ALL)), ALL);
+  assert.deepEqual(parseHex(hex(ALL_BYTES)), ALL_BYTES);
   assert.equal(hex(Uint8Array.of(0, 10, 255)), "000aff");
 });
 
@@ -27,9 +27,9 @@ test("parseHex() rejects odd lengths and non-hex characters", () => {
 });
 
 test("escapeBytes() gives each byte a distinct printable form", () => {
-  const forms = Array.from(ALL, (byte) => escapeBytes(Uint8Array.of(byte)));
-  assert.equal(new Set(forms).size, ALL.length);
-  assert.equal(escapeBytes(ALL), forms.join(""));
+  const forms = Array.from(ALL_BYTES, (byte) => escapeBytes(Uint8Array.of(byte)));
+  assert.equal(new Set(forms).size, ALL_BYTES.length);
+  assert.equal(escapeBytes(ALL_BYTES), forms.join(""));
   for (const form of forms) assert.match(form, /^(?:[ -[\]-~]|\\\\|\\x[0-9a-f]{2})$/);
 });
 

@@ -54,12 +54,12 @@ test("KeyMap preserves insertion order", () => {
   assert.deepEqual([...map.entries()], expected);
   assert.deepEqual([...map.keys()], expected.map(([key]) => key));
   assert.deepEqual([...map.values()], [9, 3, 4]);
-  const seen: [Uint8Array, number][] = [];
+  const visited: [Uint8Array, number][] = [];
   map.forEach((value, key, self) => {
     assert.equal(self, map);
-    seen.push([key, value]);
+    visited.push([key, value]);
   });
-  assert.deepEqual(seen, expected);
+  assert.deepEqual(visited, expected);
 });
 
 test("KeyMap behaves like a Map keyed by hex-encoded keys", () => {
@@ -98,12 +98,12 @@ test("KeyMap distinguishes a stored undefined from an absent key", () => {
 
 test("KeyMap can be changed while it is iterated, like Map", () => {
   const map = new KeyMap([["a", 1], ["b", 2]]);
-  const seen: number[] = [];
+  const visited: number[] = [];
   for (const [, value] of map) {
-    seen.push(value);
+    visited.push(value);
     if (value === 1) map.set("c", 3);
   }
-  assert.deepEqual(seen, [1, 2, 3]);
+  assert.deepEqual(visited, [1, 2, 3]);
 });
 
 test("KeyMap throws a TypeError for invalid keys", () => {
@@ -131,9 +131,9 @@ test("TypedKeyMap compares keys by their encoding and returns them decoded", () 
   assert.deepEqual([...map], [[["a", 1], "z"], [["b", 2], "y"]]);
   assert.deepEqual([...map.keys()], [["a", 1], ["b", 2]]);
   assert.deepEqual([...map.values()], ["z", "y"]);
-  const seen: string[] = [];
-  map.forEach((value, [name]) => seen.push(name + value));
-  assert.deepEqual(seen, ["az", "by"]);
+  const visited: string[] = [];
+  map.forEach((value, [name]) => visited.push(name + value));
+  assert.deepEqual(visited, ["az", "by"]);
   assert.equal(map.delete(["a", 1]), true);
   assert.equal(map.size, 1);
   map.clear();
@@ -197,8 +197,8 @@ test("a large KeyMap behaves like a Map, even during iteration", () => {
   const random = new SeededRandom(7);
   const map = new KeyMap<number>();
   const model = new Map<string, number>();
-  const walk = map.keys();
-  const modelWalk = model.keys();
+  const iterator = map.keys();
+  const modelIterator = model.keys();
   for (let step = 0; step < 20_000; step++) {
     const name = `key-${random.int(random.int(4) === 0 ? 40 : 4_000)}`;
     const key = random.int(2) === 0 ? name : utf8Encode(name);
@@ -208,34 +208,39 @@ test("a large KeyMap behaves like a Map, even during iteration", () => {
       model.set(name, step);
     } else assert.equal(map.delete(key), model.delete(name));
     if (random.int(50) === 0) {
-      assert.equal(decoded(walk.next().value), modelWalk.next().value);
+      assert.equal(decoded(iterator.next().value), modelIterator.next().value);
       assert.deepEqual([map.get(name), map.size], [model.get(name), model.size]);
     }
   }
   assert.deepEqual(Array.from(map, ([key, value]) => [decoded(key), value]), [...model]);
-  const half = map.mapDefined((value) => value % 2 === 0 ? value : undefined);
-  assert.deepEqual([...half.values()], [...model.values()].filter((value) => value % 2 === 0));
-  const walked = [...walk].map(decoded);
-  assert.deepEqual(walked, [...modelWalk]);
+  const evenEntries = map.mapDefined((value) => value % 2 === 0 ? value : undefined);
+  assert.deepEqual([...evenEntries.values()], [...model.values()].filter((value) => value % 2 === 0));
+  const remainingKeys = [...iterator].map(decoded);
+  assert.deepEqual(remainingKeys, [...modelIterator]);
 });
 
 test("KeyMap handles many hash collisions", () => {
   // All keys hash to the same slot.
-  const chosen: Uint8Array[] = [];
-  for (let i = 0; chosen.length < 300; i++) {
+  const collidingKeys: Uint8Array[] = [];
+  for (let i = 0; collidingKeys.length < 300; i++) {
     const name = `k${i}`;
     let hash = 0x811c9dc5;
-    for (let at = 0; at < name.length; at++) hash = Math.imul(hash ^ name.charCodeAt(at), 0x01000193);
-    if (((hash ^ (hash >>> 15)) & 0x3ff) === 0) chosen.push(utf8Encode(name));
+    for (let offset = 0; offset < name.length; offset++) {
+      hash = Math.imul(hash ^ name.charCodeAt(offset), 0x01000193);
+    }
+    if (((hash ^ (hash >>> 15)) & 0x3ff) === 0) collidingKeys.push(utf8Encode(name));
   }
-  const map = new KeyMap(chosen.map((key, index) => [key, index]));
-  const some = chosen.filter((_, index) => index % 3 === 0);
-  for (const key of some) assert.equal(map.delete(key), true);
-  assert.deepEqual(chosen.map((key) => map.get(key)), chosen.map((_, i) => i % 3 === 0 ? undefined : i));
-  assert.deepEqual(map.mapValues((value) => -value).get(chosen[1] ?? ""), -1);
-  for (const key of some) map.set(key, -1);
-  assert.equal(map.size, chosen.length);
-  assert.deepEqual([...map.keys()].slice(-some.length), some);
+  const map = new KeyMap(collidingKeys.map((key, index) => [key, index]));
+  const deletedKeys = collidingKeys.filter((_, index) => index % 3 === 0);
+  for (const key of deletedKeys) assert.equal(map.delete(key), true);
+  assert.deepEqual(
+    collidingKeys.map((key) => map.get(key)),
+    collidingKeys.map((_, i) => i % 3 === 0 ? undefined : i),
+  );
+  assert.deepEqual(map.mapValues((value) => -value).get(collidingKeys[1] ?? ""), -1);
+  for (const key of deletedKeys) map.set(key, -1);
+  assert.equal(map.size, collidingKeys.length);
+  assert.deepEqual([...map.keys()].slice(-deletedKeys.length), deletedKeys);
 });
 
 function decoded(key: Uint8Array | undefined): string | undefined {

@@ -26,9 +26,9 @@ import { keys } from "../../helpers/arbitraries.ts";
 const b = (...bytes: number[]) => Uint8Array.from(bytes);
 
 // Keys are short, so that equal, adjacent and nested ranges are common.
-const near = () => keys(3);
+const shortKeys = () => keys(3);
 const ranges = (): fc.Arbitrary<KeyRange> =>
-  fc.record({ start: near(), end: near() }, { noNullPrototype: true });
+  fc.record({ start: shortKeys(), end: shortKeys() }, { noNullPrototype: true });
 
 test("toRange() accepts bounds and encodes strings as UTF-8", () => {
   assert.deepEqual(toRange({ start: "a", end: b(0x62) }), { start: b(0x61), end: b(0x62) });
@@ -41,7 +41,7 @@ test("toRange() accepts bounds and encodes strings as UTF-8", () => {
 });
 
 test("toRange() converts a prefix to exactly the keys that start with it", () => {
-  fc.assert(fc.property(near(), near(), (prefix, key) => {
+  fc.assert(fc.property(shortKeys(), shortKeys(), (prefix, key) => {
     assert.equal(contains(toRange({ prefix }), key), startsWith(key, prefix));
   }));
   assert.deepEqual(toRange({ prefix: "user/" }), { start: utf8Encode("user/"), end: utf8Encode("user0") });
@@ -58,7 +58,7 @@ test("toRange() rejects start > end with a RangeError that redacts the keys", ()
 });
 
 test("toRange() throws a TypeError for malformed ranges", () => {
-  const wrong: unknown[] = [
+  const invalidInputs: unknown[] = [
     undefined,
     null,
     "a",
@@ -76,7 +76,7 @@ test("toRange() throws a TypeError for malformed ranges", () => {
     { start: 1 },
     { prefix: "\ud800" },
   ];
-  for (const input of wrong) {
+  for (const input of invalidInputs) {
     assert.throws(() => toRange(input as RangeInput), TypeError, JSON.stringify(input));
   }
 });
@@ -92,7 +92,7 @@ test("[TXN-156] prefixEnd() returns the first key after all keys with the prefix
 });
 
 test("[TXN-156] keyAfter() returns the immediate successor", () => {
-  fc.assert(fc.property(near(), near(), (key, other) => {
+  fc.assert(fc.property(shortKeys(), shortKeys(), (key, other) => {
     const next = keyAfter(key);
     assert.ok(compareBytes(key, next) < 0);
     assert.ok(compareBytes(other, key) <= 0 || compareBytes(other, next) >= 0);
@@ -100,25 +100,25 @@ test("[TXN-156] keyAfter() returns the immediate successor", () => {
 });
 
 test("underPrefix() preserves range membership and excludes keys outside the prefix", () => {
-  fc.assert(fc.property(near(), ranges(), near(), near(), (prefix, range, key, foreign) => {
-    const under = underPrefix(prefix, range);
-    assert.equal(contains(under, Uint8Array.of(...prefix, ...key)), contains(range, key));
-    if (!startsWith(foreign, prefix)) assert.equal(contains(under, foreign), false);
+  fc.assert(fc.property(shortKeys(), ranges(), shortKeys(), shortKeys(), (prefix, range, key, foreign) => {
+    const prefixedRange = underPrefix(prefix, range);
+    assert.equal(contains(prefixedRange, Uint8Array.of(...prefix, ...key)), contains(range, key));
+    if (!startsWith(foreign, prefix)) assert.equal(contains(prefixedRange, foreign), false);
   }));
 });
 
 test("contains() includes the start and excludes the end", () => {
   const range = toRange({ start: "b", end: "d" });
-  const seen = ["a", "b", "c", "c\uffff", "d"].map((key) => contains(range, utf8Encode(key)));
-  assert.deepEqual(seen, [false, true, true, true, false]);
+  const results = ["a", "b", "c", "c\uffff", "d"].map((key) => contains(range, utf8Encode(key)));
+  assert.deepEqual(results, [false, true, true, true, false]);
   assert.equal(contains(ALL_KEYS, EMPTY), true);
   assert.equal(contains(toRange({ start: "b" }), b(0xff)), true);
 });
 
 test("[REG-003] containsByEnd() excludes the start, includes the end, and treats an empty key as +inf", () => {
   const range = toRange({ start: "b", end: "d" });
-  const seen = ["a", "b", "b\0", "d", "d\0", ""].map((key) => containsByEnd(range, utf8Encode(key)));
-  assert.deepEqual(seen, [false, false, true, true, false, false]);
+  const results = ["a", "b", "b\0", "d", "d\0", ""].map((key) => containsByEnd(range, utf8Encode(key)));
+  assert.deepEqual(results, [false, false, true, true, false, false]);
   const last = toRange({ start: "d" });
   assert.deepEqual(["d", "e", ""].map((key) => containsByEnd(last, utf8Encode(key))), [false, true, true]);
 });
@@ -133,13 +133,13 @@ test("compareEnds() sorts an empty end key last", () => {
 });
 
 test("intersect() contains exactly the keys that are in both ranges", () => {
-  fc.assert(fc.property(ranges(), ranges(), near(), (left, right, key) => {
-    const both = intersect(left, right);
+  fc.assert(fc.property(ranges(), ranges(), shortKeys(), (left, right, key) => {
+    const intersection = intersect(left, right);
     const inBoth = contains(left, key) && contains(right, key);
-    assert.equal(both !== undefined && contains(both, key), inBoth);
-    if (both !== undefined) {
-      assert.equal(isEmptyRange(both), false);
-      assert.equal(contains(both, both.start), true);
+    assert.equal(intersection !== undefined && contains(intersection, key), inBoth);
+    if (intersection !== undefined) {
+      assert.equal(isEmptyRange(intersection), false);
+      assert.equal(contains(intersection, intersection.start), true);
     }
   }));
 });
@@ -152,9 +152,9 @@ test("isEmptyRange() is true if and only if the range does not contain its start
 
 test("covers() is true if and only if the intersection equals the inner range", () => {
   fc.assert(fc.property(ranges(), ranges(), (outer, inner) => {
-    const both = intersect(outer, inner);
-    const same = both !== undefined && compareBytes(both.start, inner.start) === 0 &&
-      compareBytes(both.end, inner.end) === 0;
-    assert.equal(covers(outer, inner), same || isEmptyRange(inner));
+    const intersection = intersect(outer, inner);
+    const isSame = intersection !== undefined && compareBytes(intersection.start, inner.start) === 0 &&
+      compareBytes(intersection.end, inner.end) === 0;
+    assert.equal(covers(outer, inner), isSame || isEmptyRange(inner));
   }));
 });

@@ -39,13 +39,16 @@ test("[KS-015] encoded keys preserve their order regardless of suffix", () => {
     const order = Math.sign(compareBytes(a, b));
     assert.equal(Math.sign(compareBytes(encodeBytes(a), encodeBytes(b))), order);
     if (order === 0) return;
-    const followed = compareBytes(concatBytes(encodeBytes(a), afterA), concatBytes(encodeBytes(b), afterB));
-    assert.equal(Math.sign(followed), order);
+    const suffixedOrder = compareBytes(
+      concatBytes(encodeBytes(a), afterA),
+      concatBytes(encodeBytes(b), afterB),
+    );
+    assert.equal(Math.sign(suffixedOrder), order);
   }));
 });
 
 test("[KS-015] decodeBytes() rejects malformed groups, markers and padding", () => {
-  const bad: readonly (readonly [encoded: string, why: string])[] = [
+  const invalidCases: readonly (readonly [encoded: string, why: string])[] = [
     ["", "no group"],
     ["0000000000000000", "a group without its marker"],
     ["0000000000000000f700", "a byte after the last group"],
@@ -58,7 +61,9 @@ test("[KS-015] decodeBytes() rejects malformed groups, markers and padding", () 
     ["0100000000000000f7", "padding that is not zero in an empty key"],
     ["0102030405060700fe0000000000000000f7", "another group after padding"],
   ];
-  for (const [encoded, why] of bad) throwsKind(() => decodeBytes(parseHex(encoded)), "codec", why);
+  for (const [encoded, reason] of invalidCases) {
+    throwsKind(() => decodeBytes(parseHex(encoded)), "codec", reason);
+  }
 });
 
 test("[KS-015] decodeBytes() accepts only canonical encodings", () => {

@@ -12,8 +12,8 @@ const PREFIX = Uint8Array.of(0, 0xff, 1);
 test("pooledBytes() concatenates a prefix and a string, and never overwrites an earlier result", () => {
   // Use enough keys to fill several pool blocks.
   const texts = Array.from({ length: 2_000 }, (_, i) => "key/".repeat(i % 60) + i);
-  const made = texts.map((text) => pooledBytes(PREFIX, text));
-  assert.deepEqual(made, texts.map((text) => concatBytes(PREFIX, utf8Encode(text))));
+  const results = texts.map((text) => pooledBytes(PREFIX, text));
+  assert.deepEqual(results, texts.map((text) => concatBytes(PREFIX, utf8Encode(text))));
   assert.deepEqual(pooledBytes(new Uint8Array(0), ""), new Uint8Array(0));
 });
 

@@ -32,7 +32,7 @@ test("varint64(), varintNumber() and varint32() decode the output of protobuf's 
       assert.equal(wide.varint64(), value);
       assert.equal(low.varint32(), Number(value & 0xffffffffn));
       skipped.skip(0);
-      for (const done of [wide, low, skipped]) assert.equal(done.pos, bytes.length);
+      for (const usedReader of [wide, low, skipped]) assert.equal(usedReader.pos, bytes.length);
       if (value <= BigInt(Number.MAX_SAFE_INTEGER)) {
         assert.equal(exact.varintNumber(), Number(value));
         assert.equal(exact.pos, bytes.length);
@@ -95,30 +95,30 @@ test("tag() returns the field number and wire type, and rejects field 0", () => 
 });
 
 test("double() reads little-endian values at unaligned offsets", () => {
-  const at = new ProtoReader(parseHex("ff00000000000004c0ff").subarray(1));
-  assert.equal(at.double(), -2.5);
-  assert.equal(at.end - at.pos, 1);
-  throwsKind(() => at.double(), "protocol");
-  assert.equal(at.end - at.pos, 1);
+  const input = new ProtoReader(parseHex("ff00000000000004c0ff").subarray(1));
+  assert.equal(input.double(), -2.5);
+  assert.equal(input.end - input.pos, 1);
+  throwsKind(() => input.double(), "protocol");
+  assert.equal(input.end - input.pos, 1);
 });
 
 test("bytes() returns a view of the field", () => {
   const source = parseHex("03aabbcc00");
-  const at = new ProtoReader(source);
-  const bytes = at.bytes();
+  const input = new ProtoReader(source);
+  const bytes = input.bytes();
   assert.deepEqual(bytes, Uint8Array.of(0xaa, 0xbb, 0xcc));
   assert.equal(bytes.buffer, source.buffer);
-  assert.deepEqual(at.bytes(), new Uint8Array(0));
-  throwsKind(() => at.bytes(), "protocol");
+  assert.deepEqual(input.bytes(), new Uint8Array(0));
+  throwsKind(() => input.bytes(), "protocol");
 });
 
 test("ownBytes() returns an exact-size copy for any length", () => {
   for (const length of [0, 1, 32, 33, 5_000]) {
-    const written = bytesField(length);
-    const own = new ProtoReader(written).ownBytes();
-    written.fill(0xee);
-    assert.deepEqual([...own], pattern(length));
-    assert.equal(own.buffer.byteLength, length);
+    const encoded = bytesField(length);
+    const copy = new ProtoReader(encoded).ownBytes();
+    encoded.fill(0xee);
+    assert.deepEqual([...copy], pattern(length));
+    assert.equal(copy.buffer.byteLength, length);
   }
 });
 
@@ -126,14 +126,14 @@ test("sharedBytes() copies fields into shared blocks of at most 8 KiB", () => {
   const lengths = fc.array(fc.oneof(fc.integer({ min: 0, max: 300 }), fc.integer({ min: 0, max: 3_000 })), {
     maxLength: 80,
   });
-  fc.assert(fc.property(lengths, fc.boolean(), (all, isSharing) => {
-    const written = joined(all.map(bytesField));
-    const shared = new ProtoReader(written);
+  fc.assert(fc.property(lengths, fc.boolean(), (sizes, isSharing) => {
+    const encoded = concat(sizes.map(bytesField));
+    const shared = new ProtoReader(encoded);
     if (isSharing) shared.startSharing();
-    const fields = all.map(() => shared.sharedBytes());
-    written.fill(0xee);
+    const fields = sizes.map(() => shared.sharedBytes());
+    encoded.fill(0xee);
     for (const [i, field] of fields.entries()) {
-      assert.deepEqual([...field], pattern(all[i] ?? 0));
+      assert.deepEqual([...field], pattern(sizes[i] ?? 0));
       assert.equal(field.buffer.byteLength <= Math.max(8 * 1024, field.length), true);
       if (!isSharing) assert.equal(field.buffer.byteLength, field.length);
     }
@@ -142,15 +142,15 @@ test("sharedBytes() copies fields into shared blocks of at most 8 KiB", () => {
 });
 
 test("sharedBytes() never shares a block between messages", () => {
-  const inner = joined([bytesField(10), bytesField(20)]);
-  const two = new ProtoReader(
-    joined([Uint8Array.of(inner.length), inner, Uint8Array.of(inner.length), inner]),
+  const inner = concat([bytesField(10), bytesField(20)]);
+  const input = new ProtoReader(
+    concat([Uint8Array.of(inner.length), inner, Uint8Array.of(inner.length), inner]),
   );
   const blocks = [0, 1].map(() => {
-    const outer = two.enter();
-    two.startSharing();
-    const [first, second] = [two.sharedBytes(), two.sharedBytes()];
-    two.leave(outer);
+    const outer = input.enter();
+    input.startSharing();
+    const [first, second] = [input.sharedBytes(), input.sharedBytes()];
+    input.leave(outer);
     // Blocks are shared only in runtimes where that is faster than one allocation per field.
     const isShared = !("Bun" in globalThis);
     assert.equal(first.buffer === second.buffer, isShared);
@@ -161,12 +161,12 @@ test("sharedBytes() never shares a block between messages", () => {
 });
 
 test("sharedBytes() reads correctly after seeking backward", () => {
-  const jumping = new ProtoReader(joined([bytesField(10), bytesField(20)]));
-  jumping.pos = 11;
-  jumping.startSharing();
-  assert.deepEqual([...jumping.sharedBytes()], pattern(20));
-  jumping.pos = 0;
-  assert.deepEqual([...jumping.sharedBytes()], pattern(10));
+  const input = new ProtoReader(concat([bytesField(10), bytesField(20)]));
+  input.pos = 11;
+  input.startSharing();
+  assert.deepEqual([...input.sharedBytes()], pattern(20));
+  input.pos = 0;
+  assert.deepEqual([...input.sharedBytes()], pattern(10));
 });
 
 /** A length-prefixed `bytes` field without its tag. */
@@ -178,19 +178,19 @@ function pattern(length: number): number[] {
   return Array.from({ length }, (_, i) => (i * 31 + length) & 0xff);
 }
 
-function joined(parts: readonly Uint8Array[]): Uint8Array<ArrayBuffer> {
+function concat(parts: readonly Uint8Array[]): Uint8Array<ArrayBuffer> {
   return Uint8Array.from(parts.flatMap((part) => [...part]));
 }
 
 test("reads fail at the end of a nested message even if the buffer continues", () => {
-  const at = reader("0001aa");
-  const outer = at.enter();
+  const input = reader("0001aa");
+  const outer = input.enter();
   for (const read of ["varint32", "varint64", "bytes", "enter", "double", "bool"] as const) {
-    throwsKind(() => at[read](), "protocol", read);
-    at.pos = 1;
+    throwsKind(() => input[read](), "protocol", read);
+    input.pos = 1;
   }
-  at.leave(outer);
-  assert.deepEqual(at.bytes(), Uint8Array.of(0xaa));
+  input.leave(outer);
+  assert.deepEqual(input.bytes(), Uint8Array.of(0xaa));
 });
 
 test("bytes() returns a plain Uint8Array even if the input is a subclass such as Buffer", () => {
@@ -221,25 +221,25 @@ test("string() replaces malformed UTF-8 and keeps a byte order mark", () => {
 
 test("enter() and leave() keep reads within nested messages", () => {
   // Field 1 { field 2 { varint 7, one unread byte }, field 3 }, followed by a trailing byte.
-  const at = reader("0a06" + "12020799" + "18aa" + "05");
-  assert.equal(at.tag(), 10);
-  const outer = at.enter();
-  assert.equal(at.tag(), 18);
-  const middle = at.enter();
-  assert.equal(at.end - at.pos, 2);
-  assert.equal(at.varint32(), 7);
-  throwsKind(() => at.varint32(), "protocol"); // 0x99 continues past the end of the message
-  at.leave(middle);
-  assert.equal(at.tag(), 24);
-  at.leave(outer);
-  assert.equal(at.varint32(), 5);
-  assert.equal(at.pos, at.end);
+  const input = reader("0a06" + "12020799" + "18aa" + "05");
+  assert.equal(input.tag(), 10);
+  const outer = input.enter();
+  assert.equal(input.tag(), 18);
+  const middle = input.enter();
+  assert.equal(input.end - input.pos, 2);
+  assert.equal(input.varint32(), 7);
+  throwsKind(() => input.varint32(), "protocol"); // 0x99 continues past the end of the message
+  input.leave(middle);
+  assert.equal(input.tag(), 24);
+  input.leave(outer);
+  assert.equal(input.varint32(), 5);
+  assert.equal(input.pos, input.end);
 });
 
 test("enter() rejects a message longer than its parent", () => {
-  const at = reader("02" + "05aa" + "bbbbbbbb");
-  at.enter();
-  throwsKind(() => at.enter(), "protocol");
+  const input = reader("02" + "05aa" + "bbbbbbbb");
+  input.enter();
+  throwsKind(() => input.enter(), "protocol");
 });
 
 test("skip() skips every wire type", () => {
@@ -249,15 +249,15 @@ test("skip() skips every wire type", () => {
     .tag(4, 3).tag(5, 2).string("in a group").tag(6, 3).tag(6, 4).tag(4, 4).tag(7, 5).fixed32(1).tag(8, 0)
     .bool(true)
     .finish();
-  const at = new ProtoReader(bytes);
+  const input = new ProtoReader(bytes);
   const fields: number[] = [];
-  while (at.pos < at.end) {
-    const tag = at.tag();
+  while (input.pos < input.end) {
+    const tag = input.tag();
     fields.push(tag >>> 3);
-    at.skip(tag);
+    input.skip(tag);
   }
   assert.deepEqual(fields, [1, 2, 3, 4, 7, 8]);
-  assert.equal(at.pos, bytes.length);
+  assert.equal(input.pos, bytes.length);
 });
 
 test("skip() rejects unknown wire types, mismatched or missing group ends, and excessive nesting", () => {
@@ -269,21 +269,24 @@ test("skip() rejects unknown wire types, mismatched or missing group ends, and e
 });
 
 test("a truncated message throws a protocol error unless it ends at a field boundary", () => {
-  const whole = new BinaryWriter().tag(1, 0).uint64(2n ** 40n).tag(2, 2).bytes(new Uint8Array(200)).tag(3, 1)
+  const message = new BinaryWriter().tag(1, 0).uint64(2n ** 40n).tag(2, 2).bytes(new Uint8Array(200)).tag(
+    3,
+    1,
+  )
     .fixed64(5n)
     .tag(4, 5).fixed32(6).finish();
   const boundaries: number[] = [];
-  for (let length = 0; length <= whole.length; length++) {
-    const at = new ProtoReader(whole.subarray(0, length));
+  for (let length = 0; length <= message.length; length++) {
+    const input = new ProtoReader(message.subarray(0, length));
     const read = () => {
-      while (at.pos < at.end) at.skip(at.tag());
+      while (input.pos < input.end) input.skip(input.tag());
     };
     try {
       read();
       boundaries.push(length);
-      assert.equal(at.pos, length);
+      assert.equal(input.pos, length);
     } catch {
-      at.pos = 0;
+      input.pos = 0;
       throwsKind(read, "protocol");
     }
   }

@@ -48,7 +48,7 @@ test("toBytes() accepts strings and bytes, and throws a TypeError otherwise", ()
   const bytes = Uint8Array.of(1);
   assert.equal(toBytes(bytes), bytes);
   assert.deepEqual(toBytes("é"), Uint8Array.of(0xc3, 0xa9));
-  const wrong: unknown[] = [
+  const invalidInputs: unknown[] = [
     undefined,
     null,
     1,
@@ -60,7 +60,7 @@ test("toBytes() accepts strings and bytes, and throws a TypeError otherwise", ()
     new Uint16Array(1),
     new ArrayBuffer(1),
   ];
-  for (const value of wrong) assert.throws(() => toBytes(value as string), TypeError);
+  for (const value of invalidInputs) assert.throws(() => toBytes(value as string), TypeError);
 });
 
 test("toBytes() accepts a Uint8Array from another realm", () => {
@@ -71,8 +71,8 @@ test("toBytes() accepts a Uint8Array from another realm", () => {
 });
 
 test("nameOf() describes a value's type without revealing its content", () => {
-  const seen = [undefined, null, "secret", 1, {}, [], new Map(), Object.create(null)].map(nameOf);
-  assert.deepEqual(seen, [
+  const descriptions = [undefined, null, "secret", 1, {}, [], new Map(), Object.create(null)].map(nameOf);
+  assert.deepEqual(descriptions, [
     "undefined",
     "null",
     "a string",

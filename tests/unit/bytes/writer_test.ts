@@ -114,22 +114,22 @@ test("later writes never modify a finished message", () => {
 
 test("reset() discards only the unfinished message", () => {
   const writer = new ProtoWriter();
-  const kept = writer.varint(1).finish();
+  const finishedMessage = writer.varint(1).finish();
   writer.bytes(new Uint8Array(100)).reset();
   assert.equal(writer.length, 0);
   assert.deepEqual(writer.varint(2).finish(), Uint8Array.of(2));
-  assert.deepEqual(kept, Uint8Array.of(1));
+  assert.deepEqual(finishedMessage, Uint8Array.of(1));
 });
 
 test("ProtoWriter rejects out-of-range values without writing anything", () => {
   const writer = new ProtoWriter();
-  const wrong: (() => unknown)[] = [
+  const invalidWrites: (() => unknown)[] = [
     ...[-1, 0.5, NaN, Infinity, 2 ** 53].map((v) => () => writer.varint(v)),
     ...[-1n, 2n ** 64n].flatMap((v) => [() => writer.varint64(v), () => writer.fixed64(v)]),
     ...[2n ** 63n, -(2n ** 63n) - 1n].map((v) => () => writer.int64(v)),
     ...[2 ** 31, -(2 ** 31) - 1, 0.5, NaN].map((v) => () => writer.int32(v)),
   ];
-  for (const write of wrong) assert.throws(write, RangeError);
+  for (const write of invalidWrites) assert.throws(write, RangeError);
   assert.throws(() => writer.string("\ud800"), TypeError);
   assert.equal(writer.length, 0);
 });

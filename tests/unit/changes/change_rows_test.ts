@@ -32,13 +32,13 @@ function row(
 
 /** Returns the emitted changes and the outcome of the last row. */
 function changesOf(rows: readonly Event_Row[], checkpointTs = 10n): readonly [string[], string] {
-  const seen: string[] = [];
+  const emitted: string[] = [];
   const matcher = new RowMatcher(checkpointTs, ({ commitTs, value }) => {
-    seen.push(`${commitTs}:${value === undefined ? "-" : utf8Decode(value)}`);
+    emitted.push(`${commitTs}:${value === undefined ? "-" : utf8Decode(value)}`);
   });
   let outcome = "";
-  for (const one of rows) outcome = matcher.take(one);
-  return [seen, outcome];
+  for (const item of rows) outcome = matcher.take(item);
+  return [emitted, outcome];
 }
 
 test("a transaction that exceeds the memory budget is dropped, and its commitTs is reported as missed", () => {
@@ -53,10 +53,10 @@ test("a transaction that exceeds the memory budget is dropped, and its commitTs 
   ];
   for (const [rows, missedTs] of cases) {
     const budget = { freeBytes: 25_000 };
-    const seen: bigint[] = [];
-    const matcher = new RowMatcher(10n, ({ commitTs }) => seen.push(commitTs), budget);
-    for (const one of [...rows, ...small]) assert.notEqual(matcher.take(one), "lost-prewrite");
-    assert.deepEqual([seen, matcher.missedTs, budget.freeBytes], [[22n], missedTs, 25_000]);
+    const emitted: bigint[] = [];
+    const matcher = new RowMatcher(10n, ({ commitTs }) => emitted.push(commitTs), budget);
+    for (const item of [...rows, ...small]) assert.notEqual(matcher.take(item), "lost-prewrite");
+    assert.deepEqual([emitted, matcher.missedTs, budget.freeBytes], [[22n], missedTs, 25_000]);
     matcher.take(row("PREWRITE", 30n, { value }));
     matcher.close();
     assert.equal(budget.freeBytes, 25_000);
@@ -73,14 +73,17 @@ test("a commit that arrives before its prewrite is buffered until the incrementa
 });
 
 test("a COMMIT without a prewrite is ignored during the incremental scan, but is a lost prewrite after it", () => {
-  const early = [row("COMMIT", 20n, { commitTs: 21n }), row("COMMITTED", 20n, { commitTs: 21n, value: "v" })];
-  assert.deepEqual(changesOf([...early, row("INITIALIZED")]), [["21:v"], "initialized"]);
-  const late = [row("INITIALIZED"), row("COMMIT", 20n, { commitTs: 21n })];
-  assert.deepEqual(changesOf(late), [[], "lost-prewrite"]);
+  const scanRows = [
+    row("COMMIT", 20n, { commitTs: 21n }),
+    row("COMMITTED", 20n, { commitTs: 21n, value: "v" }),
+  ];
+  assert.deepEqual(changesOf([...scanRows, row("INITIALIZED")]), [["21:v"], "initialized"]);
+  const liveRows = [row("INITIALIZED"), row("COMMIT", 20n, { commitTs: 21n })];
+  assert.deepEqual(changesOf(liveRows), [[], "lost-prewrite"]);
 });
 
 test("conflicting prewrite values during the scan count as a lost prewrite; empty values are ignored", () => {
-  const values = (...all: string[]): Event_Row[] => all.map((value) => row("PREWRITE", 20n, { value }));
+  const values = (...texts: string[]): Event_Row[] => texts.map((value) => row("PREWRITE", 20n, { value }));
   const commit = row("COMMIT", 20n, { commitTs: 21n });
   const end = row("INITIALIZED");
   assert.deepEqual(changesOf([...values("b", "a"), commit, end]), [[], "lost-prewrite"]);
@@ -94,8 +97,8 @@ test("a repeated prewrite without a value keeps the earlier value, unless it is 
   const commit = row("COMMIT", 20n, { commitTs: 21n });
   assert.deepEqual(changesOf([...first, row("PREWRITE", 20n), commit]), [["21:v"], "ok"]);
   const deleted = { commitTs: 21n, isDelete: true };
-  const again = [row("PREWRITE", 20n, { isDelete: true }), row("COMMIT", 20n, deleted)];
-  assert.deepEqual(changesOf([...first, ...again]), [["21:-"], "ok"]);
+  const deleteRows = [row("PREWRITE", 20n, { isDelete: true }), row("COMMIT", 20n, deleted)];
+  assert.deepEqual(changesOf([...first, ...deleteRows]), [["21:-"], "ok"]);
 });
 
 test("rollbacks and commits at or before the checkpoint emit no change", () => {
@@ -115,9 +118,9 @@ function change(commitTs: bigint, startTs: bigint, key = "k"): RowChange {
 }
 
 test("pending changes are grouped by transaction, ordered and deduplicated", () => {
-  const held = new PendingChanges();
+  const pending = new PendingChanges();
   for (
-    const one of [
+    const item of [
       change(7n, 2n, "b"),
       change(5n, 4n),
       change(7n, 1n),
@@ -125,62 +128,67 @@ test("pending changes are grouped by transaction, ordered and deduplicated", () 
       change(7n, 2n, "a"),
     ]
   ) {
-    held.add(one);
+    pending.add(item);
   }
-  held.add(change(9n, 8n));
-  const taken = held.takeUpTo(8n, { commitTs: 7n, startTs: 1n });
-  assert.deepEqual(taken.map(({ startTs, rows }) => [startTs, rows.map(({ key }) => utf8Decode(key))]), [
+  pending.add(change(9n, 8n));
+  const batches = pending.takeUpTo(8n, { commitTs: 7n, startTs: 1n });
+  assert.deepEqual(batches.map(({ startTs, rows }) => [startTs, rows.map(({ key }) => utf8Decode(key))]), [
     [2n, ["a", "b"]],
   ]);
-  assert.deepEqual(held.takeUpTo(MAX_TS, { commitTs: 8n, startTs: MAX_TS }).length, 1);
-  assert.equal(held.bytes, 0);
+  assert.deepEqual(pending.takeUpTo(MAX_TS, { commitTs: 8n, startTs: MAX_TS }).length, 1);
+  assert.equal(pending.bytes, 0);
 });
 
 test("shrinkTo() drops the newest changes but keeps the oldest commit", () => {
-  const held = new PendingChanges();
-  for (const ts of [3n, 1n, 2n]) held.add(change(ts, 0n));
-  assert.equal(held.shrinkTo(0), 1n);
-  assert.equal(held.takeUpTo(MAX_TS, { commitTs: 0n, startTs: MAX_TS }).length, 1);
-  assert.equal(held.shrinkTo(0), undefined);
+  const pending = new PendingChanges();
+  for (const ts of [3n, 1n, 2n]) pending.add(change(ts, 0n));
+  assert.equal(pending.shrinkTo(0), 1n);
+  assert.equal(pending.takeUpTo(MAX_TS, { commitTs: 0n, startTs: MAX_TS }).length, 1);
+  assert.equal(pending.shrinkTo(0), undefined);
 });
 
 function range(start: string, end: string): KeyRange {
   return { start: utf8Encode(start), end: utf8Encode(end) };
 }
 
-function shown(pieces: Frontier): string {
-  return pieces.all().map(({ start, end, ts }) => `${utf8Decode(start)}-${utf8Decode(end)}:${ts}`).join(" ");
+function formatFrontier(frontier: Frontier): string {
+  return frontier.all().map(({ start, end, ts }) => `${utf8Decode(start)}-${utf8Decode(end)}:${ts}`).join(
+    " ",
+  );
 }
 
 test("the frontier follows region boundaries without gaps, and a merge takes the minimum timestamp", () => {
-  const pieces = new Frontier([range("a", "m"), range("p", "")], 5n);
-  const [first, last] = pieces.all();
+  const frontier = new Frontier([range("a", "m"), range("p", "")], 5n);
+  const [first, last] = frontier.all();
   assert.ok(first !== undefined && last !== undefined);
-  pieces.fit(first, range("", "e"));
-  pieces.fit(last, range("p", "t"));
-  assert.equal(shown(pieces), "a-e:5 e-m:5 p-t:5 t-:5");
+  frontier.fit(first, range("", "e"));
+  frontier.fit(last, range("p", "t"));
+  assert.equal(formatFrontier(frontier), "a-e:5 e-m:5 p-t:5 t-:5");
   first.ts = 9n;
-  const second = pieces.all()[1];
+  const second = frontier.all()[1];
   assert.ok(second !== undefined);
   second.ts = 7n;
-  assert.equal(pieces.minTs, 5n);
-  pieces.fit(first, range("", "h"));
-  assert.equal(shown(pieces), "a-h:7 h-m:7 p-t:5 t-:5");
-  pieces.fit(first, range("", ""));
-  assert.equal(shown(pieces), "a-m:7 p-t:5 t-:5");
+  assert.equal(frontier.minTs, 5n);
+  frontier.fit(first, range("", "h"));
+  assert.equal(formatFrontier(frontier), "a-h:7 h-m:7 p-t:5 t-:5");
+  frontier.fit(first, range("", ""));
+  assert.equal(formatFrontier(frontier), "a-m:7 p-t:5 t-:5");
 });
 
 test("a cursor round-trips and is rejected for another cluster or range", () => {
-  const own = new CursorFormat({ clusterId: 7n, ranges: [range("a", "b")] });
+  const cursorFormat = new CursorFormat({ clusterId: 7n, ranges: [range("a", "b")] });
   const position = { commitTs: 455412358402719745n, startTs: MAX_TS };
-  assert.deepEqual(own.read(own.write(position)), position);
+  assert.deepEqual(cursorFormat.read(cursorFormat.write(position)), position);
   for (
     const other of [{ clusterId: 8n, ranges: [range("a", "b")] }, {
       clusterId: 7n,
       ranges: [range("a", "c")],
     }]
   ) {
-    assert.throws(() => new CursorFormat(other).read(own.write(position)), /The cursor belongs to another/);
+    assert.throws(
+      () => new CursorFormat(other).read(cursorFormat.write(position)),
+      /The cursor belongs to another/,
+    );
   }
-  assert.throws(() => own.read("1-2-3"), RangeError);
+  assert.throws(() => cursorFormat.read("1-2-3"), RangeError);
 });

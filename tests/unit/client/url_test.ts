@@ -27,17 +27,23 @@ test("[CFG-034] connect() rejects addresses that specify different keyspaces", a
   await using cluster = await Playground.start({ apiVersion: "v2" });
   const { pd: [pd = ""], transport } = cluster.connectOptions();
   for (const name of ["x", "y"]) cluster.createKeyspace(name);
-  const at = (options: string): string => `tikv://${pd.replace(/^.*:\/\//, "")}?${options}`;
+  const urlWith = (options: string): string => `tikv://${pd.replace(/^.*:\/\//, "")}?${options}`;
   const addresses = [
-    at("keyspaceName=x&keyspace=y"),
-    at("keyspace=x&keyspace=y"),
-    [at("keyspace=x"), at("keyspace=y")],
+    urlWith("keyspaceName=x&keyspace=y"),
+    urlWith("keyspace=x&keyspace=y"),
+    [urlWith("keyspace=x"), urlWith("keyspace=y")],
   ];
   for (const address of addresses) {
-    const connecting = connect(address, { transport }).then((client) => client.close());
-    await assert.rejects(connecting, { name: "RangeError", message: /"x" and "y"/ }, String(address));
+    const connectPromise = connect(address, { transport }).then((client) => client.close());
+    await assert.rejects(connectPromise, { name: "RangeError", message: /"x" and "y"/ }, String(address));
   }
-  for (const address of [at("keyspaceName=x&keyspace=x"), [at("keyspace=x"), at("keyspace=x"), pd]]) {
+  for (
+    const address of [urlWith("keyspaceName=x&keyspace=x"), [
+      urlWith("keyspace=x"),
+      urlWith("keyspace=x"),
+      pd,
+    ]]
+  ) {
     await (await connect(address, { transport })).close();
   }
 });

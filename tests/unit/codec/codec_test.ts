@@ -19,7 +19,7 @@ const { toKeyRange } = codec;
 const eventKey = codec.tuple<[day: string, seq: bigint]>();
 
 /** A custom key codec that neither preserves order nor supports prefix ranges. */
-const shuffled: KeyCodec<string> = {
+const unorderedCodec: KeyCodec<string> = {
   ordered: false,
   encode: (value) => new TextEncoder().encode(value).reverse(),
   decode: (bytes) => new TextDecoder().decode(bytes.slice().reverse()),
@@ -62,17 +62,17 @@ test("toKeyRange() rejects a prefix if the codec does not support prefixes, at c
   // @ts-expect-error an integer has no prefixes
   assert.throws(() => toKeyRange(codec.uint64, { prefix: 1n }), TypeError);
   // @ts-expect-error this codec has no prefixes
-  assert.throws(() => toKeyRange(shuffled, { prefix: "a" }), TypeError);
+  assert.throws(() => toKeyRange(unorderedCodec, { prefix: "a" }), TypeError);
 });
 
 test("toKeyRange() rejects bounds for an unordered codec, but accepts the full range", () => {
-  assert.throws(() => toKeyRange(shuffled, { start: "a" }), TypeError);
-  assert.throws(() => toKeyRange(shuffled, { end: "a" }), TypeError);
-  assert.deepEqual(toKeyRange(shuffled, {}), { start: EMPTY, end: EMPTY });
+  assert.throws(() => toKeyRange(unorderedCodec, { start: "a" }), TypeError);
+  assert.throws(() => toKeyRange(unorderedCodec, { end: "a" }), TypeError);
+  assert.deepEqual(toKeyRange(unorderedCodec, {}), { start: EMPTY, end: EMPTY });
 });
 
 test("toKeyRange() throws a TypeError for a malformed range or bounds of the wrong type", () => {
-  const wrong: unknown[] = [
+  const invalidInputs: unknown[] = [
     undefined,
     "a",
     ["a"],
@@ -82,15 +82,15 @@ test("toKeyRange() throws a TypeError for a malformed range or bounds of the wro
     { start: 1 },
     { end: 1n },
   ];
-  for (const input of wrong) {
+  for (const input of invalidInputs) {
     assert.throws(() => toKeyRange(codec.utf8, input as RangeInputOf<typeof codec.utf8>), TypeError);
   }
 });
 
 test("toKeyRange() rejects an undefined prefix without calling the codec", () => {
-  const lax: PrefixKeyCodec<string> = { ...codec.utf8, rangeOfPrefix: () => assert.fail("called") };
+  const failingCodec: PrefixKeyCodec<string> = { ...codec.utf8, rangeOfPrefix: () => assert.fail("called") };
   const missingPrefix = { prefix: undefined } as unknown as { prefix: string };
-  assert.throws(() => toKeyRange(lax, missingPrefix), TypeError);
+  assert.throws(() => toKeyRange(failingCodec, missingPrefix), TypeError);
 });
 
 test("value, prefix and bound types are inferred from the codec", () => {

@@ -22,8 +22,8 @@ async function assertDecodeErrors(key: string, reads: (() => Promise<unknown>)[]
   for (const read of reads) {
     const error = await read().catch((error) => error);
     assert.ok(error instanceof codec.DecodeError, `${read}: ${error}`);
-    const found = [error.kind, codec.utf8.decode(error.key), codec.utf8.decode(error.value), error.cause];
-    assert.deepEqual(found, ["codec", key, "bad", CAUSE], String(read));
+    const actual = [error.kind, codec.utf8.decode(error.key), codec.utf8.decode(error.value), error.cause];
+    assert.deepEqual(actual, ["codec", key, "bad", CAUSE], String(read));
     assert.doesNotMatch(error.message, /secret|bad/);
   }
 }

@@ -11,8 +11,8 @@ test("json() round-trips every JSON value", () => {
   const codec = json<unknown>();
   fc.assert(fc.property(fc.jsonValue(), (value) => {
     // JSON has no -0.
-    const kept = JSON.parse(JSON.stringify(value));
-    assert.deepEqual(codec.decode(codec.encode(value)), kept);
+    const expected = JSON.parse(JSON.stringify(value));
+    assert.deepEqual(codec.decode(codec.encode(value)), expected);
   }));
   assert.equal(codec.decode(codec.encode(null)), null);
 });
@@ -27,9 +27,9 @@ test("json() round-trips a lone surrogate by escaping it", () => {
 });
 
 test("json() throws a TypeError for values with no JSON representation", () => {
-  const loop: { self?: unknown } = {};
-  loop.self = loop;
-  for (const value of [undefined, () => 1, Symbol("s"), 1n, loop, { toJSON: () => undefined }]) {
+  const cyclic: { self?: unknown } = {};
+  cyclic.self = cyclic;
+  for (const value of [undefined, () => 1, Symbol("s"), 1n, cyclic, { toJSON: () => undefined }]) {
     assert.throws(() => json<unknown>().encode(value), TypeError);
   }
 });

@@ -27,7 +27,7 @@ const hexRange = (r: KeyRange | undefined) => r === undefined ? undefined : [hex
 const txn = v2Codec("txn", 0x010203);
 const raw = v2Codec("raw", 0);
 
-const ALL: readonly ApiKeyCodec[] = [
+const ALL_CODECS: readonly ApiKeyCodec[] = [
   v1Codec("raw"),
   v1Codec("txn"),
   v1TtlCodec(),
@@ -36,12 +36,12 @@ const ALL: readonly ApiKeyCodec[] = [
   v2Codec("raw", 0xffffff),
   v2Codec("txn", 0xffffff),
 ];
-const V2: readonly ApiKeyCodec[] = ALL.filter((codec) => codec.apiVersion === "v2");
+const V2: readonly ApiKeyCodec[] = ALL_CODECS.filter((codec) => codec.apiVersion === "v2");
 
 const ranges = () => fc.record({ start: keys(3), end: keys(3) }, { noNullPrototype: true });
 
 test("[KS-001] each codec reports its API version, mode and keyspace ID", () => {
-  assert.deepEqual(ALL.map((codec) => [codec.apiVersion, codec.mode, codec.keyspaceId]), [
+  assert.deepEqual(ALL_CODECS.map((codec) => [codec.apiVersion, codec.mode, codec.keyspaceId]), [
     ["v1", "raw", NULL_KEYSPACE_ID],
     ["v1", "txn", NULL_KEYSPACE_ID],
     ["v1ttl", "raw", NULL_KEYSPACE_ID],
@@ -55,7 +55,7 @@ test("[KS-001] each codec reports its API version, mode and keyspace ID", () => 
 
 test("[KS-001] keys, ranges, region keys and region ranges round-trip", () => {
   fc.assert(
-    fc.property(fc.constantFrom(...ALL), keys(), ranges(), (codec, key, r) => {
+    fc.property(fc.constantFrom(...ALL_CODECS), keys(), ranges(), (codec, key, r) => {
       assert.deepEqual(codec.decodeKey(codec.encodeKey(key)), key);
       assert.deepEqual(codec.decodeRegionKey(codec.encodeRegionKey(key)), key);
       if (isEmptyRange(r)) return;
@@ -67,7 +67,7 @@ test("[KS-001] keys, ranges, region keys and region ranges round-trip", () => {
 });
 
 test("[KS-001] key and region key encodings preserve order", () => {
-  fc.assert(fc.property(fc.constantFrom(...ALL), keys(), keys(), (codec, left, right) => {
+  fc.assert(fc.property(fc.constantFrom(...ALL_CODECS), keys(), keys(), (codec, left, right) => {
     const order = Math.sign(compareBytes(left, right));
     assert.equal(Math.sign(compareBytes(codec.encodeKey(left), codec.encodeKey(right))), order);
     assert.equal(Math.sign(compareBytes(codec.encodeRegionKey(left), codec.encodeRegionKey(right))), order);
@@ -77,12 +77,12 @@ test("[KS-001] key and region key encodings preserve order", () => {
 test("[KS-002] V1 raw leaves keys and ranges unchanged", () => {
   for (const codec of [v1Codec("raw"), v1TtlCodec()]) {
     const key = b("010203");
-    for (const same of ["encodeKey", "decodeKey", "encodeRegionKey", "decodeRegionKey"] as const) {
-      assert.deepEqual(codec[same](key), key);
-      assert.deepEqual(codec[same](EMPTY), EMPTY);
+    for (const method of ["encodeKey", "decodeKey", "encodeRegionKey", "decodeRegionKey"] as const) {
+      assert.deepEqual(codec[method](key), key);
+      assert.deepEqual(codec[method](EMPTY), EMPTY);
     }
-    for (const same of ["encodeRange", "decodeRange", "encodeRegionRange", "decodeRegionRange"] as const) {
-      assert.deepEqual(codec[same](range("01", "")), range("01", ""));
+    for (const method of ["encodeRange", "decodeRange", "encodeRegionRange", "decodeRegionRange"] as const) {
+      assert.deepEqual(codec[method](range("01", "")), range("01", ""));
     }
   }
 });
@@ -149,18 +149,18 @@ test("[KS-004] decoding a key of another keyspace or mode throws a codec error t
 });
 
 test("[KS-004] decodeKey() leaves an empty (unset) key empty", () => {
-  for (const codec of ALL) assert.deepEqual(codec.decodeKey(EMPTY), EMPTY);
+  for (const codec of ALL_CODECS) assert.deepEqual(codec.decodeKey(EMPTY), EMPTY);
 });
 
 test("[KS-005] V2 region keys are prefixed and memcomparable-encoded, even for raw data", () => {
   for (const codec of V2) {
-    const whole = codec.encodeRange(range("", ""));
+    const fullRange = codec.encodeRange(range("", ""));
     fc.assert(fc.property(keys(), (key) => {
       assert.deepEqual(codec.encodeRegionKey(key), encodeBytes(codec.encodeKey(key)));
     }));
     assert.deepEqual(codec.encodeRegionRange(range("", "")), {
-      start: encodeBytes(whole.start),
-      end: encodeBytes(whole.end),
+      start: encodeBytes(fullRange.start),
+      end: encodeBytes(fullRange.end),
     });
   }
   assert.equal(hex(raw.encodeRegionKey(b("6b"))), "720000006b000000fc");
@@ -176,7 +176,7 @@ test("[KS-005] V2 region keys are prefixed and memcomparable-encoded, even for r
 });
 
 test("[KS-006] decodeRegionRange() strips the prefix from boundaries in the keyspace and clamps the others", () => {
-  const at = (key: string) => key === "" ? "" : hex(encodeBytes(b(key)));
+  const regionKey = (key: string) => key === "" ? "" : hex(encodeBytes(b(key)));
   const rows: readonly (readonly [start: string, end: string, decoded: readonly string[] | undefined])[] = [
     ["", "", ["", ""]],
     ["780102036b", "780102036c", ["6b", "6c"]],
@@ -194,7 +194,7 @@ test("[KS-006] decodeRegionRange() strips the prefix from boundaries in the keys
   ];
   for (const [start, end, decoded] of rows) {
     assert.deepEqual(
-      hexRange(txn.decodeRegionRange(range(at(start), at(end)))),
+      hexRange(txn.decodeRegionRange(range(regionKey(start), regionKey(end)))),
       decoded,
       `${start} to ${end}`,
     );
@@ -203,10 +203,10 @@ test("[KS-006] decodeRegionRange() strips the prefix from boundaries in the keys
 });
 
 test("[KS-006] decodeRange() contains exactly the user keys whose encoding is in the range", () => {
-  const near = () =>
+  const boundaries = () =>
     fc.constantFrom("", "78010202", "7801020200", "78010203", "7801020300", "7801020361", "78010204", "79");
   fc.assert(
-    fc.property(near(), near(), keys(2), (start, end, key) => {
+    fc.property(boundaries(), boundaries(), keys(2), (start, end, key) => {
       const stored = range(start, end);
       if (isEmptyRange(stored)) return;
       const decoded = txn.decodeRange(stored);
@@ -218,10 +218,10 @@ test("[KS-006] decodeRange() contains exactly the user keys whose encoding is in
 
 test("[KS-006] malformed region boundaries throw a codec error", () => {
   for (const codec of V2) {
-    for (const bad of ["78010203", "78010203000000fb", "ffffffffffffffffff", "7801020300000001fb"]) {
-      throwsKind(() => codec.decodeRegionRange(range(bad, "")), "codec");
-      throwsKind(() => codec.decodeRegionRange(range("", bad)), "codec");
-      throwsKind(() => codec.decodeRegionKey(b(bad)), "codec");
+    for (const malformedKey of ["78010203", "78010203000000fb", "ffffffffffffffffff", "7801020300000001fb"]) {
+      throwsKind(() => codec.decodeRegionRange(range(malformedKey, "")), "codec");
+      throwsKind(() => codec.decodeRegionRange(range("", malformedKey)), "codec");
+      throwsKind(() => codec.decodeRegionKey(b(malformedKey)), "codec");
     }
   }
 });

@@ -72,9 +72,9 @@ for (const [mode, options] of Object.entries(MODES)) {
           await txn.ready();
         }
       }, options);
-      const now = await client.snapshot();
-      assert.equal((await now.sub("u/", SECOND).scan({}).toArray()).length, 3);
-      assert.equal((await oldSessions?.in(now).scan({}).toArray())?.length, 3);
+      const snapshot = await client.snapshot();
+      assert.equal((await snapshot.sub("u/", SECOND).scan({}).toArray()).length, 3);
+      assert.equal((await oldSessions?.in(snapshot).scan({}).toArray())?.length, 3);
     }));
 }
 
@@ -152,8 +152,8 @@ for (const [mode, options] of Object.entries(MODES)) {
         for (const action of ["put", "delete"]) {
           const write = (key: string): Promise<void> =>
             client.transaction((txn) => {
-              const all = users.in(txn.sub(`${i}/`));
-              return action === "put" ? all.put(key, ADA) : all.delete(key);
+              const collection = users.in(txn.sub(`${i}/`));
+              return action === "put" ? collection.put(key, ADA) : collection.delete(key);
             }, options);
           await assert.rejects(write("a"), { name: "DecodeError", key: codec.utf8.encode(`${i}/u/a`) });
           await write("b");

@@ -59,9 +59,9 @@ test("utf8 round-trips strings and sorts them by code point", () => {
   const points = (text: string) => Array.from(text, (char) => char.codePointAt(0) ?? 0);
   assertOrderedRoundTrip(utf8, texts(), (a, b) => {
     const [left, right] = [points(a), points(b)];
-    const at = left.findIndex((point, i) => point !== right[i]);
-    if (at < 0) return left.length - right.length;
-    return (left[at] ?? -1) - (right[at] ?? -1);
+    const index = left.findIndex((point, i) => point !== right[i]);
+    if (index < 0) return left.length - right.length;
+    return (left[index] ?? -1) - (right[index] ?? -1);
   });
   throwsKind(() => utf8.decode(Uint8Array.of(0xff)), "codec");
 });
@@ -139,17 +139,18 @@ test("encoding an out-of-range integer throws a RangeError", () => {
 });
 
 test("encoding a value of the wrong type throws a TypeError", () => {
-  const wrong: readonly (readonly [encode: (value: never) => unknown, values: readonly unknown[]])[] = [
-    [bytes.encode, ["a", 1, undefined, null, [1]]],
-    [bytes.rangeOfPrefix, ["a", undefined]],
-    [utf8.encode, [1, undefined, null, Uint8Array.of(1), "\ud800"]],
-    [utf8.rangeOfPrefix, [1, undefined, "\ud800"]],
-    [uint64.encode, [1, "1", undefined, null, true]],
-    [int64.encode, [1, "1", undefined, null, true]],
-    [float64.encode, [1n, "1", undefined, null, true]],
-    [boolean.encode, [1, "true", undefined, null]],
-  ];
-  for (const [encode, values] of wrong) {
+  const invalidCases: readonly (readonly [encode: (value: never) => unknown, values: readonly unknown[]])[] =
+    [
+      [bytes.encode, ["a", 1, undefined, null, [1]]],
+      [bytes.rangeOfPrefix, ["a", undefined]],
+      [utf8.encode, [1, undefined, null, Uint8Array.of(1), "\ud800"]],
+      [utf8.rangeOfPrefix, [1, undefined, "\ud800"]],
+      [uint64.encode, [1, "1", undefined, null, true]],
+      [int64.encode, [1, "1", undefined, null, true]],
+      [float64.encode, [1n, "1", undefined, null, true]],
+      [boolean.encode, [1, "true", undefined, null]],
+    ];
+  for (const [encode, values] of invalidCases) {
     for (const value of values) assert.throws(() => encode(value as never), TypeError, String(value));
   }
 });

@@ -234,7 +234,7 @@ test("structured() rejects unsupported types and reports their path", () => {
     readonly name = "Ada";
   }
   class Users extends Map<string, User> {}
-  const rejected: readonly (readonly [value: unknown, message: RegExp])[] = [
+  const invalidCases: readonly (readonly [value: unknown, message: RegExp])[] = [
     [() => {}, /^Cannot encode a function: expected data/],
     [{ user: { save: () => {} } }, /^Cannot encode a function at "user\.save"/],
     [{ users: [1, new User()] }, /^Cannot encode an object of class "User" at "users\.1"/],
@@ -248,7 +248,7 @@ test("structured() rejects unsupported types and reports their path", () => {
     ["\ud800", /lone surrogate/],
     [{ "\ud800": 1 }, /lone surrogate/],
   ];
-  for (const [value, message] of rejected) {
+  for (const [value, message] of invalidCases) {
     assert.throws(() => codec.encode(value), { name: "TypeError", message });
   }
 });
@@ -339,14 +339,14 @@ test("structured() rejects malformed bytes with a codec error", () => {
 
 test("structured() throws only codec errors for fuzzed input", () => {
   const samples = GOLDEN.map(([value]) => codec.encode([value, { value }, new Map([[value, value]])]));
-  const changed = fc.tuple(fc.nat(samples.length - 1), fc.nat(), fc.nat(255)).map(([i, at, byte]) => {
+  const mutatedSamples = fc.tuple(fc.nat(samples.length - 1), fc.nat(), fc.nat(255)).map(([i, at, byte]) => {
     const bytes = (samples[i] as Uint8Array).slice();
     bytes[at % bytes.length] = byte;
     return bytes;
   });
-  const any = fc.uint8Array({ maxLength: 40 }).map((bytes) => Uint8Array.of(1, ...bytes));
+  const randomInputs = fc.uint8Array({ maxLength: 40 }).map((bytes) => Uint8Array.of(1, ...bytes));
   fc.assert(
-    fc.property(fc.oneof(changed, any), (bytes) => {
+    fc.property(fc.oneof(mutatedSamples, randomInputs), (bytes) => {
       try {
         codec.decode(bytes);
       } catch (error) {

@@ -10,7 +10,7 @@ import { tuple, type TupleItem } from "../../../src/codec/tuple.ts";
 import { keys, texts } from "../../helpers/arbitraries.ts";
 import { throwsKind } from "../../helpers/error_kind.ts";
 
-const any = tuple<readonly TupleItem[]>();
+const anyTuple = tuple<readonly TupleItem[]>();
 const b = (...bytes: number[]) => Uint8Array.from(bytes);
 
 // Generated with FoundationDB's Python binding, which matches the tuple specification for these values.
@@ -113,8 +113,8 @@ function compareTuples(a: readonly TupleItem[], c: readonly TupleItem[]): number
 
 test("tuple() is byte-compatible with FoundationDB's tuple layer", () => {
   for (const [value, digits] of GOLDEN) {
-    assert.equal(hex(any.encode(value)), digits);
-    assert.deepEqual(any.decode(parseHex(digits)), value);
+    assert.equal(hex(anyTuple.encode(value)), digits);
+    assert.deepEqual(anyTuple.decode(parseHex(digits)), value);
   }
 });
 
@@ -127,27 +127,27 @@ test("tuple() encodes the largest 8-byte integers with the fixed-length type cod
       "0c0000000000000000",
     ]] as const
   ) {
-    assert.equal(hex(any.encode([value])), digits);
-    assert.deepEqual(any.decode(parseHex(digits)), [value]);
+    assert.equal(hex(anyTuple.encode([value])), digits);
+    assert.deepEqual(anyTuple.decode(parseHex(digits)), [value]);
   }
 });
 
 test("tuple() round-trips items and preserves bigint and number types", () => {
   fc.assert(
     fc.property(tuples(), (value) => {
-      assert.deepEqual(any.decode(any.encode(value)), value);
+      assert.deepEqual(anyTuple.decode(anyTuple.encode(value)), value);
     }),
     { numRuns: 1000 },
   );
 });
 
 test("tuple() sorts by type, value and length", () => {
-  assert.equal(any.ordered, true);
+  assert.equal(anyTuple.ordered, true);
   fc.assert(
     fc.property(tuples(), tuples(), fc.nat(4), (a, c, shared) => {
       const second = [...a.slice(0, shared), ...c];
       const order = Math.sign(compareTuples(a, second));
-      assert.equal(Math.sign(compareBytes(any.encode(a), any.encode(second))), order);
+      assert.equal(Math.sign(compareBytes(anyTuple.encode(a), anyTuple.encode(second))), order);
     }),
     { numRuns: 2000 },
   );
@@ -157,10 +157,10 @@ test("rangeOfPrefix() contains exactly the tuples that start with the items", ()
   fc.assert(
     fc.property(tuples(), tuples(), fc.nat(4), (prefix, other, shared) => {
       const value = [...prefix.slice(0, shared), ...other];
-      const begins = value.length >= prefix.length &&
+      const hasPrefix = value.length >= prefix.length &&
         compareTuples(value.slice(0, prefix.length), prefix) === 0;
-      assert.equal(contains(any.rangeOfPrefix(prefix), any.encode(value)), begins);
-      assert.equal(contains(any.rangeOfPrefix(prefix), any.encode([...prefix, ...other])), true);
+      assert.equal(contains(anyTuple.rangeOfPrefix(prefix), anyTuple.encode(value)), hasPrefix);
+      assert.equal(contains(anyTuple.rangeOfPrefix(prefix), anyTuple.encode([...prefix, ...other])), true);
     }),
     { numRuns: 2000 },
   );
@@ -168,10 +168,10 @@ test("rangeOfPrefix() contains exactly the tuples that start with the items", ()
 
 test("rangeOfPrefix() excludes tuples whose item only starts with the given string", () => {
   const range = tuple<[string, bigint]>().rangeOfPrefix(["a"]);
-  const seen = [["a"], ["a", 1n], ["a", "\uffff"], ["a\0"], ["a\0b", 1n], ["ab", 1n]].map((key) =>
-    contains(range, any.encode(key))
+  const results = [["a"], ["a", 1n], ["a", "\uffff"], ["a\0"], ["a\0b", 1n], ["ab", 1n]].map((key) =>
+    contains(range, anyTuple.encode(key))
   );
-  assert.deepEqual(seen, [true, true, true, false, false, false]);
+  assert.deepEqual(results, [true, true, true, false, false, false]);
 });
 
 test("a typed tuple codec checks item types at compile time", () => {
@@ -195,28 +195,30 @@ test("a typed tuple codec checks item types at compile time", () => {
 
 test("tuple() throws a TypeError for unsupported items", () => {
   const holes = new Array(1);
-  const wrong: unknown[] = [undefined, null, "a", b(1), { 0: "a", length: 1 }, [undefined], holes, [[
+  const invalidInputs: unknown[] = [undefined, null, "a", b(1), { 0: "a", length: 1 }, [undefined], holes, [[
     undefined,
   ]], [{}]];
-  for (const value of [...wrong, [() => 1], [Symbol("s")], [new Date(0)], ["\ud800"]]) {
-    assert.throws(() => any.encode(value as TupleItem[]), TypeError);
-    assert.throws(() => any.rangeOfPrefix(value as TupleItem[]), TypeError);
+  for (const value of [...invalidInputs, [() => 1], [Symbol("s")], [new Date(0)], ["\ud800"]]) {
+    assert.throws(() => anyTuple.encode(value as TupleItem[]), TypeError);
+    assert.throws(() => anyTuple.rangeOfPrefix(value as TupleItem[]), TypeError);
   }
 });
 
 test("tuple() throws a RangeError for integers above 255 bytes and nesting above 64 levels", () => {
-  for (const value of [2n ** 2040n, -(2n ** 2040n)]) assert.throws(() => any.encode([value]), RangeError);
-  const loop: TupleItem[] = [];
-  loop.push(loop);
-  assert.throws(() => any.encode(loop), RangeError);
+  for (const value of [2n ** 2040n, -(2n ** 2040n)]) {
+    assert.throws(() => anyTuple.encode([value]), RangeError);
+  }
+  const cyclic: TupleItem[] = [];
+  cyclic.push(cyclic);
+  assert.throws(() => anyTuple.encode(cyclic), RangeError);
   let deep: TupleItem[] = [];
   for (let depth = 0; depth < 64; depth++) deep = [deep];
-  assert.deepEqual(any.decode(any.encode(deep)), deep);
-  assert.throws(() => any.encode([deep]), RangeError);
+  assert.deepEqual(anyTuple.decode(anyTuple.encode(deep)), deep);
+  assert.throws(() => anyTuple.encode([deep]), RangeError);
 });
 
 test("tuple() rejects malformed bytes and unsupported type codes", () => {
-  const bad: readonly (readonly [digits: string, why: string])[] = [
+  const invalidCases: readonly (readonly [digits: string, why: string])[] = [
     ["01", "unterminated bytes"],
     ["0161", "unterminated bytes"],
     ["0100ff", "bytes that end in an escape"],
@@ -244,8 +246,8 @@ test("tuple() rejects malformed bytes and unsupported type codes", () => {
     ["ff", "the escape"],
     ["05".repeat(10_000), "excessive nesting"],
   ];
-  for (const [digits, why] of bad) {
-    throwsKind(() => any.decode(parseHex(digits)), "codec", `${digits}: ${why}`);
+  for (const [digits, reason] of invalidCases) {
+    throwsKind(() => anyTuple.decode(parseHex(digits)), "codec", `${digits}: ${reason}`);
   }
 });
 
@@ -275,20 +277,20 @@ test("tuple() accepts only the canonical encoding", () => {
       const encoded = Uint8Array.from(bytes);
       let value: readonly TupleItem[];
       try {
-        value = any.decode(encoded);
+        value = anyTuple.decode(encoded);
       } catch {
-        throwsKind(() => any.decode(encoded), "codec");
+        throwsKind(() => anyTuple.decode(encoded), "codec");
         return;
       }
-      assert.deepEqual(any.encode(value), encoded);
+      assert.deepEqual(anyTuple.encode(value), encoded);
     }),
     { numRuns: 5000 },
   );
 });
 
 test("decoded byte items do not alias the input", () => {
-  const encoded = any.encode([b(1, 2)]);
-  const [bytes] = any.decode(encoded);
+  const encoded = anyTuple.encode([b(1, 2)]);
+  const [bytes] = anyTuple.decode(encoded);
   encoded.fill(9);
   assert.deepEqual(bytes, b(1, 2));
 });

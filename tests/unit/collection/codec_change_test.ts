@@ -71,10 +71,10 @@ for (const [change, [from, to]] of Object.entries(CHANGES)) {
           await client.transaction((txn) => before.in(txn.sub(within)).put("ada", ADA));
           if (action === "reindex" || action === "migrate") await after[action](client, { within });
           await client.transaction(async (txn) => {
-            const all = after.in(txn.sub(within));
-            if (action === "put") await all.put("ada", { ...ADA, role: "admin" });
-            if (action === "update") await all.update("ada", (user) => user && { ...user, email: "New@x" });
-            if (action === "delete") await all.delete("ada");
+            const items = after.in(txn.sub(within));
+            if (action === "put") await items.put("ada", { ...ADA, role: "admin" });
+            if (action === "update") await items.update("ada", (user) => user && { ...user, email: "New@x" });
+            if (action === "delete") await items.delete("ada");
           }, { mode });
           const view = (await client.snapshot()).sub(within);
           const ada = await after.in(view).get("ada");
@@ -149,11 +149,14 @@ test("reindex() conflicts with a concurrent delete by a release whose codec yiel
     await client.transaction((txn) => txn.put("user/ada", JSON.stringify(ADA)));
     await client.transaction((txn) => txn.put("user/bob", '{"name":"Bob"}'));
     let races = 0;
-    const racing: TransactionRunner = {
+    const racingRunner: TransactionRunner = {
       snapshot: (options) => client.snapshot(options),
       transaction: (body, options) =>
         client.transaction(async (txn) => {
-          assert.deepEqual(await storedEntries(txn).then((all) => all.filter((one) => /ada$/.test(one))), []);
+          assert.deepEqual(
+            await storedEntries(txn).then((items) => items.filter((item) => /ada$/.test(item))),
+            [],
+          );
           const result = await body(txn);
           if (races++ === 0) {
             await client.transaction((other) => usersWith(JSON_CODEC).in(other).delete("ada"));
@@ -161,7 +164,11 @@ test("reindex() conflicts with a concurrent delete by a release whose codec yiel
           return result;
         }, options),
     };
-    assert.deepEqual(await usersWith(NORMALIZING).reindex(racing), { entries: 1, added: 2, removed: 0 });
+    assert.deepEqual(await usersWith(NORMALIZING).reindex(racingRunner), {
+      entries: 1,
+      added: 2,
+      removed: 0,
+    });
   }));
 
 for (const mode of MODES) {
@@ -203,24 +210,27 @@ for (const [name, [from, to]] of Object.entries(WITHOUT_DEFAULT)) {
       for (const mode of MODES) {
         for (const action of ["none", "put", "update", "delete", "reinsert"] as const) {
           const within = `${mode}/${action}/`;
-          const write = (body: (all: UserWriter) => Promise<unknown>): Promise<unknown> =>
+          const write = (body: (items: UserWriter) => Promise<unknown>): Promise<unknown> =>
             client.transaction((txn) => body(writerOf(to, txn.sub(within))), { mode });
           await client.transaction((txn) => writerOf(from, txn.sub(within)).put("ada", { name: "ada" }));
-          await write(async (all) => {
-            if (action === "delete" || action === "reinsert") await all.delete("ada");
-            if (action === "put" || action === "reinsert") await all.put("ada", { name: "ada" });
-            if (action === "update") await all.update("ada", (user) => user && { ...user, visits: 1 });
-            assert.equal(await all.byEmail.get("ada@x"), undefined);
+          await write(async (items) => {
+            if (action === "delete" || action === "reinsert") await items.delete("ada");
+            if (action === "put" || action === "reinsert") await items.put("ada", { name: "ada" });
+            if (action === "update") await items.update("ada", (user) => user && { ...user, visits: 1 });
+            assert.equal(await items.byEmail.get("ada@x"), undefined);
           });
           if (action !== "delete") {
-            await assert.rejects(write((all) => all.put("eve", eve)), TAKEN_BY_OTHER_CODEC);
+            await assert.rejects(write((items) => items.put("eve", eve)), TAKEN_BY_OTHER_CODEC);
             await usersWith(to).reindex(client, { within });
           }
-          await write((all) => all.put("eve", eve));
+          await write((items) => items.put("eve", eve));
           await client.transaction((txn) => writerOf(from, txn.sub(within)).delete("ada"));
-          await write(async (all) => {
-            assert.equal((await all.byEmail.get("ada@x"))?.key, "eve");
-            await assert.rejects(all.put("copy", eve), { name: "UniqueIndexError", message: /same value$/ });
+          await write(async (items) => {
+            assert.equal((await items.byEmail.get("ada@x"))?.key, "eve");
+            await assert.rejects(items.put("copy", eve), {
+              name: "UniqueIndexError",
+              message: /same value$/,
+            });
           });
         }
       }
@@ -302,44 +312,47 @@ test("after normalization is removed from a codec, only a delete frees the old u
         writerOf(NORMALIZING, txn).put(`a${i}`, { name: "A", email: `A${i}@x` })
       );
       await client.transaction(async (txn) => {
-        const all = writerOf(JSON_CODEC, txn);
-        const reuse = (): Promise<void> => all.put(`b${i}`, { name: "B", email: `a${i}@x` });
+        const items = writerOf(JSON_CODEC, txn);
+        const reuse = (): Promise<void> => items.put(`b${i}`, { name: "B", email: `a${i}@x` });
         if (next !== undefined) {
-          await all.put(`a${i}`, next);
+          await items.put(`a${i}`, next);
           await assert.rejects(reuse, TAKEN_BY_OTHER_CODEC);
         }
-        await all.delete(`a${i}`);
-        assert.equal(await all.byEmail.get(`a${i}@x`), undefined);
+        await items.delete(`a${i}`);
+        assert.equal(await items.byEmail.get(`a${i}@x`), undefined);
         await reuse();
-        assert.equal((await all.byEmail.get(`a${i}@x`))?.key, `b${i}`);
+        assert.equal((await items.byEmail.get(`a${i}@x`))?.key, `b${i}`);
       });
     }
   }));
 
 test("two writes of a pipelined transaction cannot both claim an orphaned unique value across a flush", async () => {
-  let hold: Promise<void> | undefined;
-  const held = Promise.withResolvers<void>();
+  let gate: Promise<void> | undefined;
+  const responsePaused = Promise.withResolvers<void>();
   await withAdapterFixture(async ({ client }) => {
     const users = usersWith(JSON_CODEC);
     await client.transaction((txn) => users.in(txn).put("ada", ADA));
     await client.transaction((txn) => txn.delete("user/ada"));
     await client.transaction(async (txn) => {
       const release = Promise.withResolvers<void>();
-      hold = release.promise;
-      const slow = users.in(txn).put("b", ADA);
-      await held.promise;
+      gate = release.promise;
+      const delayedPut = users.in(txn).put("b", ADA);
+      await responsePaused.promise;
       await users.in(txn).put("c", ADA);
       await txn.ready();
       release.resolve();
-      await assert.rejects(slow, UniqueIndexError);
+      await assert.rejects(delayedPut, UniqueIndexError);
     }, { pipelined: { flushBytes: 1 } });
-    assert.deepEqual(await storedEntries(await client.snapshot()).then((all) => all[0]), "byEmail Ada@x c");
+    assert.deepEqual(
+      await storedEntries(await client.snapshot()).then((items) => items[0]),
+      "byEmail Ada@x c",
+    );
   }, {
     interceptors: [async (call, next) => {
       const response = await next(call);
-      const wait = hold;
-      hold = undefined;
-      if (wait !== undefined) held.resolve();
+      const wait = gate;
+      gate = undefined;
+      if (wait !== undefined) responsePaused.resolve();
       await wait;
       return response;
     }],
@@ -367,16 +380,16 @@ test("a release never overwrites or deletes a record with a newer schema version
     const unindexed = defineCollection({ prefix: "user/", key: codec.utf8, value: first });
     await client.transaction(async (txn) => {
       for (
-        const all of [
-          ...[first, JSON_CODEC, NORMALIZING].map((one) => usersWith(one).in(txn)),
+        const items of [
+          ...[first, JSON_CODEC, NORMALIZING].map((item) => usersWith(item).in(txn)),
           unindexed.in(txn),
         ]
       ) {
         for (
           const write of [
-            () => all.put("ada", ADA),
-            () => all.update("ada", () => ADA),
-            () => all.delete("ada"),
+            () => items.put("ada", ADA),
+            () => items.update("ada", () => ADA),
+            () => items.delete("ada"),
           ]
         ) {
           await assert.rejects(
@@ -427,17 +440,17 @@ test("with opaque codecs and a large index, writes succeed and a delete frees th
       for (const key of ["a", "b", "c"]) await before.in(txn).put(key, { name: "N", email: `${key}@x` });
     });
     await client.transaction(async (txn) => {
-      const all = after.in(txn);
-      await all.delete("a");
-      await all.put("b", { name: "N", email: "other@x" });
-      await all.put("c", { name: "N" });
+      const items = after.in(txn);
+      await items.delete("a");
+      await items.put("b", { name: "N", email: "other@x" });
+      await items.put("c", { name: "N" });
       for (const key of ["b", "c"]) {
-        await assert.rejects(all.put("new", { name: "N", email: `${key}@x` }), TAKEN_BY_OTHER_CODEC);
-        await all.delete(key);
+        await assert.rejects(items.put("new", { name: "N", email: `${key}@x` }), TAKEN_BY_OTHER_CODEC);
+        await items.delete(key);
       }
       for (const key of ["a", "b", "c"]) {
-        await all.put(`new-${key}`, { name: "N", email: `${key}@x` });
-        assert.equal((await all.byEmail.get(`${key}@x`))?.key, `new-${key}`);
+        await items.put(`new-${key}`, { name: "N", email: `${key}@x` });
+        assert.equal((await items.byEmail.get(`${key}@x`))?.key, `new-${key}`);
       }
     });
   }));

@@ -30,8 +30,8 @@ test("records and index entries match the golden bytes", async () => {
   });
   const hex = (bytes: Uint8Array): string =>
     Array.from(bytes, (b) => b.toString(16).padStart(2, "0")).join("");
-  const found = await (await client.snapshot()).scan({}).toArray();
-  assert.deepEqual(found.map(({ key, value }) => [hex(key), hex(value)]), GOLDEN);
+  const entries = await (await client.snapshot()).scan({}).toArray();
+  assert.deepEqual(entries.map(({ key, value }) => [hex(key), hex(value)]), GOLDEN);
 });
 
 test("defineCollection() rejects an invalid definition", () => {
@@ -59,20 +59,20 @@ test("the next write or reindex() repairs the index after a write that bypassed 
   await using client = await connect(cluster);
   const codecs = { key: codec.uint64, value: codec.json<Book>() };
   const book = { isbn: "1", author: "Lem", year: 1961 };
-  const indexed = async (): Promise<unknown[]> => {
-    const now = books.in(await client.snapshot());
-    return [(await now.byIsbn.get("1"))?.key, (await now.byIsbn.get("2"))?.key];
+  const indexedKeys = async (): Promise<unknown[]> => {
+    const view = books.in(await client.snapshot());
+    return [(await view.byIsbn.get("1"))?.key, (await view.byIsbn.get("2"))?.key];
   };
   const writeBypassing = (isbn: string): Promise<void> =>
     client.transaction((txn) => txn.sub("book/", codecs).put(1n, { ...book, isbn }));
   await client.transaction((txn) => books.in(txn).put(1n, book));
   await writeBypassing("2");
-  assert.deepEqual(await indexed(), [undefined, undefined]);
+  assert.deepEqual(await indexedKeys(), [undefined, undefined]);
   await client.transaction((txn) => books.in(txn).put(1n, book));
-  assert.deepEqual(await indexed(), [1n, undefined]);
+  assert.deepEqual(await indexedKeys(), [1n, undefined]);
   await writeBypassing("2");
   assert.deepEqual(await books.reindex(client), { entries: 1, added: 1, removed: 1 });
-  assert.deepEqual(await indexed(), [undefined, 1n]);
+  assert.deepEqual(await indexedKeys(), [undefined, 1n]);
 });
 
 test("changing or deleting an unindexed duplicate keeps the other record's unique index entry", async () => {
@@ -110,10 +110,10 @@ test("update() accepts bytes that the callback modified in place", async () => {
     indexes: { byFirst: (blob) => blob.subarray(0, 1) },
   });
   await client.transaction((txn) => blobs.in(txn).put("a", Uint8Array.of(1)));
-  const changed = await client.transaction((txn) => blobs.in(txn).update("a", (blob) => blob?.fill(2)));
-  assert.deepEqual(changed, Uint8Array.of(2));
-  const found = await blobs.in(await client.snapshot()).byFirst.find(Uint8Array.of(2)).toArray();
-  assert.deepEqual(found, [{ key: "a", value: Uint8Array.of(2) }]);
+  const updatedValue = await client.transaction((txn) => blobs.in(txn).update("a", (blob) => blob?.fill(2)));
+  assert.deepEqual(updatedValue, Uint8Array.of(2));
+  const entries = await blobs.in(await client.snapshot()).byFirst.find(Uint8Array.of(2)).toArray();
+  assert.deepEqual(entries, [{ key: "a", value: Uint8Array.of(2) }]);
 });
 
 test("put() and delete() send the expected RPCs", async () => {

@@ -19,10 +19,10 @@ import {
 const first = usersWith(codec.json<User>());
 const second = usersWith(codec.json(SECOND_SCHEMA, { upgrades: UPGRADES }));
 
-function fill(client: Client, count: number, special: Record<string, User> = {}): Promise<unknown> {
+function fill(client: Client, count: number, overrides: Record<string, User> = {}): Promise<unknown> {
   const keys = Array.from({ length: count }, (_, i) => `u${100 + i}`);
   return client.transaction((txn) =>
-    Promise.all(keys.map((key) => first.in(txn).put(key, special[key] ?? { name: "N", email: `${key}@X` })))
+    Promise.all(keys.map((key) => first.in(txn).put(key, overrides[key] ?? { name: "N", email: `${key}@X` })))
   );
 }
 
@@ -39,11 +39,11 @@ test("a dry run writes nothing and reports the same failures as a real run, incl
       u399: { name: "C", email: "same@X" },
     });
     const before = await scanAll(client);
-    const dry = await second.migrate(client, { dryRun: true });
+    const dryResult = await second.migrate(client, { dryRun: true });
     assert.deepEqual([await scanAll(client), warnings], [before, []]);
-    const real = await second.migrate(client);
-    assert.deepEqual(dry, real);
-    const { skipped, ...counts } = real;
+    const realResult = await second.migrate(client);
+    assert.deepEqual(dryResult, realResult);
+    const { skipped, ...counts } = realResult;
     assert.deepEqual(counts, { entries: 300, rewritten: 297, added: 594, removed: 297, failed: 3 });
     assert.deepEqual(skipped.map(({ key, index }) => `${key} ${index}`), [
       "u101 undefined",
@@ -55,7 +55,7 @@ test("a dry run writes nothing and reports the same failures as a real run, incl
     const view = (await client.snapshot()).sub("user/", { value: codec.utf8 });
     assert.equal(await view.get("u102"), 'v2:{"name":"A","email":"same@x","role":"member"}');
     assert.equal(await view.get("u103"), '{"name":"B","email":"SAME@x"}');
-    assert.deepEqual(await second.migrate(client), { ...real, rewritten: 0, added: 0, removed: 0 });
+    assert.deepEqual(await second.migrate(client), { ...realResult, rewritten: 0, added: 0, removed: 0 });
   }));
 
 test("migrate() resumes after the last committed page, and rejects a cursor from a run with different options", () =>
@@ -120,8 +120,8 @@ test("reindex() skips a record with a nondeterministic default, and migrate() pe
     const { added, skipped } = await users.reindex(client);
     assert.deepEqual([added, skipped?.map(({ index }) => index)], [0, ["byEmail"]]);
     assert.equal((await users.migrate(client)).failed, 0);
-    const all = users.in(await client.snapshot());
-    assert.equal((await all.byEmail.get((await all.get("u100"))?.email ?? ""))?.key, "u100");
+    const collection = users.in(await client.snapshot());
+    assert.equal((await collection.byEmail.get((await collection.get("u100"))?.email ?? ""))?.key, "u100");
   }));
 
 test("migrate() does not rewrite a record if the codec's transform is not idempotent, or if the codec is plain JSON", () =>
@@ -148,12 +148,12 @@ test("migrate() splits a page above the transaction size limit, and reports a si
       upgrades: [(size: number) => "x".repeat(size)],
     });
     const texts = defineCollection({ prefix: "n/", key: codec.utf8, value });
-    const limited: TransactionRunner = {
+    const limitedRunner: TransactionRunner = {
       snapshot: (options) => client.snapshot(options),
       transaction: (body, options) => client.transaction(body, { ...options, maxTotalBytes: 1_000 }),
     };
     for (const dryRun of [true, false]) {
-      const { rewritten, skipped } = await texts.migrate(limited, { dryRun });
+      const { rewritten, skipped } = await texts.migrate(limitedRunner, { dryRun });
       assert.deepEqual([rewritten, skipped.map(({ key }) => key)], [3, ["c"]]);
     }
   }));
@@ -172,9 +172,12 @@ test("migrate() rewrites records with a randomized codec, as in encryption key r
       });
     await client.transaction((txn) => notesWith(1).in(txn).put("a", "text"));
     const { rewritten, skipped } = await notesWith(2).migrate(client);
-    const now = await client.snapshot();
+    const snapshot = await client.snapshot();
     assert.deepEqual([rewritten, skipped], [1, []]);
-    assert.deepEqual([(await now.get("n/a"))?.[0], await notesWith(2).in(now).get("a")], [2, "text"]);
+    assert.deepEqual([(await snapshot.get("n/a"))?.[0], await notesWith(2).in(snapshot).get("a")], [
+      2,
+      "text",
+    ]);
   }));
 
 test("Reservations calls onFull once at capacity and keeps its existing entries", () => {

@@ -14,7 +14,7 @@ interface User {
 }
 
 const BASE = { prefix: "user/", key: codec.utf8, value: codec.json<User>() };
-const before = defineCollection(BASE);
+const unindexed = defineCollection(BASE);
 const users = defineCollection({
   ...BASE,
   indexes: { byCity: (user) => [user.city, user.age as number] },
@@ -31,20 +31,20 @@ for (const mode of ["optimistic", "pessimistic"] as const) {
     withAdapterFixture(async ({ client }) => {
       for (const old of UNINDEXABLE) {
         await client.transaction(async (txn) => {
-          for (const key of ["a", "b"]) await before.in(txn).put(key, old);
+          for (const key of ["a", "b"]) await unindexed.in(txn).put(key, old);
           txn.put("user/c", "not JSON");
         });
         await client.transaction(async (txn) => {
-          const all = users.in(txn);
-          assert.deepEqual(await all.update("a", (user) => user && { ...user, visits: 1 }), {
+          const collection = users.in(txn);
+          assert.deepEqual(await collection.update("a", (user) => user && { ...user, visits: 1 }), {
             ...old,
             visits: 1,
           });
           const repaired = { city: "Oslo", age: 2 };
-          await all.put("a", repaired);
-          for (const key of ["a", "new"]) await assert.rejects(all.put(key, old));
-          assert.deepEqual(await all.byCity.scan({}).toArray(), [{ key: "a", value: repaired }]);
-          for (const key of ["a", "b", "c"]) await all.delete(key);
+          await collection.put("a", repaired);
+          for (const key of ["a", "new"]) await assert.rejects(collection.put(key, old));
+          assert.deepEqual(await collection.byCity.scan({}).toArray(), [{ key: "a", value: repaired }]);
+          for (const key of ["a", "b", "c"]) await collection.delete(key);
         }, { mode });
         assert.deepEqual(await (await client.snapshot()).scanKeys({}).toArray(), []);
       }
@@ -73,7 +73,7 @@ test("reindex() indexes valid records and reports the others as skipped", () =>
 test("reindex() reports duplicates in a new unique index, and the duplicate records can still be updated", () =>
   withAdapterFixture(async ({ client }) => {
     await client.transaction(async (txn) => {
-      for (const key of ["a", "b", "c"]) await before.in(txn).put(key, { ...GOOD, email: "same" });
+      for (const key of ["a", "b", "c"]) await unindexed.in(txn).put(key, { ...GOOD, email: "same" });
     });
     const error = await users.reindex(client).catch((error) => error);
     assert.ok(error instanceof UniqueIndexError);
@@ -90,10 +90,10 @@ test("reindex() reports duplicates in a new unique index, and the duplicate reco
 test("reindex() finishes although its first 15 commits race with a writer", () =>
   withAdapterFixture(async ({ client }) => {
     await client.transaction(async (txn) => {
-      for (let i = 10; i < 40; i++) await before.in(txn).put(`u${i}`, GOOD);
+      for (let i = 10; i < 40; i++) await unindexed.in(txn).put(`u${i}`, GOOD);
     });
     let next = 10;
-    const racing: TransactionRunner = {
+    const racingRunner: TransactionRunner = {
       snapshot: (options) => client.snapshot(options),
       transaction: (body, options) =>
         client.transaction(async (txn) => {
@@ -103,7 +103,7 @@ test("reindex() finishes although its first 15 commits race with a writer", () =
           return result;
         }, options),
     };
-    assert.equal((await users.reindex(racing)).entries, 30);
+    assert.equal((await users.reindex(racingRunner)).entries, 30);
     assert.deepEqual(await users.reindex(client), { entries: 30, added: 0, removed: 0 });
   }));
 

@@ -62,16 +62,19 @@ test("a sweeper removes expired entries after a failed run, and stops when close
 test("expiring entries reject invalid options and values without an expiry header", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
-  const both = { ttlMs: 1, expiresAtMs: 1 };
+  const conflictingOptions = { ttlMs: 1, expiresAtMs: 1 };
   await client.transaction((txn) => {
-    assert.throws(() => codes.in(txn).put("a", "x", both), /"ttlMs" together with "expiresAtMs"/);
+    assert.throws(
+      () => codes.in(txn).put("a", "x", conflictingOptions),
+      /"ttlMs" together with "expiresAtMs"/,
+    );
     assert.throws(() => codes.in(txn).put("a", "x", { ttlMs: -1 }), RangeError);
     assert.throws(() => codes.in(txn).put("a", "x", { ttlMs: NaN }), RangeError);
     assert.throws(() => codes.in(txn).put("a", "x", { ttl: 1 } as object), TypeError);
   });
   assert.throws(() => codes.in(client.raw as never), TypeError);
-  const within = { key: codec.utf8, value: codec.utf8, prefix: "a/", indexPrefix: "a/i/" };
-  assert.throws(() => defineExpiring(within), RangeError);
+  const overlappingDefinition = { key: codec.utf8, value: codec.utf8, prefix: "a/", indexPrefix: "a/i/" };
+  assert.throws(() => defineExpiring(overlappingDefinition), RangeError);
   await client.transaction((txn) => txn.put("c/odd", "text"));
   await assert.rejects(codes.in(await client.snapshot()).get("odd"), { kind: "codec" });
 });

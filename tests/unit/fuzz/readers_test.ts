@@ -51,10 +51,12 @@ const decoder = new TextDecoder();
 
 /** Deterministic samples, encoded by the generated code. */
 function messages(schema: Parameters<typeof arbitraryMessage>[0]): Uint8Array[] {
-  return fc.sample(arbitraryMessage(schema), { seed: 1, numRuns: 20 }).map((one) => toBinary(schema, one));
+  return fc.sample(arbitraryMessage(schema), { seed: 1, numRuns: 20 }).map((sample) =>
+    toBinary(schema, sample)
+  );
 }
 
-function ofText(samples: readonly string[], read: (text: string) => unknown): Target {
+function textTarget(samples: readonly string[], read: (text: string) => unknown): Target {
   return { samples, read: (bytes) => read(decoder.decode(bytes)) };
 }
 
@@ -104,11 +106,11 @@ const TARGETS: Readonly<Record<string, Target>> = {
     },
   },
   "batched responses": {
-    samples: messages(kvrpc.GetResponseSchema).map((one) =>
+    samples: messages(kvrpc.GetResponseSchema).map((sample) =>
       toBinary(
         tikv.BatchCommandsResponseSchema,
         create(tikv.BatchCommandsResponseSchema, {
-          responses: [{ cmd: { case: "Get", value: fromBinary(kvrpc.GetResponseSchema, one) } }, {}],
+          responses: [{ cmd: { case: "Get", value: fromBinary(kvrpc.GetResponseSchema, sample) } }, {}],
           requestIds: [1n, 300n],
         }),
       )
@@ -125,13 +127,13 @@ const TARGETS: Readonly<Record<string, Target>> = {
   "KV Connect writes": { samples: [KV_WRITE], read: readAtomicWrite },
   "certificates": { samples: [cert], read: (bytes) => readPem("cert", bytes, "certificates") },
   "private keys": { samples: [key], read: (bytes) => readPem("key", bytes, "private key") },
-  "PD addresses": ofText(
+  "PD addresses": textTarget(
     ["tikv://pd1:2379,[::1]:2379?keyspaceName=orders&disableGC=true", "http://a.b:1,c", "127.0.0.1:2379"],
     (text) => parsePdAddresses(splitTikvUrl(text).endpoints),
   ),
-  "CSV rows": ofText(ROWS, (text) => parseInHalves(text, csvParser({ separator: "," }))),
-  "JSON rows": ofText(JSON_ROWS, (text) => parseInHalves(text, jsonParser())),
-  "hexadecimal bytes": ofText(["00ff10", "ABCDEF"], parseHex),
+  "CSV rows": textTarget(ROWS, (text) => parseInHalves(text, csvParser({ separator: "," }))),
+  "JSON rows": textTarget(JSON_ROWS, (text) => parseInHalves(text, jsonParser())),
+  "hexadecimal bytes": textTarget(["00ff10", "ABCDEF"], parseHex),
   "region keys": {
     samples: [
       encodeBytes(encoder.encode("12345678")),
@@ -169,14 +171,14 @@ const MAX_GROWTH_BYTES = 256 * 1024 * 1024;
 
 for (const [name, { samples, read, mayFail = false }] of Object.entries(TARGETS)) {
   test(`fuzz: ${name} are parsed or rejected with a validation error`, { timeout: 60_000 }, async () => {
-    const whole = samples.map((one) => typeof one === "string" ? encoder.encode(one) : one);
+    const validInputs = samples.map((sample) => typeof sample === "string" ? encoder.encode(sample) : sample);
     let rejected = 0;
-    for (const one of whole) await read(one);
+    for (const sample of validInputs) await read(sample);
     await forEachSeed(1, async (seed) => {
       const random = new SeededRandom(seed);
       const before = usedBytes();
       for (let i = 0; i < INPUTS; i++) {
-        const bytes = mutated(random, whole);
+        const bytes = mutated(random, validInputs);
         try {
           await read(bytes);
         } catch (error) {

@@ -31,10 +31,11 @@ function originalOf({ typeName }: DescMessage): DescMessage {
   return registry.getMessage(typeName) ?? assert.fail(`${typeName} is not generated`);
 }
 
-function factsOf(field: DescField): object {
-  const { parent: _, proto: _proto, deprecated: _deprecated, message, enum: type, oneof, ...rest } = field;
+function describeField(field: DescField): object {
+  const { parent: _, proto: _proto, deprecated: _deprecated, message, enum: type, oneof, ...properties } =
+    field;
   return {
-    ...Object.fromEntries(Object.entries(rest).filter(([, value]) => typeof value !== "function")),
+    ...Object.fromEntries(Object.entries(properties).filter(([, value]) => typeof value !== "function")),
     message: message?.typeName,
     values: type?.values.map(({ name, localName, number }) => [type.typeName, name, localName, number]),
     oneof: oneof?.localName,
@@ -46,10 +47,14 @@ function sampleOf(desc: DescMessage, depth = 3): Record<string, unknown> {
   const sample: Record<string, unknown> = {};
   for (const field of desc.fields) {
     if (field.message !== undefined && depth === 0) continue;
-    const one = field.message === undefined
+    const element = field.message === undefined
       ? field.enum?.values.at(-1)?.number ?? scalarOf(field.scalar, field.number)
       : sampleOf(field.message, depth - 1);
-    const value = field.fieldKind === "list" ? [one, one] : field.fieldKind === "map" ? { 7: one } : one;
+    const value = field.fieldKind === "list"
+      ? [element, element]
+      : field.fieldKind === "map"
+      ? { 7: element }
+      : element;
     if (field.oneof === undefined) sample[field.localName] = value;
     else sample[field.oneof.localName] = { case: field.localName, value };
   }
@@ -66,7 +71,11 @@ function scalarOf(type: ScalarType | undefined, number: number): unknown {
 test("each compact message has the fields of the generated one", () => {
   assert.ok(messages.length > 200);
   for (const desc of messages) {
-    assert.deepEqual(desc.fields.map(factsOf), originalOf(desc).fields.map(factsOf), desc.typeName);
+    assert.deepEqual(
+      desc.fields.map(describeField),
+      originalOf(desc).fields.map(describeField),
+      desc.typeName,
+    );
   }
 });
 
@@ -86,7 +95,9 @@ test("each compact message encodes and decodes like the generated one, in binary
 });
 
 test("each compact method matches the generated one, and generatedMethod() maps to it", () => {
-  const facts = ({ name, localName, methodKind, idempotency, input, output }: DescMethod): unknown[] => [
+  const describeMethod = (
+    { name, localName, methodKind, idempotency, input, output }: DescMethod,
+  ): unknown[] => [
     name,
     localName,
     methodKind,
@@ -98,7 +109,7 @@ test("each compact method matches the generated one, and generatedMethod() maps 
   for (const method of methods) {
     const original = registry.getService(method.parent.typeName)?.method[method.localName];
     assert.ok(original !== undefined, `${method}`);
-    assert.deepEqual(facts(method), facts(original));
+    assert.deepEqual(describeMethod(method), describeMethod(original));
     assert.equal(generatedMethod(method), original);
   }
 });

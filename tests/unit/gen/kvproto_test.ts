@@ -70,19 +70,19 @@ function serviceLines(service: DescService): string[] {
 
 /** Converts the generated descriptors to the golden file's format. */
 function describeAll(): Record<keyof Golden, Lines> {
-  const all: Record<keyof Golden, Lines> = { files: {}, messages: {}, enums: {}, services: {} };
+  const result: Record<keyof Golden, Lines> = { files: {}, messages: {}, enums: {}, services: {} };
   for (const file of files) {
     const imports = file.dependencies.map(({ name }) => `${name}.proto`);
-    all.files[`${file.name}.proto`] = [file.proto.package, file.proto.syntax, ...imports];
+    result.files[`${file.name}.proto`] = [file.proto.package, file.proto.syntax, ...imports];
     for (const type of nestedTypes(file)) {
-      if (type.kind === "message") all.messages[type.typeName] = type.fields.map(fieldLine);
+      if (type.kind === "message") result.messages[type.typeName] = type.fields.map(fieldLine);
       if (type.kind === "enum") {
-        all.enums[type.typeName] = type.values.map(({ number, name }) => `${number} ${name}`);
+        result.enums[type.typeName] = type.values.map(({ number, name }) => `${number} ${name}`);
       }
-      if (type.kind === "service") all.services[type.typeName] = serviceLines(type);
+      if (type.kind === "service") result.services[type.typeName] = serviceLines(type);
     }
   }
-  return all;
+  return result;
 }
 
 describe("gen/ equals the pinned kvproto package", () => {
@@ -102,16 +102,21 @@ describe("gen/ equals the pinned kvproto package", () => {
 
   test("the golden file covers every service that the client uses", () => {
     const services = Object.keys(golden.services);
-    const needed = [
+    const coreServices = [
       "tikvpb.Tikv",
       "pdpb.PD",
       "tsopb.TSO",
       "keyspacepb.Keyspace",
       "meta_storagepb.MetaStorage",
     ];
-    const more = ["resource_manager.ResourceManager", "routerpb.Router", "deadlock.Deadlock", "gcpb.GC"];
+    const otherServices = [
+      "resource_manager.ResourceManager",
+      "routerpb.Router",
+      "deadlock.Deadlock",
+      "gcpb.GC",
+    ];
     assert.ok(services.includes("cdcpb.ChangeData"));
-    assert.deepEqual([...needed, ...more].filter((name) => !services.includes(name)), []);
+    assert.deepEqual([...coreServices, ...otherServices].filter((name) => !services.includes(name)), []);
     assert.ok(Object.keys(golden.messages).includes("coprocessor.Request"));
   });
 
@@ -138,9 +143,9 @@ describe("the exports of gen/", () => {
       for (const type of nestedTypes(file)) {
         if (type.kind === "extension") continue;
         const name = exportName(type);
-        const described = exports[type.kind === "service" ? name : `${name}Schema`] as typeof type;
+        const descriptor = exports[type.kind === "service" ? name : `${name}Schema`] as typeof type;
         // Compared by identity: the assertion library would print the whole graph of descriptors.
-        assert.ok(described.proto === type.proto, type.typeName);
+        assert.ok(descriptor.proto === type.proto, type.typeName);
         if (type.kind !== "enum") continue;
         const values = type.values.map(({ localName, number }) => [localName, number]);
         assert.deepEqual(Object.entries(exports[name] as object), values, type.typeName);

@@ -25,12 +25,14 @@ const DEFINITION: string = btoa(String.fromCharCode(...toBinary(
 
 /** Builds each kind of descriptor with the eager library or the lazy wrapper. */
 const KINDS = {
-  file: (by: typeof library | typeof lazy): object => by.fileDesc(DEFINITION),
-  message: (by: typeof library | typeof lazy): object => by.messageDesc(by.fileDesc(DEFINITION), 0),
-  "nested message": (by: typeof library | typeof lazy): object =>
-    by.messageDesc(by.fileDesc(DEFINITION), 0, 0),
-  enum: (by: typeof library | typeof lazy): object => by.enumDesc(by.fileDesc(DEFINITION), 0),
-  service: (by: typeof library | typeof lazy): object => by.serviceDesc(by.fileDesc(DEFINITION), 0),
+  file: (builder: typeof library | typeof lazy): object => builder.fileDesc(DEFINITION),
+  message: (builder: typeof library | typeof lazy): object =>
+    builder.messageDesc(builder.fileDesc(DEFINITION), 0),
+  "nested message": (builder: typeof library | typeof lazy): object =>
+    builder.messageDesc(builder.fileDesc(DEFINITION), 0, 0),
+  enum: (builder: typeof library | typeof lazy): object => builder.enumDesc(builder.fileDesc(DEFINITION), 0),
+  service: (builder: typeof library | typeof lazy): object =>
+    builder.serviceDesc(builder.fileDesc(DEFINITION), 0),
 };
 
 describe("lazy descriptors", () => {
@@ -40,7 +42,7 @@ describe("lazy descriptors", () => {
       for (const field of Object.keys(want)) {
         const desc = make(lazy);
         assert.deepEqual(Object.keys(desc), [], "built before the first access");
-        const read = (one: object): unknown => Reflect.get(one, field);
+        const read = (target: object): unknown => Reflect.get(target, field);
         assert.equal(typeof read(desc), typeof read(want), field);
         assert.deepEqual(Object.keys(desc), Object.keys(want));
         assert.equal(String(desc), String(want));

@@ -22,18 +22,18 @@ async function prepareMessage(client: Client, value: string): Promise<() => Prom
 
 test("a local write wakes the watches and queue listeners of every Kv handle on the client", () =>
   withKv(async ({ kv, client, sleep }) => {
-    const seen = new Set<unknown>();
-    const watching = kv.watch([["a"]]).pipeTo(
-      new WritableStream({ write: ([a]) => void seen.add(a?.value) }),
+    const received = new Set<unknown>();
+    const watchPromise = kv.watch([["a"]]).pipeTo(
+      new WritableStream({ write: ([a]) => void received.add(a?.value) }),
     );
-    const listening = kv.listenQueue((value) => void seen.add(value));
+    const listenPromise = kv.listenQueue((value) => void received.add(value));
     await sleep(8_300);
-    using twin = openKv(client, { sweepEveryMs: 0 });
-    await twin.atomic().set(["a"], 1).enqueue(2).commit();
+    using secondKv = openKv(client, { sweepEveryMs: 0 });
+    await secondKv.atomic().set(["a"], 1).enqueue(2).commit();
     await sleep(20);
-    assert.deepEqual(seen, new Set([null, 1, 2]));
+    assert.deepEqual(received, new Set([null, 1, 2]));
     kv.close();
-    await Promise.all([watching, listening]);
+    await Promise.all([watchPromise, listenPromise]);
   }));
 
 for (const server of ["store", "PD"]) {
@@ -43,7 +43,7 @@ for (const server of ["store", "PD"]) {
       await reader.read();
       const next = reader.read();
       const message = Promise.withResolvers<unknown>();
-      const listening = kv.listenQueue(message.resolve);
+      const listenPromise = kv.listenQueue(message.resolve);
       await (server === "PD" ? cluster.stopPd("pd-1") : cluster.stopStore(1n));
       await sleep(20_000);
       await (server === "PD" ? cluster.startPd("pd-1") : cluster.startStore(1n));
@@ -52,36 +52,36 @@ for (const server of ["store", "PD"]) {
       assert.match(warnings.join(), /Reading watched KV keys failed/);
       assert.match(warnings.join(), /Polling a KV queue failed/);
       kv.close();
-      await listening;
+      await listenPromise;
     }));
 }
 
 test("an idle queue listener sends no requests, but still receives delayed messages and messages committed late", () =>
   withKv(async ({ kv, remote, client, sleep, cost }) => {
-    const seen: unknown[] = [];
-    const listening = kv.listenQueue((value) => void seen.push(value));
+    const received: unknown[] = [];
+    const listenPromise = kv.listenQueue((value) => void received.push(value));
     const commit = await prepareMessage(client, "late");
     await remote.enqueue("delayed", { delay: 40_000 });
     await sleep(10_000);
     assert.deepEqual(await cost(() => sleep(10_000)), [0, 0]);
     await commit();
     await sleep(19_000);
-    assert.deepEqual(seen, ["late"]);
+    assert.deepEqual(received, ["late"]);
     await sleep(2_000);
-    assert.deepEqual(seen, ["late", "delayed"]);
+    assert.deepEqual(received, ["late", "delayed"]);
     kv.close();
-    await listening;
+    await listenPromise;
   }));
 
 test("on store versions where CDC is unsafe, polling finds messages committed late and then skips their tombstones", (t) =>
   withKv(async ({ kv, client, cluster, sleep }) => {
-    const seen: unknown[] = [];
-    const listening = kv.listenQueue((value) => void seen.push(value));
+    const received: unknown[] = [];
+    const listenPromise = kv.listenQueue((value) => void received.push(value));
     const commit = await prepareMessage(client, "late");
     await sleep(3_000);
     await commit();
     await sleep(6_000);
-    assert.deepEqual(seen, ["late"]);
+    assert.deepEqual(received, ["late"]);
     const deliveredMs = physicalMsOf(await client.pd.timestamp());
     cluster.jumpTso(120_000);
     await sleep(500);
@@ -91,7 +91,7 @@ test("on store versions where CDC is unsafe, polling finds messages committed la
     mock.restore();
     assert.ok(starts.length > 0 && Math.min(...starts) > deliveredMs + 15_000);
     kv.close();
-    await listening;
+    await listenPromise;
   }, { storeVersion: "8.5.1" }));
 
 test("a message whose handler never finishes is redelivered according to its backoff schedule", () =>
@@ -99,11 +99,11 @@ test("a message whose handler never finishes is redelivered according to its bac
     await kv.enqueue("poison", { backoffSchedule: [1], keysIfUndelivered: [["dead"]] });
     let deliveries = 0;
     for (let worker = 0; worker < 4; worker++) {
-      const own = openKv(client, { sweepEveryMs: 0 });
-      const listening = own.listenQueue(() => new Promise(() => deliveries++));
+      const workerKv = openKv(client, { sweepEveryMs: 0 });
+      const listenPromise = workerKv.listenQueue(() => new Promise(() => deliveries++));
       await sleep(500);
-      own.close();
-      await listening;
+      workerKv.close();
+      await listenPromise;
       await sleep(16_000);
     }
     assert.deepEqual([deliveries, (await kv.get(["dead"])).value], [2, "poison"]);
@@ -112,7 +112,7 @@ test("a message whose handler never finishes is redelivered according to its bac
 test("a slow handler keeps its lease, and its exception is logged", () =>
   withKv(async ({ kv, sleep, warnings }) => {
     let deliveries = 0;
-    const listening = kv.listenQueue(async () => {
+    const listenPromise = kv.listenQueue(async () => {
       if (++deliveries > 1) return;
       await sleep(25_000);
       throw new Error("failed");
@@ -123,7 +123,7 @@ test("a slow handler keeps its lease, and its exception is logged", () =>
     await sleep(2_000);
     assert.deepEqual([deliveries, warnings], [2, ["A KV queue handler threw; retries left: 5"]]);
     kv.close();
-    await listening;
+    await listenPromise;
   }));
 
 test("closing the client during a poll does not consume a delivery attempt", () =>
@@ -132,37 +132,37 @@ test("closing the client during a poll does not consume a delivery attempt", () 
     const closing = kv.listenQueue(() => assert.fail("delivered after close()"));
     kv.close();
     await Promise.all([client.close(), closing]);
-    const seen: unknown[] = [];
-    const listening = remote.listenQueue((value) => void seen.push(value));
+    const received: unknown[] = [];
+    const listenPromise = remote.listenQueue((value) => void received.push(value));
     await sleep(500);
     remote.close();
-    await listening;
-    assert.deepEqual(seen, ["once"]);
+    await listenPromise;
+    assert.deepEqual(received, ["once"]);
   }));
 
 test("closing a listener during a poll does not consume a delivery attempt", () =>
   withKv(async ({ kv, remote }) => {
     await kv.enqueue("once", { backoffSchedule: [] });
-    const closing = kv.listenQueue(() => assert.fail("delivered after close()"));
+    const listenPromise = kv.listenQueue(() => assert.fail("delivered after close()"));
     kv.close();
-    await closing;
-    const seen: unknown[] = [];
-    await remote.listenQueue((value) => (seen.push(value), remote.close()));
-    assert.deepEqual(seen, ["once"]);
+    await listenPromise;
+    const received: unknown[] = [];
+    await remote.listenQueue((value) => (received.push(value), remote.close()));
+    assert.deepEqual(received, ["once"]);
   }));
 
 test("an idle watch sends no requests, and reports an entry when it expires", () =>
   withKv(async ({ kv, remote, sleep, cost }) => {
     await remote.atomic().set(["a"], 1).set(["b"], 2, { expireIn: 32_000 }).commit();
-    const seen: unknown[] = [];
-    const watching = kv.watch([["a"], ["b"], ["c"]]).pipeTo(
-      new WritableStream({ write: (entries) => void seen.push(entries.map(({ value }) => value)) }),
+    const received: unknown[] = [];
+    const watchPromise = kv.watch([["a"], ["b"], ["c"]]).pipeTo(
+      new WritableStream({ write: (entries) => void received.push(entries.map(({ value }) => value)) }),
     );
     await sleep(10_000);
     assert.deepEqual(await cost(() => sleep(21_000)), [0, 0]);
     await sleep(1_100);
-    assert.deepEqual(seen, [[1, 2, null], [1, null, null]]);
+    assert.deepEqual(received, [[1, 2, null], [1, null, null]]);
     assert.deepEqual(await cost(() => sleep(20_000)), [0, 0]);
     kv.close();
-    await watching;
+    await watchPromise;
   }));

@@ -51,9 +51,9 @@ test("the metadata response is valid for any path and protocol version", async (
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
   const handler = createKvHandler(client, { accessToken: ["another-secret", TOKEN] });
-  const { databaseId = "", expiresAt = "", ...rest } = await metadata(handler, "/shop/");
+  const { databaseId = "", expiresAt = "", ...otherFields } = await metadata(handler, "/shop/");
   const endpoints = [{ url: "./v2", consistency: "strong" }];
-  assert.deepEqual(rest, { version: 3, endpoints, token: TOKEN });
+  assert.deepEqual(otherFields, { version: 3, endpoints, token: TOKEN });
   assert.match(databaseId, /^[0-9a-f]{8}-[0-9a-f]{4}-8[0-9a-f]{3}-8[0-9a-f]{3}-[0-9a-f]{12}$/);
   assert.ok(Date.parse(expiresAt) > Date.now());
   assert.equal((await metadata(handler, "/", [2])).version, 2);
@@ -98,22 +98,28 @@ test("an undetermined write returns 400 so that clients do not retry it", async 
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
   const write = mutation(1, "a", new Uint8Array(8));
-  const failing = (error: Error): Handler => {
-    const broken = {
+  const makeFailingHandler = (error: Error): Handler => {
+    const failingClient = {
       clusterId: 1n,
       transaction: () => Promise.reject(error),
       snapshot: () => client.snapshot(),
     };
-    return createKvHandler(broken as unknown as Client, { accessToken: TOKEN });
+    return createKvHandler(failingClient as unknown as Client, { accessToken: TOKEN });
   };
   const unreachable = (): Promise<never> =>
     Promise.reject(new TikvError("timeout", "Cannot check the status"));
   for (const resolve of [undefined, unreachable]) {
     const undetermined = new UndeterminedError("It may have happened", { resolve });
-    assert.deepEqual(await call(failing(undetermined), "atomic_write", write), [400, "It may have happened"]);
+    assert.deepEqual(await call(makeFailingHandler(undetermined), "atomic_write", write), [
+      400,
+      "It may have happened",
+    ]);
   }
-  const busy = new TikvError("timeout", "It has not happened");
-  assert.deepEqual(await call(failing(busy), "atomic_write", write), [503, "It has not happened"]);
+  const timeoutError = new TikvError("timeout", "It has not happened");
+  assert.deepEqual(await call(makeFailingHandler(timeoutError), "atomic_write", write), [
+    503,
+    "It has not happened",
+  ]);
 });
 
 test("openKv() reads data written through KV Connect", async () => {
@@ -134,7 +140,7 @@ test("the handler stops reading an oversized body, and never returns an endpoint
   const { databaseId = "", endpoints } = await metadata(handler, "//elsewhere/");
   assert.deepEqual(endpoints, [{ url: "./v2", consistency: "strong" }]);
   let pulls = 0;
-  const endless = new ReadableStream({
+  const endlessBody = new ReadableStream({
     pull: (controller) => {
       pulls++;
       controller.enqueue(new Uint8Array(65_536));
@@ -145,7 +151,7 @@ test("the handler stops reading an oversized body, and never returns an endpoint
     "x-denokv-version": "3",
     "x-denokv-database-id": databaseId,
   };
-  const init = { method: "POST", headers, body: endless, duplex: "half" };
+  const init = { method: "POST", headers, body: endlessBody, duplex: "half" };
   assert.equal((await handler(new Request("http://kv/v2/atomic_write", init))).status, 413);
   assert.ok(pulls < 40, String(pulls));
 });

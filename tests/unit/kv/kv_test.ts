@@ -54,19 +54,19 @@ test("watch() reports the latest state of its keys", async () => {
   await kv.atomic().set(["a"], 1).set(["b"], "x").commit();
   assert.deepEqual((await next).value?.map(({ value }) => value), [1, "x"]);
   // A write by another client triggers no in-process notification.
-  const late = reader.read();
+  const remoteRead = reader.read();
   await using second = await connect(cluster);
   using remote = openKv(second, { sweepEveryMs: 0 });
   await remote.delete(["a"]);
-  assert.deepEqual((await late).value?.map(({ value }) => value), [null, "x"]);
+  assert.deepEqual((await remoteRead).value?.map(({ value }) => value), [null, "x"]);
   await reader.cancel();
   // Closing the database ends a pending read.
   const other = openKv(client, { sweepEveryMs: 0, prefix: "r/" });
-  const last = other.watch([["a"]]).getReader();
-  await last.read();
-  const closing = last.read();
+  const lastReader = other.watch([["a"]]).getReader();
+  await lastReader.read();
+  const pendingRead = lastReader.read();
   other.close();
-  assert.equal((await closing).done, true);
+  assert.equal((await pendingRead).done, true);
 });
 
 test("KV entries are stored in the documented format", async () => {
@@ -77,16 +77,16 @@ test("KV entries are stored in the documented format", async () => {
   await kv.set(["b"], new KvU64(258n));
   await kv.set(["c"], new Uint8Array([7]));
   const stored = await (await client.snapshot()).scan({}).toArray();
-  const stamp = versionstamp.slice(0, 16);
+  const versionstampHex = versionstamp.slice(0, 16);
   assert.deepEqual(stored.map(({ key }) => hex(key)), ["6b762f0261001501", "6b762f026200", "6b762f026300"]);
-  assert.equal(hex(stored[0]?.value ?? new Uint8Array()), `0001${stamp}ff0f54`);
+  assert.equal(hex(stored[0]?.value ?? new Uint8Array()), `0001${versionstampHex}ff0f54`);
   assert.match(hex(stored[1]?.value ?? new Uint8Array()), /^0002[0-9a-f]{16}0201000000000000$/);
   assert.match(hex(stored[2]?.value ?? new Uint8Array()), /^0003[0-9a-f]{16}07$/);
 });
 
 test("sum mutations on numbers and bigints respect their min and max bounds", () => {
-  const sum = (before: unknown, by: unknown, bounds: object = {}): unknown =>
-    unpackValue(applyAtomicOp(packValue(before), { type: "sum", value: packValue(by), ...bounds }));
+  const sum = (before: unknown, operand: unknown, bounds: object = {}): unknown =>
+    unpackValue(applyAtomicOp(packValue(before), { type: "sum", value: packValue(operand), ...bounds }));
   assert.equal(sum(1.5, 2), 3.5);
   assert.equal(sum(2n ** 70n, -1n), 2n ** 70n - 1n);
   assert.deepEqual(sum(new KvU64(2n ** 64n - 1n), new KvU64(2n)), new KvU64(1n));
@@ -95,13 +95,13 @@ test("sum mutations on numbers and bigints respect their min and max bounds", ()
   assert.equal(sum(8, 5, { max, isClamped: true }), 10);
   assert.equal(sum(-8, -5, { min: packValue(-10).data, isClamped: true }), -10);
   assert.throws(() => sum(8, 5, { max }), RangeError);
-  for (const [before, by] of [[1, 1n], ["1", 1], [1, new KvU64(1n)], [new KvU64(1n), 1]]) {
-    assert.throws(() => sum(before, by), TypeError);
+  for (const [before, operand] of [[1, 1n], ["1", 1], [1, new KvU64(1n)], [new KvU64(1n), 1]]) {
+    assert.throws(() => sum(before, operand), TypeError);
   }
   assert.throws(() => sum(1n, 1n, { max }), TypeError);
-  const least = { type: "min", value: packU64(3n) } as const;
-  assert.deepEqual(unpackValue(applyAtomicOp(packU64(5n), least)), new KvU64(3n));
-  assert.deepEqual(unpackValue(applyAtomicOp(undefined, least)), new KvU64(3n));
+  const minOp = { type: "min", value: packU64(3n) } as const;
+  assert.deepEqual(unpackValue(applyAtomicOp(packU64(5n), minOp)), new KvU64(3n));
+  assert.deepEqual(unpackValue(applyAtomicOp(undefined, minOp)), new KvU64(3n));
 });
 
 test("the key size limit includes the appended versionstamp", async () => {

@@ -8,15 +8,15 @@ import { KvU64, openKv } from "../../../src/kv/mod.ts";
 import { fault } from "../../../src/playground/mod.ts";
 import { withKv } from "./fixture.ts";
 
-function hundred<T>(call: (i: number) => Promise<T>): Promise<T[]> {
+function runHundred<T>(call: (i: number) => Promise<T>): Promise<T[]> {
   return Promise.all(Array.from({ length: 100 }, (_, i) => call(i)));
 }
 
 test("100 concurrent writes to one key are coalesced into two transactions", () =>
   withKv(async ({ kv, client, cost }) => {
-    using twin = openKv(client, { sweepEveryMs: 0 });
-    const requests = async (call: (i: number) => Promise<unknown>) => (await cost(() => hundred(call)))[1];
-    assert.equal(await requests((i) => (i % 2 ? kv : twin).atomic().sum(["n"], 1n).commit()), 4);
+    using secondKv = openKv(client, { sweepEveryMs: 0 });
+    const requests = async (call: (i: number) => Promise<unknown>) => (await cost(() => runHundred(call)))[1];
+    assert.equal(await requests((i) => (i % 2 ? kv : secondKv).atomic().sum(["n"], 1n).commit()), 4);
     assert.equal(await requests((i) => kv.set(["last"], i)), 2);
     const [n, last] = await kv.getMany([["n"], ["last"]]);
     assert.deepEqual([n.value, last.value], [new KvU64(100n), 99]);
@@ -46,14 +46,18 @@ test("an insert, a list and an eventually consistent read each take one store re
 for (const loss of ["dropReply", "dropRequest"] as const) {
   test(`coalesced writes and inserts are applied exactly once after an undetermined commit (${loss})`, () =>
     withKv(async ({ kv, cluster }) => {
-      const lose = () => cluster.faults.add({ method: "KvPrewrite", times: 4 }, fault[loss]());
-      const first = kv.set(["n"], new KvU64(0n)).then(lose);
-      const results = await hundred(() => kv.atomic().sum(["n"], 1n).commit());
+      const injectLoss = () => cluster.faults.add({ method: "KvPrewrite", times: 4 }, fault[loss]());
+      const first = kv.set(["n"], new KvU64(0n)).then(injectLoss);
+      const results = await runHundred(() => kv.atomic().sum(["n"], 1n).commit());
       (await first).remove();
-      const stamps = results.map((each) => each.ok && each.versionstamp);
-      assert.deepEqual([...new Set(stamps)].sort(), stamps);
-      assert.deepEqual(await kv.get(["n"]), { key: ["n"], value: new KvU64(100n), versionstamp: stamps[99] });
-      lose();
+      const versionstamps = results.map((result) => result.ok && result.versionstamp);
+      assert.deepEqual([...new Set(versionstamps)].sort(), versionstamps);
+      assert.deepEqual(await kv.get(["n"]), {
+        key: ["n"],
+        value: new KvU64(100n),
+        versionstamp: versionstamps[99],
+      });
+      injectLoss();
       assert.ok((await kv.atomic().check({ key: ["a"], versionstamp: null }).set(["a"], 1).commit()).ok);
     }));
 }
@@ -67,7 +71,9 @@ test("a commit with unknown status is reported as undetermined only to the write
       const error = Object.setPrototypeOf(new UndeterminedError("No response"), Error.prototype);
       throw Object.assign(error, { resolve: () => Promise.resolve({ state }) });
     };
-    using kv = openKv({ transaction, snapshot: (of) => client.snapshot(of) } as Client, { sweepEveryMs: 0 });
+    using kv = openKv({ transaction, snapshot: (options) => client.snapshot(options) } as Client, {
+      sweepEveryMs: 0,
+    });
     const claim = () => kv.atomic().check({ key: ["a"], versionstamp: null }).set(["a"], 1).commit();
     const kinds = [kv.delete(["a"]), claim(), claim()].map((write) => write.catch(({ kind }) => kind));
     assert.deepEqual(await Promise.all(kinds), ["undetermined", "undetermined", "connection"]);
@@ -77,7 +83,7 @@ test("a commit with unknown status is reported as undetermined only to the write
 
 test("closing the client commits queued writes and rejects new ones", () =>
   withKv(async ({ kv, client, remote }) => {
-    const writes = hundred(() => kv.atomic().sum(["n"], 1n).commit());
+    const writes = runHundred(() => kv.atomic().sum(["n"], 1n).commit());
     await Promise.all([writes, client.close(), assert.rejects(kv.delete(["n"]), { kind: "closed" })]);
     assert.deepEqual((await remote.get(["n"])).value, new KvU64(100n));
   }));

@@ -7,16 +7,16 @@ import { hex, parseHex } from "../../../src/bytes/hex.ts";
 import { decodeV8 } from "../../../src/kv/v8_read.ts";
 import { encodeV8 } from "../../../src/kv/v8_write.ts";
 
-const loop: Record<string, unknown> = { name: "loop" };
-loop.self = loop;
+const cyclic: Record<string, unknown> = { name: "loop" };
+cyclic.self = cyclic;
 const shared = { deep: [1, 2, 3] };
 const memory = new Uint8Array([1, 2, 3, 4, 5, 6, 7, 8]).buffer;
 const holes = [1, , 3];
-const named = Object.assign([1, 2], { more: "x" });
+const arrayWithProperty = Object.assign([1, 2], { more: "x" });
 
 /** A sample of each type. Views are separate, because Node's serializer APIs encode them differently. */
 const VALUES: Readonly<Record<string, unknown>> = {
-  undefined: undefined,
+  undefined,
   null: null,
   booleans: [true, false],
   integers: [0, 1, -1, 63, 64, -64, -65, 2 ** 30, 2 ** 31 - 1, -(2 ** 31), 2 ** 31, 2 ** 32],
@@ -33,8 +33,8 @@ const VALUES: Readonly<Record<string, unknown>> = {
     "x".repeat(10_000),
   ],
   objects: { a: 1, 7: "seven", "-1": 2, "\u20ac": {}, deep: { deeper: [] } },
-  arrays: [[], [[1]], holes, named, [undefined]],
-  references: [shared, shared, loop],
+  arrays: [[], [[1]], holes, arrayWithProperty, [undefined]],
+  references: [shared, shared, cyclic],
   dates: [new Date(0), new Date(NaN)],
   maps: new Map<unknown, unknown>([["a", 1], [{ b: 2 }, new Map()]]),
   sets: new Set<unknown>([1, "2", new Set([3n])]),
@@ -55,8 +55,8 @@ test("encodeV8() and decodeV8() round-trip every supported type", () => {
   for (const [name, value] of Object.entries({ ...VALUES, views: VIEWS })) {
     assert.deepEqual(decodeV8(encodeV8(value)), value, name);
   }
-  const back = decodeV8(encodeV8(loop)) as typeof loop;
-  assert.equal(back.self, back);
+  const decoded = decodeV8(encodeV8(cyclic)) as typeof cyclic;
+  assert.equal(decoded.self, decoded);
   const error = new RangeError("no", { cause: { code: 5 } });
   const copy = decodeV8(encodeV8(error)) as RangeError;
   assert.ok(copy instanceof RangeError);
@@ -98,9 +98,9 @@ test("unserializable values throw a TypeError", () => {
 });
 
 test("corrupt bytes throw a codec error", () => {
-  const whole = encodeV8([VALUES, VIEWS]);
-  for (let length = 0; length < 2_000 && length < whole.length; length++) {
-    assert.throws(() => decodeV8(whole.subarray(0, length)), { kind: "codec" });
+  const encoded = encodeV8([VALUES, VIEWS]);
+  for (let length = 0; length < 2_000 && length < encoded.length; length++) {
+    assert.throws(() => decodeV8(encoded.subarray(0, length)), { kind: "codec" });
   }
   for (const bytes of ["6f7b00", "ff0f5c", "ff6349", "ff0f42ffffffff0f00"]) {
     assert.throws(() => decodeV8(parseHex(bytes)), { kind: "codec" });

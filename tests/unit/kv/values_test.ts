@@ -25,12 +25,19 @@ test("blobs, files, DOM exceptions and secret keys round-trip, and their writes 
   const key = await crypto.subtle.generateKey(AES, true, ["encrypt"]);
   const value = { blob, file, error: new DOMException("no", "AbortError"), key, again: blob };
   await kv.set(["a"], value);
-  const back = (await kv.get<typeof value>(["a"])).value;
-  assert.ok(back?.error instanceof DOMException && back.again === back.blob);
-  assert.deepEqual([back.error.name, back.error.message], ["AbortError", "no"]);
-  assert.deepEqual([await back.blob.text(), back.blob.type], [await blob.text(), "image/png"]);
-  assert.deepEqual([await back.file.text(), back.file.name, back.file.lastModified], ["abc", "a.bin", 5]);
-  assert.deepEqual(await crypto.subtle.exportKey("jwk", back.key), await crypto.subtle.exportKey("jwk", key));
+  const decoded = (await kv.get<typeof value>(["a"])).value;
+  assert.ok(decoded?.error instanceof DOMException && decoded.again === decoded.blob);
+  assert.deepEqual([decoded.error.name, decoded.error.message], ["AbortError", "no"]);
+  assert.deepEqual([await decoded.blob.text(), decoded.blob.type], [await blob.text(), "image/png"]);
+  assert.deepEqual([await decoded.file.text(), decoded.file.name, decoded.file.lastModified], [
+    "abc",
+    "a.bin",
+    5,
+  ]);
+  assert.deepEqual(
+    await crypto.subtle.exportKey("jwk", decoded.key),
+    await crypto.subtle.exportKey("jwk", key),
+  );
   await Promise.all([kv.set(["a"], blob), kv.set(["a"], 2)]);
   assert.equal((await kv.get(["a"])).value, 2);
 });
@@ -95,16 +102,16 @@ test("current cursors and legacy full-key cursors resume at the same entry, even
     for (const key of keys) await kv.set(key, 0);
     for (const selector of [{ prefix: ["a"] }, { prefix: [] }, { start: ["a"], end: ["a", true] }]) {
       for (const reverse of [false, true]) {
-        const from = (cursor: string) => Array.fromAsync(kv.list(selector, { cursor, reverse }));
-        const rest = await from("");
+        const listFrom = (cursor: string) => Array.fromAsync(kv.list(selector, { cursor, reverse }));
+        const remaining = await listFrom("");
         const list = kv.list(selector, { reverse, limit: Infinity });
         for await (const { key } of list) {
-          rest.shift();
+          remaining.shift();
           assert.match(list.cursor, /^[\w=-]+$/);
-          assert.deepEqual(await from(list.cursor), rest);
-          assert.deepEqual(await from(Buffer.from(packKey(key)).toString("base64")), rest);
+          assert.deepEqual(await listFrom(list.cursor), remaining);
+          assert.deepEqual(await listFrom(Buffer.from(packKey(key)).toString("base64")), remaining);
         }
-        assert.deepEqual([list.cursor, rest], ["", []]);
+        assert.deepEqual([list.cursor, remaining], ["", []]);
       }
     }
   }));

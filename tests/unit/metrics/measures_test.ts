@@ -343,17 +343,17 @@ for (const [name, events, samples, instruments] of ROWS) {
 test("[REG-043] the series of a removed or moved store are deleted, and late requests do not recreate them", () => {
   const metrics = createMetrics();
   const hasSeries = (address: string): boolean => metrics.text().includes(address);
-  const late: ClientEvent = { ...RPC, isError: true, error: "connection" };
+  const lateEvent: ClientEvent = { ...RPC, isError: true, error: "connection" };
   metrics.observe({ type: "batch", address: STORE, commands: 1, waiting: 0 });
   metrics.observe({ type: "connection", address: STORE, state: "ready", connection: 1 });
   metrics.observe({ type: "store", storeId: 1n, state: "removed", address: STORE });
-  metrics.observe(late);
+  metrics.observe(lateEvent);
   assert.equal(hasSeries(STORE), false);
   // Another store may reuse the address.
   metrics.observe(RPC);
   assert.equal(hasSeries(STORE), true);
-  const moved = { type: "store", storeId: 2n, state: "moved", previousAddress: STORE } as const;
-  metrics.observe({ ...moved, address: "kv-9:20160" });
+  const movedEvent = { type: "store", storeId: 2n, state: "moved", previousAddress: STORE } as const;
+  metrics.observe({ ...movedEvent, address: "kv-9:20160" });
   metrics.observe({ ...RPC, address: "kv-9:20160" });
   assert.equal(hasSeries(STORE), false);
   assert.equal(hasSeries("kv-9:20160"), true);

@@ -20,23 +20,23 @@ test("[OBS-001] [OBS-008] calls are recorded under client-go's and OpenTelemetry
   }
   metrics.observe({ type: "call", operation: "txn.commit", durationMs: 8, error: "write-conflict" });
   const lines = metrics.text().split("\n");
-  const has = (line: string): void =>
+  const assertLine = (line: string): void =>
     assert.ok(lines.includes(line), `${line}\nis not in\n${lines.join("\n")}`);
-  has("# TYPE tidb_tikvclient_txn_cmd_duration_seconds histogram");
-  has('tidb_tikvclient_txn_cmd_duration_seconds_count{service="shop",type="get",scope="general"} 2');
-  has(
+  assertLine("# TYPE tidb_tikvclient_txn_cmd_duration_seconds histogram");
+  assertLine('tidb_tikvclient_txn_cmd_duration_seconds_count{service="shop",type="get",scope="general"} 2');
+  assertLine(
     'tidb_tikvclient_txn_cmd_duration_seconds_bucket{service="shop",type="get",scope="general",le="0.002"} 0',
   );
-  has(
+  assertLine(
     'tidb_tikvclient_txn_cmd_duration_seconds_bucket{service="shop",type="get",scope="general",le="0.004"} 2',
   );
-  has(
+  assertLine(
     'tidb_tikvclient_txn_cmd_duration_seconds_bucket{service="shop",type="get",scope="general",le="+Inf"} 2',
   );
-  has('tidb_tikvclient_rawkv_cmd_seconds_count{service="shop",type="raw_scan"} 1');
-  has('tidb_tikvclient_rawkv_cmd_seconds_sum{service="shop",type="put"} 0.003');
-  has('tidb_tikvclient_txn_write_conflict_counter{service="shop"} 1');
-  has(
+  assertLine('tidb_tikvclient_rawkv_cmd_seconds_count{service="shop",type="raw_scan"} 1');
+  assertLine('tidb_tikvclient_rawkv_cmd_seconds_sum{service="shop",type="put"} 0.003');
+  assertLine('tidb_tikvclient_txn_write_conflict_counter{service="shop"} 1');
+  assertLine(
     'db_client_operation_duration_seconds_count{service="shop",db_system_name="tikv",' +
       'db_operation_name="txn.commit",error_type="write-conflict"} 1',
   );
@@ -70,7 +70,7 @@ test("[OBS-002] [OBS-003] [OBS-006] [OBS-007] requests, backoffs and region erro
 });
 
 test("[OBS-044] removing a store deletes its series", () => {
-  const at = (address: string): ClientEvent => ({
+  const rpcEvent = (address: string): ClientEvent => ({
     type: "rpc",
     method: "KvGet",
     address,
@@ -79,8 +79,8 @@ test("[OBS-044] removing a store deletes its series", () => {
     isError: false,
   });
   const events: ClientEvent[] = [
-    at("gone:1"),
-    at("here:1"),
+    rpcEvent("gone:1"),
+    rpcEvent("here:1"),
     { type: "store", storeId: 1n, state: "unreachable", address: "gone:1" },
     { type: "store", storeId: 1n, state: "removed", address: "gone:1" },
   ];

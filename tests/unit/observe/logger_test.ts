@@ -31,10 +31,16 @@ const RETRY_DETAILS = {
 const WARNING_DETAILS = { type: "warning", cause: CAUSE.toJSON() };
 
 /** Returns the logger calls made for the three events. */
-function linesOf(own: object): unknown[] {
+function linesOf(extraMembers: object): unknown[] {
   const lines: unknown[] = [];
   const add = (level: string) => (...args: unknown[]): unknown => lines.push([level, ...args]);
-  const logger = { debug: add("debug"), info: add("info"), warn: add("warn"), error: add("error"), ...own };
+  const logger = {
+    debug: add("debug"),
+    info: add("info"),
+    warn: add("warn"),
+    error: add("error"),
+    ...extraMembers,
+  };
   for (const event of [RETRY, WARNING, RPC]) loggingObserver(logger as LoggerLike)(event);
   return lines;
 }
@@ -49,8 +55,8 @@ test("[REG-061] [OBS-076] console-like loggers receive the event after the messa
 });
 
 test("pino and bunyan receive JSON-safe details before the message", () => {
-  for (const own of [{ child: method, bindings: method }, { child: method, fields: {} }]) {
-    assert.deepEqual(linesOf(own), [
+  for (const extraMembers of [{ child: method, bindings: method }, { child: method, fields: {} }]) {
+    assert.deepEqual(linesOf(extraMembers), [
       ["debug", RETRY_DETAILS, "tikv: retrying raw.get in 2 ms: regionMiss"],
       ["warn", WARNING_DETAILS, "tikv: Cannot {do} it"],
     ]);
@@ -65,8 +71,8 @@ test("winston receives the details after the message, without a message field", 
 });
 
 test("@std/log, which prints only the message, receives the details inside it", () => {
-  for (const own of [{ handlers: [] }, { setup: method }]) {
-    assert.deepEqual(linesOf(own), [
+  for (const extraMembers of [{ handlers: [] }, { setup: method }]) {
+    assert.deepEqual(linesOf(extraMembers), [
       ["debug", `tikv: retrying raw.get in 2 ms: regionMiss ${JSON.stringify(RETRY_DETAILS)}`, RETRY],
       ["warn", `tikv: Cannot {do} it ${JSON.stringify(WARNING_DETAILS)}`, WARNING],
     ]);

@@ -34,7 +34,7 @@ async function consoleErrorsOf(action: () => unknown): Promise<unknown[][]> {
   return printed;
 }
 
-const ignored = (name: string, type: string): ClientEvent => ({
+const ignoredErrorWarning = (name: string, type: string): ClientEvent => ({
   type: "warning",
   message: `Ignored an error from "${name}" on an event of type "${type}"`,
   cause: FAULT,
@@ -48,12 +48,12 @@ test("an observer's exception is logged as a warning, once per event type", asyn
     [
       "warn",
       'tikv: Ignored an error from "observe" on an event of type "store"',
-      ignored("observe", "store"),
+      ignoredErrorWarning("observe", "store"),
     ],
     [
       "warn",
       'tikv: Ignored an error from "observe" on an event of type "pd-leader"',
-      ignored("observe", "pd-leader"),
+      ignoredErrorWarning("observe", "pd-leader"),
     ],
   ]);
   assert.equal(lines.length, 5);
@@ -70,7 +70,7 @@ test("an observer's rejection is reported like an exception and is not left unha
     observerOf({ observe })(STORE);
     for (let turn = 0; turn < 5; turn++) await Promise.resolve();
   });
-  assert.deepEqual(events, [STORE, ignored("observe", "store")]);
+  assert.deepEqual(events, [STORE, ignoredErrorWarning("observe", "store")]);
   assert.deepEqual(printed, []);
 });
 
@@ -79,7 +79,7 @@ test("a logger's exception is reported to the observer", async () => {
   const logger: LoggerLike = { debug: fail, info: fail, warn: fail, error: fail };
   const observe = observerOf({ observe: (event) => void events.push(event), logger });
   assert.deepEqual(await consoleErrorsOf(() => observe(STORE)), []);
-  assert.deepEqual(events, [ignored("logger", "store"), STORE]);
+  assert.deepEqual(events, [ignoredErrorWarning("logger", "store"), STORE]);
 });
 
 test("a throwing observer without a logger is reported on the console", async () => {

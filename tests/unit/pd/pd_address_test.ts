@@ -43,10 +43,10 @@ test("parsePdAddresses() rejects invalid addresses with an error that includes t
     [5, /expected a string or an array/],
     [null, /expected a string or an array/],
   ];
-  for (const [endpoints, why] of rows) {
+  for (const [endpoints, expectedMessage] of rows) {
     assert.throws(() => parsePdAddresses(endpoints as string), (error) => {
       assert.ok(error instanceof TypeError, String(endpoints));
-      assert.match(error.message, why);
+      assert.match(error.message, expectedMessage);
       return true;
     });
   }

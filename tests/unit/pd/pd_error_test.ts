@@ -14,7 +14,7 @@ import {
 } from "../../../src/pd/errors.ts";
 import { errorOfStatus, GRPC, type RpcError } from "../../../src/rpc/grpc_status.ts";
 
-const ABOUT = { method: "GetStore", address: "pd:2379" };
+const CALL_CONTEXT = { method: "GetStore", address: "pd:2379" };
 
 function status(
   code: number,
@@ -30,8 +30,8 @@ function status(
 }
 
 test("[PD-013] each pdpb.ErrorType maps to an error kind and a retry action", () => {
-  assert.equal(errorOfHeader(undefined, ABOUT), undefined);
-  assert.equal(errorOfHeader({ type: ErrorType.OK, message: "" }, ABOUT), undefined);
+  assert.equal(errorOfHeader(undefined, CALL_CONTEXT), undefined);
+  assert.equal(errorOfHeader({ type: ErrorType.OK, message: "" }, CALL_CONTEXT), undefined);
   const rows = {
     UNKNOWN: ["server", "fail"],
     NOT_BOOTSTRAPPED: ["region-unavailable", "follow"],
@@ -48,13 +48,13 @@ test("[PD-013] each pdpb.ErrorType maps to an error kind and a retry action", ()
   } as const;
   assert.deepEqual(Object.keys(rows), Object.keys(ErrorType).filter((name) => name !== "OK"));
   for (const [name, [kind, action]] of Object.entries(rows)) {
-    const error = errorOfHeader({ type: ErrorType[name as keyof typeof rows], message: "why" }, ABOUT);
+    const error = errorOfHeader({ type: ErrorType[name as keyof typeof rows], message: "why" }, CALL_CONTEXT);
     assert.equal(error?.kind, kind, name);
     assert.equal(error?.code, name);
     assert.equal(actionOf(error), action, name);
     assert.equal(error?.message, `RPC error (GetStore to pd:2379): PD returned ${name}: why`);
   }
-  const unknown = errorOfHeader({ type: 99, message: "new" }, ABOUT);
+  const unknown = errorOfHeader({ type: 99, message: "new" }, CALL_CONTEXT);
   assert.deepEqual([unknown?.kind, unknown?.code], ["server", "UNKNOWN"]);
 });
 
@@ -92,19 +92,22 @@ test("[PD-035] [TRAP-48] PD error messages are matched only if the error code is
   ) {
     assert.equal(hasPdMessage(status(GRPC.UNKNOWN, text), "leader-changed"), true, text);
     assert.equal(actionOf(status(GRPC.UNKNOWN, text)), "follow");
-    assert.equal(actionOf(errorOfHeader({ type: ErrorType.UNKNOWN, message: text }, ABOUT)), "follow");
+    assert.equal(actionOf(errorOfHeader({ type: ErrorType.UNKNOWN, message: text }, CALL_CONTEXT)), "follow");
     assert.equal(hasPdMessage(status(GRPC.PERMISSION_DENIED, text), "leader-changed"), false, text);
     assert.equal(hasPdMessage(status(GRPC.UNKNOWN, text, "transport"), "leader-changed"), false, text);
     assert.equal(
-      hasPdMessage(errorOfHeader({ type: ErrorType.INVALID_VALUE, message: text }, ABOUT), "leader-changed"),
+      hasPdMessage(
+        errorOfHeader({ type: ErrorType.INVALID_VALUE, message: text }, CALL_CONTEXT),
+        "leader-changed",
+      ),
       false,
     );
     assert.equal(hasPdMessage(new Error(text), "leader-changed"), false);
   }
-  const gone = "invalid store ID 5, not found";
-  assert.equal(hasPdMessage(status(GRPC.UNKNOWN, gone), "store-not-found"), true);
+  const storeNotFound = "invalid store ID 5, not found";
+  assert.equal(hasPdMessage(status(GRPC.UNKNOWN, storeNotFound), "store-not-found"), true);
   assert.equal(hasPdMessage(status(GRPC.UNKNOWN, "not found"), "store-not-found"), false);
-  assert.equal(actionOf(status(GRPC.UNKNOWN, gone)), "fail");
+  assert.equal(actionOf(status(GRPC.UNKNOWN, storeNotFound)), "fail");
 });
 
 test("transient etcd and microservice errors are retried, and only etcd errors leave a write undetermined", () => {
@@ -121,14 +124,14 @@ test("transient etcd and microservice errors are retried, and only etcd errors l
     for (
       const error of [
         status(GRPC.UNKNOWN, text),
-        errorOfHeader({ type: ErrorType.UNKNOWN, message: text }, ABOUT),
+        errorOfHeader({ type: ErrorType.UNKNOWN, message: text }, CALL_CONTEXT),
       ]
     ) {
       assert.equal(actionOf(error), action, text);
       assert.equal(mayHaveApplied(error), isUndetermined, text);
     }
-    const coded = errorOfHeader({ type: ErrorType.INVALID_VALUE, message: text }, ABOUT);
-    assert.deepEqual([actionOf(coded), mayHaveApplied(coded)], ["fail", false], text);
+    const typedError = errorOfHeader({ type: ErrorType.INVALID_VALUE, message: text }, CALL_CONTEXT);
+    assert.deepEqual([actionOf(typedError), mayHaveApplied(typedError)], ["fail", false], text);
   }
 });
 
@@ -142,7 +145,10 @@ test("a write may have been applied unless PD rejected it or it was not sent", (
   assert.equal(mayHaveApplied(status(GRPC.RESOURCE_EXHAUSTED)), false);
   assert.equal(mayHaveApplied(status(GRPC.UNKNOWN)), false);
   assert.equal(mayHaveApplied(status(GRPC.PERMISSION_DENIED)), false);
-  assert.equal(mayHaveApplied(errorOfHeader({ type: ErrorType.INVALID_VALUE, message: "" }, ABOUT)), false);
+  assert.equal(
+    mayHaveApplied(errorOfHeader({ type: ErrorType.INVALID_VALUE, message: "" }, CALL_CONTEXT)),
+    false,
+  );
 });
 
 test("[PD-015] a callee ID mismatch is retried, not treated as a cluster ID mismatch", () => {

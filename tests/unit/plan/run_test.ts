@@ -9,46 +9,46 @@ import { ManualClock } from "../../../src/testing/manual_clock.ts";
 import { operationOn, untilAborted } from "../../helpers/fake_regions.ts";
 
 test("[RAW-021] runShards() runs every shard within the concurrency limit", async () => {
-  let running = 0, most = 0;
-  const done: number[] = [];
+  let running = 0, maxRunning = 0;
+  const completed: number[] = [];
   await runShards([1, 2, 3, 4, 5, 6, 7], async (shard) => {
-    most = Math.max(most, ++running);
+    maxRunning = Math.max(maxRunning, ++running);
     await Promise.resolve();
     await Promise.resolve();
     running--;
-    done.push(shard);
+    completed.push(shard);
     return undefined;
   }, { operation: operationOn(), concurrency: 3 });
-  assert.equal(most, 3);
-  assert.deepEqual(done.sort(), [1, 2, 3, 4, 5, 6, 7]);
+  assert.equal(maxRunning, 3);
+  assert.deepEqual(completed.sort(), [1, 2, 3, 4, 5, 6, 7]);
 });
 
 test("runShards() does not fork the operation for zero or one shard", async () => {
   const operation = operationOn();
   await runShards([], () => assert.fail("there is no shard"), { operation, concurrency: 1 });
-  const seen: unknown[] = [];
+  const calls: unknown[] = [];
   await runShards(["a"], (shard, child) => {
-    seen.push(shard, child === operation);
+    calls.push(shard, child === operation);
     return Promise.resolve(shard === "a" ? ["b"] : undefined);
   }, { operation, concurrency: 1 });
-  assert.deepEqual(seen, ["a", true, "b", true]);
+  assert.deepEqual(calls, ["a", true, "b", true]);
 });
 
 test("[RAW-021] runShards() runs the replacement shards of a shard whose region is stale", async () => {
-  const done: string[] = [];
+  const completed: string[] = [];
   await runShards(["a", "b"], (shard) => {
     if (shard === "a") return Promise.resolve(["a1", "a2"]);
     if (shard === "a1") return Promise.resolve(["a1x"]);
-    done.push(shard);
+    completed.push(shard);
     return Promise.resolve(undefined);
   }, { operation: operationOn(), concurrency: 2 });
-  assert.deepEqual(done.sort(), ["a1x", "a2", "b"]);
+  assert.deepEqual(completed.sort(), ["a1x", "a2", "b"]);
 });
 
 test("[RAW-021] runShards() cancels the other shards on the first failure and waits for them", async () => {
   const failure = new TikvError("server", "no");
   const started: string[] = [];
-  let ended = 0;
+  let finishedCount = 0;
   const work = async (shard: string, operation: Operation): Promise<undefined> => {
     started.push(shard);
     if (shard === "bad") throw failure;
@@ -57,14 +57,14 @@ test("[RAW-021] runShards() cancels the other shards on the first failure and wa
     } finally {
       // Finish after the rejection, like a transport that cancels asynchronously.
       await Promise.resolve();
-      ended++;
+      finishedCount++;
     }
     return undefined;
   };
   const shards = ["slow1", "slow2", "bad", "never"];
   await assert.rejects(runShards(shards, work, { operation: operationOn(), concurrency: 3 }), failure);
   assert.deepEqual(started, ["slow1", "slow2", "bad"]);
-  assert.equal(ended, 2);
+  assert.equal(finishedCount, 2);
 });
 
 test("runShards() throws the first failure, even if it leaves a cancelled shard undetermined", async () => {
@@ -107,14 +107,14 @@ test("runShards() cancels every shard on abort and rethrows the reason", async (
   const stop = new AbortController();
   const operation = operationOn(new ManualClock(), { signal: stop.signal });
   const reason = new Error("the caller went away");
-  let ended = 0;
+  let finishedCount = 0;
   const run = runShards([1, 2, 3], async (_, child) => {
-    await untilAborted(child).finally(() => ended++);
+    await untilAborted(child).finally(() => finishedCount++);
     return undefined;
   }, { operation, concurrency: 2 });
   stop.abort(reason);
   await assert.rejects(run, reason);
-  assert.equal(ended, 2);
+  assert.equal(finishedCount, 2);
 });
 
 test("[BO-006] runShards() backs off per shard and adds the longest total backoff to the operation", async () => {

@@ -59,9 +59,9 @@ function tableOf(
   const value = new Uint8Array(valueBytes);
   const read = ({ range, limit }: PageRequest, isReverse: boolean): Entry[] => {
     requests.push({ range: `${utf8Decode(range.start)}-${utf8Decode(range.end)}`, limit });
-    const found = keys.filter((key) => contains(range, key)).sort(compareBytes);
-    if (isReverse) found.reverse();
-    return found.slice(0, limit).map((key) => ({ key, value }));
+    const results = keys.filter((key) => contains(range, key)).sort(compareBytes);
+    if (isReverse) results.reverse();
+    return results.slice(0, limit).map((key) => ({ key, value }));
   };
   const scan = (options: Overrides = {}) => {
     const request = {
@@ -90,12 +90,12 @@ function tableOf(
 }
 
 async function drain(pages: AsyncIterable<readonly Entry[]>): Promise<string[]> {
-  const found: string[] = [];
+  const results: string[] = [];
   for await (const page of pages) {
     assert.ok(page.length > 0, "a page is never empty");
-    for (const { key } of page) found.push(utf8Decode(key));
+    for (const { key } of page) results.push(utf8Decode(key));
   }
-  return found;
+  return results;
 }
 
 test("[RAW-012] a scan crosses regions, including empty ones, and stops at the end of its range", async () => {
@@ -212,19 +212,19 @@ test("return() waits for the in-flight read and does not start another", async (
     const pages = table.scan({ timing: "on-demand", load: () => (loads++, response.promise) });
     const first = pages.next();
     let hasReturned = false;
-    const returning = pages.return().then(() => hasReturned = true);
+    const returnPromise = pages.return().then(() => hasReturned = true);
     await new Promise((resolve) => setImmediate(resolve));
     assert.equal(hasReturned, false);
     response.resolve(page);
-    await returning;
+    await returnPromise;
     assert.deepEqual([(await first).done, (await pages.next()).done, loads], [page.length === 0, true, 1]);
   }
 });
 
 test("scanning from a different Cloudflare Workers request fails with a misuse error that includes the operation name", async () => {
   const scopeError = new TikvError("misuse", "Cannot use a client of another request");
-  const running = new InFlightCalls();
-  running.assertInScope = () => {
+  const inFlightCalls = new InFlightCalls();
+  inFlightCalls.assertInScope = () => {
     throw scopeError;
   };
   const table = tableOf({ keys: keysOf(1) });
@@ -234,10 +234,10 @@ test("scanning from a different Cloudflare Workers request fails with a misuse e
   });
   const start = { name: "scan", options: undefined, defaults: {} };
   const pages = table.scan({
-    nextCall: () => new PublicCall({ settings, running, isAdmitted: true }, start),
+    nextCall: () => new PublicCall({ settings, running: inFlightCalls, isAdmitted: true }, start),
   });
   await assert.rejects(drain(pages), (error) => TikvError.is(error) && error.context.operation === "scan");
-  assert.deepEqual([reported, running.size, table.requests], [["misuse"], 0, []]);
+  assert.deepEqual([reported, inFlightCalls.size, table.requests], [["misuse"], 0, []]);
 });
 
 test("an abort rejects with its reason even if the next page is prefetched", async () => {
@@ -269,9 +269,9 @@ test("ScanResult is lazy and rescans on each iteration", async () => {
   const result = new ScanResult(() => mapEach(table.scan(), (page) => page));
   assert.equal(table.requests.length, 0);
   assert.equal((await result.toArray()).length, 3);
-  const found: Entry[] = [];
-  for await (const entry of result) found.push(entry);
-  assert.equal(found.length, 3);
+  const results: Entry[] = [];
+  for await (const entry of result) results.push(entry);
+  assert.equal(results.length, 3);
   assert.equal(table.requests.length, 2);
 });
 

@@ -16,14 +16,14 @@ function rangeOf(start: string, end: string): KeyRange {
   return { start: utf8Encode(start), end: utf8Encode(end) };
 }
 
-function shown({ start, end }: { readonly start: Uint8Array; readonly end: Uint8Array }): string {
+function formatRange({ start, end }: { readonly start: Uint8Array; readonly end: Uint8Array }): string {
   return `${utf8Decode(start)}-${utf8Decode(end)}`;
 }
 
 test("[RAW-020] batchByCount() never exceeds the limit", () => {
   assert.deepEqual(batchByCount([1, 2, 3, 4, 5], 2), [[1, 2], [3, 4], [5]]);
   assert.deepEqual(batchByCount([1, 2], 2), [[1, 2]]);
-  const sizes = batchByCount(Array.from({ length: 1025 }, (_, i) => i), 512).map((piece) => piece.length);
+  const sizes = batchByCount(Array.from({ length: 1025 }, (_, i) => i), 512).map((batch) => batch.length);
   assert.deepEqual(sizes, [512, 512, 1]);
 });
 
@@ -38,10 +38,10 @@ test("[RAW-020] batchByBytes() splits before the item that exceeds the limit, an
 test("shardRange() splits at region boundaries and returns the range beyond the located regions as one shard", async () => {
   const regions = new FakeRegions(["b", "d", "f"], () => reply);
   const shards = await shardRange(rangeOf("a", "e"), regions, operationOn());
-  assert.deepEqual(shards.map(({ range }) => shown(range)), ["a-b", "b-d", "d-e"]);
+  assert.deepEqual(shards.map(({ range }) => formatRange(range)), ["a-b", "b-d", "d-e"]);
   regions.window = 2;
   const first = await shardRange(rangeOf("a", ""), regions, operationOn());
-  assert.deepEqual(first.map(({ region, range }) => [region === undefined, shown(range)]), [
+  assert.deepEqual(first.map(({ region, range }) => [region === undefined, formatRange(range)]), [
     [false, "a-b"],
     [false, "b-d"],
     [true, "d-"],
@@ -75,15 +75,15 @@ test("[RAW-021] sendItems() regroups only the shard whose region was stale", asy
     regions.splitAt(["m", "t"]);
     return STALE;
   });
-  const taken: string[] = [];
+  const handled: string[] = [];
   await sendItems(regions.routing, {
     items: ["a", "n", "z"],
     keyOf: utf8Encode,
     maxSize: 10,
     request: (items) => regions.request(COMMANDS.RawBatchDelete, { keys: items.map(utf8Encode) }),
-    take: (_, items) => taken.push(items.join()),
+    take: (_, items) => handled.push(items.join()),
   }, operationOn());
-  assert.deepEqual(taken.sort(), ["a", "n", "z"]);
+  assert.deepEqual(handled.sort(), ["a", "n", "z"]);
   assert.deepEqual(regions.targets.sort(), ["-m", "m-", "m-t", "t-"]);
 });
 
@@ -93,7 +93,7 @@ test("[RAW-011] sendRange() clamps the range to each region instead of relying o
   await sendRange(regions.routing, {
     range: rangeOf("a", ""),
     request: (range) => {
-      sent.push(shown(range));
+      sent.push(formatRange(range));
       return regions.request(COMMANDS.RawDeleteRange, { startKey: range.start, endKey: range.end });
     },
     take: () => {},
@@ -110,14 +110,14 @@ test("[RAW-011] sendRange() locates the regions of a long range in batches and s
     return STALE;
   });
   regions.window = 2;
-  let taken = 0;
+  let handled = 0;
   await sendRange(regions.routing, {
     range: rangeOf("", ""),
     request: (range) =>
       regions.request(COMMANDS.RawDeleteRange, { startKey: range.start, endKey: range.end }),
-    take: () => taken++,
+    take: () => handled++,
   }, operationOn());
-  assert.equal(taken, 6);
+  assert.equal(handled, 6);
   assert.deepEqual(regions.targets.sort(), ["-b", "b-d", "d-e", "d-f", "e-f", "f-h", "h-"]);
   assert.ok(regions.maxInFlight <= 4);
 });

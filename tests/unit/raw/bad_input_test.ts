@@ -97,8 +97,8 @@ const INVALID_CALLS: readonly [what: string, expected: ErrorConstructor, call: (
   ],
 ];
 
-for (const [what, expected, call] of INVALID_CALLS) {
-  test(`the raw API rejects ${what}`, async () => {
+for (const [description, expected, call] of INVALID_CALLS) {
+  test(`the raw API rejects ${description}`, async () => {
     const { raw, regions, clock } = fakeStore();
     await assert.rejects(async () => await call(raw), expected);
     assert.equal(regions.sent.length, 0);
@@ -144,8 +144,8 @@ test("keys are redacted in error messages unless revealKeys is set", async () =>
   };
   const hexOfKey = Array.from(bytes(key), (byte) => byte.toString(16).padStart(2, "0")).join("")
     .toUpperCase();
-  const hidden = (await messageOf(false)).toUpperCase();
-  assert.ok(!hidden.includes(hexOfKey) && !hidden.includes("SECRET"), hidden);
-  const shown = (await messageOf(true)).toUpperCase();
-  assert.ok(shown.includes(hexOfKey) || shown.includes("SECRET"), shown);
+  const redactedMessage = (await messageOf(false)).toUpperCase();
+  assert.ok(!redactedMessage.includes(hexOfKey) && !redactedMessage.includes("SECRET"), redactedMessage);
+  const revealedMessage = (await messageOf(true)).toUpperCase();
+  assert.ok(revealedMessage.includes(hexOfKey) || revealedMessage.includes("SECRET"), revealedMessage);
 });

@@ -48,15 +48,15 @@ test("[RAW-005] batchGet() preserves request order, deduplicates keys and omits 
   const { raw, data, bodies } = fakeStore({ splitKeys: ["m"] });
   for (const key of ["z", "a", "b"]) data.set(key, bytes(`${key}!`));
   data.set("empty", new Uint8Array(0));
-  const found = await raw.batchGet(["z", "b", "absent", "z", "a", "empty"]);
-  assert.deepEqual([...found].map(([key, value]) => [text(key), text(value)]), [
+  const results = await raw.batchGet(["z", "b", "absent", "z", "a", "empty"]);
+  assert.deepEqual([...results].map(([key, value]) => [text(key), text(value)]), [
     ["z", "z!"],
     ["b", "b!"],
     ["a", "a!"],
     ["empty", ""],
   ]);
-  assert.equal(found.has("absent"), false);
-  assert.deepEqual(found.get(bytes("a")), bytes("a!"));
+  assert.equal(results.has("absent"), false);
+  assert.deepEqual(results.get(bytes("a")), bytes("a!"));
   const requested = bodies("RawBatchGet").map(({ keys }) => keys.map(text));
   assert.deepEqual(requested, [["b", "absent", "a", "empty"], ["z"]]);
 });
@@ -116,8 +116,8 @@ test("[RAW-009] [RAW-010] delete() and batchDelete() remove keys and ignore miss
 test("[RAW-013] a reverse scan swaps the bounds on the wire and substitutes a maximum key for an open end", async () => {
   const v1 = fakeStore();
   for (const key of ["a", "b"]) v1.data.set(key, bytes(key));
-  const found = await v1.raw.scanKeys({ start: "a" }, { reverse: true }).toArray();
-  assert.deepEqual(found.map(text), ["b", "a"]);
+  const results = await v1.raw.scanKeys({ start: "a" }, { reverse: true }).toArray();
+  assert.deepEqual(results.map(text), ["b", "a"]);
   const [body] = v1.bodies("RawScan");
   assert.deepEqual(body?.endKey, bytes("a"));
   assert.deepEqual(body?.startKey, new Uint8Array(8193).fill(0xff));
@@ -140,8 +140,8 @@ test("[RAW-014] scanKeys() requests keys only", async () => {
 test("[RAW-026] [RAW-027] batchScan() reads the first entries of each range, in the order of the ranges", async () => {
   const { raw, data } = fakeStore({ splitKeys: ["b"] });
   for (const key of ["a1", "a2", "a3", "b1", "c1"]) data.set(key, bytes(key));
-  const found = await raw.batchScan([{ start: "b" }, { prefix: "a" }, { prefix: "x" }], { eachLimit: 2 });
-  assert.deepEqual(found.map((entries) => entries.map(({ value }) => text(value))), [["b1", "c1"], [
+  const results = await raw.batchScan([{ start: "b" }, { prefix: "a" }, { prefix: "x" }], { eachLimit: 2 });
+  assert.deepEqual(results.map((entries) => entries.map(({ value }) => text(value))), [["b1", "c1"], [
     "a1",
     "a2",
   ], []]);
@@ -219,8 +219,13 @@ test("[RAW-015] checksum() combines the regions' results and fails on an error s
     totalKeys: 5n,
     totalBytes: 30n,
   });
-  const broken = fakeStore({ respond: () => ({ error: "no", checksum: 0n, totalKvs: 0n, totalBytes: 0n }) });
-  await assert.rejects(broken.raw.checksum({}), (error) => TikvError.is(error) && error.kind === "server");
+  const failingStore = fakeStore({
+    respond: () => ({ error: "no", checksum: 0n, totalKvs: 0n, totalBytes: 0n }),
+  });
+  await assert.rejects(
+    failingStore.raw.checksum({}),
+    (error) => TikvError.is(error) && error.kind === "server",
+  );
 });
 
 test("[RAW-011] deletePrefix() deletes exactly the prefix range, and an empty range sends no request", async () => {

@@ -20,9 +20,9 @@ test("[RAW-026] a view adds its prefix to keys and strips it from results", asyn
   assert.deepEqual(await view.get("ada"), bytes("1"));
   assert.deepEqual((await view.scanKeys({}).toArray()).map(text), ["ada", "bob"]);
   assert.deepEqual((await view.scanKeys({ start: "b" }, { reverse: true }).toArray()).map(text), ["bob"]);
-  const found = await view.batchGet(["bob", "missing"]);
-  assert.deepEqual([...found].map(([key, value]) => [text(key), text(value)]), [["bob", "2"]]);
-  assert.equal(found.has(bytes("bob")), true);
+  const results = await view.batchGet(["bob", "missing"]);
+  assert.deepEqual([...results].map(([key, value]) => [text(key), text(value)]), [["bob", "2"]]);
+  assert.equal(results.has(bytes("bob")), true);
   await raw.put("ada", "4");
   await view.deletePrefix("a");
   assert.deepEqual([...data.keys()].map(text), ["user/bob", "zoe", "ada"]);
@@ -38,9 +38,9 @@ test("a view with codecs accepts and returns typed keys and values", async () =>
   assert.equal(text(data.get("user/ada") ?? bytes("")), '{"name":"Ada"}');
   assert.deepEqual(await users.get("ada"), { name: "Ada" });
   assert.equal(await users.get("missing"), undefined);
-  const found = await users.batchGet(["cy", "missing", "ada"]);
-  assert.deepEqual([...found], [["cy", { name: "Cy" }], ["ada", { name: "Ada" }]]);
-  assert.deepEqual(found.get("ada"), { name: "Ada" });
+  const results = await users.batchGet(["cy", "missing", "ada"]);
+  assert.deepEqual([...results], [["cy", { name: "Cy" }], ["ada", { name: "Ada" }]]);
+  assert.deepEqual(results.get("ada"), { name: "Ada" });
   const last = await users.scan({ prefix: "" }, { reverse: true, limit: 1 }).toArray();
   assert.deepEqual(last, [{ key: "cy", value: { name: "Cy" } }]);
   assert.deepEqual(await users.scanKeys({ start: "b", end: "c" }).toArray(), ["bob"]);
@@ -54,11 +54,11 @@ test("a view with tuple keys scans by tuple prefix", async () => {
   const { raw } = fakeStore();
   const events = raw.sub("event/", { key: tuple<[string, bigint]>(), value: utf8 });
   await events.batchPut([[["mon", 10n], "b"], [["mon", 9n], "a"], [["tue", 1n], "c"]]);
-  const found: [string, bigint, string][] = [];
+  const results: [string, bigint, string][] = [];
   for await (const { key: [day, seq], value } of events.scan({ prefix: ["mon"] })) {
-    found.push([day, seq, value]);
+    results.push([day, seq, value]);
   }
-  assert.deepEqual(found, [["mon", 9n, "a"], ["mon", 10n, "b"]]);
+  assert.deepEqual(results, [["mon", 9n, "a"], ["mon", 10n, "b"]]);
   const byKey = await events.batchGet([["tue", 1n]]);
   assert.equal(byKey.get(["tue", 1n]), "c");
 });

@@ -21,10 +21,10 @@ test("[ORA-013] [ORA-014] [TST-008] the playground's TSO follows the manual cloc
 
   cluster.stallTso(500);
   let hasResponse = false;
-  const late = client.pd.timestamp().then(() => hasResponse = true);
+  const stalledRequest = client.pd.timestamp().then(() => hasResponse = true);
   await clock.advance(499);
   assert.equal(hasResponse, false);
   await clock.advance(1);
-  await late;
+  await stalledRequest;
   await clock.run(client.close());
 });
