@@ -121,9 +121,12 @@ function writers(client: Client, ledger: Ledger, signal: AbortSignal): (() => Pr
 
 /** Checks that every acknowledged write is stored. Each writer's in-flight write may be stored too. */
 async function verify(client: Client, ledger: Ledger): Promise<void> {
-  const settle = (found: number, acknowledged: number): number => {
-    assert.ok(found === acknowledged || found === acknowledged + 1, `${found} of ${acknowledged} writes`);
-    return found;
+  const checkWriteCount = (storedCount: number, acknowledged: number): number => {
+    assert.ok(
+      storedCount === acknowledged || storedCount === acknowledged + 1,
+      `${storedCount} of ${acknowledged} writes`,
+    );
+    return storedCount;
   };
   const now = await client.pd.timestamp();
   assert.ok(now > ledger.lastTs);
@@ -134,30 +137,30 @@ async function verify(client: Client, ledger: Ledger): Promise<void> {
     const history = (await snapshot.scan({ prefix: `history/${writer}/` }).toArray()).map(({ value }) =>
       value
     );
-    const count = ledger.transfers[writer] = settle(history.length, acknowledged);
+    const count = ledger.transfers[writer] = checkWriteCount(history.length, acknowledged);
     assert.deepEqual(history, Array.from({ length: count }, (_, index) => index + 1));
     const [from = 0, to = 0] = await Promise.all(ACCOUNTS.map((key) => snapshot.get(`${key}/${writer}`)));
     assert.deepEqual([from + to, to], [0, count * (count + 1) / 2]);
   }
   const slots = (await client.raw.scan({ prefix: "slot/" }).toArray()).map(({ value }) => value);
   const writes = slots.map((value) => new DataView(value.buffer, value.byteOffset).getUint32(0));
-  const last = ledger.rawWrites = settle(Math.max(0, ...writes), ledger.rawWrites);
+  const last = ledger.rawWrites = checkWriteCount(Math.max(0, ...writes), ledger.rawWrites);
   assert.equal(slots.length, Math.min(last, SLOTS));
   for (const [index, write] of writes.entries()) {
     assert.ok(write > last - SLOTS);
     assert.deepEqual(slots[index], slotValue(write));
   }
   const counter = Number(new TextDecoder().decode(await client.pd.storage.get("/counter")));
-  ledger.storageWrites = settle(counter, ledger.storageWrites);
+  ledger.storageWrites = checkWriteCount(counter, ledger.storageWrites);
 }
 
 test(`no acknowledged write is lost when the playground is killed ${KILLS} times (seed ${SEED})`, async (t) => {
   await using file = await temporaryFiles();
   const dataDir = file("data");
-  const temporary = join(dataDir, "playground.wal.tmp");
+  const tempWalPath = join(dataDir, "playground.wal.tmp");
   const random = new SeededRandom(SEED);
   const ledger: Ledger = { transfers: PROTOCOLS.map(() => 0), rawWrites: 0, storageWrites: 0, lastTs: 0n };
-  let [kills, inCompaction] = [0, 0];
+  let [kills, killsDuringCompaction] = [0, 0];
   for (;; kills++) {
     const runtime = RUNTIMES[kills % RUNTIMES.length] ?? "deno";
     await using server = await serve(runtime, dataDir);
@@ -169,32 +172,34 @@ test(`no acknowledged write is lost when the playground is killed ${KILLS} times
     const client = await clientOf(server);
     try {
       await verify(client, ledger);
-      if (kills >= KILLS && inCompaction > 0) break;
+      if (kills >= KILLS && killsDuringCompaction > 0) break;
       assert.ok(kills < KILLS + 50, "No kill interrupted a compaction");
       await assert.rejects(Playground.start({ dataDir }), new RegExp(`in use .*PID ${server.pid}`));
       const stop = new AbortController();
-      const all = writers(client, ledger, stop.signal);
-      await Promise.all(all.map((write) => write()));
-      const running = Promise.all(all.map(async (write) => {
+      const allWriters = writers(client, ledger, stop.signal);
+      await Promise.all(allWriters.map((write) => write()));
+      const writersDone = Promise.all(allWriters.map(async (write) => {
         while (!stop.signal.aborted) await write().catch((error) => assert.ok(stop.signal.aborted, error));
       }));
       // Alternate between killing at a random time and as soon as a compaction starts.
-      const watcher = watch(dataDir, () => kills % 2 === 0 && existsSync(temporary) && server.kill());
+      const watcher = watch(dataDir, () => kills % 2 === 0 && existsSync(tempWalPath) && server.kill());
       const timer = kills % 2 === 1 ? systemClock.timer(random.int(400), server.kill) : undefined;
-      await Promise.race([server.ended, running]).finally(() => {
+      await Promise.race([server.ended, writersDone]).finally(() => {
         watcher.close();
         timer?.cancel();
         stop.abort();
       });
-      await running;
+      await writersDone;
       assert.equal((await server.ended).stderr, "");
-      if (existsSync(temporary)) inCompaction++;
+      if (existsSync(tempWalPath)) killsDuringCompaction++;
     } finally {
       await client.close({ timeoutMs: 1 }).catch(() => {});
     }
   }
   t.diagnostic(
-    `${kills} kills, ${inCompaction} during compaction; ${JSON.stringify({ ...ledger, lastTs: undefined })}`,
+    `${kills} kills, ${killsDuringCompaction} during compaction; ${
+      JSON.stringify({ ...ledger, lastTs: undefined })
+    }`,
   );
 });
 

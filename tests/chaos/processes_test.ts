@@ -20,35 +20,39 @@ const { binaries = await goBinaries(), apiVersion = "v2" } = JSON.parse(env["TIK
 const KINDS = apiVersion === "v2" ? ["raw read", "raw write", "transaction"] : ["transaction"];
 
 /** Waits until each worker has started and completed a call of each kind. */
-async function untilCalls(
+async function waitForCalls(
   workers: readonly Worker[],
-  what: "return" | "succeed",
-  when: string,
+  expectation: "return" | "succeed",
+  phase: string,
 ): Promise<void> {
-  const since = Date.now();
-  const counts = ({ startedAt, outcome }: CallRecord) =>
-    startedAt > since && (what === "return" || outcome === "ok");
+  const startTime = Date.now();
+  const isMatch = ({ startedAt, outcome }: CallRecord) =>
+    startedAt > startTime && (expectation === "return" || outcome === "ok");
   for (const worker of workers) {
     for (const kind of KINDS) {
-      await poll(`${kind}s ${what} in ${worker.name} ${when}`, () => {
+      await poll(`${kind}s ${expectation} in ${worker.name} ${phase}`, () => {
         worker.assertRunning();
-        return worker.calls.some((call) => call.kind === kind && counts(call));
+        return worker.calls.some((call) => call.kind === kind && isMatch(call));
       });
     }
   }
-  console.log(`calls ${what} ${when}: ${Date.now() - since} ms`);
+  console.log(`calls ${expectation} ${phase}: ${Date.now() - startTime} ms`);
 }
 
 /**
  * Fails if a write was undetermined although it neither timed out nor overlapped a fault that can lose
  * responses.
  */
-function checkOutcomes({ name, calls }: Worker, losses: readonly { from: number; to: number }[]): void {
+function checkOutcomes(
+  { name, calls }: Worker,
+  responseLossPeriods: readonly { from: number; to: number }[],
+): void {
   const byOutcome = Map.groupBy(calls, ({ outcome }) => outcome);
   console.log(name, [...byOutcome].map(([outcome, { length }]) => `${outcome}: ${length}`).join(", "));
   // Timers may fire slightly early.
   const unexpected = (byOutcome.get("undetermined") ?? []).filter(({ startedAt, ms }) =>
-    ms < TIMEOUT_MS - 20 && !losses.some(({ from, to }) => startedAt < to && startedAt + ms > from)
+    ms < TIMEOUT_MS - 20 &&
+    !responseLossPeriods.some(({ from, to }) => startedAt < to && startedAt + ms > from)
   );
   assert.deepEqual(unexpected, [], `${name}: undetermined although no response was lost`);
 }
@@ -91,20 +95,20 @@ test(
         Promise.all(RUNTIMES.map((name, i) => Worker.start(name, cluster, seed + i)));
       const [workers, victims] = [await start(1), await start(11)];
       try {
-        await untilCalls([...workers, ...victims], "succeed", "at the start");
+        await waitForCalls([...workers, ...victims], "succeed", "at the start");
         // Killed clients leave locks for the others to resolve.
         await Promise.all(victims.map((victim) => victim.kill()));
-        const losses = [];
+        const responseLossPeriods = [];
         for (const fault of faultsFor(cluster)) {
           const from = Date.now();
           // The fault lasts until calls return, so a call that ignored its timeout would fail the test.
-          await during(fault, () => untilCalls(workers, "return", `while ${fault.name}`));
+          await withFault(fault, () => waitForCalls(workers, "return", `while ${fault.name}`));
           await cluster.ready();
-          await untilCalls(workers, "succeed", `after ${fault.name}`);
-          if (fault.losesResponses) losses.push({ from, to: Date.now() });
+          await waitForCalls(workers, "succeed", `after ${fault.name}`);
+          if (fault.losesResponses) responseLossPeriods.push({ from, to: Date.now() });
         }
         await Promise.all(workers.map((worker) => worker.finish()));
-        for (const worker of workers) checkOutcomes(worker, losses);
+        for (const worker of workers) checkOutcomes(worker, responseLossPeriods);
         const hasUndetermined = workers.some(({ calls }) =>
           calls.some(({ outcome }) => outcome === "undetermined")
         );
@@ -134,26 +138,26 @@ interface Fault {
  */
 function faultsFor(cluster: LocalCluster): Fault[] {
   const leader = async (): Promise<Server[]> => [await cluster.leader()];
-  const onStores = (name: string, signal: Fault["signal"], stores: readonly Server[]): Fault => (
+  const storeFault = (name: string, signal: Fault["signal"], stores: readonly Server[]): Fault => (
     { name, signal, victims: () => stores, losesResponses: true }
   );
   const restarts = [
-    ...cluster.stores.map((store, i) => onStores(`store ${i} is killed`, "SIGKILL", [store])),
-    ...cluster.stores.map((store, i) => onStores(`store ${i} shuts down gracefully`, "SIGTERM", [store])),
-    onStores("all stores are killed", "SIGKILL", cluster.stores),
+    ...cluster.stores.map((store, i) => storeFault(`store ${i} is killed`, "SIGKILL", [store])),
+    ...cluster.stores.map((store, i) => storeFault(`store ${i} shuts down gracefully`, "SIGTERM", [store])),
+    storeFault("all stores are killed", "SIGKILL", cluster.stores),
   ];
   return [
     { name: "the PD leader is killed", signal: "SIGKILL", victims: leader },
     { name: "the PD leader shuts down gracefully", signal: "SIGTERM", victims: leader },
     { name: "the PD leader is frozen", signal: "SIGSTOP", victims: leader },
     { name: "all of PD is killed", signal: "SIGKILL", victims: () => cluster.members },
-    onStores("all stores are frozen", "SIGSTOP", cluster.stores),
+    storeFault("all stores are frozen", "SIGSTOP", cluster.stores),
     ...cluster.spec.binaries.engine === "tikv" ? restarts : [],
   ];
 }
 
 /** Injects a fault for as long as the callback runs. */
-async function during({ signal, victims }: Fault, callback: () => Promise<void>): Promise<void> {
+async function withFault({ signal, victims }: Fault, callback: () => Promise<void>): Promise<void> {
   const servers = await victims();
   await Promise.all(
     servers.map((server) => signal === "SIGSTOP" ? server.signal(signal) : server.stop(signal)),

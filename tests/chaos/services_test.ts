@@ -29,10 +29,10 @@ class TsoPoller {
 
   /** Waits for 20 more timestamps and returns the highest latency since the last call. */
   async maxLatency(): Promise<number> {
-    const wanted = this.#count + 20;
+    const targetCount = this.#count + 20;
     await Promise.race([
       this.#done,
-      poll("timestamps arrive", () => Promise.resolve(this.#count >= wanted || undefined)),
+      poll("timestamps arrive", () => Promise.resolve(this.#count >= targetCount || undefined)),
     ]);
     const longestMs = Math.round(this.#longestMs);
     this.#longestMs = 0;
@@ -87,8 +87,8 @@ test(
       const pollers = [new TsoPoller(pd), new TsoPoller(pd.with({ keys: v2Codec("txn", shop.id) }))];
       const step = async (name: string, body: () => Promise<unknown>): Promise<void> => {
         await body();
-        const waits = await Promise.all(pollers.map((poller) => poller.maxLatency()));
-        console.log(`${name}: ${waits.join(" and ")} ms at most, served by ${address}`);
+        const latencies = await Promise.all(pollers.map((poller) => poller.maxLatency()));
+        console.log(`${name}: ${latencies.join(" and ")} ms at most, served by ${address}`);
       };
       // Each keyspace discovers the TSO service separately and uses PD until then.
       const primary = (): Promise<Server> =>

@@ -36,7 +36,7 @@ test("no update is lost when this client and client-go increment the same hot ke
     const from = pick(8);
     return {
       reads: [],
-      updates: [from, (from + 1 + pick(7)) % 8].map((at) => ({ key: KEYS[at] ?? "", by: 1 })),
+      updates: [from, (from + 1 + pick(7)) % 8].map((keyIndex) => ({ key: KEYS[keyIndex] ?? "", by: 1 })),
     };
   };
   const counts = { started: 0, committed: 0, unknown: 0, lockedAhead: 0, byGo: 0, kills: 0 };
@@ -60,23 +60,23 @@ test("no update is lost when this client and client-go increment the same hot ke
   };
   const workInGo = async (mode: string): Promise<void> => {
     assert.ok(go.state === "built");
-    const running = promisify(execFile)(go.path, ["contention"]);
+    const goProcess = promisify(execFile)(go.path, ["contention"]);
     const plans = Array.from({ length: CALLS / 6 }, nextPlan);
-    running.child.stdin?.end(JSON.stringify({ pd: addresses[0], prefix, mode, callers: 3, plans }));
-    const { commits, failures }: Result = JSON.parse((await running).stdout);
+    goProcess.child.stdin?.end(JSON.stringify({ pd: addresses[0], prefix, mode, callers: 3, plans }));
+    const { commits, failures }: Result = JSON.parse((await goProcess).stdout);
     counts.byGo += commits;
     counts.unknown += failures;
   };
   const kill = async (cluster: LocalCluster): Promise<void> => {
-    const reach = (calls: number): Promise<void> =>
+    const waitForCalls = (calls: number): Promise<void> =>
       until(() => counts.started >= calls, "calls proceed", 300_000);
     for (const [round, key] of ["a", "z"].entries()) {
-      await reach((1 + 3 * round) * CALLS / 6);
+      await waitForCalls((1 + 3 * round) * CALLS / 6);
       const region = await first.pd.region(prefix + key);
       const leader = (await first.pd.stores()).find(({ id }) => id === region?.leader?.storeId);
       await (cluster.stores.find(({ launch }) => launch.address === leader?.address) ?? assert.fail()).stop();
       counts.kills++;
-      await reach((2 + 3 * round) * CALLS / 6).finally(() => restartStores(cluster));
+      await waitForCalls((2 + 3 * round) * CALLS / 6).finally(() => restartStores(cluster));
     }
   };
   await Promise.all([
@@ -94,9 +94,11 @@ test("no update is lost when this client and client-go increment the same hot ke
     assert.equal(values.get(key) ?? 0n, BigInt(puts.length), `an update of ${key} was lost`);
     for (const { startTs, commitTs } of puts) commits.set(startTs, [...commits.get(startTs) ?? [], commitTs]);
   }
-  for (const [one, other, ...rest] of commits.values()) assert.deepEqual([other, rest], [one, []]);
+  for (const [firstCommitTs, secondCommitTs, ...extraCommitTs] of commits.values()) {
+    assert.deepEqual([secondCommitTs, extraCommitTs], [firstCommitTs, []]);
+  }
   console.log(`hot keys: ${commits.size} commits, ${JSON.stringify(counts)}`);
-  const known = counts.committed + counts.byGo;
-  assert.ok(commits.size >= known && commits.size <= known + counts.unknown);
+  const acknowledgedCommits = counts.committed + counts.byGo;
+  assert.ok(commits.size >= acknowledgedCommits && commits.size <= acknowledgedCommits + counts.unknown);
   assert.ok(counts.lockedAhead > 0 && counts.byGo > 0);
 });

@@ -15,24 +15,27 @@ if (program.state === "absent") console.error(`SKIPPED, NOT PASSED: Porcupine ch
 
 test("Porcupine finds raw get, put and compare-and-swap linearizable under faults", options, async () => {
   await using checker = new Porcupine(path);
-  let checked = 0;
-  let unknown = 0;
-  let undecided = 0;
+  let checkedCount = 0;
+  let undeterminedCount = 0;
+  let undecidedCount = 0;
   const isDefaultSeeds = await forEachSeed(10, async (seed) => {
     const operations = await rawHistory(seed, { steps: 40 });
     const result = await checker.check(`seed ${seed}`, operations);
-    checked += result.operations;
-    unknown += operations.filter((one) => one.return === undefined).length;
+    checkedCount += result.operations;
+    undeterminedCount += operations.filter((operation) => operation.return === undefined).length;
     for (const key of result.illegal) {
-      console.error(operations.filter((one) => one.key === key).map((one) => JSON.stringify(one)).join("\n"));
+      console.error(
+        operations.filter((operation) => operation.key === key).map((operation) => JSON.stringify(operation))
+          .join("\n"),
+      );
     }
     assert.deepEqual(result.illegal, []);
-    undecided += result.undecided.length;
+    undecidedCount += result.undecided.length;
   });
   console.log(
-    `porcupine: ${checked} operations, ${unknown} undetermined, ${undecided} keys undecided`,
+    `porcupine: ${checkedCount} operations, ${undeterminedCount} undetermined, ${undecidedCount} keys undecided`,
   );
-  if (isDefaultSeeds) assert.ok(checked > 1_500 && unknown > 0 && undecided === 0);
+  if (isDefaultSeeds) assert.ok(checkedCount > 1_500 && undeterminedCount > 0 && undecidedCount === 0);
 });
 
 /** Legal and illegal histories, to detect a checker that accepts everything. */

@@ -23,7 +23,7 @@ test(
   async () => {
     await using checker = new Elle(path);
     const stats = new OutcomeStats();
-    let checked = 0;
+    let checkedCount = 0;
     const isDefaultSeeds = await forEachSeed(10, async (seed) => {
       let transactions: readonly ListTransaction[] = [];
       await simulate(seed, {}, async (sim) => {
@@ -35,14 +35,14 @@ test(
         };
       });
       const result = await checker.check(`seed ${seed}`, transactions);
-      checked += result.transactions;
+      checkedCount += result.transactions;
       if (result.anomalies.length > 0) {
-        console.error(transactions.map((one) => JSON.stringify(one)).join("\n"));
+        console.error(transactions.map((txn) => JSON.stringify(txn)).join("\n"));
       }
       assert.deepEqual(result.anomalies, []);
     });
-    console.log(`Elle: ${checked} transactions, ${stats}`);
-    if (isDefaultSeeds) assert.ok(checked > 300 && stats.commitRatio > 0.15);
+    console.log(`Elle: ${checkedCount} transactions, ${stats}`);
+    if (isDefaultSeeds) assert.ok(checkedCount > 300 && stats.commitRatio > 0.15);
   },
 );
 
@@ -92,7 +92,11 @@ for (const [name, [isLegal, ...transactions]] of Object.entries(HISTORIES)) {
     const { anomalies } = await checker.check(name, transactions);
     assert.equal(anomalies.length === 0, isLegal, anomalies.join());
     const isSkew = name.includes("write skew");
-    const serial = await checker.check(name, transactions, "serializable");
-    assert.equal(serial.anomalies.length === 0, isLegal && !isSkew, serial.anomalies.join());
+    const serializableResult = await checker.check(name, transactions, "serializable");
+    assert.equal(
+      serializableResult.anomalies.length === 0,
+      isLegal && !isSkew,
+      serializableResult.anomalies.join(),
+    );
   });
 }

@@ -31,30 +31,30 @@ class CheckerResults {
   attempts = 0;
   committed = 0;
   lockedAhead = 0;
-  readonly byReplay: string[] = [];
-  readonly byElle: string[] = [];
+  readonly replayAnomalies: string[] = [];
+  readonly elleAnomalies: string[] = [];
 
   async add(elle: Elle, { anomalies, lists, attempts, committed, lockedAhead }: CheckResult): Promise<void> {
     this.attempts += attempts;
     this.committed += committed;
     this.lockedAhead += lockedAhead;
-    this.byReplay.push(...anomalies);
-    this.byElle.push(...(await elle.check("mixed workload", lists, "serializable")).anomalies);
+    this.replayAnomalies.push(...anomalies);
+    this.elleAnomalies.push(...(await elle.check("mixed workload", lists, "serializable")).anomalies);
   }
 
   assertNone(): void {
-    assert.deepEqual([...this.byReplay, ...this.byElle], []);
+    assert.deepEqual([...this.replayAnomalies, ...this.elleAnomalies], []);
   }
 
-  assertBothFind(): void {
-    assert.notDeepEqual(this.byReplay, []);
-    assert.notDeepEqual(this.byElle, []);
+  assertBothFindAnomalies(): void {
+    assert.notDeepEqual(this.replayAnomalies, []);
+    assert.notDeepEqual(this.elleAnomalies, []);
   }
 
   toString(): string {
     return `${this.attempts} attempts, ${this.lockedAhead} locked ahead, ${this.committed} committed, ` +
-      `${this.byReplay.length} anomalies by replay, by Elle: ${
-        [...new Set(this.byElle)].join(", ") || "none"
+      `${this.replayAnomalies.length} anomalies by replay, by Elle: ${
+        [...new Set(this.elleAnomalies)].join(", ") || "none"
       }`;
   }
 }
@@ -78,12 +78,12 @@ test(
   async () => {
     await using elle = new Elle(path);
     const results = new CheckerResults();
-    for (let seed = 2; seed < 12 && !results.byElle.includes("G2-item"); seed++) {
+    for (let seed = 2; seed < 12 && !results.elleAnomalies.includes("G2-item"); seed++) {
       await results.add(elle, await simulateMixed(seed, "snapshot"));
     }
     console.log(`snapshot isolation: ${results}`);
-    results.assertBothFind();
-    assert.ok(results.byElle.includes("G2-item"), "Elle finds write skew");
+    results.assertBothFindAnomalies();
+    assert.ok(results.elleAnomalies.includes("G2-item"), "Elle finds write skew");
   },
 );
 
@@ -102,7 +102,7 @@ if (folder) {
     "Elle and the replay checker both find serializability anomalies on a real cluster under snapshot isolation",
     options,
     async () => {
-      (await runOnCluster(new LocalCluster(folder), "snapshot", 2 * ROUND)).assertBothFind();
+      (await runOnCluster(new LocalCluster(folder), "snapshot", 2 * ROUND)).assertBothFindAnomalies();
     },
   );
 }
@@ -120,7 +120,7 @@ async function runOnCluster(
   const { split, merge, moveLeader } = clusterControl(cluster.pdAddresses, connectOptions);
   assert.ok(split && merge && moveLeader);
   await using client = await connect(cluster.pdAddresses, { ...connectOptions, timeoutMs: 60_000 });
-  await using other = await connect(cluster.pdAddresses, { ...connectOptions, timeoutMs: 60_000 });
+  await using secondClient = await connect(cluster.pdAddresses, { ...connectOptions, timeoutMs: 60_000 });
   await using elle = new Elle(path);
   const random = new SeededRandom(Number(env.TIKV_SEED ?? 1));
   const results = new CheckerResults();
@@ -130,35 +130,35 @@ async function runOnCluster(
     for (const key of ["h", "m"]) await split(prefix + key);
     const isHot = round % 2 === 1;
     const workload = new MixedWorkload(random, { prefix, isolation, isHot });
-    let started = 0;
+    let startedCount = 0;
     const work = async (_: unknown, worker: number): Promise<void> => {
-      while (started++ < ROUND) await workload.step(worker < 8 ? client : other);
+      while (startedCount++ < ROUND) await workload.step(worker < 8 ? client : secondClient);
     };
-    const progress = async (): Promise<void> => {
-      const next = Math.min(started + 20, ROUND);
-      await until(() => started >= next, "transactions make progress", 300_000);
+    const waitForProgress = async (): Promise<void> => {
+      const next = Math.min(startedCount + 20, ROUND);
+      await until(() => startedCount >= next, "transactions make progress", 300_000);
     };
-    const disturb = async (): Promise<void> => {
-      await progress();
+    const injectFaults = async (): Promise<void> => {
+      await waitForProgress();
       if (round % 4 === 1) {
         const region = await client.pd.region(prefix + "i");
         const leader = (await client.pd.stores()).find(({ id }) => id === region?.leader?.storeId);
         await (cluster.stores.find(({ launch }) => launch.address === leader?.address) ?? assert.fail())
           .stop();
         faults.kills++;
-        await progress();
+        await waitForProgress();
         await restartStores(cluster);
       } else if (round % 4 === 3) {
         await merge(prefix + "m");
         faults.merges++;
       }
-      for (; started < ROUND; await progress()) {
+      for (; startedCount < ROUND; await waitForProgress()) {
         await moveLeader(prefix + random.pick(["a", "i", "p"]));
         faults.transfers++;
       }
     };
     try {
-      await Promise.all([disturb(), ...Array.from({ length: isHot ? 16 : 5 }, work)]);
+      await Promise.all([injectFaults(), ...Array.from({ length: isHot ? 16 : 5 }, work)]);
     } finally {
       await restartStores(cluster);
     }

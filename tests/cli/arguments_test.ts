@@ -63,10 +63,10 @@ test("parseCommandLine() rejects missing or extra arguments and unsupported opti
 test("showBytes() and parseBytes() round-trip arbitrary keys in every encoding", () => {
   const bytes = fc.uint8Array({ maxLength: 12 });
   const text = fc.string({ unit: fc.constantFrom("\\", "x", "0", "a", "é", "\0", "\n", "👩‍🔧") });
-  const key = fc.oneof(bytes, text.map((one) => new TextEncoder().encode(one)));
+  const key = fc.oneof(bytes, text.map((input) => new TextEncoder().encode(input)));
   for (const encoding of ["typed", "escaped", "hex"] as const satisfies readonly TextEncoding[]) {
     fc.assert(
-      fc.property(key, (one) => assert.deepEqual(parseBytes(showBytes(one, encoding), encoding), one)),
+      fc.property(key, (input) => assert.deepEqual(parseBytes(showBytes(input, encoding), encoding), input)),
       { seed: 3, numRuns: 500 },
     );
   }

@@ -24,7 +24,7 @@ const SECTIONS: Readonly<Record<string, (fixture: Fixture) => Promise<unknown>>>
   "Key history": ({ client }) => client.transaction((txn) => txn.put("seat/12", "Ada")),
   "Spread a range": ({ client }) =>
     client.transaction((txn) => {
-      for (let at = 0; at < 100; at++) txn.put(`job/${at}`, "waits");
+      for (let index = 0; index < 100; index++) txn.put(`job/${index}`, "waits");
     }),
   "Monitoring": () => Promise.resolve(),
   // Run GC first, so that the examples do not wait for safe point propagation.

@@ -33,9 +33,13 @@ async function diagnose(pd: string, ...args: readonly string[]): Promise<Diagnos
   };
 }
 
-function assertAdvice(seen: Diagnosis, bad: readonly string[], advice: RegExp): void {
-  assert.deepEqual([seen.code, seen.bad, seen.advice.length], [3, bad, 1], JSON.stringify(seen));
-  assert.match(seen.advice[0] ?? "", advice);
+function assertAdvice(diagnosis: Diagnosis, bad: readonly string[], advice: RegExp): void {
+  assert.deepEqual(
+    [diagnosis.code, diagnosis.bad, diagnosis.advice.length],
+    [3, bad, 1],
+    JSON.stringify(diagnosis),
+  );
+  assert.match(diagnosis.advice[0] ?? "", advice);
 }
 
 async function withServer(server: Server, work: (address: string) => Promise<void>): Promise<void> {
@@ -54,17 +58,25 @@ test("doctor diagnoses a PD address that points to a store, an HTTP server or an
   await using cluster = await Playground.start({ ports: {} });
   const [pd = ""] = cluster.pdAddresses;
   const store = cluster.stores()[0]?.address ?? "";
-  const given = ["PD as given"];
-  assertAdvice(await diagnose(store), given, /^this is not PD, but perhaps a store .* port 2379 by default/);
-  assertAdvice(await diagnose(`${pd},${store}`), given, /^this is not PD, but perhaps a store/);
+  const pdChecks = ["PD as given"];
+  assertAdvice(
+    await diagnose(store),
+    pdChecks,
+    /^this is not PD, but perhaps a store .* port 2379 by default/,
+  );
+  assertAdvice(await diagnose(`${pd},${store}`), pdChecks, /^this is not PD, but perhaps a store/);
   await withServer(createWebServer((_, response) => response.end("hello")), async (address) => {
-    assertAdvice(await diagnose(address), given, /^another program listens there: .* port 2379 by default/);
+    assertAdvice(
+      await diagnose(address),
+      pdChecks,
+      /^another program listens there: .* port 2379 by default/,
+    );
   });
   for (const server of [createServer(() => {}), createServer((socket) => socket.destroy())]) {
     await withServer(server, async (address) => {
       assertAdvice(
         await diagnose(address),
-        given,
+        pdChecks,
         /^the port accepts connections but does not respond/,
       );
     });
@@ -129,8 +141,8 @@ test("[PD-014] doctor checks the TSO servers in microservice mode", async () => 
   assert.deepEqual(await diagnose(pd), { code: 0, bad: [], advice: [] });
   const [tso] = cluster.services.servers();
   const map = `${tso?.address}=127.0.0.1:1`;
-  const seen = await diagnose(pd, "--address-map", map);
-  assertAdvice(seen, ["server of timestamps"], /is the target address in --address-map correct/);
+  const diagnosis = await diagnose(pd, "--address-map", map);
+  assertAdvice(diagnosis, ["server of timestamps"], /is the target address in --address-map correct/);
 });
 
 test("doctor distinguishes a leaderless region from a store that is down", async () => {
@@ -154,44 +166,51 @@ test("doctor distinguishes the causes of TLS failures", async () => {
     await writeFile(file(name), content);
     return file(name);
   };
-  const [own, foreign] = [createAuthority(), createAuthority("Another CA")];
-  const identity = own.issue({ ips: ["127.0.0.1"] });
-  const stranger = foreign.issue({ ips: ["127.0.0.1"] });
-  const trust = ["--tls-ca", await write("ca.pem", own.cert)];
-  const strange = [
-    ...["--tls-cert", await write("cert.pem", stranger.cert)],
-    ...["--tls-key", await write("key.pem", stranger.key)],
+  const [trustedCa, untrustedCa] = [createAuthority(), createAuthority("Another CA")];
+  const identity = trustedCa.issue({ ips: ["127.0.0.1"] });
+  const untrustedIdentity = untrustedCa.issue({ ips: ["127.0.0.1"] });
+  const caArgs = ["--tls-ca", await write("ca.pem", trustedCa.cert)];
+  const untrustedCertArgs = [
+    ...["--tls-cert", await write("cert.pem", untrustedIdentity.cert)],
+    ...["--tls-key", await write("key.pem", untrustedIdentity.key)],
   ];
-  const given = ["PD as given"];
-  await using plain = await Playground.start({ ports: {} });
-  await using secure = await Playground.start({ ports: { tls: identity } });
-  await using strict = await Playground.start({ ports: { tls: { ...identity, ca: own.cert } } });
-  const other = own.issue({ dnsNames: ["tikv.example"] });
-  await using named = await Playground.start({ ports: { tls: other } });
-  const [noTls = "", tls = "", mutual = "", otherName = ""] = [plain, secure, strict, named].map((
+  const pdChecks = ["PD as given"];
+  await using plaintextCluster = await Playground.start({ ports: {} });
+  await using tlsCluster = await Playground.start({ ports: { tls: identity } });
+  await using mutualTlsCluster = await Playground.start({
+    ports: { tls: { ...identity, ca: trustedCa.cert } },
+  });
+  const other = trustedCa.issue({ dnsNames: ["tikv.example"] });
+  await using otherNameCluster = await Playground.start({ ports: { tls: other } });
+  const [noTls = "", tls = "", mutual = "", otherName = ""] = [
+    plaintextCluster,
+    tlsCluster,
+    mutualTlsCluster,
+    otherNameCluster,
+  ].map((
     cluster,
   ) => cluster.pdAddresses[0]);
-  assert.equal((await diagnose(tls, ...trust)).code, 0);
-  assertAdvice(await diagnose(tls), given, /^the servers use TLS: pass --tls-ca/);
+  assert.equal((await diagnose(tls, ...caArgs)).code, 0);
+  assertAdvice(await diagnose(tls), pdChecks, /^the servers use TLS: pass --tls-ca/);
   assertAdvice(
-    await diagnose(noTls, ...trust),
-    given,
+    await diagnose(noTls, ...caArgs),
+    pdChecks,
     /^there is no TLS on this port: omit --tls-ca/,
   );
   assertAdvice(
-    await diagnose(tls, "--tls-ca", await write("other.pem", foreign.cert)),
-    given,
+    await diagnose(tls, "--tls-ca", await write("other.pem", untrustedCa.cert)),
+    pdChecks,
     /^--tls-ca has to be the authority that issued the server's certificate/,
   );
-  assertAdvice(await diagnose(otherName, ...trust), given, /^compare the name in the certificate/);
+  assertAdvice(await diagnose(otherName, ...caArgs), pdChecks, /^compare the name in the certificate/);
   assertAdvice(
-    await diagnose(mutual, ...trust),
-    given,
+    await diagnose(mutual, ...caArgs),
+    pdChecks,
     /^the servers require a client certificate/,
   );
   assertAdvice(
-    await diagnose(mutual, ...trust, ...strange),
-    given,
+    await diagnose(mutual, ...caArgs, ...untrustedCertArgs),
+    pdChecks,
     /^the servers may have rejected the certificate of --tls-cert/,
   );
 });
@@ -204,8 +223,8 @@ test("doctor reports a region boundary at a raw key next to transactional data",
     if (key !== undefined) await client.transaction((txn) => txn.put(key, "1"));
     await using raw = await connect(pd, { dataMode: "raw" });
     await raw.pd.splitRegions(["user/m"]);
-    const seen = await diagnose(pd);
-    if (key === undefined) assert.equal(seen.code, 0);
-    else assertAdvice(seen, ["region boundaries"], /merge region/);
+    const diagnosis = await diagnose(pd);
+    if (key === undefined) assert.equal(diagnosis.code, 0);
+    else assertAdvice(diagnosis, ["region boundaries"], /merge region/);
   }
 });

@@ -11,27 +11,27 @@ import { findJsonError, jsonParser } from "../../cli/formats/json.ts";
 import { type RecordParser, recordsOf } from "../../cli/formats/records.ts";
 import { type FileHints, rowsOf } from "../../cli/formats/rows.ts";
 
-async function* pieces<T>(...list: readonly T[]): AsyncGenerator<T, void, undefined> {
+async function* yieldEach<T>(...list: readonly T[]): AsyncGenerator<T, void, undefined> {
   for (const piece of list) yield await Promise.resolve(piece);
 }
 
 /** Yields chunks of `size`, so that chunk boundaries fall inside tokens. */
 function chunked<T extends { slice(from: number, to: number): T; readonly length: number }>(
-  whole: T,
+  input: T,
   size: number,
 ): AsyncGenerator<T, void, undefined> {
-  return pieces(
+  return yieldEach(
     ...Array.from(
-      { length: Math.ceil(whole.length / size) },
-      (_, at) => whole.slice(at * size, (at + 1) * size),
+      { length: Math.ceil(input.length / size) },
+      (_, index) => input.slice(index * size, (index + 1) * size),
     ),
   );
 }
 
-async function all<T>(generator: AsyncIterable<readonly T[]>): Promise<T[]> {
-  const found: T[] = [];
-  for await (const some of generator) found.push(...some);
-  return found;
+async function collect<T>(generator: AsyncIterable<readonly T[]>): Promise<T[]> {
+  const items: T[] = [];
+  for await (const batch of generator) items.push(...batch);
+  return items;
 }
 
 async function read(bytes: Uint8Array, encoding?: string): Promise<string> {
@@ -43,7 +43,9 @@ async function read(bytes: Uint8Array, encoding?: string): Promise<string> {
 function utf16(text: string, isBigEndian: boolean): Uint8Array {
   const bytes = new Uint8Array(2 * text.length);
   const view = new DataView(bytes.buffer);
-  for (let at = 0; at < text.length; at++) view.setUint16(2 * at, text.charCodeAt(at), !isBigEndian);
+  for (let index = 0; index < text.length; index++) {
+    view.setUint16(2 * index, text.charCodeAt(index), !isBigEndian);
+  }
   return bytes;
 }
 
@@ -83,9 +85,9 @@ test("decodeText() reports a ZIP archive and truncated gzip data", async () => {
   await assert.rejects(read(truncated), /its gzip data is corrupt or truncated/);
 });
 
-async function rows(text: string, form: Partial<CsvDialect> = {}): Promise<(readonly string[])[]> {
-  const found = await all(recordsOf(pieces(text), csvParser({ separator: ",", ...form })));
-  return found.map(({ record }) => record);
+async function rows(text: string, dialect: Partial<CsvDialect> = {}): Promise<(readonly string[])[]> {
+  const items = await collect(recordsOf(yieldEach(text), csvParser({ separator: ",", ...dialect })));
+  return items.map(({ record }) => record);
 }
 
 test("csvParser() handles quotes, escaped quotes, quoted newlines and all line endings", async () => {
@@ -114,7 +116,7 @@ test("csvParser() reports the line and column of malformed quoting", async () =>
 });
 
 async function objects(text: string): Promise<string[]> {
-  return (await all(recordsOf(pieces(text), jsonParser()))).map(({ record }) => record.source);
+  return (await collect(recordsOf(yieldEach(text), jsonParser()))).map(({ record }) => record.source);
 }
 
 test("jsonParser() reads JSON Lines, multi-line objects and arrays", async () => {
@@ -126,20 +128,20 @@ test("jsonParser() reads JSON Lines, multi-line objects and arrays", async () =>
 });
 
 test("jsonParser() reports the line, column and cause of a syntax error", async () => {
-  const good = '{"key":"a","value":"b"}';
+  const validRow = '{"key":"a","value":"b"}';
   const cases: readonly (readonly [text: string, position: string, pattern: RegExp])[] = [
     [
-      `${good},\n${good}`,
+      `${validRow},\n${validRow}`,
       "1:24",
       /^found ",", expected a row .*; a comma is only allowed between the items of an array/,
     ],
-    [`[${good},\n]`, "2:1", /^found "]", expected a row .*; there is no comma after the last one/],
-    [`[${good}\n`, "2:1", /^found the end, expected "]": the file is truncated/],
-    [`${good}\n{"key":"a","value":"b",}`, "2:24", /^found "}" after a trailing comma/],
-    [`${good}\n{"key":"a","value":"b"\n${good}`, "3:1", /^found "{", expected a comma or "}"/],
-    [`${good}\n{"key":"a\n","value":"b"}`, "2:10", /^found the end of the line within a string/],
-    [`// ${good}`, "1:1", /^found a comment/],
-    [`\`\`\`json\n${good}\n\`\`\``, "1:1", /^found the fence of a code block/],
+    [`[${validRow},\n]`, "2:1", /^found "]", expected a row .*; there is no comma after the last one/],
+    [`[${validRow}\n`, "2:1", /^found the end, expected "]": the file is truncated/],
+    [`${validRow}\n{"key":"a","value":"b",}`, "2:24", /^found "}" after a trailing comma/],
+    [`${validRow}\n{"key":"a","value":"b"\n${validRow}`, "3:1", /^found "{", expected a comma or "}"/],
+    [`${validRow}\n{"key":"a\n","value":"b"}`, "2:10", /^found the end of the line within a string/],
+    [`// ${validRow}`, "1:1", /^found a comment/],
+    [`\`\`\`json\n${validRow}\n\`\`\``, "1:1", /^found the fence of a code block/],
     ["<!DOCTYPE html><html>", "1:1", /^found HTML or XML/],
     ["key,value\na,b", "1:1", /^found "key", expected a row .*; a table is read with --format csv/],
     ['{"key":\u00a0"a"}', "1:8", /^found the character U\+00A0, expected a value/],
@@ -161,9 +163,9 @@ test("findJsonError() finds an error exactly when JSON.parse() throws", () => {
     fc.nat(3),
     fc.constantFrom("", ",", '"', "}", "]", "\\", "0", "x", "\n"),
   )
-    .map(([text, at, count, instead]) => {
-      const from = at % (text.length + 1);
-      return text.slice(0, from) + instead + text.slice(from + count);
+    .map(([text, index, count, replacement]) => {
+      const from = index % (text.length + 1);
+      return text.slice(0, from) + replacement + text.slice(from + count);
     });
   fc.assert(
     fc.property(fc.oneof(fc.json(), damaged), (text) => {
@@ -183,10 +185,10 @@ test("recordsOf() yields the same records and positions for every chunk size", a
   const csv = 'id,text\r\n1,"a ""b""\r\n, c"\r\n\r\n2,d\r3,""\n4,e';
   const json = '[{"key":"a\\"","value":"}"},\r\n {"key":"b"}\r]\r\n';
   async function check<T>(text: string, parser: () => RecordParser<T>): Promise<void> {
-    const whole = await all(recordsOf(pieces(text), parser()));
-    assert.notEqual(whole.length, 0);
+    const input = await collect(recordsOf(yieldEach(text), parser()));
+    assert.notEqual(input.length, 0);
     for (let size = 1; size < text.length; size++) {
-      assert.deepEqual(await all(recordsOf(chunked(text, size), parser())), whole, `pieces of ${size}`);
+      assert.deepEqual(await collect(recordsOf(chunked(text, size), parser())), input, `pieces of ${size}`);
     }
   }
   await check(csv, () => csvParser({ separator: "," }));
@@ -195,15 +197,15 @@ test("recordsOf() yields the same records and positions for every chunk size", a
 
 function sourceWith(text: string, extension = ""): InputSource {
   const bytes = new TextEncoder().encode(text);
-  return { name: "the text", extension, bytes: bytes.length, read: () => pieces(bytes) };
+  return { name: "the text", extension, bytes: bytes.length, read: () => yieldEach(bytes) };
 }
 
 async function table(
   text: string,
   hints: Partial<FileHints> & { readonly columns: readonly string[] },
 ): Promise<string[][]> {
-  const found = await all(rowsOf(sourceWith(text, "csv"), hints));
-  return found.map((row) => hints.columns.map((column) => row.text(column, "value")));
+  const items = await collect(rowsOf(sourceWith(text, "csv"), hints));
+  return items.map((row) => hints.columns.map((column) => row.text(column, "value")));
 }
 
 test("rowsOf() detects the separator and skips titles above the header", async () => {
@@ -242,8 +244,8 @@ test("rowsOf() rejects a missing column, a wrong cell count and an ambiguous sep
 
 test("toJson() preserves JSON number literals and the column order of a table", async () => {
   const source = '{"id": 12345678901234567890, "b": 1.0}';
-  const [object] = await all(rowsOf(sourceWith(source), { columns: ["id"] }));
+  const [object] = await collect(rowsOf(sourceWith(source), { columns: ["id"] }));
   assert.equal(object?.toJson(), source);
-  const [row] = await all(rowsOf(sourceWith('b,1,__proto__\n"""x""",é,\n', "csv"), { columns: ["b"] }));
+  const [row] = await collect(rowsOf(sourceWith('b,1,__proto__\n"""x""",é,\n', "csv"), { columns: ["b"] }));
   assert.equal(row?.toJson(), '{"b":"\\"x\\"","1":"é","__proto__":""}');
 });

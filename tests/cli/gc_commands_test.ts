@@ -29,12 +29,14 @@ test("doctor reports the age of the safe point and the barriers that block it", 
 test("serve-kv runs GC with --gc-keep, and gc --every requires --keep and a valid interval", async () => {
   await using cluster = await Playground.start({ dataMode: "txn", ports: {} });
   await using client = await connect(cluster, { timeoutMs: 120_000 });
-  const at = ["--pd", cluster.pdAddresses.join()];
+  const connectArgs = ["--pd", cluster.pdAddresses.join()];
   for (const args of ["--every 1m", "--every 1m --ts 5", "--keep 1h --every 0s", "--keep 1h --every soon"]) {
-    assert.equal((await tikv(...at, "gc", ...args.split(" "))).code, 2, args);
+    assert.equal((await tikv(...connectArgs, "gc", ...args.split(" "))).code, 2, args);
   }
   const env = { DENO_KV_ACCESS_TOKEN: "a-token-for-this-test" };
-  await using server = await startCli([...at, "serve-kv", "--port", "0", "--gc-keep", "1h"], { env });
+  await using server = await startCli([...connectArgs, "serve-kv", "--port", "0", "--gc-keep", "1h"], {
+    env,
+  });
   await until(
     async () => !server.isRunning || (await client.pd.safePoints.state()).txnSafePoint > 0n,
     "GC starts",
@@ -51,12 +53,12 @@ test("the latest playground version restores the GC state saved by --server-vers
   await using server = await startCli(args);
   await until(() => !server.isRunning || server.output.includes("Ctrl-C"), "the playground starts", 120_000);
   const address = /pd-1 +(\S+)/.exec(server.output)?.[1] ?? assert.fail(server.output);
-  await using old = await connect(address, { dataMode: "txn", timeoutMs: 120_000 });
-  await assert.rejects(old.pd.safePoints.states(), /runs v8\.5\.7/);
-  const barrier = { name: "export", ts: await old.pd.timestamp(), ttlMs: Infinity };
-  await old.pd.safePoints.setBarrier(barrier);
-  await old.gc(await old.pd.timestamp(), { waitMs: 0 });
-  await old.close();
+  await using oldVersionClient = await connect(address, { dataMode: "txn", timeoutMs: 120_000 });
+  await assert.rejects(oldVersionClient.pd.safePoints.states(), /runs v8\.5\.7/);
+  const barrier = { name: "export", ts: await oldVersionClient.pd.timestamp(), ttlMs: Infinity };
+  await oldVersionClient.pd.safePoints.setBarrier(barrier);
+  await oldVersionClient.gc(await oldVersionClient.pd.timestamp(), { waitMs: 0 });
+  await oldVersionClient.close();
   assert.equal(await server.kill("SIGTERM"), 0, server.output);
 
   await using cluster = await Playground.start({ dataDir });

@@ -63,9 +63,13 @@ test("a format 1 dump loads byte for byte and round-trips in every encoding", as
   assert.match(err, /^\(read as an older dump.*\)$/);
   assert.deepEqual(await fixture.storedHex(), want);
   for (const encodings of [[], ["--keys", "utf8", "--values", "utf8"], ["--values", "hex"]]) {
-    const dumped = await fixture.tikv("dump", ...encodings);
+    const dumpResult = await fixture.tikv("dump", ...encodings);
     await using other = await Fixture.open();
-    assert.deepEqual(await other.load("dump.jsonl", dumped.out), { code: 0, out: "14 rows loaded", err: "" });
+    assert.deepEqual(await other.load("dump.jsonl", dumpResult.out), {
+      code: 0,
+      out: "14 rows loaded",
+      err: "",
+    });
     assert.deepEqual(await other.storedHex(), want);
   }
 });
@@ -89,8 +93,8 @@ test("load stores the strings of third-party JSON Lines verbatim", async () => {
 test("load reports how it interpreted ambiguous backslashes, and --values overrides it", async () => {
   await using fixture = await Fixture.open();
   const line = JSON.stringify({ key: "re", value: "\\\\d+" });
-  const guessed = await fixture.load("rows.jsonl", line);
-  assert.match(guessed.err, /read as an older dump, in which the two backslashes on line 1 are one/);
+  const autoDetectResult = await fixture.load("rows.jsonl", line);
+  assert.match(autoDetectResult.err, /read as an older dump, in which the two backslashes on line 1 are one/);
   assert.deepEqual(await fixture.stored(), { re: "\\d+" });
   assert.deepEqual(await fixture.load("rows.jsonl", line, "--values", "utf8", "--format", "json"), {
     code: 0,
@@ -98,10 +102,10 @@ test("load reports how it interpreted ambiguous backslashes, and --values overri
     err: "",
   });
   assert.deepEqual(await fixture.stored(), { re: "\\\\d+" });
-  const both = `${JSON.stringify({ key: "a", value: "C:\\temp" })}\n${
+  const mixedEscapes = `${JSON.stringify({ key: "a", value: "C:\\temp" })}\n${
     JSON.stringify({ key: "b", value: "\\x00" })
   }`;
-  const rejected = await fixture.load("rows.jsonl", both);
+  const rejected = await fixture.load("rows.jsonl", mixedEscapes);
   assert.equal(rejected.code, 2);
   assert.match(
     rejected.err,
@@ -111,23 +115,26 @@ test("load reports how it interpreted ambiguous backslashes, and --values overri
 
 test("load writes nothing if any row is invalid", async () => {
   await using fixture = await Fixture.open();
-  const good = Array.from({ length: 3_000 }, (_, at) => JSON.stringify({ key: `k${at}`, value: "v" })).join(
+  const validRows = Array.from(
+    { length: 3_000 },
+    (_, index) => JSON.stringify({ key: `k${index}`, value: "v" }),
+  ).join(
     "\n",
   );
   const cases: readonly (readonly [name: string, content: string | Uint8Array, pattern: RegExp])[] = [
     [
       "a.jsonl",
-      `${good}\n{"key":"x"}`,
+      `${validRows}\n{"key":"x"}`,
       /"a\.jsonl", line 3001, column 1: line 3001 is not \{"key": …, "value": …\}/,
     ],
     [
       "a.jsonl",
-      `${good}\n{"key":"x","value":5}`,
+      `${validRows}\n{"key":"x","value":5}`,
       /line 3001, column 1: "value" is a number, 5, expected a string/,
     ],
     [
       "a.jsonl",
-      `${good}\n{"key":"x","value":null}`,
+      `${validRows}\n{"key":"x","value":null}`,
       /line 3001, column 1: "value" is null, expected a string/,
     ],
     [
@@ -137,7 +144,7 @@ test("load writes nothing if any row is invalid", async () => {
     ],
     [
       "a.jsonl",
-      Uint8Array.from(`${good}\n{"key":"p\xeache","value":"v"}`, (c) => c.charCodeAt(0)),
+      Uint8Array.from(`${validRows}\n{"key":"p\xeache","value":"v"}`, (c) => c.charCodeAt(0)),
       /line 3001, column 10: the bytes 0xea/,
     ],
     ["a.csv", "key,value\na,1\nb,2\na,3\n", /line 4, column 1: the key a duplicates line 2/],
@@ -145,20 +152,20 @@ test("load writes nothing if any row is invalid", async () => {
     ["a.csv", "key,value\n", /"a\.csv": it has no rows; nothing is written$/],
     [
       "a.jsonl",
-      `${good}\n${JSON.stringify({ key: "k".repeat(200_000), value: "v" })}`,
+      `${validRows}\n${JSON.stringify({ key: "k".repeat(200_000), value: "v" })}`,
       /line 3001, column 1: the key has 200000 bytes, expected at most 8188/,
     ],
     [
       "a.jsonl",
-      `${good}\n${JSON.stringify({ key: "x", value: "v".repeat(9_000_000) })}`,
+      `${validRows}\n${JSON.stringify({ key: "x", value: "v".repeat(9_000_000) })}`,
       /line 3001, column 1: the key and its value have 9000001 bytes, expected at most 8388608/,
     ],
   ];
   for (const [name, content, pattern] of cases) {
-    const ran = await fixture.load(name, content);
-    assert.equal(ran.code, 2, ran.err);
-    assert.match(ran.err, pattern);
-    assert.match(ran.err, /; nothing is written$/);
+    const result = await fixture.load(name, content);
+    assert.equal(result.code, 2, result.err);
+    assert.match(result.err, pattern);
+    assert.match(result.err, /; nothing is written$/);
     assert.deepEqual(await fixture.stored(), {});
   }
 });
@@ -167,9 +174,9 @@ test("the key size limit applies to decoded bytes, not to the escaped key in a d
   await using fixture = await Fixture.open();
   const key = new Uint8Array(8_000);
   await fixture.client.raw.put(key, "v");
-  const dumped = await fixture.tikv("dump");
+  const dumpResult = await fixture.tikv("dump");
   await fixture.client.raw.deleteRange({});
-  for (const text of [dumped.out, JSON.stringify({ key: "\\x00".repeat(key.length), value: "v" })]) {
+  for (const text of [dumpResult.out, JSON.stringify({ key: "\\x00".repeat(key.length), value: "v" })]) {
     assert.equal((await fixture.load("dump.jsonl", text)).out, "1 rows loaded");
     assert.deepEqual(await fixture.client.raw.scanKeys({}).toArray(), [key]);
     await fixture.client.raw.deleteRange({});
@@ -208,8 +215,8 @@ test("load supports named columns, key templates and whole rows as values", asyn
 
 test("load --dry-run previews entries without connecting to a cluster", async () => {
   await using fixture = await Fixture.open();
-  const ran = await fixture.load("a.csv", "key,value\na,1\nb,2\n", "--dry-run", "--pd", "127.0.0.1:1");
-  assert.deepEqual(ran, {
+  const result = await fixture.load("a.csv", "key,value\na,1\nb,2\n", "--dry-run", "--pd", "127.0.0.1:1");
+  assert.deepEqual(result, {
     code: 0,
     out: "key  value\n───  ─────\na    1\nb    2\n2 rows can be loaded; nothing is written",
     err: "",
@@ -229,7 +236,10 @@ test("load --txn writes transactional data and rejects empty values", async () =
 
 test("a failed load reports its progress, and --skip-rows resumes it", async () => {
   await using fixture = await Fixture.open();
-  const content = Array.from({ length: 2_500 }, (_, at) => JSON.stringify({ key: `k${at}`, value: "v" }))
+  const content = Array.from(
+    { length: 2_500 },
+    (_, index) => JSON.stringify({ key: `k${index}`, value: "v" }),
+  )
     .join("\n");
   const rule = fixture.cluster.faults.add({ key: "k2100" }, fault.requestError("no more"));
   const failed = await fixture.load("a.jsonl", content);

@@ -25,16 +25,16 @@ test(
   "the commands of the production and backup guides produce the documented output",
   { timeout: 900_000 },
   async () => {
-    const { TIKV_CLUSTER_DIR: real } = process.env;
-    await using playground = real === undefined
+    const { TIKV_CLUSTER_DIR: clusterDir } = process.env;
+    await using playground = clusterDir === undefined
       ? await Playground.start({ dataMode: "txn", ports: {} })
       : undefined;
-    const { pdAddresses } = playground ?? new LocalCluster(real ?? "");
+    const { pdAddresses } = playground ?? new LocalCluster(clusterDir ?? "");
     const guide = await blocksOf("laptop-to-production.md", "sh");
     const [, port = ""] = (await freeAddress()).split(":");
     const script = [
       "set -e; unset TIKV_PD_ADDRS; trap 'kill $(jobs -p) 2>/dev/null || true' EXIT",
-      guide.replace(/127\.0\.0\.1:2379|2479/g, (found) => found === "2479" ? port : pdAddresses.join()),
+      guide.replace(/127\.0\.0\.1:2379|2479/g, (match) => match === "2479" ? port : pdAddresses.join()),
       "mkdir second; cd second",
       await blocksOf("backup.md", "sh"),
     ].join("\n");
@@ -57,8 +57,15 @@ test(
       }).output();
       const [out = "", err] = [stdout, stderr].map((bytes) => new TextDecoder().decode(bytes));
       assert.equal(code, 0, `${out}\n${err}`);
-      const promised = Array.from(guide.matchAll(/^(?:deno|tikv get) .*# (.*)$/gm), ([, output]) => output);
-      assert.deepEqual(out.split("\n").filter((line) => promised.includes(line)), promised, out);
+      const documentedOutput = Array.from(
+        guide.matchAll(/^(?:deno|tikv get) .*# (.*)$/gm),
+        ([, output]) => output,
+      );
+      assert.deepEqual(
+        out.split("\n").filter((line) => documentedOutput.includes(line)),
+        documentedOutput,
+        out,
+      );
       assert.match(out, /^WARN +GC safe point.*GC has never run/m);
       assert.equal(out.match(/^4 entries restored/gm)?.length, 3, out);
     } finally {

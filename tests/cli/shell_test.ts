@@ -8,18 +8,20 @@ import { Playground } from "../../src/playground/mod.ts";
 import { RUNTIMES, shell } from "../helpers/shell.ts";
 import { temporaryFiles } from "../helpers/command_line.ts";
 
-async function stored(client: Client): Promise<Record<string, string>> {
-  const found: Record<string, string> = {};
+async function readEntries(client: Client): Promise<Record<string, string>> {
+  const entries: Record<string, string> = {};
   const decoder = new TextDecoder("utf-8", { fatal: true });
-  for await (const { key, value } of client.raw.scan({})) found[decoder.decode(key)] = decoder.decode(value);
-  return found;
+  for await (const { key, value } of client.raw.scan({})) {
+    entries[decoder.decode(key)] = decoder.decode(value);
+  }
+  return entries;
 }
 
 for (const runtime of RUNTIMES) {
   test(`put stores shell arguments and stdin verbatim, in ${runtime}`, async () => {
     await using cluster = await Playground.start({ ports: {} });
     await using client = await connect(cluster);
-    const ran = await shell(
+    const result = await shell(
       cluster,
       runtime,
       String.raw`
@@ -30,12 +32,12 @@ for (const runtime of RUNTIMES) {
         tikv put word --verbose; echo $?
       `,
     );
-    assert.equal(ran.out, '{"re":"\\\\d+"}\n2\n');
+    assert.equal(result.out, '{"re":"\\\\d+"}\n2\n');
     assert.match(
-      ran.err,
+      result.err,
       /^tikv: unknown option "--verbose": to use it as a value, write -- in front of it\n/,
     );
-    assert.deepEqual(await stored(client), {
+    assert.deepEqual(await readEntries(client), {
       "-5": "--verbose",
       "C:\\new": "\\\\nas\\x41",
       "json": '{"re":"\\\\d+"}',
@@ -47,15 +49,15 @@ for (const runtime of RUNTIMES) {
     await using cluster = await Playground.start({ ports: {} });
     await using client = await connect(cluster);
     const value = "x".repeat(1_000);
-    await client.raw.batchPut(Array.from({ length: 10_000 }, (_, at) => [`row/${at}`, value]));
+    await client.raw.batchPut(Array.from({ length: 10_000 }, (_, index) => [`row/${index}`, value]));
     const before = cluster.calls.get("RawScan") ?? 0;
     const { out, err } = await shell(cluster, runtime, "tikv dump | head -1; echo ${PIPESTATUS[0]}");
     const headReads = (cluster.calls.get("RawScan") ?? 0) - before;
     assert.deepEqual([out, err], [`{"key":"row/0","value":"${value}"}\n141\n`, ""]);
-    const whole = await shell(cluster, runtime, "tikv dump | wc -l; tikv dump > /dev/full; echo $?");
+    const fullDumpResult = await shell(cluster, runtime, "tikv dump | wc -l; tikv dump > /dev/full; echo $?");
     const allReads = (cluster.calls.get("RawScan") ?? 0) - before - headReads;
-    assert.match(whole.out, /^\s*10000\n3\n$/);
-    assert.match(whole.err, /[Nn]o space left on device/);
+    assert.match(fullDumpResult.out, /^\s*10000\n3\n$/);
+    assert.match(fullDumpResult.err, /[Nn]o space left on device/);
     assert.ok(headReads * 3 < allReads, `${headReads} reads for the first line, ${allReads} for all`);
   });
 
@@ -77,8 +79,8 @@ for (const runtime of RUNTIMES) {
       err,
       /line 12001, column 1: "key" is a number, 5\.5, expected .*; 11264 rows are written, up to line 11264;/,
     );
-    const found = await stored(client);
-    assert.deepEqual([Object.keys(found).length, found["1"], found["last"]], [12_002, "Pêche", "v"]);
+    const entries = await readEntries(client);
+    assert.deepEqual([Object.keys(entries).length, entries["1"], entries["last"]], [12_002, "Pêche", "v"]);
   });
 
   test(`an export resumes after failing on a full disk, in ${runtime}`, async () => {
@@ -86,16 +88,16 @@ for (const runtime of RUNTIMES) {
     await using client = await connect(cluster);
     const value = "x".repeat(200);
     await client.transaction((txn) => {
-      for (let at = 0; at < 10_000; at++) txn.put(`row/${at}`, value);
+      for (let index = 0; index < 10_000; index++) txn.put(`row/${index}`, value);
     });
     const { checksum } = await client.ranges.checksum({});
     await using file = await temporaryFiles();
     // A file size limit simulates a full disk.
-    const full = "trap '' XFSZ; ulimit -f 1000";
+    const limitFileSize = "trap '' XFSZ; ulimit -f 1000";
     const { out, err } = await shell(
       cluster,
       runtime,
-      `(${full}; tikv txn export all.csv); echo $?; tikv txn export all.csv --resume`,
+      `(${limitFileSize}; tikv txn export all.csv); echo $?; tikv txn export all.csv --resume`,
       file(""),
     );
     assert.match(out, new RegExp(`^3\n10000 entries of .* checksum ${checksum}\n$`), err);

@@ -16,9 +16,9 @@ import { bundle, type RunningWorker, startWorker } from "./workerd.ts";
 
 const CONCURRENCY = 50;
 /** A compatibility date without Node.js compatibility: no `process`, no `setImmediate`. */
-const BARE = "2025-06-01";
+const DATE_WITHOUT_NODE_COMPAT = "2025-06-01";
 /** A compatibility date at which Node.js compatibility is on by default. */
-const CURRENT = "2026-12-01";
+const DATE_WITH_NODE_COMPAT = "2026-12-01";
 
 interface Cluster extends AsyncDisposable {
   readonly address: string;
@@ -50,15 +50,19 @@ async function call<T>(worker: RunningWorker, path: string, method: string = "GE
 }
 
 for (
-  const [way, compatibilityDate, variable] of [["directly", BARE, "TIKV_PD_ADDRS"], [
+  const [connectionMode, compatibilityDate, variable] of [[
+    "directly",
+    DATE_WITHOUT_NODE_COMPAT,
+    "TIKV_PD_ADDRS",
+  ], [
     "through the relay",
-    CURRENT,
+    DATE_WITH_NODE_COMPAT,
     "PD_ADDRESS",
   ]] as const
 ) {
-  test(`the Worker example, connected ${way}, loses no increment with ${CONCURRENCY} concurrent requests and a store restart`, async () => {
+  test(`the Worker example, connected ${connectionMode}, loses no increment with ${CONCURRENCY} concurrent requests and a store restart`, async () => {
     await using cluster = await openCluster();
-    await using relay = way === "directly"
+    await using relay = connectionMode === "directly"
       ? undefined
       : await startRelay("--pd", cluster.address, "--drain-ms", "0");
     await using worker = await startWorker(await bundle("examples/cloudflare-worker/worker.ts"), {
@@ -85,18 +89,18 @@ for (
         else assert.fail(`${caller.route}: ${error}\n${worker.log()}`);
       }
     }));
-    const allAdvance = (when: string): Promise<unknown> => {
+    const waitForAllCallers = (phase: string): Promise<unknown> => {
       const before = callers.map(({ acknowledged }) => acknowledged);
-      const have = (): boolean =>
+      const haveAllAdvanced = (): boolean =>
         isDone || callers.every(({ acknowledged }, i) => acknowledged > (before[i] ?? 0));
-      return Promise.race([load, until(have, `every caller commits ${when}`, 120_000)]);
+      return Promise.race([load, until(haveAllAdvanced, `every caller commits ${phase}`, 120_000)]);
     };
     try {
-      await allAdvance("before the restart");
+      await waitForAllCallers("before the restart");
       await cluster.stopStore(leader);
-      await allAdvance("while the leader's store is down");
+      await waitForAllCallers("while the leader's store is down");
       await cluster.startStore(leader);
-      await allAdvance("after the restart");
+      await waitForAllCallers("after the restart");
     } finally {
       isDone = true;
     }
@@ -112,12 +116,14 @@ for (
     }
     assert.doesNotMatch(worker.log(), /uncaught|different request|hung/i);
     const sum = (field: "acknowledged" | "undetermined"): number =>
-      callers.reduce((all, one) => all + one[field], 0);
-    console.log(`workerd ${way}: ${sum("acknowledged")} commits, ${sum("undetermined")} undetermined`);
+      callers.reduce((total, caller) => total + caller[field], 0);
+    console.log(
+      `workerd ${connectionMode}: ${sum("acknowledged")} commits, ${sum("undetermined")} undetermined`,
+    );
   });
 }
 
-for (const compatibilityDate of [BARE, CURRENT]) {
+for (const compatibilityDate of [DATE_WITHOUT_NODE_COMPAT, DATE_WITH_NODE_COMPAT]) {
   test(`a client used from another Workers request fails with a misuse error before sending anything (${compatibilityDate})`, async () => {
     await using cluster = await Playground.start({ dataMode: "txn", ports: {} });
     const variables = { PD_ADDRESS: cluster.pdAddresses.join() };
@@ -153,9 +159,12 @@ test("gzip works in a Worker with Node.js compatibility and is rejected without 
       STORE_ADDRESS: store,
       PROXY_ADDRESS: proxy.address,
     };
-    await using bare = await startWorker(code, { variables, compatibilityDate: BARE });
-    assert.match((await call<{ error: string }>(bare, "/50000")).error, /^unsupported: .*"node:zlib"/);
-    await using worker = await startWorker(code, { variables, compatibilityDate: CURRENT });
+    await using bareWorker = await startWorker(code, {
+      variables,
+      compatibilityDate: DATE_WITHOUT_NODE_COMPAT,
+    });
+    assert.match((await call<{ error: string }>(bareWorker, "/50000")).error, /^unsupported: .*"node:zlib"/);
+    await using worker = await startWorker(code, { variables, compatibilityDate: DATE_WITH_NODE_COMPAT });
     // The first size is sent through BatchCommands, the second as a unary RPC.
     for (const size of [50_000, 500_000]) {
       assert.deepEqual(await call(worker, `/${size}`), { isIntact: true });
@@ -168,7 +177,7 @@ test("gzip works in a Worker with Node.js compatibility and is rejected without 
   }
 });
 
-for (const compatibilityDate of [BARE, CURRENT]) {
+for (const compatibilityDate of [DATE_WITHOUT_NODE_COMPAT, DATE_WITH_NODE_COMPAT]) {
   test(`a Worker that loads the package during its first request serves later requests (${compatibilityDate})`, async () => {
     await using cluster = await Playground.start({ dataMode: "txn", ports: {} });
     await using worker = await startWorker(await bundle("tests/edge/late_import_worker.js"), {
@@ -180,35 +189,40 @@ for (const compatibilityDate of [BARE, CURRENT]) {
   });
 }
 
-async function startKeeper(cluster: Playground): Promise<RunningWorker> {
+async function startDurableWorker(cluster: Playground): Promise<RunningWorker> {
   return await startWorker(await bundle("tests/edge/durable_worker.js"), {
     variables: { PD_ADDRESS: cluster.pdAddresses.join() },
-    compatibilityDate: CURRENT,
+    compatibilityDate: DATE_WITH_NODE_COMPAT,
     durableObject: "Keeper",
   });
 }
 
 test("TikvError.is() recognizes an error thrown by a Durable Object's RPC method", async () => {
   await using cluster = await Playground.start({ dataMode: "txn", ports: {} });
-  await using worker = await startKeeper(cluster);
+  await using worker = await startDurableWorker(cluster);
   const { isTikvError, kind } = await call<Record<string, unknown>>(worker, "/conflict");
   assert.deepEqual({ isTikvError, kind }, { isTikvError: true, kind: "write-conflict" });
 });
 
 test("a client that connects inside blockConcurrencyWhile() works in the callback and afterwards", async () => {
   await using cluster = await Playground.start({ dataMode: "txn", ports: {} });
-  await using worker = await startKeeper(cluster);
+  await using worker = await startDurableWorker(cluster);
   await call(worker, "/write");
   assert.deepEqual(await call(worker, "/block"), { isFound: true });
 });
 
 test("a Durable Object's idle client holds no timers and no sockets, and reconnects", async () => {
   await using cluster = await Playground.start({ dataMode: "txn", ports: {} });
-  await using worker = await startKeeper(cluster);
-  const held = async (path: string): Promise<number[]> => Object.values(await call<object>(worker, path));
+  await using worker = await startDurableWorker(cluster);
+  const resourceCounts = async (path: string): Promise<number[]> =>
+    Object.values(await call<object>(worker, path));
   for (let round = 0; round < 2; round++) {
-    assert.ok((await held("/write")).every((count) => count > 0));
-    await until(async () => (await held("/held")).every((count) => count === 0), "nothing is held", 10_000);
+    assert.ok((await resourceCounts("/write")).every((count) => count > 0));
+    await until(
+      async () => (await resourceCounts("/held")).every((count) => count === 0),
+      "nothing is held",
+      10_000,
+    );
   }
   assert.doesNotMatch(worker.log(), /uncaught|different request|hung/i);
 });
@@ -221,9 +235,9 @@ test("a Worker has lower memory limits by default, and reads and feeds that exce
   for (const key of keys) await client.transaction((txn) => txn.put(key, new Uint8Array(1 << 20)));
   await using worker = await startWorker(await bundle("tests/edge/memory_worker.js"), {
     variables: { PD_ADDRESS: cluster.pdAddresses.join(), SINCE: `${since}`, KEYS: keys.join() },
-    compatibilityDate: CURRENT,
+    compatibilityDate: DATE_WITH_NODE_COMPAT,
   });
-  const { warnings, ...rest } = await call<{ warnings: string[] }>(worker, "/");
-  assert.deepEqual(rest, { read: 20, followed: 20, defaults: [16 << 20, 8 << 20, 10_000] });
+  const { warnings, ...result } = await call<{ warnings: string[] }>(worker, "/");
+  assert.deepEqual(result, { read: 20, followed: 20, defaults: [16 << 20, 8 << 20, 10_000] });
   assert.match(warnings.join(), /"maxBufferedBytes" \(16777216\).*follow a smaller range/);
 });

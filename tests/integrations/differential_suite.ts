@@ -76,17 +76,17 @@ for (
   const step =
     (run: (db: Untyped, r: SeededRandom) => unknown) => (all: Untyped[], r: SeededRandom): unknown =>
       run(r.pick(all), r);
-  const open = async (one: Untyped, two: Untyped): Promise<Untyped[]> => {
-    const all = [one, two, one.sublevel("sub", encodings)];
+  const open = async (one: Untyped, secondDb: Untyped): Promise<Untyped[]> => {
+    const all = [one, secondDb, one.sublevel("sub", encodings)];
     for (const db of all) await db.open();
     return all;
   };
   differential(`Level with ${option}`, {
     open: async (id) => {
-      const at = (name: string): object =>
+      const openAt = (name: string): object =>
         new TikvLevel(client, { ...encodings, [option]: prefix + id + name });
       return [
-        await open(at("a/"), at("b/")),
+        await open(openAt("a/"), openAt("b/")),
         await open(new MemoryLevel(encodings), new MemoryLevel(encodings)),
       ];
     },
@@ -165,7 +165,7 @@ for (
 ) {
   const limiters = require("rate-limiter-flexible");
   const options = { points: 4, duration: 3_600, ...variant };
-  const blocks = "blockDuration" in variant;
+  const hasBlockDuration = "blockDuration" in variant;
   const key = (r: SeededRandom): unknown => r.pick(["a", "ab", 7]);
   const outcome = async (call: Promise<Untyped>): Promise<unknown> => {
     const [isAllowed, res] = await call.then((res) => [true, res], (res) => [false, res]);
@@ -176,7 +176,7 @@ for (
       msBeforeNext: res.msBeforeNext < 0 ? -1 : Math.round(res.msBeforeNext / HOUR_MS),
       // When a key becomes blocked, the package's store base class and its memory limiter report different
       // `isFirstInDuration` values.
-      ...blocks && !isAllowed ? { isFirstInDuration: undefined } : {},
+      ...hasBlockDuration && !isAllowed ? { isFirstInDuration: undefined } : {},
     };
   };
   differential(`the rate limiter with ${option} and ${JSON.stringify(variant)}`, {
@@ -189,7 +189,8 @@ for (
       // The base class blocks a key with a second write, which would race with concurrent calls.
       burst: (l, r) =>
         Promise.all(
-          some(r, () => outcome(l[r.pick(["reward", blocks ? "penalty" : "consume"])](key(r), r.int(3)))),
+          some(r, () =>
+            outcome(l[r.pick(["reward", hasBlockDuration ? "penalty" : "consume"])](key(r), r.int(3)))),
         ),
       get: (l, r) => outcome(l.get(key(r))),
       set: (l, r) => outcome(l.set(key(r), r.int(5), r.pick([0, 7_200]))),

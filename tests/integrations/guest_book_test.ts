@@ -13,22 +13,22 @@ import { until } from "../helpers/until.ts";
 const ROOT = join(import.meta.dirname ?? ".", "..", "..");
 
 /** Returns the rendered DOM, or undefined if Chromium is not installed. */
-async function seenByBrowser(url: string, folder: string): Promise<string | undefined> {
+async function renderInBrowser(url: string, folder: string): Promise<string | undefined> {
   const profile = await mkdtemp(join(folder, "profile-"));
-  const quiet = [
+  const offlineFlags = [
     "--disable-gpu",
     "--disable-quic",
     "--disable-background-networking",
     "--disable-component-update",
   ];
-  const root = Deno.uid() === 0 ? ["--no-sandbox"] : [];
+  const rootFlags = Deno.uid() === 0 ? ["--no-sandbox"] : [];
   const options = [
     "--headless",
     "--no-first-run",
     "--disable-sync",
     `--user-data-dir=${profile}`,
-    ...quiet,
-    ...root,
+    ...offlineFlags,
+    ...rootFlags,
   ];
   try {
     const browser = new Deno.Command("chromium", { args: [...options, "--dump-dom", url], stderr: "null" });
@@ -48,9 +48,9 @@ test("the guest book lists posted entries, newest first and escaped", async () =
   const program = /^```ts ignore\n([^]*?)^```/m.exec(page)?.[1] ?? "";
   await writeFile(join(folder, "guest-book.ts"), program);
   const { imports } = JSON.parse(await readFile(join(ROOT, "deno.json"), "utf8"));
-  const own = { "@tikv/client": `${ROOT}/mod.ts`, "@tikv/client/kv": `${ROOT}/src/kv/mod.ts` };
+  const packageImports = { "@tikv/client": `${ROOT}/mod.ts`, "@tikv/client/kv": `${ROOT}/src/kv/mod.ts` };
   const hono = { "hono": "npm:hono@4.10.7", "hono/html": "npm:hono@4.10.7/html" };
-  const config = { nodeModulesDir: "none", lock: false, imports: { ...imports, ...own, ...hono } };
+  const config = { nodeModulesDir: "none", lock: false, imports: { ...imports, ...packageImports, ...hono } };
   await writeFile(join(folder, "deno.json"), JSON.stringify(config));
   await using cluster = await Playground.start({ dataMode: "txn", ports: {} });
   const args = ["serve", "-A", "--no-check", "--host=127.0.0.1", "--port=0", "guest-book.ts"];
@@ -69,8 +69,8 @@ test("the guest book lists posted entries, newest first and escaped", async () =
       const reply = await fetch(url, { method: "POST", body: new URLSearchParams({ name, text: message }) });
       assert.match(await reply.text(), new RegExp(`<li><b>${name}</b>`));
     }
-    const seen = await seenByBrowser(url, folder) ?? await (await fetch(url)).text();
-    const entries = [...seen.matchAll(/<li>(.*?)<\/li>/g)].map((found) => found[1]);
+    const html = await renderInBrowser(url, folder) ?? await (await fetch(url)).text();
+    const entries = [...html.matchAll(/<li>(.*?)<\/li>/g)].map((match) => match[1]);
     assert.deepEqual(entries, ["<b>Bob</b>: &lt;script&gt;no&lt;/script&gt;", "<b>Ada</b>: Hello"]);
   } finally {
     server.kill("SIGKILL");

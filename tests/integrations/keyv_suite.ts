@@ -47,26 +47,29 @@ test("legacy entries stored without a namespace stay readable until the namespac
 });
 
 test("a namespace without key prefixes neither reads nor removes other namespaces' entries", async () => {
-  const bare = new Keyv({ store: store(), namespace: "cache", useKeyPrefix: false });
+  const unprefixedKeyv = new Keyv({ store: store(), namespace: "cache", useKeyPrefix: false });
   const others = [
     [{ namespace: "user" }, "1", "user:1"],
     [{ namespace: "post", useKeyPrefix: false }, "post:1", "post:1"],
     [{ namespace: undefined }, "plain", "plain"],
   ] as const;
-  for (const [options, key, stored] of others) {
+  for (const [options, key, storedKey] of others) {
     const other = new Keyv({ ...options, store: store() });
     await other.set(key, "theirs");
-    assert.deepEqual([await bare.get(stored), await bare.delete(stored)], [undefined, false]);
-    await bare.set(stored, "mine");
-    assert.deepEqual([await bare.get(stored), await other.get(key)], ["mine", "theirs"]);
-    assert.equal(await legacyEntries(prefix).get(client, stored), '{"value":"theirs"}');
+    assert.deepEqual([await unprefixedKeyv.get(storedKey), await unprefixedKeyv.delete(storedKey)], [
+      undefined,
+      false,
+    ]);
+    await unprefixedKeyv.set(storedKey, "mine");
+    assert.deepEqual([await unprefixedKeyv.get(storedKey), await other.get(key)], ["mine", "theirs"]);
+    assert.equal(await legacyEntries(prefix).get(client, storedKey), '{"value":"theirs"}');
   }
 });
 
 test("clear() rejects on a store shared by two namespaces, but clears a renamed namespace", async () => {
-  const shared = store();
+  const sharedStore = store();
   const [a, b] = ["one", "two"].map((namespace) =>
-    new Keyv({ store: shared, namespace, throwOnErrors: true })
+    new Keyv({ store: sharedStore, namespace, throwOnErrors: true })
   );
   await a.set("k", 1);
   await b.set("k", 2);

@@ -18,8 +18,8 @@ const ENV = { ...Deno.env.toObject(), DENO_KV_ACCESS_TOKEN: "a-long-secret", NO_
 /** Resolves to the first line that a program prints. */
 async function firstLine(program: ChildProcess): Promise<string> {
   let text = "";
-  for await (const part of program.stdout ?? []) {
-    text += String(part);
+  for await (const chunk of program.stdout ?? []) {
+    text += String(chunk);
     if (text.includes("\n")) return text.split("\n")[0] ?? "";
   }
   throw new Error("The program exited without output");
@@ -37,11 +37,11 @@ for (const runtime of ["deno", "bun", "node"] as const) {
       ...SCRIPT_ARGUMENTS[runtime],
       join(HERE, "kv_server.ts"),
     ]);
-    const ended = new Promise((resolve) => server.once("exit", resolve));
+    const exitCode = new Promise((resolve) => server.once("exit", resolve));
     try {
       const url = await firstLine(server);
       const client = join(HERE, "kv_client.ts");
-      const byDeno = start(Deno.execPath(), [
+      const denoClient = start(Deno.execPath(), [
         "run",
         "-A",
         "--quiet",
@@ -50,18 +50,18 @@ for (const runtime of ["deno", "bun", "node"] as const) {
         client,
         url,
       ]);
-      assert.equal(await firstLine(byDeno), "done");
-      const byPackage = start(await runtimeBinary("node"), [
+      assert.equal(await firstLine(denoClient), "done");
+      const npmClient = start(await runtimeBinary("node"), [
         ...SCRIPT_ARGUMENTS.node,
         client,
         url,
         join(folder, "node_modules", "@deno", "kv", "esm", "npm.js"),
       ]);
-      assert.equal(await firstLine(byPackage), "done");
+      assert.equal(await firstLine(npmClient), "done");
     } finally {
       // Avoid `server.kill()`, which loses the exit code in Deno.
       Deno.kill(server.pid ?? 0, "SIGTERM");
-      assert.equal(await ended, 0);
+      assert.equal(await exitCode, 0);
     }
   });
 }
@@ -80,18 +80,18 @@ test("tikv serve-kv serves requests and exits cleanly on SIGTERM", async () => {
     "serve-kv",
     "--port=0",
   ]);
-  const ended = new Promise((resolve) => server.once("exit", resolve));
+  const exitCode = new Promise((resolve) => server.once("exit", resolve));
   const url = /^Deno\.openKv\("(.*)"\)$/.exec(await firstLine(server))?.[1] ?? "";
   const headers = { "authorization": "Bearer a-long-secret", "content-type": "application/json" };
   const reply = await fetch(url, { method: "POST", headers, body: '{"supportedVersions":[3]}' });
   assert.equal((await reply.json()).version, 3);
   Deno.kill(server.pid ?? 0, "SIGTERM");
-  assert.equal(await ended, 0);
+  assert.equal(await exitCode, 0);
 });
 
 test("tikv serve-kv reports a missing or invalid setting with the name of its environment variable", async () => {
   const run = async (token: string | undefined, ...args: readonly string[]): Promise<string> => {
-    const before = Deno.env.get("DENO_KV_ACCESS_TOKEN");
+    const previousToken = Deno.env.get("DENO_KV_ACCESS_TOKEN");
     if (token === undefined) Deno.env.delete("DENO_KV_ACCESS_TOKEN");
     else Deno.env.set("DENO_KV_ACCESS_TOKEN", token);
     try {
@@ -99,7 +99,7 @@ test("tikv serve-kv reports a missing or invalid setting with the name of its en
       assert.equal(code, 2);
       return err;
     } finally {
-      if (before !== undefined) Deno.env.set("DENO_KV_ACCESS_TOKEN", before);
+      if (previousToken !== undefined) Deno.env.set("DENO_KV_ACCESS_TOKEN", previousToken);
     }
   };
   const pd = "--pd=127.0.0.1:1";
@@ -144,7 +144,7 @@ test("tikv import-kv imports from a Deno KV file and from a KV Connect server", 
 
 test("a server in Deno survives clients that disconnect mid-request", async () => {
   const server = start(Deno.execPath(), [...SCRIPT_ARGUMENTS.deno, join(HERE, "kv_server.ts")]);
-  const ended = new Promise((resolve) => server.once("exit", resolve));
+  const exitCode = new Promise((resolve) => server.once("exit", resolve));
   const url = await firstLine(server);
   const script = `for (let i = 0; i < 100; i++) {
       const kv = await Deno.openKv(${JSON.stringify(url)});
@@ -158,7 +158,7 @@ test("a server in Deno survives clients that disconnect mid-request", async () =
     Deno.exit();`;
   assert.equal(await firstLine(start(Deno.execPath(), ["eval", "--unstable-kv", script])), "done");
   Deno.kill(server.pid ?? 0, "SIGTERM");
-  assert.equal(await ended, 0);
+  assert.equal(await exitCode, 0);
 });
 
 test("a server in Node finishes its in-flight responses during shutdown", async () => {
@@ -180,7 +180,7 @@ test("a server in Node finishes its in-flight responses during shutdown", async 
     }
     console.log(JSON.stringify(urls));`,
   ]);
-  const ended = new Promise((resolve) => servers.once("exit", resolve));
+  const exitCode = new Promise((resolve) => servers.once("exit", resolve));
   // Deno's client stops reading as soon as a write fails.
   const script = `let cut = 0;
     for (const url of ${await firstLine(servers)}) {
@@ -196,5 +196,5 @@ test("a server in Node finishes its in-flight responses during shutdown", async 
     }
     console.log(cut);`;
   assert.equal(await firstLine(start(Deno.execPath(), ["eval", "--unstable-http", script])), "0");
-  assert.equal(await ended, 0);
+  assert.equal(await exitCode, 0);
 });

@@ -51,8 +51,8 @@ test("unstorage stores, lists, expires and clears every type of value", async ()
   await storage.setItemRaw("raw", bytes);
   assert.deepEqual(new Uint8Array(await storage.getItemRaw("raw")), bytes);
   await storage.setItems([{ key: "many:a", value: "1" }, { key: "many:b", value: { b: 2 } }]);
-  const found = await storage.getItems(["many:a", "many:b", "many:c"]);
-  assert.deepEqual(found.map(({ value }: { value: unknown }) => value), [1, { b: 2 }, null]);
+  const items = await storage.getItems(["many:a", "many:b", "many:c"]);
+  assert.deepEqual(items.map(({ value }: { value: unknown }) => value), [1, { b: 2 }, null]);
   await storage.removeItem("s1:a");
   assert.equal(await storage.hasItem("s1:a"), false);
   await storage.setItem("short", "x", { ttl: 0.001 });
@@ -76,11 +76,11 @@ test(
     const { createStorage } = require("unstorage");
     const storage = createStorage({ driver: createUnstorageDriver(client, { prefix: `${prefix}watched/` }) });
     await storage.setItem("a", "text");
-    const seen: unknown[] = [];
-    const unwatch = await storage.watch((event: string, key: string) => void seen.push([event, key]));
+    const events: unknown[] = [];
+    const unwatch = await storage.watch((event: string, key: string) => void events.push([event, key]));
     await createUnstorageDriver(client, { prefix: `${prefix}watched/`, sweepEveryMs: 0 }).removeItem("a");
-    await until(() => seen.length > 0, "the change is reported", 10_000);
-    assert.deepEqual(seen, [["remove", "a"]]);
+    await until(() => events.length > 0, "the change is reported", 10_000);
+    assert.deepEqual(events, [["remove", "a"]]);
     await unwatch();
     await storage.dispose();
   },
@@ -130,8 +130,8 @@ test("express-session keeps sessions between requests", async () => {
       store.length((error, length) => error ? reject(error) : resolve(length))
     );
   assert.equal(await count(), 2);
-  const over = { cookie: { expires: new Date(0) } };
-  await new Promise<void>((resolve) => store.set("over", over, () => resolve()));
+  const expiredSession = { cookie: { expires: new Date(0) } };
+  await new Promise<void>((resolve) => store.set("over", expiredSession, () => resolve()));
   assert.equal(await count(), 2);
   await new Promise<void>((resolve) => store.touch("none", {}, () => resolve()));
   await new Promise<void>((resolve) => store.clear(() => resolve()));
@@ -147,22 +147,26 @@ test("rate-limiter-flexible shares counters between limiter instances", async ()
   const RateLimiterStoreAbstract = require("rate-limiter-flexible/lib/RateLimiterStoreAbstract.js");
   const options = { storeClient: client, points: 3, duration: 60, keyPrefix: "login", storePrefix: prefix };
   const Limiter = defineRateLimiter(limiters);
-  const OfItsParts = defineRateLimiter({ RateLimiterStoreAbstract, RateLimiterRes });
+  const LimiterFromParts = defineRateLimiter({ RateLimiterStoreAbstract, RateLimiterRes });
   // The inherited methods are untyped.
   // deno-lint-ignore no-explicit-any
-  const [here, there]: any[] = [new Limiter(options), new OfItsParts(options)];
-  const all = await Promise.allSettled([here, there, here, there, here].map((one) => one.consume("ada")));
+  const [firstInstance, secondInstance]: any[] = [new Limiter(options), new LimiterFromParts(options)];
+  const all = await Promise.allSettled(
+    [firstInstance, secondInstance, firstInstance, secondInstance, firstInstance].map((one) =>
+      one.consume("ada")
+    ),
+  );
   assert.equal(all.filter(({ status }) => status === "fulfilled").length, 3);
-  const { consumedPoints, remainingPoints, msBeforeNext } = await here.get("ada");
+  const { consumedPoints, remainingPoints, msBeforeNext } = await firstInstance.get("ada");
   assert.deepEqual([consumedPoints, remainingPoints], [5, 0]);
   assert.ok(msBeforeNext > 50_000 && msBeforeNext <= 60_000);
-  await there.reward("ada", 3);
-  assert.equal((await here.get("ada")).consumedPoints, 2);
-  await here.block("bob", 30);
-  await assert.rejects(there.consume("bob"), { consumedPoints: 5 });
-  assert.equal(await here.delete("ada"), true);
-  assert.equal(await there.get("ada"), null);
-  for (const one of [here, there]) await one.close();
+  await secondInstance.reward("ada", 3);
+  assert.equal((await firstInstance.get("ada")).consumedPoints, 2);
+  await firstInstance.block("bob", 30);
+  await assert.rejects(secondInstance.consume("bob"), { consumedPoints: 5 });
+  assert.equal(await firstInstance.delete("ada"), true);
+  assert.equal(await secondInstance.get("ada"), null);
+  for (const one of [firstInstance, secondInstance]) await one.close();
 });
 
 test("a rate limiter with a prefix reads the counters and blocks of releases that ignored the prefix option", async () => {
@@ -196,11 +200,13 @@ test("a rate limiter with a prefix neither reads nor removes the counters of a l
 test("100 concurrent consume() calls on two limiters are coalesced and counted once, even if a response is lost", () =>
   withAdapterFixture(async ({ client, cluster, cost }) => {
     const Limiter: Untyped = defineRateLimiter(require("rate-limiter-flexible"));
-    const both = [0, 1].map(() =>
+    const limiterPair = [0, 1].map(() =>
       new Limiter({ storeClient: client, points: 999, duration: 3_600, sweepEveryMs: 0 })
     );
     const burst = async (before: number): Promise<void> => {
-      const results = await Promise.all(Array.from({ length: 100 }, (_, i) => both[i % 2].consume("ada")));
+      const results = await Promise.all(
+        Array.from({ length: 100 }, (_, i) => limiterPair[i % 2].consume("ada")),
+      );
       assert.deepEqual(
         results.map(({ consumedPoints }) => consumedPoints),
         results.map((_, i) => before + i + 1),
@@ -210,7 +216,7 @@ test("100 concurrent consume() calls on two limiters are coalesced and counted o
     const rule = cluster.faults.add({ method: "KvPrewrite" }, fault.dropReply());
     await burst(100);
     rule.remove();
-    assert.equal((await both[0].get("ada")).consumedPoints, 200);
+    assert.equal((await limiterPair[0].get("ada")).consumedPoints, 200);
   }));
 
 test("a request that does not modify its session costs one read, unless touch() would extend the TTL by at least 1%", () =>
@@ -248,12 +254,12 @@ test("a Level database with a prefix migrates the entries of releases that ignor
     });
     await new Level(client).put("new", "belongs to the default database");
     let pages = 0;
-    const crashing = {
+    const crashingClient = {
       snapshot: () => client.snapshot(),
       transaction: (body: never) =>
         pages++ === 0 ? client.transaction(body) : Promise.reject(new Error("crash")),
     };
-    await assert.rejects(new Level(crashing, { prefix: "a/" }).open());
+    await assert.rejects(new Level(crashingClient, { prefix: "a/" }).open());
     assert.deepEqual(await Promise.all(["a/", "a/", "b/"].map((prefix) => count({ prefix }))), [
       1_100,
       1_100,
@@ -312,30 +318,32 @@ test("Level copies key buffers synchronously, so that the caller can reuse them"
     keyEncoding: "view",
   });
   await db.open();
-  const reusing = (call: (key: Uint8Array) => unknown): unknown => {
+  const withReusedBuffer = (call: (key: Uint8Array) => unknown): unknown => {
     const key = Uint8Array.of(1);
     const result = call(key);
     key.fill(9);
     return result;
   };
-  await reusing((key) => db.put(key, "x"));
+  await withReusedBuffer((key) => db.put(key, "x"));
   assert.deepEqual(
-    await reusing((key) => Promise.all([db.get(key), db.getMany([key]), db.values({ gte: key }).all()])),
+    await withReusedBuffer((key) =>
+      Promise.all([db.get(key), db.getMany([key]), db.values({ gte: key }).all()])
+    ),
     ["x", ["x"], ["x"]],
   );
-  await reusing((key) => db.clear({ gte: key }));
+  await withReusedBuffer((key) => db.clear({ gte: key }));
   assert.deepEqual(await db.keys().all(), []);
 });
 
 test("two Next.js handlers share entries and tag invalidations", async () => {
-  const [here, there] = ["a", "b"].map(() =>
+  const [firstInstance, secondInstance] = ["a", "b"].map(() =>
     createNextCacheHandler(client, { prefix: `${prefix}next/`, sweepEveryMs: 0 })
   );
-  assert.ok(here !== undefined && there !== undefined);
+  assert.ok(firstInstance !== undefined && secondInstance !== undefined);
   const value = new Response("page").body ?? new ReadableStream();
   const times = { timestamp: Date.now() - 1_000, stale: 1, revalidate: 30, expire: 60 };
-  await here.set("a", Promise.resolve({ value, tags: ["posts"], ...times }));
-  assert.equal(await new Response((await there.get("a", []))?.value).text(), "page");
-  await there.updateTags(["posts"]);
-  assert.equal(await here.get("a", []), undefined);
+  await firstInstance.set("a", Promise.resolve({ value, tags: ["posts"], ...times }));
+  assert.equal(await new Response((await secondInstance.get("a", []))?.value).text(), "page");
+  await secondInstance.updateTags(["posts"]);
+  assert.equal(await firstInstance.get("a", []), undefined);
 });

@@ -52,9 +52,9 @@ const SUITES: Readonly<Record<string, Suite>> = {
 };
 
 for (const [name, { packages, passed, least, needs }] of Object.entries(SUITES)) {
-  const lack = needs !== undefined && lacks(needs);
-  if (lack !== false) {
-    console.log(`not applicable: 1, ${lack}`);
+  const skipReason = needs !== undefined && lacks(needs);
+  if (skipReason !== false) {
+    console.log(`not applicable: 1, ${skipReason}`);
     continue;
   }
   test(`the suite of ${Object.keys(packages).join(", ")} passes`, async () => {

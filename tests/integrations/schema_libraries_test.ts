@@ -16,12 +16,12 @@ test("schema codecs type-check and run with Zod, Valibot and ArkType", async () 
   const [program, configFile] = [join(folder, "suite.ts"), join(folder, "deno.json")];
   await copyFile(join(ROOT, "tests/integrations/schema_suite.ts.txt"), program);
   const { exports, imports, compilerOptions } = JSON.parse(await readFile(join(ROOT, "deno.json"), "utf8"));
-  const own = Object.entries<string>(exports)
+  const packageImports = Object.entries<string>(exports)
     .map(([name, path]) => [name.replace(".", "@tikv/client"), pathToFileURL(join(ROOT, path)).href]);
-  const map = { ...imports, ...Object.fromEntries(own), ...LIBRARIES };
+  const importMap = { ...imports, ...Object.fromEntries(packageImports), ...LIBRARIES };
   await writeFile(
     configFile,
-    JSON.stringify({ nodeModulesDir: "none", lock: false, imports: map, compilerOptions }),
+    JSON.stringify({ nodeModulesDir: "none", lock: false, imports: importMap, compilerOptions }),
   );
   const args = ["test", "-A", "--config", configFile, program];
   const { code, stdout, stderr } = await new Deno.Command(Deno.execPath(), { args, env: { NO_COLOR: "1" } })

@@ -18,8 +18,8 @@ const CALLS = 300;
 const LIMIT_MS = 120_000;
 const API_VERSIONS: Readonly<Record<Api, ApiVersion>> = { v1: 1, v1ttl: "v1ttl", v2: 2 };
 
-const chosen = process.env["TIKV_SEED"];
-const seeds = chosen === undefined ? [1, 2, 3] : [Number(chosen)];
+const seedOverride = process.env["TIKV_SEED"];
+const seeds = seedOverride === undefined ? [1, 2, 3] : [Number(seedOverride)];
 const servers = process.env["TIKV_PD_ADDRS"];
 
 const program = await goProgram("tests/interop/go");
@@ -31,11 +31,11 @@ if (program.state === "absent") {
     for (const seed of seeds) {
       const name = `both clients return the same raw results, seed ${seed} (${api})`;
       test(name, { timeout: LIMIT_MS }, async () => {
-        const [theirs, ours] = await Promise.all([
-          throughClientGo(program.path, api, seed),
-          throughThisClient(api, seed),
+        const [goResults, ourResults] = await Promise.all([
+          runWithClientGo(program.path, api, seed),
+          runWithThisClient(api, seed),
         ]);
-        assertSameResults(theirs, ours, { seed, calls: CALLS, file: "differential_test.ts" });
+        assertSameResults(goResults, ourResults, { seed, calls: CALLS, file: "differential_test.ts" });
       });
     }
   }
@@ -45,15 +45,15 @@ if (program.state === "absent") {
         `both clients return the same raw results on a real cluster, seed ${seed}`,
         { timeout: LIMIT_MS },
         async () => {
-          const [theirs, ours] = await onServers(program.path, servers, seed);
-          assertSameResults(theirs, ours, { seed, calls: CALLS, file: "differential_test.ts" });
+          const [goResults, ourResults] = await runOnRealCluster(program.path, servers, seed);
+          assertSameResults(goResults, ourResults, { seed, calls: CALLS, file: "differential_test.ts" });
         },
       );
     }
   }
 }
 
-async function throughClientGo(path: string, api: Api, seed: number): Promise<CallResult[]> {
+async function runWithClientGo(path: string, api: Api, seed: number): Promise<CallResult[]> {
   await using cluster = await Playground.start({
     stores: 3,
     apiVersion: api,
@@ -69,14 +69,14 @@ async function goHistory(
   { seed, cluster }: { readonly seed: number; readonly cluster?: Playground },
 ): Promise<CallResult[]> {
   const actions = cluster === undefined ? {} : clusterActions(cluster);
-  const all = ["workload", ...args, "--seed", String(seed), "--calls", String(CALLS)];
-  const { lines, stderr } = await runGoSession(path, all, { actions, limitMs: LIMIT_MS });
+  const workloadArgs = ["workload", ...args, "--seed", String(seed), "--calls", String(CALLS)];
+  const { lines, stderr } = await runGoSession(path, workloadArgs, { actions, limitMs: LIMIT_MS });
   const last = lines.at(-1);
   assert.equal(last?.["ok"], true, `client-go did not finish: ${JSON.stringify(last)} ${stderr}`);
   return lines.slice(0, -1) as unknown as CallResult[];
 }
 
-async function throughThisClient(api: Api, seed: number): Promise<CallResult[]> {
+async function runWithThisClient(api: Api, seed: number): Promise<CallResult[]> {
   await using cluster = await Playground.start({
     stores: 3,
     apiVersion: api,
@@ -92,16 +92,20 @@ async function throughThisClient(api: Api, seed: number): Promise<CallResult[]> 
 }
 
 /** Runs the clients in turn, clearing the key range before each. */
-async function onServers(path: string, pd: string, seed: number): Promise<[CallResult[], CallResult[]]> {
+async function runOnRealCluster(
+  path: string,
+  pd: string,
+  seed: number,
+): Promise<[CallResult[], CallResult[]]> {
   await using client = await connect(pd.split(","), { apiVersion: "v1ttl" });
   await client.raw.deleteRange({ start: "k", end: "l" });
-  const theirs = await goHistory(path, ["--pd", pd, "--api", "v1ttl", "--control", "pd"], { seed });
+  const goResults = await goHistory(path, ["--pd", pd, "--api", "v1ttl", "--control", "pd"], { seed });
   await client.raw.deleteRange({ start: "k", end: "l" });
-  return [theirs, await runWorkload(client, { seed, calls: CALLS, changes: splitsBy(client) })];
+  return [goResults, await runWorkload(client, { seed, calls: CALLS, changes: splitOnlyChanges(client) })];
 }
 
 /** Skips existing boundaries, where SplitRegions blocks for seconds. PD has no RPC to transfer a leader. */
-function splitsBy(client: Client): ClusterChanges {
+function splitOnlyChanges(client: Client): ClusterChanges {
   return {
     split: async (key) => {
       for await (const region of client.pd.regions({ start: key })) {

@@ -41,22 +41,22 @@ if (program.state === "absent") {
   const { path } = program;
   const cases = await listCases(path);
   // The first test runs all cases on all clusters concurrently; each test then checks its result.
-  let running: ReadonlyMap<string, Promise<SessionResult>> | undefined;
-  const resultOf = async (kind: string): Promise<SessionResult> => {
-    running ??= new Map(Object.entries(CONFIGS).map(([name, config]) => [name, runSuite(path, config)]));
-    return await running.get(kind) ?? assert.fail();
+  let sessions: ReadonlyMap<string, Promise<SessionResult>> | undefined;
+  const resultOf = async (configName: string): Promise<SessionResult> => {
+    sessions ??= new Map(Object.entries(CONFIGS).map(([name, config]) => [name, runSuite(path, config)]));
+    return await sessions.get(configName) ?? assert.fail();
   };
-  for (const [kind, { api, only }] of Object.entries(CONFIGS)) {
+  for (const [configName, { api, only }] of Object.entries(CONFIGS)) {
     for (const { name, apis } of cases) {
       if (!apis.includes(api) || only?.test(name) === false) continue;
       test(
-        `client-go: ${withoutBrackets(name)} (${kind})`,
+        `client-go: ${withoutBrackets(name)} (${configName})`,
         { timeout: LIMIT_MS },
-        async () => check(await resultOf(kind), name),
+        async () => check(await resultOf(configName), name),
       );
     }
-    test(`client-go finishes all cases (${kind})`, { timeout: LIMIT_MS }, async () => {
-      const { lines, stderr } = await resultOf(kind);
+    test(`client-go finishes all cases (${configName})`, { timeout: LIMIT_MS }, async () => {
+      const { lines, stderr } = await resultOf(configName);
       assert.equal(lines.at(-1)?.["done"], true, stderr);
     });
   }
@@ -101,8 +101,8 @@ async function runSuite(
     actions: clusterActions(cluster, keyspace),
     limitMs: LIMIT_MS,
   });
-  const isServed = cluster.services.servers().some(({ name }) => cluster.calls.get("Tso", name) > 0);
-  assert.equal(isServed, withServices === true, "whether client-go found the TSO servers");
+  const usedTsoServers = cluster.services.servers().some(({ name }) => cluster.calls.get("Tso", name) > 0);
+  assert.equal(usedTsoServers, withServices === true, "whether client-go found the TSO servers");
   return result;
 }
 

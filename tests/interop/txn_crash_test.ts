@@ -35,27 +35,27 @@ interface Encounter extends AbandonedTxn {
 const ACTIONS = {
   "get": async ({ survivor, step, suffix }) => {
     const snapshot = survivor.snapshot(await survivor.timestamp());
-    const found: Record<string, string> = {};
-    for (const name of step.names) found[name] = await snapshot.get(name + suffix) ?? "";
-    return found;
+    const valuesByKey: Record<string, string> = {};
+    for (const name of step.names) valuesByKey[name] = await snapshot.get(name + suffix) ?? "";
+    return valuesByKey;
   },
   "get in reverse order": async ({ survivor, step, suffix }) => {
     const snapshot = survivor.snapshot(await survivor.timestamp());
-    const found: Record<string, string> = {};
-    for (const name of step.names.toReversed()) found[name] = await snapshot.get(name + suffix) ?? "";
-    return Object.fromEntries(Object.entries(found).sort());
+    const valuesByKey: Record<string, string> = {};
+    for (const name of step.names.toReversed()) valuesByKey[name] = await snapshot.get(name + suffix) ?? "";
+    return Object.fromEntries(Object.entries(valuesByKey).sort());
   },
   "batchGet": async ({ survivor, step, suffix }) => {
     const snapshot = survivor.snapshot(await survivor.timestamp());
-    return named(await snapshot.batchGet(step.names.map((name) => name + suffix)), suffix);
+    return stripSuffix(await snapshot.batchGet(step.names.map((name) => name + suffix)), suffix);
   },
   "scan": async (encounter) => await scanEach(encounter, false),
   "reverse scan": async (encounter) => await scanEach(encounter, true),
   "lock": async ({ survivor, step, suffix }) => {
     const txn = await survivor.begin({ mode: "pessimistic" });
-    const found = await txn.lock(step.names.map((name) => name + suffix));
+    const valuesByKey = await txn.lock(step.names.map((name) => name + suffix));
     await txn.rollback();
-    return named(found, suffix);
+    return stripSuffix(valuesByKey, suffix);
   },
   "insert": async ({ survivor, step, suffix }) => {
     // All keys exist, whether or not the transaction committed.
@@ -67,15 +67,15 @@ const ACTIONS = {
   "write": async ({ survivor, step, suffix }) => {
     const values = Object.fromEntries(step.names.map((name) => [name + suffix, "third"]));
     await write(survivor, values);
-    const now = survivor.snapshot(await survivor.timestamp());
-    assert.deepEqual(await now.batchGet(Object.keys(values)), values);
+    const latestSnapshot = survivor.snapshot(await survivor.timestamp());
+    assert.deepEqual(await latestSnapshot.batchGet(Object.keys(values)), values);
     return undefined;
   },
 } as const satisfies Record<string, (encounter: Encounter) => Promise<Found | undefined>>;
 
 type ActionName = keyof typeof ACTIONS | "wait";
 
-const KINDS = {
+const CONFIGS = {
   "this client crashes (v1)": { api: "v1", isOurs: true },
   "this client crashes (v2)": { api: "v2", isOurs: true },
   "client-go is killed (v1)": { api: "v1", isOurs: false },
@@ -83,7 +83,7 @@ const KINDS = {
 } as const;
 
 /** The title of the final GC check. */
-const LAST = "GC resolves all remaining locks";
+const GC_CHECK_TITLE = "GC resolves all remaining locks";
 
 const program = await goProgram("tests/interop/go");
 if (program.state === "absent") {
@@ -91,13 +91,13 @@ if (program.state === "absent") {
   test("each client recovers the other's abandoned transactions", { skip: program.reason }, () => {});
 } else {
   const { path } = program;
-  for (const [kind, how] of Object.entries(KINDS)) {
+  for (const [kind, config] of Object.entries(CONFIGS)) {
     // Configurations run sequentially, because each is already highly concurrent.
-    let running: Promise<ReadonlyMap<string, unknown>> | undefined;
-    for (const name of [...CRASH_POINTS.map((step) => step.name), LAST]) {
+    let failuresPromise: Promise<ReadonlyMap<string, unknown>> | undefined;
+    for (const name of [...CRASH_POINTS.map((step) => step.name), GC_CHECK_TITLE]) {
       test(`${kind}: ${name}`, { timeout: LIMIT_MS }, async () => {
-        running ??= runAll(path, how);
-        const failures = await running;
+        failuresPromise ??= runAll(path, config);
+        const failures = await failuresPromise;
         assert.equal(failures.has(name), true, "the crash point was not run");
         const failure = failures.get(name);
         if (failure !== undefined) throw failure;
@@ -116,18 +116,21 @@ async function runAll(
 ): Promise<ReadonlyMap<string, unknown>> {
   await using pair = await startPair(path, { api, splitKeys: ["m", "t"] });
   const actions = [...Object.keys(ACTIONS), "wait"] as ActionName[];
-  const left = CRASH_POINTS.flatMap((step) => actions.map((action) => ({ step, action }))).map((one, i) => ({
-    ...one,
+  const abandonedTxns = CRASH_POINTS.flatMap((step) => actions.map((action) => ({ step, action }))).map((
+    abandonedTxn,
+    i,
+  ) => ({
+    ...abandonedTxn,
     suffix: `/${String(i).padStart(4, "0")}`,
   }));
-  const keys = left.flatMap(({ step, suffix }) => step.names.map((name) => name + suffix));
+  const keys = abandonedTxns.flatMap(({ step, suffix }) => step.names.map((name) => name + suffix));
   await write(pair.ours, Object.fromEntries(keys.map((key) => [key, "old"])));
 
-  await abandonAll(pair, left, isOurs);
+  await abandonAll(pair, abandonedTxns, isOurs);
   const survivor = isOurs ? pair.go : pair.ours;
   const failures = new Map<string, unknown>(CRASH_POINTS.map(({ name }) => [name, undefined]));
   const recover = async (encounter: Encounter): Promise<void> => {
-    const failure = await act(pair, encounter).then(() => undefined, (error: unknown) => error);
+    const failure = await runAction(pair, encounter).then(() => undefined, (error: unknown) => error);
     if (failure === undefined) return;
     failures.set(
       encounter.step.name,
@@ -135,29 +138,40 @@ async function runAll(
     );
   };
   // These readers wait concurrently for the TTLs to expire. The TSO jump then expires all other locks.
-  const waiting = left.filter(({ step, action }) => action === "wait" && step.begin.mode === "optimistic");
-  await Promise.all(waiting.map((one) => recover({ ...one, action: "get", survivor })));
+  const waitingTxns = abandonedTxns.filter(({ step, action }) =>
+    action === "wait" && step.begin.mode === "optimistic"
+  );
+  await Promise.all(waitingTxns.map((abandonedTxn) => recover({ ...abandonedTxn, action: "get", survivor })));
   pair.cluster.jumpTso(EXPIRY_MS);
   for (const action of Object.keys(ACTIONS)) {
     // Concurrent, because each lock request waits a second in the store.
     await Promise.all(
-      left.filter((one) => one.action === action).map((one) => recover({ ...one, survivor })),
+      abandonedTxns.filter((abandonedTxn) => abandonedTxn.action === action).map((abandonedTxn) =>
+        recover({ ...abandonedTxn, survivor })
+      ),
     );
   }
-  failures.set(LAST, await cleanUp(pair, left).then(() => undefined, (error: unknown) => error));
+  failures.set(
+    GC_CHECK_TITLE,
+    await cleanUp(pair, abandonedTxns).then(() => undefined, (error: unknown) => error),
+  );
   return failures;
 }
 
 /** Runs all transactions up to their crash points, then crashes the client. */
-async function abandonAll(pair: Pair, left: readonly AbandonedTxn[], isOurs: boolean): Promise<void> {
+async function abandonAll(
+  pair: Pair,
+  abandonedTxns: readonly AbandonedTxn[],
+  isOurs: boolean,
+): Promise<void> {
   let isCrashed = false;
   // A crashed client sends no cleanup, heartbeat or retry.
   const dropAfterCrash: Interceptor = (call, next) => isCrashed ? pendingUntilAbort(call.signal) : next(call);
   const victim = isOurs ? await pair.connectOurs([dropAfterCrash]) : await pair.startGo();
-  const rules = left.map(({ step, suffix }) => {
+  const rules = abandonedTxns.map(({ step, suffix }) => {
     return abandon(victim, step, { key: (name) => name + suffix, pair }).rules;
   });
-  const expected = left.flatMap(({ step, suffix }) => {
+  const expected = abandonedTxns.flatMap(({ step, suffix }) => {
     return Object.entries(step.left).map(([name, kind]) => `${name}${suffix} ${kind}`);
   }).sort();
   const seen = async (): Promise<string[]> => {
@@ -170,36 +184,43 @@ async function abandonAll(pair: Pair, left: readonly AbandonedTxn[], isOurs: boo
   )
     .catch(() => {});
   assert.deepEqual(await seen(), expected, "the locks that are left");
-  for (const [i, own] of rules.entries()) {
-    assert.equal(own.every(({ hits }) => hits > 0), true, `a request was never sent: ${left[i]?.step.name}`);
+  for (const [i, txnRules] of rules.entries()) {
+    assert.equal(
+      txnRules.every(({ hits }) => hits > 0),
+      true,
+      `a request was never sent: ${abandonedTxns[i]?.step.name}`,
+    );
   }
   isCrashed = true;
   // Await only the client-go subprocess. This client takes long to close, but can no longer send anything.
-  const ending = victim[Symbol.asyncDispose]();
-  if (!isOurs) await ending;
+  const disposePromise = victim[Symbol.asyncDispose]();
+  if (!isOurs) await disposePromise;
   pair.cluster.faults.clear();
 }
 
 /** Runs one action, then asserts that both clients see the expected outcome. */
-async function act(pair: Pair, encounter: Encounter): Promise<void> {
+async function runAction(pair: Pair, encounter: Encounter): Promise<void> {
   const { step: { names, outcome }, action, suffix } = encounter;
   const run = ACTIONS[action as keyof typeof ACTIONS];
   const expected = Object.fromEntries(names.map((name) => [name, outcome]));
-  const seen = await within(run(encounter), ACTION_LIMIT_MS);
+  const seen = await withTimeout(run(encounter), ACTION_LIMIT_MS);
   if (seen !== undefined) assert.deepEqual(seen, expected);
   if (action === "write") return;
   for (const client of [pair.ours, pair.go]) {
-    const now = client.snapshot(await client.timestamp());
-    const after = await within(now.batchGet(names.map((name) => name + suffix)), ACTION_LIMIT_MS);
-    assert.deepEqual(named(after, suffix), expected, `what ${client.name} reads afterwards`);
+    const latestSnapshot = client.snapshot(await client.timestamp());
+    const after = await withTimeout(
+      latestSnapshot.batchGet(names.map((name) => name + suffix)),
+      ACTION_LIMIT_MS,
+    );
+    assert.deepEqual(stripSuffix(after, suffix), expected, `what ${client.name} reads afterwards`);
   }
 }
 
 /** Runs client-go's GC, which must resolve every remaining lock to the expected outcome. */
-async function cleanUp({ go, ours }: Pair, left: readonly AbandonedTxn[]): Promise<void> {
+async function cleanUp({ go, ours }: Pair, abandonedTxns: readonly AbandonedTxn[]): Promise<void> {
   await go.collectGarbage(await go.timestamp());
   assert.deepEqual(await locksOf(ours), []);
-  const expected = left.flatMap(({ step: { names, outcome }, action, suffix }) => {
+  const expected = abandonedTxns.flatMap(({ step: { names, outcome }, action, suffix }) => {
     return names.map((name) => [name + suffix, action === "write" ? "third" : outcome] as const);
   }).sort(([a], [b]) => a < b ? -1 : 1);
   for (const client of [ours, go]) assert.deepEqual(await contentOf(client), expected, client.name);
@@ -207,25 +228,29 @@ async function cleanUp({ go, ours }: Pair, left: readonly AbandonedTxn[]): Promi
 
 async function scanEach({ survivor, step, suffix }: Encounter, reverse: boolean): Promise<Found> {
   const snapshot = survivor.snapshot(await survivor.timestamp());
-  const found: Record<string, string> = {};
+  const valuesByKey: Record<string, string> = {};
   for (const name of step.names) {
     const start = name + suffix;
-    for (const [, value] of await snapshot.scan({ start, end: `${start}\0`, reverse })) found[name] = value;
+    for (const [, value] of await snapshot.scan({ start, end: `${start}\0`, reverse })) {
+      valuesByKey[name] = value;
+    }
   }
-  return found;
+  return valuesByKey;
 }
 
-function named(found: Found, suffix: string): Found {
-  return Object.fromEntries(Object.entries(found).map(([key, value]) => [key.replace(suffix, ""), value]));
+function stripSuffix(valuesByKey: Found, suffix: string): Found {
+  return Object.fromEntries(
+    Object.entries(valuesByKey).map(([key, value]) => [key.replace(suffix, ""), value]),
+  );
 }
 
-async function within<T>(work: Promise<T>, limitMs: number): Promise<T> {
+async function withTimeout<T>(work: Promise<T>, limitMs: number): Promise<T> {
   let timer: ReturnType<typeof setTimeout> | undefined;
-  const late = new Promise<never>((_, reject) => {
+  const timeout = new Promise<never>((_, reject) => {
     timer = setTimeout(() => reject(new Error(`not within ${limitMs} ms`)), limitMs);
   });
   try {
-    return await Promise.race([work, late]);
+    return await Promise.race([work, timeout]);
   } finally {
     clearTimeout(timer);
   }

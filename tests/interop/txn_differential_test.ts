@@ -12,10 +12,10 @@ import { assertSameResults, type CallResult } from "./workload.ts";
 const CALLS = 500;
 const LIMIT_MS = 120_000;
 
-const chosen = process.env["TIKV_SEED"];
-const seeds = chosen === undefined ? [1, 2, 3] : [Number(chosen)];
+const seedOverride = process.env["TIKV_SEED"];
+const seeds = seedOverride === undefined ? [1, 2, 3] : [Number(seedOverride)];
 
-const KINDS: Readonly<Record<string, PairOptions>> = {
+const CONFIGS: Readonly<Record<string, PairOptions>> = {
   "v1": { api: "v1", splitKeys: ["k06", "k12"] },
   "v2": { api: "v2", splitKeys: ["k06", "k12"] },
 };
@@ -26,17 +26,17 @@ if (program.state === "absent") {
   test("both clients return the same transaction results", { skip: program.reason }, () => {});
 } else {
   const { path } = program;
-  for (const [kind, options] of Object.entries(KINDS)) {
+  for (const [kind, options] of Object.entries(CONFIGS)) {
     for (const seed of seeds) {
       test(
         `both clients return the same transaction results, seed ${seed} (${kind})`,
         { timeout: LIMIT_MS },
         async () => {
-          const [theirs, ours] = await Promise.all([
+          const [goResults, ourResults] = await Promise.all([
             historyOf(path, { ...options, seed, isOurs: false }),
             historyOf(path, { ...options, seed, isOurs: true }),
           ]);
-          assertSameResults(theirs, ours, { seed, calls: CALLS, file: "txn_differential_test.ts" });
+          assertSameResults(goResults, ourResults, { seed, calls: CALLS, file: "txn_differential_test.ts" });
         },
       );
     }

@@ -20,37 +20,40 @@ interface ScenarioRun {
   readonly isGoFirst: boolean;
 }
 
-const BOTH: readonly ScenarioRun[] = [...COMMIT_SCENARIOS, ...LOCK_SCENARIOS, ...READ_SCENARIOS].flatMap((
-  scenario,
-) => [
-  { name: `client-go, then this client: ${scenario.name}`, scenario, isGoFirst: true },
-  { name: `this client, then client-go: ${scenario.name}`, scenario, isGoFirst: false },
-]);
-const OURS_ALONE: readonly ScenarioRun[] = OUR_SCENARIOS.map((scenario) => ({
+const TWO_CLIENT_RUNS: readonly ScenarioRun[] = [...COMMIT_SCENARIOS, ...LOCK_SCENARIOS, ...READ_SCENARIOS]
+  .flatMap((
+    scenario,
+  ) => [
+    { name: `client-go, then this client: ${scenario.name}`, scenario, isGoFirst: true },
+    { name: `this client, then client-go: ${scenario.name}`, scenario, isGoFirst: false },
+  ]);
+const THIS_CLIENT_RUNS: readonly ScenarioRun[] = OUR_SCENARIOS.map((scenario) => ({
   name: `this client: ${scenario.name}`,
   scenario,
   isGoFirst: false,
 }));
-const GO_ALONE: readonly ScenarioRun[] = [...FAIR_SCENARIOS, ...PIPELINED_SCENARIOS, LAST_SCENARIO].map((
-  scenario,
-) => ({
-  name: `client-go: ${scenario.name}`,
-  scenario,
-  isGoFirst: true,
-}));
+const CLIENT_GO_RUNS: readonly ScenarioRun[] = [...FAIR_SCENARIOS, ...PIPELINED_SCENARIOS, LAST_SCENARIO].map(
+  (
+    scenario,
+  ) => ({
+    name: `client-go: ${scenario.name}`,
+    scenario,
+    isGoFirst: true,
+  }),
+);
 
-const KINDS: Readonly<Record<string, PairOptions & { readonly runs: readonly ScenarioRun[] }>> = {
-  "v1": { api: "v1", runs: [...BOTH, ...OURS_ALONE, ...GO_ALONE] },
+const CONFIGS: Readonly<Record<string, PairOptions & { readonly runs: readonly ScenarioRun[] }>> = {
+  "v1": { api: "v1", runs: [...TWO_CLIENT_RUNS, ...THIS_CLIENT_RUNS, ...CLIENT_GO_RUNS] },
   "v2": {
     api: "v2",
-    runs: [...BOTH, ...OURS_ALONE, ...GO_ALONE].filter(({ scenario }) =>
+    runs: [...TWO_CLIENT_RUNS, ...THIS_CLIENT_RUNS, ...CLIENT_GO_RUNS].filter(({ scenario }) =>
       !PIPELINED_SCENARIOS.includes(scenario)
     ),
   },
   "v1 over mutual TLS": {
     api: "v1",
     withTls: true,
-    runs: BOTH.filter(({ name }) => /a commit|under locks|reads its/.test(name)),
+    runs: TWO_CLIENT_RUNS.filter(({ name }) => /a commit|under locks|reads its/.test(name)),
   },
 };
 
@@ -63,12 +66,14 @@ if (program.state === "absent") {
 } else {
   const { path } = program;
   // The first test runs all scenarios on all clusters concurrently; each test then checks its result.
-  let running: Map<string, Promise<ReadonlyMap<string, unknown>>> | undefined;
-  for (const [kind, { runs }] of Object.entries(KINDS)) {
+  let failuresByConfig: Map<string, Promise<ReadonlyMap<string, unknown>>> | undefined;
+  for (const [kind, { runs }] of Object.entries(CONFIGS)) {
     for (const { name } of runs) {
       test(`${name} (${kind})`, { timeout: LIMIT_MS }, async () => {
-        running ??= new Map(Object.entries(KINDS).map(([each, options]) => [each, runAll(path, options)]));
-        const failures = await running.get(kind);
+        failuresByConfig ??= new Map(
+          Object.entries(CONFIGS).map(([configName, options]) => [configName, runAll(path, options)]),
+        );
+        const failures = await failuresByConfig.get(kind);
         assert.equal(failures?.has(name), true, "the scenario was not run");
         const failure = failures?.get(name);
         if (failure !== undefined) throw failure;
@@ -95,7 +100,7 @@ async function runAll(
       one,
       other,
       pair,
-      key: (own) => prefix + own,
+      key: (suffix) => prefix + suffix,
       range: { start: prefix, end: prefixOf(i).replace("/", "0") },
     };
     failures.set(name, await scenario.run(context).then(() => undefined, (error: unknown) => error));

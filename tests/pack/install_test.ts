@@ -121,8 +121,8 @@ test("Bun installs the package, and runs it and its CLI", async () => {
   await run(bun, ["add", tarball], consumer.folder);
   await consumer.assertRuns("bun");
   const tikv = ["x", "--bun", "@tikv/client"];
-  const seen = await run(bun, [...tikv, "--pd", cluster.pdAddresses.join(), "doctor"], consumer.folder);
-  assert.match(seen, /^ok +store 1 /m);
+  const output = await run(bun, [...tikv, "--pd", cluster.pdAddresses.join(), "doctor"], consumer.folder);
+  assert.match(output, /^ok +store 1 /m);
   assert.match(await run(bun, [...tikv, "playground", "--help"], consumer.folder), /--stores N/);
 });
 
@@ -161,7 +161,7 @@ test("Deno links a clone in place of the JSR package, and runs it and its CLI", 
   await consumer.assertRuns("deno");
   const tikv = ["run", "-A", "jsr:@tikv/client/cli"];
   const pd = cluster.pdAddresses.join();
-  const seen = await run(Deno.execPath(), [...tikv, "--pd", pd, "doctor"], consumer.folder);
-  assert.match(seen, /^ok +store 1 /m);
+  const output = await run(Deno.execPath(), [...tikv, "--pd", pd, "doctor"], consumer.folder);
+  assert.match(output, /^ok +store 1 /m);
   assert.match(await run(Deno.execPath(), [...tikv, "playground", "--help"], consumer.folder), /--stores N/);
 });

@@ -88,7 +88,7 @@ test("at least 80% of the exported symbols are documented, counted as in the JSR
   const args = ["doc", "--json", ...Object.values<string>(exports).sort()];
   const { stdout } = await new Deno.Command(Deno.execPath(), { args, cwd: ROOT, stderr: "inherit" }).output();
   const modules: Record<string, DocModule> = JSON.parse(new TextDecoder().decode(stdout)).nodes;
-  const counted = Object.values(modules).flatMap(({ symbols }) => symbols).flatMap(
+  const countedSymbols = Object.values(modules).flatMap(({ symbols }) => symbols).flatMap(
     ({ name, declarations }) => {
       const exported = declarations.filter(({ declarationKind }) => declarationKind !== "private");
       const isOverloaded = exported.length > 1 && exported.every(({ kind }) => kind === "function");
@@ -98,9 +98,12 @@ test("at least 80% of the exported symbols are documented, counted as in the JSR
       }));
     },
   );
-  const missing = counted.filter(({ jsDoc }) => jsDoc === undefined).map(({ name }) => name);
-  const share = 1 - missing.length / counted.length;
-  assert.ok(share >= 0.8, `${(share * 100).toFixed(1)}% are documented; add a JSDoc to some of: ${missing}`);
+  const undocumented = countedSymbols.filter(({ jsDoc }) => jsDoc === undefined).map(({ name }) => name);
+  const documentedRatio = 1 - undocumented.length / countedSymbols.length;
+  assert.ok(
+    documentedRatio >= 0.8,
+    `${(documentedRatio * 100).toFixed(1)}% are documented; add a JSDoc to some of: ${undocumented}`,
+  );
 });
 
 /** The output of `deno doc --json` for one entry point. */

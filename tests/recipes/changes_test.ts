@@ -76,8 +76,8 @@ test("the outbox delivers every message, including messages written while it was
     await client.gc({ keepMs: 0 }, { waitMs: 0 });
     const second = start();
     assert.equal(await second.ended, 0, second.output());
-    const sent = `${first.output()}${second.output()}`.match(/\d to \w+/g);
-    assert.deepEqual(sent, ["1 to ada", "2 to ada", "3 to bob"]);
+    const sentMessages = `${first.output()}${second.output()}`.match(/\d to \w+/g);
+    assert.deepEqual(sentMessages, ["1 to ada", "2 to ada", "3 to bob"]);
   });
 });
 
@@ -88,8 +88,8 @@ function listen(port: number, lastId?: string, onCursor?: () => void): Promise<s
     const call = request({ host: "127.0.0.1", port, headers }, (response) => {
       let text = "";
       response.setEncoding("utf8");
-      response.on("data", (part: string) => {
-        text += part;
+      response.on("data", (chunk: string) => {
+        text += chunk;
         if (/^id: /m.test(text)) onCursor?.();
         if (!/^data: .*\n\n/m.test(text)) return;
         call.destroy();
@@ -134,7 +134,7 @@ test("a browser receives heartbeats while the feed is stalled", async () => {
     for (const { id } of cluster.stores()) await cluster.stopStore(id);
     let text = "";
     const call = request({ host: "127.0.0.1", port }, (response) => {
-      response.on("data", (part) => text += part).on("error", () => {});
+      response.on("data", (chunk) => text += chunk).on("error", () => {});
     }).on("error", () => {}).end();
     try {
       await until(() => text.includes(": heartbeat\n\n"), "a heartbeat");

@@ -34,23 +34,23 @@ test("the HTTP service cancels the write of an aborted request, and drains reque
   const service = recipe.run("server.ts", { env });
   const port = Number((await service.waitFor(/port: (\d+)/))[1]);
 
-  const lock = await client.begin({ mode: "pessimistic" });
-  await lock.lock(["user/ada"]);
-  const left = send(port, "PUT", '{"name":"Eve"}');
+  const lockingTxn = await client.begin({ mode: "pessimistic" });
+  await lockingTxn.lock(["user/ada"]);
+  const abortedRequest = send(port, "PUT", '{"name":"Eve"}');
   await until(() => cluster.calls.get("KvPrewrite") > 0, "the write blocked by the lock", 30_000);
-  left.abort();
+  abortedRequest.abort();
   await service.waitFor(/PUT \/users\/ada 499/);
-  await lock.rollback();
+  await lockingTxn.rollback();
   assert.equal(await send(port, "GET").status, 404);
   assert.equal(await send(port, "PUT", "no JSON").status, 400);
   assert.equal(await send(port, "PUT", "null").status, 400);
   assert.equal(await send(port, "PUT", '{"name":"Ada"}').status, 200);
 
-  const slow = cluster.faults.add({ method: "KvGet", times: 1 }, fault.delay(300));
-  const last = send(port, "GET");
-  await until(() => slow.hits > 0, "the slow read", 30_000);
+  const delayRule = cluster.faults.add({ method: "KvGet", times: 1 }, fault.delay(300));
+  const inFlightRequest = send(port, "GET");
+  await until(() => delayRule.hits > 0, "the slow read", 30_000);
   service.terminate();
-  assert.equal(await last.status, 200);
+  assert.equal(await inFlightRequest.status, 200);
   assert.equal(await service.ended, 0, service.output());
   assert.match(service.output(), /GET \/users\/ada 200\nstopped\n$/);
 });

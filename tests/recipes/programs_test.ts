@@ -39,8 +39,8 @@ test("each worker thread uses a separate client", async () => {
   await using recipe = await openRecipe("docs/recipes/serverless-and-threads.md");
   const run = recipe.run("threads.ts", { env: { TIKV_PD_ADDRS: `http://${cluster.pdAddresses[0]}` } });
   assert.equal(await run.ended, 0, run.output());
-  const counted = run.output().match(/counted \d/g) ?? [];
-  assert.deepEqual(counted.sort(), ["counted 1", "counted 2"]);
+  const countLines = run.output().match(/counted \d/g) ?? [];
+  assert.deepEqual(countLines.sort(), ["counted 1", "counted 2"]);
 });
 
 if ("Bun" in globalThis) {

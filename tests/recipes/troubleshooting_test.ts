@@ -44,12 +44,12 @@ async function assertExplained(
 const put = (client: Client): Promise<unknown> => client.transaction((txn) => txn.put("a", "1"));
 
 test("the troubleshooting guide covers connect() errors", async () => {
-  const web = createServer((_, response) => response.end("hello"));
-  await new Promise<void>((resolve) => web.listen(0, "127.0.0.1", resolve));
-  const port = (web.address() as AddressInfo).port;
+  const httpServer = createServer((_, response) => response.end("hello"));
+  await new Promise<void>((resolve) => httpServer.listen(0, "127.0.0.1", resolve));
+  const port = (httpServer.address() as AddressInfo).port;
   await assertExplained(`http://127.0.0.1:${port}`, {});
-  web.closeAllConnections();
-  await new Promise((resolve) => web.close(resolve));
+  httpServer.closeAllConnections();
+  await new Promise((resolve) => httpServer.close(resolve));
   await assertExplained(`http://127.0.0.1:${port}`, { connectTimeoutMs: 1_500 });
 
   await using cluster = await Playground.start({ ports: {} });
@@ -109,14 +109,14 @@ test("the troubleshooting guide covers busy stores, full disks, leaderless regio
 
 test("the troubleshooting guide covers lock waits and API misuse", async () => {
   await using cluster = await Playground.start();
-  await using other = await connect(cluster);
-  const lock = await other.begin({ mode: "pessimistic" });
-  await lock.lock(["a"]);
-  const waiting = (waitMs: number) => (client: Client) =>
+  await using otherClient = await connect(cluster);
+  const lockingTxn = await otherClient.begin({ mode: "pessimistic" });
+  await lockingTxn.lock(["a"]);
+  const lockWithWait = (waitMs: number) => (client: Client) =>
     client.transaction((txn) => txn.lock(["a"], { waitMs }), { mode: "pessimistic" });
-  await assertExplained(cluster, {}, waiting(100));
-  await assertExplained(cluster, { timeoutMs: 1_000 }, waiting(Infinity));
-  await lock.rollback();
+  await assertExplained(cluster, {}, lockWithWait(100));
+  await assertExplained(cluster, { timeoutMs: 1_000 }, lockWithWait(Infinity));
+  await lockingTxn.rollback();
 
   await assertExplained(cluster, {}, (client) => client.transaction((txn) => void txn.get("a")));
   await assertExplained(cluster, {}, (client) => client.transaction((txn) => txn.put("a", "")));

@@ -24,7 +24,7 @@ interface Setup {
 async function withStore(
   service: Service,
   work: (setup: Setup) => Promise<void>,
-  own: Partial<StoreClientSettings> = {},
+  overrides: Partial<StoreClientSettings> = {},
 ): Promise<void> {
   const environment = countingEnvironment();
   const listener = await listenHttp2(service);
@@ -40,7 +40,7 @@ async function withStore(
     maxResponseBytes: 64 * 1024 * 1024,
     idleCloseMs: 180_000,
     storeLivenessTimeoutMs: 1000,
-    ...own,
+    ...overrides,
   };
   const client = new StoreClient({ transport, environment, settings });
   const get = async (key: Uint8Array, timeoutMs: number = 30_000): Promise<Uint8Array> => {
@@ -61,7 +61,7 @@ async function withStore(
 }
 
 /** Responds to each RawGet with `valueOf(key)`, or never if that is undefined. */
-function gets(valueOf: (key: Uint8Array) => Uint8Array | undefined): Service {
+function rawGetService(valueOf: (key: Uint8Array) => Uint8Array | undefined): Service {
   return (call) => ({
     onMessage(bytes): void {
       const { requests, requestIds } = fromBinary(BatchCommandsRequestSchema, bytes);
@@ -85,7 +85,7 @@ const keyOf = (index: number): Uint8Array =>
   new Uint8Array([index >> 16, index >> 8, index].map((part) => part & 0xff));
 
 test("[RPC-014] 10,000 concurrent commands each receive the matching response", async () => {
-  await withStore(gets((key) => key), async ({ client, get }) => {
+  await withStore(rawGetService((key) => key), async ({ client, get }) => {
     const keys = Array.from({ length: 10_000 }, (_, index) => keyOf(index));
     assert.deepEqual(await Promise.all(keys.map((key) => get(key))), keys);
     const [stats] = client.stats();
@@ -99,7 +99,7 @@ test("batched values of many sizes arrive intact and are not overwritten by late
   const sizes = [0, 1, 63, 64, 65, 1000, 16_384, 70_000, 1_000_000, 5_000_000];
   const valueOf = (key: Uint8Array): Uint8Array =>
     new Uint8Array(sizes[key[2] ?? 0] ?? 0).fill((key[1] ?? 0) + 1);
-  await withStore(gets(valueOf), async ({ get }) => {
+  await withStore(rawGetService(valueOf), async ({ get }) => {
     const keys = [0, 1, 2].flatMap((round) => sizes.map((_, index) => keyOf(round * 256 + index)));
     const values = await Promise.all(keys.map((key) => get(key)));
     // More traffic, to expose buffer reuse.
@@ -118,7 +118,7 @@ test("batched values of many sizes arrive intact and are not overwritten by late
 test("an oversized response fails only its command and keeps the stream open", async () => {
   const large = new Uint8Array(3_000_000).fill(1);
   const valueOf = (key: Uint8Array): Uint8Array => key[2] === 3 ? large : key;
-  await withStore(gets(valueOf), async ({ client, get }) => {
+  await withStore(rawGetService(valueOf), async ({ client, get }) => {
     for (let round = 0; round < 3; round++) {
       const keys = [0, 1, 2, 3, 4, 5].map((index) => keyOf(index));
       const values = await Promise.all(keys.map((key) => get(key).catch((error: unknown) => error)));
@@ -132,7 +132,7 @@ test("an oversized response fails only its command and keeps the stream open", a
 
 test("[RPC-014] a lost connection fails all its commands immediately, and the next call reconnects", async () => {
   let isSilent = true;
-  await withStore(gets((key) => isSilent ? undefined : key), async ({ listener, get }) => {
+  await withStore(rawGetService((key) => isSilent ? undefined : key), async ({ listener, get }) => {
     const calls = Array.from({ length: 300 }, (_, index) => get(keyOf(index)).catch((error) => error));
     // The store does not respond. By the time this call times out, the earlier requests have reached the
     // store.
@@ -152,7 +152,9 @@ test("StoreClient falls back to unary RPCs if the store does not implement Batch
   const service: Service = (call) => {
     if (call.path !== "/tikvpb.Tikv/RawGet") return undefined;
     // Echoes the request's key (field 2) as the response's value (field 3).
-    return { onMessage: (bytes) => (call.send(bytes.map((byte, at) => at === 0 ? 0x1a : byte)), call.end()) };
+    return {
+      onMessage: (bytes) => (call.send(bytes.map((byte, index) => index === 0 ? 0x1a : byte)), call.end()),
+    };
   };
   await withStore(service, async ({ client, get }) => {
     const values = await Promise.all([1, 2, 3].map((index) => get(keyOf(index))));

@@ -83,19 +83,21 @@ test("[RPC-006] small and incompressible messages stay uncompressed, and mixed f
   assert.deepEqual(frames.map(([flags]) => flags), [1, 0, 0, 1]);
   const wire = concatBytes(...frames);
   for (const size of [1, 7, wire.length]) {
-    const seen: Uint8Array[] = [];
-    const decoder = new FrameDecoder(5_000, (message) => seen.push(message.slice()), undefined, gzip);
-    for (let at = 0; at < wire.length; at += size) decoder.push(wire.subarray(at, at + size));
+    const decoded: Uint8Array[] = [];
+    const decoder = new FrameDecoder(5_000, (message) => decoded.push(message.slice()), undefined, gzip);
+    for (let offset = 0; offset < wire.length; offset += size) {
+      decoder.push(wire.subarray(offset, offset + size));
+    }
     decoder.finish();
-    assert.deepEqual(seen, messages);
+    assert.deepEqual(decoded, messages);
   }
 });
 
 test("[RPC-006] decompression stops at the message size limit, and corrupt data is a protocol error", () => {
   const push = (frame: Uint8Array): void =>
     new FrameDecoder(100_000, () => assert.fail("delivered"), undefined, gzip).push(frame);
-  const whole = gzipSync(text(100_001));
-  throwsKind(() => push(compressedFrame(whole)), "too-large");
+  const oversized = gzipSync(text(100_001));
+  throwsKind(() => push(compressedFrame(oversized)), "too-large");
   // Decompression stops before the corrupt trailing checksum.
   const damaged = gzipSync(new Uint8Array(10_000_000));
   throwsKind(() => push(compressedFrame(damaged.fill(0, damaged.length - 8))), "too-large");

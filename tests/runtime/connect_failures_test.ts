@@ -22,7 +22,7 @@ async function silentPort(): Promise<{ readonly port: number } & AsyncDisposable
     port: await listen(server),
     [Symbol.asyncDispose]: () => {
       for (const socket of sockets) socket.destroy();
-      return closed(server);
+      return closeServer(server);
     },
   };
 }
@@ -37,14 +37,14 @@ function listen(server: Server): Promise<number> {
   });
 }
 
-function closed(server: Server): Promise<void> {
+function closeServer(server: Server): Promise<void> {
   return new Promise((resolve) => server.close(() => resolve()));
 }
 
 /** Longer than the test timeout, so a test fails if `connect()` waits. */
 const LONG_TIMEOUT = { connectTimeoutMs: 3_600_000 };
 
-async function failureOf(pd: string | string[], options: ConnectOptions): Promise<TikvError> {
+async function connectError(pd: string | string[], options: ConnectOptions): Promise<TikvError> {
   const error: unknown = await connect(pd, options).then((client) => client.close(), (error) => error);
   assert.ok(TikvError.is(error), `expected a TikvError, got ${error}`);
   return error;
@@ -52,7 +52,7 @@ async function failureOf(pd: string | string[], options: ConnectOptions): Promis
 
 test("connect() fails immediately if every address refuses the connection", async () => {
   const [first, second] = [await deadPort(), await deadPort()];
-  const error = await failureOf([`127.0.0.1:${first}`, `localhost:${second}`], LONG_TIMEOUT);
+  const error = await connectError([`127.0.0.1:${first}`, `localhost:${second}`], LONG_TIMEOUT);
   assert.equal(error.kind, "connection");
   assert.equal(error.context.attempts, 1);
   assert.equal(
@@ -64,7 +64,7 @@ test("connect() fails immediately if every address refuses the connection", asyn
 });
 
 test("connect() fails immediately if the host name does not resolve", async () => {
-  const error = await failureOf("no-such-host.invalid:2379", LONG_TIMEOUT);
+  const error = await connectError("no-such-host.invalid:2379", LONG_TIMEOUT);
   assert.equal(error.kind, "connection");
   assert.match(error.message, /no-such-host\.invalid:2379\): the host name does not resolve \(ENOTFOUND\)$/);
 });
@@ -84,8 +84,8 @@ if ("Deno" in globalThis) {
         stdout: "piped",
       }).spawn();
       await new Blob([program]).stream().pipeTo(child.stdin);
-      const printed = new TextDecoder().decode((await child.output()).stdout);
-      assert.match(printed, /^connection 1 Cannot connect to PD: .* run again with the --allow-net flag$/m);
+      const output = new TextDecoder().decode((await child.output()).stdout);
+      assert.match(output, /^connection 1 Cannot connect to PD: .* run again with the --allow-net flag$/m);
     },
   );
 }
@@ -100,36 +100,36 @@ test("with waitForPd, connect() and Pd.connect() wait for a cluster that starts 
       if (event.type === "retry") retries.push(event.operation);
     },
   };
-  const connecting = connect(`127.0.0.1:${pdPort}`, options);
-  const connectingPd = Pd.connect(`127.0.0.1:${pdPort}`, { ...LONG_TIMEOUT, waitForPd: true });
+  const clientPromise = connect(`127.0.0.1:${pdPort}`, options);
+  const pdPromise = Pd.connect(`127.0.0.1:${pdPort}`, { ...LONG_TIMEOUT, waitForPd: true });
   await until(() => retries.length > 0, "nothing was there at first");
   await using cluster = await Playground.start({ ports: { pdPort } });
-  await using client = await connecting;
-  await using pd = await connectingPd;
+  await using client = await clientPromise;
+  await using pd = await pdPromise;
   assert.deepEqual([client.clusterId, pd.clusterId], [cluster.clusterId, cluster.clusterId]);
   assert.deepEqual([...new Set(retries)], ["connect"]);
 });
 
 test("connect() times out on an unresponsive port and reports the missing SETTINGS frame", async () => {
-  await using silent = await silentPort();
+  await using silentServer = await silentPort();
   // Long enough for a second attempt after the first times out.
-  const error = await failureOf(`127.0.0.1:${silent.port}`, { connectTimeoutMs: 1_000 });
+  const error = await connectError(`127.0.0.1:${silentServer.port}`, { connectTimeoutMs: 1_000 });
   assert.equal(error.kind, "timeout");
   assert.equal(
     error.message,
-    `Cannot connect to PD: "127.0.0.1:${silent.port}": RPC error (GetMembers to 127.0.0.1:${silent.port}): ` +
+    `Cannot connect to PD: "127.0.0.1:${silentServer.port}": RPC error (GetMembers to 127.0.0.1:${silentServer.port}): ` +
       "deadline exceeded, the peer accepted the connection but sent no HTTP/2 SETTINGS (is it a gRPC server?)",
   );
 });
 
 test("connect() succeeds if one address works while others are closed or unresponsive", async () => {
-  await using silent = await silentPort();
+  await using silentServer = await silentPort();
   await using cluster = await Playground.start({ ports: {} });
-  const [live = ""] = cluster.pdAddresses;
+  const [liveAddress = ""] = cluster.pdAddresses;
   await using client = await connect([
     `127.0.0.1:${await deadPort()}`,
-    `127.0.0.1:${silent.port}`,
-    live,
+    `127.0.0.1:${silentServer.port}`,
+    liveAddress,
   ], LONG_TIMEOUT);
   await client.raw.put("k", "v");
   assert.deepEqual(await client.raw.get("k"), new TextEncoder().encode("v"));
@@ -144,7 +144,7 @@ test("connect() fails immediately if the runtime's HTTP/2 client is a stub", asy
     });
   };
   try {
-    const error = await failureOf([...cluster.pdAddresses], LONG_TIMEOUT);
+    const error = await connectError([...cluster.pdAddresses], LONG_TIMEOUT);
     assert.equal(error.kind, "unsupported");
     assert.match(error.message, /this runtime has no HTTP\/2 client/);
   } finally {

@@ -14,7 +14,7 @@ const WORKERS = 16;
 
 test("closing a client under load completes in-flight writes and rejects new ones without applying them", async () => {
   await using cluster = await Playground.start({ stores: 3, apiVersion: "v2" });
-  await using others = await connect(cluster);
+  await using verifier = await connect(cluster);
   const client = await connect(cluster);
   cluster.faults.add({ method: ["KvPrewrite", "RawPut"] }, fault.delay(20));
   const unexpected: unknown[] = [];
@@ -60,9 +60,9 @@ test("closing a client under load completes in-flight writes and rejects new one
 
   assert.deepEqual(unexpected, []);
   assert.ok(completedWhileClosing > 0, "calls were in flight");
-  const snapshot = await others.snapshot();
+  const snapshot = await verifier.snapshot();
   const [raw, txn] = [
-    await others.raw.scanKeys({ prefix: "raw" }).toArray(),
+    await verifier.raw.scanKeys({ prefix: "raw" }).toArray(),
     await snapshot.scanKeys({ prefix: "txn" }).toArray(),
   ];
   const stored = [...raw, ...txn].map((key) => new TextDecoder().decode(key)).sort();
@@ -74,10 +74,10 @@ test("closing a client under load completes in-flight writes and rejects new one
 function frameTypes(chunks: readonly Uint8Array[]): number[] {
   const bytes = chunks.flatMap((chunk) => [...chunk]);
   const types: number[] = [];
-  for (let at = PREFACE_BYTES; at + 9 <= bytes.length;) {
-    const [high = 0, middle = 0, low = 0, type = 0] = bytes.slice(at, at + 4);
+  for (let offset = PREFACE_BYTES; offset + 9 <= bytes.length;) {
+    const [high = 0, middle = 0, low = 0, type = 0] = bytes.slice(offset, offset + 4);
     types.push(type);
-    at += 9 + (high << 16 | middle << 8 | low);
+    offset += 9 + (high << 16 | middle << 8 | low);
   }
   return types;
 }
@@ -89,23 +89,23 @@ test("close() ends long-lived streams without RST_STREAM, which servers log as a
   const [pd = ""] = cluster.pdAddresses;
   const [store] = cluster.stores();
   const sent = { pd: [] as Uint8Array[], store: [] as Uint8Array[] };
-  const ofPd = await startTcpProxy(pd, (chunk) => sent.pd.push(chunk.slice()));
-  const ofStore = await startTcpProxy(store?.address ?? "", (chunk) => sent.store.push(chunk.slice()));
+  const pdProxy = await startTcpProxy(pd, (chunk) => sent.pd.push(chunk.slice()));
+  const storeProxy = await startTcpProxy(store?.address ?? "", (chunk) => sent.store.push(chunk.slice()));
   try {
-    const addressMap = { [pd]: ofPd.address, [store?.address ?? ""]: ofStore.address };
+    const addressMap = { [pd]: pdProxy.address, [store?.address ?? ""]: storeProxy.address };
     const client = await connect(pd, { addressMap });
     await client.raw.put("a", "1");
     await client.pd.timestamp();
     await client.close();
-    assert.deepEqual([ofPd.accepted, ofStore.accepted], [1, 1]);
+    assert.deepEqual([pdProxy.accepted, storeProxy.accepted], [1, 1]);
     for (const chunks of [sent.pd, sent.store]) {
       const types = frameTypes(chunks);
       assert.ok(types.includes(FRAME.DATA), types.join());
       assert.ok(!types.includes(FRAME.RST_STREAM), types.join());
     }
   } finally {
-    await ofPd.close();
-    await ofStore.close();
+    await pdProxy.close();
+    await storeProxy.close();
   }
 });
 

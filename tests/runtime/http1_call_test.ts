@@ -20,14 +20,14 @@ const GET = { method: "GET", target: "/pd/api/v1/members?key=secret" };
 async function withPeer(
   response: string | undefined,
   work: (address: string) => Promise<void>,
-  seen: (request: string) => void = () => {},
+  onRequest: (request: string) => void = () => {},
 ): Promise<void> {
   const sockets = new Set<Socket>();
   const server = net.createServer((socket) => {
     sockets.add(socket);
     socket.on("error", () => {});
     socket.once("data", (request) => {
-      seen(String(request));
+      onRequest(String(request));
       if (response !== undefined) socket.end(response);
     });
   });
@@ -40,7 +40,7 @@ async function withPeer(
   }
 }
 
-async function failureAt(
+async function requestError(
   address: string,
   options: { tls?: TransportTlsOptions; maxMessageBytes?: number } = {},
 ): Promise<RpcError> {
@@ -72,27 +72,31 @@ test("[KV-002] [PD-080] http() uses the client's certificates", async () => {
   assert.deepEqual(await pd.hotRegions("read"), []);
   await pd.close();
   const address = url.slice("https://".length);
-  for (const wrong of [{ ca: authority.cert }, { ...tls, ca: createAuthority("Another CA").cert }]) {
-    const { kind, isMaybeExecuted } = await failureAt(address, { tls: wrong });
+  for (const invalidTls of [{ ca: authority.cert }, { ...tls, ca: createAuthority("Another CA").cert }]) {
+    const { kind, isMaybeExecuted } = await requestError(address, { tls: invalidTls });
     // A dialer's errors are opaque to the edge transport.
     assert.deepEqual([kind, isMaybeExecuted], usesEdgeTransport ? ["connection", true] : ["tls", false]);
   }
 });
 
 test("[PD-080] the error for a missing or incomplete response reports whether the request may have been executed", async () => {
-  let free = "";
+  let closedAddress = "";
   await withPeer(undefined, async (address) => {
-    free = address;
-    const late = await failureAt(address);
-    assert.deepEqual([late.kind, late.isMaybeExecuted], ["timeout", true]);
-    assert.equal(late.message.includes("secret"), false);
+    closedAddress = address;
+    const timeoutError = await requestError(address);
+    assert.deepEqual([timeoutError.kind, timeoutError.isMaybeExecuted], ["timeout", true]);
+    assert.equal(timeoutError.message.includes("secret"), false);
   });
-  const absent = await failureAt(free);
-  assert.deepEqual([absent.kind, absent.isMaybeExecuted], ["connection", false]);
+  const dialError = await requestError(closedAddress);
+  assert.deepEqual([dialError.kind, dialError.isMaybeExecuted], ["connection", false]);
   for (const response of ["", "HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\n{}", "\0\0\0\0"]) {
     await withPeer(response, async (address) => {
-      const cut = await failureAt(address);
-      assert.deepEqual([cut.kind, cut.isMaybeExecuted], ["connection", true], response);
+      const truncationError = await requestError(address);
+      assert.deepEqual(
+        [truncationError.kind, truncationError.isMaybeExecuted],
+        ["connection", true],
+        response,
+      );
     });
   }
 });
@@ -109,17 +113,17 @@ test("[PD-080] a request is reported as possibly executed if TLS fails after the
 test("[PD-080] a request waiting for address resolution fails on timeout or when the transport closes", async () => {
   await withTransport({ resolve: () => new Promise(() => {}) }, async (transport) => {
     const endpoint = { address: "pd:2379", kind: "pd" } as const;
-    const late = await failureOf(transport.http?.(endpoint, GET, within(10)) ?? assert.fail());
-    assert.deepEqual([late.kind, late.isMaybeExecuted], ["timeout", false]);
-    const open = failureOf(transport.http?.(endpoint, GET, within()) ?? assert.fail());
+    const timeoutError = await failureOf(transport.http?.(endpoint, GET, within(10)) ?? assert.fail());
+    assert.deepEqual([timeoutError.kind, timeoutError.isMaybeExecuted], ["timeout", false]);
+    const pendingFailure = failureOf(transport.http?.(endpoint, GET, within()) ?? assert.fail());
     await transport.close();
-    assert.equal((await open).kind, "closed");
+    assert.equal((await pendingFailure).kind, "closed");
   });
 });
 
 test("[PD-080] a request carries its metadata and the Host header", async () => {
   let head = "";
-  const seen = (text: string) => head += text;
+  const onRequest = (text: string) => head += text;
   await withPeer("HTTP/1.1 204 No Content\r\n\r\n", (address) =>
     withTransport({}, async (transport) => {
       const options = { ...within(), metadata: { "x-caller-id": "me" } };
@@ -128,11 +132,11 @@ test("[PD-080] a request carries its metadata and the Host header", async () => 
       const [first, ...lines] = head.toLowerCase().split("\r\n");
       assert.equal(first, `get ${GET.target} http/1.1`);
       for (const line of ["x-caller-id: me", `host: ${address}`]) assert.ok(lines.includes(line), head);
-    }), seen);
+    }), onRequest);
 });
 
 test("[PD-080] an oversized response fails with too-large", async () => {
   await withPeer(`HTTP/1.1 200 OK\r\ncontent-length: 999\r\n\r\n${"x".repeat(999)}`, async (address) => {
-    assert.equal((await failureAt(address, { maxMessageBytes: 99 })).kind, "too-large");
+    assert.equal((await requestError(address, { maxMessageBytes: 99 })).kind, "too-large");
   });
 });

@@ -20,7 +20,7 @@ const MIB = 1024 * 1024;
 
 function patternOf(length: number, seed: number): Uint8Array {
   const bytes = new Uint8Array(length);
-  for (let at = 0; at < length; at += 4093) bytes[at] = (at + seed) & 0xff;
+  for (let offset = 0; offset < length; offset += 4093) bytes[offset] = (offset + seed) & 0xff;
   return bytes;
 }
 
@@ -125,12 +125,12 @@ test("64 concurrent calls of 2 MiB succeed on one connection without hitting max
 });
 
 test("one connection carries 2000 concurrent calls", async () => {
-  const waiting: ServerCall[] = [];
+  const openCalls: ServerCall[] = [];
   const service = (call: ServerCall) => ({
     onMessage(message: Uint8Array): void {
       call.send(message.slice());
-      waiting.push(call);
-      if (waiting.length === 2000) { for (const other of waiting) other.end(); }
+      openCalls.push(call);
+      if (openCalls.length === 2000) { for (const other of openCalls) other.end(); }
     },
   });
   await withListener(
@@ -155,19 +155,19 @@ test("one connection carries 2000 concurrent calls", async () => {
 test("a bidirectional stream delivers 1000 round trips and a burst of 10,000 messages in order", async () => {
   await withListener(echoService(), {}, (listener) =>
     withTransport({}, async (transport) => {
-      const got: number[] = [];
+      const received: number[] = [];
       await new Promise<void>((resolve) => {
         const stream = transport.stream(store(listener.address), "/test/Echo", {
           onMessage(message): void {
-            got.push(message[0] ?? -1);
-            if (got.length < 1000) stream.send(Uint8Array.of(got.length & 0xff));
+            received.push(message[0] ?? -1);
+            if (received.length < 1000) stream.send(Uint8Array.of(received.length & 0xff));
             else stream.end();
           },
           onClose: () => resolve(),
         }, within());
         stream.send(Uint8Array.of(0));
       });
-      assert.deepEqual(got, Array.from({ length: 1000 }, (_, index) => index & 0xff));
+      assert.deepEqual(received, Array.from({ length: 1000 }, (_, index) => index & 0xff));
 
       const burst = collect(transport, store(listener.address), "/test/Echo");
       for (let index = 0; index < 10_000; index++) burst.stream.send(Uint8Array.from(uint32(index)));
@@ -192,9 +192,9 @@ test("send() returns false under backpressure, and onDrain fires when the window
     assert.equal(call.drains, 0);
     const [connection] = peer.connections;
     const { streamId } = await (connection ?? assert.fail()).next(FRAME.HEADERS);
-    const room = Uint8Array.from(uint32(16 * MIB));
-    connection?.send(FRAME.WINDOW_UPDATE, 0, 0, room);
-    connection?.send(FRAME.WINDOW_UPDATE, 0, streamId, room);
+    const windowIncrement = Uint8Array.from(uint32(16 * MIB));
+    connection?.send(FRAME.WINDOW_UPDATE, 0, 0, windowIncrement);
+    connection?.send(FRAME.WINDOW_UPDATE, 0, streamId, windowIncrement);
     await until(() => call.drains === 1, "onDrain after the peer read");
     assert.equal(call.stream.send(new Uint8Array(1)), true);
     call.stream.cancel(new Error("done"));
@@ -225,9 +225,14 @@ test("aborting a call rejects it with the signal's reason and cancels it on the 
   await withListener(echoService(calls), {}, (listener) =>
     withTransport({}, async (transport) => {
       const reason = new Error("not needed any more");
-      const before = AbortSignal.abort(reason);
+      const abortedSignal = AbortSignal.abort(reason);
       await assert.rejects(
-        transport.unary(store(listener.address), "/test/Hang", new Uint8Array(1), within(20_000, before)),
+        transport.unary(
+          store(listener.address),
+          "/test/Hang",
+          new Uint8Array(1),
+          within(20_000, abortedSignal),
+        ),
         (error) => error === reason,
       );
       const controller = new AbortController();
@@ -291,17 +296,17 @@ test("a call with an expired deadline is not sent, and fails asynchronously", as
   const calls: ServerCall[] = [];
   await withListener(echoService(calls), {}, (listener) =>
     withTransport({}, async (transport) => {
-      let isInside = true;
+      let isSynchronous = true;
       const status = await new Promise<{ code: number; isMaybeExecuted: boolean }>((resolve) => {
         const stream = transport.stream(store(listener.address), "/test/Echo", {
           onMessage: () => assert.fail(),
-          onClose(seen): void {
-            assert.equal(isInside, false);
-            resolve(seen);
+          onClose(closeStatus): void {
+            assert.equal(isSynchronous, false);
+            resolve(closeStatus);
           },
         }, within(0));
         stream.send(new Uint8Array(1));
-        isInside = false;
+        isSynchronous = false;
       });
       assert.equal(status.code, GRPC.DEADLINE_EXCEEDED);
       assert.equal(status.isMaybeExecuted, false);
@@ -338,18 +343,18 @@ test("an oversized response fails with too-large, and the connection stays usabl
         );
         assert.equal(error.kind, "too-large");
         assert.equal(error.code, GRPC.RESOURCE_EXHAUSTED);
-        const own = { ...within(), maxMessageBytes: 10 };
-        const smaller = failureOf(
-          transport.unary(store(listener.address), "/test/Echo", new Uint8Array(11), own),
+        const callOptions = { ...within(), maxMessageBytes: 10 };
+        const perCallLimitError = failureOf(
+          transport.unary(store(listener.address), "/test/Echo", new Uint8Array(11), callOptions),
         );
-        assert.equal((await smaller).kind, "too-large");
-        const fits = await transport.unary(
+        assert.equal((await perCallLimitError).kind, "too-large");
+        const maxSizeReply = await transport.unary(
           store(listener.address),
           "/test/Echo",
           new Uint8Array(1000),
           within(),
         );
-        assert.equal(fits.message.length, 1000);
+        assert.equal(maxSizeReply.message.length, 1000);
         assert.equal(transport.stats().sockets, 1);
       }),
   );

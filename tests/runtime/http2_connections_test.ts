@@ -148,9 +148,9 @@ test("a GOAWAY with an error fails all calls, and reports calls up to its last s
     await connection.next(FRAME.HEADERS);
     connection.goaway(first.streamId, 11);
     connection.socket.end();
-    const [below, above] = await Promise.all(calls);
-    assertLost(below ?? assert.fail(), true);
-    assertLost(above ?? assert.fail(), false);
+    const [acceptedCallError, refusedCallError] = await Promise.all(calls);
+    assertLost(acceptedCallError ?? assert.fail(), true);
+    assertLost(refusedCallError ?? assert.fail(), false);
   });
 });
 
@@ -168,8 +168,8 @@ test("a stream reset with REFUSED_STREAM fails as not executed, and with any oth
   });
 });
 
-for (const denial of ["REFUSED_STREAM", "GOAWAY"] as const) {
-  test(`a call that received headers is reported as possibly executed, even if ${denial} follows`, async () => {
+for (const rejectionFrame of ["REFUSED_STREAM", "GOAWAY"] as const) {
+  test(`a call that received headers is reported as possibly executed, even if ${rejectionFrame} follows`, async () => {
     await using peer = await startPeer();
     await withTransport({}, async (transport) => {
       const closed = Promise.withResolvers<WireStatus>();
@@ -181,7 +181,7 @@ for (const denial of ["REFUSED_STREAM", "GOAWAY"] as const) {
       const { streamId } = await connection.next(FRAME.HEADERS);
       connection.headers(streamId, { ":status": "200", "content-type": "application/grpc" });
       await responded.promise;
-      if (denial === "GOAWAY") connection.goaway(0);
+      if (rejectionFrame === "GOAWAY") connection.goaway(0);
       else connection.reset(streamId, 7);
       connection.socket.end();
       assert.equal((await closed.promise).isMaybeExecuted, true);
@@ -189,8 +189,8 @@ for (const denial of ["REFUSED_STREAM", "GOAWAY"] as const) {
   });
 }
 
-for (const how of ["fin", "rst"] as const) {
-  test(`a connection closed by ${how} fails unary and streaming calls alike, and the next call reconnects`, async () => {
+for (const closeMethod of ["fin", "rst"] as const) {
+  test(`a connection closed by ${closeMethod} fails unary and streaming calls alike, and the next call reconnects`, async () => {
     const calls: ServerCall[] = [];
     await withListener(echoService(calls), {}, async (listener) => {
       const proxy = await startTcpProxy(listener.address);
@@ -200,7 +200,7 @@ for (const how of ["fin", "rst"] as const) {
         const stream = collect(transport, endpoint, "/test/Echo");
         stream.stream.send(ONE);
         await until(() => calls.length === 2 && stream.messages.length === 1, "the calls arrived");
-        proxy[how]();
+        proxy[closeMethod]();
         const error = await unary;
         assertLost(error, true);
         const status = await stream.closed;
@@ -264,10 +264,13 @@ test("[RPC-004] [CFG-002] PD is pinged less often than stores, because it closes
         failureOf(transport.unary(endpoint, "/test/A", ONE, within()))
       );
       await until(() => pd.connections.length + tikv.connections.length === 2, "both connections");
-      const [toPd = assert.fail(), toStore = assert.fail()] = [...pd.connections, ...tikv.connections];
-      await toPd.next(FRAME.HEADERS);
-      for (let pings = 0; pings < 4; pings++) await toStore.next(FRAME.PING);
-      assert.deepEqual(toPd.frames.filter((frame) => frame.type === FRAME.PING), []);
+      const [pdConnection = assert.fail(), storeConnection = assert.fail()] = [
+        ...pd.connections,
+        ...tikv.connections,
+      ];
+      await pdConnection.next(FRAME.HEADERS);
+      for (let pings = 0; pings < 4; pings++) await storeConnection.next(FRAME.PING);
+      assert.deepEqual(pdConnection.frames.filter((frame) => frame.type === FRAME.PING), []);
       await transport.close();
       await Promise.all(calls);
     });
@@ -317,14 +320,14 @@ test("[RPC-008] [RPC-007] [OBS-020] [OBS-024] [OBS-031] an idle connection close
     (listener) =>
       withTransport({ idleCloseMs: 40, observer: (event) => events.push(event) }, async (transport) => {
         const endpoint = store(listener.address);
-        const open = collect(transport, endpoint, "/test/Echo");
-        open.stream.send(ONE);
-        await until(() => open.messages.length === 1, "the echo");
-        const since = performance.now();
-        await until(() => performance.now() - since > 90, "longer than the idle time, with a call open");
+        const openCall = collect(transport, endpoint, "/test/Echo");
+        openCall.stream.send(ONE);
+        await until(() => openCall.messages.length === 1, "the echo");
+        const startTime = performance.now();
+        await until(() => performance.now() - startTime > 90, "longer than the idle time, with a call open");
         assert.equal(transport.stats().connections.ready, 1);
-        open.stream.end();
-        await open.closed;
+        openCall.stream.end();
+        await openCall.closed;
         await until(() => transport.stats().sockets === 0, "the idle close");
         await transport.unary(endpoint, "/test/Echo", ONE, within());
         assert.deepEqual(events.map((event) => event.type === "connection" ? event.state : event.type), [
@@ -442,10 +445,13 @@ test("a deadline or abort ends the wait for a connection without canceling the d
     assert.equal(timedOut.isMaybeExecuted, false);
     const controller = new AbortController();
     const aborted = transport.unary(endpoint, "/test/A", ONE, within(20_000, controller.signal));
-    const connecting = transport.connect(endpoint, Deadline.after(systemClock, 20_000, controller.signal));
+    const connectPromise = transport.connect(
+      endpoint,
+      Deadline.after(systemClock, 20_000, controller.signal),
+    );
     controller.abort();
     await assert.rejects(aborted, (error) => error === controller.signal.reason);
-    await assert.rejects(connecting, (error) => error === controller.signal.reason);
+    await assert.rejects(connectPromise, (error) => error === controller.signal.reason);
     assert.equal(transport.stats().waitingCalls, 0);
     assert.equal(transport.stats().connections.connecting, 1);
   });
@@ -488,9 +494,9 @@ test("[RPC-036] close() fails in-flight, queued and subsequent calls with a clos
   const calls: ServerCall[] = [];
   await withListener(echoService(calls), {}, (listener) =>
     withTransport({}, async (transport) => {
-      const silent = await startPeer(() => {});
+      const silentPeer = await startPeer(() => {});
       const inFlight = failureOf(transport.unary(store(listener.address), "/test/Hang", ONE, within()));
-      const waiting = failureOf(transport.unary(store(silent.address), "/test/A", ONE, within()));
+      const waiting = failureOf(transport.unary(store(silentPeer.address), "/test/A", ONE, within()));
       const stream = collect(transport, store(listener.address), "/test/Hang");
       await until(() => calls.length === 2, "the calls arrived");
       await Promise.all([transport.close(), transport.close()]);
@@ -499,9 +505,11 @@ test("[RPC-036] close() fails in-flight, queued and subsequent calls with a clos
         [{ kind: "closed", isMaybeExecuted: true }, { kind: "closed", isMaybeExecuted: false }],
       );
       assert.equal((await stream.closed).origin, "transport");
-      const late = await failureOf(transport.unary(store(listener.address), "/test/Echo", ONE, within()));
-      assert.equal(late.kind, "closed");
+      const afterCloseError = await failureOf(
+        transport.unary(store(listener.address), "/test/Echo", ONE, within()),
+      );
+      assert.equal(afterCloseError.kind, "closed");
       await assert.rejects(transport.connect(store(listener.address), deadlineOf()), { kind: "closed" });
-      await silent.close();
+      await silentPeer.close();
     }));
 });

@@ -42,8 +42,8 @@ function samplesOf(streamId: number): Uint8Array[] {
 const skip = versions["bun"] === undefined ? false : "Bun crashes on an unhandled internal stream error";
 
 test("mutated HTTP/2 responses never hang or crash a call", { timeout: 120_000, skip }, async () => {
-  const seen = { replies: 0, errors: 0 };
-  const isGate = await forEachSeed(1, async (seed) => {
+  const counts = { replies: 0, errors: 0 };
+  const isDefaultSeeds = await forEachSeed(1, async (seed) => {
     const random = new SeededRandom(seed);
     const responded = new Set<PeerConnection>();
     await using peer = await startPeer((connection) => {
@@ -59,16 +59,16 @@ test("mutated HTTP/2 responses never hang or crash a call", { timeout: 120_000, 
       await withTransport({}, async (transport) => {
         try {
           await transport.unary(store(peer.address), "/test/A", Uint8Array.of(1), within());
-          seen.replies++;
+          counts.replies++;
         } catch (error) {
           assert.ok(TikvError.is(error), `response ${i} of seed ${seed}: ${String(error)}`);
           assert.notEqual(error.kind, "timeout", `response ${i} of seed ${seed} has left the call open`);
-          seen.errors++;
+          counts.errors++;
         }
       });
     }
     assert.ok(responded.size >= RESPONSES);
   });
-  console.log(`HTTP/2 peer: ${JSON.stringify(seen)}`);
-  if (isGate) assert.ok(seen.replies > 0 && seen.errors > 20);
+  console.log(`HTTP/2 peer: ${JSON.stringify(counts)}`);
+  if (isDefaultSeeds) assert.ok(counts.replies > 0 && counts.errors > 20);
 });

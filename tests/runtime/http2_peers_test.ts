@@ -129,14 +129,14 @@ test("grpc-message keeps its leading and trailing spaces", async () => {
   // percent-encoded.
   const statusText = " invalid argument for barrierID: ";
   const trailers = { "grpc-status": "2", "grpc-message": statusText };
-  const only = await errorOfResponse((peer, streamId) =>
+  const trailersOnlyError = await errorOfResponse((peer, streamId) =>
     peer.headers(streamId, { ...GRPC_HEADERS, ...trailers }, true)
   );
-  const last = await errorOfResponse((peer, streamId) => {
+  const trailersError = await errorOfResponse((peer, streamId) => {
     peer.headers(streamId, GRPC_HEADERS);
     peer.headers(streamId, trailers, true);
   });
-  for (const { message, code } of [only, last]) {
+  for (const { message, code } of [trailersOnlyError, trailersError]) {
     assert.deepEqual([message.endsWith(`: ${statusText}`), code], [true, GRPC.UNKNOWN], message);
   }
 });
@@ -242,23 +242,23 @@ test("the transport stays usable after a protocol error", async () => {
 test("onOutdated fires when the peer raises the initial window of an open stream (Bun workaround)", async () => {
   await using peer = await startPeer();
   await withTransport({}, async (transport) => {
-    let outdated = 0;
+    let outdatedCount = 0;
     const closed: unknown[] = [];
     const stream = transport.stream(store(peer.address), "/test/Hang", {
       onMessage: () => {},
-      onOutdated: () => outdated++,
+      onOutdated: () => outdatedCount++,
       onClose: (status) => closed.push(status),
     }, within());
     await until(() => peer.connections.length === 1, "the connection");
     const connection = peer.connections[0] ?? assert.fail();
     await connection.next(FRAME.HEADERS);
-    assert.equal(outdated, 0);
+    assert.equal(outdatedCount, 0);
     const INITIAL_WINDOW_SIZE = 4;
     connection.settings([INITIAL_WINDOW_SIZE, 200_000]);
-    await until(() => outdated === 1, "onOutdated fires");
+    await until(() => outdatedCount === 1, "onOutdated fires");
     connection.settings([INITIAL_WINDOW_SIZE, 100_000]);
     connection.settings([INITIAL_WINDOW_SIZE, 300_000]);
-    await until(() => outdated === 2, "onOutdated fires again");
+    await until(() => outdatedCount === 2, "onOutdated fires again");
     stream.cancel(new Error("enough"));
     await until(() => closed.length === 1, "the stream closed");
   });

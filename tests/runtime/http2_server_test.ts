@@ -161,11 +161,11 @@ test("a call's signal aborts on cancellation, deadline and connection loss, but 
 });
 
 test("onEnd is called when the client half-closes", async () => {
-  const ends: string[] = [];
+  const endedPaths: string[] = [];
   const service = (call: ServerCall) => ({
     onMessage(): void {},
     onEnd(): void {
-      ends.push(call.path);
+      endedPaths.push(call.path);
       call.send(ONE);
       call.end();
     },
@@ -174,7 +174,7 @@ test("onEnd is called when the client half-closes", async () => {
     withTransport({}, async (transport) => {
       const endpoint = store(listener.address);
       await transport.unary(endpoint, "/test/Half", ONE, within());
-      assert.deepEqual(ends, ["/test/Half"]);
+      assert.deepEqual(endedPaths, ["/test/Half"]);
     }));
 });
 

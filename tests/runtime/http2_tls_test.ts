@@ -17,14 +17,14 @@ const client = authority.issue({ commonName: "client" });
 const ca = authority.cert;
 const ONE = Uint8Array.of(1);
 
-async function echoOver(address: string, tls: TransportTlsOptions | undefined): Promise<void> {
+async function assertEcho(address: string, tls: TransportTlsOptions | undefined): Promise<void> {
   await withTransport({ tls }, async (transport) => {
     const reply = await transport.unary(store(address), "/test/Echo", ONE, within());
     assert.deepEqual(reply.message, ONE);
   });
 }
 
-async function failureOver(address: string, tls: TransportTlsOptions | undefined): Promise<RpcError> {
+async function echoError(address: string, tls: TransportTlsOptions | undefined): Promise<RpcError> {
   let error: RpcError | undefined;
   await withTransport({ tls }, async (transport) => {
     error = await failureOf(transport.unary(store(address), "/test/Echo", ONE, within()));
@@ -32,7 +32,7 @@ async function failureOver(address: string, tls: TransportTlsOptions | undefined
   return error ?? assert.fail();
 }
 
-function assertTls(error: RpcError, hint: RegExp): void {
+function assertTlsError(error: RpcError, hint: RegExp): void {
   const { kind, isMaybeExecuted, retry } = error;
   assert.deepEqual({ kind, isMaybeExecuted, retry }, { kind: "tls", isMaybeExecuted: false, retry: "never" });
   assert.match(error.message, hint);
@@ -41,35 +41,38 @@ function assertTls(error: RpcError, hint: RegExp): void {
 
 test("[RPC-005] a server is verified by IP address or name, with the CA as a string or bytes", async () => {
   await withListener(echoService(), { tls: server }, async (listener) => {
-    await echoOver(listener.address, { ca });
-    await echoOver(listener.address, { ca: new TextEncoder().encode(ca) });
-    await echoOver(listener.address.replace("127.0.0.1", "localhost"), { ca });
+    await assertEcho(listener.address, { ca });
+    await assertEcho(listener.address, { ca: new TextEncoder().encode(ca) });
+    await assertEcho(listener.address.replace("127.0.0.1", "localhost"), { ca });
   });
 });
 
 test("[RPC-005] a missing or wrong CA fails with a non-retryable TLS error", async () => {
   await withListener(echoService(), { tls: server }, async (listener) => {
-    assertTls(await failureOver(listener.address, {}), /give its CA as "ca"/);
-    assertTls(await failureOver(listener.address, { ca: otherAuthority.cert }), /not issued by the given CA/);
+    assertTlsError(await echoError(listener.address, {}), /give its CA as "ca"/);
+    assertTlsError(
+      await echoError(listener.address, { ca: otherAuthority.cert }),
+      /not issued by the given CA/,
+    );
   });
 });
 
 test("[CFG-020] mutual TLS succeeds with a certificate from the trusted CA", async () => {
   const tls = { ...server, ca, requireClientCertificate: true };
-  await withListener(echoService(), { tls }, (listener) => echoOver(listener.address, { ca, ...client }));
+  await withListener(echoService(), { tls }, (listener) => assertEcho(listener.address, { ca, ...client }));
 });
 
 test("[CFG-020] mutual TLS without a client certificate fails after the handshake with an error that lists the missing options", async () => {
   const tls = { ...server, ca, requireClientCertificate: true };
   await withListener(echoService(), { tls }, async (listener) => {
-    assertTls(await failureOver(listener.address, { ca }), /set "cert" and "key"/);
+    assertTlsError(await echoError(listener.address, { ca }), /set "cert" and "key"/);
   });
 });
 
 test("[CFG-020] mutual TLS with a certificate of another CA fails", async () => {
   const tls = { ...server, ca, requireClientCertificate: true };
   await withListener(echoService(), { tls }, async (listener) => {
-    const error = await failureOver(listener.address, { ca, ...otherAuthority.issue() });
+    const error = await echoError(listener.address, { ca, ...otherAuthority.issue() });
     // This listener closes without a TLS alert. With an alert, the kind is "tls".
     assert.ok(error.kind === "connection" || error.kind === "tls", error.kind);
     assert.equal(error.isMaybeExecuted, false);
@@ -78,20 +81,23 @@ test("[CFG-020] mutual TLS with a certificate of another CA fails", async () => 
 });
 
 test("a name mismatch error lists the certificate's names, and serverName overrides the expected name", async () => {
-  const named = authority.issue({ dnsNames: ["tikv-7"] });
-  await withListener(echoService(), { tls: named }, async (listener) => {
-    assertTls(
-      await failureOver(listener.address, { ca }),
+  const namedIdentity = authority.issue({ dnsNames: ["tikv-7"] });
+  await withListener(echoService(), { tls: namedIdentity }, async (listener) => {
+    assertTlsError(
+      await echoError(listener.address, { ca }),
       /expects the name "127\.0\.0\.1".*tikv-7.*serverName/,
     );
-    await echoOver(listener.address, { ca, serverName: "tikv-7" });
-    assertTls(await failureOver(listener.address, { ca, serverName: "tikv-8" }), /expects the name "tikv-8"/);
+    await assertEcho(listener.address, { ca, serverName: "tikv-7" });
+    assertTlsError(
+      await echoError(listener.address, { ca, serverName: "tikv-8" }),
+      /expects the name "tikv-8"/,
+    );
   });
 });
 
 test("resolve() can set the server name per address", async () => {
-  const named = authority.issue({ dnsNames: ["tikv-7"] });
-  await withListener(echoService(), { tls: named }, (listener) => {
+  const namedIdentity = authority.issue({ dnsNames: ["tikv-7"] });
+  await withListener(echoService(), { tls: namedIdentity }, (listener) => {
     const target = { host: "127.0.0.1", port: Number(listener.address.split(":")[1]), serverName: "tikv-7" };
     return withTransport({ tls: { ca }, resolve: () => target }, async (transport) => {
       await transport.unary(store("tikv-7:20160"), "/test/Echo", ONE, within());
@@ -102,25 +108,25 @@ test("resolve() can set the server name per address", async () => {
 test("an expired server certificate is rejected", async () => {
   const expired = authority.issue({ ips: ["127.0.0.1"], isExpired: true });
   await withListener(echoService(), { tls: expired }, async (listener) => {
-    assert.equal((await failureOver(listener.address, { ca })).kind, "tls");
+    assert.equal((await echoError(listener.address, { ca })).kind, "tls");
   });
 });
 
 test("dangerouslyDisableVerification accepts any certificate", async () => {
-  const unknown = otherAuthority.issue({ dnsNames: ["elsewhere"] });
+  const untrustedIdentity = otherAuthority.issue({ dnsNames: ["elsewhere"] });
   await withListener(
     echoService(),
-    { tls: unknown },
-    (listener) => echoOver(listener.address, { dangerouslyDisableVerification: true }),
+    { tls: untrustedIdentity },
+    (listener) => assertEcho(listener.address, { dangerouslyDisableVerification: true }),
   );
 });
 
 test("a TLS client fails against a plaintext server, and vice versa", async () => {
   await withListener(echoService(), {}, async (listener) => {
-    assertTls(await failureOver(listener.address, { ca }), /does not speak TLS/);
+    assertTlsError(await echoError(listener.address, { ca }), /does not speak TLS/);
   });
   await withListener(echoService(), { tls: server }, async (listener) => {
-    const error = await failureOver(listener.address, undefined);
+    const error = await echoError(listener.address, undefined);
     assert.ok(error.kind === "connection" || error.kind === "protocol", error.kind);
     assert.match(error.message, /expects? TLS/);
   });
@@ -128,7 +134,7 @@ test("a TLS client fails against a plaintext server, and vice versa", async () =
 
 test("a peer that closes during the handshake causes a connection error, not a TLS error", async () => {
   await using peer = await startPeer((connection) => connection.socket.destroy());
-  const error = await failureOver(peer.address, { ca });
+  const error = await echoError(peer.address, { ca });
   assert.equal(error.kind, "connection");
   assert.match(error.message, /during the TLS handshake \(does it speak TLS\?\)/);
 });
@@ -146,7 +152,7 @@ test("[CFG-020] reload() is called for each connection, and a new CA takes effec
     (listener) =>
       withTransport({ tls: { reload } }, async (transport) => {
         const call = () => transport.unary(store(listener.address), "/test/Echo", ONE, within());
-        assertTls(await failureOf(call()), /not issued by the given CA/);
+        assertTlsError(await failureOf(call()), /not issued by the given CA/);
         material = { ca };
         await call();
         await call();
@@ -161,24 +167,24 @@ test("[CFG-020] reload() is called for each connection, and a new CA takes effec
 
 test("a call fails with kind tls and a cause if reload() throws or returns a certificate without a key", async () => {
   const fault = new Error("no such file");
-  const throwing = await failureOver("127.0.0.1:1", {
+  const reloadError = await echoError("127.0.0.1:1", {
     reload: () => {
       throw fault;
     },
   });
-  assert.equal(throwing.kind, "tls");
-  assert.equal(throwing.cause, fault);
-  const half = await failureOver("127.0.0.1:1", { reload: () => ({ cert: client.cert }) });
-  assert.equal(half.kind, "tls");
-  assert.ok(half.cause instanceof TypeError);
+  assert.equal(reloadError.kind, "tls");
+  assert.equal(reloadError.cause, fault);
+  const missingKeyError = await echoError("127.0.0.1:1", { reload: () => ({ cert: client.cert }) });
+  assert.equal(missingKeyError.kind, "tls");
+  assert.ok(missingKeyError.cause instanceof TypeError);
 });
 
 test("invalid TLS options throw a TypeError synchronously", () => {
-  const bad: TransportTlsOptions[] = [
+  const invalidOptions: TransportTlsOptions[] = [
     { cert: client.cert },
     { key: client.key },
     { ca: "/etc/ssl/ca.pem" },
     { ca: 5 as unknown as string },
   ];
-  for (const tls of bad) assert.throws(() => createHttp2Transport({ tls }), TypeError);
+  for (const tls of invalidOptions) assert.throws(() => createHttp2Transport({ tls }), TypeError);
 });

@@ -40,7 +40,7 @@ test("an idle client keeps the process alive until it is closed", async () => {
     stdio: ["ignore", "pipe", "inherit"],
     timeout: 60_000,
   });
-  let printed = "";
-  child.stdout.on("data", (chunk) => printed += chunk);
-  assert.deepEqual([(await once(child, "close"))[0], printed.trim()], [0, "alive without sockets"]);
+  let output = "";
+  child.stdout.on("data", (chunk) => output += chunk);
+  assert.deepEqual([(await once(child, "close"))[0], output.trim()], [0, "alive without sockets"]);
 });

@@ -14,27 +14,27 @@ import { createHttp2Transport } from "../../src/rpc/http2/transport.ts";
 /** Sizes around the thresholds for zero-copy sends, for the large-request stream, and for batching. */
 const SIZES = [1, 16_383, 16_384, 65_400, 65_536, 70_000, 300_000, 1_048_400, 1_048_576, 100];
 
-function someValues(): Uint8Array[] {
+function randomValues(): Uint8Array[] {
   return [...SIZES, ...SIZES.toReversed()].map((size) => new Uint8Array(randomBytes(size)));
 }
 
 function assertAllEqual(actual: readonly (Uint8Array | undefined)[], expected: readonly Uint8Array[]): void {
-  const differing = expected.filter((value, index) => !equalBytes(value, actual[index] ?? new Uint8Array()));
-  assert.deepEqual(differing.map(({ length }) => length), []);
+  const mismatches = expected.filter((value, index) => !equalBytes(value, actual[index] ?? new Uint8Array()));
+  assert.deepEqual(mismatches.map(({ length }) => length), []);
 }
 
 test("raw values are not corrupted when the caller's buffer or the receive buffer is reused", async () => {
   await using cluster = await Playground.start({ stores: 1, ports: {}, apiVersion: "v2" });
   await using client = await connect([...cluster.pdAddresses], { apiVersion: "v2" });
   const raw = client.raw.atomic();
-  const values = someValues();
+  const values = randomValues();
   const keys = values.map((_, index) => `key${String(index).padStart(2, "0")}`);
-  const reused = new Uint8Array(Math.max(...SIZES));
+  const reusedBuffer = new Uint8Array(Math.max(...SIZES));
   const puts = values.map((value, index) => {
-    reused.set(value);
-    return raw.put(keys[index] ?? "", reused.subarray(0, value.length), { ttlSeconds: 600 });
+    reusedBuffer.set(value);
+    return raw.put(keys[index] ?? "", reusedBuffer.subarray(0, value.length), { ttlSeconds: 600 });
   });
-  reused.fill(0);
+  reusedBuffer.fill(0);
   await Promise.all(puts);
 
   const sequential = [];
@@ -46,8 +46,8 @@ test("raw values are not corrupted when the caller's buffer or the receive buffe
   const swaps = await Promise.all(keys.map((key) => raw.compareAndSwap(key, { expect: "other", value: "" })));
   const ttl = await raw.ttl("key04") ?? 0;
   assert.ok(ttl > 0 && ttl <= 600, `TTL ${ttl}`);
-  for (const found of [sequential, concurrent, [...batch.values()], rows.map(({ value }) => value)]) {
-    assertAllEqual(found, values);
+  for (const readValues of [sequential, concurrent, [...batch.values()], rows.map(({ value }) => value)]) {
+    assertAllEqual(readValues, values);
   }
   assertAllEqual(swaps.map(({ previous }) => previous), values);
 });
@@ -55,7 +55,7 @@ test("raw values are not corrupted when the caller's buffer or the receive buffe
 test("large transactional values stay intact in reads, cached reads and locking reads", async () => {
   await using cluster = await Playground.start({ stores: 1, ports: {} });
   await using client = await connect([...cluster.pdAddresses]);
-  const values = someValues();
+  const values = randomValues();
   await Promise.all(values.map((value, index) => client.transaction((txn) => txn.put(`key${index}`, value))));
   const snapshot = await client.snapshot();
   const read = (): Promise<(Uint8Array | undefined)[]> =>
@@ -65,13 +65,13 @@ test("large transactional values stay intact in reads, cached reads and locking 
     (txn) => Promise.all(values.map((_, index) => txn.getForUpdate(`key${index}`))),
     { mode: "pessimistic" },
   );
-  for (const found of [fromStore, fromCache, locked]) assertAllEqual(found, values);
+  for (const readValues of [fromStore, fromCache, locked]) assertAllEqual(readValues, values);
 });
 
 test("a plan uses a command's custom encoder for large values, and buffer views retained by a custom decoder stay valid", async () => {
   await using cluster = await Playground.start({ stores: 1, ports: {} });
   await using client = await connect([...cluster.pdAddresses]);
-  const kept: Uint8Array[] = [];
+  const retainedViews: Uint8Array[] = [];
   const put: typeof Rpc.rawPut = {
     ...Rpc.rawPut,
     encode: (body) => Rpc.rawPut.encode({ ...body, value: body.value?.toReversed() ?? new Uint8Array() }),
@@ -79,7 +79,7 @@ test("a plan uses a command's custom encoder for large values, and buffer views 
   const get: typeof Rpc.rawGet = {
     ...Rpc.rawGet,
     decode(bytes): ReturnType<typeof Rpc.rawGet.decode> {
-      kept.push(fromBinary(RawGetResponseSchema, bytes).value);
+      retainedViews.push(fromBinary(RawGetResponseSchema, bytes).value);
       return Rpc.rawGet.decode(bytes);
     },
   };
@@ -90,20 +90,20 @@ test("a plan uses a command's custom encoder for large values, and buffer views 
     assertAllEqual([await client.raw.get(key)], [value.toReversed()]);
     await client.plan(get, { key }).toKeys([key], () => ({})).run();
   }
-  assertAllEqual(kept, values.map((value) => value.toReversed()));
+  assertAllEqual(retainedViews, values.map((value) => value.toReversed()));
 });
 
 test("large requests use unary RPCs if the BatchCommands stream may stall", async () => {
   await using cluster = await Playground.start({ stores: 1, ports: {} });
   for (const mayStall of [true, false]) {
-    const batched: unknown[] = [];
+    const batchedFlags: unknown[] = [];
     await using client = await connect([...cluster.pdAddresses], {
       transport: (options) => Object.assign(createHttp2Transport(options), { mayStall: () => mayStall }),
       observe(event): void {
-        if (event.type === "rpc" && event.method === "RawPut") batched.push(event.isBatched);
+        if (event.type === "rpc" && event.method === "RawPut") batchedFlags.push(event.isBatched);
       },
     });
     for (const size of [100, 70_000]) await client.raw.put("key", new Uint8Array(size));
-    assert.deepEqual(batched, [true, !mayStall]);
+    assert.deepEqual(batchedFlags, [true, !mayStall]);
   }
 });

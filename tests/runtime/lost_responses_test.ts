@@ -11,28 +11,28 @@ import { hasKind } from "../helpers/error_kind.ts";
 test("[TST-001] [TST-010] a transaction commits despite a lost prewrite response", async () => {
   await using cluster = await Playground.start({ stores: 3 });
   await using client = await connect(cluster);
-  using once = cluster.faults.add({ method: "KvPrewrite", times: 1 }, fault.dropReply());
+  using dropRule = cluster.faults.add({ method: "KvPrewrite", times: 1 }, fault.dropReply());
   await cluster.split("m");
   await client.transaction((txn) => {
     txn.put("a", "1");
     txn.put("z", "1");
   });
-  assert.equal(once.hits, 1);
+  assert.equal(dropRule.hits, 1);
   assert.equal(await (await client.snapshot()).has("z"), true);
 });
 
 test("a write whose responses are all lost fails as undetermined within the default test timeout", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
-  using always = cluster.faults.add({ method: "RawPut" }, fault.dropReply());
+  using dropRule = cluster.faults.add({ method: "RawPut" }, fault.dropReply());
   await assert.rejects(client.raw.put("a", "1"), hasKind("undetermined"));
-  assert.ok(always.hits >= 2, `${always.hits} attempts`);
+  assert.ok(dropRule.hits >= 2, `${dropRule.hits} attempts`);
 });
 
 test("[TST-004] explicit timeouts override the playground's defaults", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster, { timeoutMs: 600, attemptTimeoutMs: 60_000 });
-  using always = cluster.faults.add({ method: "RawPut" }, fault.dropReply());
+  using dropRule = cluster.faults.add({ method: "RawPut" }, fault.dropReply());
   await assert.rejects(client.raw.put("a", "1"), hasKind("undetermined"));
-  assert.equal(always.hits, 1);
+  assert.equal(dropRule.hits, 1);
 });

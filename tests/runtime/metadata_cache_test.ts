@@ -100,9 +100,9 @@ test("after a PD failover, a client loads the metadata from the new leader", asy
   await put(cluster, "1");
   const { read } = sharedTransport();
   await read(cluster.pdAddresses);
-  const former = cluster.pdLeader ?? assert.fail("no leader");
+  const formerLeader = cluster.pdLeader ?? assert.fail("no leader");
   await cluster.movePdLeader();
-  await cluster.stopPd(former);
+  await cluster.stopPd(formerLeader);
   assert.deepEqual(await read(cluster.pdAddresses), COLD);
   assert.deepEqual(await read(cluster.pdAddresses), WARM);
 });
@@ -168,11 +168,14 @@ test("keyspaces share cached stores but not regions, and a disabled keyspace is 
     await put(cluster, keyspace, keyspace);
   }
   await read(cluster.pdAddresses, { keyspace: "a" });
-  const always = ["GetClusterInfo", "GetMembers", "LoadKeyspace"];
-  assert.deepEqual(await read(cluster.pdAddresses, { keyspace: "a" }), { value: "a", methods: always });
+  const uncachedMethods = ["GetClusterInfo", "GetMembers", "LoadKeyspace"];
+  assert.deepEqual(await read(cluster.pdAddresses, { keyspace: "a" }), {
+    value: "a",
+    methods: uncachedMethods,
+  });
   assert.deepEqual(await read(cluster.pdAddresses, { keyspace: "b" }), {
     value: "b",
-    methods: ["BatchScanRegions", "GetGCState", ...always].sort(),
+    methods: ["BatchScanRegions", "GetGCState", ...uncachedMethods].sort(),
   });
   await using admin = await open(cluster.pdAddresses, { keyspace: "b" });
   await admin.pd.keyspaces.setState((await admin.pd.keyspaces.getEnabled("a")).id, "disabled");

@@ -20,10 +20,10 @@ test("PD serves HTTP/1.1 and gRPC on one port", async () => {
   assert.deepEqual([reply.status, type], [200, "application/json"]);
   assert.match(await reply.text(), new RegExp(`"cluster_id":${pd.clusterId}`));
   const setting = `{"max-replicas":${"1".padStart(300_000)}}`;
-  const set = await fetch(`${url}/pd/api/v1/config`, { method: "POST", body: setting });
-  assert.equal(await set.text(), '"The config is updated."\n');
-  const none = await fetch(`${url}/nothing`);
-  assert.deepEqual([none.status, await none.text()], [404, "404 page not found\n"]);
+  const updateResponse = await fetch(`${url}/pd/api/v1/config`, { method: "POST", body: setting });
+  assert.equal(await updateResponse.text(), '"The config is updated."\n');
+  const notFoundResponse = await fetch(`${url}/nothing`);
+  assert.deepEqual([notFoundResponse.status, await notFoundResponse.text()], [404, "404 page not found\n"]);
   assert.equal(typeof await pd.timestamp(), "bigint");
   await pd.close();
 });

@@ -37,7 +37,7 @@ const snapshotEndOf = (dataDir: string): number => Number(readFileSync(walOf(dat
 const contentsOf = (dataDir: string): unknown =>
   readdirSync(dataDir).sort().map((name) => [name, readFileSync(join(dataDir, name))]);
 
-async function session<T>(
+async function withPlayground<T>(
   options: PlaygroundOptions,
   body: (client: Client, cluster: Playground) => Promise<T> | T,
 ): Promise<T> {
@@ -47,7 +47,7 @@ async function session<T>(
 }
 
 function rawKeys(dataDir: string): Promise<string[]> {
-  return session({ dataDir }, (client) => client.raw.sub("", TEXT).scanKeys({}).toArray());
+  return withPlayground({ dataDir }, (client) => client.raw.sub("", TEXT).scanKeys({}).toArray());
 }
 
 /** Asserts that startup fails and leaves the directory unchanged. */
@@ -69,7 +69,7 @@ test("compaction keeps all state and bounds the WAL's size", SLOW, async () => {
   await using file = await temporaryFiles();
   const dataDir = file("data");
   const tokens = await writeHistory(dataDir);
-  await session({ dataDir, clock: new ManualClock() }, async ({ raw }) => {
+  await withPlayground({ dataDir, clock: new ManualClock() }, async ({ raw }) => {
     for (let i = 0; i < 20; i++) await raw.put("zz", new Uint8Array(100_000).fill(i));
   });
   assert.ok(snapshotEndOf(dataDir) > 200_000 && statSync(walOf(dataDir)).size < 1_500_000);
@@ -79,29 +79,31 @@ test("compaction keeps all state and bounds the WAL's size", SLOW, async () => {
 test("each change is written to the WAL before its call returns", SLOW, async () => {
   await using file = await temporaryFiles();
   let copies = 0;
-  const crashed = <T>(read: Parameters<typeof session<T>>[1]): Promise<T> => {
+  const readAfterCrash = <T>(read: Parameters<typeof withPlayground<T>>[1]): Promise<T> => {
     const dataDir = file(`copy-${copies++}`);
     cpSync(file("data"), dataDir, { recursive: true });
-    return session({ dataDir }, read);
+    return withPlayground({ dataDir }, read);
   };
-  await session({ dataDir: file("data"), apiVersion: 2 }, async (client, cluster) => {
+  await withPlayground({ dataDir: file("data"), apiVersion: 2 }, async (client, cluster) => {
     await client.raw.put("a", "1");
-    assert.equal(await crashed(({ raw }) => raw.has("a")), true);
+    assert.equal(await readAfterCrash(({ raw }) => raw.has("a")), true);
     await client.pd.safePoints.setBarrier({ name: "b", ts: await client.pd.timestamp(), ttlMs: 3_600_000 });
-    assert.equal((await crashed(({ pd }) => pd.safePoints.state())).barriers.length, 1);
+    assert.equal((await readAfterCrash(({ pd }) => pd.safePoints.state())).barriers.length, 1);
     await client.pd.labels.set({ id: "c", labels: { schedule: "deny" }, ranges: [{ prefix: "c" }] });
-    assert.equal((await crashed(({ pd }) => pd.labels.list())).length, 1);
-    const shape = (one: Playground): unknown => [one.regions(), one.stores().map(({ labels }) => labels)];
+    assert.equal((await readAfterCrash(({ pd }) => pd.labels.list())).length, 1);
+    const topologyOf = (
+      playground: Playground,
+    ): unknown => [playground.regions(), playground.stores().map(({ labels }) => labels)];
     for (
-      const act of [
+      const action of [
         () => cluster.split("m"),
         () => cluster.createKeyspace("shop"),
         () => cluster.labelStore(1n, { zone: "a" }),
         () => cluster.addStore(),
       ]
     ) {
-      await act();
-      assert.deepEqual(await crashed((_, copy) => shape(copy)), shape(cluster));
+      await action();
+      assert.deepEqual(await readAfterCrash((_, copy) => topologyOf(copy)), topologyOf(cluster));
     }
   });
 });
@@ -110,10 +112,10 @@ test("API V1 column families and region boundary encoding survive a restart", SL
   await using file = await temporaryFiles();
   const dataDir = file("data");
   const families = ["default", "lock", "write"] as const;
-  await session({ dataDir }, async ({ raw }) => {
+  await withPlayground({ dataDir }, async ({ raw }) => {
     for (const columnFamily of families) await raw.with({ columnFamily }).put("a", columnFamily);
   });
-  await session({ dataDir }, async ({ raw }, cluster) => {
+  await withPlayground({ dataDir }, async ({ raw }, cluster) => {
     assert.deepEqual(cluster.encodeKey("m"), new Uint8Array([0x6d]));
     for (const columnFamily of families) {
       assert.equal(await raw.with({ columnFamily }).sub("", TEXT).get("a"), columnFamily);
@@ -124,15 +126,15 @@ test("API V1 column families and region boundary encoding survive a restart", SL
 test("timestamps increase and locks expire after a restart with an earlier clock", SLOW, async () => {
   await using file = await temporaryFiles();
   const dataDir = file("data");
-  const last = await session({ dataDir, dataMode: "txn", services: {} }, async (client, cluster) => {
+  const lastTs = await withPlayground({ dataDir, dataMode: "txn", services: {} }, async (client, cluster) => {
     cluster.jumpTso(86_400_000);
     await leaveLock(cluster, ["a", "b"]);
     return await client.pd.timestamp();
   });
   const clock = new ManualClock();
-  await clock.run(session({ dataDir, clock, services: { tso: 1 } }, async (client) => {
+  await clock.run(withPlayground({ dataDir, clock, services: { tso: 1 } }, async (client) => {
     const first = await client.pd.timestamp();
-    assert.ok(first > last);
+    assert.ok(first > lastTs);
     assert.equal(await (await client.snapshot()).has("b"), true);
     await new Promise<void>((resolve) => clock.timer(5_000, resolve));
     assert.ok((await client.pd.timestamp() >> 18n) - (first >> 18n) >= 4_999n);
@@ -151,18 +153,18 @@ test(
     await using client = await connect(first, { timeoutMs: 60_000 });
     const { ts } = await client.snapshot();
     await client.transaction((txn) => txn.put("a1", "1"));
-    const seen: string[] = [];
+    const changedKeys: string[] = [];
     let second: Playground | undefined;
     try {
       for await (const { changes } of client.changes({ prefix: "a" }, { since: ts }).sub("", TEXT)) {
-        seen.push(...changes.map(({ key }) => key));
-        if (seen.length === 2) break;
-        if (seen.length === 0 || second !== undefined) continue;
+        changedKeys.push(...changes.map(({ key }) => key));
+        if (changedKeys.length === 2) break;
+        if (changedKeys.length === 0 || second !== undefined) continue;
         await first.close();
         second = await Playground.start({ dataDir, feedIntervalMs: 10, network: first.network });
         await client.transaction((txn) => txn.put("a2", "2"));
       }
-      assert.deepEqual(seen, ["a1", "a2"]);
+      assert.deepEqual(changedKeys, ["a1", "a2"]);
     } finally {
       await client.close();
       await second?.close();
@@ -174,16 +176,19 @@ test("each directory has a distinct cluster ID and rejects changes to immutable 
   await using file = await temporaryFiles();
   const dataDir = file("data");
   const options = { apiVersion: 2, stores: 3, seed: 1, splitKeys: ["m"], keyspaces: ["one"] } as const;
-  const id = await session({ ...options, dataDir }, (_, cluster) => cluster.clusterId);
-  assert.notEqual(await session({ ...options, dataDir: file("other") }, (_, one) => one.clusterId), id);
-  assert.equal(await session({ ...options, dataDir }, (_, cluster) => cluster.clusterId), id);
+  const id = await withPlayground({ ...options, dataDir }, (_, cluster) => cluster.clusterId);
+  assert.notEqual(
+    await withPlayground({ ...options, dataDir: file("other") }, (_, playground) => playground.clusterId),
+    id,
+  );
+  assert.equal(await withPlayground({ ...options, dataDir }, (_, cluster) => cluster.clusterId), id);
   await assertStartFails({ dataDir, apiVersion: 1 }, /^RangeError: .*created with API version v2, not v1/);
   await assertStartFails({ dataDir, stores: 1 }, /store count 3, not 1/);
   await assertStartFails({ dataDir, stores: 3, replicas: 1 }, /replica count 3, not 1/);
   await assertStartFails({ dataDir, clusterId: 5n }, new RegExp(`cluster ID ${id}, not 5`));
   const { code, err } = await tikv("playground", "--data-dir", dataDir, "--api-version", "v1");
   assert.deepEqual([code, err.includes("created with API version v2, not v1")], [2, true]);
-  await session({ dataDir, replicas: 3, keyspaces: ["two", "one"] }, async ({ pd }) => {
+  await withPlayground({ dataDir, replicas: 3, keyspaces: ["two", "one"] }, async ({ pd }) => {
     assert.deepEqual(await Array.fromAsync(pd.keyspaces.list(), ({ name }) => name), [
       "DEFAULT",
       "one",
@@ -252,22 +257,22 @@ test("a Unix socket lock is held while its process runs, and can be acquired aft
 test("a torn tail is dropped, and later writes follow the last complete record", SLOW, async () => {
   await using file = await temporaryFiles();
   const dataDir = file("data");
-  const whole = await session({ dataDir }, async ({ raw }) => {
+  const walBytes = await withPlayground({ dataDir }, async ({ raw }) => {
     await raw.put("a", "1");
     await raw.put("torn", "x".repeat(5_000));
     return readFileSync(walOf(dataDir));
   });
-  writeFileSync(walOf(dataDir), whole.subarray(0, -1));
-  await session({ dataDir }, ({ raw }) => raw.put("b", "1"));
+  writeFileSync(walOf(dataDir), walBytes.subarray(0, -1));
+  await withPlayground({ dataDir }, ({ raw }) => raw.put("b", "1"));
   appendFileSync(walOf(dataDir), new Uint8Array(4_096));
-  await session({ dataDir }, ({ raw }) => raw.put("c", "1"));
+  await withPlayground({ dataDir }, ({ raw }) => raw.put("c", "1"));
   assert.deepEqual(await rawKeys(dataDir), ["a", "b", "c"]);
   const damaged = readFileSync(walOf(dataDir));
-  const at = snapshotEndOf(dataDir);
-  writeFileSync(walOf(dataDir), damaged.fill(0x7f, at, at + 4));
+  const offset = snapshotEndOf(dataDir);
+  writeFileSync(walOf(dataDir), damaged.fill(0x7f, offset, offset + 4));
   await assertStartFails(
     { dataDir },
-    new RegExp(`corrupt at byte ${at}: .* truncate the file to ${at} bytes`),
+    new RegExp(`corrupt at byte ${offset}: .* truncate the file to ${offset} bytes`),
   );
 });
 
@@ -282,7 +287,7 @@ test(
     wal.rewrite(records.slice(0, 2).map((record) => new Uint8Array(record)));
     for (const record of records.slice(2)) wal.append(new Uint8Array(record));
     wal.close();
-    const whole = readFileSync(path);
+    const walBytes = readFileSync(path);
     const [snapshotEnd, thirdEnd] = [24 + 14 + 15, 24 + 14 + 15 + 13];
     const read = (bytes: Uint8Array): number[][] => {
       writeFileSync(path, bytes);
@@ -292,37 +297,40 @@ test(
         wal.close();
       }
     };
-    assert.deepEqual(read(whole), records);
-    for (let at = 0; at < whole.length; at++) {
-      const cut = whole.subarray(0, at);
-      if (at < snapshotEnd) assert.throws(() => read(cut), /corrupt/);
-      else assert.deepEqual(read(cut), records.slice(0, at < thirdEnd ? 2 : 3));
+    assert.deepEqual(read(walBytes), records);
+    for (let offset = 0; offset < walBytes.length; offset++) {
+      const truncated = walBytes.subarray(0, offset);
+      if (offset < snapshotEnd) assert.throws(() => read(truncated), /corrupt/);
+      else assert.deepEqual(read(truncated), records.slice(0, offset < thirdEnd ? 2 : 3));
       for (const bit of [0x01, 0x80]) {
         assert.throws(
-          () => read(whole.map((byte, i) => i === at ? byte ^ bit : byte)),
+          () => read(walBytes.map((byte, i) => i === offset ? byte ^ bit : byte)),
           /corrupt/,
-          `byte ${at}`,
+          `byte ${offset}`,
         );
       }
     }
-    assert.throws(() => read(Uint8Array.from(whole).fill(0, snapshotEnd, thirdEnd)), /corrupt/);
-    const withoutThird = Uint8Array.from([...whole.subarray(0, snapshotEnd), ...whole.subarray(thirdEnd)]);
+    assert.throws(() => read(Uint8Array.from(walBytes).fill(0, snapshotEnd, thirdEnd)), /corrupt/);
+    const withoutThird = Uint8Array.from([
+      ...walBytes.subarray(0, snapshotEnd),
+      ...walBytes.subarray(thirdEnd),
+    ]);
     assert.throws(() => read(withoutThird), /corrupt/);
-    whole.writeUInt32LE(2, 8);
-    whole.writeUInt32LE(crc32(whole.subarray(0, 20)), 20);
-    assert.throws(() => read(whole), /has format version 2, but this release reads version 1/);
+    walBytes.writeUInt32LE(2, 8);
+    walBytes.writeUInt32LE(crc32(walBytes.subarray(0, 20)), 20);
+    assert.throws(() => read(walBytes), /has format version 2, but this release reads version 1/);
   },
 );
 
 for (
-  const [what, damage] of [
+  const [description, damage] of [
     ["deleted or replaced", (dataDir: string) => rmSync(dataDir, { recursive: true })],
     ["modified by another process", (dataDir: string) => appendFileSync(walOf(dataDir), "x")],
   ] as const
 ) {
-  test(`no write is acknowledged after the log was ${what}`, SLOW, async () => {
+  test(`no write is acknowledged after the log was ${description}`, SLOW, async () => {
     await using file = await temporaryFiles();
-    const [dataDir, clock, message] = [file("data"), new ManualClock(), new RegExp(what)];
+    const [dataDir, clock, message] = [file("data"), new ManualClock(), new RegExp(description)];
     const errors: Error[] = [];
     const cluster = await Playground.start({ dataDir, clock, onStorageError: (error) => errors.push(error) });
     const client = await connect(cluster, { timeoutMs: 2_000 });
@@ -341,15 +349,15 @@ for (
 test("a failed compaction leaves the old log complete", SLOW, async () => {
   await using file = await temporaryFiles();
   const dataDir = file("data");
-  const temporary = `${walOf(dataDir)}.tmp`;
+  const tempWalPath = `${walOf(dataDir)}.tmp`;
   const clock = new ManualClock();
-  const closed = session({ dataDir, clock }, async ({ raw }) => {
+  const closed = withPlayground({ dataDir, clock }, async ({ raw }) => {
     await raw.put("a", "1");
-    mkdirSync(temporary);
+    mkdirSync(tempWalPath);
     await assert.rejects(clock.run(raw.put("b", new Uint8Array(1_100_000))), { kind: "undetermined" });
   });
   await assert.rejects(closed, /^Error: Cannot write to the data directory .*EISDIR/);
-  rmSync(temporary, { recursive: true });
+  rmSync(tempWalPath, { recursive: true });
   assert.deepEqual(await rawKeys(dataDir), ["a", "b"]);
 
   const before = contentsOf(dataDir);
@@ -384,7 +392,7 @@ test("compaction fails after the directory is renamed, and does not overwrite a 
 test("keyspace-level GC collects old versions even if raw data was written first", SLOW, async () => {
   await using file = await temporaryFiles();
   const dataDir = file("data");
-  await session({ dataDir, apiVersion: 2 }, async ({ raw }, cluster) => {
+  await withPlayground({ dataDir, apiVersion: 2 }, async ({ raw }, cluster) => {
     await raw.put("a", "1");
     cluster.createKeyspace("own", { config: { gc_management_type: "keyspace_level" } });
   });
@@ -392,9 +400,9 @@ test("keyspace-level GC collects old versions even if raw data was written first
   await using client = await connect(cluster, { keyspace: "own", dataMode: "txn", timeoutMs: 60_000 });
   for (const value of ["1", "2"]) await client.transaction((txn) => txn.put("a", value));
   await client.gc(await client.pd.timestamp(), { waitMs: 0 });
-  const [found] = await client.plan(Rpc.mvccGetByKey, {}).toKeys(
+  const [response] = await client.plan(Rpc.mvccGetByKey, {}).toKeys(
     ["a"],
     ([key]) => ({ key: key ?? assert.fail() }),
   ).run();
-  assert.equal(found?.info?.writes.length, 1);
+  assert.equal(response?.info?.writes.length, 1);
 });

@@ -8,34 +8,34 @@ import { Playground } from "../../src/playground/mod.ts";
 import { listenAndHold, type PortReservation } from "../../src/server/held_ports.ts";
 import { bind } from "../../src/server/server.ts";
 
-const hold = (): Promise<PortReservation<number>> => listenAndHold((port) => Promise.resolve(port));
+const reservePort = (): Promise<PortReservation<number>> => listenAndHold((port) => Promise.resolve(port));
 const portOf = (address: string | undefined): number => Number(address?.split(":")[1]);
 
 test("the ports of a stopped store and of its former address stay reserved", async () => {
   await using cluster = await Playground.start({ ports: {} });
-  const left = portOf(cluster.stores()[0]?.address);
+  const oldPort = portOf(cluster.stores()[0]?.address);
   await cluster.readdressStore(1n);
   const { address } = cluster.stores()[0] ?? {};
   await cluster.stopStore(1n);
   // Reserve more ports than one 100-port range holds.
-  const others = await Promise.all(Array.from({ length: 250 }, hold));
-  const ports = new Set(others.map(({ listener }) => listener));
+  const reservations = await Promise.all(Array.from({ length: 250 }, reservePort));
+  const ports = new Set(reservations.map(({ listener }) => listener));
   try {
-    assert.equal(ports.size, others.length);
-    assert.deepEqual([ports.has(left), ports.has(portOf(address))], [false, false]);
+    assert.equal(ports.size, reservations.length);
+    assert.deepEqual([ports.has(oldPort), ports.has(portOf(address))], [false, false]);
     await cluster.startStore(1n);
     assert.equal(cluster.stores()[0]?.address, address);
   } finally {
-    for (const { release } of others) release();
+    for (const { release } of reservations) release();
   }
 });
 
 test("a store restarts on another status port when its old one was taken", async () => {
   await using cluster = await Playground.start({ ports: {} });
-  const old = portOf(cluster.stores()[0]?.statusAddress);
+  const oldStatusPort = portOf(cluster.stores()[0]?.statusAddress);
   await cluster.stopStore(1n);
   const otherServer = createServer();
-  await bind(otherServer, "127.0.0.1", old);
+  await bind(otherServer, "127.0.0.1", oldStatusPort);
   try {
     await cluster.startStore(1n);
     const response = await fetch(`http://${cluster.stores()[0]?.statusAddress}/status`);
@@ -46,20 +46,20 @@ test("a store restarts on another status port when its old one was taken", async
 });
 
 test("listenAndHold() skips a port in use and propagates other errors", async () => {
-  const { listener: first, release } = await hold();
+  const { listener: first, release } = await reservePort();
   const otherServer = createServer();
   await bind(otherServer, "127.0.0.1", first + 1);
   try {
-    const tried: number[] = [];
-    const held = await listenAndHold(async (port) => {
-      tried.push(port);
+    const triedPorts: number[] = [];
+    const reservation = await listenAndHold(async (port) => {
+      triedPorts.push(port);
       const server = createServer();
-      await bind(server, "127.0.0.1", tried.length === 1 ? first + 1 : port);
+      await bind(server, "127.0.0.1", triedPorts.length === 1 ? first + 1 : port);
       await new Promise((resolve) => server.close(resolve));
       return port;
     });
-    assert.deepEqual([tried.length, held.listener], [2, tried[1]]);
-    held.release();
+    assert.deepEqual([triedPorts.length, reservation.listener], [2, triedPorts[1]]);
+    reservation.release();
     await assert.rejects(listenAndHold(() => Promise.reject(new Error("no such host"))), /no such host/);
   } finally {
     release();
@@ -69,16 +69,16 @@ test("listenAndHold() skips a port in use and propagates other errors", async ()
 
 test("releasing every port in a reserved port range frees the range for other processes", async () => {
   // Reserve enough ports to fill one whole 100-port range that no other test uses.
-  const all = await Promise.all(Array.from({ length: 250 }, hold));
+  const reservations = await Promise.all(Array.from({ length: 250 }, reservePort));
   const counts = new Map<number, number>();
-  for (const { listener: port } of all) {
-    const owner = port - port % 100;
-    counts.set(owner, (counts.get(owner) ?? 0) + 1);
+  for (const { listener: port } of reservations) {
+    const basePort = port - port % 100;
+    counts.set(basePort, (counts.get(basePort) ?? 0) + 1);
   }
-  const [owner = 0] = [...counts].find(([, count]) => count === 99) ?? [];
-  await assert.rejects(bind(createServer(), "127.0.0.1", owner), /the port is in use/);
-  for (const { release } of all) release();
-  const other = createServer();
-  await bind(other, "127.0.0.1", owner);
-  other.close();
+  const [basePort = 0] = [...counts].find(([, count]) => count === 99) ?? [];
+  await assert.rejects(bind(createServer(), "127.0.0.1", basePort), /the port is in use/);
+  for (const { release } of reservations) release();
+  const otherServer = createServer();
+  await bind(otherServer, "127.0.0.1", basePort);
+  otherServer.close();
 });

@@ -34,8 +34,8 @@ async function roundTrip(cluster: Playground, tls?: TransportTlsOptions): Promis
     assert.equal(cmd?.case === "RawGet" && text(cmd.value.value), "v");
     const pd = cluster.pdAddresses[0] ?? "";
     const header = { clusterId: cluster.clusterId };
-    const found = await unary(transport, pd, PD.method.getRegion, { header, regionKey: bytes("k") });
-    assert.equal(found.region?.id, region.id);
+    const regionResponse = await unary(transport, pd, PD.method.getRegion, { header, regionKey: bytes("k") });
+    assert.equal(regionResponse.region?.id, region.id);
     const { members } = await unary(transport, pd, PD.method.getMembers, {});
     assert.deepEqual(members[0]?.clientUrls, [`${tls === undefined ? "http" : "https"}://${pd}`]);
   } finally {
@@ -88,7 +88,7 @@ test("Playground.start() fails if the PD port is in use", async () => {
   await assert.rejects(Playground.start({ ports: { pdPort } }), /the port is in use/);
 });
 
-interface Ended {
+interface CommandResult {
   readonly code: number | null;
   readonly stdout: string;
   readonly stderr: string;
@@ -97,10 +97,10 @@ interface Ended {
 const COMMAND = fileURLToPath(new URL("../../tools/playground.ts", import.meta.url));
 
 /** Runs the command in the runtime of this test; `onOutput` may stop it with a signal. */
-function command(
+function runCommand(
   args: readonly string[],
   onOutput: (stdout: string, kill: (signal: "SIGINT" | "SIGTERM") => void) => void = () => {},
-): Promise<Ended> {
+): Promise<CommandResult> {
   const prefix = "Deno" in globalThis ? ["run", "-A", COMMAND] : [COMMAND];
   const child = spawn(process.execPath, [...prefix, ...args], { stdio: ["ignore", "pipe", "pipe"] });
   let stdout = "";
@@ -123,8 +123,8 @@ test("the playground command prints its addresses, and stops cleanly on SIGTERM 
   for (const signal of ["SIGTERM", "SIGINT"] as const) {
     let isSignaled = false;
     const args = ["--stores", "2", "--services", "--pd-port", "0"];
-    const { code, stdout, stderr } = await command(args, (seen, kill) => {
-      if (isSignaled || !seen.includes("Ctrl-C")) return;
+    const { code, stdout, stderr } = await runCommand(args, (output, kill) => {
+      if (isSignaled || !output.includes("Ctrl-C")) return;
       isSignaled = true;
       kill(signal);
     });
@@ -147,9 +147,9 @@ test("the playground command prints its addresses, and stops cleanly on SIGTERM 
 
 test("the playground command applies --cluster-id and rejects invalid IDs", async () => {
   let pending: Promise<bigint> | undefined;
-  await command(["--pd-port", "0", "--cluster-id", "18446744073709551615"], (seen, kill) => {
-    const address = /pd-1 +(\S+)/.exec(seen)?.[1];
-    if (pending !== undefined || address === undefined || !seen.includes("Ctrl-C")) return;
+  await runCommand(["--pd-port", "0", "--cluster-id", "18446744073709551615"], (output, kill) => {
+    const address = /pd-1 +(\S+)/.exec(output)?.[1];
+    if (pending !== undefined || address === undefined || !output.includes("Ctrl-C")) return;
     pending = (async () => {
       await using client = await connect(address);
       return client.clusterId;
@@ -157,7 +157,7 @@ test("the playground command applies --cluster-id and rejects invalid IDs", asyn
   });
   assert.equal(await pending, 2n ** 64n - 1n);
   for (const id of ["0", "two", "18446744073709551616"]) {
-    const { code, stderr } = await command(["--pd-port", "0", "--cluster-id", id]);
+    const { code, stderr } = await runCommand(["--pd-port", "0", "--cluster-id", id]);
     assert.deepEqual([code, stderr.includes(`--cluster-id is "${id}"`)], [2, true]);
   }
 });
@@ -165,9 +165,9 @@ test("the playground command applies --cluster-id and rejects invalid IDs", asyn
 test("the playground command logs the request that crashed a store, and restarts the store", async () => {
   const transport = createHttp2Transport();
   let pending: Promise<string[]> | undefined;
-  const { stderr } = await command(["--pd-port", "0"], (seen, kill) => {
-    const address = /store-1 +(\S+)/.exec(seen)?.[1];
-    if (pending !== undefined || address === undefined || !seen.includes("Ctrl-C")) return;
+  const { stderr } = await runCommand(["--pd-port", "0"], (output, kill) => {
+    const address = /store-1 +(\S+)/.exec(output)?.[1];
+    if (pending !== undefined || address === undefined || !output.includes("Ctrl-C")) return;
     const destroy = (endKey: string): Promise<string> =>
       unary(transport, address, Tikv.method.unsafeDestroyRange, {
         startKey: bytes("a"),
@@ -184,13 +184,13 @@ test("the playground command logs the request that crashed a store, and restarts
 test("the playground command exits with 1 if the port is in use, and with 2 on usage errors", async () => {
   await using cluster = await Playground.start({ ports: {} });
   const port = cluster.pdAddresses[0]?.split(":")[1] ?? "";
-  const taken = await command(["--pd-port", port]);
+  const portInUseResult = await runCommand(["--pd-port", port]);
   assert.deepEqual(
-    [taken.code, /port is in use\n--pd-port 0 takes a free/.test(taken.stderr)],
+    [portInUseResult.code, /port is in use\n--pd-port 0 takes a free/.test(portInUseResult.stderr)],
     [1, true],
-    taken.stderr,
+    portInUseResult.stderr,
   );
-  const rows: readonly (readonly [string[], RegExp])[] = [
+  const cases: readonly (readonly [string[], RegExp])[] = [
     [["--stroes", "3"], /unknown option "--stroes", did you mean "--stores"/],
     [["--stores", "many"], /--stores is "many", expected a whole number/],
     [["--api-version", "v3"], /--api-version is "v3", expected v1, v1ttl, v2/],
@@ -199,8 +199,8 @@ test("the playground command exits with 1 if the port is in use, and with 2 on u
     [["--pd-port", "99999"], /expected 0 to 65535/],
     [["extra"], /extra/],
   ];
-  for (const [args, message] of rows) {
-    const { code, stderr } = await command(args);
+  for (const [args, message] of cases) {
+    const { code, stderr } = await runCommand(args);
     assert.deepEqual([code, message.test(stderr)], [2, true], stderr);
   }
 });

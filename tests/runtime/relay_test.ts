@@ -24,7 +24,7 @@ import { RELAY_TOKEN, startRelay } from "../helpers/relay.ts";
 import { until } from "../helpers/until.ts";
 import { failureOf, within } from "../helpers/wire.ts";
 
-function through(url: string, token: string = RELAY_TOKEN): ConnectOptions {
+function viaRelay(url: string, token: string = RELAY_TOKEN): ConnectOptions {
   return { transport: streamTransport(webSocketDialer(url, { token })) };
 }
 
@@ -66,12 +66,12 @@ interface Tunnel extends Disposable {
 }
 
 async function dial(url: string, address: string): Promise<Tunnel> {
-  const ending = new AbortController();
+  const controller = new AbortController();
   const options = {
     ...parseAddress(address),
     protocol: "h2",
     tls: undefined,
-    signal: ending.signal,
+    signal: controller.signal,
   } as const;
   const { readable, writable }: Duplex = await webSocketDialer(url, { token: RELAY_TOKEN })(address, options);
   const [reader, writer] = [readable.getReader(), writable.getWriter()];
@@ -81,7 +81,7 @@ async function dial(url: string, address: string): Promise<Tunnel> {
       assert.deepEqual((await reader.read()).value, Uint8Array.of(7));
     },
     read: () => reader.read(),
-    [Symbol.dispose]: () => ending.abort(),
+    [Symbol.dispose]: () => controller.abort(),
   };
 }
 
@@ -124,17 +124,17 @@ test("a client without certificates reaches a cluster with mTLS and microservice
     address,
     ...files.flatMap(([name]) => [`--tls-${name}`, file(name)]),
   );
-  await using client = await connect(address, { ...through(relay.url), dataMode: "txn" });
+  await using client = await connect(address, { ...viaRelay(relay.url), dataMode: "txn" });
   const value = Uint8Array.from({ length: 1 << 20 }, (_, index) => index % 251);
   await client.transaction((txn) => txn.put("large", value));
   assert.deepEqual(await (await client.snapshot()).get("large"), value);
   assert.equal((await client.pd.hotRegions("read")).length, 1, "the HTTP API of PD");
 
-  await assert.rejects(connect(address, { ...through(relay.url), tls: { ca: authority.cert } }), {
+  await assert.rejects(connect(address, { ...viaRelay(relay.url), tls: { ca: authority.cert } }), {
     kind: "unsupported",
     message: /give it the certificates/,
   });
-  await assert.rejects(connect(address.replace("https://", ""), through(relay.url)), {
+  await assert.rejects(connect(address.replace("https://", ""), viaRelay(relay.url)), {
     kind: "tls",
     message: /use https:\/\/ addresses, and "tls" for its certificates unless a relay has them/,
   });
@@ -158,11 +158,11 @@ test("the relay rejects a wrong token and an address that PD does not list, with
   await using cluster = await Playground.start({ ports: {} });
   await using other = await startServer();
   await using relay = await startRelay("--pd", cluster.pdAddresses.join());
-  await assert.rejects(connect(cluster.pdAddresses, through(relay.url, "not-the-token-of-the-relay")), {
+  await assert.rejects(connect(cluster.pdAddresses, viaRelay(relay.url, "not-the-token-of-the-relay")), {
     kind: "connection",
     message: /the token is wrong/,
   });
-  await assert.rejects(connect(other.address, through(relay.url)), {
+  await assert.rejects(connect(other.address, viaRelay(relay.url)), {
     message: /PD does not list this address/,
   });
   assert.equal(other.sockets.length, 0);
@@ -187,14 +187,16 @@ test("with PD behind a load balancer, a client connects right after the former l
   await using cluster = await Playground.start({ pdMembers: 3, ports: {} });
   await using pd = await Pd.connect(cluster.pdAddresses);
   const members = await pd.members();
-  const [leader, next] = [true, false].map((is) => members.find(({ isLeader }) => isLeader === is));
+  const [leader, next] = [true, false].map((wantsLeader) =>
+    members.find(({ isLeader }) => isLeader === wantsLeader)
+  );
   assert.ok(leader && next);
   const balancer = await startTcpProxy(new URL(next.clientUrls[0] ?? "").host);
   try {
     await using relay = await startRelay("--pd", balancer.address);
     await cluster.movePdLeader(next.name);
     await cluster.stopPd(leader.name);
-    await using client = await connect(balancer.address, through(relay.url));
+    await using client = await connect(balancer.address, viaRelay(relay.url));
     await client.raw.put("k", "v");
   } finally {
     await balancer.close();
@@ -209,7 +211,7 @@ test("the relay logs a wrong token once per interval, without the token", async 
   for (const ms of [0, 1_000, 60_000]) {
     await clock.advance(ms);
     await assert.rejects(
-      connect(server.address, through(`ws://${relay.address}`, "not-the-token-of-the-relay")),
+      connect(server.address, viaRelay(`ws://${relay.address}`, "not-the-token-of-the-relay")),
     );
   }
   assert.deepEqual(warnings, Array(2).fill("refused a connection from 127.0.0.1: the token is wrong"));
@@ -244,11 +246,11 @@ test("the relay rejects a handshake that violates RFC 6455 with 426 and the supp
 test("on SIGTERM the relay rejects new connections, serves open ones, and exits after the last closes", async () => {
   await using cluster = await Playground.start({ ports: {} });
   const relay = await startRelay("--pd", cluster.pdAddresses.join(), "--drain-ms", "600000");
-  const client = await connect(cluster.pdAddresses, through(relay.url));
+  const client = await connect(cluster.pdAddresses, viaRelay(relay.url));
   await client.raw.put("k", "before");
   const exited = relay.terminate();
   await nextTurn();
-  await assert.rejects(connect(cluster.pdAddresses, through(relay.url)), { message: /relay at 127/ });
+  await assert.rejects(connect(cluster.pdAddresses, viaRelay(relay.url)), { message: /relay at 127/ });
   await client.raw.put("k", "during");
   await client.close();
   assert.equal(await exited, 0);
@@ -257,21 +259,21 @@ test("on SIGTERM the relay rejects new connections, serves open ones, and exits 
 test("a transaction that needs a new connection during the drain commits through the next relay", async () => {
   await using cluster = await Playground.start({ dataMode: "txn", ports: {} });
   const route: RelayOptions["route"] = (address) => Promise.resolve(parseAddress(address));
-  await using old = await relayTo("", { route });
+  await using oldRelay = await relayTo("", { route });
   let isRejected = false;
   await using client = await connect(cluster.pdAddresses, {
-    ...through(`ws://${old.address}`),
+    ...viaRelay(`ws://${oldRelay.address}`),
     observe: ({ type }) => void (isRejected ||= type === "retry"),
   });
   // The client is not connected to a store yet.
   const txn = await client.begin();
   await txn.put("k", "v");
-  void old.close(600_000);
-  const committed = txn.commit();
+  void oldRelay.close(600_000);
+  const commitPromise = txn.commit();
   await until(() => isRejected, "the commit retries");
-  await using next = await relayTo("", { route, port: parseAddress(old.address).port });
-  await committed;
-  assert.ok(old.connections > 0 && next.connections > 0);
+  await using next = await relayTo("", { route, port: parseAddress(oldRelay.address).port });
+  await commitPromise;
+  assert.ok(oldRelay.connections > 0 && next.connections > 0);
   assert.deepEqual(await (await client.snapshot()).get("k"), new TextEncoder().encode("v"));
   await client.close();
 });
@@ -281,18 +283,18 @@ test("the relay enforces maxConnections, closes idle connections, and closes the
   await using server = await startServer();
   const relay = await relayTo(server.address, { clock, maxConnections: 2, idleMs: 1_000 });
   const url = `ws://${relay.address}`;
-  using idle = await dial(url, server.address);
-  using busy = await dial(url, server.address);
-  await Promise.all([idle.echo(), busy.echo()]);
+  using idleTunnel = await dial(url, server.address);
+  using busyTunnel = await dial(url, server.address);
+  await Promise.all([idleTunnel.echo(), busyTunnel.echo()]);
   await assert.rejects(async () => await (await dial(url, server.address)).read(), /limit of 2 connections/);
   await clock.advance(600);
-  await busy.echo();
+  await busyTunnel.echo();
   await clock.advance(600);
-  await assert.rejects(idle.read(), /idle for 1000 ms/);
-  await busy.echo();
+  await assert.rejects(idleTunnel.read(), /idle for 1000 ms/);
+  await busyTunnel.echo();
   const closed = relay.close(100);
   await clock.advance(100);
-  await assert.rejects(busy.read(), /shutting down/);
+  await assert.rejects(busyTunnel.read(), /shutting down/);
   await closed;
   await until(() => server.sockets.every((socket) => socket.destroyed), "the server's connections close");
 });
@@ -300,11 +302,11 @@ test("the relay enforces maxConnections, closes idle connections, and closes the
 test("connections that send no handshake do not block other clients, and a plain HTTP request gets 426 with a hint", async () => {
   await using server = await startServer();
   await using relay = await relayTo(server.address, { maxConnections: 1 });
-  const silent = net.connect(parseAddress(relay.address)).on("error", () => {}).resume();
-  const dropped = once(silent, "close");
-  await once(silent, "connect");
+  const silentSocket = net.connect(parseAddress(relay.address)).on("error", () => {}).resume();
+  const silentSocketClosed = once(silentSocket, "close");
+  await once(silentSocket, "connect");
   using tunnel = await dial(`ws://${relay.address}`, server.address);
-  await Promise.all([tunnel.echo(), dropped]);
+  await Promise.all([tunnel.echo(), silentSocketClosed]);
   const response = await fetch(`http://${relay.address}/`);
   assert.deepEqual([response.status, (await response.text()).includes("webSocketDialer")], [426, true]);
 });
@@ -339,23 +341,26 @@ for (const stalled of ["client", "server"] as const) {
 
 test("WebSocket frames are unmasked at any chunk size, and text or unmasked frames are rejected", () => {
   const mask = [1, 2, 4, 8];
-  const masked = (head: number[], payload: number[]): Uint8Array =>
+  const maskedFrame = (head: number[], payload: number[]): Uint8Array =>
     Uint8Array.of(...head, ...mask, ...payload.map((byte, index) => byte ^ (mask[index % 4] ?? 0)));
-  const long = Array.from({ length: 130 }, (_, index) => index);
+  const longPayload = Array.from({ length: 130 }, (_, index) => index);
   const bytes = concatBytes(
-    masked([0x02, 0x83], [1, 2, 3]),
-    masked([0x89, 0x82], [9, 9]),
-    masked([0x80, 0xfe, 0, 130], long),
+    maskedFrame([0x02, 0x83], [1, 2, 3]),
+    maskedFrame([0x89, 0x82], [9, 9]),
+    maskedFrame([0x80, 0xfe, 0, 130], longPayload),
   );
   for (let size = 1; size <= bytes.length; size++) {
     const reader = new WebSocketReader();
-    const pieces: FramePart[] = [];
-    for (let at = 0; at < bytes.length; at += size) {
-      pieces.push(...reader.read(bytes.subarray(at, at + size)));
+    const frameParts: FramePart[] = [];
+    for (let offset = 0; offset < bytes.length; offset += size) {
+      frameParts.push(...reader.read(bytes.subarray(offset, offset + size)));
     }
-    const of = (opcode: number): number[][] =>
-      pieces.filter((one) => one.opcode === opcode).map((one) => [...one.payload]);
-    assert.deepEqual([of(OPCODE.BINARY).flat(), of(OPCODE.PING)], [[1, 2, 3, ...long], [[9, 9]]]);
+    const payloadsOf = (opcode: number): number[][] =>
+      frameParts.filter((frame) => frame.opcode === opcode).map((frame) => [...frame.payload]);
+    assert.deepEqual([payloadsOf(OPCODE.BINARY).flat(), payloadsOf(OPCODE.PING)], [
+      [1, 2, 3, ...longPayload],
+      [[9, 9]],
+    ]);
   }
   for (const head of [[0x81, 0x80], [0x82, 0x00], [0x80, 0x80], [0xc2, 0x80], [0x09, 0x80], [0x89, 0xfe]]) {
     assert.throws(() => [...new WebSocketReader().read(Uint8Array.from(head))], /masked binary/);

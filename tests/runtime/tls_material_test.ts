@@ -11,15 +11,15 @@ import { echoService, failureOf, store, within, withListener, withTransport } fr
 
 const authority = createAuthority("Cluster CA");
 const server = authority.issue({ ips: ["127.0.0.1"] });
-const own = authority.issue({ commonName: "client" });
-const other = authority.issue({ commonName: "other" });
+const clientIdentity = authority.issue({ commonName: "client" });
+const otherIdentity = authority.issue({ commonName: "other" });
 const ca = authority.cert;
 
 const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
 
 function utf16(text: string): Uint8Array {
   return Uint8Array.from(
-    [...`\ufeff${text}`].flatMap((one) => [one.charCodeAt(0) & 0xff, one.charCodeAt(0) >> 8]),
+    [...`\ufeff${text}`].flatMap((item) => [item.charCodeAt(0) & 0xff, item.charCodeAt(0) >> 8]),
   );
 }
 
@@ -28,11 +28,11 @@ function derOf(pem: string): Uint8Array {
   return Uint8Array.from(atob(base64), (character) => character.charCodeAt(0));
 }
 
-async function messageOf(tls: object): Promise<string> {
+async function connectErrorMessage(tls: object): Promise<string> {
   // Nothing listens on this port, so a dial would produce a different error.
   const error = await connect("https://127.0.0.1:1", { tls }).then(
     () => assert.fail("it connected"),
-    (one) => one,
+    (item) => item,
   );
   assert.ok(error instanceof TypeError, `${error}`);
   return error.message;
@@ -40,9 +40,9 @@ async function messageOf(tls: object): Promise<string> {
 
 const ONE_LINE = ca.trim().replaceAll("\n", " ");
 const ESCAPED = ca.replaceAll("\n", "\\n");
-const SECOND = "-----BEGIN CERTIFICATE-----";
+const BEGIN_CERTIFICATE = "-----BEGIN CERTIFICATE-----";
 
-const DAMAGED: readonly (readonly [what: string, tls: object, seen: RegExp])[] = [
+const INVALID_MATERIAL: readonly (readonly [what: string, tls: object, seen: RegExp])[] = [
   ["an empty file", { ca: "" }, /"tls\.ca": it is empty/],
   ["only a byte order mark", { ca: utf8("\ufeff\n") }, /"tls\.ca": it is empty/],
   ["a path", { ca: "/etc/tikv/ca.crt" }, /"tls\.ca": .*looks like a path, expected the contents/],
@@ -71,83 +71,94 @@ const DAMAGED: readonly (readonly [what: string, tls: object, seen: RegExp])[] =
   ["an invalid character", { ca: ca.replace(/\nM/, "\n*") }, /"tls\.ca": certificate 1 of 1 is damaged/],
   [
     "a corrupt second certificate",
-    { ca: `${ca}${SECOND}\nMII=\n${SECOND.replace("BEGIN", "END")}` },
+    { ca: `${ca}${BEGIN_CERTIFICATE}\nMII=\n${BEGIN_CERTIFICATE.replace("BEGIN", "END")}` },
     /certificate 2 of 2 is/,
   ],
-  ["a key as CA", { ca: own.key }, /"tls\.ca": it has "PRIVATE KEY", expected "CERTIFICATE"/],
-  ["a key without a certificate", { key: own.key }, /"tls\.cert" and "tls\.key": expected both/],
+  ["a key as CA", { ca: clientIdentity.key }, /"tls\.ca": it has "PRIVATE KEY", expected "CERTIFICATE"/],
+  ["a key without a certificate", { key: clientIdentity.key }, /"tls\.cert" and "tls\.key": expected both/],
   [
     "swapped files",
-    { cert: own.key, key: own.cert },
+    { cert: clientIdentity.key, key: clientIdentity.cert },
     /"tls\.cert": it has "PRIVATE KEY", expected "CERTIFICATE"/,
   ],
   [
     "a certificate as key",
-    { cert: own.cert, key: own.cert },
+    { cert: clientIdentity.cert, key: clientIdentity.cert },
     /"tls\.key": it has "CERTIFICATE", expected "PRIVATE KEY"/,
   ],
   [
     "a mismatched key",
-    { cert: own.cert, key: other.key },
+    { cert: clientIdentity.cert, key: otherIdentity.key },
     /"tls\.key": it is not the key of the certificate in/,
   ],
   [
     "a reversed chain",
-    { cert: ca + own.cert, key: own.key },
+    { cert: ca + clientIdentity.cert, key: clientIdentity.key },
     /"tls\.key": it is the key of certificate 2/,
   ],
   [
     "a key with escaped newlines",
-    { cert: own.cert, key: own.key.replaceAll("\n", "\\n") },
+    { cert: clientIdentity.cert, key: clientIdentity.key.replaceAll("\n", "\\n") },
     /"tls\.key": its line/,
   ],
   ["a passphrase", {
-    cert: own.cert,
-    key: own.key.replaceAll("PRIVATE KEY", "ENCRYPTED PRIVATE KEY"),
+    cert: clientIdentity.cert,
+    key: clientIdentity.key.replaceAll("PRIVATE KEY", "ENCRYPTED PRIVATE KEY"),
   }, /"tls\.key": it is encrypted with a passphrase/],
   ["a legacy PEM passphrase", {
-    cert: own.cert,
-    key: own.key.replace(/KEY-----\n/, "KEY-----\nProc-Type: 4,ENCRYPTED\nDEK-Info: AES-256-CBC,00\n\n"),
+    cert: clientIdentity.cert,
+    key: clientIdentity.key.replace(
+      /KEY-----\n/,
+      "KEY-----\nProc-Type: 4,ENCRYPTED\nDEK-Info: AES-256-CBC,00\n\n",
+    ),
   }, /"tls\.key": it is encrypted with a passphrase/],
 ];
 
-for (const [what, tls, seen] of DAMAGED) {
-  test(`[CFG-020] connect() reports which TLS option has ${what}, without leaking its content`, async () => {
-    const message = await messageOf(tls);
-    assert.match(message, seen);
+for (const [description, tls, expectedMessage] of INVALID_MATERIAL) {
+  test(`[CFG-020] connect() reports which TLS option has ${description}, without leaking its content`, async () => {
+    const message = await connectErrorMessage(tls);
+    assert.match(message, expectedMessage);
     assert.doesNotMatch(message, /MII|MIG/);
   });
 }
 
 const indented = (text: string): string => text.replaceAll("\n", "\n    ");
 
-const FINE: readonly (readonly [what: string, tls: TransportTlsOptions])[] = [
+const VALID_MATERIAL: readonly (readonly [what: string, tls: TransportTlsOptions])[] = [
   ["with a byte order mark", {
     ca: `\ufeff${ca}`,
-    cert: utf8(`\ufeff${own.cert}`),
-    key: utf8(`\ufeff${own.key}`),
+    cert: utf8(`\ufeff${clientIdentity.cert}`),
+    key: utf8(`\ufeff${clientIdentity.key}`),
   }],
-  ["saved by Notepad", { ca: utf8(ca.replaceAll("\n", "\r\n")), ...own }],
-  ["written by PowerShell", { ca: utf16(ca), cert: utf16(own.cert), key: utf16(own.key) }],
-  ["indented", { ca: `\n    ${indented(ca)}`, ...own }],
-  ["without a final newline", { ca: ca.trim(), cert: own.cert.trim(), key: own.key.trim() }],
+  ["saved by Notepad", { ca: utf8(ca.replaceAll("\n", "\r\n")), ...clientIdentity }],
+  ["written by PowerShell", {
+    ca: utf16(ca),
+    cert: utf16(clientIdentity.cert),
+    key: utf16(clientIdentity.key),
+  }],
+  ["indented", { ca: `\n    ${indented(ca)}`, ...clientIdentity }],
+  ["without a final newline", {
+    ca: ca.trim(),
+    cert: clientIdentity.cert.trim(),
+    key: clientIdentity.key.trim(),
+  }],
   ["in one combined file with comments", {
     ca,
-    cert: `subject=client\n${own.key}${own.cert}`,
-    key: `${own.cert}${own.key}`,
+    cert: `subject=client\n${clientIdentity.key}${clientIdentity.cert}`,
+    key: `${clientIdentity.cert}${clientIdentity.key}`,
   }],
   ["from another JavaScript realm", {
     ca: runInNewContext("(bytes) => Uint8Array.from(bytes)")([...utf8(ca)]),
-    ...own,
+    ...clientIdentity,
   }],
 ];
 
-for (const [what, tls] of FINE) {
-  test(`[CFG-020] TLS material ${what} is accepted`, async () => {
-    const listening = { ...server, ca, requireClientCertificate: true };
+for (const [description, tls] of VALID_MATERIAL) {
+  test(`[CFG-020] TLS material ${description} is accepted`, async () => {
+    const serverTls = { ...server, ca, requireClientCertificate: true };
     await withListener(
       echoService(),
-      { tls: listening },
+      { tls: serverTls },
       ({ address }) =>
         withTransport({ tls }, async (transport) => {
           const reply = await transport.unary(store(address), "/test/Echo", Uint8Array.of(1), within());
@@ -157,9 +168,9 @@ for (const [what, tls] of FINE) {
   });
 }
 
-async function handshakeErrorOf(listening: Identity, tls: TransportTlsOptions): Promise<string> {
+async function handshakeErrorOf(serverTls: Identity, tls: TransportTlsOptions): Promise<string> {
   let message = "";
-  const options = { tls: { ...listening, ca, requireClientCertificate: true } };
+  const options = { tls: { ...serverTls, ca, requireClientCertificate: true } };
   await withListener(echoService(), options, ({ address }) =>
     withTransport({ tls }, async (transport) => {
       const failure = await failureOf(
@@ -177,9 +188,9 @@ test("[CFG-020] a failed handshake reports which certificate has expired", async
     await handshakeErrorOf(server, { ca, ...expired }),
     new RegExp(`"tls.cert" has expired on ${year}-01-01`),
   );
-  const old = authority.issue({ ips: ["127.0.0.1"], isExpired: true });
+  const expiredServer = authority.issue({ ips: ["127.0.0.1"], isExpired: true });
   assert.match(
-    await handshakeErrorOf(old, { ca, ...own }),
+    await handshakeErrorOf(expiredServer, { ca, ...clientIdentity }),
     /server's certificate.* (not valid at this time|or has expired)/,
   );
 });

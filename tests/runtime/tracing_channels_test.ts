@@ -22,17 +22,17 @@ function listen(
   step: "start" | "asyncEnd" | "error",
 ): Disposable & { readonly messages: Message[] } {
   const messages: Message[] = [];
-  const subject = channel(`tracing:${name}:${step}`);
+  const tracingChannel = channel(`tracing:${name}:${step}`);
   const onMessage = (message: unknown): void => void messages.push(message as Message);
-  subject.subscribe(onMessage);
-  return { messages, [Symbol.dispose]: () => void subject.unsubscribe(onMessage) };
+  tracingChannel.subscribe(onMessage);
+  return { messages, [Symbol.dispose]: () => void tracingChannel.unsubscribe(onMessage) };
 }
 
 test("[OBS-052] calls, transactions and connections are published on tracing channels, without keys or values", async () => {
   await using cluster = await Playground.start({ stores: 1, ports: {}, dataMode: "txn" });
   const [pd = ""] = cluster.pdAddresses;
   using commands = listen("tikv:command", "start");
-  using ends = listen("tikv:command", "asyncEnd");
+  using commandEnds = listen("tikv:command", "asyncEnd");
   using errors = listen("tikv:command", "error");
   using transactions = listen("tikv:transaction", "asyncEnd");
   using dials = listen("tikv:connect", "asyncEnd");
@@ -46,7 +46,7 @@ test("[OBS-052] calls, transactions and connections are published on tracing cha
   await assert.rejects(client.transaction((txn) => txn.insert("secret", "hidden")), { kind: "key-exists" });
   const operations = ["txn.get", "txn.commit", "txn.commit", "txn.commit"];
   assert.deepEqual(commands.messages.map(({ operation }) => operation), operations);
-  assert.deepEqual(ends.messages.map(({ operation }) => operation), operations);
+  assert.deepEqual(commandEnds.messages.map(({ operation }) => operation), operations);
   assert.deepEqual(errors.messages.map(({ operation, error }) => [operation, error?.kind]), [
     ["txn.commit", "key-exists"],
   ]);
@@ -58,8 +58,8 @@ test("[OBS-052] calls, transactions and connections are published on tracing cha
   const ports = new Set(dials.messages.map(({ serverPort }) => serverPort));
   assert.ok(ports.has(Number(pd.split(":").at(-1))), [...ports].join());
   assert.equal(ports.size, 2);
-  const all = [commands, ends, transactions, dials].map(({ messages }) => messages);
-  assert.doesNotMatch(JSON.stringify(all), /secret|hidden/);
+  const allMessages = [commands, commandEnds, transactions, dials].map(({ messages }) => messages);
+  assert.doesNotMatch(JSON.stringify(allMessages), /secret|hidden/);
 });
 
 test("[OBS-050] a dial is a child span of the call that waits for it, and shared streams have no span", async () => {
@@ -68,16 +68,16 @@ test("[OBS-050] a dial is a child span of the call that waits for it, and shared
   await using client = await connect(cluster.pdAddresses, { tracer });
   await client.raw.get("a");
   await client.raw.get("a");
-  const [connecting, [first, , ...parts] = [], ...more] = spanNames(tracer.roots);
-  assert.deepEqual(connecting, ["connect", ["GetMembers", "dial"]]);
+  const [connectSpan, [first, , ...parts] = [], ...laterSpans] = spanNames(tracer.roots);
+  assert.deepEqual(connectSpan, ["connect", ["GetMembers", "dial"]]);
   // The span that the destructuring skips is the region lookup.
   assert.deepEqual([first, ...parts], ["raw.get", ["RawGet", "dial"]]);
-  assert.deepEqual(more, [["raw.get", "RawGet"]]);
+  assert.deepEqual(laterSpans, [["raw.get", "RawGet"]]);
 });
 
 test("a background timer does not inherit the caller's async context", async () => {
   const request = new AsyncLocalStorage<string>();
-  const seen = await request.run(
+  const stores = await request.run(
     "mine",
     () =>
       Promise.all(
@@ -86,5 +86,5 @@ test("a background timer does not inherit the caller's async context", async () 
         ),
       ),
   );
-  assert.deepEqual(seen, ["mine", undefined]);
+  assert.deepEqual(stores, ["mine", undefined]);
 });

@@ -12,17 +12,17 @@ import type { Transport } from "../../src/rpc/transport.ts";
 
 /** Creates transports and counts the open ones. */
 class TransportFactory {
-  readonly given: Http2TransportOptions[] = [];
-  open = 0;
+  readonly receivedOptions: Http2TransportOptions[] = [];
+  openCount = 0;
 
   readonly make = async (options: Http2TransportOptions): Promise<Transport> => {
-    this.given.push(options);
+    this.receivedOptions.push(options);
     const transport = await Promise.resolve(createHttp2Transport(options));
-    this.open++;
+    this.openCount++;
     const close = transport.close.bind(transport);
     return Object.assign(transport, {
       close: async (): Promise<void> => {
-        this.open--;
+        this.openCount--;
         await close();
       },
     });
@@ -36,14 +36,19 @@ test("[RPC-001] [RPC-004] [PD-005] [CFG-002] a transport factory receives the cl
   const client = await connect(cluster.pdAddresses, options);
   await client.raw.put("k", "v");
   const pd = await Pd.connect(cluster.pdAddresses, options);
-  assert.equal(factory.open, 2);
+  assert.equal(factory.openCount, 2);
   await pd.close();
   await client.close();
-  assert.equal(factory.open, 0);
-  assert.deepEqual(factory.given.map((given) => [given.pingIntervalMs, given.pingTimeoutMs]), [[7_000, 900], [
-    7_000,
-    900,
-  ]]);
+  assert.equal(factory.openCount, 0);
+  assert.deepEqual(
+    factory.receivedOptions.map((
+      receivedOptions,
+    ) => [receivedOptions.pingIntervalMs, receivedOptions.pingTimeoutMs]),
+    [[7_000, 900], [
+      7_000,
+      900,
+    ]],
+  );
 });
 
 test("[KV-001] a factory's transport is closed if connect() fails", async () => {
@@ -52,7 +57,7 @@ test("[KV-001] a factory's transport is closed if connect() fails", async () => 
   const factory = new TransportFactory();
   const options = { transport: factory.make, connectTimeoutMs: 300 };
   await assert.rejects(connect(cluster.pdAddresses, options), /./);
-  assert.deepEqual([factory.given.length, factory.open], [1, 0]);
+  assert.deepEqual([factory.receivedOptions.length, factory.openCount], [1, 0]);
 });
 
 test("a transport instance stays open after its clients close", async () => {
@@ -64,13 +69,13 @@ test("a transport instance stays open after its clients close", async () => {
     await client.raw.put("k", value);
     await client.close();
   }
-  assert.equal(factory.open, 1);
+  assert.equal(factory.openCount, 1);
   await transport.close();
 });
 
 test("connect() rejects a factory result that is not a transport", async () => {
-  for (const made of [undefined, null, {}, Promise.resolve(5)]) {
-    const transport = (() => made) as unknown as ConnectOptions["transport"];
+  for (const factoryResult of [undefined, null, {}, Promise.resolve(5)]) {
+    const transport = (() => factoryResult) as unknown as ConnectOptions["transport"];
     await assert.rejects(connect("127.0.0.1:1", { transport }), {
       name: "TypeError",
       message: /as "transport": expected an object with a method "unary"$/,

@@ -45,10 +45,10 @@ test("listenWeb() serves HTTP/1.1 and HTTP/2 on one port and limits the body siz
     return [reply.status, await reply.text()];
   };
   const session = http2.connect(url);
-  for (const by of [send, post.bind(undefined, session)]) {
-    assert.deepEqual(await by("/", "hello"), [201, "hello"]);
-    assert.deepEqual(await by("/stream", ""), [200, "ab"]);
-    assert.equal((await by("/broken", ""))[0], 500);
+  for (const sendRequest of [send, post.bind(undefined, session)]) {
+    assert.deepEqual(await sendRequest("/", "hello"), [201, "hello"]);
+    assert.deepEqual(await sendRequest("/stream", ""), [200, "ab"]);
+    assert.equal((await sendRequest("/broken", ""))[0], 500);
   }
   assert.equal((await send("/", "x".repeat(11)))[0], 413);
   session.destroy();
@@ -57,50 +57,55 @@ test("listenWeb() serves HTTP/1.1 and HTTP/2 on one port and limits the body siz
 });
 
 test("close() completes in-flight requests and rejects new ones with 503", async () => {
-  const begun = Promise.withResolvers<void>();
+  const requestStarted = Promise.withResolvers<void>();
   const finish = Promise.withResolvers<void>();
   const server = await listenWeb(async (request) => {
-    begun.resolve();
+    requestStarted.resolve();
     await finish.promise;
     return new Response(String(request.signal.aborted));
   }, { maxBodyBytes: 10 });
   const session = http2.connect(`http://${server.address}`);
   session.on("error", () => {});
   const first = post(session, "/", "");
-  await begun.promise;
-  const closing = server.close(5_000);
+  await requestStarted.promise;
+  const closePromise = server.close(5_000);
   assert.deepEqual(await post(session, "/", ""), [503, "The server is shutting down"]);
   finish.resolve();
   assert.deepEqual(await first, [200, "true"]);
-  await closing;
+  await closePromise;
   session.destroy();
 });
 
 test("close() aborts requests that outlast its timeout", async () => {
-  const begun = Promise.withResolvers<void>();
+  const requestStarted = Promise.withResolvers<void>();
   const server = await listenWeb(() => {
-    begun.resolve();
+    requestStarted.resolve();
     return new Promise(() => {});
   }, { maxBodyBytes: 10 });
-  const cut = assert.rejects(fetch(`http://${server.address}`));
-  await begun.promise;
+  const rejection = assert.rejects(fetch(`http://${server.address}`));
+  await requestStarted.promise;
   await server.close(10);
-  await cut;
+  await rejection;
 });
 
 test("a request whose body is cut off never reaches the handler", async () => {
-  const seen: string[] = [];
+  const bodies: string[] = [];
   const server = await listenWeb(async (request) => {
-    seen.push(await request.text());
+    bodies.push(await request.text());
     return new Response("done");
   }, { maxBodyBytes: 10 });
   const port = Number(server.address.split(":")[1]);
-  for (const begin of ["content-length: 10\r\n\r\npart", "transfer-encoding: chunked\r\n\r\n4\r\npart\r\n"]) {
+  for (
+    const partialRequest of [
+      "content-length: 10\r\n\r\npart",
+      "transfer-encoding: chunked\r\n\r\n4\r\npart\r\n",
+    ]
+  ) {
     const socket = net.connect(port, "127.0.0.1");
     // The requests are pipelined in one write, so the first response shows that the second has arrived.
     const first = "POST / HTTP/1.1\r\nhost: a\r\ncontent-length: 5\r\n\r\nwhole";
     await new Promise<void>((resolve) => socket.once("connect", resolve));
-    socket.write(`${first}POST / HTTP/1.1\r\nhost: a\r\n${begin}`);
+    socket.write(`${first}POST / HTTP/1.1\r\nhost: a\r\n${partialRequest}`);
     await new Promise<void>((resolve) => socket.once("data", () => resolve()));
     const closed = new Promise<void>((resolve) => socket.once("close", () => resolve()));
     socket.end();
@@ -108,7 +113,7 @@ test("a request whose body is cut off never reaches the handler", async () => {
     await closed;
   }
   await server.close(1_000);
-  assert.deepEqual(seen, ["whole", "whole"]);
+  assert.deepEqual(bodies, ["whole", "whole"]);
 });
 
 test("the reject hook responds before the body is buffered", async () => {
@@ -122,8 +127,8 @@ test("the reject hook responds before the body is buffered", async () => {
   const rejected = await fetch(url, { method: "POST", body });
   assert.deepEqual([rejected.status, await rejected.text()], [401, "POST"]);
   const headers = { authorization: "yes" };
-  const taken = await fetch(url, { method: "POST", body: "x", headers });
-  assert.match(await taken.text(), /^http:\/\/localhost\/+a\/b x$/);
+  const accepted = await fetch(url, { method: "POST", body: "x", headers });
+  assert.match(await accepted.text(), /^http:\/\/localhost\/+a\/b x$/);
   assert.equal((await fetch(url, { method: "POST", body, headers })).status, 413);
   await server.close(1_000);
 });
@@ -131,9 +136,9 @@ test("the reject hook responds before the body is buffered", async () => {
 test("connections that send no complete request time out, and connections with an in-flight request stay open", async () => {
   const clock = new ManualClock();
   const release = Promise.withResolvers<void>();
-  let running = 0;
+  let inFlightCount = 0;
   const server = await listenWeb(async () => {
-    running++;
+    inFlightCount++;
     await release.promise;
     return new Response("done");
   }, { maxBodyBytes: 10, clock });
@@ -147,7 +152,7 @@ test("connections that send no complete request time out, and connections with a
   const session = http2.connect(url);
   const responses = Promise.all([post(session, "/", ""), fetch(url).then((response) => response.text())]);
   try {
-    await until(() => running === 2 && clock.pendingTimers === 3, "all are connected", 30_000);
+    await until(() => inFlightCount === 2 && clock.pendingTimers === 3, "all are connected", 30_000);
     await clock.advance(120_000);
     await Promise.all(closed);
     release.resolve();

@@ -19,7 +19,7 @@ for (const [name, transport] of Object.entries(TRANSPORTS)) {
     const peer = await startPeer();
     const controller = new AbortController();
     const windowBytes = 128 * 1024 * 1024;
-    const connecting = assert.rejects(
+    const connectRejection = assert.rejects(
       connect(peer.address, { transport, windowBytes, signal: controller.signal }),
     );
     try {
@@ -32,7 +32,7 @@ for (const [name, transport] of Object.entries(TRANSPORTS)) {
       assert.deepEqual([streamId, ...payload], [0, ...uint32(windowBytes - 65_535)]);
     } finally {
       controller.abort();
-      await connecting;
+      await connectRejection;
       await peer.close();
     }
   });
@@ -43,8 +43,8 @@ for (const [name, transport] of Object.entries(TRANSPORTS)) {
     for (const windowBytes of [65_535, 2 ** 31 - 1]) {
       await using client = await connect(cluster.pdAddresses, { transport, windowBytes });
       await client.raw.put("k", value);
-      for (const found of await Promise.all([1, 2, 3].map(() => client.raw.get("k")))) {
-        assert.ok(Buffer.from(found ?? []).equals(value));
+      for (const readValue of await Promise.all([1, 2, 3].map(() => client.raw.get("k")))) {
+        assert.ok(Buffer.from(readValue ?? []).equals(value));
       }
     }
   });

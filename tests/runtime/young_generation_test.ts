@@ -19,9 +19,9 @@ if (!("Bun" in globalThis)) {
     const prefix = "Deno" in globalThis ? ["run", "-A", "--no-check"] : ["--no-warnings"];
     const args = [...prefix, PROGRAM, cluster.pdAddresses[0] ?? ""];
     const { stdout } = await promisify(execFile)(process.execPath, args);
-    const left: Record<string, number> = JSON.parse(stdout);
-    assert.equal(Object.keys(left).length, 10);
+    const retainedBytes: Record<string, number> = JSON.parse(stdout);
+    assert.equal(Object.keys(retainedBytes).length, 10);
     // A retained call takes several thousand bytes.
-    assert.deepEqual(Object.entries(left).filter(([, bytes]) => bytes > 1_000), []);
+    assert.deepEqual(Object.entries(retainedBytes).filter(([, bytes]) => bytes > 1_000), []);
   });
 }

@@ -50,16 +50,16 @@ async function transfer(sim: Simulation, txn: RecordedTxn): Promise<void> {
   const [from = "", to = ""] = sample(sim, ACCOUNTS, 2);
   if (random.int(3) === 0) await audit(sim, txn);
   const readMethod = random.int(4);
-  let both: ReadonlyMap<string, string | undefined>;
-  if (readMethod === 0) both = await txn.batchGetForUpdate([from, to]);
+  let balances: ReadonlyMap<string, string | undefined>;
+  if (readMethod === 0) balances = await txn.batchGetForUpdate([from, to]);
   else if (readMethod === 1) {
-    both = new Map([[from, await txn.getForUpdate(from)], [to, await txn.getForUpdate(to)]]);
-  } else both = await txn.read([from, to], readMethod === 2 ? 0 : 3);
+    balances = new Map([[from, await txn.getForUpdate(from)], [to, await txn.getForUpdate(to)]]);
+  } else balances = await txn.read([from, to], readMethod === 2 ? 0 : 3);
   const amount = 1 + random.int(20);
-  const left = Number(valueOf(both.get(from)));
-  if (left < amount) return;
-  txn.put(from, String(left - amount));
-  txn.put(to, String(Number(valueOf(both.get(to))) + amount));
+  const sourceBalance = Number(valueOf(balances.get(from)));
+  if (sourceBalance < amount) return;
+  txn.put(from, String(sourceBalance - amount));
+  txn.put(to, String(Number(valueOf(balances.get(to))) + amount));
   // A pessimistic locking read may be newer than the snapshot, so the total would be inconsistent.
   if (txn.txn.mode === "optimistic" && random.int(3) === 0) await audit(sim, txn);
 }

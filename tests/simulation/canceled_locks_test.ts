@@ -16,7 +16,7 @@ const WORKERS = 5;
 const STEPS = 8;
 
 /** Returns a timeout or abort signal that may fire before the lock is acquired. */
-function shortLimit({ random, clock }: Simulation): CallOptions {
+function shortTimeout({ random, clock }: Simulation): CallOptions {
   const ms = random.pick([1, 4, 10, 60, 250]);
   if (random.int(2) === 0) return { timeoutMs: ms };
   const controller = new AbortController();
@@ -25,13 +25,13 @@ function shortLimit({ random, clock }: Simulation): CallOptions {
 }
 
 /** Increments the counter, under a pessimistic lock if it is acquired in time. */
-async function act(sim: Simulation, txn: Transaction, counter: string): Promise<void> {
+async function increment(sim: Simulation, txn: Transaction, counter: string): Promise<void> {
   const { random } = sim;
   let before = await txn.get(counter);
   try {
-    if (random.int(2) === 0) before = await txn.getForUpdate(counter, shortLimit(sim));
+    if (random.int(2) === 0) before = await txn.getForUpdate(counter, shortTimeout(sim));
     else {
-      await txn.lock(random.int(2) === 0 ? [counter] : COUNTERS, shortLimit(sim));
+      await txn.lock(random.int(2) === 0 ? [counter] : COUNTERS, shortTimeout(sim));
       before = await txn.get(counter);
     }
   } catch {
@@ -54,9 +54,9 @@ async function run(sim: Simulation): Promise<Map<string, { committed: number; un
         fairLocking: sim.random.int(2) === 0,
         commit: sim.random.pick(["auto", "2pc"] as const),
       } as const;
-      const callLimit = sim.random.int(3) === 0 ? shortLimit(sim) : { timeoutMs: 10_000 };
+      const callLimit = sim.random.int(3) === 0 ? shortTimeout(sim) : { timeoutMs: 10_000 };
       try {
-        await client.transaction((txn) => act(sim, txn, counter), { ...options, ...callLimit });
+        await client.transaction((txn) => increment(sim, txn, counter), { ...options, ...callLimit });
         stats.committed++;
       } catch (error) {
         if (TikvError.is(error) && error.kind === "undetermined") stats.unknown++;
@@ -76,34 +76,34 @@ for (const hasFaults of [true, false]) {
         simulate(seed, { hasFaults, clientsCrash: false }, async (sim) => {
           // Delay lock requests beyond their callers' timeouts.
           const { random } = sim;
-          const late = hasFaults ? [] : [5, 80, 400, 12_000].map((ms) =>
+          const delayRules = hasFaults ? [] : [5, 80, 400, 12_000].map((ms) =>
             sim.cluster.faults.add({
               method: "KvPessimisticLock",
               probability: ms > 1_000 ? 0.03 : 0.15,
             }, fault.delay(ms * random.next()))
           );
           const counts = await run(sim);
-          for (const rule of late) rule.remove();
+          for (const rule of delayRules) rule.remove();
           return async () => {
             const { client } = await sim.addClient();
             if (hasFaults) await sim.sleep(40_000);
             const beganAt = sim.clock.now();
-            const seen = await client.transaction(async (txn) => {
-              const found = await txn.batchGetForUpdate(COUNTERS);
+            const finalValues = await client.transaction(async (txn) => {
+              const values = await txn.batchGetForUpdate(COUNTERS);
               return COUNTERS.map((counter) =>
-                Number(utf8Decode(found.get(counter) ?? new Uint8Array([48])))
+                Number(utf8Decode(values.get(counter) ?? new Uint8Array([48])))
               );
             }, { mode: "pessimistic", timeoutMs: 60_000 });
             // An orphaned lock would block for its TTL of 20 s.
             const tookMs = sim.clock.now() - beganAt;
             assert.ok(tookMs < 8_000, `the keys stayed locked for ${tookMs} ms`);
             COUNTERS.forEach((counter, index) => {
-              const { committed: least = 0, unknown = 0 } = counts.get(counter) ?? {};
-              const value = seen[index] ?? 0;
-              committed += least;
-              const what =
-                `${counter} is ${value} after ${least} committed and ${unknown} undetermined increments`;
-              assert.ok(value >= least && value <= least + unknown, what);
+              const { committed: committedCount = 0, unknown = 0 } = counts.get(counter) ?? {};
+              const value = finalValues[index] ?? 0;
+              committed += committedCount;
+              const message =
+                `${counter} is ${value} after ${committedCount} committed and ${unknown} undetermined increments`;
+              assert.ok(value >= committedCount && value <= committedCount + unknown, message);
             });
           };
         }),

@@ -14,18 +14,18 @@ const KEYS = ["a", "b", "e", "f", "h", "j", "m", "n", "o", "q"];
 
 test("changes: the feed matches the snapshot at each resolved timestamp, with no duplicate or late event", async () => {
   const stats = new OutcomeStats();
-  const seen = { transactions: 0, resolvedEvents: 0, readers: 0 };
+  const totals = { transactions: 0, resolvedEvents: 0, readers: 0 };
   const isDefaultSeeds = await forEachSeed(8, (seed) =>
     simulate(seed, {}, async (sim) => {
       // This client never crashes, because no other client would resume its feed.
       const reader = await SimClient.open(sim.cluster, { timeoutMs: 60_000 });
       const follower = new Follower(sim, reader, KEYS);
       // Shares the first follower's subscriptions, but joins and leaves at different times.
-      const partial = new Follower(sim, reader, KEYS, { start: "f", end: "n" });
-      const following = Promise.all([follower.run(), partial.run()]);
+      const subrangeFollower = new Follower(sim, reader, KEYS, { start: "f", end: "n" });
+      const followersDone = Promise.all([follower.run(), subrangeFollower.run()]);
       const state = { isStopped: false };
-      const injecting = injectFeedFaults(sim, state);
-      const collecting = sim.random.int(2) === 0 ? collect(sim, reader, state) : undefined;
+      const faultLoop = injectFeedFaults(sim, state);
+      const gcLoop = sim.random.int(2) === 0 ? runGcLoop(sim, reader, state) : undefined;
       let value = 0;
       await runWorkers(sim, {
         workers: 5,
@@ -47,25 +47,27 @@ test("changes: the feed matches the snapshot at each resolved timestamp, with no
         },
       });
       state.isStopped = true;
-      await injecting;
-      await collecting;
+      await faultLoop;
+      await gcLoop;
       return async () => {
         sim.cluster.setFeedFaults({});
         const { ts } = await reader.client.snapshot();
-        await Promise.all([follower.reach(ts), partial.reach(ts)]);
-        await following;
-        seen.transactions += follower.transactions;
-        seen.resolvedEvents += follower.resolvedEvents;
-        seen.readers += follower.readers;
+        await Promise.all([follower.reach(ts), subrangeFollower.reach(ts)]);
+        await followersDone;
+        totals.transactions += follower.transactions;
+        totals.resolvedEvents += follower.resolvedEvents;
+        totals.readers += follower.readers;
         await reader.client.close();
       };
     }));
-  console.log(`changes: ${JSON.stringify(seen)}, ${stats}`);
-  if (isDefaultSeeds) assert.ok(seen.transactions > 100 && seen.resolvedEvents > 50 && seen.readers > 10);
+  console.log(`changes: ${JSON.stringify(totals)}, ${stats}`);
+  if (isDefaultSeeds) {
+    assert.ok(totals.transactions > 100 && totals.resolvedEvents > 50 && totals.readers > 10);
+  }
 });
 
 /** Runs GC at random intervals, up to the newest safe point that readers allow. */
-async function collect(
+async function runGcLoop(
   sim: Simulation,
   { client }: SimClient,
   state: { readonly isStopped: boolean },

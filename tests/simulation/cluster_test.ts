@@ -16,12 +16,12 @@ const { TIKV_PD_ADDRS: addresses, TIKV_API_VERSION: version, TIKV_KEYSPACE: keys
  * For async commit and 1PC, unistore picks the commit timestamp before it writes the lock, so a concurrent
  * reader can see half a transaction (`prewriteMutations` in its `mvcc.go`).
  */
-const COMMITS = env.TIKV_SERVER_PROFILE === "unistore"
+const COMMIT_PROTOCOLS = env.TIKV_SERVER_PROFILE === "unistore"
   ? ["2pc"] as const
   : ["auto", "async", "2pc", "1pc"] as const;
 
 const ACCOUNTS = ["a", "b", "g", "m", "s", "z"];
-const EACH = 100n;
+const INITIAL_BALANCE = 100n;
 const WORKERS = 6;
 const TRANSFERS = 20;
 const LIMIT_MS = 60_000;
@@ -61,13 +61,13 @@ test("bank in real time: transfers preserve the total balance", async () => {
   const seed = Number(TIKV_SEED ?? 1);
   const random = new SeededRandom(seed);
   const { clients, close } = await open();
-  const expected = EACH * BigInt(ACCOUNTS.length);
+  const expected = INITIAL_BALANCE * BigInt(ACCOUNTS.length);
   const outcomes: Record<string, number> = {};
   try {
     const [first] = clients as [Client];
     await first.transaction((txn) => {
       const accounts = accountsOf(txn);
-      for (const key of ACCOUNTS) accounts.put(key, EACH);
+      for (const key of ACCOUNTS) accounts.put(key, INITIAL_BALANCE);
     });
     await first.pd.splitRegions([`${PREFIX}b`, `${PREFIX}m`]);
     const signal = AbortSignal.timeout(LIMIT_MS);
@@ -104,15 +104,15 @@ async function transfer(
   const to = random.pick(ACCOUNTS.filter((key) => key !== from));
   const amount = BigInt(1 + random.int(9));
   const mode = random.pick(["optimistic", "pessimistic"] as const);
-  const commit = random.pick<(typeof COMMITS)[number]>(COMMITS);
+  const commit = random.pick<(typeof COMMIT_PROTOCOLS)[number]>(COMMIT_PROTOCOLS);
   const isAudit = random.int(3) === 0;
   try {
     await client.transaction(async (txn) => {
       const accounts = accountsOf(txn);
       if (isAudit) assert.equal(await total(txn), expected);
-      const both = await accounts.batchGetForUpdate([from, to]);
-      accounts.put(from, (both.get(from) ?? 0n) - amount);
-      accounts.put(to, (both.get(to) ?? 0n) + amount);
+      const balances = await accounts.batchGetForUpdate([from, to]);
+      accounts.put(from, (balances.get(from) ?? 0n) - amount);
+      accounts.put(to, (balances.get(to) ?? 0n) + amount);
     }, { mode, commit, signal, maxAttempts: 30 });
     return "committed";
   } catch (error) {

@@ -21,7 +21,7 @@ test("[T-01] [T-03] [T-21] random transactions read consistent snapshots, commit
       const { random } = sim;
       let value = 0;
       const scope = { keys: KEYS, next: () => String(value++) };
-      const act = async (txn: RecordedTxn): Promise<void> => {
+      const runOperations = async (txn: RecordedTxn): Promise<void> => {
         for (let i = random.int(5); i >= 0; i--) await randomOperation(sim, txn, scope);
       };
       await runWorkers(sim, {
@@ -47,7 +47,7 @@ test("[T-01] [T-03] [T-21] random transactions read consistent snapshots, commit
           return await run(sim, history, {
             client,
             options: run === runCall ? { ...options, pessimisticAfter } : options,
-            body: act,
+            body: runOperations,
           });
         },
       });

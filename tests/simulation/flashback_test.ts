@@ -13,8 +13,8 @@ import { ClientCrashed, SimClient, simulate, type Simulation } from "./simulatio
 import { sample } from "./workers.ts";
 
 const ACCOUNTS = ["b", "c", "e", "g", "i", "k", "n", "p"];
-const EACH = 100;
-const TOTAL = EACH * ACCOUNTS.length;
+const INITIAL_BALANCE = 100;
+const TOTAL = INITIAL_BALANCE * ACCOUNTS.length;
 const RANGE = { start: "b", end: "q" };
 
 interface State {
@@ -25,7 +25,7 @@ interface State {
 }
 
 test("[TXN-187] flashback restores a range atomically under faults", async () => {
-  const seen = {
+  const counts = {
     transfers: 0,
     audits: 0,
     failed: 0,
@@ -38,39 +38,42 @@ test("[TXN-187] flashback restores a range atomically under faults", async () =>
     simulate(seed, {}, async (sim) => {
       const stableClient = await SimClient.open(sim.cluster, { timeoutMs: 60_000 });
       const { client } = stableClient;
-      await untilDone(sim, () =>
+      await retryUntilSuccess(sim, () =>
         client.transaction((txn) => {
-          for (const key of ACCOUNTS) txn.put(key, String(EACH));
+          for (const key of ACCOUNTS) txn.put(key, String(INITIAL_BALANCE));
         }));
       const state: State = { isStopped: false, mixes: 0, isMixed: false };
       const workers = Array.from({ length: 4 }, async (_, worker) => {
         while (!state.isStopped) {
-          const own = sim.clientOf(worker);
+          const workerClient = sim.clientOf(worker);
           try {
             if (sim.random.int(2) === 0) {
-              await own.race(own.client.transaction((txn) => transfer(sim, txn)));
-              seen.transfers++;
+              await workerClient.race(workerClient.client.transaction((txn) => transfer(sim, txn)));
+              counts.transfers++;
             } else {
               const { mixes } = state;
-              const total = await sumOf(await own.race(own.client.snapshot()), own);
+              const total = await sumOf(
+                await workerClient.race(workerClient.client.snapshot()),
+                workerClient,
+              );
               if (mixes !== state.mixes || state.isMixed) continue;
               assert.equal(total, TOTAL);
-              seen.audits++;
+              counts.audits++;
             }
           } catch (error) {
             if (!TikvError.is(error) && !(error instanceof ClientCrashed)) throw error;
-            seen.failed++;
+            counts.failed++;
           }
           await sim.sleep(100 * sim.random.next());
         }
       });
-      const snapshots: Timestamp[] = [await untilDone(sim, () => client.pd.timestamp())];
+      const snapshots: Timestamp[] = [await retryUntilSuccess(sim, () => client.pd.timestamp())];
       for (let round = 0; round < 6; round++) {
         await sim.sleep(2_000 * sim.random.next());
-        disturb(sim);
+        injectFlashbackFaults(sim);
         const to = sim.random.pick(snapshots);
-        const { beforeTs } = await flashback(sim, stableClient, { to, state, seen });
-        const [restored, then] = await untilDone(sim, async () => {
+        const { beforeTs } = await flashback(sim, stableClient, { to, state, counts });
+        const [restored, original] = await retryUntilSuccess(sim, async () => {
           // A delayed PrepareFlashbackToVersion request may have locked a region after the flashback
           // finished.
           await client.ranges.reopen(RANGE);
@@ -80,10 +83,10 @@ test("[TXN-187] flashback restores a range atomically under faults", async () =>
             await client.ranges.checksum(RANGE, { ts: to }),
           ];
         });
-        assert.equal(restored?.checksum, then?.checksum, `round ${round} has other data than at ${to}`);
+        assert.equal(restored?.checksum, original?.checksum, `round ${round} has other data than at ${to}`);
         if (!state.isMixed) snapshots.push(beforeTs);
         state.isMixed = false;
-        snapshots.push(await untilDone(sim, () => client.pd.timestamp()));
+        snapshots.push(await retryUntilSuccess(sim, () => client.pd.timestamp()));
       }
       state.isStopped = true;
       await Promise.all(workers);
@@ -95,9 +98,11 @@ test("[TXN-187] flashback restores a range atomically under faults", async () =>
         await client.close();
       };
     }));
-  console.log(`flashback: ${JSON.stringify(seen)}`);
+  console.log(`flashback: ${JSON.stringify(counts)}`);
   if (isDefaultSeeds) {
-    assert.ok(seen.flashbacks === 24 && seen.unfinished > 0 && seen.transfers > 50 && seen.audits > 50);
+    assert.ok(
+      counts.flashbacks === 24 && counts.unfinished > 0 && counts.transfers > 50 && counts.audits > 50,
+    );
   }
 });
 
@@ -105,10 +110,10 @@ test("[TXN-187] flashback restores a range atomically under faults", async () =>
 async function flashback(
   sim: Simulation,
   { client }: SimClient,
-  { to, state, seen }: {
+  { to, state, counts }: {
     readonly to: Timestamp;
     readonly state: State;
-    readonly seen: Record<"flashbacks" | "unfinished" | "unchanged" | "reopened", number>;
+    readonly counts: Record<"flashbacks" | "unfinished" | "unchanged" | "reopened", number>;
   },
 ): Promise<{ readonly beforeTs: Timestamp }> {
   let cursor: string | undefined;
@@ -120,21 +125,21 @@ async function flashback(
         if (step === "restore" && sim.random.int(12) === 0) stop.abort(new TikvError("closed", "enough"));
       };
       const options = { to, cursor, timeoutMs, onProgress, signal: stop.signal };
-      const done = await client.ranges.flashback(RANGE, options);
-      seen.flashbacks++;
-      return done;
+      const result = await client.ranges.flashback(RANGE, options);
+      counts.flashbacks++;
+      return result;
     } catch (error) {
       if (!TikvError.is(error)) throw error;
       if (error instanceof UnfinishedFlashbackError) {
-        seen.unfinished++;
+        counts.unfinished++;
         cursor = error.cursor;
-      } else seen.unchanged++;
+      } else counts.unchanged++;
       if (/reopen\(\)/.test(error.message) || sim.random.int(4) === 0) {
         // Only some regions are restored at this point.
         if (cursor !== undefined) state.isMixed = true;
         state.mixes++;
-        await untilDone(sim, () => client.ranges.reopen(RANGE));
-        seen.reopened++;
+        await retryUntilSuccess(sim, () => client.ranges.reopen(RANGE));
+        counts.reopened++;
         cursor = undefined;
       }
     }
@@ -143,7 +148,7 @@ async function flashback(
 }
 
 /** Injects random faults into flashback requests. */
-function disturb({ cluster, random }: Simulation): void {
+function injectFlashbackFaults({ cluster, random }: Simulation): void {
   for (const method of ["KvPrepareFlashbackToVersion", "KvFlashbackToVersion"]) {
     const effect = random.pick([
       fault.dropReply(),
@@ -158,7 +163,7 @@ function disturb({ cluster, random }: Simulation): void {
   }
 }
 
-async function untilDone<T>(sim: Simulation, work: () => Promise<T>): Promise<T> {
+async function retryUntilSuccess<T>(sim: Simulation, work: () => Promise<T>): Promise<T> {
   for (;;) {
     try {
       return await work();
@@ -177,9 +182,9 @@ async function sumOf(snapshot: Snapshot, client: SimClient): Promise<number> {
 async function transfer(sim: Simulation, txn: Transaction): Promise<void> {
   const [from = "", to = ""] = sample(sim, ACCOUNTS, 2);
   const amount = 1 + sim.random.int(20);
-  const left = Number(utf8Decode(await txn.getForUpdate(from) ?? new Uint8Array(0)));
-  if (left < amount) return;
-  const other = Number(utf8Decode(await txn.getForUpdate(to) ?? new Uint8Array(0)));
-  txn.put(from, String(left - amount));
-  txn.put(to, String(other + amount));
+  const sourceBalance = Number(utf8Decode(await txn.getForUpdate(from) ?? new Uint8Array(0)));
+  if (sourceBalance < amount) return;
+  const targetBalance = Number(utf8Decode(await txn.getForUpdate(to) ?? new Uint8Array(0)));
+  txn.put(from, String(sourceBalance - amount));
+  txn.put(to, String(targetBalance + amount));
 }

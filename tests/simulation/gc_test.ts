@@ -22,7 +22,7 @@ import { OutcomeStats, randomOptions, randomReplicaRead, runWorkers, sample } fr
 
 test("[TXN-168] [TXN-183] [TXN-184] GC preserves transaction outcomes and the versions protected by a GC barrier", async () => {
   const stats = new OutcomeStats();
-  const seen = { collections: 0, locks: 0, held: 0 };
+  const counts = { collections: 0, locks: 0, held: 0 };
   // GC encounters a lock in at most one of four seeds.
   const isDefaultSeeds = await forEachSeed(24, (seed) =>
     simulate(seed, {}, async (sim) => {
@@ -31,14 +31,14 @@ test("[TXN-168] [TXN-183] [TXN-184] GC preserves transaction outcomes and the ve
       // This client never crashes, because its GC barriers would then expire.
       const stableClient = await SimClient.open(sim.cluster, {});
       const state = { isStopped: false };
-      const collecting = repeat(sim, state, async () => {
+      const gcLoop = repeat(sim, state, async () => {
         const { locks, regions } = await stableClient.client.gc({
           keepMs: sim.random.pick([0, 2_000, 20_000]),
         });
-        seen.locks += locks;
-        if (regions > 0) seen.collections++;
+        counts.locks += locks;
+        if (regions > 0) counts.collections++;
       });
-      const holding = repeat(sim, state, async () => {
+      const barrierLoop = repeat(sim, state, async () => {
         const held = await stableClient.client.holdHistory({ ttlMs: 60_000 });
         await sim.sleep(100_000 * sim.random.next());
         const body = (reads: RecordedReads): Promise<void> => audit(sim, reads);
@@ -47,7 +47,7 @@ test("[TXN-168] [TXN-183] [TXN-184] GC preserves transaction outcomes and the ve
           options: { ts: held.ts },
           body,
         });
-        if (outcome === "committed") seen.held++;
+        if (outcome === "committed") counts.held++;
         assert.ok(outcome !== "snapshot-too-old" || held.signal.aborted, "what was held is gone");
         await held.release();
       });
@@ -61,7 +61,7 @@ test("[TXN-168] [TXN-183] [TXN-184] GC preserves transaction outcomes and the ve
             return await runSnapshot(sim, history, {
               client,
               options: randomReplicaRead(sim),
-              body: (of) => audit(sim, of),
+              body: (reads) => audit(sim, reads),
             });
           }
           const options = randomOptions(sim, stats);
@@ -76,7 +76,7 @@ test("[TXN-168] [TXN-183] [TXN-184] GC preserves transaction outcomes and the ve
       });
       state.isStopped = true;
       return async () => {
-        await Promise.all([collecting, holding]);
+        await Promise.all([gcLoop, barrierLoop]);
         await resolveOutcomes(sim, history);
         const client = await sim.addClient();
         await client.client.gc({ keepMs: 0 });
@@ -86,8 +86,8 @@ test("[TXN-168] [TXN-183] [TXN-184] GC preserves transaction outcomes and the ve
         await stableClient.client.close();
       };
     }));
-  console.log(`garbage: ${JSON.stringify(seen)}, ${stats}`);
-  if (isDefaultSeeds) assert.ok(seen.collections > 5 && seen.locks > 0 && seen.held > 5);
+  console.log(`garbage: ${JSON.stringify(counts)}, ${stats}`);
+  if (isDefaultSeeds) assert.ok(counts.collections > 5 && counts.locks > 0 && counts.held > 5);
 });
 
 /** Repeats `work` until the run ends, ignoring client errors. */
@@ -108,14 +108,14 @@ async function repeat(
 
 async function transfer(sim: Simulation, txn: RecordedTxn): Promise<void> {
   const [from = "", to = ""] = sample(sim, ACCOUNTS, 2);
-  const both = await txn.batchGetForUpdate([from, to]);
+  const balances = await txn.batchGetForUpdate([from, to]);
   const amount = 1 + sim.random.int(20);
-  const left = Number(valueOf(both.get(from)));
-  if (left < amount) return;
+  const sourceBalance = Number(valueOf(balances.get(from)));
+  if (sourceBalance < amount) return;
   // Some transactions are slow enough for the safe point to pass them.
   if (sim.random.int(4) === 0) await sim.sleep(40_000 * sim.random.next());
-  txn.put(from, String(left - amount));
-  txn.put(to, String(Number(valueOf(both.get(to))) + amount));
+  txn.put(from, String(sourceBalance - amount));
+  txn.put(to, String(Number(valueOf(balances.get(to))) + amount));
   // Crash a client mid-commit, leaving locks that only GC may resolve.
   if (sim.random.int(3) === 0) void sim.sleep(12 * sim.random.next()).then(() => sim.replaceClient());
 }

@@ -34,7 +34,7 @@ test("list-append: the dependency graph has no cycle that snapshot isolation for
 
 test("list-append: hot-key transactions that are queued and pre-lock their keys satisfy snapshot isolation", async () => {
   const stats = new OutcomeStats();
-  let lockedAhead = 0;
+  let preLockedTxnCount = 0;
   const isDefaultSeeds = await forEachSeed(2, (seed) =>
     simulate(seed, {}, async (sim) => {
       const history = new History();
@@ -43,59 +43,62 @@ test("list-append: hot-key transactions that are queued and pre-lock their keys 
         await resolveOutcomes(sim, history);
         assertNoCycle(accesses, ({ outcome, what }) => outcome === "committed" || what === "snapshot");
         history.check();
-        lockedAhead += history.txns.filter(({ outcome, what }) =>
+        preLockedTxnCount += history.txns.filter(({ outcome, what }) =>
           outcome === "committed" && /^optimistic.*ahead/.test(what)
         ).length;
       };
     }));
-  console.log(`list-append on hot keys: ${stats}, ${lockedAhead} locked ahead`);
-  if (isDefaultSeeds) assert.ok(lockedAhead > 10);
+  console.log(`list-append on hot keys: ${stats}, ${preLockedTxnCount} locked ahead`);
+  if (isDefaultSeeds) assert.ok(preLockedTxnCount > 10);
 });
 
 /**
  * Asserts that no cycle exists in which every anti-dependency (rw) directly follows a ww or wr dependency
  * (Cerone and Gotsman, "Analysing Snapshot Isolation", 2016). Returns the number of edges.
  */
-function assertNoCycle(accesses: readonly ListAccess[], counts: (txn: TxnRecord) => boolean): number {
-  const longest = new Map<string, readonly number[]>();
+function assertNoCycle(accesses: readonly ListAccess[], shouldInclude: (txn: TxnRecord) => boolean): number {
+  const longestByList = new Map<string, readonly number[]>();
   for (const { txn, list, seen, appends } of accesses) {
-    if (!counts(txn)) continue;
+    if (!shouldInclude(txn)) continue;
     const items = appends ? [...seen, txn.id] : seen;
-    const known = longest.get(list) ?? [];
-    const [short, long] = items.length < known.length ? [items, known] : [known, items];
+    const longestSoFar = longestByList.get(list) ?? [];
+    const [short, long] = items.length < longestSoFar.length ? [items, longestSoFar] : [longestSoFar, items];
     assert.deepEqual(long.slice(0, short.length), short, `two ways in which list ${list} has grown`);
-    longest.set(list, long);
+    longestByList.set(list, long);
   }
-  const depends = new Map<number, Set<number>>();
-  const misses = new Map<number, Set<number>>();
-  for (const items of longest.values()) {
+  const dependencies = new Map<number, Set<number>>();
+  const antiDependencies = new Map<number, Set<number>>();
+  for (const items of longestByList.values()) {
     items.forEach((item, index) => {
       const before = items[index - 1];
-      if (before !== undefined) add(depends, before, item);
+      if (before !== undefined) addEdge(dependencies, before, item);
     });
   }
   for (const { txn, list, seen } of accesses) {
-    if (!counts(txn)) continue;
+    if (!shouldInclude(txn)) continue;
     const last = seen.at(-1);
-    if (last !== undefined) add(depends, last, txn.id);
-    const next = longest.get(list)?.[seen.length];
-    if (next !== undefined && next !== txn.id) add(misses, txn.id, next);
+    if (last !== undefined) addEdge(dependencies, last, txn.id);
+    const next = longestByList.get(list)?.[seen.length];
+    if (next !== undefined && next !== txn.id) addEdge(antiDependencies, txn.id, next);
   }
-  const order = new Map<number, Set<number>>();
-  for (const [from, tos] of depends) {
-    for (const to of tos) {
-      add(order, from, to);
-      for (const missed of misses.get(to) ?? []) add(order, from, missed);
+  const graph = new Map<number, Set<number>>();
+  for (const [from, successors] of dependencies) {
+    for (const to of successors) {
+      addEdge(graph, from, to);
+      for (const rwSuccessor of antiDependencies.get(to) ?? []) addEdge(graph, from, rwSuccessor);
     }
   }
-  assertAcyclic(order);
-  return [...depends.values(), ...misses.values()].reduce((sum, tos) => sum + tos.size, 0);
+  assertAcyclic(graph);
+  return [...dependencies.values(), ...antiDependencies.values()].reduce(
+    (sum, successors) => sum + successors.size,
+    0,
+  );
 }
 
-function add(edges: Map<number, Set<number>>, from: number, to: number): void {
-  const tos = edges.get(from);
-  if (tos === undefined) edges.set(from, new Set([to]));
-  else tos.add(to);
+function addEdge(edges: Map<number, Set<number>>, from: number, to: number): void {
+  const successors = edges.get(from);
+  if (successors === undefined) edges.set(from, new Set([to]));
+  else successors.add(to);
 }
 
 function assertAcyclic(edges: ReadonlyMap<number, ReadonlySet<number>>): void {

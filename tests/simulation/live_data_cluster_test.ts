@@ -22,9 +22,9 @@ if (folder) {
   });
 
   test("on a real cluster, the checkers detect the lost entries and stale results of deliberately broken implementations", async () => {
-    const found = (await runOnCluster(folder, { isControl: true })).join();
-    assert.match(found, /lost /);
-    assert.match(found, /stale /);
+    const anomalyText = (await runOnCluster(folder, { isControl: true })).join();
+    assert.match(anomalyText, /lost /);
+    assert.match(anomalyText, /stale /);
   });
 }
 
@@ -35,14 +35,14 @@ async function runOnCluster(folder: string, { isControl }: { isControl: boolean 
   assert.ok(split && merge && moveLeader);
   const random = new SeededRandom(Number(env.TIKV_SEED ?? 1));
   // Delay some prewrites and commits beyond the log's window.
-  const pause: Interceptor = async (call, next) => {
+  const delayCommits: Interceptor = async (call, next) => {
     if (/KvPrewrite|KvCommit/.test(call.method) && random.int(25) === 0) await sleep(1.5 * WINDOW_MS);
     return await next(call);
   };
   await using writer = await connect(cluster.pdAddresses, {
     ...options,
     timeoutMs: 60_000,
-    interceptors: [pause],
+    interceptors: [delayCommits],
   });
   await using reader = await connect(cluster.pdAddresses, { ...options, timeoutMs: 60_000 });
   const prefix = `live/${(await reader.snapshot()).ts}/`;
@@ -50,14 +50,14 @@ async function runOnCluster(folder: string, { isControl }: { isControl: boolean 
   const queries = new LiveWorkload(random, prefix);
   for (const key of ["h", "x/m"]) await split(prefix + key);
   const stop = new AbortController();
-  const reading = Promise.all([
+  const readersDone = Promise.all([
     log.follow(reader, stop.signal),
     queries.subscribe(reader, stop.signal, { losesDeletes: isControl }),
   ]);
   const counts = { kills: 0, transfers: 0, splits: 0, merges: 0, failed: 0 };
   const anomalies: string[] = [];
 
-  const disturb = async (round: number): Promise<void> => {
+  const injectFaults = async (round: number): Promise<void> => {
     if (round % 4 === 1) {
       const region = await reader.pd.region(prefix + (round % 8 === 1 ? "x/i/" : "a"));
       const leader = (await reader.pd.stores()).find(({ id }) => id === region?.leader?.storeId);
@@ -77,28 +77,28 @@ async function runOnCluster(folder: string, { isControl }: { isControl: boolean 
       isControl ? round < 30 && (round < 6 || !isStale()) : round < Number(rounds);
       round++
     ) {
-      let isDisturbed = !isControl;
+      let isInjectingFaults = !isControl;
       const work = async (workload: { step(client: Client): Promise<void> }): Promise<void> => {
-        for (let steps = 0; steps < 5 || isDisturbed; steps++) {
+        for (let steps = 0; steps < 5 || isInjectingFaults; steps++) {
           await workload.step(writer).catch((error) =>
             TikvError.is(error) ? counts.failed++ : Promise.reject(error)
           );
           await sleep(100);
         }
       };
-      const disturbing = isControl ? undefined : disturb(round).finally(() => isDisturbed = false);
-      await Promise.all([disturbing, ...[log, log, log, log, queries, queries].map(work)]);
+      const faultsDone = isControl ? undefined : injectFaults(round).finally(() => isInjectingFaults = false);
+      await Promise.all([faultsDone, ...[log, log, log, log, queries, queries].map(work)]);
       if (!isStale()) anomalies.push(...await queries.findStale(reader, sleep, isControl ? 2_000 : 120_000));
     }
     anomalies.push(...await log.check(reader, sleep), ...await queries.findWrong(reader));
   };
   try {
-    await Promise.race([runRounds(), reading]);
+    await Promise.race([runRounds(), readersDone]);
   } finally {
     stop.abort();
     await restartStores(cluster);
   }
-  await reading;
+  await readersDone;
   const totals = {
     entries: log.seen.length,
     late: log.late,

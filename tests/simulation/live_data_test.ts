@@ -52,19 +52,19 @@ test("live queries: the checker finds a stale result if the feed hides deletes",
   assert.match(anomalies[0] ?? "none", /^stale /);
 });
 
-interface Checked<W> {
+interface CheckResult<W> {
   readonly anomalies: string[];
   readonly workload: W;
 }
 
-async function simulateLog(seed: number, options: { isNaive: boolean }): Promise<Checked<LogWorkload>> {
+async function simulateLog(seed: number, options: { isNaive: boolean }): Promise<CheckResult<LogWorkload>> {
   let workload!: LogWorkload;
   let anomalies: string[] = [];
   await simulate(seed, { skewMs: ({ random }) => random.pick([0, -3_600_000, 60_000]) }, async (sim) => {
     workload = new LogWorkload(sim.random, options);
     const { client } = await SimClient.open(sim.cluster, { timeoutMs: 60_000 });
     const stop = new AbortController();
-    const following = workload.follow(client, stop.signal);
+    const followerDone = workload.follow(client, stop.signal);
     await runWorkers(sim, {
       workers: 5,
       steps: 10,
@@ -73,9 +73,9 @@ async function simulateLog(seed: number, options: { isNaive: boolean }): Promise
       step: stepOf(workload),
     });
     return async () => {
-      anomalies = await Promise.race([workload.check(client, (ms) => sim.sleep(ms)), following as never]);
+      anomalies = await Promise.race([workload.check(client, (ms) => sim.sleep(ms)), followerDone as never]);
       stop.abort();
-      await following;
+      await followerDone;
       await client.close();
     };
   });
@@ -85,7 +85,7 @@ async function simulateLog(seed: number, options: { isNaive: boolean }): Promise
 async function simulateLive(
   seed: number,
   options: { losesDeletes: boolean },
-): Promise<Checked<LiveWorkload>> {
+): Promise<CheckResult<LiveWorkload>> {
   let workload!: LiveWorkload;
   const anomalies: string[] = [];
   await simulate(seed, { limitMs: 1_800_000 }, async (sim: Simulation) => {
@@ -93,19 +93,19 @@ async function simulateLive(
     const { client } = await SimClient.open(sim.cluster, {});
     const checker = client.with({ timeoutMs: 300_000 });
     const [stop, state] = [new AbortController(), { isStopped: false }];
-    const subscribed = workload.subscribe(client, stop.signal, options);
-    const injecting = injectFeedFaults(sim, state);
+    const subscriptionDone = workload.subscribe(client, stop.signal, options);
+    const faultLoop = injectFeedFaults(sim, state);
     for (let round = 0; round < 6 && anomalies.length === 0; round++) {
       await runWorkers(sim, { workers: 3, steps: 2, stats: new OutcomeStats(), step: stepOf(workload) });
       const timeoutMs = options.losesDeletes ? 5_000 : 120_000;
-      const finding = workload.findStale(checker, (ms) => sim.sleep(ms), timeoutMs);
-      anomalies.push(...await Promise.race([finding, subscribed as never]));
+      const staleCheck = workload.findStale(checker, (ms) => sim.sleep(ms), timeoutMs);
+      anomalies.push(...await Promise.race([staleCheck, subscriptionDone as never]));
     }
     state.isStopped = true;
-    await injecting;
+    await faultLoop;
     return async () => {
       stop.abort();
-      await subscribed;
+      await subscriptionDone;
       anomalies.push(...await workload.findWrong(checker));
       await client.close();
     };

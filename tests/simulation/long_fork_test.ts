@@ -25,7 +25,7 @@ test("long fork: all readers see independent writes in one order, and reads are 
     simulate(seed, {}, async (sim) => {
       const history = new History();
       const observations: Observation[] = [];
-      const written = KEYS.map(() => 0);
+      const writeCounts = KEYS.map(() => 0);
       const observe = async (
         reads: {
           read(keys: readonly string[], readMethod: number): Promise<Map<string, string | undefined>>;
@@ -43,8 +43,8 @@ test("long fork: all readers see independent writes in one order, and reads are 
         step: (client, worker) => {
           const beganAt = sim.tick();
           if (worker < KEYS.length) {
-            const count = (written[worker] ?? 0) + 1;
-            written[worker] = count;
+            const count = (writeCounts[worker] ?? 0) + 1;
+            writeCounts[worker] = count;
             return runTxn(sim, history, {
               client,
               options: randomOptions(sim, stats),

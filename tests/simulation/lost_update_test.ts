@@ -10,8 +10,8 @@ import { OutcomeStats, randomOptions, runWorkers } from "./workers.ts";
 
 const COUNTERS = ["c", "k"];
 
-for (const how of ["get()", "getForUpdate()"] as const) {
-  test(`[T-01] lost update: a counter equals the number of committed increments (${how})`, async () => {
+for (const readMethod of ["get()", "getForUpdate()"] as const) {
+  test(`[T-01] lost update: a counter equals the number of committed increments (${readMethod})`, async () => {
     const stats = new OutcomeStats();
     const isDefaultSeeds = await forEachSeed(3, (seed) =>
       simulate(seed, {}, async (sim) => {
@@ -31,7 +31,7 @@ for (const how of ["get()", "getForUpdate()"] as const) {
               cancelsOneIn: 6,
               options: run === runCall ? { ...options, pessimisticAfter: 3 } : options,
               body: async (txn) => {
-                const before = how === "get()" ? await txn.get(key) : await txn.getForUpdate(key);
+                const before = readMethod === "get()" ? await txn.get(key) : await txn.getForUpdate(key);
                 txn.put(key, String(1 + Number(valueOf(before) ?? "0")));
               },
             });
@@ -52,7 +52,7 @@ for (const how of ["get()", "getForUpdate()"] as const) {
           history.check();
         };
       }));
-    console.log(`lost update, ${how}: ${stats}`);
+    console.log(`lost update, ${readMethod}: ${stats}`);
     if (isDefaultSeeds) assert.ok(stats.commitRatio > 0.15);
   });
 }

@@ -16,7 +16,7 @@ const PIPELINED = { pipelined: { flushBytes: 1 } } as const;
 
 test("[TXN-132] [TXN-134] [TXN-135] pipelined transactions commit atomically under faults and GC", async () => {
   const stats = new OutcomeStats();
-  const flushed = new OutcomeStats();
+  const pipelinedStats = new OutcomeStats();
   const isDefaultSeeds = await forEachSeed(6, (seed) =>
     simulate(seed, {}, async (sim) => {
       const history = new History();
@@ -24,11 +24,11 @@ test("[TXN-132] [TXN-134] [TXN-135] pipelined transactions commit atomically und
       const stableClient = await SimClient.open(sim.cluster, {});
       let value = 0;
       const scope = { keys: KEYS, next: () => String(value++) };
-      const act = async (txn: RecordedTxn): Promise<void> => {
+      const runOperations = async (txn: RecordedTxn): Promise<void> => {
         for (let i = random.int(8); i >= 0; i--) await randomPipelinedOperation(sim, txn, scope);
       };
       let isStopped = false;
-      const collecting = (async () => {
+      const gcLoop = (async () => {
         while (!isStopped) {
           await sim.sleep(3_000 * random.next());
           await stableClient.client.gc({ keepMs: random.pick([500, 20_000]) }).catch((error) => {
@@ -50,16 +50,25 @@ test("[TXN-132] [TXN-134] [TXN-135] pipelined transactions commit atomically und
           }
           const run = random.int(3) === 0 ? runCall : runTxn;
           if (random.int(3) === 0) {
-            return await run(sim, history, { client, options: randomOptions(sim, stats), body: act });
+            return await run(sim, history, {
+              client,
+              options: randomOptions(sim, stats),
+              body: runOperations,
+            });
           }
-          const outcome = await run(sim, history, { client, options: PIPELINED, cancelsOneIn: 8, body: act });
-          flushed.add(outcome);
+          const outcome = await run(sim, history, {
+            client,
+            options: PIPELINED,
+            cancelsOneIn: 8,
+            body: runOperations,
+          });
+          pipelinedStats.add(outcome);
           return outcome;
         },
       });
       isStopped = true;
       return async () => {
-        await collecting;
+        await gcLoop;
         await resolveOutcomes(sim, history);
         const client = await sim.addClient();
         for (let readMethod = 0; readMethod < 4; readMethod++) {
@@ -74,6 +83,6 @@ test("[TXN-132] [TXN-134] [TXN-135] pipelined transactions commit atomically und
         await stableClient.client.close();
       };
     }));
-  console.log(`pipelined: ${flushed}, with others ${stats}`);
-  if (isDefaultSeeds) assert.ok(flushed.commitRatio > 0.15);
+  console.log(`pipelined: ${pipelinedStats}, with others ${stats}`);
+  if (isDefaultSeeds) assert.ok(pipelinedStats.commitRatio > 0.15);
 });

@@ -32,7 +32,7 @@ test("register: swaps are linearizable in commit timestamp order", async () => {
   const isDefaultSeeds = await forEachSeed(3, (seed) =>
     simulate(seed, {}, async (sim) => {
       const history = new History();
-      const tried = new Map<number, Pick<Swap, "register" | "from" | "to">>();
+      const attemptedSwaps = new Map<number, Pick<Swap, "register" | "from" | "to">>();
       await runWorkers(sim, {
         workers: 6,
         steps: 12,
@@ -55,7 +55,7 @@ test("register: swaps are linearizable in commit timestamp order", async () => {
               const from = random.int(2) === 0 ? await txn.get(register) : await txn.getForUpdate(register);
               const to = String(Number(valueOf(from) ?? "0") + 1);
               txn.put(register, to);
-              tried.set(txn.record.id, { register, from: valueOf(from), to });
+              attemptedSwaps.set(txn.record.id, { register, from: valueOf(from), to });
             },
           });
         },
@@ -65,12 +65,12 @@ test("register: swaps are linearizable in commit timestamp order", async () => {
         history.check();
         for (const register of REGISTERS) {
           const swaps = history.committed.flatMap((txn): Swap[] => {
-            const swap = tried.get(txn.id);
+            const swap = attemptedSwaps.get(txn.id);
             if (swap?.register !== register) return [];
             const { commitTs = 0n, commitCalledAt = 0, commitResolvedAt = Infinity } = txn;
             return [{ ...swap, commitTs, calledAt: commitCalledAt, resolvedAt: commitResolvedAt }];
           });
-          assertLinear(swaps.sort((a, b) => (a.commitTs < b.commitTs ? -1 : 1)));
+          assertLinearizable(swaps.sort((a, b) => (a.commitTs < b.commitTs ? -1 : 1)));
         }
       };
     }));
@@ -79,7 +79,7 @@ test("register: swaps are linearizable in commit timestamp order", async () => {
 });
 
 /** In commit order, each swap must read its predecessor's value and respect real-time order. */
-function assertLinear(swaps: readonly Swap[]): void {
+function assertLinearizable(swaps: readonly Swap[]): void {
   let value: string | undefined;
   let calledAt = 0;
   for (const swap of swaps) {
@@ -96,34 +96,34 @@ function assertLinear(swaps: readonly Swap[]): void {
 for (const commit of ["1pc", "async"] as const) {
   for (const causalConsistency of [false, true]) {
     const name = causalConsistency ? "may be ordered before" : "is ordered after";
-    const how = causalConsistency ? " with causal consistency" : "";
-    test(`[T-10] [TXN-092] a commit ${name} an unrelated commit that returned earlier (${commit}${how})`, async () => {
+    const titleSuffix = causalConsistency ? " with causal consistency" : "";
+    test(`[T-10] [TXN-092] a commit ${name} an unrelated commit that returned earlier (${commit}${titleSuffix})`, async () => {
       const clock = new ManualClock();
       await using cluster = await Playground.start({ clock, dataMode: "txn", splitKeys: ["m"], seed: 1 });
       const [first, second] = [await clock.run(connect(cluster)), await clock.run(connect(cluster))];
       // Warm up both regions, so that their leaders have synced max_ts with PD.
       await clock.run(first.transaction((txn) => ["a", "z"].forEach((key) => txn.put(key, "0"))));
-      const late = await clock.run(first.begin({ commit, causalConsistency }));
-      late.put("a", "1");
+      const lateTxn = await clock.run(first.begin({ commit, causalConsistency }));
+      lateTxn.put("a", "1");
       await clock.advance(100);
-      const early = await clock.run(second.begin());
-      early.put("z", "1");
-      const { commitTs: earlyTs } = await clock.run(early.commit());
-      const { commitTs: lateTs } = await clock.run(late.commit());
+      const earlyTxn = await clock.run(second.begin());
+      earlyTxn.put("z", "1");
+      const { commitTs: earlyTs } = await clock.run(earlyTxn.commit());
+      const { commitTs: lateTs } = await clock.run(lateTxn.commit());
       assert.ok(earlyTs !== undefined && lateTs !== undefined);
       assert.equal(lateTs < earlyTs, causalConsistency);
       // A new snapshot sees both commits. Only a snapshot between them reveals their order.
-      const seenAt = async (ts: Timestamp | undefined): Promise<string[]> => {
-        const found = await clock.run((await clock.run(second.snapshot({ ts }))).batchGet(["a", "z"]));
-        return [...found].map(([, value]) => utf8Decode(value));
+      const readAt = async (ts: Timestamp | undefined): Promise<string[]> => {
+        const values = await clock.run((await clock.run(second.snapshot({ ts }))).batchGet(["a", "z"]));
+        return [...values].map(([, value]) => utf8Decode(value));
       };
-      assert.deepEqual(await seenAt(undefined), ["1", "1"]);
-      const between = lateTs < earlyTs ? lateTs : earlyTs;
-      assert.deepEqual(await seenAt(between), causalConsistency ? ["1", "0"] : ["0", "1"]);
+      assert.deepEqual(await readAt(undefined), ["1", "1"]);
+      const betweenTs = lateTs < earlyTs ? lateTs : earlyTs;
+      assert.deepEqual(await readAt(betweenTs), causalConsistency ? ["1", "0"] : ["0", "1"]);
       for (const client of [first, second]) await clock.run(client.close());
     });
 
-    test(`[TXN-092] a commit is ordered after the writes that its transaction read (${commit}${how})`, async () => {
+    test(`[TXN-092] a commit is ordered after the writes that its transaction read (${commit}${titleSuffix})`, async () => {
       const clock = new ManualClock();
       await using cluster = await Playground.start({ clock, dataMode: "txn", splitKeys: ["m"], seed: 1 });
       const [first, second] = [await clock.run(connect(cluster)), await clock.run(connect(cluster))];

@@ -18,8 +18,8 @@ test("sessions: a worker reads its own writes, and its reads are monotonic", asy
     simulate(seed, {}, async (sim) => {
       const history = new History();
       // Per worker, the last value known to be committed and the last value attempted.
-      const known = KEYS.map(() => 0);
-      const tried = KEYS.map(() => 0);
+      const lastCommitted = KEYS.map(() => 0);
+      const lastAttempted = KEYS.map(() => 0);
       await runWorkers(sim, {
         workers: KEYS.length,
         steps: 12,
@@ -32,8 +32,11 @@ test("sessions: a worker reads its own writes, and its reads are monotonic", asy
           const observe = async (reads: RecordedReads): Promise<void> => {
             const value = await readByRandomMethod(sim, reads, key);
             const count = Number(valueOf(value) ?? "0");
-            assert.ok(count >= (known[worker] ?? 0) && count <= (tried[worker] ?? 0), `${key} is ${count}`);
-            known[worker] = count;
+            assert.ok(
+              count >= (lastCommitted[worker] ?? 0) && count <= (lastAttempted[worker] ?? 0),
+              `${key} is ${count}`,
+            );
+            lastCommitted[worker] = count;
           };
           if (random.int(2) === 0) {
             return await runSnapshot(sim, history, {
@@ -42,8 +45,8 @@ test("sessions: a worker reads its own writes, and its reads are monotonic", asy
               body: observe,
             });
           }
-          const next = (tried[worker] ?? 0) + 1;
-          tried[worker] = next;
+          const next = (lastAttempted[worker] ?? 0) + 1;
+          lastAttempted[worker] = next;
           const run = random.int(2) === 0 ? runCall : runTxn;
           const outcome = await run(sim, history, {
             client,
@@ -55,7 +58,7 @@ test("sessions: a worker reads its own writes, and its reads are monotonic", asy
               await readByRandomMethod(sim, txn, key);
             },
           });
-          if (outcome === "committed") known[worker] = next;
+          if (outcome === "committed") lastCommitted[worker] = next;
           return outcome;
         },
       });

@@ -23,21 +23,21 @@ interface Step {
   readonly keys: readonly string[];
   /** Returns the requests of `method` that stores executed in this step. */
   executed<T>(method: string): T[];
-  int(below: number): number;
+  randomInt(limit: number): number;
   sleep(ms: number): Promise<void>;
   /** Stops splits and merges for the rest of the step. */
-  holdRegions(): void;
+  freezeRegions(): void;
 }
 
 type Checks = Readonly<Record<string, (step: Step) => Promise<void>>>;
 
-function assertTiles(parts: readonly KeyRange[], { start, end }: Step["range"]): void {
-  const texts = parts.map((part) => [utf8Decode(part.start), utf8Decode(part.end)] as const).sort();
-  assert.deepEqual([...texts.map(([from]) => from), end], [start, ...texts.map(([, to]) => to)]);
+function assertPartitions(parts: readonly KeyRange[], { start, end }: Step["range"]): void {
+  const bounds = parts.map((part) => [utf8Decode(part.start), utf8Decode(part.end)] as const).sort();
+  assert.deepEqual([...bounds.map(([from]) => from), end], [start, ...bounds.map(([, to]) => to)]);
 }
 
-function assertKeys(found: Iterable<Uint8Array>, keys: readonly string[]): void {
-  assert.deepEqual(Array.from(found, (key) => utf8Decode(key)).sort(), keys);
+function assertKeys(actualKeys: Iterable<Uint8Array>, keys: readonly string[]): void {
+  assert.deepEqual(Array.from(actualKeys, (key) => utf8Decode(key)).sort(), keys);
 }
 
 function boundsOf({ executed }: Step, method: string): KeyRange[] {
@@ -55,12 +55,15 @@ const RAW: Checks = {
   "count()": async ({ client, range, keys }) => assert.equal(await client.raw.count(range), keys.length),
   "checksum()": async ({ client, range, keys }) =>
     assert.equal((await client.raw.checksum(range)).totalKeys, BigInt(keys.length)),
-  "scanKeys()": async ({ client, range, keys, int }) =>
-    assertKeys(await client.raw.scanKeys(range, { reverse: int(2) === 0, batchSize: 3 }).toArray(), keys),
+  "scanKeys()": async ({ client, range, keys, randomInt }) =>
+    assertKeys(
+      await client.raw.scanKeys(range, { reverse: randomInt(2) === 0, batchSize: 3 }).toArray(),
+      keys,
+    ),
   "deleteRange() and batchPut()": async (step) => {
     const { client, range, keys, executed } = step;
     await client.raw.deleteRange(range);
-    assertTiles(boundsOf(step, "RawDeleteRange"), range);
+    assertPartitions(boundsOf(step, "RawDeleteRange"), range);
     await client.raw.batchPut(keys.map((key) => [key, "1"]));
     const puts = executed<{ pairs: { key: Uint8Array }[] }>("RawBatchPut");
     assertKeys(puts.flatMap(({ pairs }) => pairs.map(({ key }) => key)), keys);
@@ -71,7 +74,7 @@ const RAW: Checks = {
       ranges: [range],
       data: new Uint8Array(),
     });
-    assertTiles(replies.flatMap(({ ranges }) => ranges), range);
+    assertPartitions(replies.flatMap(({ ranges }) => ranges), range);
   },
   "plan().toRegionsOf()": async ({ client, range, keys }) => {
     const replies = await client.plan(Rpc.rawScan, { limit: 100 })
@@ -79,7 +82,10 @@ const RAW: Checks = {
     assertKeys(replies.flatMap(({ kvs }) => kvs.map(({ key }) => key)), keys);
   },
   "plan().toKeys()": async ({ client, keys }) => {
-    const replies = await client.plan(Rpc.rawBatchGet, {}).toKeys(keys, (some) => ({ keys: some }))
+    const replies = await client.plan(Rpc.rawBatchGet, {}).toKeys(
+      keys,
+      (regionKeys) => ({ keys: regionKeys }),
+    )
       .retryRegionErrors().run();
     assertKeys(replies.flatMap(({ pairs }) => pairs.map(({ key }) => key)), keys);
   },
@@ -88,39 +94,39 @@ const RAW: Checks = {
 const TXN: Checks = {
   "count()": async ({ client, range, keys }) =>
     assert.equal(await client.transaction((txn) => txn.count(range)), keys.length),
-  "scanKeys()": async ({ client, range, keys, int }) => {
-    const options = { reverse: int(2) === 0, batchSize: 3 };
+  "scanKeys()": async ({ client, range, keys, randomInt }) => {
+    const options = { reverse: randomInt(2) === 0, batchSize: 3 };
     assertKeys(await (await client.snapshot()).scanKeys(range, options).toArray(), keys);
   },
   "ranges.checksum()": async ({ client, range, keys }) =>
     assert.equal((await client.ranges.checksum(range)).keys, keys.length),
   "ranges.delete()": async (step) => {
     await step.client.ranges.delete(step.range, { notifyOnly: true });
-    assertTiles(boundsOf(step, "KvDeleteRange"), step.range);
+    assertPartitions(boundsOf(step, "KvDeleteRange"), step.range);
   },
-  "ranges.run()": async ({ client, range, int }) => {
+  "ranges.run()": async ({ client, range, randomInt }) => {
     const parts: KeyRange[] = [];
-    const options = int(2) === 0 ? { byBuckets: true } : { regionsPerTask: 1 + int(3) };
+    const options = randomInt(2) === 0 ? { byBuckets: true } : { regionsPerTask: 1 + randomInt(3) };
     await client.ranges.run(range, async (task) => {
       parts.push(task.range);
       await (await client.snapshot()).get(task.range.start);
-    }, { ...options, concurrency: 1 + int(2) });
-    assertTiles(parts, range);
+    }, { ...options, concurrency: 1 + randomInt(2) });
+    assertPartitions(parts, range);
   },
-  "ranges.flashback()": async ({ client, other, range, keys, holdRegions }) => {
+  "ranges.flashback()": async ({ client, other, range, keys, freezeRegions }) => {
     const { ts: to } = await other.snapshot();
     await other.transaction((txn) => keys.forEach((key) => txn.delete(key)), { commit: "2pc" });
     // TiKV neither splits nor merges a region during a flashback.
-    holdRegions();
+    freezeRegions();
     await client.ranges.flashback(range, { to });
     assertKeys(await (await other.snapshot()).scanKeys(range).toArray(), keys);
   },
-  "ranges.split()": async ({ client, range, keys, int }) => {
-    const regions = Math.min(2 + int(3), keys.length);
+  "ranges.split()": async ({ client, range, keys, randomInt }) => {
+    const regions = Math.min(2 + randomInt(3), keys.length);
     if (regions < 2) return;
     const { boundaries: splitKeys } = await client.ranges.split(range, { regions }, { scatter: false });
     const starts = splitKeys.slice(0, -1).map((key) => keys.indexOf(utf8Decode(key)));
-    const sizes = starts.map((start, at) => (starts[at + 1] ?? keys.length) - start);
+    const sizes = starts.map((start, index) => (starts[index + 1] ?? keys.length) - start);
     assert.ok(sizes.length === regions && Math.max(...sizes) - Math.min(...sizes) <= 1, `${sizes}`);
   },
   "gc()": async ({ client, other, range, keys, sleep }) => {
@@ -159,13 +165,15 @@ const TXN: Checks = {
       await step.sleep(100);
     }
   },
-  "read validation": async ({ client, other, range, keys, int }) => {
+  "read validation": async ({ client, other, range, keys, randomInt }) => {
     await using txn = await client.begin({ isolation: "serializable" });
     await txn.scan(range).toArray();
     await txn.count(range);
     txn.put("~", "1");
-    if (int(2) === 0) return void await txn.commit();
-    await other.transaction((rival) => rival.put(keys[int(keys.length)] as string, String(rival.startTs)));
+    if (randomInt(2) === 0) return void await txn.commit();
+    await other.transaction((rival) =>
+      rival.put(keys[randomInt(keys.length)] as string, String(rival.startTs))
+    );
     await assert.rejects(txn.commit(), { kind: "write-conflict" });
   },
 };
@@ -177,8 +185,8 @@ async function runScenario(
 ): Promise<number> {
   const clock = new ManualClock();
   const random = new SeededRandom(seed);
-  const int = (below: number): number => Math.floor(random.next() * below);
-  const anyKey = (): string => KEYS[int(KEYS.length)] as string;
+  const randomInt = (limit: number): number => Math.floor(random.next() * limit);
+  const anyKey = (): string => KEYS[randomInt(KEYS.length)] as string;
   await using cluster = await Playground.start({
     clock,
     seed,
@@ -187,28 +195,30 @@ async function runScenario(
     apiVersion: seed % 2 ? 1 : 2,
   });
   const boundaries = new Set<string>();
-  let thaw: { cancel(): void } | undefined;
-  const reshape = async (): Promise<void> => {
-    if (int(8) === 0) {
-      thaw?.cancel();
+  let unfreezeTimer: { cancel(): void } | undefined;
+  const changeRegions = async (): Promise<void> => {
+    if (randomInt(8) === 0) {
+      unfreezeTimer?.cancel();
       cluster.freezePdRegions(true);
-      thaw = clock.timer(int(50), () => cluster.freezePdRegions(false));
+      unfreezeTimer = clock.timer(randomInt(50), () => cluster.freezePdRegions(false));
     }
-    const key = int(6) < boundaries.size ? [...boundaries][int(boundaries.size)] as string : anyKey();
+    const key = randomInt(6) < boundaries.size
+      ? [...boundaries][randomInt(boundaries.size)] as string
+      : anyKey();
     if (boundaries.delete(key)) return await cluster.merge(key);
-    if (int(4) === 0) return await cluster.splitBuckets(key, [key]);
+    if (randomInt(4) === 0) return await cluster.splitBuckets(key, [key]);
     boundaries.add(key);
     await cluster.split(key);
   };
 
   let calls: InterceptedCall[] = [];
   let isMoving = false;
-  let [requests, stale] = [0, 0];
+  let [requests, regionErrorCount] = [0, 0];
   const observe: Interceptor = async (call, next) => {
     assert.ok(++requests < 20_000, "a busy loop");
-    if (isMoving && int(6) === 0) await reshape();
+    if (isMoving && randomInt(6) === 0) await changeRegions();
     const reply = await next(call) as { regionError?: unknown; errors?: unknown[] };
-    if (reply.regionError !== undefined) stale++;
+    if (reply.regionError !== undefined) regionErrorCount++;
     else if ((reply.errors ?? []).length === 0) calls.push(call);
     // The playground has no coprocessor plugins, so clear its error.
     return call.method === "RawCoprocessor" ? { ...reply, error: "" } : reply;
@@ -235,12 +245,12 @@ async function runScenario(
       regionCacheBytes,
     });
     for (let step = 0; step < STEPS; step++) {
-      for (let moves = int(6); moves > 0; moves--) {
-        await reshape();
-        if (int(2) === 0) await (mode === "raw" ? client.raw : await client.snapshot()).get(anyKey());
+      for (let moves = randomInt(6); moves > 0; moves--) {
+        await changeRegions();
+        if (randomInt(2) === 0) await (mode === "raw" ? client.raw : await client.snapshot()).get(anyKey());
       }
-      const from = int(KEYS.length / 2);
-      const to = from + 1 + int(KEYS.length - from);
+      const from = randomInt(KEYS.length / 2);
+      const to = from + 1 + randomInt(KEYS.length - from);
       calls = [];
       isMoving = true;
       await check({
@@ -250,23 +260,26 @@ async function runScenario(
         keys: KEYS.slice(from, to),
         executed: <T>(method: string) =>
           calls.filter((call) => call.method === method).map(({ request }) => withoutPrefix(request) as T),
-        int,
+        randomInt,
         sleep: (ms) => new Promise((resolve) => clock.timer(ms, resolve)),
-        holdRegions: () => isMoving = false,
+        freezeRegions: () => isMoving = false,
       });
       isMoving = false;
     }
   })());
-  thaw?.cancel();
-  return stale;
+  unfreezeTimer?.cancel();
+  return regionErrorCount;
 }
 
 for (const [mode, checks] of [["raw", RAW], ["txn", TXN]] as const) {
   for (const [name, check] of Object.entries(checks)) {
     test(`${mode} ${name} covers each key once with stale caches, splits and merges`, async () => {
-      let stale = 0;
-      await forEachSeed(3, async (seed) => void (stale += await runScenario(mode, { check, seed })));
-      assert.ok(stale > 0, "no request had a stale region");
+      let regionErrorCount = 0;
+      await forEachSeed(
+        3,
+        async (seed) => void (regionErrorCount += await runScenario(mode, { check, seed })),
+      );
+      assert.ok(regionErrorCount > 0, "no request had a stale region");
     });
   }
 }

@@ -16,19 +16,19 @@ const GUARANTEE = "results are correct under faults, and the cluster recovers af
 // Each runtime runs different seeds, since `tests/tools/simulate_test.ts` shows that traces match across
 // runtimes. The gate runs Deno's 100. The nightly workflow runs all 300 and continues from there.
 test(`simulator: ${GUARANTEE}`, { timeout: LIMIT_MS }, async () => {
-  const seen = { committed: 0, raw: 0, requests: 0 };
+  const totals = { committed: 0, raw: 0, requests: 0 };
   const isDefaultSeeds = await forEachSeed(100, async (seed) => {
     const scenario = scenarioOf(seed);
     const { stats, raw, requests } = await runScenario(scenario).catch(async (error: unknown) => {
       await runScenario(scenario, { hasStacks: true });
       throw error;
     });
-    seen.committed += stats.outcomes.committed ?? 0;
-    seen.raw += raw.length;
-    seen.requests += requests;
+    totals.committed += stats.outcomes.committed ?? 0;
+    totals.raw += raw.length;
+    totals.requests += requests;
   }, { differByRuntime: true });
-  console.log(`simulator: ${JSON.stringify(seen)}`);
-  if (isDefaultSeeds) assert.ok(seen.committed > 1_050 && seen.raw > 360);
+  console.log(`simulator: ${JSON.stringify(totals)}`);
+  if (isDefaultSeeds) assert.ok(totals.committed > 1_050 && totals.raw > 360);
 });
 
 test("Digest distinguishes values, field names, types and order", () => {
@@ -66,11 +66,11 @@ test("Digest distinguishes values, field names, types and order", () => {
 
 test("shrink() reduces a failing scenario to a minimal one", async () => {
   const scenario = changedScenario(scenarioOf(7), { faults: ["split", "merge", "cut-pd", "bounce-pd"] });
-  const found = await shrink(
+  const minimalScenario = await shrink(
     scenario,
     ({ faults, workers }) => Promise.resolve(faults.includes("merge") && workers > 1),
   );
-  const { faults, workers, steps, stores } = found;
+  const { faults, workers, steps, stores } = minimalScenario;
   assert.deepEqual({ faults, steps, stores }, { faults: ["merge"], steps: 1, stores: 3 });
   assert.ok(workers === 2 || workers === 3);
 });

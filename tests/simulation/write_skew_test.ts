@@ -27,9 +27,9 @@ const READS: Readonly<
   "lock() of the read keys, optimistic": {
     mode: "optimistic",
     read: async (txn, sim) => {
-      const seen = await txn.read(DOCTORS, sim.random.int(4));
+      const readValues = await txn.read(DOCTORS, sim.random.int(4));
       await txn.lock(DOCTORS);
-      return seen;
+      return readValues;
     },
   },
   "getForUpdate(), optimistic": {
@@ -43,17 +43,17 @@ const READS: Readonly<
   "getForUpdate() in any mode and order": {
     mode: "mixed",
     read: async (txn, sim) => {
-      const seen = new Map<string, string | undefined>();
+      const readValues = new Map<string, string | undefined>();
       const order = sim.random.int(2) === 0 ? DOCTORS : [...DOCTORS].reverse();
-      for (const key of order) seen.set(key, await txn.getForUpdate(key));
-      return seen;
+      for (const key of order) readValues.set(key, await txn.getForUpdate(key));
+      return readValues;
     },
   },
 };
 
-for (const [how, { mode, read }] of Object.entries(READS)) {
-  const isProtected = how !== "reads only";
-  test(`write skew ${isProtected ? "is prevented" : "occurs"} with ${how}`, async () => {
+for (const [readMethod, { mode, read }] of Object.entries(READS)) {
+  const isProtected = readMethod !== "reads only";
+  test(`write skew ${isProtected ? "is prevented" : "occurs"} with ${readMethod}`, async () => {
     const stats = new OutcomeStats();
     let skews = 0;
     const isDefaultSeeds = await forEachSeed(
@@ -61,12 +61,14 @@ for (const [how, { mode, read }] of Object.entries(READS)) {
       (seed) =>
         simulate(seed, { hasFaults: isProtected || seed % 2 === 0 }, async (sim) => {
           const history = new History();
-          const skewed: TxnRecord[] = [];
-          const on = async (txn: RecordedTxn): Promise<void> => {
+          const skewedTxns: TxnRecord[] = [];
+          const putBothOnCall = async (txn: RecordedTxn): Promise<void> => {
             await txn.lock(DOCTORS);
             for (const key of DOCTORS) txn.put(key, "on");
           };
-          while (await runTxn(sim, history, { client: sim.clientOf(0), body: on }) !== "committed") {
+          while (
+            await runTxn(sim, history, { client: sim.clientOf(0), body: putBothOnCall }) !== "committed"
+          ) {
             await sim.sleep(500);
           }
           await runWorkers(sim, {
@@ -78,11 +80,11 @@ for (const [how, { mode, read }] of Object.entries(READS)) {
                 client,
                 options: randomOptions(sim, stats, mode),
                 body: async (txn) => {
-                  const seen = await read(txn, sim);
-                  const own = DOCTORS[worker % 2] ?? "";
-                  const isOn = [...seen.values()].filter((value) => valueOf(value) === "on");
-                  if (isOn.length === 0) skewed.push(txn.record);
-                  if (isOn.length === 2) txn.put(own, "off");
+                  const readValues = await read(txn, sim);
+                  const ownKey = DOCTORS[worker % 2] ?? "";
+                  const onCallValues = [...readValues.values()].filter((value) => valueOf(value) === "on");
+                  if (onCallValues.length === 0) skewedTxns.push(txn.record);
+                  if (onCallValues.length === 2) txn.put(ownKey, "off");
                   else for (const key of DOCTORS) txn.put(key, "on");
                 },
               }),
@@ -91,7 +93,7 @@ for (const [how, { mode, read }] of Object.entries(READS)) {
             await resolveOutcomes(sim, history);
             // A transaction whose pessimistic locks were lost may read inconsistent values, but cannot
             // commit.
-            skews += skewed.filter(({ outcome, writes }) =>
+            skews += skewedTxns.filter(({ outcome, writes }) =>
               outcome === "committed" && writes.size > 0
             ).length;
             const client = await sim.addClient();
@@ -106,7 +108,7 @@ for (const [how, { mode, read }] of Object.entries(READS)) {
           };
         }),
     );
-    console.log(`write skew with ${how}: ${skews} times, ${stats}`);
+    console.log(`write skew with ${readMethod}: ${skews} times, ${stats}`);
     if (isProtected) assert.equal(skews, 0);
     else if (isDefaultSeeds) assert.ok(skews > 0);
     if (isDefaultSeeds) assert.ok(stats.commitRatio > 0.15);
@@ -121,18 +123,24 @@ test("two transactions that read each other's keys both commit, unless they lock
     await clock.run(client.transaction((txn) => {
       for (const key of DOCTORS) txn.put(key, "on");
     }));
-    const [one, two] = [await clock.run(client.begin()), await clock.run(client.begin())];
-    for (const [txn, own, other] of [[one, "b", "p"], [two, "p", "b"]] as const) {
-      assert.equal(utf8Decode(await clock.run(txn.get(other)) ?? new Uint8Array(0)), "on");
-      if (isLocked) await clock.run(txn.lock([other]));
-      txn.put(own, "off");
+    const [firstTxn, secondTxn] = [await clock.run(client.begin()), await clock.run(client.begin())];
+    for (const [txn, ownKey, otherKey] of [[firstTxn, "b", "p"], [secondTxn, "p", "b"]] as const) {
+      assert.equal(utf8Decode(await clock.run(txn.get(otherKey)) ?? new Uint8Array(0)), "on");
+      if (isLocked) await clock.run(txn.lock([otherKey]));
+      txn.put(ownKey, "off");
     }
-    await clock.run(one.commit());
-    const second = two.commit().then(() => "committed", (error) => TikvError.is(error) ? error.kind : error);
+    await clock.run(firstTxn.commit());
+    const second = secondTxn.commit().then(
+      () => "committed",
+      (error) => TikvError.is(error) ? error.kind : error,
+    );
     assert.equal(await clock.run(second), isLocked ? "write-conflict" : "committed");
     const snapshot = await clock.run(client.snapshot());
-    const off = await clock.run(snapshot.batchGet(DOCTORS));
-    assert.deepEqual([...off].map(([, value]) => utf8Decode(value)), ["off", isLocked ? "on" : "off"]);
+    const finalValues = await clock.run(snapshot.batchGet(DOCTORS));
+    assert.deepEqual([...finalValues].map(([, value]) => utf8Decode(value)), [
+      "off",
+      isLocked ? "on" : "off",
+    ]);
   }
   await clock.run(client.close());
 });

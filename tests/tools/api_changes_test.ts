@@ -17,7 +17,7 @@ async function changes(released: string, current: string): Promise<string[]> {
 }
 
 test("breakingChanges() lists each incompatible change by its API path", async () => {
-  const found = await changes(
+  const breaking = await changes(
     `
     export declare function gone(): void;
     export interface GoneType { readonly a: string }
@@ -48,7 +48,7 @@ test("breakingChanges() lists each incompatible change by its API path", async (
     export declare const limit: string;
     `,
   );
-  assert.deepEqual(found, [
+  assert.deepEqual(breaking, [
     "PutOptions.fresh is new, and required",
     'PutOptions.mode no longer takes "b"',
     "PutOptions.old is gone",
@@ -73,7 +73,7 @@ test("breakingChanges() lists each incompatible change by its API path", async (
 });
 
 test("breakingChanges() ignores additive changes", async () => {
-  const found = await changes(
+  const breaking = await changes(
     `
     export type Kind = "timeout" | "closed";
     export type Event = { readonly type: "rpc"; readonly ms: number } | { readonly type: "retry" };
@@ -112,7 +112,7 @@ test("breakingChanges() ignores additive changes", async () => {
     export declare const added: number;
     `,
   );
-  assert.deepEqual(found, []);
+  assert.deepEqual(breaking, []);
 });
 
 test("protoBreakingChanges() reports removed messages and removed or changed fields", () => {

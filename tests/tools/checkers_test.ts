@@ -70,8 +70,8 @@ test("manifestProblems() rejects a dependency version mismatch and a non-private
 
 test("manifestProblems() requires package.json to export every entry point of deno.json", () => {
   const deno = { ...DENO, exports: { ...DENO.exports, "./raw": "./src/raw/mod.ts" } };
-  const [problem, ...others] = manifestProblems(deno, deno, NPM);
-  assert.deepEqual(others, []);
+  const [problem, ...otherProblems] = manifestProblems(deno, deno, NPM);
+  assert.deepEqual(otherProblems, []);
   assert.match(problem ?? "", /"exports" differs: package.json .* expected .*\.\/dist\/raw\.js/);
 });
 
@@ -112,12 +112,12 @@ test("markdownExamples() and jsdocExamples() find the programs and the files tha
   assert.deepEqual(jsdocExamples("a.ts", source), [{ source: "a.ts:5", name: undefined, code: "f();\n" }]);
 });
 test("fileOf() changes nothing in an example except the PD address", () => {
-  const own = { source: "a", name: undefined, code: 'await client.raw.put("a", "b");\n' };
-  assert.equal(needsCluster(own), false);
-  assert.equal(fileOf(own), own.code);
-  const other = { ...own, code: 'await connect(["http://127.0.0.1:2379"]);\n' };
-  assert.equal(needsCluster(other), true);
-  assert.equal(fileOf(other), 'await connect([`http://${process.env["TIKV_EXAMPLE_PD"]}`]);\n');
+  const standaloneExample = { source: "a", name: undefined, code: 'await client.raw.put("a", "b");\n' };
+  assert.equal(needsCluster(standaloneExample), false);
+  assert.equal(fileOf(standaloneExample), standaloneExample.code);
+  const clusterExample = { ...standaloneExample, code: 'await connect(["http://127.0.0.1:2379"]);\n' };
+  assert.equal(needsCluster(clusterExample), true);
+  assert.equal(fileOf(clusterExample), 'await connect([`http://${process.env["TIKV_EXAMPLE_PD"]}`]);\n');
 });
 test("missingOutput() returns the first expected line that was not printed in order", () => {
   const code = 'console.log(1 + 1); // 2\nconsole.log("quiet");\nconsole.log(user.get("a")); // { a: 1 }\n';

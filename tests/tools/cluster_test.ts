@@ -11,7 +11,7 @@ import { Server } from "../../tools/cluster/server.ts";
 import { runOnCluster } from "../../tools/gate/cluster_steps.ts";
 import { execute, ROOT } from "../../tools/gate/execute.ts";
 
-const STAND_INS = {
+const STUB_SCRIPTS = {
   "tiup": `if [ "$1" = --binary ]; then echo "$(dirname "$0")/\${2%%:*}-server"; fi`,
   "tikv-server": `exec -a "$*" sleep 1200`,
   "pd-server": `for argument in "$@"; do
@@ -26,14 +26,16 @@ grep -q "api-version = 2" "$folder/tikv.toml" && version=v2
 exec -a "$*" "${Deno.execPath()}" run -A "${ROOT}/tools/playground.ts" --stores 3 --pd-port "$port" --api-version "$version"`,
 };
 
-interface StandIns extends AsyncDisposable {
+interface StubBinaries extends AsyncDisposable {
   readonly folder: string;
   run(...args: string[]): ReturnType<typeof execute>;
 }
 
-async function standIns(env = (folder: string): object => ({ TIKV_BIN: folder })): Promise<StandIns> {
+async function createStubBinaries(
+  env = (folder: string): object => ({ TIKV_BIN: folder }),
+): Promise<StubBinaries> {
   const folder = await mkdtemp(join(tmpdir(), "tikv-bin-"));
-  for (const [name, script] of Object.entries(STAND_INS)) {
+  for (const [name, script] of Object.entries(STUB_SCRIPTS)) {
     await writeFile(join(folder, name), `#!/usr/bin/env bash\n${script}\n`, { mode: 0o755 });
   }
   const run = (...args: string[]) =>
@@ -58,21 +60,24 @@ async function standIns(env = (folder: string): object => ({ TIKV_BIN: folder })
 }
 
 test("cluster up starts the TiUP binaries and prints the PD address, and cluster down stops them", async () => {
-  await using bin = await standIns((folder) => ({ TIKV_BIN: "", PATH: `${folder}:${Deno.env.get("PATH")}` }));
+  await using bin = await createStubBinaries((folder) => ({
+    TIKV_BIN: "",
+    PATH: `${folder}:${Deno.env.get("PATH")}`,
+  }));
   const { text } = await bin.run("up", "--stores", "2", "--api-version", "v2");
   assert.match(text, /^TIKV_API_VERSION=v2$/m);
   const pd = { hostname: "127.0.0.1", port: Number(/^TIKV_PD_ADDRS=127\.0\.0\.1:(\d+)$/m.exec(text)?.[1]) };
   (await Deno.connect(pd)).close();
-  const again = await bin.run("up");
-  assert.equal(again.code, 2);
-  assert.match(again.text, /already started/);
+  const secondUp = await bin.run("up");
+  assert.equal(secondUp.code, 2);
+  assert.match(secondUp.text, /already started/);
   assert.equal((await bin.run("down")).code, 0);
   await assert.rejects(Deno.connect(pd), Deno.errors.ConnectionRefused);
   assert.equal((await bin.run("down")).code, 0);
 });
 
 test("cluster smoke runs the contract suite in each runtime on the binaries of TIKV_BIN", async () => {
-  await using bin = await standIns();
+  await using bin = await createStubBinaries();
   const { code, text } = await bin.run("smoke", "--api-version", "v1ttl");
   assert.equal(code, 0, text);
   for (const runtime of ["deno", "bun", "node"]) assert.ok(text.includes(`contract (${runtime})`), text);
@@ -85,7 +90,7 @@ for (
   })
 ) {
   test(`a run fails if a store ${expected}, even if all its tests pass`, async () => {
-    await using bin = await standIns();
+    await using bin = await createStubBinaries();
     const file = join(bin.folder, "crash_test.ts");
     const store = `const store = Deno.env.get("TIKV_CLUSTER_DIR") + "/store0";`;
     await writeFile(file, `${store} Deno.test("passes", () => ${code});`);
@@ -106,7 +111,7 @@ for (
 }
 
 test("a server is reported as running during exec(), while its command line is empty", async () => {
-  await using bin = await standIns();
+  await using bin = await createStubBinaries();
   const server = new Server(join(bin.folder, "store0"));
   const program = join(bin.folder, "wrapper");
   await writeFile(program, `#!/bin/sh\nexec "$0" "$@"\n`, { mode: 0o755 });
@@ -120,7 +125,7 @@ test("a server is reported as running during exec(), while its command line is e
 });
 
 test("cluster rejects invalid arguments and a folder without binaries", async () => {
-  await using bin = await standIns();
+  await using bin = await createStubBinaries();
   for (const args of ["up --api-version v3", "up --stores none", "up --tls-ca ca.pem", "sideways"]) {
     assert.equal((await bin.run(...args.split(" "))).code, 2, args);
   }

@@ -6,6 +6,6 @@ import { test } from "node:test";
 import { DASHBOARD_FILE, dashboardText } from "../../tools/reference/dashboard.ts";
 
 test("the generated dashboard is up to date", async () => {
-  const written = await readFile(new URL(`../../${DASHBOARD_FILE}`, import.meta.url), "utf8");
-  assert.equal(written, dashboardText(), "run `deno run -A tools/reference/dashboard.ts`");
+  const committed = await readFile(new URL(`../../${DASHBOARD_FILE}`, import.meta.url), "utf8");
+  assert.equal(committed, dashboardText(), "run `deno run -A tools/reference/dashboard.ts`");
 });

@@ -33,8 +33,8 @@ test("file_issue.ts comments on the existing issue for a known failure, and crea
   await writeFile(file("log"), LOG);
   const script = '#!/bin/sh\n[ "$2" = list ] && cat "$KNOWN" || printf "%s\\n" "$@" >> "$CALLS"\n';
   await writeFile(file("gh"), script, { mode: 0o755 });
-  const report = async (known: object[]): Promise<string[]> => {
-    await writeFile(file("known"), JSON.stringify(known));
+  const report = async (existingIssues: object[]): Promise<string[]> => {
+    await writeFile(file("known"), JSON.stringify(existingIssues));
     await writeFile(calls, "");
     const { success } = await new Deno.Command(Deno.execPath(), {
       args: ["run", "-A", "--no-check", "tools/simulate/file_issue.ts", file("log")],

@@ -34,8 +34,8 @@ test("every test file belongs to a gate step", () => {
 test("the nightly run uses every runtime for the suites that the gate runs in only one or two", async () => {
   const args = ["run", "-A", "tools/gate/main.ts", "--full", "--list"];
   const { text } = await execute(Deno.execPath(), args, { env: { TIKV_MATRIX: "full" } });
-  const halves = ["contract in memory 1/2", "contract in memory 2/2"];
-  for (const title of [...halves, "simulation", "simulator", "fault points", "Porcupine and Elle"]) {
+  const shardTitles = ["contract in memory 1/2", "contract in memory 2/2"];
+  for (const title of [...shardTitles, "simulation", "simulator", "fault points", "Porcupine and Elle"]) {
     for (const runtime of RUNTIMES) {
       assert.ok(text.includes(`\n${title} (${runtime})`), `${title}, ${runtime}`);
     }
@@ -64,14 +64,14 @@ test("the output of a failed step is repeated at the end", async () => {
   assert.match(output, /== b: 1 passed.*\n\nFailures:\n== a: .*\nthe cause\n\nRan 2 of 2 steps/);
 });
 
-for (const broken of ["format", "lint", "types"]) {
-  test(`no test starts after the ${broken} step fails`, async () => {
+for (const failingStep of ["format", "lint", "types"]) {
+  test(`no test starts after the ${failingStep} step fails`, async () => {
     const started: Step[] = [];
     const steps = QUICK_STEPS.map((step) => ({
       ...step,
       run: () => {
         started.push(step);
-        return Promise.resolve(step.name === broken ? FAILED : PASSED);
+        return Promise.resolve(step.name === failingStep ? FAILED : PASSED);
       },
     }));
     assert.equal((await runSteps(steps, { log: () => {} })).failed, 1);
@@ -97,10 +97,14 @@ test("checking the API report finds drift without rewriting the report", async (
 
 for (const runtime of RUNTIMES) {
   test(`a suite fails if a test fails, the process crashes, or all tests are skipped (${runtime})`, async () => {
-    const good = `test("good", () => {});`;
-    assert.equal((await runCode(runtime, good)).failed, 0);
+    const passingTest = `test("good", () => {});`;
+    assert.equal((await runCode(runtime, passingTest)).failed, 0);
     for (
-      const code of [`${good} test("bad", () => bad());`, `${good} bad();`, `test.skip("skip", () => {});`]
+      const code of [
+        `${passingTest} test("bad", () => bad());`,
+        `${passingTest} bad();`,
+        `test.skip("skip", () => {});`,
+      ]
     ) {
       assert.ok((await runCode(runtime, code)).failed > 0, code);
     }

@@ -10,10 +10,10 @@ class Fixture {
   readonly running = new Map<string, () => void>();
   readonly done: Promise<void>;
 
-  constructor(jobs: readonly Omit<Job, "run">[], room: number) {
+  constructor(jobs: readonly Omit<Job, "run">[], capacity: number) {
     const run = (name: string): Promise<void> =>
       new Promise((resolve) => void this.running.set(name, resolve));
-    this.done = runJobs(jobs.map((job) => ({ ...job, run: () => run(job.name) })), room);
+    this.done = runJobs(jobs.map((job) => ({ ...job, run: () => run(job.name) })), capacity);
   }
 
   /** Finishes a job and returns the names of the running jobs. */

@@ -36,11 +36,11 @@ test("deno task simulate runs seeds and rejects invalid arguments", async () => 
   const simulate = (...args: string[]): ReturnType<typeof run> =>
     run(Deno.execPath(), ["run", "-A", "--no-check", "tools/simulate/main.ts", ...args]);
   const seedsOf = ({ text }: { readonly text: string }): string[] => text.match(/^seed .*$/gm) ?? [];
-  const played = await simulate("--seed", "5", "--seeds", "3", "--jobs", "3");
-  assert.equal(played.code, 0, played.text);
-  assert.match(played.text, /^seed 5: [\s\S]*^seed 6: [\s\S]*^seed 7: [\s\S]*^3 seeds, 0 failed/m);
+  const result = await simulate("--seed", "5", "--seeds", "3", "--jobs", "3");
+  assert.equal(result.code, 0, result.text);
+  assert.match(result.text, /^seed 5: [\s\S]*^seed 6: [\s\S]*^seed 7: [\s\S]*^3 seeds, 0 failed/m);
   // The results do not depend on --jobs.
-  assert.deepEqual(seedsOf(await simulate("--seed", "5", "--seeds", "3", "--jobs", "1")), seedsOf(played));
+  assert.deepEqual(seedsOf(await simulate("--seed", "5", "--seeds", "3", "--jobs", "1")), seedsOf(result));
   for (
     const args of [
       ["--seed", "-1"],

@@ -31,16 +31,16 @@ const users = defineCollection({
   indexes: { byCity: (user) => user.city, byCityAndAge: (user) => [user.city, user.age] },
   unique: { byEmail: (user) => user.email },
 });
-const plain = defineCollection({ prefix: "plain/", key: codec.uint64, value: codec.json<User>() });
+const unindexed = defineCollection({ prefix: "plain/", key: codec.uint64, value: codec.json<User>() });
 
-async function onTransaction(txn: Transaction): Promise<void> {
+async function checkTransaction(txn: Transaction): Promise<void> {
   const view = users.in(txn);
   await view.put("a", { city: "x", age: 1 });
   await view.update("a", (user) => user && { ...user, age: user.age + 1 });
-  const one = await view.byEmail.get("a@example.org");
-  assertType<Same<typeof one, Entry<string, User> | undefined>>();
-  const all = await view.byCityAndAge.scan({ start: ["x", 18], end: ["x", 65] }, { limit: 3 }).toArray();
-  assertType<Same<typeof all, Entry<string, User>[]>>();
+  const entry = await view.byEmail.get("a@example.org");
+  assertType<Same<typeof entry, Entry<string, User> | undefined>>();
+  const entries = await view.byCityAndAge.scan({ start: ["x", 18], end: ["x", 65] }, { limit: 3 }).toArray();
+  assertType<Same<typeof entries, Entry<string, User>[]>>();
   await view.byCityAndAge.scan({ prefix: ["x"] }).toPage();
   await view.byCity.find("x").toArray();
   await users.in(txn.sub("tenant/", { key: codec.uint64, value: codec.utf8 })).delete("a");
@@ -54,7 +54,7 @@ async function onTransaction(txn: Transaction): Promise<void> {
   await view.byName;
 }
 
-async function onReaders(snapshot: Snapshot, reader: Reader, raw: Raw): Promise<void> {
+async function checkReaders(snapshot: Snapshot, reader: Reader, raw: Raw): Promise<void> {
   await users.in(reader).byCity.find("x").toArray();
   const view = users.in(snapshot);
   assertType<Same<Awaited<ReturnType<typeof view.get>>, User | undefined>>();
@@ -62,29 +62,31 @@ async function onReaders(snapshot: Snapshot, reader: Reader, raw: Raw): Promise<
   await view.put("a", { city: "x", age: 1 });
   // @ts-expect-error: indexes need a transaction
   users.in(raw);
-  const onRaw = plain.in(raw);
-  assertType<Same<typeof onRaw, Raw<typeof codec.uint64, ReturnType<typeof codec.json<User>>>>>();
-  await onRaw.put(1n, { city: "x", age: 1 }, { ttlSeconds: 3 });
-  const atomic: AtomicRaw<typeof codec.uint64, ReturnType<typeof codec.json<User>>> = plain.in(raw.atomic());
+  const rawView = unindexed.in(raw);
+  assertType<Same<typeof rawView, Raw<typeof codec.uint64, ReturnType<typeof codec.json<User>>>>>();
+  await rawView.put(1n, { city: "x", age: 1 }, { ttlSeconds: 3 });
+  const atomic: AtomicRaw<typeof codec.uint64, ReturnType<typeof codec.json<User>>> = unindexed.in(
+    raw.atomic(),
+  );
   await atomic.update(1n, (user) => user);
 }
 
 /** A generic repository, as an application would write it. */
 class Repository<T> {
-  readonly #all: Collection<typeof codec.utf8, ReturnType<typeof codec.json<T>>, NoIndexes, NoIndexes>;
+  readonly #collection: Collection<typeof codec.utf8, ReturnType<typeof codec.json<T>>, NoIndexes, NoIndexes>;
 
   constructor(prefix: string) {
-    this.#all = defineCollection({ prefix, key: codec.utf8, value: codec.json<T>() });
+    this.#collection = defineCollection({ prefix, key: codec.utf8, value: codec.json<T>() });
   }
 
   async save(client: Client, id: string, value: T): Promise<T | undefined> {
-    await client.transaction((txn) => this.#all.in(txn).put(id, value));
-    await this.#all.reindex(client);
-    return await this.#all.in(await client.snapshot()).get(id);
+    await client.transaction((txn) => this.#collection.in(txn).put(id, value));
+    await this.#collection.reindex(client);
+    return await this.#collection.in(await client.snapshot()).get(id);
   }
 }
 
 test("collection types are inferred from the definition", () => {
   assertType<Same<EntryOf<typeof users>, User>>();
-  void [onTransaction, onReaders, Repository];
+  void [checkTransaction, checkReaders, Repository];
 });

@@ -9,9 +9,9 @@ import { define, type Definition, type Generated, schemas } from "../../src/rpc/
 import { identity, manyKeys, oneError, oneKey } from "../../src/rpc/commands/keyspace_fields.ts";
 
 type Cleanup = Generated<pb.CleanupRequest, pb.CleanupResponse>;
-type Whole = Definition<Parameters<Cleanup["encode"]>[0], pb.CleanupResponse>;
+type CleanupDefinition = Definition<Parameters<Cleanup["encode"]>[0], pb.CleanupResponse>;
 
-const whole: Whole = {
+const definition: CleanupDefinition = {
   codec: schemas(pb.CleanupRequestSchema, pb.CleanupResponseSchema),
   call: { batchTag: 6, effect: "write", isLong: false, needs: TIKV_BASELINE },
   keys: { mode: "txn", encode: oneKey, decode: oneError },
@@ -25,29 +25,32 @@ const whole: Whole = {
 type Omissible<T> = { [P in keyof T]-?: Omit<T, P> extends T ? P : never }[keyof T];
 
 function mustNotCompile(): Cleanup[] {
-  const { guard: _, ...unguarded } = whole;
+  const { guard: _, ...unguarded } = definition;
   return [
     // @ts-expect-error no guard, not even `undefined`
     define("KvCleanup", unguarded),
     // @ts-expect-error no translation of the response's keys
-    define("KvCleanup", { ...whole, keys: { mode: "txn", encode: identity } }),
+    define("KvCleanup", { ...definition, keys: { mode: "txn", encode: identity } }),
     // @ts-expect-error the request has no `keys`
-    define("KvCleanup", { ...whole, keys: { ...whole.keys, encode: manyKeys } }),
+    define("KvCleanup", { ...definition, keys: { ...definition.keys, encode: manyKeys } }),
     // @ts-expect-error the request has no `version`
-    define("KvCleanup", { ...whole, timestamp: ({ version }) => version }),
+    define("KvCleanup", { ...definition, timestamp: ({ version }) => version }),
     // @ts-expect-error the messages of another RPC
-    define("KvCleanup", { ...whole, codec: schemas(pb.GCRequestSchema, pb.GCResponseSchema) }),
+    define("KvCleanup", { ...definition, codec: schemas(pb.GCRequestSchema, pb.GCResponseSchema) }),
   ];
 }
 
 test("quirks is the only optional property of an RPC descriptor", () => {
   // Any other optional property, at any level, would be missing from this record and fail to compile.
   const omissible: Record<
-    Omissible<Whole> | Omissible<Whole["call"]> | Omissible<Whole["keys"]> | Omissible<Whole["cost"]>,
+    | Omissible<CleanupDefinition>
+    | Omissible<CleanupDefinition["call"]>
+    | Omissible<CleanupDefinition["keys"]>
+    | Omissible<CleanupDefinition["cost"]>,
     true
   > = { quirks: true };
   void mustNotCompile;
-  const cleanup: Cleanup = define("KvCleanup", whole);
+  const cleanup: Cleanup = define("KvCleanup", definition);
   assert.deepEqual(Object.keys(cleanup.quirks), []);
   assert.deepEqual(Object.keys(omissible), ["quirks"]);
 });

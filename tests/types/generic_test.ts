@@ -26,8 +26,8 @@ async function save<T>(raw: Raw, id: string, value: T): Promise<T | undefined> {
   await view.put(id, value, { ttlSeconds: 3 });
   await view.batchPut([[id, value], { key: id, value, ttlSeconds: 1 }]);
   await view.batchPut(new Map([[id, value]]));
-  const found: ReadonlyMap<string, T> = new Map(await view.batchGet([id]));
-  const all: Entry<string, T>[] = await view.scan({ prefix: id }).toArray();
+  const results: ReadonlyMap<string, T> = new Map(await view.batchGet([id]));
+  const items: Entry<string, T>[] = await view.scan({ prefix: id }).toArray();
   const pages: Entry<string, T>[][] = await view.batchScan([{ prefix: id }, { start: id }], { eachLimit: 1 });
   for await (const { key, value } of view.scan({ start: id })) await view.put(key, value);
   const atomic = view.atomic();
@@ -37,8 +37,8 @@ async function save<T>(raw: Raw, id: string, value: T): Promise<T | undefined> {
   const changed: T | undefined = await atomic.update(id, (old) => old ?? value);
   await view.load([[id, value]]);
   void changed;
-  void [all, pages, before];
-  return found.get(id) ?? await view.get(id);
+  void [items, pages, before];
+  return results.get(id) ?? await view.get(id);
 }
 
 async function change<T>(txn: Transaction, id: string, value: T): Promise<T | undefined> {
@@ -46,19 +46,19 @@ async function change<T>(txn: Transaction, id: string, value: T): Promise<T | un
   view.put(id, value);
   view.insert(id, value, { lazy: true });
   const locked: T | undefined = await view.getForUpdate(id);
-  const many: ReadonlyMap<string, T> = new Map(await view.batchGetForUpdate([id]));
+  const batch: ReadonlyMap<string, T> = new Map(await view.batchGetForUpdate([id]));
   for await (const entry of view.scan({ prefix: id })) view.put(entry.key, entry.value);
   await view.statement(async (before) => view.put(id, await before.get(id) ?? value));
-  return locked ?? many.get(id) ?? await view.get(id);
+  return locked ?? batch.get(id) ?? await view.get(id);
 }
 
 async function read<T>(snapshot: Snapshot, id: string): Promise<T[]> {
   const view = snapshot.sub("r/", { key: codec.utf8, value: codec.json<T>() });
-  const one: T | undefined = await view.get(id);
-  const many = await view.batchGet([id]);
-  const another: T | undefined = many.get(id);
-  const all: T[] = (await view.scan({}).toArray()).map((entry) => entry.value);
-  return [one, another, ...all].filter((value) => value !== undefined);
+  const single: T | undefined = await view.get(id);
+  const batch = await view.batchGet([id]);
+  const batchValue: T | undefined = batch.get(id);
+  const items: T[] = (await view.scan({}).toArray()).map((entry) => entry.value);
+  return [single, batchValue, ...items].filter((value) => value !== undefined);
 }
 
 /** A typical generic repository. */
@@ -75,9 +75,9 @@ class Repository<T extends { readonly id: string }> {
   }
 
   async list(): Promise<T[]> {
-    const found: T[] = [];
-    for await (const { value } of this.#client.raw.sub("x/", this.#codecs).scan({})) found.push(value);
-    return found;
+    const results: T[] = [];
+    for await (const { value } of this.#client.raw.sub("x/", this.#codecs).scan({})) results.push(value);
+    return results;
   }
 
   async save(value: T): Promise<void> {
@@ -111,11 +111,11 @@ class Table<I, T> {
     const view = raw.sub("t/", { key: this.#key, value: this.#value });
     const value = await view.get(from);
     if (value !== undefined) await view.put(to, value);
-    const own = txn.sub("t/", { key: this.#key, value: this.#value });
-    if (value !== undefined) own.put(to, value);
-    await own.lock([from, to]);
-    const found: I[] = await own.scanKeys({ start: from, end: to }).toArray();
-    for (const key of found) await view.delete(key);
+    const txnView = txn.sub("t/", { key: this.#key, value: this.#value });
+    if (value !== undefined) txnView.put(to, value);
+    await txnView.lock([from, to]);
+    const results: I[] = await txnView.scanKeys({ start: from, end: to }).toArray();
+    for (const key of results) await view.delete(key);
     return value;
   }
 }

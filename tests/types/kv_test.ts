@@ -3,12 +3,12 @@
 import { test } from "node:test";
 import type { Kv } from "../../src/kv/mod.ts";
 
-function give(kv: Kv): Deno.Kv {
+function toDenoKv(kv: Kv): Deno.Kv {
   return kv;
 }
 
-function take(kv: Deno.Kv): Kv {
+function fromDenoKv(kv: Deno.Kv): Kv {
   return kv;
 }
 
-test("Kv and Deno.Kv are assignable to each other", () => void [give, take]);
+test("Kv and Deno.Kv are assignable to each other", () => void [toDenoKv, fromDenoKv]);

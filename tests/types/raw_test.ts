@@ -16,7 +16,7 @@ function same<A>(): <B>(value: B, isSame: Equal<A, B>) => void {
   return () => {};
 }
 
-function ofBytes(raw: Raw): void {
+function checkByteApi(raw: Raw): void {
   same<Promise<Uint8Array | undefined>>()(raw.get("k"), true);
   same<Promise<Uint8Array | undefined>>()(raw.get(new Uint8Array(1)), true);
   same<Promise<ReadonlyKeyMap<Uint8Array>>>()(raw.batchGet(["a", new Uint8Array(1)]), true);
@@ -38,7 +38,7 @@ function ofBytes(raw: Raw): void {
   void raw.batchScan([{}], {});
 }
 
-function ofViews(raw: Raw): void {
+function checkViews(raw: Raw): void {
   const users = raw.sub("user/", { key: codec.utf8, value: codec.json<User>() });
   same<Promise<User | undefined>>()(users.get("ada"), true);
   same<Promise<ReadonlyKeyMap<User, string>>>()(users.batchGet(["ada"]), true);
@@ -47,8 +47,8 @@ function ofViews(raw: Raw): void {
   void users.get(new Uint8Array(1));
   // @ts-expect-error a value is a user here
   void users.put("ada", "Ada");
-  const german = users.sub("de/");
-  same<Promise<User | undefined>>()(german.get("max"), true);
+  const germanUsers = users.sub("de/");
+  same<Promise<User | undefined>>()(germanUsers.get("max"), true);
   const counts = users.sub("n/", { value: codec.uint64 }).atomic();
   same<Promise<bigint | undefined>>()(counts.get("max"), true);
   void counts.compareAndSwap("max", { expect: null, value: 1n });
@@ -67,7 +67,7 @@ function ofViews(raw: Raw): void {
   void numbers.scan({ prefix: 1 });
 }
 
-function ofPlans(client: Client): void {
+function checkPlans(client: Client): void {
   const start = client.plan(Rpc.rawChecksum, { algorithm: 0 });
   // @ts-expect-error a plan without a target cannot be run
   void start.run;
@@ -78,5 +78,5 @@ function ofPlans(client: Client): void {
 }
 
 test("raw clients, views and plans have the expected types", () => {
-  void [ofBytes, ofViews, ofPlans];
+  void [checkByteApi, checkViews, checkPlans];
 });

@@ -29,7 +29,7 @@ function same<A>(): <B>(value: B, isSame: Equal<A, B>) => void {
 
 const users = { key: codec.utf8, value: codec.json<User>() };
 
-function ofTheCall(client: Client): void {
+function checkTransactionCall(client: Client): void {
   same<Promise<number>>()(client.transaction(() => 1), true);
   same<Promise<string | undefined>>()(
     client.transaction((txn) => txn.sub("", users).get("1").then((user) => user?.name)),
@@ -48,7 +48,7 @@ function ofTheCall(client: Client): void {
   void client.transaction(() => {}, { timeoutMs: 5n });
 }
 
-function ofViews(txn: Transaction): void {
+function checkViews(txn: Transaction): void {
   same<Promise<Uint8Array | undefined>>()(txn.get("k"), true);
   const view = txn.sub("user/", users);
   same<Promise<User | undefined>>()(view.get("1"), true);
@@ -69,16 +69,17 @@ function ofViews(txn: Transaction): void {
   void view.statement((before) => before.put("1", { name: "Ada" }));
 }
 
-function ofReaders(txn: Transaction, snapshot: Snapshot): void {
+function checkReaders(txn: Transaction, snapshot: Snapshot): void {
   const first = async (kv: Reader): Promise<Entry | undefined> =>
     (await kv.scan({}, { limit: 1 }).toArray())[0];
   void first(txn);
   void first(snapshot);
-  const typed = (kv: Reader<typeof users.key, typeof users.value>): Promise<User | undefined> => kv.get("1");
-  void typed(txn.sub("", users));
-  void typed(snapshot.sub("", users));
+  const readUser = (kv: Reader<typeof users.key, typeof users.value>): Promise<User | undefined> =>
+    kv.get("1");
+  void readUser(txn.sub("", users));
+  void readUser(snapshot.sub("", users));
   // @ts-expect-error a byte reader is not a reader of users
-  void typed(txn);
+  void readUser(txn);
   const write = (target: Transaction): void => target.put("k", "v");
   write(txn);
   // @ts-expect-error a snapshot cannot be written
@@ -88,5 +89,5 @@ function ofReaders(txn: Transaction, snapshot: Snapshot): void {
 }
 
 test("transactions, views and readers have the expected types", () => {
-  void [ofTheCall, ofViews, ofReaders];
+  void [checkTransactionCall, checkViews, checkReaders];
 });

@@ -131,11 +131,13 @@ class Drill implements AsyncDisposable {
     await this.#write();
     await this.#catchUp();
     const accidents = Object.entries(this.#accidents);
-    for (const [name, accident] of this.#shuffled(Array.from({ length: rounds }, () => accidents).flat())) {
+    for (
+      const [name, injectFault] of this.#shuffled(Array.from({ length: rounds }, () => accidents).flat())
+    ) {
       try {
         await cp(this.#directory, `${this.#directory}.before`, { recursive: true });
         await this.#write();
-        await accident();
+        await injectFault();
         await this.#audit();
         await this.#write();
         await this.#catchUp();
@@ -159,7 +161,7 @@ class Drill implements AsyncDisposable {
     },
     "full disk": async () => {
       await this.#write(4_000);
-      const options = { maxFileBlocks: 1 + this.#below(4) };
+      const options = { maxFileBlocks: 1 + this.#randomInt(4) };
       await using cli = await startCli(
         [...this.#command, "--once", ...this.#pick([[], ["--snapshot"]])],
         options,
@@ -167,7 +169,7 @@ class Drill implements AsyncDisposable {
       assert.equal(await cli.exited, 3, cli.output);
     },
     "bit flip": async () =>
-      await flipBit(join(this.#directory, this.#pick(await this.#names())), this.#random.next()),
+      await flipBit(join(this.#directory, this.#pick(await this.#fileNames())), this.#random.next()),
     "range deletion past a stopped backup": () => this.#deleteRange({ ignoreBackups: true }),
     "range deletion with a stopped backup": () => this.#deleteRange({}),
     "range deletion with a running backup": async () => {
@@ -196,12 +198,14 @@ class Drill implements AsyncDisposable {
       );
     },
     "source put back from a disk copy": async () => {
-      const saved = this.#model.stateAt(await this.#client.pd.timestamp());
-      await this.#offline((disk) => cp(disk, `${disk}.copy`, { recursive: true }));
+      const savedState = this.#model.stateAt(await this.#client.pd.timestamp());
+      await this.#whileStopped((disk) => cp(disk, `${disk}.copy`, { recursive: true }));
       await this.#write();
       await this.#catchUp();
       const fromTs = await this.#client.pd.timestamp();
-      await this.#offline((disk) => rm(disk, { recursive: true }).then(() => rename(`${disk}.copy`, disk)));
+      await this.#whileStopped((disk) =>
+        rm(disk, { recursive: true }).then(() => rename(`${disk}.copy`, disk))
+      );
       // The restored PD's TSO may be behind the timestamps that PD issued before the restore.
       const toTs = await poll("PD passes its earlier time", async () => {
         const ts = await this.#client.pd.timestamp();
@@ -209,7 +213,7 @@ class Drill implements AsyncDisposable {
       });
       this.#model.add([fromTs, toTs], (state) => {
         state.clear();
-        for (const [key, value] of saved) state.set(key, value);
+        for (const [key, value] of savedState) state.set(key, value);
       });
     },
   };
@@ -222,26 +226,26 @@ class Drill implements AsyncDisposable {
       `${this.#directory}.copy`,
     ];
     await cp(directory, copy, { recursive: true });
-    const names = await this.#names();
-    const [mutable, sealed] = [true, false].map((is) =>
-      names.filter((name) => /^(?:tail|manifest)/.test(name) === is)
+    const names = await this.#fileNames();
+    const [mutableFiles, sealedFiles] = [true, false].map((isMutable) =>
+      names.filter((name) => /^(?:tail|manifest)/.test(name) === isMutable)
     );
-    const one = join(copy, this.#pick(names));
+    const damagedPath = join(copy, this.#pick(names));
     await this.#pick([
-      () => flipBit(one, this.#random.next()),
-      () => truncate(one, this.#below(600)),
-      () => rm(one),
+      () => flipBit(damagedPath, this.#random.next()),
+      () => truncate(damagedPath, this.#randomInt(600)),
+      () => rm(damagedPath),
       // An interrupted transfer.
       () =>
         Promise.all(
-          (sealed ?? []).filter(() => this.#random.next() < 0.2).map((name) => rm(join(copy, name))),
+          (sealedFiles ?? []).filter(() => this.#random.next() < 0.2).map((name) => rm(join(copy, name))),
         ),
       // A copy taken during a backup run: the manifest and the tail are older, or newer, than the other
       // files.
-      () => Promise.all((mutable ?? []).map((name) => cp(join(before, name), join(copy, name)))),
+      () => Promise.all((mutableFiles ?? []).map((name) => cp(join(before, name), join(copy, name)))),
       async () => {
-        const listed = await readdir(before);
-        for (const name of sealed ?? []) if (!listed.includes(name)) await rm(join(copy, name));
+        const earlierFiles = await readdir(before);
+        for (const name of sealedFiles ?? []) if (!earlierFiles.includes(name)) await rm(join(copy, name));
       },
     ])();
     for (const from of [directory, copy]) {
@@ -264,15 +268,15 @@ class Drill implements AsyncDisposable {
       "--json",
       ...this.#pick([[], ["--skip-damaged"]]),
     ];
-    const ran = await tikv(...this.#connection?.at ?? [], "restore", directory, ...args);
+    const result = await tikv(...this.#connection?.at ?? [], "restore", directory, ...args);
     const actual = await stateOf(this.#client, target);
-    if (ran.code !== 0) {
-      assertExit(ran, 2, CAUSE);
+    if (result.code !== 0) {
+      assertExit(result, 2, CAUSE);
       assert.deepEqual(actual, []);
       this.outcomes.rejected++;
       return undefined;
     }
-    const ts = BigInt(JSON.parse(ran.out).timestamp);
+    const ts = BigInt(JSON.parse(result.out).timestamp);
     assert.ok(until === "latest" || ts === until);
     this.#model.assertEqual(actual, ts);
     this.outcomes.exact++;
@@ -285,10 +289,10 @@ class Drill implements AsyncDisposable {
    */
   async #catchUp(...args: string[]): Promise<void> {
     const nowTs = await this.#client.pd.timestamp();
-    const once = (...more: string[]): Promise<CliResult> =>
-      tikv(...this.#command, "--once", ...args, ...more);
-    const ran = await once();
-    assertExit(/Pass --snapshot/.test(ran.err) ? await once("--snapshot") : ran, 0);
+    const runOnce = (...extraArgs: string[]): Promise<CliResult> =>
+      tikv(...this.#command, "--once", ...args, ...extraArgs);
+    const result = await runOnce();
+    assertExit(/Pass --snapshot/.test(result.err) ? await runOnce("--snapshot") : result, 0);
     assert.ok((await this.#restore(this.#directory, "latest") ?? 0n) >= nowTs);
   }
 
@@ -300,10 +304,10 @@ class Drill implements AsyncDisposable {
   /** Commits one transaction with puts and deletes under several key prefixes. */
   async #write(valueLength: number = 8): Promise<Timestamp> {
     const text = (): string =>
-      Array.from({ length: valueLength }, () => this.#below(36).toString(36)).join("");
+      Array.from({ length: valueLength }, () => this.#randomInt(36).toString(36)).join("");
     const writes = new Map<string, string | undefined>();
     for (let group = 0; group < 3; group++) {
-      writes.set(`${group}/${this.#below(6)}`, undefined).set(`${group}/${this.#below(6)}`, text());
+      writes.set(`${group}/${this.#randomInt(6)}`, undefined).set(`${group}/${this.#randomInt(6)}`, text());
     }
     const txn = await this.#client.begin({ commit: "2pc" });
     for (const [key, value] of writes) {
@@ -335,7 +339,7 @@ class Drill implements AsyncDisposable {
   }
 
   async #delete(remove: (prefix: string) => Promise<void>): Promise<void> {
-    const group = `${this.#below(3)}/`;
+    const group = `${this.#randomInt(3)}/`;
     const fromTs = await this.#client.pd.timestamp();
     await remove(PREFIX + group);
     this.#model.add([fromTs, await this.#client.pd.timestamp()], (state) => {
@@ -352,23 +356,23 @@ class Drill implements AsyncDisposable {
     };
   }
 
-  async #offline(work: (disk: string) => Promise<void>): Promise<void> {
+  async #whileStopped(work: (disk: string) => Promise<void>): Promise<void> {
     await this.#client.close();
     await this.#source.stop();
     for (const disk of this.#source.disks) await work(disk);
     await this.#connect();
   }
 
-  async #names(): Promise<string[]> {
+  async #fileNames(): Promise<string[]> {
     return (await readdir(this.#directory)).filter((name) => !name.startsWith(".")).sort();
   }
 
-  #below(limit: number): number {
+  #randomInt(limit: number): number {
     return Math.floor(this.#random.next() * limit);
   }
 
   #pick<T>(items: readonly T[]): T {
-    return items[this.#below(items.length)] ?? assert.fail();
+    return items[this.#randomInt(items.length)] ?? assert.fail();
   }
 
   #shuffled<T>(items: readonly T[]): T[] {

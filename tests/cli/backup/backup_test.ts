@@ -28,7 +28,7 @@ import {
 import { type CliResult, temporaryFiles, tikv, tikvOk } from "../../helpers/command_line.ts";
 import { until } from "../../helpers/until.ts";
 
-function numbered(prefix: string, count: number): Record<string, string> {
+function numberedEntries(prefix: string, count: number): Record<string, string> {
   return Object.fromEntries(Array.from({ length: count }, (_, at) => [`${prefix}${1e5 + at}`, `v${at}`]));
 }
 
@@ -40,7 +40,7 @@ test("restore requires an empty target unless --replace is passed", async () => 
   const ts = await write({ "a/x/1": undefined, "a/x/2": "2" });
   await write({ "a/x/2": "mistake", "a/z": "mistake", "a/y/1": undefined });
   assertExit(await fx.backup(), 0);
-  const [good, bad] = [await stateOf(client, "a/", ts), await stateOf(client, "a/")];
+  const [stateAtTs, latestState] = [await stateOf(client, "a/", ts), await stateOf(client, "a/")];
 
   assertExit(await restore(ts), 2, /Nothing is written: the target range has data, such as a\/x\/2/);
   assertExit(await restore(ts, "--resume"), 2, /not a partial restore.*1 changed.*1 extra/);
@@ -50,7 +50,7 @@ test("restore requires an empty target unless --replace is passed", async () => 
   assertExit(await restore(ts, "--to-prefix", "", "--replace"), 2, /would delete all other keys/);
   assertExit(await restore("2001-01-01T00:00Z"), 2, /outside the backup, which covers/);
   assertExit(await restore("2999-01-01 00:00:00+01:00"), 2, /outside the backup/);
-  assert.deepEqual(await stateOf(client, "a/"), bad);
+  assert.deepEqual(await stateOf(client, "a/"), latestState);
 
   assertExit(await restore(ts, "--prefix", "a/x/", "--to-prefix", "part/"), 0, /^1 entries restored/);
   assert.deepEqual(await stateOf(client, "part/"), ["2=32"]);
@@ -58,7 +58,7 @@ test("restore requires an empty target unless --replace is passed", async () => 
   assertExit(await restore(ts, "--start", "a/y", "--end", "a0", "--to-prefix", "cut/"), 0);
   assert.deepEqual((await stateOf(client, "cut/")).slice(1), ["y/1=31"]);
   assertExit(await restore(ts, "--replace", "--json"), 0, /"entries":2,"writes":3/);
-  assert.deepEqual([await stateOf(client, "a/"), (await stateOf(client, "b")).length], [good, 1]);
+  assert.deepEqual([await stateOf(client, "a/"), (await stateOf(client, "b")).length], [stateAtTs, 1]);
 
   // The times that `backup list` prints are inside the window.
   const [, from, to] = /^(\S+Z) +(\S+Z)/m.exec(await tikvOk("backup", "list", fx.directory)) ?? [];
@@ -66,7 +66,7 @@ test("restore requires an empty target unless --replace is passed", async () => 
   assertExit(await restore(to, "--to-prefix", "to/"), 0);
   assert.deepEqual([await stateOf(client, "from/"), await stateOf(client, "to/")], [
     ["x/1=31", "y/1=31"],
-    bad,
+    latestState,
   ]);
 });
 
@@ -132,21 +132,21 @@ test("backup and restore warn of collection indexes outside the prefix, and rein
 test("a stopped backup's GC barrier protects its log; without the barrier, GC causes a gap that requires --snapshot", async () => {
   await using fx = await startBackupFixture();
   const { client } = fx;
-  const collect = async (): Promise<unknown> => client.gc(await client.pd.timestamp(), { waitMs: 0 });
+  const runGc = async (): Promise<unknown> => client.gc(await client.pd.timestamp(), { waitMs: 0 });
   assertExit(await fx.backup(), 0, /GC is held back/);
-  const held = await fx.write({ "a/1": "1" });
+  const protectedTs = await fx.write({ "a/1": "1" });
   await fx.write({ "a/1": "2" });
-  await collect();
+  await runGc();
   assertExit(await fx.backup("--hold-gc", "0s"), 0);
   assert.deepEqual((await client.pd.safePoints.state()).barriers, []);
-  const lost = await fx.write({ "a/1": "3" });
+  const collectedTs = await fx.write({ "a/1": "3" });
   await fx.write({ "a/1": "4" });
-  await collect();
+  await runGc();
   assertExit(await fx.backup(), 2, /GC has passed the end of the log/);
   assertExit(await fx.backup("--snapshot"), 0, /restorable: .*, and /);
   assertExit(await tikv("backup", "verify", fx.directory), 0, /The log has a gap .*: GC had passed/);
-  assertExit(await fx.restore(lost, "--to-prefix", "b/"), 2, /in a gap of the backup/);
-  assertExit(await fx.restore(held, "--to-prefix", "b/"), 0);
+  assertExit(await fx.restore(collectedTs, "--to-prefix", "b/"), 2, /in a gap of the backup/);
+  assertExit(await fx.restore(protectedTs, "--to-prefix", "b/"), 0);
   assertExit(await fx.restore("latest", "--to-prefix", "c/"), 0);
   assert.deepEqual([await stateOf(client, "b/"), await stateOf(client, "c/")], [["1=31"], ["1=34"]]);
 });
@@ -191,23 +191,23 @@ test("a backup directory rejects another key range or a second process, and rete
 test("a snapshot and a restore resume after SIGKILL", async () => {
   await using fx = await startBackupFixture();
   const { cluster, client, directory, at } = fx;
-  await fx.write(numbered("a/", 3_000));
+  await fx.write(numberedEntries("a/", 3_000));
   await cluster.split("a/102000");
   let rule = cluster.faults.add({ method: "KvScan", key: "a/102000" }, fault.dropRequest());
   const command = [...at, "backup", directory, "--prefix", "a/"];
-  await using stopped = await startCli(command);
+  await using stoppedBackup = await startCli(command);
   await until(() => rule.hits > 0, "the snapshot hangs", 120_000);
   const { pendingTs = assert.fail() } = await readManifest(directory);
   const part = partName(pendingTs, 0);
-  const unfinished = join(directory, `.${part}.new`);
-  await until(async () => (await scanSegment(unfinished)).file.entries > 0, "a page is written", 120_000);
-  await stopped.kill("SIGTERM");
+  const unfinishedPath = join(directory, `.${part}.new`);
+  await until(async () => (await scanSegment(unfinishedPath)).file.entries > 0, "a page is written", 120_000);
+  await stoppedBackup.kill("SIGTERM");
   const { file: saved } = await scanSegment(join(directory, part));
   assert.ok(saved.entries > 0);
   const { hits } = rule;
-  await using killed = await startCli(command);
+  await using killedBackup = await startCli(command);
   await until(() => rule.hits > hits, "the snapshot hangs again", 120_000);
-  await killed.kill();
+  await killedBackup.kill();
   rule.remove();
   assertExit(await fx.restore("latest"), 2, /no complete snapshot/);
   await fx.write({ "a/100000": undefined });
@@ -228,12 +228,12 @@ test("a snapshot and a restore resume after SIGKILL", async () => {
   await restore.kill();
   rule.remove();
   assert.match(restore.output, new RegExp(`resume with --until ${pendingTs} --resume`));
-  const missing = 3_000 - (await stateOf(client, "b/")).length;
-  assert.ok(missing > 0);
+  const missingCount = 3_000 - (await stateOf(client, "b/")).length;
+  assert.ok(missingCount > 0);
   assertExit(
     await fx.restore(pendingTs, "--to-prefix", "b/", "--resume", "--json"),
     0,
-    RegExp(`"writes":${missing}`),
+    RegExp(`"writes":${missingCount}`),
   );
   assert.deepEqual(await stateOf(client, "b/"), await stateOf(client, "a/", pendingTs));
 });
@@ -261,8 +261,8 @@ test("backup and restore reject a URL as the directory, and --replace rejects an
     assertExit(await tikv(...command, "s3://bucket/x"), 2, /is a URL.*rclone.*Off-site copies/);
   }
   for (const option of ["--prefix", "--start", "--end"]) {
-    const ran = await tikv(...at, "restore", "x", "--until", "latest", option, "", "--replace");
-    assertExit(ran, 2, /would replace all keys/);
+    const result = await tikv(...at, "restore", "x", "--until", "latest", option, "", "--replace");
+    assertExit(result, 2, /would replace all keys/);
   }
 });
 
@@ -271,15 +271,15 @@ test("restore warns of indexes, expiry entries and queues created after the firs
   await using target = await startBackupFixture();
   assertExit(await fx.backup(), 0, /^(?![^]*warning)/);
   await fx.write({ "a/1": "1", "index/a/1": "1", "expiry/a/1": "1", "queue/a/1": "1" });
-  const all = /warning: .*"expiry\/a\/"[^]*warning: .*"index\/a\/"[^]*warning: .*"queue\/a\/"/;
+  const allWarnings = /warning: .*"expiry\/a\/"[^]*warning: .*"index\/a\/"[^]*warning: .*"queue\/a\/"/;
   assertExit(await fx.backup(), 0, /"index\/a\/" are not backed up/);
   await rm(join(fx.directory, "manifest.json"));
-  assertExit(await tikv(...target.at, "restore", fx.directory, "--until", "latest"), 0, all);
+  assertExit(await tikv(...target.at, "restore", fx.directory, "--until", "latest"), 0, allWarnings);
 
   // The backup contains these keys, but they are outside the restored range.
   await tikvOk(...fx.at, "backup", target.directory, "--end", "r", "--once");
   const restore = [...target.at, "restore", target.directory, "--until", "latest", "--replace"];
-  assertExit(await tikv(...restore, "--prefix", "a/"), 0, all);
+  assertExit(await tikv(...restore, "--prefix", "a/"), 0, allWarnings);
   assertExit(await tikv(...restore), 0, /^(?![^]*warning)/);
 });
 

@@ -99,7 +99,14 @@ test(`a restore at a random timestamp equals the source's snapshot at that times
   const random = new SeededRandom(Number(SEED));
   const directory = stack.use(await temporaryFiles())("backup");
   const { addresses, apiVersion, control } = await startFixture(stack);
-  const at = ["--pd", addresses.join(), "--api-version", apiVersion, "--timeout-ms", String(TIMEOUT_MS)];
+  const connectArgs = [
+    "--pd",
+    addresses.join(),
+    "--api-version",
+    apiVersion,
+    "--timeout-ms",
+    String(TIMEOUT_MS),
+  ];
   const client = stack.use(await connect(addresses, { apiVersion, dataMode: "txn", timeoutMs: TIMEOUT_MS }));
   await client.transaction((txn) => {
     for (let account = 0; account < ACCOUNTS; account++) txn.put(`bank/account/${account}`, "100");
@@ -111,29 +118,31 @@ test(`a restore at a random timestamp equals the source's snapshot at that times
       ? "deno"
       : (["deno", "bun", "node"] as const)[starts++ % 3] ?? "deno";
     const options = ["--prefix", "bank/", "--snapshot-every", FOLDER === undefined ? "3s" : "15s"];
-    return stack.use(await startCli([...at, "backup", directory, ...options], { runtime }));
+    return stack.use(await startCli([...connectArgs, "backup", directory, ...options], { runtime }));
   };
   let backup = await startBackup();
   await untilRestorable(directory, await client.pd.timestamp(), backup);
   const { barrier } = await readManifest(directory);
-  const gc = stack.use(await startCli([...at, "gc", "--keep", "0s", "--every", "1s", "--wait-ms", "200"]));
+  const gc = stack.use(
+    await startCli([...connectArgs, "gc", "--keep", "0s", "--every", "1s", "--wait-ms", "200"]),
+  );
   const bank = stack.use(new Bank(client, random));
 
   // Samples the source before GC removes the versions: at a commitTs, just before one, or in between.
   const expected = new Map<Timestamp, string[]>();
   const sample = async (): Promise<void> => {
-    for (const goal = expected.size + SAMPLES_PER_PHASE; expected.size < goal;) {
+    for (const targetCount = expected.size + SAMPLES_PER_PHASE; expected.size < targetCount;) {
       await using history = await client.holdHistory().catch((error) => {
         if (!TikvError.is(error) || error.kind !== "snapshot-too-old") throw error;
       }) ?? undefined;
       if (history === undefined) continue;
       const commits = await poll("transfers commit", () => {
-        const later = bank.commits.filter((ts) => ts > history.ts);
-        return later.length >= 4 && later;
+        const laterCommits = bank.commits.filter((ts) => ts > history.ts);
+        return laterCommits.length >= 4 && laterCommits;
       });
       const commitTs = commits[Math.floor(random.next() * commits.length)] ?? assert.fail();
-      const between = BigInt(Math.floor(random.next() * Number(commitTs - history.ts)));
-      const ts = commitTs - ([0n, 1n, between][expected.size % 3] ?? 0n) as Timestamp;
+      const offset = BigInt(Math.floor(random.next() * Number(commitTs - history.ts)));
+      const ts = commitTs - ([0n, 1n, offset][expected.size % 3] ?? 0n) as Timestamp;
       await poll("PD reaches the timestamp", async () => await client.pd.timestamp() > ts);
       expected.set(ts, await stateOf(client, "bank/", ts));
     }
@@ -163,9 +172,11 @@ test(`a restore at a random timestamp equals the source's snapshot at that times
     // Worst case: the backup had just advanced its GC barrier, and the safe point advances to that barrier.
     const { checkpointTs, pendingTs = checkpointTs } = await readManifest(directory);
     const neededTs = pendingTs < checkpointTs ? pendingTs : checkpointTs;
-    const left = (await client.pd.safePoints.state()).barriers.find(({ name }) => name === barrier);
-    assert.ok(left !== undefined && left.ts <= neededTs);
-    await client.pd.safePoints.setBarrier({ ...left, ts: neededTs });
+    const remainingBarrier = (await client.pd.safePoints.state()).barriers.find(({ name }) =>
+      name === barrier
+    );
+    assert.ok(remainingBarrier !== undefined && remainingBarrier.ts <= neededTs);
+    await client.pd.safePoints.setBarrier({ ...remainingBarrier, ts: neededTs });
     assert.equal(await collectUpTo(neededTs), neededTs);
     await Promise.all([sample(), split()]);
     backup = await startBackup();
@@ -174,14 +185,14 @@ test(`a restore at a random timestamp equals the source's snapshot at that times
   }
   await bank[Symbol.asyncDispose]();
   assert.equal(await backup.kill("SIGTERM"), 143, backup.output);
-  await tikvOk(...at, "backup", directory, "--once", "--hold-gc", "0s");
+  await tikvOk(...connectArgs, "backup", directory, "--once", "--hold-gc", "0s");
   await tikvOk("backup", "verify", directory);
   await collectUpTo(await client.pd.timestamp());
   assert.equal(await gc.kill("SIGTERM"), 143, gc.output);
 
   assert.equal(expected.size, 5 * ROUNDS * SAMPLES_PER_PHASE);
   for (const [ts, entries] of expected) {
-    await tikvOk(...at, "restore", directory, "--until", String(ts), "--to-prefix", `drill/${ts}/`);
+    await tikvOk(...connectArgs, "restore", directory, "--until", String(ts), "--to-prefix", `drill/${ts}/`);
     assert.deepEqual(await stateOf(client, `drill/${ts}/`), entries, `at ${ts}`);
     const accounts = (await client.snapshot()).sub(`drill/${ts}/account/`, { value: codec.json<number>() });
     const balances = await accounts.scan({}).toArray();

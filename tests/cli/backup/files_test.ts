@@ -85,15 +85,15 @@ test("a corrupt log file prevents restores only between its checkpoint and the n
   const { directory, client } = fx;
   await using cli = await startCli([...fx.at, "backup", directory, "--prefix", "a/"]);
   await untilRestorable(directory, await client.pd.timestamp(), cli);
-  const early = await fx.write({ "a/1": "1" });
-  await untilRestorable(directory, early, cli);
-  const late = await fx.write({ "a/2": "2" });
-  await untilRestorable(directory, late, cli);
+  const firstTs = await fx.write({ "a/1": "1" });
+  await untilRestorable(directory, firstTs, cli);
+  const secondTs = await fx.write({ "a/2": "2" });
+  await untilRestorable(directory, secondTs, cli);
   await cli.kill("SIGTERM");
   const { name, toTs } = (await readManifest(directory)).logs[0] ?? assert.fail();
   assertExit(await fx.backup("--snapshot"), 0);
   await flipBit(join(directory, name), 1);
-  assertExit(await fx.restore(early, "--to-prefix", "b/"), 0, /^1 entries/);
+  assertExit(await fx.restore(firstTs, "--to-prefix", "b/"), 0, /^1 entries/);
   assertExit(await fx.restore(toTs, "--to-prefix", "c/"), 2, /is damaged[^]*pass --until \d+/);
   assertExit(await fx.restore("latest", "--to-prefix", "c/"), 0, /^2 entries/);
   assertExit(await tikv("backup", "verify", directory), 1, /restorable: .*, and /);
@@ -105,9 +105,9 @@ test("a flipped bit in any byte of a segment is detected", async () => {
   const backup = await readBackup(file("backup"));
   const log = backup.manifest.logs.find(({ entries }) => entries > 0) ?? assert.fail();
   const path = join(backup.directory, log.name);
-  const intact = await readFile(path);
-  for (let at = 0; at < intact.length; at++) {
-    await writeFile(path, intact.map((byte, index) => index === at ? byte ^ 1 << at % 8 : byte));
+  const intactBytes = await readFile(path);
+  for (let at = 0; at < intactBytes.length; at++) {
+    await writeFile(path, intactBytes.map((byte, index) => index === at ? byte ^ 1 << at % 8 : byte));
     assert.equal((await verifyFiles(backup, [log])).size, 1, `byte ${at}`);
   }
 });
@@ -147,17 +147,17 @@ test("a copy that mixes files from different runs is a valid older backup", asyn
   await using fx = await startBackupFixture();
   const { directory } = fx;
   const copies: string[] = [];
-  for (const [at, args] of [[], [], ["--snapshot"]].entries()) {
-    await fx.write({ [`a/${at}`]: "1" });
+  for (const [index, args] of [[], [], ["--snapshot"]].entries()) {
+    await fx.write({ [`a/${index}`]: "1" });
     assertExit(await fx.backup(...args), 0);
-    await cp(directory, copies[at] = `${directory}.${at}`, { recursive: true });
+    await cp(directory, copies[index] = `${directory}.${index}`, { recursive: true });
   }
   const copy = `${directory}.copy`;
-  for (const [at, listed] of copies.entries()) {
+  for (const [index, baseCopy] of copies.entries()) {
     for (const manifest of copies) {
       for (const tail of copies) {
         await rm(copy, { recursive: true, force: true });
-        await cp(listed, copy, { recursive: true });
+        await cp(baseCopy, copy, { recursive: true });
         await cp(join(manifest, "manifest.json"), join(copy, "manifest.json"));
         await cp(join(tail, TAIL), join(copy, TAIL));
         await tikvOk("backup", "verify", copy);
@@ -171,7 +171,7 @@ test("a copy that mixes files from different runs is a valid older backup", asyn
           "b/",
           "--replace",
         );
-        assert.match(out, RegExp(`^${at + 1} entries`));
+        assert.match(out, RegExp(`^${index + 1} entries`));
       }
     }
   }
@@ -205,10 +205,10 @@ test("retention keeps the last intact snapshot, and frees space on a full disk",
   }
   const [first, second, third] = (await readManifest(directory)).snapshots;
   await flipBit(join(directory, third?.parts[0]?.name ?? ""), 1);
-  await using full = await startCli([...fx.at, "backup", directory, "--once", "--retain", "0s"], {
+  await using fullDiskRun = await startCli([...fx.at, "backup", directory, "--once", "--retain", "0s"], {
     maxFileBlocks: 0,
   });
-  assert.equal(await full.exited, 3, full.output);
+  assert.equal(await fullDiskRun.exited, 3, fullDiskRun.output);
   const names = await readdir(directory);
   assert.deepEqual([first, second].map((file) => names.includes(file?.parts[0]?.name ?? "")), [false, true]);
   assertExit(await tikv("backup", "prune", directory, "--retain", "0s"), 0, /the previous snapshot is kept/);

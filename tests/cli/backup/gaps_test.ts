@@ -24,7 +24,11 @@ import {
 import { temporaryFiles, tikv, tikvOk } from "../../helpers/command_line.ts";
 import { until } from "../../helpers/until.ts";
 
-async function restored(fx: BackupFixture, ts: Timestamp | "latest", ...args: string[]): Promise<string[]> {
+async function restoreAndRead(
+  fx: BackupFixture,
+  ts: Timestamp | "latest",
+  ...args: string[]
+): Promise<string[]> {
   assertExit(await fx.restore(ts, "--to-prefix", "b/", "--replace", ...args), 0);
   return await stateOf(fx.client, "b/");
 }
@@ -56,9 +60,9 @@ for (const version of [undefined, "8.5"] as const) {
     await ranges.delete({ prefix: "a/x/" });
     const gapTs = await fx.client.pd.timestamp();
     assertExit(await fx.backup(), 0, /a range deletion/);
-    assert.deepEqual(await restored(fx, ts), before);
-    assert.deepEqual(await restored(fx, lastTs), [...before, "z=33"]);
-    assert.deepEqual(await restored(fx, "latest"), ["y=32", "z=33"]);
+    assert.deepEqual(await restoreAndRead(fx, ts), before);
+    assert.deepEqual(await restoreAndRead(fx, lastTs), [...before, "z=33"]);
+    assert.deepEqual(await restoreAndRead(fx, "latest"), ["y=32", "z=33"]);
     await assertGap(fx, gapTs, /a range deletion bypassed it \(prefix "a\/x\/"\)/);
   });
 }
@@ -71,13 +75,13 @@ test("a range deletion waits for a running backup, and ignoreBackups records a g
   await fx.client.ranges.unsafeDestroy({ prefix: "a/x" });
   await untilRestorable(fx.directory, await fx.client.pd.timestamp(), cli);
   await cli.kill("SIGTERM");
-  assert.deepEqual([await restored(fx, ts), await restored(fx, "latest")], [["x=31"], []]);
+  assert.deepEqual([await restoreAndRead(fx, ts), await restoreAndRead(fx, "latest")], [["x=31"], []]);
 
   const erasedTs = await fx.write({ "a/x": "2", "a/y": "2" });
   await fx.client.ranges.delete({ prefix: "a/x" }, { ignoreBackups: true });
   assertExit(await fx.backup(), 0);
   await assertGap(fx, erasedTs, /a range deletion/);
-  assert.deepEqual(await restored(fx, erasedTs - 1n as Timestamp), []);
+  assert.deepEqual(await restoreAndRead(fx, erasedTs - 1n as Timestamp), []);
 });
 
 test("a snapshot that differs from the replayed log creates a gap, even without the manifest", async () => {
@@ -89,8 +93,8 @@ test("a snapshot that differs from the replayed log creates a gap, even without 
   assertExit(await fx.backup("--snapshot-every", "1s"), 0, /1 missing \(first: a\/gone\)/);
   await rm(join(fx.directory, "manifest.json"));
   await assertGap(fx, ts, /a snapshot differed/);
-  assert.deepEqual(await restored(fx, ts, "--ignore-gaps"), ["gone=31", "keep=32"]);
-  assert.deepEqual(await restored(fx, "latest"), ["keep=32"]);
+  assert.deepEqual(await restoreAndRead(fx, ts, "--ignore-gaps"), ["gone=31", "keep=32"]);
+  assert.deepEqual(await restoreAndRead(fx, "latest"), ["keep=32"]);
   assertExit(await fx.backup("--snapshot"), 0);
   const { ts: checkedTs = 0n } = (await readManifest(fx.directory)).snapshots.at(-1) ?? {};
   assertExit(
@@ -103,20 +107,20 @@ test("a snapshot that differs from the replayed log creates a gap, even without 
 test("restore, list and verify report timestamps not yet confirmed by a later snapshot", async () => {
   await using fx = await startBackupFixture();
   const isConfirmed = async (ts: Timestamp): Promise<boolean> => {
-    const ran = await fx.restore(ts, "--to-prefix", "b/", "--dry-run", "--json");
-    const { isConfirmed } = JSON.parse(ran.out);
-    assert.equal(/no later snapshot has confirmed/.test(ran.err), !isConfirmed);
+    const result = await fx.restore(ts, "--to-prefix", "b/", "--dry-run", "--json");
+    const { isConfirmed } = JSON.parse(result.out);
+    assert.equal(/no later snapshot has confirmed/.test(result.err), !isConfirmed);
     return isConfirmed;
   };
   assertExit(await fx.backup(), 0);
-  const early = await fx.write({ "a/gone": "1" });
+  const earlyTs = await fx.write({ "a/gone": "1" });
   assertExit(await fx.backup(), 0);
-  assert.equal(await isConfirmed(early), false);
+  assert.equal(await isConfirmed(earlyTs), false);
   assertExit(await fx.backup("--snapshot"), 0);
   await deleteUnannounced(fx.client, "a/gone");
-  const late = await fx.write({ "a/keep": "2" });
+  const laterWrite = await fx.write({ "a/keep": "2" });
   assertExit(await fx.backup(), 0);
-  assert.deepEqual([await isConfirmed(early), await isConfirmed(late)], [true, false]);
+  assert.deepEqual([await isConfirmed(earlyTs), await isConfirmed(laterWrite)], [true, false]);
   const { snapshots, checkpointTs } = await readManifest(fx.directory);
   const unconfirmed = [{ fromTs: `${(snapshots[1]?.ts ?? 0n) + 1n}`, toTs: `${checkpointTs}` }];
   for (const command of ["list", "verify"]) {
@@ -132,13 +136,16 @@ test("a running backup records a gap for an out-of-order commit and continues fr
   await using fx = await startBackupFixture();
   await using cli = await startCli([...fx.at, "backup", fx.directory, "--prefix", "a/"]);
   await untilRestorable(fx.directory, await fx.client.pd.timestamp(), cli);
-  const late = await delayedCommit(fx.client, "a/late");
-  await untilRestorable(fx.directory, late.ts, cli);
-  await late.commit();
+  const laterWrite = await delayedCommit(fx.client, "a/late");
+  await untilRestorable(fx.directory, laterWrite.ts, cli);
+  await laterWrite.commit();
   await until(async () => (await readManifest(fx.directory)).snapshots.length > 1, "a new snapshot", 120_000);
   await cli.kill();
-  await assertGap(fx, late.ts, /out-of-order change/);
-  assert.deepEqual([await restored(fx, late.ts - 1n as Timestamp), await restored(fx, "latest")], [[], [
+  await assertGap(fx, laterWrite.ts, /out-of-order change/);
+  assert.deepEqual([
+    await restoreAndRead(fx, laterWrite.ts - 1n as Timestamp),
+    await restoreAndRead(fx, "latest"),
+  ], [[], [
     "late=6c617465",
   ]]);
 });
@@ -148,10 +155,19 @@ test("reverting the source to a disk copy ends the restore window", async () => 
   const run = async (dataDir: string, key: string, ...args: string[]): Promise<string[]> => {
     await using cluster = await Playground.start({ dataDir: file(dataDir), dataMode: "txn", ports: {} });
     await using client = await connect(cluster, { timeoutMs: 120_000 });
-    const at = ["--pd", cluster.pdAddresses.join(), "--timeout-ms", "120000"];
+    const connectArgs = ["--pd", cluster.pdAddresses.join(), "--timeout-ms", "120000"];
     await client.transaction((txn) => txn.put(key, "1"));
-    await tikvOk(...at, "backup", file("backup"), "--prefix", "a/", "--once", ...args);
-    await tikvOk(...at, "restore", file("backup"), "--until", "latest", "--to-prefix", "b/", "--replace");
+    await tikvOk(...connectArgs, "backup", file("backup"), "--prefix", "a/", "--once", ...args);
+    await tikvOk(
+      ...connectArgs,
+      "restore",
+      file("backup"),
+      "--until",
+      "latest",
+      "--to-prefix",
+      "b/",
+      "--replace",
+    );
     return await stateOf(client, "b/");
   };
   await run("data", "a/first");

@@ -34,12 +34,12 @@ test(
   { timeout: LIMIT_MS },
   async (t) => {
     await using file = await temporaryFiles();
-    const real = FOLDER === undefined ? undefined : new LocalCluster(FOLDER);
-    await using playground = real
+    const realCluster = FOLDER === undefined ? undefined : new LocalCluster(FOLDER);
+    await using playground = realCluster
       ? undefined
       : await Playground.start({ dataMode: "txn", ports: {}, splitKeys: ["a/5"] });
-    const { pdAddresses } = real ?? playground ?? assert.fail();
-    const apiVersion = real?.spec.apiVersion ?? "v1";
+    const { pdAddresses } = realCluster ?? playground ?? assert.fail();
+    const apiVersion = realCluster?.spec.apiVersion ?? "v1";
     await using client = await connect(playground ?? pdAddresses, {
       apiVersion,
       dataMode: "txn",
@@ -67,17 +67,17 @@ test(
       return cli.output;
     };
     const directory = file("backup");
-    await using live = await start("backup", directory, "--prefix", "a/");
-    await untilRestorable(directory, await client.pd.timestamp(), live);
+    await using runningBackup = await start("backup", directory, "--prefix", "a/");
+    await untilRestorable(directory, await client.pd.timestamp(), runningBackup);
 
     const value = new Uint8Array(VALUE_BYTES).fill(7);
     await client.transaction((txn) => {
-      for (let at = 0; at < ROWS; at++) txn.put(`a/${at}`, value);
+      for (let index = 0; index < ROWS; index++) txn.put(`a/${index}`, value);
     }, { maxTotalBytes: Infinity, maxKeys: Infinity });
     const ts = await client.pd.timestamp();
-    await untilRestorable(directory, ts, live, LIMIT_MS);
-    await live.kill("SIGTERM");
-    await finish("log", live, 143);
+    await untilRestorable(directory, ts, runningBackup, LIMIT_MS);
+    await runningBackup.kill("SIGTERM");
+    await finish("log", runningBackup, 143);
 
     await using restore = await start("restore", directory, "--until", String(ts), "--to-prefix", "b/");
     assert.match(await finish("restore", restore), RegExp(`^${ROWS} entries restored`, "m"));

@@ -10,7 +10,7 @@ import { Playground } from "../../../src/playground/mod.ts";
 import { interruptLater, temporaryFiles, tikv } from "../../helpers/command_line.ts";
 import { until } from "../../helpers/until.ts";
 
-const QUICK = { dataMode: "txn", ports: {}, feedIntervalMs: 20 } as const;
+const PLAYGROUND_OPTIONS = { dataMode: "txn", ports: {}, feedIntervalMs: 20 } as const;
 
 async function put(client: Client, pairs: Readonly<Record<string, string | undefined>>): Promise<void> {
   await client.transaction((txn) => {
@@ -22,12 +22,12 @@ async function put(client: Client, pairs: Readonly<Record<string, string | undef
 }
 
 async function contentOf(client: Client): Promise<string[]> {
-  const all = await (await client.snapshot()).scan({ prefix: "a" }).toArray();
-  return all.map(({ key, value }) => `${utf8Decode(key)}=${utf8Decode(value)}`);
+  const entries = await (await client.snapshot()).scan({ prefix: "a" }).toArray();
+  return entries.map(({ key, value }) => `${utf8Decode(key)}=${utf8Decode(value)}`);
 }
 
 test("tikv changes prints the feed's warnings to stderr", async () => {
-  await using cluster = await Playground.start({ ...QUICK, storeVersion: "8.5.1" });
+  await using cluster = await Playground.start({ ...PLAYGROUND_OPTIONS, storeVersion: "8.5.1" });
   await using client = await connect(cluster, { dataMode: "txn" });
   await put(client, { a: "1" });
   const args = ["changes", "--prefix", "a", "--since", "1h", "--limit", "1"];
@@ -37,7 +37,7 @@ test("tikv changes prints the feed's warnings to stderr", async () => {
 });
 
 test("tikv changes prints transactions as JSON Lines and resumes from a cursor or a time", async () => {
-  await using cluster = await Playground.start(QUICK);
+  await using cluster = await Playground.start(PLAYGROUND_OPTIONS);
   await using client = await connect(cluster, { dataMode: "txn" });
   const ts = await client.pd.timestamp();
   await put(client, { "a/1": "one", "a/2": "two" });
@@ -62,31 +62,35 @@ test("tikv changes prints transactions as JSON Lines and resumes from a cursor o
 
 test("tikv copy syncs another cluster, follows changes and resumes after an interrupt", async () => {
   const interrupt = interruptLater();
-  await using cluster = await Playground.start({ ...QUICK, splitKeys: ["a/3"] });
-  await using other = await Playground.start({ ...QUICK, clusterId: 7n });
+  await using cluster = await Playground.start({ ...PLAYGROUND_OPTIONS, splitKeys: ["a/3"] });
+  await using other = await Playground.start({ ...PLAYGROUND_OPTIONS, clusterId: 7n });
   await using client = await connect(cluster, { dataMode: "txn" });
-  await using copied = await connect(other, { dataMode: "txn" });
+  await using targetClient = await connect(other, { dataMode: "txn" });
   await using file = await temporaryFiles();
   await put(client, { "a/1": "1", "a/2": "1", "a/4": "1" });
-  await put(copied, { "a/9": "old" });
+  await put(targetClient, { "a/9": "old" });
   const state = file("state.json");
   const to = ["--to", `http://${other.pdAddresses[0]}`, "--prefix", "a/", "--state", state];
   const copy = ["--pd", cluster.pdAddresses.join(), "copy", ...to];
   const rejected = await tikv(...copy, "--once");
   assert.equal(rejected.code, 2);
   assert.match(rejected.err, /a\/9/);
-  const done = await tikv(...copy, "--once", "--replace");
-  assert.equal(done.code, 0, done.err);
-  assert.match(done.out, /^equal at .*: 3 entries/);
-  assert.deepEqual(await contentOf(copied), ["a/1=1", "a/2=1", "a/4=1"]);
+  const copyResult = await tikv(...copy, "--once", "--replace");
+  assert.equal(copyResult.code, 0, copyResult.err);
+  assert.match(copyResult.out, /^equal at .*: 3 entries/);
+  assert.deepEqual(await contentOf(targetClient), ["a/1=1", "a/2=1", "a/4=1"]);
 
   await put(client, { "a/2": undefined, "a/5": "1" });
-  const following = tikv(...copy);
-  await until(async () => (await contentOf(copied)).join() === "a/1=1,a/4=1,a/5=1", "the changes", 30_000);
+  const runningCopy = tikv(...copy);
+  await until(
+    async () => (await contentOf(targetClient)).join() === "a/1=1,a/4=1,a/5=1",
+    "the changes",
+    30_000,
+  );
   await put(client, { "a/1": "2" });
-  await until(async () => (await contentOf(copied)).includes("a/1=2"), "one more", 30_000);
+  await until(async () => (await contentOf(targetClient)).includes("a/1=2"), "one more", 30_000);
   interrupt();
-  const stopped = await following;
+  const stopped = await runningCopy;
   assert.equal(stopped.code, 130, stopped.err);
   assert.match(stopped.err, /rerun the command to resume/);
   assert.match(await readFile(state, "utf8"), /"cursor":"1-/);
@@ -94,42 +98,42 @@ test("tikv copy syncs another cluster, follows changes and resumes after an inte
   // Even if interrupted before its first event, the copy holds a GC barrier at its cursor.
   await client.gc({ keepMs: 0 }, { waitMs: 0 });
   cluster.setFeedFaults({ freezes: 1, scanMs: 600_000 });
-  const short = tikv(...copy);
+  const interruptedCopy = tikv(...copy);
   await until(async () => (await client.pd.safePoints.state()).barriers.length === 2, "the reader", 30_000);
   interrupt();
-  assert.match((await short).err, /rerun the command to resume within 1 h/);
+  assert.match((await interruptedCopy).err, /rerun the command to resume within 1 h/);
   cluster.setFeedFaults({});
 
   await put(client, { "a/6": "1" });
   assert.equal((await tikv(...copy, "--once", "--json", "--keep", "0s")).code, 0);
-  assert.deepEqual(await contentOf(copied), await contentOf(client));
-  const wrong = await tikv("--pd", cluster.pdAddresses.join(), "copy", ...to.with(3, "b/"));
-  assert.match(wrong.err, /belongs to a copy of/);
+  assert.deepEqual(await contentOf(targetClient), await contentOf(client));
+  const wrongPrefixResult = await tikv("--pd", cluster.pdAddresses.join(), "copy", ...to.with(3, "b/"));
+  assert.match(wrongPrefixResult.err, /belongs to a copy of/);
 
   await put(client, { "a/7": "1" });
   const isCollected = async (): Promise<boolean> =>
     (await client.gc({ keepMs: 0 }, { waitMs: 0 })).blocker === undefined;
   await until(isCollected, "garbage collection", 30_000);
-  const late = await tikv(...copy, "--once");
-  assert.notEqual(late.code, 0);
-  assert.match(late.err, /start over with --replace/);
+  const afterGcResult = await tikv(...copy, "--once");
+  assert.notEqual(afterGcResult.code, 0);
+  assert.match(afterGcResult.err, /start over with --replace/);
 });
 
 test("tikv copy --replace deletes nothing if the range does not support a change feed", async () => {
-  await using cluster = await Playground.start(QUICK);
-  await using other = await Playground.start({ ...QUICK, clusterId: 7n });
-  await using copied = await connect(other, { dataMode: "txn" });
-  await put(copied, { "a/9": "old" });
+  await using cluster = await Playground.start(PLAYGROUND_OPTIONS);
+  await using other = await Playground.start({ ...PLAYGROUND_OPTIONS, clusterId: 7n });
+  await using targetClient = await connect(other, { dataMode: "txn" });
+  await put(targetClient, { "a/9": "old" });
   const addresses = [cluster, other].map(({ pdAddresses }) => pdAddresses.join());
   const rejected = await tikv("--pd", addresses[0] ?? "", "copy", "--to", addresses[1] ?? "", "--replace");
   assert.equal(rejected.code, 3);
   assert.match(rejected.err, /begin with "r"/);
-  assert.deepEqual(await contentOf(copied), ["a/9=old"]);
+  assert.deepEqual(await contentOf(targetClient), ["a/9=old"]);
 });
 
 test("tikv copy explains how to specify the target keyspace", async () => {
-  await using cluster = await Playground.start(QUICK);
-  await using other = await Playground.start({ ...QUICK, clusterId: 7n, apiVersion: 2 });
+  await using cluster = await Playground.start(PLAYGROUND_OPTIONS);
+  await using other = await Playground.start({ ...PLAYGROUND_OPTIONS, clusterId: 7n, apiVersion: 2 });
   const addresses = [cluster, other].map(({ pdAddresses }) => pdAddresses.join());
   const to = ["--to", addresses[1] ?? "", "--prefix", "a/"];
   const rejected = await tikv("--pd", addresses[0] ?? "", "copy", ...to);
@@ -139,7 +143,7 @@ test("tikv copy explains how to specify the target keyspace", async () => {
 
 test("tikv copy rejects its source as the target, and the state file of another keyspace", async () => {
   await using cluster = await Playground.start({
-    ...QUICK,
+    ...PLAYGROUND_OPTIONS,
     apiVersion: 2,
     keyspaces: ["one", "two", "three"],
   });
@@ -156,8 +160,8 @@ test("tikv copy rejects its source as the target, and the state file of another 
     assert.deepEqual(await contentOf(one), ["a/1=1", "a/2=1"]);
   }
   const state = ["--state", file("state.json")];
-  const done = await tikv(...copy, `tikv://${pd}?keyspaceName=two`, ...state);
-  assert.equal(done.code, 0, done.err);
+  const copyResult = await tikv(...copy, `tikv://${pd}?keyspaceName=two`, ...state);
+  assert.equal(copyResult.code, 0, copyResult.err);
   assert.deepEqual(await contentOf(two), ["a/1=1", "a/2=1"]);
   const other = await tikv(...copy, `tikv://${pd}?keyspaceName=three`, ...state);
   assert.equal(other.code, 2, other.out);
@@ -165,17 +169,17 @@ test("tikv copy rejects its source as the target, and the state file of another 
 });
 
 test("tikv copy --replace deletes nothing if its state file is unusable or the source range is raw", async () => {
-  await using cluster = await Playground.start({ ...QUICK, apiVersion: 2 });
-  await using other = await Playground.start({ ...QUICK, clusterId: 7n, apiVersion: 2 });
+  await using cluster = await Playground.start({ ...PLAYGROUND_OPTIONS, apiVersion: 2 });
+  await using other = await Playground.start({ ...PLAYGROUND_OPTIONS, clusterId: 7n, apiVersion: 2 });
   await using client = await connect(cluster, { dataMode: "mixed" });
-  await using copied = await connect(other);
+  await using targetClient = await connect(other);
   await using file = await temporaryFiles();
   await put(client, { "a/1": "1" });
   await client.raw.put("a/2", "raw");
-  await put(copied, { "a/1": "old", "a/2": "old" });
+  await put(targetClient, { "a/1": "old", "a/2": "old" });
   await writeFile(file("null"), "null");
-  const at = ["--pd", cluster.pdAddresses.join(), "--keyspace", "DEFAULT"];
-  const copy = [...at, "copy", "--to", other.pdAddresses.join(), "--once", "--replace", "--prefix"];
+  const connectArgs = ["--pd", cluster.pdAddresses.join(), "--keyspace", "DEFAULT"];
+  const copy = [...connectArgs, "copy", "--to", other.pdAddresses.join(), "--once", "--replace", "--prefix"];
   const cases = [
     [["a/", "--state", file("missing/state")], /cannot write the state file/],
     [["a/", "--state", file("null")], /is not a state file/],
@@ -183,7 +187,7 @@ test("tikv copy --replace deletes nothing if its state file is unusable or the s
   ] as const;
   for (const [args, message] of cases) {
     const { code, err } = await tikv(...copy, ...args);
-    assert.deepEqual(await contentOf(copied), ["a/1=old", "a/2=old"]);
+    assert.deepEqual(await contentOf(targetClient), ["a/1=old", "a/2=old"]);
     assert.match(err, message);
     assert.equal(code, 2);
   }

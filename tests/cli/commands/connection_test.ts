@@ -23,7 +23,7 @@ function captureErrors(): { readonly lines: string[] } & Disposable {
 }
 
 /** Starts a cluster with mTLS. Returns the client's TLS flags, whose files the test can replace. */
-async function startSecured(): Promise<
+async function startTlsFixture(): Promise<
   {
     readonly cluster: Playground;
     readonly address: string;
@@ -53,31 +53,31 @@ async function startSecured(): Promise<
 }
 
 test("the relay logs that its certificate has expired, and uses the renewed one without a restart", async () => {
-  await using secured = await startSecured();
+  await using fixture = await startTlsFixture();
   using errors = captureErrors();
-  await using relay = await startRelay(...secured.flags);
+  await using relay = await startRelay(...fixture.flags);
   const transport = streamTransport(webSocketDialer(relay.url, { token: RELAY_TOKEN }));
-  await secured.issue({ isExpired: true });
-  await assert.rejects(connect(secured.address, { transport }).then((client) => client.close()), {
+  await fixture.issue({ isExpired: true });
+  await assert.rejects(connect(fixture.address, { transport }).then((client) => client.close()), {
     kind: "tls",
   });
   assert.match(errors.lines.join("\n"), /^tikv: warning: 127.*"tls.cert" has expired on/m);
-  await secured.issue();
-  await using client = await connect(secured.address, { transport, dataMode: "txn" });
+  await fixture.issue();
+  await using client = await connect(fixture.address, { transport, dataMode: "txn" });
   await client.transaction((txn) => txn.put("k", "v"));
 });
 
 test("while the certificate files are being replaced, a command keeps the last valid ones and warns once", async () => {
-  await using secured = await startSecured();
+  await using fixture = await startTlsFixture();
   using errors = captureErrors();
-  const { tls } = await connectOptionsOf(parseCommandLine(["serve-kv", ...secured.flags]));
+  const { tls } = await connectOptionsOf(parseCommandLine(["serve-kv", ...fixture.flags]));
   const reload = tls?.reload ?? assert.fail("no reload");
-  const renewed = await secured.issue();
-  assert.equal((await reload()).cert, renewed.cert);
-  await writeFile(secured.file("cert"), createAuthority().issue().cert);
-  for (let i = 0; i < 2; i++) assert.equal((await reload()).cert, renewed.cert);
-  await rm(secured.file("key"));
-  assert.equal((await reload()).key, renewed.key);
+  const renewedIdentity = await fixture.issue();
+  assert.equal((await reload()).cert, renewedIdentity.cert);
+  await writeFile(fixture.file("cert"), createAuthority().issue().cert);
+  for (let i = 0; i < 2; i++) assert.equal((await reload()).cert, renewedIdentity.cert);
+  await rm(fixture.file("key"));
+  assert.equal((await reload()).key, renewedIdentity.key);
   assert.equal(errors.lines.length, 2);
   assert.match(errors.lines[0] ?? "", /keeping the previous certificates: .*not the key of the certificate/);
   assert.match(errors.lines[1] ?? "", /keeping the previous certificates: --tls-key: cannot read/);
@@ -106,14 +106,14 @@ test("a long-running command logs each cause of a connection failure once, and l
 test("a long-running command that reaches PD through a load balancer follows a failover", async () => {
   await using cluster = await Playground.start({ pdMembers: 3, dataMode: "txn", ports: {} });
   using _errors = captureErrors();
-  const former = cluster.pdLeader ?? assert.fail();
+  const formerLeader = cluster.pdLeader ?? assert.fail();
   const balancer = await startTcpProxy(cluster.pdAddresses.at(-1) ?? "");
   try {
     const options = await connectOptionsOf(parseCommandLine(["serve-kv"]));
     await using client = await connect(balancer.address, { ...options, dataMode: "txn" });
     const before = await client.pd.timestamp();
     await cluster.movePdLeader();
-    await cluster.stopPd(former);
+    await cluster.stopPd(formerLeader);
     assert.ok(await client.pd.timestamp() > before);
     await client.transaction((txn) => txn.put("k", "v"));
   } finally {
@@ -122,12 +122,12 @@ test("a long-running command that reaches PD through a load balancer follows a f
 });
 
 test("only long-running commands log connection failures", async () => {
-  const logs = async (...args: string[]): Promise<boolean> =>
+  const logsFailures = async (...args: string[]): Promise<boolean> =>
     (await connectOptionsOf(parseCommandLine(args))).observe !== undefined;
   for (
     const args of [["relay"], ["serve-kv"], ["backup", "d"], ["copy"], ["changes"], ["gc", "--every", "10m"]]
   ) {
-    assert.ok(await logs(...args), args.join(" "));
+    assert.ok(await logsFailures(...args), args.join(" "));
   }
-  for (const args of [["gc"], ["get", "k"]]) assert.ok(!await logs(...args), args.join(" "));
+  for (const args of [["gc"], ["get", "k"]]) assert.ok(!await logsFailures(...args), args.join(" "));
 });

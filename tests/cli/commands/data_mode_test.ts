@@ -12,7 +12,7 @@ import { type CliFixture, startCliFixture } from "../fixture.ts";
 async function clusterWith(data: { raw?: string; txn?: string }, apiVersion: 1 | 2 = 1): Promise<CliFixture> {
   const fixture = await startCliFixture({ apiVersion }, { dataMode: "mixed", apiVersion });
   const { raw, txn } = data;
-  if (txn !== undefined) await fixture.client.transaction((one) => one.put(txn, "1"));
+  if (txn !== undefined) await fixture.client.transaction((transaction) => transaction.put(txn, "1"));
   if (raw !== undefined) await fixture.client.raw.put(raw, "1");
   return fixture;
 }
@@ -155,8 +155,8 @@ test("rejects a short raw key while a backup of an empty cluster holds its GC ba
 test("writes print no warning on API V2, or if the cluster has only raw or only transactional data", async () => {
   await using raw = await clusterWith({ raw: "a" });
   await using txn = await clusterWith({ txn: "a" });
-  await using both = await clusterWith({ raw: "a", txn: "a" }, 2);
-  for (const at of [raw.at, [...txn.at, "--txn"], both.at, [...both.at, "--txn"]]) {
+  await using mixedFixture = await clusterWith({ raw: "a", txn: "a" }, 2);
+  for (const at of [raw.at, [...txn.at, "--txn"], mixedFixture.at, [...mixedFixture.at, "--txn"]]) {
     assert.deepEqual(await tikv(...at, "put", "b", "1"), { code: 0, out: "", err: "" });
     assert.doesNotMatch((await tikv(...at, "doctor")).out, /mixed/);
   }

@@ -42,8 +42,8 @@ test("tikv dump and load transfer a range between clusters", async () => {
   await using file = await temporaryFiles();
   await using source = await startCliFixture(V2);
   for (const key of ["a", "b\\x00", "c"]) await source.run("put", key, `value of ${key}`);
-  const dumped = await source.run("dump");
-  await writeFile(file("dump.jsonl"), `${dumped.out}\n`);
+  const dumpResult = await source.run("dump");
+  await writeFile(file("dump.jsonl"), `${dumpResult.out}\n`);
   await using target = await startCliFixture(V2);
   assert.equal((await target.run("load", file("dump.jsonl"))).out, "3 rows loaded");
   assert.equal((await target.run("get", "b\\x00")).out, "value of b\\x00");
@@ -69,28 +69,42 @@ test("tikv doctor passes a healthy cluster and diagnoses API version and DNS err
   const wrongVersion = await tikv("--pd", pd, "doctor");
   assert.equal(wrongVersion.code, 3);
   assert.match(wrongVersion.out, /--api-version does not match/);
-  const gone = await tikv("--pd", "no-such-host.invalid:2379", "--timeout-ms", "500", "doctor");
-  assert.equal(gone.code, 3);
-  assert.match(gone.out, /does not resolve from here: give --address-map/);
+  const unresolvedHostResult = await tikv(
+    "--pd",
+    "no-such-host.invalid:2379",
+    "--timeout-ms",
+    "500",
+    "doctor",
+  );
+  assert.equal(unresolvedHostResult.code, 3);
+  assert.match(unresolvedHostResult.out, /does not resolve from here: give --address-map/);
 });
 
 test("tikv connects over TLS, and doctor reports a certificate name mismatch", async () => {
   await using file = await temporaryFiles();
   const authority = createAuthority();
-  const good = authority.issue({ ips: ["127.0.0.1"] });
-  const other = authority.issue({ dnsNames: ["tikv.example"] });
+  const matchingIdentity = authority.issue({ ips: ["127.0.0.1"] });
+  const mismatchedIdentity = authority.issue({ dnsNames: ["tikv.example"] });
   const ca = file("ca.pem");
   await writeFile(ca, authority.cert);
-  for (const [identity, code] of [[good, 0], [other, 3]] as const) {
+  for (const [identity, code] of [[matchingIdentity, 0], [mismatchedIdentity, 3]] as const) {
     await using cluster = await Playground.start({
       ports: { tls: { cert: identity.cert, key: identity.key } },
     });
     const pd = cluster.pdAddresses.join(",");
-    const ran = await tikv("--pd", pd, "--tls-ca", ca, "--timeout-ms", "3000", "doctor");
-    assert.equal(ran.code, code, ran.out + ran.err);
-    if (code !== 0) assert.match(ran.out, /compare the name in the certificate/);
-    const named = await tikv("--pd", pd, "--tls-ca", ca, "--server-name", "tikv.example", "stores");
-    assert.equal(named.code, code === 0 ? 3 : 0, named.err);
+    const result = await tikv("--pd", pd, "--tls-ca", ca, "--timeout-ms", "3000", "doctor");
+    assert.equal(result.code, code, result.out + result.err);
+    if (code !== 0) assert.match(result.out, /compare the name in the certificate/);
+    const serverNameResult = await tikv(
+      "--pd",
+      pd,
+      "--tls-ca",
+      ca,
+      "--server-name",
+      "tikv.example",
+      "stores",
+    );
+    assert.equal(serverNameResult.code, code === 0 ? 3 : 0, serverNameResult.err);
   }
 });
 

@@ -46,7 +46,10 @@ class Fixture implements AsyncDisposable {
 }
 
 function rows(count: number, value = "v"): [string, string][] {
-  return Array.from({ length: count }, (_, at) => [`row/${String(at).padStart(6, "0")}`, `${value}${at}`]);
+  return Array.from(
+    { length: count },
+    (_, index) => [`row/${String(index).padStart(6, "0")}`, `${value}${index}`],
+  );
 }
 
 const EDGE_CASES: readonly (string | Uint8Array)[] = [
@@ -71,17 +74,17 @@ const EDGE_CASES: readonly (string | Uint8Array)[] = [
 
 test("tikv txn export and import round-trip every byte in each format, and CSV cells are escaped", async () => {
   await using file = await temporaryFiles();
-  await using from = await Fixture.open("v2");
-  await from.put(EDGE_CASES.map((bytes) => [bytes, bytes]));
-  const expected = await from.checksum();
+  await using source = await Fixture.open("v2");
+  await source.put(EDGE_CASES.map((bytes) => [bytes, bytes]));
+  const expected = await source.checksum();
   for (const name of ["all.jsonl", "all.csv", "all.tikv"]) {
-    const exported = await from.txn("export", file(name));
+    const exported = await source.txn("export", file(name));
     assert.deepEqual([exported.code, exported.err], [0, ""]);
     assert.match(exported.out, new RegExp(`^${EDGE_CASES.length} entries .* checksum ${expected.checksum}$`));
-    await using to = await Fixture.open();
-    const imported = await to.txn("import", file(name));
+    await using target = await Fixture.open();
+    const imported = await target.txn("import", file(name));
     assert.deepEqual([imported.code, imported.err], [0, ""], name);
-    assert.deepEqual(await to.checksum(), expected, name);
+    assert.deepEqual(await target.checksum(), expected, name);
   }
   const [head, ...cells] = (await readFile(file("all.csv"), "utf8")).trimEnd().split("\n");
   assert.deepEqual([head, cells.length], ["key,value", EDGE_CASES.length]);
@@ -90,51 +93,51 @@ test("tikv txn export and import round-trip every byte in each format, and CSV c
 
 test("an interrupted export resumes at its snapshot despite later writes and GC", async () => {
   await using file = await temporaryFiles();
-  await using from = await Fixture.open();
-  await from.put(rows(3_000, "old"));
-  const expected = await from.checksum();
+  await using source = await Fixture.open();
+  await source.put(rows(3_000, "old"));
+  const expected = await source.checksum();
   for (const name of ["a.jsonl", "a.csv", "a.tikv"]) {
-    const rule = from.cluster.faults.add({ method: "KvScan", skip: 2 }, fault.grpcStatus(GRPC.INTERNAL));
-    const stopped = await from.txn("export", file(name), "--timeout-ms", "500");
+    const rule = source.cluster.faults.add({ method: "KvScan", skip: 2 }, fault.grpcStatus(GRPC.INTERNAL));
+    const stopped = await source.txn("export", file(name), "--timeout-ms", "500");
     rule.remove();
     assert.equal(stopped.code, 3);
-    const [, saved = ""] =
+    const [, savedCount = ""] =
       /failed: (\d+) entries are in .* --resume within the next hour/.exec(stopped.err) ?? [];
-    assert.ok(Number(saved) > 0 && Number(saved) < 3_000, stopped.err);
-    assert.match((await from.txn("import", file(name))).err, /is incomplete.*nothing is written/);
-    assert.match((await from.txn("export", file(name))).err, /pass --resume to continue, or --replace/);
+    assert.ok(Number(savedCount) > 0 && Number(savedCount) < 3_000, stopped.err);
+    assert.match((await source.txn("import", file(name))).err, /is incomplete.*nothing is written/);
+    assert.match((await source.txn("export", file(name))).err, /pass --resume to continue, or --replace/);
     // A torn write after the last checkpoint.
     await writeFile(file(name), "torn", { flag: "a" });
 
-    await from.put(rows(3_000, "new"));
-    const { blocker } = await from.client.gc(await from.client.pd.timestamp(), { waitMs: 0 });
+    await source.put(rows(3_000, "new"));
+    const { blocker } = await source.client.gc(await source.client.pd.timestamp(), { waitMs: 0 });
     assert.match(blocker ?? "", /tikv-export-/);
-    const resumed = await from.txn("export", file(name), "--resume", "--json");
+    const resumed = await source.txn("export", file(name), "--resume", "--json");
     assert.equal(resumed.code, 0, resumed.err);
     const { entries, checksum } = JSON.parse(resumed.out);
     assert.deepEqual([entries, checksum], [3_000, String(expected.checksum)]);
-    assert.deepEqual((await from.client.pd.safePoints.state()).barriers, []);
-    assert.match((await from.txn("export", file(name), "--resume")).out, /^3000 entries/);
+    assert.deepEqual((await source.client.pd.safePoints.state()).barriers, []);
+    assert.match((await source.txn("export", file(name), "--resume")).out, /^3000 entries/);
 
-    await using to = await Fixture.open();
-    assert.equal((await to.txn("import", file(name))).code, 0);
-    assert.deepEqual(await to.checksum(), expected);
-    await from.put(rows(3_000, "old"));
+    await using target = await Fixture.open();
+    assert.equal((await target.txn("import", file(name))).code, 0);
+    assert.deepEqual(await target.checksum(), expected);
+    await source.put(rows(3_000, "old"));
   }
 });
 
 test("exports of two keyspaces to the same path hold separate GC barriers", async () => {
   await using file = await temporaryFiles();
-  await using from = await Fixture.open("v2");
-  await from.cluster.createKeyspace("second");
-  await from.put(rows(3_000));
-  const rule = from.cluster.faults.add({ method: "KvScan", skip: 2 }, fault.grpcStatus(GRPC.INTERNAL));
-  assert.match((await from.txn("export", file("a.tikv"), "--timeout-ms", "1500")).err, /--resume/);
+  await using source = await Fixture.open("v2");
+  await source.cluster.createKeyspace("second");
+  await source.put(rows(3_000));
+  const rule = source.cluster.faults.add({ method: "KvScan", skip: 2 }, fault.grpcStatus(GRPC.INTERNAL));
+  assert.match((await source.txn("export", file("a.tikv"), "--timeout-ms", "1500")).err, /--resume/);
   rule.remove();
   // Simulates another container with a separate volume.
   for (const name of ["a.tikv", "a.tikv.info"]) await rm(file(name));
-  assert.equal((await from.txn("export", file("a.tikv"), "--keyspace", "second")).code, 0);
-  assert.equal((await from.client.pd.safePoints.state()).barriers.length, 1);
+  assert.equal((await source.txn("export", file("a.tikv"), "--keyspace", "second")).code, 0);
+  assert.equal((await source.client.pd.safePoints.state()).barriers.length, 1);
 });
 
 /** Runs `work` with splits, merges, leader transfers and a store restart between its requests. */
@@ -149,61 +152,61 @@ async function withFaults<T>({ cluster }: Fixture, method: string, work: () => P
     () => cluster.moveLeader("row/016500"),
   ];
   const calls = (): number => cluster.calls.get(method) ?? 0;
-  const slow = cluster.faults.add({ method }, fault.delay(20));
-  const working = work();
+  const scanDelay = cluster.faults.add({ method }, fault.delay(20));
+  const workPromise = work();
   let isDone = false;
   const end = (): unknown => isDone = true;
-  working.then(end, end);
+  workPromise.then(end, end);
   for (const inject of faults) {
     const before = calls();
     // On a fast machine, the work may finish before the last fault.
     await until(() => Promise.resolve(isDone || calls() > before), `${method} is called again`, 20_000);
     await inject();
   }
-  const done = await working;
-  slow.remove();
-  return done;
+  const result = await workPromise;
+  scanDelay.remove();
+  return result;
 }
 
 test("export and import lose no data across splits, merges, leader transfers and a store restart", async () => {
   await using file = await temporaryFiles();
-  await using from = await Fixture.open();
-  await using to = await Fixture.open();
-  await from.put(rows(20_000));
-  const splitKeys = Array.from({ length: 20 }, (_, at) => `row/0${String(at).padStart(2, "0")}000`);
-  for (const { cluster } of [from, to]) for (const key of splitKeys) await cluster.split(key);
-  const expected = await from.checksum();
-  const exported = await withFaults(from, "KvScan", () => from.txn("export", file("a.tikv")));
+  await using source = await Fixture.open();
+  await using target = await Fixture.open();
+  await source.put(rows(20_000));
+  const splitKeys = Array.from({ length: 20 }, (_, index) => `row/0${String(index).padStart(2, "0")}000`);
+  for (const { cluster } of [source, target]) for (const key of splitKeys) await cluster.split(key);
+  const expected = await source.checksum();
+  const exported = await withFaults(source, "KvScan", () => source.txn("export", file("a.tikv")));
   assert.deepEqual([exported.code, exported.err], [0, ""]);
-  const imported = await withFaults(to, "KvPrewrite", () => to.txn("import", file("a.tikv")));
+  const imported = await withFaults(target, "KvPrewrite", () => target.txn("import", file("a.tikv")));
   assert.deepEqual([imported.code, imported.err], [0, ""]);
-  assert.deepEqual(await to.checksum(), expected);
+  assert.deepEqual(await target.checksum(), expected);
 });
 
 test("import rejects a corrupt file or a non-empty target before writing", async () => {
   await using file = await temporaryFiles();
-  await using from = await Fixture.open();
-  await using to = await Fixture.open();
-  await from.put(rows(50));
+  await using source = await Fixture.open();
+  await using target = await Fixture.open();
+  await source.put(rows(50));
   for (const name of ["a.jsonl", "a.csv", "a.tikv"]) {
     const path = file(name);
-    assert.equal((await from.txn("export", path)).code, 0);
-    const [whole, info] = [await readFile(path), await readFile(`${path}.info`, "utf8")];
+    assert.equal((await source.txn("export", path)).code, 0);
+    const [originalBytes, info] = [await readFile(path), await readFile(`${path}.info`, "utf8")];
     const assertRejected = async (pattern: RegExp, ...options: readonly string[]): Promise<void> => {
-      const { code, err } = await to.txn("import", path, ...options);
+      const { code, err } = await target.txn("import", path, ...options);
       assert.equal(code, 2, err);
       assert.match(err, pattern);
-      assert.equal((await to.checksum()).keys, 0);
+      assert.equal((await target.checksum()).keys, 0);
     };
-    await truncate(path, whole.length - 5);
+    await truncate(path, originalBytes.length - 5);
     await assertRejected(
       /has \d+ bytes, expected \d+: the file is truncated or modified; nothing is written/,
     );
-    const changed = Uint8Array.from(whole);
-    changed[whole.lastIndexOf("v")] = 0x77;
-    await writeFile(path, changed);
+    const modifiedBytes = Uint8Array.from(originalBytes);
+    modifiedBytes[originalBytes.lastIndexOf("v")] = 0x77;
+    await writeFile(path, modifiedBytes);
     await assertRejected(/SHA-256 mismatch: it was changed since the export; nothing is written/);
-    await writeFile(path, whole);
+    await writeFile(path, originalBytes);
     await writeFile(`${path}.info`, info.replace('"tikvExport": 1', '"tikvExport": 2'));
     await assertRejected(/has format version 2, and this program reads version 1/);
     await writeFile(`${path}.info`, info.slice(0, 100));
@@ -213,22 +216,22 @@ test("import rejects a corrupt file or a non-empty target before writing", async
     await writeFile(`${path}.info`, info);
   }
 
-  assert.equal((await to.txn("import", file("a.csv"))).code, 0);
-  await to.put([["row/000007", "mine"], ["row/x", "mine"]]);
-  const again = await to.txn("import", file("a.csv"));
-  assert.equal(again.code, 2);
-  assert.match(again.err, /^tikv: Nothing is written: there is data .* row\/000000; pass --replace/);
-  const replaced = await to.txn("import", file("a.csv"), "--replace");
+  assert.equal((await target.txn("import", file("a.csv"))).code, 0);
+  await target.put([["row/000007", "mine"], ["row/x", "mine"]]);
+  const secondImport = await target.txn("import", file("a.csv"));
+  assert.equal(secondImport.code, 2);
+  assert.match(secondImport.err, /^tikv: Nothing is written: there is data .* row\/000000; pass --replace/);
+  const replaced = await target.txn("import", file("a.csv"), "--replace");
   assert.deepEqual([replaced.code, replaced.err], [0, ""]);
-  assert.equal((await to.checksum()).keys, 51);
+  assert.equal((await target.checksum()).keys, 51);
 });
 
 test("Ctrl-C stops an export and an import at a resumable position", async () => {
   const stop = interruptLater();
   await using file = await temporaryFiles();
-  await using from = await Fixture.open();
-  await using to = await Fixture.open();
-  await from.put(rows(20_000));
+  await using source = await Fixture.open();
+  await using target = await Fixture.open();
+  await source.put(rows(20_000));
   const interrupt = async (
     { cluster }: Fixture,
     method: string,
@@ -241,33 +244,33 @@ test("Ctrl-C stops an export and an import at a resumable position", async () =>
     assert.equal(code, 130, err);
     return err;
   };
-  const slow = from.cluster.faults.add({ method: "KvScan" }, fault.delay(20));
-  const exporting = from.txn("export", file("a.tikv"));
+  const scanDelay = source.cluster.faults.add({ method: "KvScan" }, fault.delay(20));
+  const exportPromise = source.txn("export", file("a.tikv"));
   assert.match(
-    await interrupt(from, "KvScan", exporting),
+    await interrupt(source, "KvScan", exportPromise),
     /^tikv: stopped: \d+ entries are in .* --resume/,
   );
-  slow.remove();
-  assert.equal((await from.txn("export", file("a.tikv"), "--resume")).code, 0);
+  scanDelay.remove();
+  assert.equal((await source.txn("export", file("a.tikv"), "--resume")).code, 0);
 
-  const slower = to.cluster.faults.add({ method: "KvPrewrite" }, fault.delay(20));
-  const stopped = await interrupt(to, "KvPrewrite", to.txn("import", file("a.tikv")));
-  slower.remove();
+  const prewriteDelay = target.cluster.faults.add({ method: "KvPrewrite" }, fault.delay(20));
+  const stopped = await interrupt(target, "KvPrewrite", target.txn("import", file("a.tikv")));
+  prewriteDelay.remove();
   const [, skip = ""] = /^tikv: stopped: .* --skip-rows (\d+)$/.exec(stopped) ?? [];
   // The message reports the exact number of rows written.
-  assert.equal((await to.checksum()).keys, Number(skip));
-  assert.equal((await to.txn("import", file("a.tikv"), "--skip-rows", skip)).code, 0);
-  assert.deepEqual(await to.checksum(), await from.checksum());
+  assert.equal((await target.checksum()).keys, Number(skip));
+  assert.equal((await target.txn("import", file("a.tikv"), "--skip-rows", skip)).code, 0);
+  assert.deepEqual(await target.checksum(), await source.checksum());
 });
 
 test("--resume rejects an export from another cluster or keyspace", async () => {
   await using file = await temporaryFiles();
-  await using from = await Fixture.open();
+  await using source = await Fixture.open();
   await using other = await Fixture.open("v2");
-  await from.put(rows(3_000));
+  await source.put(rows(3_000));
   const path = file("a.csv");
-  const rule = from.cluster.faults.add({ method: "KvScan", skip: 2 }, fault.grpcStatus(GRPC.INTERNAL));
-  await from.txn("export", path, "--timeout-ms", "500");
+  const rule = source.cluster.faults.add({ method: "KvScan", skip: 2 }, fault.grpcStatus(GRPC.INTERNAL));
+  await source.txn("export", path, "--timeout-ms", "500");
   rule.remove();
   const before = await readFile(path);
   const rejected = await other.txn("export", path, "--resume");
@@ -277,55 +280,55 @@ test("--resume rejects an export from another cluster or keyspace", async () => 
     /it was exported from cluster \d+, and this is cluster \d+, keyspace "DEFAULT"/,
   );
   assert.deepEqual(await readFile(path), before);
-  assert.equal((await from.txn("export", path, "--resume")).code, 0);
+  assert.equal((await source.txn("export", path, "--resume")).code, 0);
 
   await other.put(rows(3_000));
   await other.cluster.createKeyspace("second");
   const stop = other.cluster.faults.add({ method: "KvScan", skip: 2 }, fault.grpcStatus(GRPC.INTERNAL));
   await other.txn("export", path, "--replace", "--timeout-ms", "500");
   stop.remove();
-  const elsewhere = await other.txn("export", path, "--resume", "--keyspace", "second");
-  assert.equal(elsewhere.code, 2);
-  assert.match(elsewhere.err, /keyspace "DEFAULT", and this is cluster \d+, keyspace "second"/);
+  const otherKeyspaceResult = await other.txn("export", path, "--resume", "--keyspace", "second");
+  assert.equal(otherKeyspaceResult.code, 2);
+  assert.match(otherKeyspaceResult.err, /keyspace "DEFAULT", and this is cluster \d+, keyspace "second"/);
 });
 
 test("a failed import prints the --skip-rows value to resume with", async () => {
   await using file = await temporaryFiles();
-  await using from = await Fixture.open();
-  await using to = await Fixture.open();
-  await from.put(rows(20_000));
-  const expected = await from.checksum();
-  assert.equal((await from.txn("export", file("a.tikv"))).code, 0);
+  await using source = await Fixture.open();
+  await using target = await Fixture.open();
+  await source.put(rows(20_000));
+  const expected = await source.checksum();
+  assert.equal((await source.txn("export", file("a.tikv"))).code, 0);
   // This error fails the import immediately instead of being retried until the timeout.
-  const fatal = fault.flashbackInProgress();
-  const early = to.cluster.faults.add({ method: "KvPrewrite", key: "row/000000" }, fatal);
-  assert.match((await to.txn("import", file("a.tikv"))).err, /resume with --replace/);
-  early.remove();
-  const rule = to.cluster.faults.add({ method: "KvPrewrite", key: "row/010000" }, fatal);
-  const stopped = await to.txn("import", file("a.tikv"), "--replace");
+  const fatalFault = fault.flashbackInProgress();
+  const firstRowRule = target.cluster.faults.add({ method: "KvPrewrite", key: "row/000000" }, fatalFault);
+  assert.match((await target.txn("import", file("a.tikv"))).err, /resume with --replace/);
+  firstRowRule.remove();
+  const rule = target.cluster.faults.add({ method: "KvPrewrite", key: "row/010000" }, fatalFault);
+  const stopped = await target.txn("import", file("a.tikv"), "--replace");
   rule.remove();
   const [, skip = ""] = /of 20000 entries are written.* --skip-rows (\d+)/.exec(stopped.err) ?? [];
   assert.ok(stopped.code >= 3 && Number(skip) > 0, stopped.err);
-  const resumed = await to.txn("import", file("a.tikv"), "--skip-rows", skip);
+  const resumed = await target.txn("import", file("a.tikv"), "--skip-rows", skip);
   assert.equal(resumed.code, 0, resumed.err);
-  assert.deepEqual(await to.checksum(), expected);
-  await to.put([["row/x", "1"], ["row/000000", "other"]]);
-  const wrong = await to.txn("import", file("a.tikv"), "--skip-rows", "19999");
-  assert.equal(wrong.code, 3);
-  assert.match(wrong.err, /All entries are written, but/);
+  assert.deepEqual(await target.checksum(), expected);
+  await target.put([["row/x", "1"], ["row/000000", "other"]]);
+  const mismatchResult = await target.txn("import", file("a.tikv"), "--skip-rows", "19999");
+  assert.equal(mismatchResult.code, 3);
+  assert.match(mismatchResult.err, /All entries are written, but/);
 });
 
 test("import verifies by scanning if the stores lack the checksum coprocessor", async () => {
   await using file = await temporaryFiles();
-  await using from = await Fixture.open();
-  await using to = await Fixture.open();
-  await from.put(rows(300));
-  await from.txn("export", file("a.jsonl"));
-  const rule = to.cluster.faults.add({ method: "Coprocessor" }, fault.grpcStatus(GRPC.UNIMPLEMENTED));
-  const imported = await to.txn("import", file("a.jsonl"));
+  await using source = await Fixture.open();
+  await using target = await Fixture.open();
+  await source.put(rows(300));
+  await source.txn("export", file("a.jsonl"));
+  const rule = target.cluster.faults.add({ method: "Coprocessor" }, fault.grpcStatus(GRPC.UNIMPLEMENTED));
+  const imported = await target.txn("import", file("a.jsonl"));
   assert.deepEqual([imported.code, imported.err], [0, ""]);
   rule.remove();
-  assert.deepEqual(await to.checksum(), await from.checksum());
+  assert.deepEqual(await target.checksum(), await source.checksum());
 });
 
 test("tikv txn rejects incomplete or ambiguous arguments", async () => {
@@ -351,16 +354,16 @@ test("tikv txn rejects incomplete or ambiguous arguments", async () => {
 
 test("repeated exports to one file leave one GC barrier, and a complete one leaves none", async () => {
   await using file = await temporaryFiles();
-  await using from = await Fixture.open();
-  await from.put(rows(3_000));
+  await using source = await Fixture.open();
+  await source.put(rows(3_000));
   for (let run = 0; run < 2; run++) {
-    const rule = from.cluster.faults.add({ method: "KvScan", skip: 2 }, fault.requestError("no more"));
-    assert.equal((await from.txn("export", file("a.tikv"), "--replace")).code, 3);
+    const rule = source.cluster.faults.add({ method: "KvScan", skip: 2 }, fault.requestError("no more"));
+    assert.equal((await source.txn("export", file("a.tikv"), "--replace")).code, 3);
     rule.remove();
-    assert.equal((await from.client.pd.safePoints.state()).barriers.length, 1);
+    assert.equal((await source.client.pd.safePoints.state()).barriers.length, 1);
     // Simulates a crash before the first checkpoint.
     await rm(file("a.tikv.info"));
   }
-  assert.equal((await from.txn("export", file("a.tikv"), "--replace")).code, 0);
-  assert.deepEqual((await from.client.pd.safePoints.state()).barriers, []);
+  assert.equal((await source.txn("export", file("a.tikv"), "--replace")).code, 0);
+  assert.deepEqual((await source.client.pd.safePoints.state()).barriers, []);
 });

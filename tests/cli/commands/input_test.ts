@@ -161,8 +161,11 @@ test("a raw range delete fails if it cannot rule out transactional data", { time
 
 test("load reads a header of 60,000 columns and reports the limit for a longer one", async () => {
   const names = Array.from({ length: 60_000 }, (_, at) => `sample-${at}`);
-  const wide = await dryRun(`id,${names}\nada,${names}\n`, "--key-column id --value-column sample-59999");
-  assert.match(wide.out, /ada +sample-59999/, wide.err);
-  const long = await dryRun(`id,${"x".repeat(2_500_000)}\nada,1\n`, "--key-column id");
-  assert.match(long.err, /first row is longer than/);
+  const wideResult = await dryRun(
+    `id,${names}\nada,${names}\n`,
+    "--key-column id --value-column sample-59999",
+  );
+  assert.match(wideResult.out, /ada +sample-59999/, wideResult.err);
+  const longResult = await dryRun(`id,${"x".repeat(2_500_000)}\nada,1\n`, "--key-column id");
+  assert.match(longResult.err, /first row is longer than/);
 });

@@ -36,11 +36,11 @@ test("load reports the line of a key or value that exceeds TiKV's limit once enc
 test("load and import write a value near the limit next to a long key", async () => {
   await using cluster = await Playground.start({ ports: {}, stores: 1, apiVersion: 2, keyspaces: ["copy"] });
   await using file = await temporaryFiles();
-  const at = ["--pd", cluster.pdAddresses.join(), "--api-version", "2"];
+  const connectArgs = ["--pd", cluster.pdAddresses.join(), "--api-version", "2"];
   await writeFile(file("a.csv"), `key,value\n${"a".repeat(7_000)},1\nb,${"v".repeat(ENTRY_BYTES - 200)}\n`);
-  assert.equal(await tikvOk(...at, "load", file("a.csv"), "--txn"), "2 rows loaded");
-  await tikvOk(...at, "txn", "export", file("a.tikv"), "--start", "a", "--end", "c");
-  await tikvOk(...at, "--keyspace", "copy", "txn", "import", file("a.tikv"));
+  assert.equal(await tikvOk(...connectArgs, "load", file("a.csv"), "--txn"), "2 rows loaded");
+  await tikvOk(...connectArgs, "txn", "export", file("a.tikv"), "--start", "a", "--end", "c");
+  await tikvOk(...connectArgs, "--keyspace", "copy", "txn", "import", file("a.tikv"));
 });
 
 test("import writes nothing if the keyspace prefix makes a key too large", async () => {

@@ -15,17 +15,17 @@ test("tikv locks lists and explains locks, and resolves only those of finished t
   await using fixture = await start();
   const { cluster, client, run } = fixture;
   await leaveLock(cluster, ["a", "z"]);
-  const live = await client.begin({ mode: "pessimistic" });
-  await live.lock(["seat/\x1b[2J"]);
+  const liveTxn = await client.begin({ mode: "pessimistic" });
+  await liveTxn.lock(["seat/\x1b[2J"]);
 
-  const listed = (await run("locks", "--json")).out.split("\n").map((line) => JSON.parse(line));
-  assert.deepEqual(listed.map(({ key, kind, primary }) => [key, kind, primary]), [
+  const locks = (await run("locks", "--json")).out.split("\n").map((line) => JSON.parse(line));
+  assert.deepEqual(locks.map(({ key, kind, primary }) => [key, kind, primary]), [
     ["seat/\\x1b[2J", "pessimistic", "seat/\\x1b[2J"],
     ["z", "put", "a"],
   ]);
-  assert.equal(listed[0].startTs, String(live.startTs));
-  const shown = await run("locks", "--prefix", "seat/");
-  assert.match(shown.out, /^seat\/\\x1b\[2J {2}pessimistic /m);
+  assert.equal(locks[0].startTs, String(liveTxn.startTs));
+  const prefixResult = await run("locks", "--prefix", "seat/");
+  assert.match(prefixResult.out, /^seat\/\\x1b\[2J {2}pessimistic /m);
   const first = await run("locks", "--limit", "1");
   assert.deepEqual([first.out.split("\n").length, first.err], [3, "(stopped at 1 locks: see --limit)"]);
 
@@ -33,8 +33,8 @@ test("tikv locks lists and explains locks, and resolves only those of finished t
   assert.match(committed.out, /^lock +put: a value is about to be written$/m);
   assert.match(committed.out, /^primary key +a\nstate +committed at \d+:/m);
   assert.match((await run("locks", "explain", "seat/\\x1b[2J")).out, /^state +lives:/m);
-  const free = await run("locks", "explain", "a");
-  assert.deepEqual([free.code, free.err], [1, "a: no lock"]);
+  const unlockedResult = await run("locks", "explain", "a");
+  assert.deepEqual([unlockedResult.code, unlockedResult.err], [1, "a: no lock"]);
   // Listing and explaining do not resolve locks.
   assert.equal((await run("locks", "--json")).out.split("\n").length, 2);
 
@@ -44,7 +44,7 @@ test("tikv locks lists and explains locks, and resolves only those of finished t
     "1 locks resolved, 1 left: their transactions are still running",
   ]);
   assert.equal((await run("locks", "resolve", "--prefix", "z")).out, "0 locks resolved");
-  await live.commit();
+  await liveTxn.commit();
   assert.deepEqual(await run("locks"), { code: 0, out: "", err: "(no locks)" });
   assert.match((await run("mvcc", "z")).out, /put .* 1$/);
 });
@@ -72,8 +72,8 @@ test("tikv mvcc shows every version of a key, and its lock", async () => {
   assert.deepEqual([versions[1].kind, versions[1].value], ["put", "=1\\x07"]);
   assert.deepEqual([lock.kind, lock.startTs, lock.primary], ["pessimistic", String(txn.startTs), "k"]);
   await txn.rollback();
-  const nothing = await run("mvcc", "none");
-  assert.deepEqual([nothing.code, nothing.err], [1, "not found"]);
+  const missingKeyResult = await run("mvcc", "none");
+  assert.deepEqual([missingKeyResult.code, missingKeyResult.err], [1, "not found"]);
 });
 
 test("tikv gc shows the safe point and its barriers, and runs GC only with --keep or --ts", async () => {
@@ -81,20 +81,22 @@ test("tikv gc shows the safe point and its barriers, and runs GC only with --kee
   const { client, run } = fixture;
   await client.transaction((txn) => txn.put("k", "old"));
   await client.transaction((txn) => txn.put("k", "new"));
-  const held = await client.holdHistory({ name: "report" });
+  const barrier = await client.holdHistory({ name: "report" });
   assert.match((await run("gc")).out, /^report +\d+ /m);
   assert.equal((await client.pd.safePoints.state()).txnSafePoint, 0n);
 
-  const blocked = await run("gc", "--keep", "0s", "--wait-ms", "0");
-  assert.match(blocked.out, /^it could not go further: .*report/m);
-  await held.release();
+  const blockedResult = await run("gc", "--keep", "0s", "--wait-ms", "0");
+  assert.match(blockedResult.out, /^it could not go further: .*report/m);
+  await barrier.release();
   const ts = String(await client.pd.timestamp());
-  const done = JSON.parse((await run("gc", "--ts", ts, "--wait-ms", "0", "--json")).out);
-  assert.equal(done.safePoint, ts);
+  const gcResult = JSON.parse((await run("gc", "--ts", ts, "--wait-ms", "0", "--json")).out);
+  assert.equal(gcResult.safePoint, ts);
   assert.equal(String((await client.pd.safePoints.state()).gcSafePoint), ts);
 
-  for (const wrong of [["--keep", "24"], ["--keep", "1d", "--ts", ts], ["--limit", "3"], ["--ts", "1"]]) {
-    assert.equal((await run("gc", ...wrong)).code, 2, wrong.join(" "));
+  for (
+    const invalidArgs of [["--keep", "24"], ["--keep", "1d", "--ts", ts], ["--limit", "3"], ["--ts", "1"]]
+  ) {
+    assert.equal((await run("gc", ...invalidArgs)).code, 2, invalidArgs.join(" "));
   }
 });
 

@@ -28,11 +28,11 @@ const ENTRIES = fc.uniqueArray(fc.tuple(BYTES, BYTES), {
   .map((pairs) =>
     pairs.map(([key, value]): Entry => ({ key, value })).sort((a, b) => compareBytes(a.key, b.key))
   );
-const EDGES = ["", "key", "value"].map((text) => ({
+const EDGE_CASES = ["", "key", "value"].map((text) => ({
   key: utf8Encode(text),
   value: utf8Encode(text && "value"),
 }));
-const RUNS = { numRuns: 4, examples: [[EDGES], [[]]] as [Entry[]][], endOnFailure: true };
+const RUNS = { numRuns: 4, examples: [[EDGE_CASES], [[]]] as [Entry[]][], endOnFailure: true };
 const ENCODINGS = [[], ["--keys", "utf8", "--values", "utf8"], ["--keys", "hex"], [
   "--keys",
   "utf8",
@@ -41,7 +41,7 @@ const ENCODINGS = [[], ["--keys", "utf8", "--values", "utf8"], ["--keys", "hex"]
 ]];
 
 /** Dump format 1: always escaped, with no encoding fields. */
-function firstFormat(entries: readonly Entry[]): string {
+function dumpFormat1(entries: readonly Entry[]): string {
   return entries.map(({ key, value }) =>
     `${JSON.stringify({ key: escapeBytes(key), value: escapeBytes(value) })}\n`
   ).join("");
@@ -51,24 +51,24 @@ test("load restores every raw dump, with its TTLs", SLOW, async () => {
   await using file = await temporaryFiles();
   await using cluster = await Playground.start({ apiVersion: 2, stores: 1, ports: {} });
   await using client = await connect(cluster, { timeoutMs: 120_000 });
-  const at = ["--pd", cluster.pdAddresses.join(), "--api-version", "2"];
+  const connectArgs = ["--pd", cluster.pdAddresses.join(), "--api-version", "2"];
   const { raw } = client;
   await fc.assert(
     fc.asyncProperty(ENTRIES, async (entries) => {
-      const restores = async (text: string, options: readonly string[]): Promise<void> => {
+      const assertRestores = async (text: string, options: readonly string[]): Promise<void> => {
         await writeFile(file("dump"), text);
         await raw.deleteRange({});
-        await tikvOk(...at, "load", file("dump"), ...options);
+        await tikvOk(...connectArgs, "load", file("dump"), ...options);
         assert.deepEqual(await raw.scan({}).toArray(), entries);
       };
-      await restores(firstFormat(entries), []);
-      await restores(firstFormat(entries), ["--format", "dump", "--keys", "hex", "--values", "utf8"]);
+      await assertRestores(dumpFormat1(entries), []);
+      await assertRestores(dumpFormat1(entries), ["--format", "dump", "--keys", "hex", "--values", "utf8"]);
       const days = entries.map((_, index) => index % 3 || Infinity);
       await raw.batchPut(entries.map((entry, index) => ({ ...entry, ttlSeconds: 86_400 * (index % 3) })));
       for (const options of ENCODINGS) {
-        const text = await tikvOk(...at, "dump", ...options);
-        await restores(text, []);
-        if (options.length > 0) await restores(text, options);
+        const text = await tikvOk(...connectArgs, "dump", ...options);
+        await assertRestores(text, []);
+        if (options.length > 0) await assertRestores(text, options);
       }
       const ttls = await Promise.all(entries.map(({ key }) => raw.ttl(key)));
       assert.deepEqual(ttls.map((ttl = 0) => Math.round(ttl / 86_400)), days);
@@ -83,22 +83,22 @@ test("import and load restore every export and transactional dump", SLOW, async 
     fc.asyncProperty(ENTRIES, async (entries) => {
       await using cluster = await Playground.start({ apiVersion: 2, stores: 1, ports: {} });
       await using client = await connect(cluster, { timeoutMs: 120_000 });
-      const at = ["--pd", cluster.pdAddresses.join(), "--api-version", "2", "--txn"];
-      const restores = async (...args: readonly string[]): Promise<void> => {
+      const connectArgs = ["--pd", cluster.pdAddresses.join(), "--api-version", "2", "--txn"];
+      const assertRestores = async (...args: readonly string[]): Promise<void> => {
         await client.transaction((txn) => entries.forEach(({ key }) => txn.delete(key)));
-        await tikvOk(...at, ...args);
+        await tikvOk(...connectArgs, ...args);
         assert.deepEqual(await (await client.snapshot()).scan({}).toArray(), entries, args.join(" "));
       };
       await commitWrites(client, entries);
-      await writeFile(file("dump"), await tikvOk(...at, "dump"));
-      await restores("load", file("dump"));
+      await writeFile(file("dump"), await tikvOk(...connectArgs, "dump"));
+      await assertRestores("load", file("dump"));
       for (const path of ["a.csv", "a.jsonl", "a.tikv"].map(file)) {
-        await tikvOk(...at, "txn", "export", path, "--replace");
-        await restores("txn", "import", path);
+        await tikvOk(...connectArgs, "txn", "export", path, "--replace");
+        await assertRestores("txn", "import", path);
         if (path.endsWith(".tikv")) continue;
-        await restores("load", path);
+        await assertRestores("load", path);
         await rm(`${path}.info`);
-        await restores("load", path, "--format", "export");
+        await assertRestores("load", path, "--format", "export");
       }
     }),
     RUNS,
@@ -109,11 +109,11 @@ test("a large binary value round-trips through a CSV export and import", SLOW, a
   await using file = await temporaryFiles();
   await using cluster = await Playground.start({ dataMode: "txn", stores: 1, ports: {} });
   await using client = await connect(cluster, { timeoutMs: 120_000 });
-  const at = ["--pd", cluster.pdAddresses.join(), "txn"];
+  const connectArgs = ["--pd", cluster.pdAddresses.join(), "txn"];
   const value = new Uint8Array(400_000).fill(0xff);
   await client.transaction((txn) => txn.put("a", value));
-  await tikvOk(...at, "export", file("a.csv"));
+  await tikvOk(...connectArgs, "export", file("a.csv"));
   await client.transaction((txn) => txn.delete("a"));
-  await tikvOk(...at, "import", file("a.csv"));
+  await tikvOk(...connectArgs, "import", file("a.csv"));
   assert.deepEqual(await (await client.snapshot()).get("a"), value);
 });

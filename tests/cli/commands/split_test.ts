@@ -14,14 +14,14 @@ test("tikv split splits regions at the given raw or transactional keys", async (
   for (const [mode, ...options] of [["raw"], ["txn", "--txn"]] as const) {
     await using fixture = await startCliFixture({ stores: 3, dataMode: mode }, { dataMode: mode });
     const { client, run } = fixture;
-    const done = await run("split", "k", "t", ...options);
-    assert.deepEqual(done, { code: 0, out: "regions begin at 2 keys:\nk\nt", err: "" });
+    const splitResult = await run("split", "k", "t", ...options);
+    assert.deepEqual(splitResult, { code: 0, out: "regions begin at 2 keys:\nk\nt", err: "" });
     assert.deepEqual(await boundariesOf(client), ["", "k", "t"]);
     // Existing boundaries are not an error.
     assert.equal((await run("split", "m", "t", ...options)).code, 0);
     assert.deepEqual(await boundariesOf(client), ["", "k", "m", "t"]);
-    const scattered = await run("scatter", "--start", "k", ...options, "--json");
-    assert.deepEqual([scattered.code, scattered.out], [0, '{"regions":3,"failed":0}']);
+    const scatterResult = await run("scatter", "--start", "k", ...options, "--json");
+    assert.deepEqual([scatterResult.code, scatterResult.out], [0, '{"regions":3,"failed":0}']);
   }
 });
 
@@ -29,7 +29,7 @@ test("tikv split --regions splits a range evenly by its data", async () => {
   await using fixture = await startCliFixture({ stores: 3, dataMode: "txn" }, { dataMode: "txn" });
   const { client, run } = fixture;
   await client.transaction((txn) => {
-    for (let at = 10; at < 50; at++) txn.put(`job/${at}`, "waits");
+    for (let index = 10; index < 50; index++) txn.put(`job/${index}`, "waits");
   });
   const { out } = await run("split", "--txn", "--prefix", "job/", "--regions", "4");
   assert.deepEqual(out.split("\n").slice(1), ["job/", "job/20", "job/30", "job/40", "job0"]);
@@ -54,15 +54,22 @@ test("tikv split rejects raw split keys in a range with transactional data", asy
 
 test("tikv split rejects incomplete or conflicting arguments", async () => {
   const range = ["--prefix", "a"];
-  const wrong = [[], range, ["a", ...range], ["--regions", "3", "--txn"], ["--regions", "3", ...range], [
-    "--txn",
-    ...range,
-    "--regions",
-    "3",
-    "--region-mb",
-    "1",
-  ]];
-  for (const words of wrong) {
+  const invalidArgs = [
+    [],
+    range,
+    ["a", ...range],
+    ["--regions", "3", "--txn"],
+    ["--regions", "3", ...range],
+    [
+      "--txn",
+      ...range,
+      "--regions",
+      "3",
+      "--region-mb",
+      "1",
+    ],
+  ];
+  for (const words of invalidArgs) {
     const { code, err } = await tikv("--pd", "127.0.0.1:1", "split", ...words);
     assert.equal(code, 2, err);
   }

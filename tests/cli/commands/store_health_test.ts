@@ -17,13 +17,13 @@ const GIB = 2 ** 30;
 
 test("doctor fails on a store with a full disk, and a rejected write suggests doctor", async () => {
   await using cluster = await Playground.start({ stores: 1, ports: {} });
-  const at = ["--pd", cluster.pdAddresses.join()];
+  const connectArgs = ["--pd", cluster.pdAddresses.join()];
   cluster.fillDisk(1n);
-  const { code, out } = await tikv(...at, "doctor");
+  const { code, out } = await tikv(...connectArgs, "doctor");
   assert.equal(code, 3);
   assert.match(out, /BAD +store 1 disk +0.00 of 100.0 GiB free +full/);
   assert.match(
-    (await tikv(...at, "put", "--txn", "a", "1", "--timeout-ms", "3000")).err,
+    (await tikv(...connectArgs, "put", "--txn", "a", "1", "--timeout-ms", "3000")).err,
     /disk is full.*tikv doctor/,
   );
 });
@@ -39,8 +39,8 @@ test("doctor warns of offline, busy and slow stores", async () => {
 });
 
 test("storeFindings() applies TiKV's disk thresholds and reports each heartbeat condition", () => {
-  const findings = (report: Partial<PdStoreReport>, facts: StoreDetails = {}): string =>
-    storeFindings({ id: 1n, state: "up", report: { capacityBytes: 0, ...report } } as PdStore, facts)
+  const findings = (report: Partial<PdStoreReport>, details: StoreDetails = {}): string =>
+    storeFindings({ id: 1n, state: "up", report: { capacityBytes: 0, ...report } } as PdStore, details)
       .map(({ what, says, answer, isGood, advice }) =>
         `${!isGood ? "BAD" : advice ? "WARN" : "ok"} ${what.endsWith("disk") ? answer : says}`
       ).join();

@@ -33,28 +33,28 @@ async function load(content: string, options = ""): Promise<{ code: number; err:
 
 const BY_ID = "--key-column id --value-column name";
 const PEOPLE = { 1: "Ada", 2: "Bob" };
-const between = (lines: string): string => `id,name\n1,Ada\n${lines}\n2,Bob\n`;
-const below = (lines: string): string => `id,name\n1,Ada\n2,Bob\n${lines}\n`;
+const withLinesBetweenRows = (lines: string): string => `id,name\n1,Ada\n${lines}\n2,Bob\n`;
+const withLinesAfterRows = (lines: string): string => `id,name\n1,Ada\n2,Bob\n${lines}\n`;
 
 const SKIPPED: Readonly<Record<string, string>> = {
-  "a repeated header": between("id,name"),
-  "a repeated header with a BOM and CRLF": between("\ufeffid,name\r"),
-  "a repeated header with a BOM and quotes": between('\ufeff"id","name"'),
-  "a repeated header with different case and spacing": between("ID, Name,"),
-  "a repeated sep= line": `sep=,\n${between("sep=,\nid,name")}`,
-  "a quoted sep= line with a BOM": between('\ufeff"sep=,"'),
-  "a repeated title": `People,\n${between("People,\nid,name")}`,
-  "a file name line printed by tail(1)": between("\n==> b.csv <==\nid,name"),
+  "a repeated header": withLinesBetweenRows("id,name"),
+  "a repeated header with a BOM and CRLF": withLinesBetweenRows("\ufeffid,name\r"),
+  "a repeated header with a BOM and quotes": withLinesBetweenRows('\ufeff"id","name"'),
+  "a repeated header with different case and spacing": withLinesBetweenRows("ID, Name,"),
+  "a repeated sep= line": `sep=,\n${withLinesBetweenRows("sep=,\nid,name")}`,
+  "a quoted sep= line with a BOM": withLinesBetweenRows('\ufeff"sep=,"'),
+  "a repeated title": `People,\n${withLinesBetweenRows("People,\nid,name")}`,
+  "a file name line printed by tail(1)": withLinesBetweenRows("\n==> b.csv <==\nid,name"),
   "a psql footer": "id|name\n1|Ada\n2|Bob\n(2 rows)\n",
-  "a translated psql footer": below("(2 Zeilen)"),
-  "a psql timing line": below("Time: 0,412 ms"),
-  "a mysql footer": below("2 rows in set, 1 warning (0.00 sec)"),
+  "a translated psql footer": withLinesAfterRows("(2 Zeilen)"),
+  "a psql timing line": withLinesAfterRows("Time: 0,412 ms"),
+  "a mysql footer": withLinesAfterRows("2 rows in set, 1 warning (0.00 sec)"),
   "a sqlcmd separator line and footer": "id,name\n--,----\n1,Ada\n2,Bob\n\n(2 rows affected)\n",
-  "a SQL*Plus footer": below("2 rows selected."),
-  "a separator line": between("=====,====="),
+  "a SQL*Plus footer": withLinesAfterRows("2 rows selected."),
+  "a separator line": withLinesBetweenRows("=====,====="),
   "a Markdown delimiter row": "id|name\n:-|-:\n1|Ada\n2|Bob\n",
-  "an end-of-file marker": below("\x1a"),
-  "a row of spaces": between(" , "),
+  "an end-of-file marker": withLinesAfterRows("\x1a"),
+  "a row of spaces": withLinesBetweenRows(" , "),
 };
 
 for (const [name, content] of Object.entries(SKIPPED)) {
@@ -66,16 +66,16 @@ for (const [name, content] of Object.entries(SKIPPED)) {
 }
 
 const SUSPECT: Readonly<Record<string, readonly [content: string, line: number, options?: string]>> = {
-  "a totals row": [below("Total,2"), 4],
+  "a totals row": [withLinesAfterRows("Total,2"), 4],
   "a totals row after non-numeric keys": ["key,value\na,1\nb,2\nGrand Total,3\n", 4, ""],
   "a totals row between concatenated files": ["key,value\na,1\nSumme,1\nkey,value\nb,2\n", 3, ""],
   "a note padded with empty cells": ["key,value\na,1\nb,2\nExported on 2024-01-31,\n", 4, ""],
-  "a note below an empty line": [below("\nAuthor,Cy"), 5],
-  "a comment": [between("# second part, by Cy"), 3],
-  "a title line between concatenated files": [between("February,\nid,name"), 3],
-  "a header with a renamed column": [between("id,title"), 3],
+  "a note below an empty line": [withLinesAfterRows("\nAuthor,Cy"), 5],
+  "a comment": [withLinesBetweenRows("# second part, by Cy"), 3],
+  "a title line between concatenated files": [withLinesBetweenRows("February,\nid,name"), 3],
+  "a header with a renamed column": [withLinesBetweenRows("id,title"), 3],
   "the repeated header of a single column": ["email\na@x\nemail\nb@x\n", 3, "--key-column email"],
-  "a row of placeholders": [between("-,-"), 3],
+  "a row of placeholders": [withLinesBetweenRows("-,-"), 3],
   "a first row of wildcards": ["key,value\n*,*\na,1\n", 2, ""],
   "a first row of placeholders": ["key,value\n-,-\na,1\n", 2, ""],
   "a key of dashes with an empty value": ["key,value\na,1\n---,\n", 3, ""],
@@ -95,7 +95,7 @@ for (const [name, [content, line, options = BY_ID]] of Object.entries(SUSPECT)) 
 }
 
 const REJECTED: Readonly<Record<string, readonly [content: string, message: RegExp]>> = {
-  "a repeated header in another order": [between("name,id"), /line 3.*another order/],
+  "a repeated header in another order": [withLinesBetweenRows("name,id"), /line 3.*another order/],
   "an aligned psql table": [" id | name \n----+------\n  1 | Ada\n(1 row)\n", /line 2.*aligned/],
   "an aligned mysql table": [
     "+----+------+\n| id | name |\n+----+------+\n|  1 | Ada  |\n",
@@ -172,9 +172,12 @@ for (const [name, [content, options, stored]] of Object.entries(HARMLESS)) {
 }
 
 test("load skips the footer of a single-column table, and reports a header repeated after 9,000 rows once", async () => {
-  const ids = Array.from({ length: 9_000 }, (_, at) => `${at},name of ${at}\n`);
-  const far = await load(`id,name\n${ids.join("")}id,name\n9000,Cy\n`, BY_ID);
-  assert.deepEqual([Object.keys(far.stored).length, far.err.split("\n").length], [9_001, 1]);
+  const ids = Array.from({ length: 9_000 }, (_, index) => `${index},name of ${index}\n`);
+  const lateHeaderResult = await load(`id,name\n${ids.join("")}id,name\n9000,Cy\n`, BY_ID);
+  assert.deepEqual([Object.keys(lateHeaderResult.stored).length, lateHeaderResult.err.split("\n").length], [
+    9_001,
+    1,
+  ]);
   assert.deepEqual(Object.keys((await load("id\n1\n2\n(2 rows)\n", "--key-column id")).stored), ["1", "2"]);
 });
 

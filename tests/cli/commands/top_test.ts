@@ -25,8 +25,8 @@ test("tikv top lists every store with its load", async () => {
   );
   const { code, out, err } = await top();
   assert.deepEqual([code, err], [0, ""]);
-  const [head = "", , columns = "", , ...rows] = out.split("\n");
-  assert.match(head, /^cluster \d+ .* PD leader pd-1, 1 in all$/);
+  const [header = "", , columns = "", , ...rows] = out.split("\n");
+  assert.match(header, /^cluster \d+ .* PD leader pd-1, 1 in all$/);
   assert.match(columns, /^store +address +state +regions /);
   const addresses = cluster.stores().map(({ address }) => address);
   assert.deepEqual(rows.map((row) => row.trim().split(/ +/)[1]).sort(), addresses.sort());
@@ -42,11 +42,11 @@ test("tikv regions --top lists the hottest regions", async () => {
   await client.transaction((txn) => txn.put("q", "x".repeat(1_000)));
   const { code, out } = await regions("--json");
   assert.equal(code, 0);
-  const found = out.split("\n").map((line) => JSON.parse(line));
-  assert.deepEqual(found.slice(0, 2).map(({ start, end }) => [start, end]), [["h", "p"], ["p", ""]]);
-  assert.ok(found[0].writtenBytesPerSecond > found[1].writtenBytesPerSecond);
-  const shown = await regions("--start", "q", "--limit", "1");
-  assert.match(shown.out.split("\n").at(-1) ?? "", /^ *\d+ {2}p +\(end\) +store \d .* kB\/s/);
+  const hotRegions = out.split("\n").map((line) => JSON.parse(line));
+  assert.deepEqual(hotRegions.slice(0, 2).map(({ start, end }) => [start, end]), [["h", "p"], ["p", ""]]);
+  assert.ok(hotRegions[0].writtenBytesPerSecond > hotRegions[1].writtenBytesPerSecond);
+  const tableResult = await regions("--start", "q", "--limit", "1");
+  assert.match(tableResult.out.split("\n").at(-1) ?? "", /^ *\d+ {2}p +\(end\) +store \d .* kB\/s/);
   assert.match((await regions("--prefix", "a")).err, /no region has much traffic/);
 });
 
@@ -64,7 +64,13 @@ const REPORT = {
 };
 
 function sampleOf(...stores: readonly Partial<ClusterSample["stores"][number]>[]): ClusterSample {
-  const usual = { state: "up", labels: new Map(), version: "", statusAddress: "", peerAddress: "" } as const;
+  const defaults = {
+    state: "up",
+    labels: new Map(),
+    version: "",
+    statusAddress: "",
+    peerAddress: "",
+  } as const;
   return {
     clusterId: 7n,
     time: new Date(0),
@@ -76,7 +82,7 @@ function sampleOf(...stores: readonly Partial<ClusterSample["stores"][number]>[]
       address: `s${at + 1}:20160`,
       report: REPORT,
       silentMs: undefined,
-      ...usual,
+      ...defaults,
       ...store,
     })),
   };
@@ -91,9 +97,9 @@ test("top sorts stores by load and marks a store without recent heartbeats", () 
     }),
     {},
   );
-  const [head, , , , ...rows] = frame.split("\n");
+  const [header, , , , ...rows] = frame.split("\n");
   assert.equal(
-    head,
+    header,
     "cluster 7   1970-01-01T00:00:00.000Z   PD leader pd\\x1b[2J, 3 in all   history of 10 m",
   );
   assert.deepEqual(rows.map((row) => row.trim().split(/ {2,}/)), [

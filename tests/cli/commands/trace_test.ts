@@ -15,20 +15,23 @@ test("[OBS-051] tikv trace get prints the spans and the latency breakdown of a r
   const trace = (...args: readonly string[]) => tikv("--pd", cluster.pdAddresses.join(","), "trace", ...args);
   const { code, out, err } = await trace("get", "user/1", "--txn");
   assert.deepEqual([code, err], [0, ""]);
-  const [connecting = "", first = "", later = "", ...more] = out.split("\n\n");
-  assert.deepEqual(more, []);
-  assert.match(connecting, /^connect .*\n {2}GetMembers +127\.0\.0\.1:\d+ .*\n {4}dial /m);
+  const [connectTrace = "", firstReadTrace = "", laterReadTrace = "", ...extra] = out.split("\n\n");
+  assert.deepEqual(extra, []);
+  assert.match(connectTrace, /^connect .*\n {2}GetMembers +127\.0\.0\.1:\d+ .*\n {4}dial /m);
   assert.match(
-    first,
+    firstReadTrace,
     /^first read .*[^]*^ {4}Tso .*[^]*^ {4}KvGet .* region \d+ .*[^]*^ {6}dial /m,
   );
-  assert.match(later, /^later read .*\n {2}snapshot .*\n {4}Tso .*\n {2}snapshot\.get .*\n {4}KvGet /m);
-  assert.doesNotMatch(later, /dial|GetRegion/);
-  assert.match(later.split("\n").at(-1) ?? "", /^\d+\.\d ms: [a-zA-Z -]+ \d+\.\d/);
+  assert.match(
+    laterReadTrace,
+    /^later read .*\n {2}snapshot .*\n {4}Tso .*\n {2}snapshot\.get .*\n {4}KvGet /m,
+  );
+  assert.doesNotMatch(laterReadTrace, /dial|GetRegion/);
+  assert.match(laterReadTrace.split("\n").at(-1) ?? "", /^\d+\.\d ms: [a-zA-Z -]+ \d+\.\d/);
 
-  const missing = await trace("get", "user/2", "--txn", "--json");
-  assert.deepEqual([missing.code, missing.err], [1, "not found"]);
-  const spans = missing.out.split("\n").map((line) => JSON.parse(line));
+  const missingKeyResult = await trace("get", "user/2", "--txn", "--json");
+  assert.deepEqual([missingKeyResult.code, missingKeyResult.err], [1, "not found"]);
+  const spans = missingKeyResult.out.split("\n").map((line) => JSON.parse(line));
   assert.deepEqual(spans.map(({ name }) => name), ["connect", "first read", ...Array(5).fill("later read")]);
   for (const { tookMs, spentMs } of spans) {
     const sum = (Object.values(spentMs) as number[]).reduce((a, b) => a + b, 0);
@@ -77,18 +80,18 @@ test("tikv trace rejects writes and malformed reads", async () => {
 function span(
   name: string,
   [startedAt, endedAt]: [number, number],
-  more: Partial<RecordedSpan> = {},
+  extra: Partial<RecordedSpan> = {},
 ): RecordedSpan {
-  return { name, startedAt, endedAt, attributes: {}, hasFailed: false, events: [], children: [], ...more };
+  return { name, startedAt, endedAt, attributes: {}, hasFailed: false, events: [], children: [], ...extra };
 }
 
 test("latency is attributed to the innermost span, and the waterfall draws each span at its offset", () => {
-  const ofStore = { "rpc.method": "KvGet", "tikv.store.id": "1", "tikv.region.id": "7" };
-  const whole = span("read", [100, 110], {
+  const storeAttributes = { "rpc.method": "KvGet", "tikv.store.id": "1", "tikv.region.id": "7" };
+  const rootSpan = span("read", [100, 110], {
     children: [
       span("Tso", [100, 102], { attributes: { "rpc.method": "Tso" } }),
       span("KvGet", [102, 110], {
-        attributes: { ...ofStore, "server.address": "store-1", "server.port": 20160 },
+        attributes: { ...storeAttributes, "server.address": "store-1", "server.port": 20160 },
         events: [{ name: "sent", at: 104 }],
         children: [
           span("tikv.RPC", [105, 109], {
@@ -98,7 +101,7 @@ test("latency is attributed to the innermost span, and the waterfall draws each 
       }),
     ],
   });
-  assert.deepEqual(latencyBreakdown(whole), [
+  assert.deepEqual(latencyBreakdown(rootSpan), [
     ["store works", 3],
     ["timestamp", 2],
     ["queue", 2],
@@ -106,7 +109,7 @@ test("latency is attributed to the innermost span, and the waterfall draws each 
     ["store waits", 1],
   ]);
   assert.equal(
-    waterfall(whole, 10),
+    waterfall(rootSpan, 10),
     [
       "                                            at ms  took ms",
       "──────────────────  ──────────────────────  ─────  ───────  ──────────",
