@@ -106,9 +106,12 @@ test("a flipped bit in any byte of a segment is detected", async () => {
   const log = backup.manifest.logs.find(({ entries }) => entries > 0) ?? assert.fail();
   const path = join(backup.directory, log.name);
   const intactBytes = await readFile(path);
-  for (let at = 0; at < intactBytes.length; at++) {
-    await writeFile(path, intactBytes.map((byte, index) => index === at ? byte ^ 1 << at % 8 : byte));
-    assert.equal((await verifyFiles(backup, [log])).size, 1, `byte ${at}`);
+  for (let position = 0; position < intactBytes.length; position++) {
+    await writeFile(
+      path,
+      intactBytes.map((byte, index) => index === position ? byte ^ 1 << position % 8 : byte),
+    );
+    assert.equal((await verifyFiles(backup, [log])).size, 1, `byte ${position}`);
   }
 });
 
