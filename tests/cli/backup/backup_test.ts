@@ -310,11 +310,11 @@ test("--until requires a time zone and a valid date", () => {
 });
 
 test("ChangeSorter keeps the last entry of each key across several merge levels", async () => {
-  const rng = new SeededRandom(1);
+  const random = new SeededRandom(1);
   const sorter = new ChangeSorter(tmpdir(), 5_000);
   const expected = new Map<string, string>();
   for (let at = 0; at < 2_000; at++) {
-    const key = String(Math.floor(rng.next() * 700));
+    const key = String(Math.floor(random.next() * 700));
     expected.set(key, String(at));
     await sorter.add([{ key: utf8Encode(key), value: utf8Encode(String(at)) }]);
   }
