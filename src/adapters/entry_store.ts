@@ -46,7 +46,7 @@ export class EntryStore<T> {
   readonly client: Client;
   readonly prefix: string;
   readonly #layout: ExpiringLayout<EntryKeyCodec, Codec<T>>;
-  /** The same entries, with values that are already encoded. */
+  /** The layout for writing values that are already encoded. */
   readonly #encodedLayout: ExpiringLayout<EntryKeyCodec, typeof bytes>;
   readonly #sweeper: Sweeper | undefined;
 
@@ -110,7 +110,7 @@ export class EntryStore<T> {
   }
 
   /**
-   * Writes entries in one transaction with the writes of `extraWrites`. Returns the commit timestamp, or
+   * Writes entries, and runs `extraWrites` in the same transaction. Returns the commit timestamp, or
    * undefined if the commit response was lost.
    */
   async set(
@@ -135,7 +135,7 @@ export class EntryStore<T> {
     return (await this.write(encoded.map(({ key }) => key), apply, sizeBytes)).commitTs;
   }
 
-  /** Deletes entries atomically without reading them. Returns the same as `set()`. */
+  /** Deletes entries atomically without reading them. Returns the commit timestamp, like `set()`. */
   async delete(keys: readonly string[]): Promise<Timestamp | undefined> {
     const committedTxn = await this.write(keys, (txn) => {
       const view = this.in(txn);
@@ -189,7 +189,7 @@ export function storeOptions(options: StoreOptions, defaultPrefix: string): Stor
 const NO_EXPIRY_THRESHOLD_MS = 8e15;
 const CLEAR_BATCH_SIZE = 1_000;
 
-/** The schema of {@linkcode StoreOptions}, whose values the store checks. */
+/** The schema of {@linkcode StoreOptions}. `EntryStore` validates the values. */
 export const STORE_SCHEMA: schema.Of<StoreOptions, StoreOptions> = schema.object<StoreOptions, StoreOptions>({
   prefix: schema.any(),
   sweepEveryMs: schema.any(),

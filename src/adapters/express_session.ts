@@ -87,7 +87,7 @@ export type SessionStoreClass<P extends SessionPackage> = new (
 /** The part of a stored session that `touch()` updates. */
 interface Lifetime {
   readonly expiresAtMs: number;
-  /** The cookie without its times, as JSON. */
+  /** The cookie without `expires` and `originalMaxAge`, as JSON. */
   readonly attributes: string;
 }
 
@@ -215,7 +215,7 @@ export function defineSessionStore<P extends SessionPackage>({ Store }: P): Sess
   return TikvSessionStore as unknown as SessionStoreClass<P>;
 }
 
-/** express-session recomputes `originalMaxAge` from the clock, so it drifts between requests. */
+/** Omits `originalMaxAge`: express-session recomputes it from the clock, so it drifts between requests. */
 function attributesOf(session: StoredSession | null): string {
   const cookie = {
     ...session?.cookie,

@@ -58,8 +58,8 @@ export interface KeyvStore {
   /** Removes an entry; `false` if there was none. */
   delete(key: string): Promise<boolean>;
   /**
-   * Deletes entries atomically and returns whether any existed. When called by Keyv, it returns what Keyv
-   * specifies: whether all existed in version 5, one result per key in version 6.
+   * Deletes entries atomically and returns whether any existed. When called by Keyv, the result follows
+   * Keyv's contract: whether all existed in version 5, one result per key in version 6.
    */
   deleteMany(keys: string[]): Promise<boolean>;
   /** Returns whether the key exists. */
@@ -100,13 +100,15 @@ class KeyvAdapter implements KeyvStore {
     this.#store = store;
   }
 
-  /** Detects Keyv 6, the only version that reads this property, which it does before it attaches. */
+  /** Detects Keyv 6: only that version reads this property, and it does so before calling `on()`. */
   get capabilities(): undefined {
     this.#version = 6;
     return undefined;
   }
 
-  /** Each Keyv calls this when it attaches, before it sets `namespace`. The store emits no events. */
+  /**
+   * Each Keyv instance calls this when it attaches, before setting `namespace`. The store emits no events.
+   */
   on(): this {
     if (this.#version !== undefined) this.#earlierPrefixes.add(prefixOf(this.namespace));
     this.#version ??= 5;
@@ -246,7 +248,7 @@ class KeyvAdapter implements KeyvStore {
 interface KeyMapping {
   readonly mappings: readonly { readonly key: string; readonly at: string }[];
   readonly stored: readonly string[];
-  /** The keys of possible legacy entries, and `marker`; empty if no key is bare. */
+  /** The keys of possible legacy entries, plus `marker`; empty if all keys have the namespace prefix. */
   readonly legacy: readonly string[];
   readonly marker: string;
 }

@@ -110,7 +110,7 @@ export function defineLevel<P extends AbstractLevelPackage>(abstractLevel: P): L
 
   class TikvLevel extends AbstractLevel {
     readonly #client: Client;
-    // Not named `prefix`, by which abstract-level recognizes a sublevel.
+    // Not named `prefix`, because abstract-level uses that property to detect a sublevel.
     readonly #keyPrefix: string;
     readonly #needsMigration: boolean;
 

@@ -12,7 +12,7 @@ import { MAJOR, TAG, VERSION } from "../codec/cbor_tags.ts";
 import type { Codec } from "../codec/codec.ts";
 import { structured } from "../codec/structured.ts";
 
-/** A value, and whether a fallback may read and delete it. */
+/** A value. If `isLegacy`, it has no marker, and the legacy key fallback may read and delete it. */
 export interface MarkedValue<T> {
   readonly value: T;
   readonly isLegacy: boolean;

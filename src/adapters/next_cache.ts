@@ -42,15 +42,15 @@ export interface NextCacheOptions extends StoreOptions {
 export interface NextCacheEntry {
   /** The rendered output or return value. */
   value: ReadableStream<Uint8Array>;
-  /** The tags that invalidate it. */
+  /** The tags that invalidate the entry. */
   tags: string[];
-  /** Seconds for which a browser may keep it. */
+  /** How long a browser may cache the entry, in seconds. */
   stale: number;
-  /** The creation time, in milliseconds since 1970. */
+  /** The creation time in Unix milliseconds. */
   timestamp: number;
-  /** Seconds after which it expires. */
+  /** Seconds until the entry expires. */
   expire: number;
-  /** Seconds after which it is regenerated in the background. */
+  /** Seconds until the entry is regenerated in the background. */
   revalidate: number;
 }
 
@@ -58,7 +58,7 @@ export interface NextCacheEntry {
 export interface NextCacheHandler {
   /** Reads an entry, unless it or one of its tags has expired. */
   get(key: string, softTags: string[]): Promise<NextCacheEntry | undefined>;
-  /** Writes an entry, when it is complete. */
+  /** Writes an entry once its value stream has ended. */
   set(key: string, pending: Promise<NextCacheEntry>): Promise<void>;
   /** Does nothing: tags are read on demand. */
   refreshTags(): Promise<void>;
@@ -89,7 +89,8 @@ export function createNextCacheHandler(client: Client, options: NextCacheOptions
   const { prefix = "next/", sweepEveryMs, maxTtlMs } = OPTIONS.read("the options of the store", options);
   const store = new EntryStore<StoredCacheEntry | TagState>(client, { prefix, sweepEveryMs });
   const pendingWrites = new Map<string, Promise<void>>();
-  // After a hit, Next.js calls `getExpiration()` with the same per-request array that `get()` has just checked.
+  // Caches the soft tags' expiration by array identity: after a hit, Next.js calls `getExpiration()` with the
+  // array that it passed to `get()`.
   let expirations = new WeakMap<readonly string[], number>();
   const statesOf = async (tags: readonly string[]): Promise<TagState[]> => {
     const states = await store.getMany(tags.map((tag) => `t${tag}`));

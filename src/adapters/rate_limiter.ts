@@ -31,8 +31,8 @@ import { type MarkedValue, markedValues } from "./marked_value.ts";
  */
 export interface RateLimiterPackage {
   /**
-   * Declared in the package's types but not exported at run time, so it is then derived from
-   * `RateLimiterRedis`.
+   * The base class. The package declares it but does not export it at runtime, in which case it is taken from
+   * the prototype of `RateLimiterRedis`.
    */
   // deno-lint-ignore no-explicit-any
   readonly RateLimiterStoreAbstract: abstract new (...args: any[]) => { readonly points: number };
@@ -49,8 +49,8 @@ export interface RateLimiterTikvOptions {
   /** The key prefix in TiKV. @default {"limit/"} */
   readonly storePrefix?: string | undefined;
   /**
-   * Like `storePrefix`, which takes precedence. Earlier releases ignored it, so a key without a counter under this
-   * prefix continues from the counter that such a release left under `limit/`, if there is one.
+   * The key prefix if `storePrefix` is unset. Earlier releases ignored this option, so a key that has no
+   * counter under this prefix falls back to its legacy counter under `limit/`.
    */
   readonly prefix?: string | undefined;
   /** As in `createKeyvStore()`. @default {30000} */
@@ -72,7 +72,7 @@ interface CounterState {
   readonly points: number;
   /** The remaining TTL in milliseconds; -1 without expiry. */
   readonly leftMs: number;
-  /** The call started a new window. */
+  /** Whether the call started a new window. */
   readonly isFirst: boolean;
 }
 
@@ -84,7 +84,7 @@ export function defineRateLimiter<P extends RateLimiterPackage>(
   const RateLimiterStoreAbstract = baseOf(limiters);
   class RateLimiterTikv extends RateLimiterStoreAbstract {
     readonly #counts: EntryStore<MarkedValue<number>>;
-    /** Where earlier releases kept the counters and blocks of a limiter with `prefix`. */
+    /** The counters that earlier releases stored under the default prefix because they ignored `prefix`. */
     readonly #legacy: EntryStore<MarkedValue<number>> | undefined;
 
     constructor(options: RateLimiterTikvOptions) {

@@ -190,7 +190,7 @@ class KeyWatch {
     return opened.promise;
   }
 
-  /** Reports a committed local write, unless the feed already has. */
+  /** Reports a committed local write, unless the feed has already reported it. */
   notify(event: KeyEvent, key: string, commitTs: Timestamp): void {
     if (commitTs <= this.#feedTs) return;
     const commits = this.#reportedCommits.get(key) ?? [];

@@ -327,7 +327,10 @@ function isExactBuiltIn(value: object, name: string): boolean {
   return BUILT_IN.has(name) && className === name;
 }
 
-/** The subclasses that Jest and Vitest install as `Date`. Their instances outlive the fake timers. */
+/**
+ * The `Date` subclasses of Jest's and Vitest's fake timers. Instances can exist after the real `Date` is
+ * restored.
+ */
 const FAKE_DATES: ReadonlySet<string> = new Set(["ClockDate", "MockDate"]);
 const BUILT_IN: ReadonlySet<string> = new Set(["Date", "Map", "Set", "RegExp", "ArrayBuffer"]);
 

@@ -38,8 +38,8 @@ export interface KeyCodec<T> extends Codec<T> {
  */
 export interface PrefixKeyCodec<T, P = T> extends KeyCodec<T> {
   /**
-   * Returns the range of exactly the keys that start with `prefix`. Its `start` is also the bound used for
-   * `prefix` in `{ start, end }`.
+   * Returns the range of keys that start with `prefix`. A prefix used as a bound in `{ start, end }` is
+   * encoded as the start of this range.
    */
   rangeOfPrefix(prefix: P): KeyRange;
 }

@@ -48,7 +48,10 @@ export type KeyOut<K> = ValueOf<K>;
 export type KeyIn<K> = KeyArgument<ValueOf<K>>;
 /** The output type of a view's values. */
 export type ValueOut<V> = ValueOf<V>;
-/** The input type of a view's values. Byte values also accept strings, and schema codecs the schema's input. */
+/**
+ * The input type of a view's values. Byte values also accept strings; a schema codec also accepts its
+ * schema's input type.
+ */
 export type ValueIn<V> =
   | KeyArgument<ValueOf<V>>
   | (V extends { readonly schema: StandardSchema<infer I, unknown> } ? I : never);
@@ -75,8 +78,8 @@ export type ByteKeys = PrefixKeyCodec<Uint8Array>;
 export type ByteValues = Codec<Uint8Array>;
 
 /**
- * The prefix and the codecs of a view. Encoding copies what a codec returns, which may be the caller's array or a
- * buffer that the codec reuses.
+ * The prefix and codecs of a view. Encoding copies the codec's output, because it may be the caller's array
+ * or a buffer that the codec reuses.
  */
 export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   readonly prefix: Uint8Array;
@@ -116,7 +119,7 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
       : concatBytes(this.prefix, relative);
   }
 
-  /** Like `encodeKey()`, into a pooled buffer for use during one call. */
+  /** Like `encodeKey()`, but uses a pooled buffer, which must not outlive the call. */
   encodeKeyPooled(key: KeyIn<K>): Uint8Array {
     const pooled = this.#hasByteKeys && typeof key === "string" ? pooledBytes(this.prefix, key) : undefined;
     return pooled ?? pooledCopy(this.prefix, this.#encodeRelativeKey(key));
@@ -141,7 +144,7 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
     return this.#hasByteValues && typeof value === "string" ? encoded : copyBytes(encoded);
   }
 
-  /** Like `encodeValue()`, into a pooled buffer for use during one call. */
+  /** Like `encodeValue()`, but uses a pooled buffer, which must not outlive the call. */
   encodeValuePooled(value: ValueIn<V>): Uint8Array {
     const encoded = this.borrowValue(value);
     return this.#hasByteValues && typeof value === "string" ? encoded : pooledCopy(EMPTY, encoded);
@@ -153,7 +156,7 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
     return pooled ?? this.#valueBytes(value);
   }
 
-  /** Returns a string value whose UTF-8 encoding can be deferred, or undefined for any other value. */
+  /** Returns the value if it is a string whose UTF-8 encoding can be deferred; otherwise undefined. */
   textOf(value: ValueIn<V>): string | undefined {
     if (!this.#hasByteValues || typeof value !== "string") return undefined;
     assertWellFormed(value);
@@ -185,8 +188,8 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   }
 
   /**
-   * Wraps a codec's error with the entry. The message of a third-party error is omitted, because it may quote
-   * data.
+   * Wraps a codec error in a `DecodeError` for the entry. The message of a third-party error is omitted,
+   * because it may quote data.
    */
   decodeError(error: unknown, { key, value }: Entry): DecodeError {
     const isCodecError = TikvError.is(error) && error.kind === "codec";
@@ -220,8 +223,8 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   }
 
   /**
-   * Converts a map of stored entries to a typed map, dropping undefined values. Decodes in place, so `found`
-   * must not be shared, and yields to the event loop periodically.
+   * Converts a map of stored entries to a typed map, dropping undefined values. Decodes in place, so
+   * `storedEntries` must not be shared, and yields to the event loop periodically.
    */
   async decodeMap<T, U>(
     storedEntries: KeyMap<T | undefined>,
@@ -278,7 +281,8 @@ export function subCoding<K extends KeyCodec<unknown>, V extends Codec<unknown>>
   checkNames("the codecs", codecs, CODEC_NAMES);
   checkMethods("key", codecs.key, ["encode", "decode"]);
   checkMethods("value", codecs.value, ["encode", "decode"]);
-  // An omitted codec is inherited from the outer view, whose type is the type parameter's default.
+  // An omitted codec is inherited. The cast is safe because `K` and `V` default to the outer view's codec
+  // types.
   const keys = codecs.key ?? outer.keys as K;
   const values = codecs.value ?? outer.values as V;
   // `concatBytes` copies the prefix, which the caller may modify later.

@@ -5,7 +5,7 @@ import { nameOf } from "../bytes/utf8.ts";
 import type { ValueOf } from "./codec.ts";
 import type { ValueIn } from "./coding.ts";
 
-/** The result of an `update()` callback: the new value, or `undefined` to leave the key as it is. */
+/** The result of an `update()` callback: the new value, or `undefined` to leave the key unchanged. */
 export type Changed<V> = ValueIn<V> | undefined;
 
 /** The counter type of a view: `bigint` or `number`, depending on its codec. */

@@ -11,11 +11,11 @@ export interface DecodeErrorOptions extends TikvErrorOptions {
   readonly value: Uint8Array;
 }
 
-/** A stored value does not decode. `kind` is `codec`, and `cause` is the error of the parser or the codec. */
+/** A stored value cannot be decoded. `kind` is `codec`, and `cause` is the parser's or codec's error. */
 export class DecodeError extends TikvError<"codec"> {
   /** The key, including the prefixes of its views. Not enumerable, which keeps it out of logs. */
   declare readonly key: Uint8Array;
-  /** The bytes that the codec was given. Not enumerable. */
+  /** The bytes that failed to decode. Not enumerable. */
   declare readonly value: Uint8Array;
 
   /** Creates the error. */

@@ -33,13 +33,15 @@ export interface ApiKeyCodec {
    * from another keyspace is a `codec` error.
    */
   decodeKey(encoded: Uint8Array): Uint8Array;
-  /** Encodes a range for a request; unbounded becomes the end of the keyspace. */
+  /** Encodes a range for a request. An empty end key becomes the end of the keyspace. */
   encodeRange(range: KeyRange): KeyRange;
   /** Decodes a range, clamped to the keyspace; `undefined` if they do not overlap. */
   decodeRange(encoded: KeyRange): KeyRange | undefined;
   /** Encodes a key for PD and region boundaries. */
   encodeRegionKey(key: Uint8Array): Uint8Array;
-  /** Decodes a PD key or region boundary; malformed or foreign bytes are a `codec` error. */
+  /**
+   * Decodes a PD key or region boundary. A malformed key, or one from another keyspace, is a `codec` error.
+   */
   decodeRegionKey(encoded: Uint8Array): Uint8Array;
   /** Encodes a range for PD. */
   encodeRegionRange(range: KeyRange): KeyRange;

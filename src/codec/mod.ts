@@ -25,7 +25,7 @@
  */
 
 export type {
-  /** The type of the bounds of a range over keys of a codec. */
+  /** The range bound type of a key codec. */
   BoundOf,
   /** Converts values to and from bytes. */
   Codec,
@@ -33,10 +33,10 @@ export type {
   KeyCodec,
   /** A key codec with prefixes of type `P`. */
   PrefixKeyCodec,
-  /** The type of the prefixes of a key codec. */
+  /** The prefix type of a key codec. */
   PrefixOf,
   RangeInputOf,
-  /** The type of the values of a codec. */
+  /** The value type of a codec. */
   ValueOf,
 } from "./codec.ts";
 export { toKeyRange } from "./codec.ts";

@@ -14,13 +14,13 @@ import { assertSynchronous, type StandardSchema, validate } from "./standard_sch
 /** The versioning options of a schema codec. */
 export interface SchemaOptions<O> {
   /**
-   * Pure functions that convert version 1 to 2, 2 to 3, and so on. Reads apply the missing ones and validate the
-   * result. Only ever append to the list.
+   * Pure functions that convert version 1 to 2, 2 to 3, and so on. A read applies the upgrades after the
+   * stored version and validates the result. Only ever append to the list.
    */
   readonly upgrades?: readonly ((old: never) => unknown)[] | undefined;
   /**
-   * For a rolling deployment: converts a value to the previous version. Writes store that version, which the
-   * previous release can read, whenever the last upgrade restores the value from it exactly.
+   * Converts a value to the previous version, for rolling deployments. If upgrading the result restores the
+   * value exactly, a write stores the previous version, so that the previous release can still read it.
    */
   readonly downgrade?: ((value: O) => unknown) | undefined;
 }
@@ -137,8 +137,8 @@ export function newerVersionError(codec: Codec<unknown>, encoded: Uint8Array): u
 }
 
 /**
- * Whether the bytes are a version header followed by JSON or a structured value. The header alone is not
- * evidence: other formats also start with "v2:", such as for the ID of an encryption key.
+ * Whether the bytes are a version header followed by JSON or a structured value. The payload is checked
+ * because other formats can also start with "v2:", for example as an encryption key ID.
  */
 export function isLaterVersion(encoded: Uint8Array): boolean {
   if (versionOf(encoded) === 1) return false;
@@ -150,7 +150,6 @@ export function isLaterVersion(encoded: Uint8Array): boolean {
   }
 }
 
-/** Returns the version of a stored value. */
 function versionOf(encoded: Uint8Array): number {
   if (encoded[0] !== 0x76) return 1;
   return Number(/^v([1-9]\d*):/.exec(String.fromCharCode(...encoded.subarray(0, 12)))?.[1] ?? 1);

@@ -25,7 +25,10 @@ export interface StandardSchema<I = unknown, O = I> {
   };
 }
 
-/** A value does not match its schema. Writes throw it; for a stored value it is a `DecodeError`'s `cause`. */
+/**
+ * A value does not match its schema. A write throws this error directly; a read throws a `DecodeError` with
+ * it as the `cause`.
+ */
 export class ValidationError extends TypeError {
   /** The schema's issues. Not enumerable, because some libraries attach the whole value. */
   declare readonly issues: readonly SchemaIssue[];

@@ -95,7 +95,8 @@ export class IndexUpdate {
       if (this.#searches.length > 0) return undefined;
     }
     for (const entry of conflicts) {
-      // A duplicate that predates the index has no entry. It stays writable if it keeps the value.
+      // A duplicate record that predates the index has no entry. Allow the write if its indexed value is
+      // unchanged.
       if (!hasPresentEntry(entry.spec) && hasEntry(derivedEntries, entry)) continue;
       const owner = this.#ownerOf(entry);
       throw this.#layout.uniqueViolation(
@@ -140,7 +141,7 @@ export class IndexUpdate {
     const layout = this.#layout;
     const isOpaque = old.isOpaque(spec);
     const isStrict = isOpaque && old.hasCandidate(spec);
-    // reindex() and migrate() cannot repair an undecodable value, so its search is unbounded.
+    // reindex() and migrate() cannot repair an undecodable value, so search the whole index for its entries.
     const limit = isOpaque && !old.isDecodable
       ? Infinity
       : isStrict
@@ -163,7 +164,11 @@ export class IndexUpdate {
   }
 }
 
-/** Entries to scan before rejecting a write, if the codec has evidently changed. */
+/**
+ * The scan limit if the codec is known to have changed. If no entry is found within it, the write is
+ * rejected.
+ */
 const STRICT_SEARCH_LIMIT = 10_000;
-// Entries to scan otherwise. The index is probably new, and writes must continue during its backfill.
+// The scan limit in other cases. The write proceeds even without a match, because the index is probably new
+// and still being backfilled.
 const BEST_EFFORT_SEARCH_LIMIT = 1_000;

@@ -16,7 +16,7 @@ import { prefixOfView } from "../plan/typed_reader.ts";
 import { maxKeyBytesOf } from "../txn/transaction/composed_call.ts";
 import { UniqueIndexError } from "./unique_index_error.ts";
 
-/** The codec of index keys after their prefix. */
+/** The codec for the part of an index key after the index's prefix. */
 export type IndexKeyCodec = PrefixKeyCodec<readonly TupleItem[], TuplePrefix<readonly TupleItem[]>>;
 
 /** A secondary index, as defined by the user. */
@@ -52,7 +52,9 @@ export class Layout<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   readonly specs: readonly IndexSpec[];
   /** Whether the value codec is built in and has no schema, so that decoding never transforms a value. */
   readonly isPlain: boolean;
-  /** Whether the value codec is a scalar codec. Its values cannot be version 1 of a schema. */
+  /**
+   * Whether the value codec is a scalar codec. Scalars are never versioned, so writes skip the version check.
+   */
   readonly isScalar: boolean;
   /** Undefined unless the value codec has a schema. */
   readonly versioning: Versioning | undefined;
@@ -178,7 +180,6 @@ export function partsOf({ name }: IndexSpec, value: unknown): readonly TupleItem
   throw new TypeError(`Empty array as a value of index "${name}": expected at least one item`);
 }
 
-/** Whether `entries` contains an entry with this key. */
 export function hasEntry(entries: readonly IndexEntry[], { key }: Pick<IndexEntry, "key">): boolean {
   return entries.some((entry) => equalBytes(entry.key, key));
 }

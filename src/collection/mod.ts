@@ -8,8 +8,8 @@
  *
  * - A record has the key `prefix` + the bytes of the key codec, and the bytes of the value codec as its
  *   value: the same as a view `sub(prefix, codecs)`, so existing data of such a view can become a collection.
- * - Keys of indexes begin with `indexPrefix`, which is `index/` + `prefix` unless it is given. A tuple follows, in
- *   the bytes of `codec.tuple()`: the name of the index, and the result of its function, item by item.
+ * - Index keys start with `indexPrefix`, by default `index/` + `prefix`. A tuple follows, in the bytes of
+ *   `codec.tuple()`: the name of the index, and the result of its function, item by item.
  * - In an index of `indexes` the last item of the tuple is the record's encoded key, without `prefix`. The
  *   value is one byte, 1.
  * - In an index of `unique` the value is the byte 1 followed by the record's encoded key, without `prefix`.

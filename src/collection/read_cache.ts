@@ -53,7 +53,7 @@ export class ReadCache {
     return stored !== undefined && equalBytes(stored, value);
   }
 
-  /** Reads the missed keys and `others`. A pessimistic transaction locks them. */
+  /** Reads the missed keys and `extraKeys`. A pessimistic transaction locks them. */
   async load(extraKeys: readonly Uint8Array[] = []): Promise<void> {
     for (const key of extraKeys) this.get(key);
     if (this.isComplete) return;

@@ -106,7 +106,8 @@ class BoundIndex<K extends KeyCodec<unknown>, V extends Codec<unknown>>
       return this.#scan(range, options, length);
     } catch (error) {
       if (!(error instanceof RangeError)) throw error;
-      // A cursor is valid only for its range, and cursors of earlier releases cover the whole prefix.
+      // The cursor may come from an earlier release, which scanned the whole prefix. A cursor is valid only
+      // for its own range, so retry with that range.
       return this.#scan({ prefix: parts }, options, length);
     }
   }
@@ -149,8 +150,9 @@ class BoundIndex<K extends KeyCodec<unknown>, V extends Codec<unknown>>
   }
 
   /**
-   * Reads the records of index hits, and drops hits that their record no longer matches. The entry may be
-   * stale, or the transaction may have locked the record and read it at a later timestamp than the index.
+   * Reads the records of index hits, and drops each hit that no longer matches its record. This happens if
+   * the entry is stale, or if the transaction locked the record and so read it at a later timestamp than the
+   * index.
    */
   async #loadRecords(
     hits: readonly IndexHit[],

@@ -132,7 +132,8 @@ async function* repair(
         } catch (error) {
           const isTooLarge = kindOf(error) === "too-large";
           if (keys.length > 1 && (isTooLarge || (TikvError.is(error) && error.retry === "transaction"))) {
-            // Under steady writes a retry of the whole page would conflict on another record each time.
+            // Split the batch: under a steady write load, each retry of the whole batch would conflict on a
+            // different record.
             pendingBatches.push(keys.slice(keys.length >> 1), keys.slice(0, keys.length >> 1));
             continue;
           }

@@ -40,8 +40,8 @@ export class PageResult {
 }
 
 /**
- * Adds the missing entries of records, and deletes the entries of their earlier forms in the same
- * transaction.
+ * Adds the missing index entries of records. The same transaction deletes entries derived from their earlier
+ * schema versions.
  */
 export async function repairRecords(
   { layout, txn, rewrites, reservations }: RepairContext,
@@ -151,7 +151,7 @@ export async function removeStale(
   await reads.load(staleEntries.flatMap(({ successor }) => successor === undefined ? [] : [successor.key]));
   for (const { key, owner, successor } of staleEntries) {
     if (successor !== undefined && !reads.has(successor)) {
-      // A dry run has rolled its successors back, so it relies on the reservations instead.
+      // A dry run has rolled back the successor entries, so check the reservations instead.
       if (
         reservations === undefined || (successor.spec.isUnique && reservations.isOwner(successor) !== true)
       ) {

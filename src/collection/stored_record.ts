@@ -35,7 +35,7 @@ export class StoredRecord {
           (this.#unvalidatedEntries ??= []).push(...layout.deriveFromValue(id, form).entries);
         }
       } catch {
-        // The bytes are not JSON, or an upgrade failed: there are no further forms.
+        // The bytes are not JSON, or an upgrade failed. Keep the candidates found so far.
       }
     }
     const { entries } = this.derived;

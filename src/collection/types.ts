@@ -26,8 +26,8 @@ export type Indexes<T> = Readonly<Record<string, (value: T) => IndexValue>>;
 export type NoIndexes = Readonly<Record<never, never>>;
 
 /**
- * The declared indexes. If the option is omitted, `I` is inferred with a string index signature, which maps
- * to none.
+ * The declared indexes. If the option is omitted, `I` is inferred with a string index signature, and this
+ * type is `NoIndexes`.
  */
 export type Given<I> = string extends keyof I ? NoIndexes : I;
 
@@ -173,7 +173,7 @@ export interface ReindexProgress {
   readonly removed: number;
 }
 
-/** A record that {@linkcode Collection.reindex} left out of an index. */
+/** A record that {@linkcode Collection.reindex} could not index. */
 export interface SkippedRecord<K = unknown> {
   /** The key of the record. */
   readonly key: K;
@@ -225,11 +225,14 @@ export interface MigrateProgress<K = unknown> extends MigrateResult<K> {
 export interface MigrateOptions<K = unknown> extends CallOptions {
   /** The prefix of the view, if the collection is used on one. @default "" */
   readonly within?: KeyInput | undefined;
-  /** Reports what would change and fail, and writes nothing. @default false */
+  /** Reports the changes and failures without writing. @default false */
   readonly dryRun?: boolean | undefined;
-  /** Resumes from the progress of an earlier call with the same `within` and `dryRun`. */
+  /**
+   * The `cursor` that an earlier call passed to `onProgress`, to resume from. `within` and `dryRun` must be
+   * the same.
+   */
   readonly cursor?: string | undefined;
-  /** Called after each transaction. The next one waits for a returned promise. */
+  /** Called after each transaction. If it returns a promise, the next transaction waits for it. */
   readonly onProgress?: ((progress: MigrateProgress<K>) => unknown) | undefined;
 }
 
@@ -250,10 +253,10 @@ export interface Collection<K extends KeyCodec<unknown>, V extends Codec<unknown
   in(reader: ReaderViews): CollectionReader<K, V, I, U>;
 
   /**
-   * Adds missing index entries and deletes stale ones, in transactions of up to 256 records. It runs alongside
-   * other writers, can be restarted, and never modifies records. Deploy the new definition to all writers
-   * first, and query the index only afterwards. Do not run it with an earlier release, which would delete the
-   * entries that only the latest one derives.
+   * Adds missing index entries and deletes stale ones, in transactions of up to 256 records. It runs
+   * alongside other writers, can be restarted, and never modifies records. Deploy the new definition to all
+   * writers first, and query the index only afterwards. Run it only from the latest release of your
+   * application: an earlier definition would delete the new index entries as stale.
    *
    * Records that cannot be indexed are returned in `skipped`, and keep their unique values. If a unique index
    * has duplicates, it finishes the pass and throws a {@linkcode UniqueIndexError} with that list.
@@ -261,8 +264,8 @@ export interface Collection<K extends KeyCodec<unknown>, V extends Codec<unknown
   reindex(client: TransactionRunner, options?: ReindexOptions): Promise<ReindexResult<KeyOut<K>>>;
 
   /**
-   * Like `reindex()`, and also stores each record as the codec encodes it now: upgraded, with its defaults and
-   * normalized. A record and its index entries change in one transaction. Deploy the new definition to all
+   * Like `reindex()`, and also re-encodes each record with the current codec, applying upgrades, defaults and
+   * normalization. A record and its index entries change in one transaction. Deploy the new definition to all
    * writers first.
    *
    * A record that is invalid, or that duplicates a unique value, is not rewritten and is reported in `skipped`.

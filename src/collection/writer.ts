@@ -68,8 +68,8 @@ export class BoundWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
   }
 
   /**
-   * Registers the method as one pending call, so that commit detects a missing `await` between its nested
-   * calls.
+   * Registers the method as one pending call, so that commit detects a missing `await` even while none of its
+   * nested calls is in flight.
    */
   #call<T>(method: string, work: () => Promise<T>): Promise<T> {
     return runComposed(this.#txn, { name: `collection.${method}`, parts: NESTED_CALLS }, work);
@@ -117,7 +117,7 @@ export class BoundWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
       if (next === undefined) txn.delete(key);
       else txn.put(key, next);
       if (isScalar) return;
-      // The write stays blind, and the commit checks the stored versions in batches.
+      // Write without reading. The commit checks the stored schema versions in batches.
       const { core, prefix } = viewInternalsOf(txn);
       return core.guard(concatBytes(prefix, key), (stored) => layout.assertNotNewer(stored, id));
     }

@@ -131,7 +131,10 @@ export class ExpiringTxnView<K extends KeyCodec<unknown>, V extends Codec<unknow
     return true;
   }
 
-  /** Like `put()`, but reads the entry and writes the index only if it changes. Calls must not overlap. */
+  /**
+   * Like `put()`, but reads the entry first and writes the index key only if that key changes. Must not be
+   * called concurrently.
+   */
   async replace(key: KeyIn<K>, value: ValueIn<V>, options: ExpiryOptions): Promise<void> {
     const { coding } = this.layout;
     const entryKey = coding.encodeKey(key);

@@ -12,7 +12,10 @@ export interface ExpiringLayout<K extends KeyCodec<unknown>, V extends Codec<unk
   readonly indexPrefix: Uint8Array;
   /** Encodes keys without the prefix. */
   readonly coding: Coding<K, V>;
-  /** Per shard, when this process last wrote an index key that was already due. Its sweepers then rescan the shard. */
+  /**
+   * The last time, per shard, at which this process wrote an index key that was already due. Local sweepers
+   * then rescan that shard from its start.
+   */
   readonly backdatedAtMs: Map<number, number>;
 }
 

@@ -12,7 +12,7 @@
  * - The index has a key for each entry that expires: `indexPrefix`, a byte from 0 to 15, the time in 8 bytes
  *   as above, rounded up to 30 seconds, and the entry's key without `prefix`. Its value is one byte, 1. The
  *   shard byte is the sum of the bytes of that key, modulo 16, which avoids a write hotspot.
- * - A key of the index may be left over from an earlier value. A sweeper checks the entry itself.
+ * - An index key may be stale, so a sweeper checks the entry's expiry time before deleting it.
  *
  * @example Sessions that expire after half an hour
  * ```ts

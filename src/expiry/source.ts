@@ -112,7 +112,10 @@ export class ExpiringSource implements ByteSource {
     }
   }
 
-  /** Expired entries do not count toward the limit, so the scan continues past it on demand. */
+  /**
+   * Scans the stored entries, expired ones included. These do not count toward the limit, so the scan
+   * continues past `limit` if the caller needs more.
+   */
   async *#storedPages({ name: _name, isKeysOnly: _isKeysOnly, range, ...scan }: ScanRequest): Pages {
     const options = { ...scan, after: undefined, cursor: undefined };
     let lastKey: Uint8Array | undefined;
@@ -154,7 +157,7 @@ interface ExpiryQuery {
   readonly options?: CallOptions | undefined;
 }
 
-/** Counts the entries of a range that have not expired; `undefined` if a scan of them is cheaper. */
+/** Counts the unexpired entries in a range. Returns undefined if scanning the range is cheaper. */
 async function countLive(
   entries: ReaderLike,
   index: ReaderLike,
@@ -179,7 +182,10 @@ async function filterExpired(
   return expired;
 }
 
-/** A skip scan: one request for a small index, about one per shard for a large one. */
+/**
+ * Returns the keys of entries that may have expired. Uses a skip scan: one request for a small index, about
+ * one per shard for a large one.
+ */
 async function dueKeys(index: ReaderLike, { range, nowMs, options }: ExpiryQuery): Promise<KeySet> {
   const dueMs = dueMsOf(nowMs);
   const isDue = (key: Uint8Array): boolean => compareBytes(key, dueRangeEnd(key[0] ?? 0, dueMs)) < 0;
@@ -201,7 +207,7 @@ const PAGE_KEYS = 256;
 
 const BYTES = { key: bytes, value: bytes };
 const NAMES = readNamesOf("expiry");
-// Unlike other scans, these accept a limit of 0.
+// Unlike other scans, scans of expiring entries accept a limit of 0.
 const EXPIRING_SCAN = new Schema<ScanOptions<unknown>, CheckedScan>({
   ...SCAN_OPTIONS.fields,
   limit: limitFrom(0),

@@ -69,7 +69,7 @@ export class IndexSweep {
     let removed = 0;
     let scans: ShardScan[] | undefined;
     do {
-      // One timestamp serves the next page of every shard.
+      // Read the next page of every shard in one transaction, which needs only one timestamp.
       const pages = await this.#client.transaction((txn) => {
         const index = txn.sub(this.#viewPrefix).sub(this.#layout.indexPrefix, BYTES);
         return Promise.all((scans ?? this.#plan(physicalMsOf(txn.readTs))).map(async (scan) => {
@@ -110,7 +110,7 @@ export class IndexSweep {
     });
   }
 
-  /** Removes a run of adjacent index keys with their expired entries, and returns the number of entries. */
+  /** Deletes adjacent index keys and their expired entries. Returns the number of entries deleted. */
   async #remove(scan: ShardScan, keys: readonly Uint8Array[]): Promise<number> {
     const [start, last] = [keys[0], keys.at(-1)];
     if (start === undefined || last === undefined) return 0;
@@ -148,7 +148,7 @@ export class IndexSweep {
     // Use small batches, because BatchGet also returns the values, which may be large.
     for (let at = 0; at < keys.length; at += BATCH_GET_KEYS) {
       for (const [entryKey, value] of await entries.batchGet(keys.slice(at, at + BATCH_GET_KEYS))) {
-        // The TTL was extended, so this index key is stale and the entry has a newer one.
+        // The TTL was extended: this index key is stale, so keep the entry.
         if (this.#expiryOf(value) > nowMs) continue;
         entries.delete(entryKey);
         removed++;
@@ -174,7 +174,10 @@ const SWEEP_SCHEMA = schema.call<SweepOptions>({
 const BYTES = { key: bytes, value: bytes };
 const PAGE_KEYS = 256;
 const BATCH_GET_KEYS = 32;
-/** A TTL counts from the start of its transaction, so an index key can be committed after it is due. */
+/**
+ * How far the watermark trails the sweep. A TTL counts from its transaction's start, so an index key can be
+ * committed after it is due.
+ */
 const COMMIT_LAG_MS = 30_000;
 /**
  * A full scan finds index keys written below a watermark: by imports, by long transactions, or by other

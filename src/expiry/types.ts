@@ -36,7 +36,7 @@ export interface ExpiryOptions {
   readonly expiresAtMs?: number | undefined;
 }
 
-/** Options of a scan over expiring entries. Expired entries do not count for the `limit`. */
+/** Scan options for expiring entries. Expired entries do not count toward `limit`. */
 export type ExpiringScanOptions<K = never> = ScanOptions<K>;
 
 /**
@@ -50,7 +50,7 @@ export interface ExpiringReader<K extends KeyCodec<unknown>, V extends Codec<unk
   has(key: KeyIn<K>, options?: CallOptions): Promise<boolean>;
   /** Reads many keys, as {@linkcode Reader.batchGet}. */
   batchGet(keys: Iterable<KeyIn<K>>, options?: CallOptions): Promise<ReadonlyKeyMap<ValueOut<V>, KeyOut<K>>>;
-  /** Reads the entries of a range in the order of their keys. */
+  /** Scans a range in key order. */
   scan(
     range: ViewRange<K>,
     options?: ExpiringScanOptions<KeyIn<K>>,
@@ -58,8 +58,8 @@ export interface ExpiringReader<K extends KeyCodec<unknown>, V extends Codec<unk
   /** Scans the keys of a range. Values are transferred, because they hold the expiry time, but not decoded. */
   scanKeys(range: ViewRange<K>, options?: ExpiringScanOptions<KeyIn<K>>): ScanResult<KeyOut<K>>;
   /**
-   * Counts the entries of a range that have not expired. The stores count all entries, and the client reads
-   * those that are due but not yet swept. `timeoutMs` applies to each of these steps.
+   * Counts the unexpired entries in a range. TiKV counts all stored entries, and the client subtracts those
+   * that have expired but are not yet swept. `timeoutMs` applies to each step.
    */
   count(range: ViewRange<K>, options?: CallOptions): Promise<number>;
   /**
@@ -82,17 +82,17 @@ export interface ExpiringWriter<K extends KeyCodec<unknown>, V extends Codec<unk
 /** A snapshot, or a view of one. */
 export type ExpiringViews = Reader & { readonly ts: Timestamp };
 
-/** The part of a client that {@linkcode Expiring.get} uses. */
+/** The client methods that {@linkcode Expiring.get} uses. */
 export interface NewestClient {
-  /** As in `Client`. */
+  /** Takes a snapshot, like `Client.snapshot()`. */
   snapshot(
     options?: CallOptions & { readonly ts?: "latest" | undefined },
   ): Promise<ReaderLike & { readonly ts: Timestamp }>;
 }
 
-/** The part of a client that a sweep uses. */
+/** The client methods that a sweep uses. */
 export interface SweepClient {
-  /** As in `Client`. */
+  /** Runs a transaction, like `Client.transaction()`. */
   transaction<T>(
     body: (txn: Transaction) => Promise<T> | T,
     options?: CallOptions & {
@@ -103,7 +103,10 @@ export interface SweepClient {
   ): Promise<T>;
 }
 
-/** Options of {@linkcode Expiring.sweep}. `timeoutMs` is for each transaction, `signal` for all. */
+/**
+ * Options of {@linkcode Expiring.sweep}. `timeoutMs` applies to each transaction, `signal` to the whole
+ * sweep.
+ */
 export interface SweepOptions extends CallOptions {
   /** The prefix of the view that holds the entries, if any. @default "" */
   readonly within?: KeyInput | undefined;
@@ -123,7 +126,7 @@ export interface SweeperOptions extends SweepOptions {
    * @default {30000}
    */
   readonly everyMs?: number | undefined;
-  /** Called when a sweep fails, in addition to the client's logger. The sweeper continues. */
+  /** Called when a sweep fails. The failure is also logged, and the sweeper continues. */
   readonly onError?: ((error: unknown) => void) | undefined;
   /** The clock and RNG of the schedule; by default those of the client. */
   readonly environment?: Environment | undefined;
@@ -143,20 +146,20 @@ export interface Expiring<K extends KeyCodec<unknown>, V extends Codec<unknown>>
   in(snapshot: ReaderLike & { readonly ts: Timestamp }): ExpiringReader<K, V>;
 
   /**
-   * Reads the latest value; `undefined` if there is none. Costs one request, plus a timestamp from PD if the
-   * entry may have expired or the client has not received one yet.
+   * Reads the latest value; `undefined` if there is none. Costs one request, plus a TSO request if the entry
+   * may have expired or the client has no estimate of PD's time yet.
    */
   get(client: NewestClient, key: KeyIn<K>, options?: CallOptions): Promise<ValueOut<V> | undefined>;
 
   /**
-   * Deletes expired entries in transactions of up to 256, scanning the index from its start. Any number of
+   * Deletes expired entries, up to 256 per transaction, scanning the index from its start. Any number of
    * processes may sweep concurrently. An entry that is written concurrently is kept.
    */
   sweep(client: SweepClient, options?: SweepOptions): Promise<SweepResult>;
 
   /**
-   * Sweeps periodically until it or the client is closed, deleting entries about a minute after they expire.
-   * Every process may run one.
+   * Starts a background sweeper, which deletes entries about a minute after they expire. It runs until it or
+   * the client is closed. Every process may run one.
    */
   startSweeper(client: SweepClient, options?: SweeperOptions): Sweeper;
 }

@@ -23,7 +23,7 @@ import type { MessageQueue } from "./queue.ts";
 import { decodeV8 } from "./v8_read.ts";
 import { encodeV8 } from "./v8_write.ts";
 
-/** A write in the queue. The writes of a batch belong to one database. */
+/** A write in the write queue. All writes of a batch belong to one database. */
 export interface QueuedWrite {
   readonly store: {
     readonly entries: KvEntries;
@@ -65,8 +65,8 @@ export async function applyWrites(
   first.hasTriedInsert = true;
   const readOps = batch.flatMap(({ write }) => [...write.checks, ...write.mutations.filter(isAtomicOp)]);
   const readKeys = new KeyMap(readOps.map(({ key }) => [key, store.storedKey(key)]));
-  // Each write needs a distinct versionstamp. All are between startTs and commitTs, so the versionstamps of a
-  // key increase monotonically. The client fetches them in one TSO batch.
+  // Each write needs a distinct versionstamp. All versionstamps are between startTs and commitTs, so they
+  // increase monotonically per key. The client fetches them in one TSO batch.
   const [storedRows, extraTimestamps] = await Promise.all([
     isInsert || readKeys.size === 0 ? [] : entries.batchGet(readKeys.keys()),
     Promise.all(otherWrites.map(timestamp)),
@@ -89,7 +89,8 @@ export async function applyWrites(
     store.queue.add(txn, write.enqueues, versionstamp);
     return { versionstamp };
   });
-  // The put below replaces the placeholder, and the key stays an insert.
+  // Mark the keys as inserts, so that prewrite checks that they do not exist. The put below replaces only the
+  // placeholder value.
   if (isInsert) { for (const key of readKeys.values()) txn.insert(key, PLACEHOLDER); }
   for (const [key, { row, expiry }] of changes) {
     if (row === undefined) entries.delete(key);

@@ -118,7 +118,7 @@ export class AtomicBatch implements AtomicOperation {
       : { ok: true, versionstamp: formatVersionstamp(versionstamp) };
   }
 
-  /** Overrides the method of Deno's class, which would throw on an instance of this one. */
+  /** Overrides the inspect method of `Deno.AtomicOperation`, which would throw for an `AtomicBatch`. */
   [Symbol.for("Deno.privateCustomInspect")](
     inspect: (value: unknown, options: object) => string,
     options: object,

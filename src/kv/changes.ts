@@ -14,8 +14,8 @@ import { kindOf } from "../errors.ts";
 export type KvState = readonly (KvRow | undefined)[];
 
 /**
- * Yields a consistent state of the keys: the current one, and a new one whenever a key was written or has expired.
- * A slow consumer skips intermediate states.
+ * Yields consistent snapshots of the keys: initially, and whenever a key is written or expires. A slow
+ * consumer skips intermediate states.
  */
 export async function* watchStates(
   store: KvStore,

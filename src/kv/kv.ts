@@ -33,8 +33,9 @@ import type {
 import { decodeV8 } from "./v8_read.ts";
 
 /**
- * Opens a KV database on a cluster. It has the interface of `Deno.Kv`, in every runtime, and no server in between.
- * Any number of processes may open the same one; `@tikv/client/kv-connect` serves it to programs without a client.
+ * Opens a KV database on a cluster. It implements `Deno.Kv` in every runtime and connects to TiKV directly.
+ * Any number of processes may open the same one; `@tikv/client/kv-connect` serves it to programs without a
+ * client.
  *
  * It does not own the client: close the database first, then the client.
  *
@@ -154,7 +155,8 @@ class Database implements Kv {
         }
       },
       cancel: () => abortController.abort(),
-      // In a Worker, a read must not wait for a pull that another request started: that request may have ended.
+      // No read-ahead in a Worker: a read could otherwise wait for a pull started by another request, which
+      // may have ended.
     }, { highWaterMark: HAS_REQUEST_SCOPES ? 0 : 1 });
   }
 
@@ -181,7 +183,7 @@ class Database implements Kv {
     const store = this.#store;
     const packed = keys.map(packKey);
     checkRead(packed.map((key) => ({ start: key, end: keyAfter(key), limit: 1 })));
-    // As in Deno, a read sees the writes that were called before it, awaited or not.
+    // As in Deno, a read observes all previously issued writes, even those not yet awaited.
     const pending = store.pendingWrites(packed);
     if (pending !== undefined) await pending;
     const rows = packed.length <= 1

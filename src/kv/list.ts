@@ -41,7 +41,7 @@ export class EntryList<T> implements KvListIterator<T> {
     this.#assertOpen = assertOpen;
     this.#isReverse = reverse === true;
     this.#firstCursor = cursor || undefined;
-    // Keys are copied immediately, but as in Deno an invalid one rejects `next()`.
+    // Keys are copied immediately, but as in Deno, an invalid key is reported by `next()`.
     try {
       checkConsistency(consistency);
       const selection = selectionOf(selector);
@@ -137,7 +137,7 @@ function describe(value: unknown): string {
 interface Selection {
   readonly start: Uint8Array;
   readonly end: Uint8Array;
-  /** The prefix that all its keys share, which cursors omit. */
+  /** The common prefix of all keys in the range. Cursors omit it. */
   readonly commonPrefix: Uint8Array;
 }
 
@@ -172,8 +172,8 @@ function selectionOf(selector: SelectorFields): Selection {
 
 /**
  * Returns a cursor in Deno's format: the key without the common prefix, in base64url. Cursors of earlier
- * releases hold the full key and must stay valid. The full key is therefore also used if the suffix is empty
- * or is itself a valid key of the range.
+ * releases hold the full key, so `keyOfCursor()` accepts both forms. The full key is used if the suffix is
+ * empty or could be mistaken for a full key.
  */
 export function cursorOf(selection: Selection, key: Uint8Array): string {
   const suffix = key.subarray(selection.commonPrefix.length);
@@ -194,7 +194,7 @@ function keyOfCursor(selection: Selection, cursor: string): Uint8Array {
   return isKeyOf(selection, bytes) ? bytes : concatBytes(selection.commonPrefix, bytes);
 }
 
-/** The part of a selection that follows a key in the direction of the list. */
+/** Returns the rest of the range after `key`, in scan direction. */
 function remainderOf(
   selection: Selection,
   key: Uint8Array,

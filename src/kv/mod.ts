@@ -7,8 +7,8 @@
  *
  * - Entries are those of `@tikv/client/expiry`, with the prefix `kv/` unless another one is given. The key has the
  *   bytes of `codec.tuple()`, as in the KV Connect protocol.
- * - The value is a byte for its encoding, the versionstamp in 8 bytes, and its data: 1 is the serialization
- *   of V8, 2 an integer in 8 bytes, little endian, and 3 raw bytes.
+ * - The value is an encoding byte, an 8-byte versionstamp and the data. Encoding 1 is the serialization of
+ *   V8, 2 an integer in 8 bytes, little endian, and 3 raw bytes.
  * - A versionstamp is a PD timestamp taken during the transaction, followed by two zero bytes. A write that starts
  *   after another has finished has the greater one. Concurrent writes to different keys may have either order.
  * - Messages have the prefix `queue/` before that of the database.

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// The stored messages of a queue. A message's key begins with the time at which it is due. A listener leases it by
-// moving it into the future, so it becomes due again if that listener crashes.
+// Queue storage. A message's key starts with its due time. A listener leases a message by rewriting it with a
+// later due time, so the message is redelivered if that listener crashes.
 
 import { concatBytes } from "../bytes/concat.ts";
 import { toRange } from "../bytes/key_range.ts";
@@ -38,21 +38,27 @@ interface StoredMessage {
 
 /** A message leased by this process. */
 export interface Lease {
-  /** The message's key; after a renewal, both the old and the new key, in case the commit is undetermined. */
+  /**
+   * The possible keys of the message. A renewal keeps both the old and the new key, because its commit may be
+   * undetermined.
+   */
   keys: MessageKey[];
   /** The message as it was before this lease. */
   readonly message: StoredMessage;
 }
 
-/** The result of a poll. Times are PD's. */
+/** The result of a poll. Times are from PD's clock. */
 export interface Poll {
   readonly leases: readonly Lease[];
   readonly nowMs: number;
-  /** When the first message in the scanned range is or was due; `Infinity` if there is none. */
+  /** The due time of the first message in the scanned range; `Infinity` if there is none. */
   readonly firstDueMs: number;
 }
 
-/** Extend the lease, delete the message, count a failed attempt, or return it without counting one. */
+/**
+ * `renew` extends the lease, `ack` deletes the message, `fail` counts a failed attempt, and `release`
+ * requeues the message without counting an attempt.
+ */
 export type LeaseAction = "renew" | "ack" | "fail" | "release";
 
 export class MessageQueue {
@@ -74,11 +80,14 @@ export class MessageQueue {
     }
   }
 
-  /** Yields the time of each change feed event, and the earliest due time that it wrote or `Infinity`. */
+  /**
+   * Yields the time of each change feed event and the earliest due time of its messages (`Infinity` if it has
+   * none).
+   */
   async *events(signal: AbortSignal): AsyncGenerator<{ atMs: number; dueMs: number }, void, undefined> {
     const feeds = await internalsOf(this.#store.client).feeds?.();
     if (feeds === undefined) return;
-    // With `canPoll`, no feed is opened on TiKV versions that it could crash.
+    // With `canPoll`, the reader avoids the change feed on TiKV versions where a feed could crash the store.
     const reader = await feeds.startReader(
       [toRange({ prefix: this.#prefix })],
       { signal, canPoll: true },
@@ -139,7 +148,7 @@ export class MessageQueue {
     }
   }
 
-  /** Acts on a lease, unless another listener has taken the message over. Idempotent. */
+  /** Applies an action to a lease, unless another listener has since leased the message. Idempotent. */
   async update(lease: Lease, action: LeaseAction): Promise<void> {
     const store = this.#store;
     const { message } = lease;
@@ -183,7 +192,7 @@ function timeAfter(ts: Timestamp, ms: number): bigint {
   return BigInt(Math.ceil(physicalMsOf(ts) + ms));
 }
 
-/** The lease duration: how long a crashed listener keeps a message. */
+/** The lease duration, which bounds how long a crashed listener delays redelivery. */
 export const LEASE_MS = 15_000;
 const KEY = tuple<MessageKey>();
 const MESSAGE = structured<StoredMessage>();

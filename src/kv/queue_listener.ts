@@ -89,7 +89,7 @@ export class QueueListener {
     if (this.#deliveries.size >= MAX_CONCURRENT_DELIVERIES) {
       return void await this.#pause.wait(LEASE_MS, this.#signal);
     }
-    // The feed lags by seconds, so a queue that is in use is polled as well.
+    // The change feed lags by seconds, so a recently active queue is also polled.
     const isIdle = this.#hasFeed && this.#clock.now() - this.#lastMessageAt > IDLE_THRESHOLD_MS;
     const lookaheadMs = isIdle ? Infinity : POLL_MS;
     const poll = await this.#poll(lookaheadMs);
@@ -177,7 +177,7 @@ const MAX_CONCURRENT_DELIVERIES = 100;
 const POLL_MS = 250;
 /** The backoff when another listener has locked all due messages. */
 const LOCKED_BACKOFF_MS = 25;
-/** How long after a message the queue is still polled. */
+/** How long polling continues after the last message. */
 const IDLE_THRESHOLD_MS = 5_000;
 const FEED_STALL_MS = 10_000;
 const GRACE_MS = 1_000;

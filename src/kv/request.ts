@@ -71,6 +71,6 @@ export interface AtomicWrite {
   readonly checks: readonly Check[];
   readonly mutations: readonly Mutation[];
   readonly enqueues: readonly Message[];
-  /** Pending reads of blobs, which complete the values in place. */
+  /** Pending blob reads. Each copies a blob's contents into an already encoded value. */
   readonly blobReads?: readonly Promise<void>[] | undefined;
 }

@@ -49,7 +49,7 @@ export function packU64(value: bigint): KvData {
 
 export function unpackValue({ encoding, data }: KvData): unknown {
   if (encoding === ENCODING.u64) return new KvU64(unpackU64(data));
-  // Copied, because the caller may modify or retain it.
+  // Bytes are copied, because the caller may modify or retain them.
   return encoding === ENCODING.bytes ? new Uint8Array(data) : decodeV8(data);
 }
 

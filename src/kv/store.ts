@@ -66,7 +66,7 @@ export class KvStore {
     return concatBytes(this.#prefix, key);
   }
 
-  /** A view of the data that may miss other clients' writes of the last `maxAgeMs`. */
+  /** Returns a view that may miss writes made by other clients within the last `maxAgeMs`. */
   async view(maxAgeMs: number = 0): Promise<KvView> {
     return new KvSnapshotView(this.entries.in(await this.local.snapshot(maxAgeMs)));
   }

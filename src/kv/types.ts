@@ -3,22 +3,25 @@
 
 import type { KeyInput } from "../bytes/utf8.ts";
 
-/** A part of a key. Bytes come before strings, then bigints, numbers and booleans. */
+/** A key part. Types sort in this order: `Uint8Array`, string, bigint, number, boolean. */
 export type KvKeyPart = Uint8Array | string | number | bigint | boolean | symbol;
 
 /** A key: a sequence of parts, most significant first. */
 export type KvKey = readonly KvKeyPart[];
 
-/** Reads are strong, except that an "eventual" `getMany()` may miss other clients' writes of the last second. */
+/**
+ * The read consistency level. All reads are strongly consistent, except that an "eventual" `getMany()` may be
+ * up to one second stale with respect to other clients.
+ */
 export type KvConsistencyLevel = "strong" | "eventual";
 
-/** An entry. */
+/** A key-value pair with its versionstamp. */
 export interface KvEntry<T> {
-  /** Its key. */
+  /** The key. */
   key: KvKey;
-  /** Its value. */
+  /** The value. */
   value: T;
-  /** Its version, which increases with every write. */
+  /** The entry's version, which increases with every write. */
   versionstamp: string;
 }
 
@@ -30,7 +33,7 @@ export type KvEntryMaybe<T> = KvEntry<T> | {
   versionstamp: null;
 };
 
-/** Which entries to list. `start` is in the range, `end` is not, and neither is `prefix` itself. */
+/** The range to list. `start` is inclusive and `end` is exclusive; the key equal to `prefix` is excluded. */
 export type KvListSelector =
   | { prefix: KvKey }
   | { prefix: KvKey; start: KvKey }
@@ -51,7 +54,7 @@ export interface KvListOptions {
   batchSize?: number | undefined;
 }
 
-/** Entries in the order of their keys. */
+/** An iterator over entries in key order. */
 export interface KvListIterator<T> extends AsyncIterableIterator<KvEntry<T>, undefined> {
   /** The position after the last entry returned; `""` once the range is exhausted. Throws before `next()`. */
   readonly cursor: string;
@@ -80,7 +83,7 @@ export type KvMutation =
 
 /** Delivery options of a message. */
 export interface KvEnqueueOptions {
-  /** Milliseconds until it is delivered, up to 30 days. @default {0} */
+  /** The delivery delay in milliseconds, up to 30 days. @default {0} */
   delay?: number | undefined;
   /** Keys that the message is written to if delivery fails. */
   keysIfUndelivered?: KvKey[] | undefined;
@@ -116,7 +119,7 @@ export interface AtomicOperation {
   set(key: KvKey, value: unknown, options?: { expireIn?: number | undefined }): this;
   /** Removes an entry. */
   delete(key: KvKey): this;
-  /** Sends a message. */
+  /** Enqueues a message. */
   enqueue(value: unknown, options?: KvEnqueueOptions): this;
   /** Commits the mutations if all checks pass. */
   commit(): Promise<KvCommitResult | KvCommitError>;
@@ -140,11 +143,11 @@ export interface Kv extends Disposable {
   delete(key: KvKey): Promise<void>;
   /** Reads entries in key order from one snapshot. */
   list<T = unknown>(selector: KvListSelector, options?: KvListOptions): KvListIterator<T>;
-  /** Sends a message to a listener. */
+  /** Enqueues a message for delivery to a queue listener. */
   enqueue(value: unknown, options?: KvEnqueueOptions): Promise<KvCommitResult>;
   /**
-   * Receives messages until the database is closed. Each is delivered at least once, to one of the listeners of all
-   * processes; one whose handler throws is retried.
+   * Consumes messages until the database is closed. Delivery is at-least-once, to one listener across all
+   * processes. A message is redelivered if the handler throws.
    */
   // deno-lint-ignore no-explicit-any
   listenQueue(handler: (value: any) => Promise<void> | void): Promise<void>;

@@ -30,7 +30,7 @@ export class KvU64 {
     return classes.some((candidate) => Function.prototype[Symbol.hasInstance].call(candidate, value));
   }
 
-  /** The integer itself. */
+  /** Returns the value as a bigint. */
   valueOf(): bigint {
     return this.value;
   }

@@ -30,7 +30,10 @@ interface NodeCrypto {
   ): { toCryptoKey?(algorithm: object, extractable: boolean, usages: readonly string[]): CryptoKey };
 }
 
-/** The record of a storable platform object. `reserve` returns the buffer reserved for a blob's contents. */
+/**
+ * Converts a platform object to its stored form; undefined for any other object. `reserve` allocates the
+ * buffer for a blob's contents.
+ */
 export function toHostRecord(value: object, reserve: (blob: Blob) => ArrayBuffer): HostRecord | undefined {
   if (value instanceof DOMException) {
     return { type: "DOMException", message: value.message, name: value.name, stack: value.stack };
@@ -51,7 +54,7 @@ export function toHostRecord(value: object, reserve: (blob: Blob) => ArrayBuffer
   return { type: "CryptoKey", keyType: type, extractable, usages, algorithm, keyData };
 }
 
-/** The platform object of a record. */
+/** Restores a platform object from its stored form. */
 export function fromHostRecord(record: HostRecord): object {
   if (record.type === "DOMException") {
     const stack = { value: record.stack, writable: true, configurable: true };
@@ -78,7 +81,7 @@ export function isOpaque(value: object): boolean {
   const hasFields = Object.keys(value).length > 0;
   let prototype: object | null = Object.getPrototypeOf(value);
   while (prototype !== null && Object.getPrototypeOf(prototype) !== null) {
-    // ECMAScript and Web IDL give their classes a read-only tag and a global that is not enumerable.
+    // ECMAScript and Web IDL classes have a read-only `toStringTag` and are non-enumerable globals.
     const hasTag = Object.getOwnPropertyDescriptor(prototype, Symbol.toStringTag)?.writable === false;
     const name = prototype.constructor?.name;
     const isGlobal = Reflect.get(globalThis, name)?.prototype === prototype;

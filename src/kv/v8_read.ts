@@ -34,7 +34,7 @@ class V8Reader {
   #version = 0;
 
   constructor(bytes: Uint8Array) {
-    // Not a Buffer, whose `slice()` does not copy.
+    // Use a plain `Uint8Array`, because `Buffer.slice()` does not copy.
     this.#bytes = new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length);
     this.#in = new ProtoReader(bytes);
   }

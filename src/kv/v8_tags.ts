@@ -53,7 +53,10 @@ export const TAG = {
 
 /** The first varint of a Deno host object. Node's is an index into {@linkcode NODE_VIEWS}. */
 export const DENO_HOST_OBJECT = 0xffff_ffff;
-/** The tags of the views that Node's `v8.serialize()` writes as host objects. The second B is `Buffer`. */
+/**
+ * The view tags, indexed by the type number that Node's `v8.serialize()` writes for a host object. The second
+ * B is `Buffer`.
+ */
 export const NODE_VIEWS = "bBCwWdDfF?BqQh";
 /** Flags of a view of a resizable buffer. */
 export const VIEW_FLAG = { tracksLength: 1, isResizable: 2 } as const;

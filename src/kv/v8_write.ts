@@ -27,7 +27,7 @@ export function encodeV8(value: unknown, blobReads?: Promise<void>[]): Uint8Arra
 class V8Writer {
   readonly #out = new ProtoWriter(INITIAL_BUFFER_BYTES);
   readonly #ids = new Map<object, number>();
-  /** Blobs by their placeholders, with the offset of their contents. */
+  /** Maps each placeholder buffer to its blob and its offset in the output. */
   readonly #blobs = new Map<ArrayBuffer, { readonly blob: Blob; at: number }>();
 
   finish(value: unknown, blobReads: Promise<void>[] | undefined): Uint8Array {
@@ -203,7 +203,7 @@ class V8Writer {
   #view(value: ArrayBufferView): void {
     const [typeTag] = [...VIEW_KINDS].find(([, { make }]) => isInstanceOf(value, make, make.name)) ??
       throwUnserializable(value);
-    // A Buffer is a slice of a pool that holds unrelated data.
+    // Copy a Node `Buffer`, because its backing `ArrayBuffer` is a pool that also holds unrelated data.
     const { buffer, byteOffset, byteLength } = "readUInt8" in value
       ? new Uint8Array(new Uint8Array(value.buffer, value.byteOffset, value.byteLength))
       : value;

@@ -25,7 +25,7 @@ import {
 /** Options of {@linkcode createKvHandler}. */
 export interface KvHandlerOptions {
   /**
-   * The token that clients send, from their `DENO_KV_ACCESS_TOKEN`. Pass several to rotate it.
+   * The access token, which clients take from `DENO_KV_ACCESS_TOKEN`. Pass several tokens during a rotation.
    */
   readonly accessToken: string | readonly string[];
   /** As in `openKv()`. @default {"kv/"} */
@@ -287,7 +287,7 @@ export function isAccessToken(text: string): boolean {
 const DATA_PATH = "/v2";
 const METADATA_TTL_MS = 86_400_000;
 const KEEPALIVE_MS = 5_000;
-/** Errors after which the same request would fail again, or must not be sent again. */
+/** Errors for which a retry would fail again or is unsafe. */
 const NOT_RETRYABLE: ReadonlySet<ErrorKind> = new Set<ErrorKind>([
   "undetermined",
   "misuse",

@@ -17,7 +17,7 @@ export interface ServeKvOptions extends KvHandlerOptions {
   readonly host?: string | undefined;
   /** The port; 0 picks a free one. @default {4512} */
   readonly port?: number | undefined;
-  /** A certificate, for `https`. */
+  /** TLS options, to serve HTTPS. */
   readonly tls?: ListenTlsOptions | undefined;
   /** As in `openKv()`. @default {30000} */
   readonly sweepEveryMs?: number | undefined;

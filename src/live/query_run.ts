@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// A run is a read-only serializable transaction, which records its read set and commits without a request.
+// Each run of a live query is a read-only serializable transaction, which records its read set and commits
+// without an RPC.
 
 import type { Clock } from "../async/time/clock.ts";
 import { KeyMap } from "../bytes/key_map.ts";
@@ -46,8 +47,8 @@ export function runQuery<T>(
 }
 
 /**
- * Validates the read set without rerunning the callback. Returns the new timestamp if it is unchanged,
- * otherwise undefined.
+ * Validates the read set without rerunning the callback. Returns the validation timestamp, or undefined if a
+ * read result has changed.
  */
 export async function revalidate(
   reads: Reads,
@@ -82,8 +83,8 @@ function readsOf({ reads: { readSet }, settings }: TransactionCore): Reads {
 }
 
 /**
- * Rejects reads outside the subscribed ranges, and remembers failures. A failed read is missing from the read set, so a
- * result that the callback computed despite it would never be refreshed.
+ * Rejects reads outside the subscribed ranges, and records the first failure. A failed read is missing from
+ * the read set, so if the callback caught the error, its result would never be refreshed.
  */
 class GuardedSource implements ByteSource {
   readonly names: ReadNames;

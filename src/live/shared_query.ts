@@ -19,13 +19,12 @@ import { type Query, ReadSetIndex, revalidate, runQuery } from "./query_run.ts";
 
 /** One result of a live query. */
 export interface LiveResult<T> {
-  /** What the callback returned. All subscribers get the same object. */
+  /** The callback's return value. All subscribers receive the same object. */
   readonly value: T;
-  /** The timestamp of the snapshot that it read. */
+  /** The timestamp of the snapshot that the callback read. */
   readonly ts: Timestamp;
 }
 
-/** Options of {@linkcode SharedQuery}. */
 export interface SharedQueryOptions<T> extends Query<T> {
   readonly feeds: () => Promise<FeedStart>;
   readonly minIntervalMs: number;
@@ -47,9 +46,9 @@ export class SharedQuery<T> {
   /** Undefined while the result is missing or outdated. */
   #readSetIndex: ReadSetIndex | undefined;
   #needsValidation = false;
-  /** The latest commit reported, or the start of the feed. */
+  /** The highest commitTs that the feed has reported, or the feed's startTs if that is higher. */
   #maxCommitTs = 0n;
-  /** Rows that arrive during a run, whose read set is not known yet. */
+  /** Changes received during a run. They are checked once its read set is known. */
   #pending: { readonly rows: RowChange[]; sizeBytes: number } | undefined;
 
   constructor(options: SharedQueryOptions<T>) {
@@ -187,5 +186,5 @@ function closedError(): TikvError {
 }
 
 const MAX_PENDING_BYTES = 4 * 1024 * 1024;
-/** The approximate memory of a row besides its bytes. */
+/** The approximate memory overhead per row, excluding its key and values. */
 const ROW_OVERHEAD_BYTES = 512;

@@ -15,14 +15,14 @@ export interface LogLayout<V extends Codec<unknown>> {
   readonly windowMs: number;
 }
 
-/** The keys of a log, after its prefix. */
+/** The keys of a log, relative to its prefix. */
 export const HEADER_KEY: Uint8Array = Uint8Array.of(0);
 export const TRIM_MARKER_KEY: Uint8Array = Uint8Array.of(1);
 export const ENTRY_PREFIX: Uint8Array = Uint8Array.of(2);
 
-/** Precedes every entry. */
+/** A position that sorts before every entry. */
 export const FIRST_POSITION: string = "0".repeat(24);
-/** Follows every entry. */
+/** A position that sorts after every entry. */
 export const LAST_POSITION: string = "f".repeat(24);
 
 export const POSITION_OPTION: schema.Field<string | Timestamp, string> = schema.custom((name, value) => {
@@ -46,7 +46,7 @@ export function encodeHeader(windowMs: number): Uint8Array {
   return header;
 }
 
-/** Returns the window. */
+/** Returns the `windowMs` stored in the header. */
 export function decodeHeader(header: Uint8Array): number {
   if (header[0] !== VERSION || header.length !== 5) throw formatError("header");
   return new DataView(header.buffer, header.byteOffset).getUint32(1);

@@ -9,8 +9,8 @@
  * - `prefix` + byte 0 is the header: a byte 1, and `windowMs` in 4 bytes.
  * - `prefix` + byte 1, if present, holds the position of the last trimmed entry.
  * - `prefix` + byte 2 + a position is an entry: a byte 1, and the bytes of the value codec.
- * - A position has 12 bytes: the deadline of the entry's transaction, as a timestamp in 8, and the index of the append
- *   within that transaction in 4. The API shows it in lowercase hex.
+ * - A position has 12 bytes: the maximum commit timestamp of the entry's transaction (8 bytes), and the index
+ *   of the append within that transaction in 4. The API shows it in lowercase hex.
  *
  * @example Append an event together with the write that it describes
  * ```ts

@@ -26,7 +26,7 @@ import {
 } from "./layout.ts";
 import type { LogClient, LogEntry } from "./types.ts";
 
-/** A log in a cluster. */
+/** A log bound to a client. */
 export interface StoredLog<V extends Codec<unknown>> {
   readonly client: LogClient;
   readonly layout: LogLayout<V>;
@@ -81,7 +81,9 @@ export function followLog<V extends Codec<unknown>>(
   };
 }
 
-/** Deletes one page per transaction, and advances the trim marker by which readers detect missed entries. */
+/**
+ * Deletes one page per transaction and advances the trim marker, which lets readers detect missed entries.
+ */
 export async function trimLog<V extends Codec<unknown>>(
   { client, prefix }: StoredLog<V>,
   { through, signal, timeoutMs }: CallOptions & { readonly through: string },
@@ -127,7 +129,7 @@ function assertNotTrimmed(after: string | undefined, trimmed: string): void {
   });
 }
 
-/** The keys of the entries after one position and up to another. */
+/** Returns the key range of the positions in (`after`, `through`]. */
 export function rangeOf(after: string, through: string): KeyRange {
   const bound = (position: string): Uint8Array => keyAfter(concatBytes(ENTRY_PREFIX, parseHex(position)));
   return { start: bound(after), end: bound(through > after ? through : after) };

@@ -34,11 +34,14 @@ export interface LogEntry<T> {
 
 /** Options of {@linkcode Log.follow}. */
 export interface LogFollowOptions {
-  /** Starts after this position, or after the entries with a `ts` up to this. Defaults to the oldest entry. */
+  /**
+   * Starts after this position or, for a timestamp, after all entries with a `ts` up to it. By default,
+   * reading starts at the oldest entry.
+   */
   readonly after?: string | Timestamp | undefined;
   /** The prefix of the view that the log is appended through, if any. @default "" */
   readonly within?: KeyInput | undefined;
-  /** The pause after reading the end of the log. @default {250} */
+  /** The polling interval at the end of the log, in milliseconds. @default {250} */
   readonly pollMs?: number | undefined;
   /** Cancels the iteration, which then rejects with the signal's reason. */
   readonly signal?: AbortSignal | undefined;
@@ -50,9 +53,9 @@ export interface LogReadOptions extends CallOptions, Pick<LogFollowOptions, "aft
   readonly limit?: number | undefined;
 }
 
-/** Options of {@linkcode Log.trim}. `timeoutMs` is for each transaction, `signal` for all. */
+/** Options of {@linkcode Log.trim}. `timeoutMs` applies to each transaction, `signal` to the whole call. */
 export interface LogTrimOptions extends CallOptions, Pick<LogFollowOptions, "within"> {
-  /** The last position to delete, or the latest `ts`. */
+  /** The inclusive upper bound of the entries to delete: a position or a timestamp. */
   readonly through: string | Timestamp;
 }
 
@@ -78,7 +81,7 @@ export interface Log<V extends Codec<unknown>> {
   in(txn: Pick<Transaction, "sub" | "commit">): LogWriter<V>;
 
   /**
-   * Returns the next readable entries, in order. No entry can appear before them later. Fails with
+   * Returns the next readable entries, in order. No entry is ever added at an earlier position. Fails with
    * `snapshot-too-old` if entries after `after` were trimmed.
    */
   read(client: LogClient, options?: LogReadOptions): Promise<LogEntry<ValueOut<V>>[]>;

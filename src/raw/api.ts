@@ -65,8 +65,8 @@ export interface RawView<K extends KeyCodec<unknown> = ByteKeys, V extends Codec
   delete(key: KeyIn<K>, options?: CallOptions): Promise<void>;
 
   /**
-   * Reads many keys with concurrent requests, one per region and 512 keys. A batch whose response is too
-   * large is split in half.
+   * Reads many keys with concurrent requests, each for one region and at most 512 keys. A batch whose
+   * response is too large is split in half.
    *
    * The map compares keys by content, preserves request order and omits missing keys. Small values from one
    * response share memory; see {@linkcode RawView.scan}.
@@ -74,8 +74,8 @@ export interface RawView<K extends KeyCodec<unknown> = ByteKeys, V extends Codec
   batchGet(keys: Iterable<KeyIn<K>>, options?: CallOptions): Promise<ReadonlyKeyMap<ValueOut<V>, KeyOut<K>>>;
 
   /**
-   * Writes many entries with concurrent requests, one per region and 16 KiB. For duplicate keys the last
-   * entry wins. Nothing is sent if any entry is invalid.
+   * Writes many entries with concurrent requests, each for one region and about 16 KiB. For duplicate keys
+   * the last entry wins. Nothing is sent if any entry is invalid.
    *
    * Not atomic: after a failure, some entries may have been written. An entry's `ttlSeconds` overrides the
    * option.
@@ -230,8 +230,9 @@ export interface Raw<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<unk
   with(options: ViewOptions): Raw<K, V>;
 
   /**
-   * The same view of another column family: `"default"`, `"write"` or `"lock"`, not in version 2. Stores parse
-   * values in the last two as transaction records, so writing other data there **can crash a store**.
+   * Returns this view for another column family: `"default"`, `"write"` or `"lock"`. Not supported in API
+   * version 2. TiKV parses values in `"write"` and `"lock"` as MVCC records, so writing other data there
+   * **can crash a store**.
    */
   columnFamily(name: string): Raw<K, V>;
 

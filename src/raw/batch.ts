@@ -38,7 +38,7 @@ export async function getValues(
     },
     take: ({ pairs }) => {
       for (const { key, value, error } of pairs) {
-        // client-go treats a pair with an error as a missing key.
+        // Throw on a pair error. client-go instead treats it as a missing key.
         assertNoPairError("RawBatchGet", error);
         values.replace(key, value);
       }

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-// `raw.get()` in one async function. The general path takes four (`TypedReader.get`, `runOperation`, `getValue` and
-// `RegionSender.send`), which costs a quarter more CPU under load. Both must behave the same.
+// A fast path for `raw.get()` in one async function. The general path uses four (`TypedReader.get`,
+// `runOperation`, `getValue` and `RegionSender.send`), which costs 25% more CPU under load. Both paths must
+// behave the same.
 
 import { withCallerFrames } from "../async/operation/caller_frames.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";

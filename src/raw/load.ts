@@ -7,9 +7,9 @@ import type { PutOptions } from "./options.ts";
 
 /** The progress of {@linkcode RawView.load}. */
 export interface LoadProgress {
-  /** Number of source entries written, with no gaps. */
+  /** The number of entries written, counted contiguously from the start of the source. */
   readonly entries: number;
-  /** Bytes of their keys and values. */
+  /** The total size of their keys and values in bytes. */
   readonly bytes: number;
 }
 
@@ -78,7 +78,7 @@ class Loader<T, E extends EncodedEntry> {
       return await Promise.race([this.#failure, this.#pump()]);
     } catch (error) {
       this.#isFinished = true;
-      // Not awaited: the source may never settle.
+      // Not awaited: the source's `return()` may never settle.
       void closeSource(this.#source);
       // Wait for the in-flight write, so that it is ordered before the caller's next write.
       await this.#pendingWrite?.catch(() => {});

@@ -69,7 +69,7 @@ export type {
   ViewRange,
 } from "../codec/coding.ts";
 export type {
-  /** What an `update()` callback returns. */
+  /** The result of an `update()` callback. */
   Changed,
   /** The counter type of a view. */
   CountOf,
@@ -81,7 +81,7 @@ export type {
   LoadProgress,
 } from "./load.ts";
 export type {
-  /** Options of a scan of several ranges. */
+  /** Options of `batchScan()` and `batchScanKeys()`. */
   BatchScanOptions,
   /** Options of a call that writes values. */
   PutOptions,

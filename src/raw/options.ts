@@ -16,7 +16,7 @@ export interface PutOptions extends CallOptions {
   readonly ttlSeconds?: number | undefined;
 }
 
-/** Options of a scan of several ranges. */
+/** Options of `batchScan()` and `batchScanKeys()`. */
 export interface BatchScanOptions extends CallOptions {
   /** Maximum entries per range. */
   readonly eachLimit: number;

@@ -38,7 +38,10 @@ export interface RawChecksum {
   readonly checksum: bigint;
   /** The number of keys in the range. */
   readonly keys: number;
-  /** Bytes of keys and values. In API version 2 each key counts with its 4 bytes of prefix. */
+  /**
+   * The total size of keys and values in bytes. In API version 2 it includes each key's 4-byte keyspace
+   * prefix.
+   */
   readonly bytes: number;
   /** @deprecated Use `keys`. */
   readonly totalKeys: bigint;
