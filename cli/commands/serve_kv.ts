@@ -2,7 +2,7 @@
 // `tikv serve-kv`: a KV database for `Deno.openKv()` and `@deno/kv`.
 
 import process from "node:process";
-import { isAccessToken, TOKEN_FORM } from "../../src/kv_connect/handler.ts";
+import { isAccessToken, TOKEN_FORMAT } from "../../src/kv_connect/handler.ts";
 import { serveKv } from "../../src/kv_connect/mod.ts";
 import { UsageError } from "../args/arguments.ts";
 import { type CommandLine, numberOf } from "../args/options.ts";
@@ -20,7 +20,7 @@ export function serveKvCommand(args: CommandLine): ClientWork {
     );
   }
   if (!isAccessToken(accessToken)) {
-    throw new UsageError(`DENO_KV_ACCESS_TOKEN is invalid: expected ${TOKEN_FORM}`);
+    throw new UsageError(`DENO_KV_ACCESS_TOKEN is invalid: expected ${TOKEN_FORMAT}`);
   }
   const port = numberOf(args, "port");
   const { host, prefix } = args.values;

@@ -47,7 +47,7 @@ export class EntryStore<T> {
   readonly prefix: string;
   readonly #layout: ExpiringLayout<EntryKeyCodec, Codec<T>>;
   /** The layout for writing values that are already encoded. */
-  readonly #encodedLayout: ExpiringLayout<EntryKeyCodec, typeof bytes>;
+  readonly #bytesLayout: ExpiringLayout<EntryKeyCodec, typeof bytes>;
   readonly #sweeper: Sweeper | undefined;
 
   constructor(
@@ -60,7 +60,7 @@ export class EntryStore<T> {
     this.client = client;
     this.prefix = prefix;
     this.#layout = layoutOf({ prefix, key: utf8, value: values });
-    this.#encodedLayout = {
+    this.#bytesLayout = {
       ...this.#layout,
       coding: subCoding(ROOT_CODING, "", { key: utf8, value: bytes }),
     };
@@ -124,7 +124,7 @@ export class EntryStore<T> {
     }));
     const apply = async (txn: Transaction): Promise<Transaction> => {
       await extraWrites?.(txn);
-      const view = new ExpiringTxnView(txn, this.#encodedLayout);
+      const view = new ExpiringTxnView(txn, this.#bytesLayout);
       for (const { key, value, ttlMs = Infinity, expiresAtMs } of encoded) {
         if (ttlMs <= 0 || (expiresAtMs ?? Infinity) <= view.nowMs) view.delete(key);
         else view.put(key, value, ttlMs >= NO_EXPIRY_THRESHOLD_MS ? { expiresAtMs } : { ttlMs });

@@ -201,9 +201,9 @@ export function defineSessionStore<P extends SessionPackage>({ Store }: P): Sess
     }
 
     async #all(): Promise<StoredSession[]> {
-      const all: StoredSession[] = [];
-      for await (const { value } of this.#sessions.list("")) all.push(JSON.parse(value));
-      return all;
+      const sessions: StoredSession[] = [];
+      for await (const { value } of this.#sessions.list("")) sessions.push(JSON.parse(value));
+      return sessions;
     }
 
     #expiryOf({ cookie }: StoredSession): { readonly expiresAtMs: number } | { readonly ttlMs: number } {

@@ -169,15 +169,17 @@ class KeyvAdapter implements KeyvStore {
     this.#assertNotShared();
     const prefix = prefixOf(this.namespace);
     if (this.#version === 5 && prefix !== "" && this.#hasBareKeys !== false) {
-      await this.#store.set([{ key: BARE + prefix, value: { value: true, isLegacy: false } }]);
+      await this.#store.set([{ key: BARE_MARKER + prefix, value: { value: true, isLegacy: false } }]);
     }
     await this.#store.clear(prefix);
   }
 
   async *iterator<T>(namespace?: string): AsyncGenerator<[string, T], void, undefined> {
-    const bare = prefixOf(namespace) + BARE;
+    const unprefixed = prefixOf(namespace) + BARE_MARKER;
     for await (const { key, value: { value } } of this.#store.list(prefixOf(namespace))) {
-      if (!key.startsWith(BARE)) yield [key.startsWith(bare) ? key.slice(bare.length) : key, value as T];
+      if (!key.startsWith(BARE_MARKER)) {
+        yield [key.startsWith(unprefixed) ? key.slice(unprefixed.length) : key, value as T];
+      }
     }
   }
 
@@ -210,12 +212,12 @@ class KeyvAdapter implements KeyvStore {
 
   #locate(keys: readonly string[]): KeyMapping {
     const mappings = keys.map((key) => ({ key, at: this.#storedKey(key) }));
-    const bare = mappings.filter(({ key, at }) => key !== at).map(({ key }) => key);
-    const marker = BARE + prefixOf(this.namespace);
+    const unprefixed = mappings.filter(({ key, at }) => key !== at).map(({ key }) => key);
+    const marker = BARE_MARKER + prefixOf(this.namespace);
     return {
       mappings,
       stored: mappings.map(({ at }) => at),
-      legacy: bare.length === 0 ? [] : [...bare, marker],
+      legacy: unprefixed.length === 0 ? [] : [...unprefixed, marker],
       marker,
     };
   }
@@ -225,7 +227,7 @@ class KeyvAdapter implements KeyvStore {
     // Only Keyv 5 passes the namespace to the store.
     const isBare = this.#version === 5 && !key.startsWith(prefix) && !this.#isShared();
     this.#hasBareKeys ||= isBare;
-    return isBare ? prefix + BARE + key : key;
+    return isBare ? prefix + BARE_MARKER + key : key;
   }
 
   /** Keyv 5 instances that share a store overwrite each other's `namespace`. */
@@ -258,4 +260,4 @@ function prefixOf(namespace: string | undefined): string {
 }
 
 /** Starts with a Unicode noncharacter, so that it does not occur in application keys. */
-const BARE = "\uffffbare:";
+const BARE_MARKER = "\uffffbare:";

@@ -81,20 +81,20 @@ export function defineRateLimiter<P extends RateLimiterPackage>(
   limiters: P,
 ): RateLimiterClass<P> {
   const { RateLimiterRes } = limiters;
-  const RateLimiterStoreAbstract = baseOf(limiters);
+  const RateLimiterStoreAbstract = findBaseClass(limiters);
   class RateLimiterTikv extends RateLimiterStoreAbstract {
-    readonly #counts: EntryStore<MarkedValue<number>>;
+    readonly #counters: EntryStore<MarkedValue<number>>;
     /** The counters that earlier releases stored under the default prefix because they ignored `prefix`. */
     readonly #legacy: EntryStore<MarkedValue<number>> | undefined;
 
     constructor(options: RateLimiterTikvOptions) {
       const { storeClient, storePrefix, prefix, sweepEveryMs, ...baseOptions } = options;
       super(baseOptions);
-      this.#counts = new EntryStore(storeClient, {
+      this.#counters = new EntryStore(storeClient, {
         prefix: storePrefix ?? (prefix || DEFAULT_PREFIX),
         sweepEveryMs,
       }, markedValues<number>());
-      this.#legacy = storePrefix === undefined && this.#counts.prefix !== DEFAULT_PREFIX
+      this.#legacy = storePrefix === undefined && this.#counters.prefix !== DEFAULT_PREFIX
         ? new EntryStore(storeClient, { prefix: DEFAULT_PREFIX, sweepEveryMs }, markedValues<number>())
         : undefined;
     }
@@ -110,21 +110,21 @@ export function defineRateLimiter<P extends RateLimiterPackage>(
     // With an empty `keyPrefix`, the package passes numeric keys unconverted.
     async _get(id: string | number): Promise<CounterState | null> {
       const key = String(id);
-      const counts = await this.#counts.snapshot([key]);
-      const counter = await counts.getEntry(key) ?? legacyOnly(await this.#legacy?.getEntry(key));
+      const counters = await this.#counters.snapshot([key]);
+      const counter = await counters.getEntry(key) ?? legacyOnly(await this.#legacy?.getEntry(key));
       if (counter === undefined) return null;
       return {
         points: counter.value.value,
-        leftMs: remainingMsOf(counter.expiresAtMs, counts.nowMs),
+        leftMs: remainingMsOf(counter.expiresAtMs, counters.nowMs),
         isFirst: false,
       };
     }
 
     async _delete(id: string | number): Promise<boolean> {
       const key = String(id);
-      return await this.#counts.write([key], async (txn) => {
+      return await this.#counters.write([key], async (txn) => {
         if (await this.#read(txn, key) === undefined) return false;
-        this.#counts.in(txn).delete(key);
+        this.#counters.in(txn).delete(key);
         await this.#deleteLegacy(txn, key);
         return true;
       });
@@ -139,33 +139,34 @@ export function defineRateLimiter<P extends RateLimiterPackage>(
       const key = String(id);
       // A counter that became NaN or a string would never reach its limit.
       const increment = checkNumber("points", Number(points), { min: -Infinity, max: Infinity });
-      return await this.#counts.write([key], async (txn) => {
-        const counts = this.#counts.in(txn);
+      return await this.#counters.write([key], async (txn) => {
+        const counters = this.#counters.in(txn);
         const previous = forceExpire ? undefined : await this.#read(txn, key);
-        const expiresAtMs = previous?.expiresAtMs ?? (durationMs > 0 ? counts.nowMs + durationMs : Infinity);
+        const expiresAtMs = previous?.expiresAtMs ??
+          (durationMs > 0 ? counters.nowMs + durationMs : Infinity);
         const sum = (previous?.value.value ?? 0) + increment;
         // A counter created by an earlier release stays legacy, because limiters with a `prefix` may still
         // fall back to it.
         const counter = { value: sum, isLegacy: previous?.value.isLegacy ?? false };
         if (forceExpire) {
-          counts.put(key, counter, { expiresAtMs });
+          counters.put(key, counter, { expiresAtMs });
           await this.#deleteLegacy(txn, key);
-        } else await counts.replace(key, counter, { expiresAtMs });
+        } else await counters.replace(key, counter, { expiresAtMs });
         return {
           points: sum,
-          leftMs: remainingMsOf(expiresAtMs, counts.nowMs),
+          leftMs: remainingMsOf(expiresAtMs, counters.nowMs),
           isFirst: previous === undefined,
         };
       });
     }
 
     async close(): Promise<void> {
-      await this.#counts.close();
+      await this.#counters.close();
       await this.#legacy?.close();
     }
 
     async #read(txn: Transaction, key: string): Promise<Counter | undefined> {
-      return await this.#counts.in(txn).getEntry(key) ??
+      return await this.#counters.in(txn).getEntry(key) ??
         legacyOnly(await this.#legacy?.in(txn).getEntry(key));
     }
 
@@ -178,7 +179,7 @@ export function defineRateLimiter<P extends RateLimiterPackage>(
   return RateLimiterTikv as unknown as RateLimiterClass<P>;
 }
 
-function baseOf(
+function findBaseClass(
   { RateLimiterStoreAbstract, RateLimiterRedis }: Partial<RateLimiterPackage>,
 ): RateLimiterPackage["RateLimiterStoreAbstract"] {
   if (RateLimiterStoreAbstract !== undefined) return RateLimiterStoreAbstract;

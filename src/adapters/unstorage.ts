@@ -99,7 +99,7 @@ export function createUnstorageDriver(client: Client, options: StoreOptions = {}
   const setItems = async (
     items: { key: string; value: unknown; options?: ItemOptions | undefined }[],
   ): Promise<void> => {
-    const entries = items.map(({ key, value, options }) => ({ key, value, ttlMs: msOf(options?.ttl) }));
+    const entries = items.map(({ key, value, options }) => ({ key, value, ttlMs: toTtlMs(options?.ttl) }));
     const commitTs = await store.set(entries);
     for (const { key } of entries) notify("update", key, commitTs);
   };
@@ -114,10 +114,10 @@ export function createUnstorageDriver(client: Client, options: StoreOptions = {}
     flags: { ttl: true },
     getInstance: () => client,
     hasItem: async (key) => await store.get(key) !== undefined,
-    getItem: async (key) => textOf(await store.get(key)),
+    getItem: async (key) => toText(await store.get(key)),
     getItems: async (items) => {
       const values = await store.getMany(items.map(({ key }) => key));
-      return items.map(({ key }, i) => ({ key, value: textOf(values[i]) }));
+      return items.map(({ key }, i) => ({ key, value: toText(values[i]) }));
     },
     setItem: set,
     setItems,
@@ -150,13 +150,13 @@ export function createUnstorageDriver(client: Client, options: StoreOptions = {}
   };
 }
 
-function msOf(ttlSeconds: number | undefined): number | undefined {
+function toTtlMs(ttlSeconds: number | undefined): number | undefined {
   // As in other unstorage drivers, 0 means no expiry.
   return ttlSeconds ? checkNumber("ttl", Number(ttlSeconds), { min: 0, max: Infinity }) * 1_000 : undefined;
 }
 
 /** Raw bytes are read as text, as in the file and Redis drivers. unstorage passes other raw objects through. */
-function textOf(value: unknown): string | null {
+function toText(value: unknown): string | null {
   if (value === undefined) return null;
   if (value instanceof Uint8Array) return new TextDecoder().decode(value);
   return typeof value === "object" ? value as string | null : String(value);
@@ -186,7 +186,7 @@ class KeyWatch {
   /** Resolves when the feed is open. Failures after that are logged and retried. */
   start(): Promise<void> {
     const opened = Promise.withResolvers<void>();
-    this.#feedTask = this.#follow(opened.resolve).then(opened.resolve, opened.reject);
+    this.#feedTask = this.#consumeFeed(opened.resolve).then(opened.resolve, opened.reject);
     return opened.promise;
   }
 
@@ -206,7 +206,7 @@ class KeyWatch {
     await this.#feedTask;
   }
 
-  async #follow(onOpen: () => void): Promise<void> {
+  async #consumeFeed(onOpen: () => void): Promise<void> {
     const { signal } = this.#abortController;
     const { warn, environment: { clock } } = internalsOf(this.#client);
     let since: Timestamp | string | undefined;
@@ -226,7 +226,7 @@ class KeyWatch {
           onOpen();
           failures = 0;
           since = event.cursor;
-          this.#onFeed(event);
+          this.#onFeedEvent(event);
           await this.#deliveryChain;
         }
         return;
@@ -244,7 +244,7 @@ class KeyWatch {
     }
   }
 
-  #onFeed({ kind, ts, changes }: ChangeEvent): void {
+  #onFeedEvent({ kind, ts, changes }: ChangeEvent): void {
     this.#feedTs = ts;
     for (const change of changes) {
       const key = DECODER.decode(change.key);

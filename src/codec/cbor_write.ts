@@ -217,15 +217,15 @@ class CborWriter {
     }
     const bytes = utf8Encode(text);
     this.#head(MAJOR.text, bytes.length);
-    this.#raw(bytes);
+    this.#append(bytes);
   }
 
   #bytes(bytes: Uint8Array): void {
     this.#head(MAJOR.bytes, bytes.length);
-    this.#raw(bytes);
+    this.#append(bytes);
   }
 
-  #raw(bytes: Uint8Array): void {
+  #append(bytes: Uint8Array): void {
     this.#reserve(bytes.length);
     this.#buf.set(bytes, this.#pos);
     this.#pos += bytes.length;

@@ -250,11 +250,11 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   #valueBytes(value: ValueIn<V>): Uint8Array {
     return this.#hasByteValues
       ? toBytesOr(value as KeyInput, EXPECTED_VALUE)
-      : bytesOf(this.values.encode(value), "value");
+      : checkEncoded(this.values.encode(value), "value");
   }
 
   #encodeRelativeKey(key: KeyIn<K>): Uint8Array {
-    return this.#hasByteKeys ? toBytes(key as KeyInput) : bytesOf(this.keys.encode(key), "key");
+    return this.#hasByteKeys ? toBytes(key as KeyInput) : checkEncoded(this.keys.encode(key), "key");
   }
 
   #decodeRelativeKey(encoded: Uint8Array): KeyOut<K> {
@@ -294,18 +294,18 @@ function hasEmptyPart({ key, value }: Entry): boolean {
 }
 
 /** Validates the result of a user-supplied codec at runtime. */
-function bytesOf(encoded: unknown, what: string): Uint8Array {
+function checkEncoded(encoded: unknown, label: string): Uint8Array {
   const result = asBytes(encoded);
   if (result !== undefined) return result;
-  throw new TypeError(`The codec returned ${nameOf(encoded)} for the ${what}: expected bytes`);
+  throw new TypeError(`The codec returned ${nameOf(encoded)} for the ${label}: expected bytes`);
 }
 
 /** Validates a list argument. Strings and byte arrays are iterable, but are rejected as a likely mistake. */
-export function iterable<T>(values: Iterable<T>, what: string): Iterable<T> {
+export function checkIterable<T>(values: Iterable<T>, label: string): Iterable<T> {
   const value: unknown = values;
   const isIterable = typeof value === "object" && value !== null && Symbol.iterator in value;
   if (isIterable && !ArrayBuffer.isView(value)) return values;
-  throw new TypeError(`Cannot use ${nameOf(value)} as a list of ${what}: expected an iterable of them`);
+  throw new TypeError(`Cannot use ${nameOf(value)} as a list of ${label}: expected an iterable of them`);
 }
 
 const CODEC_NAMES: ReadonlySet<string> = new Set(["key", "value"]);

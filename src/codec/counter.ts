@@ -16,7 +16,7 @@ export type CountOf<V> = Extract<ValueOf<V>, bigint | number>;
  *
  * @param encode the codec's encoder, which throws for an unsupported type
  */
-export function stepOf(by: unknown, encode: (value: never) => unknown): bigint | number {
+export function resolveStep(by: unknown, encode: (value: never) => unknown): bigint | number {
   if (typeof by === "bigint" || (typeof by === "number" && Number.isFinite(by))) return by;
   if (by !== undefined) throw new TypeError(`Cannot increment by ${nameOf(by)}: expected a finite number`);
   const [step, secondStep] = [1n, 1].filter((candidate) => canEncode(candidate, encode));

@@ -56,7 +56,7 @@ export function schemaCodec<I, O>(
     const stored = versionOf(encoded);
     if (stored > version) {
       const message = `Cannot decode version ${stored}: this release reads up to ${version}`;
-      throw Object.defineProperty(new TikvError("codec", message), NEWER, { value: true });
+      throw Object.defineProperty(new TikvError("codec", message), NEWER_VERSION, { value: true });
     }
     let value = format.decode(stored === 1 ? encoded : encoded.subarray(`v${stored}:`.length));
     yield value;
@@ -131,7 +131,9 @@ export function newerVersionError(codec: Codec<unknown>, encoded: Uint8Array): u
   try {
     codec.decode(copyBytes(encoded));
   } catch (error) {
-    if (error instanceof Error && [error, error.cause].some((link) => NEWER in Object(link))) return error;
+    if (error instanceof Error && [error, error.cause].some((link) => NEWER_VERSION in Object(link))) {
+      return error;
+    }
   }
   return undefined;
 }
@@ -177,4 +179,4 @@ function checkArguments(schema: StandardSchema, options: SchemaOptions<never>): 
 
 // Registered globally, because the codec and the collection may come from different copies of the package.
 const VERSIONING: unique symbol = Symbol.for("@tikv/client/versioning");
-const NEWER: unique symbol = Symbol.for("@tikv/client/newerVersion");
+const NEWER_VERSION: unique symbol = Symbol.for("@tikv/client/newerVersion");

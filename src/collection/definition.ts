@@ -79,7 +79,7 @@ export function defineCollection<
   const indexPrefix = options.indexPrefix === undefined
     ? concatBytes(toBytes("index/"), prefix)
     : copyBytes(toBytes(options.indexPrefix));
-  const specs = [...specsOf(indexes, false), ...specsOf(unique, true)];
+  const specs = [...toIndexSpecs(indexes, false), ...toIndexSpecs(unique, true)];
   const name = typeof options.prefix === "string" ? options.prefix : hex(prefix);
   for (const { name: index } of specs) {
     if (Object.hasOwn(indexes, index) && Object.hasOwn(unique, index)) {
@@ -145,7 +145,7 @@ class DefinedCollection<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   }
 }
 
-function specsOf(indexes: Readonly<Record<string, unknown>>, isUnique: boolean): IndexSpec[] {
+function toIndexSpecs(indexes: Readonly<Record<string, unknown>>, isUnique: boolean): IndexSpec[] {
   return Object.entries(indexes).map(([name, extract]) => {
     if (typeof extract !== "function") {
       throw new TypeError(

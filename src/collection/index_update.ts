@@ -109,11 +109,11 @@ export class IndexUpdate {
       ? []
       : derivedEntries.filter(({ key }) => reads.get(key) === undefined);
     // If the index function fails on the new value, its unique value is unknown, so the old entry is kept.
-    const isKept = ({ spec }: IndexEntry): boolean =>
+    const shouldKeep = ({ spec }: IndexEntry): boolean =>
       spec.isUnique && failures.some((failure) => failure.spec === spec);
     return {
       removed: [...presentEntries, ...absentEntries].filter((entry) =>
-        !hasEntry(desiredEntries, entry) && !isKept(entry)
+        !hasEntry(desiredEntries, entry) && !shouldKeep(entry)
       ),
       added: added.filter((entry) => !conflicts.includes(entry)),
     };

@@ -37,7 +37,7 @@ export async function reindex<K extends KeyCodec<unknown>, V extends Codec<unkno
   const skipped: SkippedRecord<KeyOut<K>>[] = [];
   let duplicate: IndexEntry | undefined;
   for await (const { page, totals: { entries, added, removed } } of repair(layout, client, job)) {
-    skipped.push(...skippedOf(layout, page));
+    skipped.push(...skippedRecords(layout, page));
     duplicate ??= page.problems.find((problem) => problem.duplicate !== undefined)?.duplicate;
     progress = { entries, added, removed };
     onProgress?.(progress);
@@ -65,7 +65,7 @@ export async function migrate<K extends KeyCodec<unknown>, V extends Codec<unkno
   let result = ZERO_TOTALS;
   const firstSkipped: SkippedRecord<KeyOut<K>>[] = [];
   for await (const { page, totals, cursor } of repair(layout, client, { ...job, rewrites: true })) {
-    const skipped = skippedOf(layout, page);
+    const skipped = skippedRecords(layout, page);
     firstSkipped.push(...skipped.slice(0, MAX_SKIPPED - firstSkipped.length));
     result = totals;
     await onProgress?.({ ...totals, skipped, cursor });
@@ -100,11 +100,11 @@ async function* repair(
   const passes = [[layout.prefix, repairRecords], [layout.indexPrefix, removeStale]] as const;
   let totals = ZERO_TOTALS;
 
-  const runBatch = (step: typeof repairRecords, keys: readonly Uint8Array[]): Promise<PageResult> =>
+  const runBatch = (repairStep: typeof repairRecords, keys: readonly Uint8Array[]): Promise<PageResult> =>
     client.transaction(async (root) => {
       const txn = root.sub(within, BYTES);
       const savepoint = dryRun ? txn.savepoint() : undefined;
-      const page = await step({ layout: new Layout(layout, txn), txn, rewrites, reservations }, keys);
+      const page = await repairStep({ layout: new Layout(layout, txn), txn, rewrites, reservations }, keys);
       if (savepoint !== undefined) txn.rollbackTo(savepoint);
       else if (page.changed.length > 0) await txn.lock(page.changed);
       return page;
@@ -116,7 +116,7 @@ async function* repair(
       mode: keys.length === 1 && !dryRun ? "pessimistic" : "optimistic",
     });
 
-  for (const [pass, [prefix, step]] of passes.entries()) {
+  for (const [pass, [prefix, repairStep]] of passes.entries()) {
     if (pass < (start?.[0] ?? 0)) continue;
     let after = pass === start?.[0] ? start.subarray(1) : undefined;
     do {
@@ -128,7 +128,7 @@ async function* repair(
       for (let keys = pendingBatches.pop(); keys?.[0] !== undefined; keys = pendingBatches.pop()) {
         let page = new PageResult();
         try {
-          page = await runBatch(step, keys);
+          page = await runBatch(repairStep, keys);
         } catch (error) {
           const isTooLarge = kindOf(error) === "too-large";
           if (keys.length > 1 && (isTooLarge || (TikvError.is(error) && error.retry === "transaction"))) {
@@ -137,7 +137,7 @@ async function* repair(
             pendingBatches.push(keys.slice(keys.length >> 1), keys.slice(0, keys.length >> 1));
             continue;
           }
-          if (!isTooLarge || step !== repairRecords) throw error;
+          if (!isTooLarge || repairStep !== repairRecords) throw error;
           page.entries++;
           const id = keys[0].subarray(prefix.length);
           page.problems.push({ id, index: undefined, reason: String(error) });
@@ -157,7 +157,7 @@ async function* repair(
   }
 }
 
-function skippedOf<K extends KeyCodec<unknown>, V extends Codec<unknown>>(
+function skippedRecords<K extends KeyCodec<unknown>, V extends Codec<unknown>>(
   { coding }: Layout<K, V>,
   { problems }: PageResult,
 ): SkippedRecord<KeyOut<K>>[] {

@@ -49,7 +49,7 @@ export async function repairRecords(
 ): Promise<PageResult> {
   const reads = new ReadCache(txn);
   const page = new PageResult();
-  const isFree = (entry: IndexEntry): boolean => {
+  const isAvailable = (entry: IndexEntry): boolean => {
     const value = reads.get(entry.key);
     if (reservations?.isOwner(entry) === false) return false;
     if (value === undefined || !entry.spec.isUnique || reads.has(entry)) return true;
@@ -69,13 +69,13 @@ export async function repairRecords(
   });
   const entries = records.flatMap(({ old, desired }) => [...old.candidates, ...desired?.entries ?? []]);
   await reads.load(entries.map(({ key }) => key));
-  entries.forEach(isFree);
+  entries.forEach(isAvailable);
   await reads.load();
   for (const { key, id, encoded, old, next, desired } of records) {
     page.entries++;
     const reportDuplicate = (duplicate: IndexEntry): number =>
       page.problems.push({ id, index: duplicate.spec.name, reason: DUPLICATE_REASON, duplicate });
-    const duplicates = desired?.entries.filter((entry) => !isFree(entry)) ?? [];
+    const duplicates = desired?.entries.filter((entry) => !isAvailable(entry)) ?? [];
     duplicates.forEach(reportDuplicate);
     // A duplicate keeps its stored value and entries, so that the previous release can still derive and
     // delete them.
@@ -86,12 +86,12 @@ export async function repairRecords(
     }
     const target = desired ?? deterministicEntries(old.derived, layout.deriveEntries(id, encoded));
     for (const { spec, error } of target.failures) {
-      page.problems.push({ id, index: spec?.name, reason: reasonOf(error) });
+      page.problems.push({ id, index: spec?.name, reason: formatError(error) });
     }
     const changeCount = page.added.length + page.removed;
     for (const entry of target.entries) {
       if (!reads.has(entry)) {
-        if (!isFree(entry)) {
+        if (!isAvailable(entry)) {
           reportDuplicate(entry);
           continue;
         }
@@ -184,7 +184,7 @@ function reencode(
       equalBytes(writeCbor(decodedAgain), writeCbor(value));
     return isStable ? { next } : { error: "The codec changes the value on each rewrite" };
   } catch (error) {
-    return { error: reasonOf(error) };
+    return { error: formatError(error) };
   }
 }
 
@@ -198,7 +198,7 @@ function deterministicEntries(first: DerivedEntries, second: DerivedEntries): De
   };
 }
 
-function reasonOf(error: unknown): string {
+function formatError(error: unknown): string {
   return error instanceof Error && error.cause !== undefined ? `${error} (${error.cause})` : String(error);
 }
 

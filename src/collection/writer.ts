@@ -14,7 +14,7 @@ import type { Layout } from "./layout.ts";
 import { BoundReader } from "./reader.ts";
 import type { EntryWriter } from "./types.ts";
 
-interface CheckedWrite extends RecordWrite {
+interface ConditionalWrite extends RecordWrite {
   /** Called with the stored value. Returning false skips the write. */
   readonly precondition?: ((current: Uint8Array | undefined) => boolean) | undefined;
   /** Whether the record has already been read, so that index reads cannot be batched with it. */
@@ -107,7 +107,7 @@ export class BoundWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
     );
   }
 
-  async #write(write: CheckedWrite): Promise<void> {
+  async #write(write: ConditionalWrite): Promise<void> {
     const { id, next, precondition, isRead = false, options } = write;
     const [txn, layout] = [this.#txn, this.#layout];
     const key = layout.keyOf(id);

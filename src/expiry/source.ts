@@ -174,8 +174,8 @@ async function filterExpired(
   { nowMs, options }: Omit<ExpiryQuery, "range">,
 ): Promise<KeySet> {
   const expired = new KeySet();
-  for (let at = 0; at < keys.length; at += PAGE_KEYS) {
-    for (const [key, value] of await entries.batchGet(keys.slice(at, at + PAGE_KEYS), options)) {
+  for (let offset = 0; offset < keys.length; offset += PAGE_KEYS) {
+    for (const [key, value] of await entries.batchGet(keys.slice(offset, offset + PAGE_KEYS), options)) {
       if (decodeExpiring(value).expiresAtMs <= nowMs) expired.add(key);
     }
   }

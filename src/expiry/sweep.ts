@@ -72,7 +72,7 @@ export class IndexSweep {
       // Read the next page of every shard in one transaction, which needs only one timestamp.
       const pages = await this.#client.transaction((txn) => {
         const index = txn.sub(this.#viewPrefix).sub(this.#layout.indexPrefix, BYTES);
-        return Promise.all((scans ?? this.#plan(physicalMsOf(txn.readTs))).map(async (scan) => {
+        return Promise.all((scans ?? this.#planScans(physicalMsOf(txn.readTs))).map(async (scan) => {
           const keys = await index.scanKeys({ start: scan.start, end: scan.end }, { limit: PAGE_KEYS })
             .toArray();
           return { scan, keys };
@@ -91,20 +91,20 @@ export class IndexSweep {
     return { removed };
   }
 
-  #plan(nowMs: number): ShardScan[] {
+  #planScans(nowMs: number): ShardScan[] {
     const firstShard = Math.floor(internalsOf(this.#client).environment.random.next() * SHARDS);
     return Array.from({ length: SHARDS }, (_, i) => {
       const shard = (firstShard + i) % SHARDS;
       const watermark = this.#watermarks.get(shard);
-      const isFull = watermark === undefined || nowMs - watermark.fullScanAtMs >= FULL_SCAN_EVERY_MS ||
+      const isFullScan = watermark === undefined || nowMs - watermark.fullScanAtMs >= FULL_SCAN_INTERVAL_MS ||
         (this.#layout.backdatedAtMs.get(shard) ?? 0) > watermark.emptyUpToMs;
       return {
         shard,
-        start: isFull ? Uint8Array.of(shard) : dueRangeEnd(shard, watermark.emptyUpToMs),
+        start: isFullScan ? Uint8Array.of(shard) : dueRangeEnd(shard, watermark.emptyUpToMs),
         end: dueRangeEnd(shard, nowMs),
         next: {
           emptyUpToMs: Math.max(nowMs - COMMIT_LAG_MS, 0),
-          fullScanAtMs: isFull ? nowMs : watermark.fullScanAtMs,
+          fullScanAtMs: isFullScan ? nowMs : watermark.fullScanAtMs,
         },
       };
     });
@@ -146,8 +146,8 @@ export class IndexSweep {
     const nowMs = physicalMsOf(entries.readTs);
     let removed = 0;
     // Use small batches, because BatchGet also returns the values, which may be large.
-    for (let at = 0; at < keys.length; at += BATCH_GET_KEYS) {
-      for (const [entryKey, value] of await entries.batchGet(keys.slice(at, at + BATCH_GET_KEYS))) {
+    for (let offset = 0; offset < keys.length; offset += BATCH_GET_KEYS) {
+      for (const [entryKey, value] of await entries.batchGet(keys.slice(offset, offset + BATCH_GET_KEYS))) {
         // The TTL was extended: this index key is stale, so keep the entry.
         if (this.#expiryOf(value) > nowMs) continue;
         entries.delete(entryKey);
@@ -183,7 +183,7 @@ const COMMIT_LAG_MS = 30_000;
  * A full scan finds index keys written below a watermark: by imports, by long transactions, or by other
  * processes with an expiry time in the past.
  */
-const FULL_SCAN_EVERY_MS = 3_600_000;
+const FULL_SCAN_INTERVAL_MS = 3_600_000;
 
 /** Sweeps periodically until the sweeper or its client is closed. */
 export function startSweeper(

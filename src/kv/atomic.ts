@@ -123,8 +123,8 @@ export class AtomicBatch implements AtomicOperation {
     inspect: (value: unknown, options: object) => string,
     options: object,
   ): string {
-    const show = (value: unknown): string => inspect(value, { ...options, breakLength: Infinity });
-    const lines = this.#calls.map(([name, ...values]) => `\n  ${name}(${values.map(show).join(", ")})`);
+    const format = (value: unknown): string => inspect(value, { ...options, breakLength: Infinity });
+    const lines = this.#calls.map(([name, ...values]) => `\n  ${name}(${values.map(format).join(", ")})`);
     return `AtomicOperation${lines.join("") || " (empty)"}`;
   }
 

@@ -30,7 +30,7 @@ export async function* watchStates(
   const wake = (): void => pause.wake();
   for (const key of keys) store.local.subscribe(store.topicOf(key), wake, signal);
   let hasFeed = false;
-  const feed = followFeed({ client, name: "The change feed of a KV watch", signal }, async () => {
+  const feed = runFeed({ client, name: "The change feed of a KV watch", signal }, async () => {
     try {
       for await (const _ of client.watch(keys.map((key) => store.storedKey(key)), { signal })) {
         hasFeed = true;
@@ -88,9 +88,9 @@ async function readState(
 }
 
 /** Keeps a change feed open until the signal aborts. Ends early if there is no feed: the caller then polls. */
-export async function followFeed(task: Task, follow: () => Promise<void>): Promise<void> {
+export async function runFeed(task: Task, consume: () => Promise<void>): Promise<void> {
   try {
-    await retrying(task, follow);
+    await retrying(task, consume);
   } catch (error) {
     // There is no change feed before TiKV 7.5, or for some ranges in API version 1.
     if (error instanceof RangeError || ["unsupported", "closed"].includes(kindOf(error))) return;

@@ -16,7 +16,7 @@ import { keyAfter } from "../bytes/key_range.ts";
 export class EntryList<T> implements KvListIterator<T> {
   readonly #store: KvStore;
   readonly #assertOpen: () => void;
-  readonly #selection: () => Selection;
+  readonly #selection: () => ListRange;
   readonly #batchSize: number;
   readonly #isReverse: boolean;
   readonly #firstCursor: string | undefined;
@@ -44,7 +44,7 @@ export class EntryList<T> implements KvListIterator<T> {
     // Keys are copied immediately, but as in Deno, an invalid key is reported by `next()`.
     try {
       checkConsistency(consistency);
-      const selection = selectionOf(selector);
+      const selection = toListRange(selector);
       this.#selection = () => selection;
     } catch (error) {
       this.#selection = () => {
@@ -122,19 +122,19 @@ export class EntryList<T> implements KvListIterator<T> {
 
 export function checkConsistency(consistency: unknown): void {
   if ((consistency ?? "strong") === "strong" || consistency === "eventual") return;
-  throw new TypeError(`Consistency must be "strong" or "eventual": received ${describe(consistency)}`);
+  throw new TypeError(`Consistency must be "strong" or "eventual": received ${formatValue(consistency)}`);
 }
 
 function checkCount(name: string, value: number): number {
   if (Number.isInteger(value) && value > 0) return value;
-  throw new TypeError(`${name} must be a positive integer: received ${describe(value)}`);
+  throw new TypeError(`${name} must be a positive integer: received ${formatValue(value)}`);
 }
 
-function describe(value: unknown): string {
+function formatValue(value: unknown): string {
   return typeof value === "string" ? `"${value}"` : typeof value === "number" ? String(value) : nameOf(value);
 }
 
-interface Selection {
+interface ListRange {
   readonly start: Uint8Array;
   readonly end: Uint8Array;
   /** The common prefix of all keys in the range. Cursors omit it. */
@@ -152,7 +152,7 @@ function checkSelector(selector: KvListSelector): void {
   );
 }
 
-function selectionOf(selector: SelectorFields): Selection {
+function toListRange(selector: SelectorFields): ListRange {
   if (selector.prefix === undefined) {
     const [start, end] = [packKey(selector.start as KvKey), packKey(selector.end as KvKey)];
     if (compareBytes(start, end) > 0) return { start, end: start, commonPrefix: start };
@@ -175,13 +175,13 @@ function selectionOf(selector: SelectorFields): Selection {
  * releases hold the full key, so `keyOfCursor()` accepts both forms. The full key is used if the suffix is
  * empty or could be mistaken for a full key.
  */
-export function cursorOf(selection: Selection, key: Uint8Array): string {
+export function cursorOf(selection: ListRange, key: Uint8Array): string {
   const suffix = key.subarray(selection.commonPrefix.length);
   const bytes = suffix.length === 0 || isKeyOf(selection, suffix) ? key : suffix;
   return btoa(String.fromCharCode(...bytes)).replaceAll("+", "-").replaceAll("/", "_");
 }
 
-function keyOfCursor(selection: Selection, cursor: string): Uint8Array {
+function keyOfCursor(selection: ListRange, cursor: string): Uint8Array {
   let bytes: Uint8Array;
   try {
     bytes = Uint8Array.from(
@@ -196,10 +196,10 @@ function keyOfCursor(selection: Selection, cursor: string): Uint8Array {
 
 /** Returns the rest of the range after `key`, in scan direction. */
 function remainderOf(
-  selection: Selection,
+  selection: ListRange,
   key: Uint8Array,
   { reverse }: { reverse: boolean },
-): Selection {
+): ListRange {
   const remainder = reverse ? { ...selection, end: key } : { ...selection, start: keyAfter(key) };
   if (
     compareBytes(remainder.start, selection.start) >= 0 && compareBytes(remainder.end, selection.end) <= 0
@@ -209,7 +209,7 @@ function remainderOf(
   throw new TypeError("Cursor is out of bounds: it belongs to a list with another selector");
 }
 
-function isKeyOf({ start, end }: Selection, bytes: Uint8Array): boolean {
+function isKeyOf({ start, end }: ListRange, bytes: Uint8Array): boolean {
   if (compareBytes(bytes, start) < 0 || compareBytes(bytes, end) >= 0) return false;
   try {
     unpackKey(bytes);

@@ -11,7 +11,7 @@ import { physicalMsOf } from "../types.ts";
 import { Pause } from "../async/time/pause.ts";
 import { type Lease, LEASE_MS, type LeaseAction, type Poll } from "./queue.ts";
 import { retrying, type Task } from "../client/retrying.ts";
-import { followFeed } from "./changes.ts";
+import { runFeed } from "./changes.ts";
 import type { KvStore } from "./store.ts";
 
 /** Delivers the messages of a database to a handler, at least once each. */
@@ -50,9 +50,9 @@ export class QueueListener {
   async run(): Promise<void> {
     const { local, queueTopic } = this.#store;
     local.subscribe(queueTopic, (versionstamp) => this.#pollFrom(physicalMsOf(versionstamp)), this.#signal);
-    const feed = followFeed(this.#task("The change feed of a KV queue"), () => this.#follow());
+    const feed = runFeed(this.#task("The change feed of a KV queue"), () => this.#consumeFeed());
     try {
-      while (!this.#signal.aborted) await this.#step();
+      while (!this.#signal.aborted) await this.#pollAndDispatch();
     } finally {
       this.#abortController.abort();
       const grace = new Pause(this.#clock);
@@ -62,7 +62,7 @@ export class QueueListener {
     }
   }
 
-  async #follow(): Promise<void> {
+  async #consumeFeed(): Promise<void> {
     try {
       for await (const { atMs, dueMs } of this.#store.queue.events(this.#signal)) {
         // One full scan picks up the messages committed before the feed started.
@@ -85,7 +85,7 @@ export class QueueListener {
     return this.#clock.now() - this.#lastFeedEventAt < FEED_STALL_MS;
   }
 
-  async #step(): Promise<void> {
+  async #pollAndDispatch(): Promise<void> {
     if (this.#deliveries.size >= MAX_CONCURRENT_DELIVERIES) {
       return void await this.#pause.wait(LEASE_MS, this.#signal);
     }

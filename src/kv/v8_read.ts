@@ -78,7 +78,7 @@ class V8Reader {
       case TAG.utf8String:
         return utf8Decode(this.#in.bytes());
       case TAG.oneByteString:
-        return textOf(this.#in.bytes());
+        return fromCharCodes(this.#in.bytes());
       case TAG.twoByteString:
         return this.#twoByteString();
       case TAG.reference: {
@@ -182,10 +182,10 @@ class V8Reader {
   }
 
   #take(length: number): Uint8Array {
-    const at = this.#in.pos;
-    if (length > this.#bytes.length - at) throw decodeError("it ends too early");
-    this.#in.pos = at + length;
-    return this.#bytes.subarray(at, at + length);
+    const index = this.#in.pos;
+    if (length > this.#bytes.length - index) throw decodeError("it ends too early");
+    this.#in.pos = index + length;
+    return this.#bytes.subarray(index, index + length);
   }
 
   #bigInt(): bigint {
@@ -198,7 +198,9 @@ class V8Reader {
   #twoByteString(): string {
     const bytes = this.#in.bytes();
     const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-    return textOf(Uint16Array.from({ length: bytes.length >> 1 }, (_, i) => view.getUint16(i * 2, true)));
+    return fromCharCodes(
+      Uint16Array.from({ length: bytes.length >> 1 }, (_, i) => view.getUint16(i * 2, true)),
+    );
   }
 
   #array(): unknown[] {
@@ -255,14 +257,14 @@ class V8Reader {
   }
 
   #error(): Error {
-    const at = this.#objects.length;
+    const index = this.#objects.length;
     this.#objects.push(undefined);
     let tag = this.#byte();
     const errorClass = ERROR_KINDS.get(tag);
     if (errorClass !== undefined) tag = this.#byte();
     const error = new (errorClass ?? Error)();
     Object.defineProperty(error, "stack", { value: undefined, writable: true, configurable: true });
-    this.#objects[at] = error;
+    this.#objects[index] = error;
     for (; tag !== ERROR_TAG.end; tag = this.#byte()) {
       const name = ERROR_FIELDS.get(tag);
       if (name === undefined) throw decodeError("it has an error with an unknown field");
@@ -272,11 +274,11 @@ class V8Reader {
   }
 }
 
-function textOf(units: Uint8Array | Uint16Array): string {
+function fromCharCodes(units: Uint8Array | Uint16Array): string {
   let text = "";
   // Engines limit the number of call arguments.
-  for (let at = 0; at < units.length; at += 4_096) {
-    text += String.fromCharCode(...units.subarray(at, at + 4_096));
+  for (let index = 0; index < units.length; index += 4_096) {
+    text += String.fromCharCode(...units.subarray(index, index + 4_096));
   }
   return text;
 }

@@ -45,7 +45,7 @@ export function createKvHandler(
   const { prefix = DEFAULT_PREFIX } = options;
   const context: HandlerContext = {
     store: new KvStore(client, prefix),
-    tokens: tokensOf(options.accessToken),
+    tokens: parseTokens(options.accessToken),
     databaseId: databaseIdOf(client.clusterId, toBytes(prefix)),
   };
   return async (request) => {
@@ -66,7 +66,7 @@ export function createKvHandler(
 export function createKvGuard(
   accessToken: KvHandlerOptions["accessToken"],
 ): (head: Pick<Request, "method" | "headers">) => Response | undefined {
-  const tokens = tokensOf(accessToken);
+  const tokens = parseTokens(accessToken);
   return (head) => {
     try {
       authorize(tokens, head);
@@ -111,7 +111,7 @@ async function handle(context: HandlerContext, request: Request): Promise<Respon
   if (databaseId !== context.databaseId) {
     throw new HttpError(400, `Unknown database "${databaseId}": this server has "${context.databaseId}"`);
   }
-  const body = await bodyOf(request);
+  const body = await readBody(request);
   switch (method) {
     case "snapshot_read": {
       return protobufResponse(writeSnapshotReadOutput(await context.store.read(readSnapshotRead(body))));
@@ -155,7 +155,7 @@ function constantTimeEqual(token: Uint8Array, clientToken: Uint8Array): boolean 
 }
 
 /** Reads the body, up to the size limit. */
-async function bodyOf(request: Request): Promise<Uint8Array> {
+async function readBody(request: Request): Promise<Uint8Array> {
   const chunks: Uint8Array[] = [];
   let length = 0;
   // Leaving the loop early cancels the stream.
@@ -180,7 +180,7 @@ async function handleMetadata(
 ): Promise<Response> {
   const type = request.headers.get("content-type") ?? "";
   if (!type.startsWith("application/json")) throw new HttpError(404, `Not found: "${pathname}"`);
-  const supported = supportedVersions(utf8Decode(await bodyOf(request)));
+  const supported = supportedVersions(utf8Decode(await readBody(request)));
   const version = [3, 2].find((candidate) => supported.includes(candidate));
   if (version === undefined) {
     throw new HttpError(
@@ -253,7 +253,7 @@ function textResponse(status: number, text: string): Response {
   return new Response(text, { status, headers: { "content-type": "text/plain; charset=utf-8" } });
 }
 
-function tokensOf(accessToken: unknown): readonly Uint8Array[] {
+function parseTokens(accessToken: unknown): readonly Uint8Array[] {
   const tokens = Array.isArray(accessToken) ? accessToken : [accessToken];
   if (tokens.length === 0) throw new RangeError('At least one "accessToken" is required');
   return tokens.map((token) => {
@@ -261,7 +261,7 @@ function tokensOf(accessToken: unknown): readonly Uint8Array[] {
       throw new TypeError(`"accessToken" must be a string: received ${nameOf(token)}`);
     }
     if (isAccessToken(token)) return utf8Encode(token);
-    throw new RangeError(`Invalid "accessToken": expected ${TOKEN_FORM}`);
+    throw new RangeError(`Invalid "accessToken": expected ${TOKEN_FORMAT}`);
   });
 }
 
@@ -277,7 +277,7 @@ function databaseIdOf(clusterId: bigint, prefix: Uint8Array): string {
 export const MAX_BODY_BYTES: number = 2 * 1024 * 1024;
 
 /** Describes a valid token in error messages. */
-export const TOKEN_FORM = "at least 12 characters of ASCII without spaces";
+export const TOKEN_FORMAT = "at least 12 characters of ASCII without spaces";
 
 /** Whether a token is long enough, and safe to send in an HTTP header. */
 export function isAccessToken(text: string): boolean {

@@ -56,7 +56,7 @@ export class SharedQuery<T> {
     this.#clock = internalsOf(options.client).environment.clock;
     this.#refreshSignal = new Pause(this.#clock);
     const fail = (error: unknown): void => this.#end(error);
-    this.#feedTask = retrying(this.#task("The change feed of a live query"), () => this.#follow()).catch(
+    this.#feedTask = retrying(this.#task("The change feed of a live query"), () => this.#consumeFeed()).catch(
       fail,
     );
     this.#refreshLoop().catch(fail);
@@ -95,7 +95,7 @@ export class SharedQuery<T> {
     return { client: this.#options.client, name, signal: this.#abortController.signal };
   }
 
-  async #follow(): Promise<void> {
+  async #consumeFeed(): Promise<void> {
     const { signal } = this.#abortController;
     const { startReader } = await this.#options.feeds();
     const onCommit = (row: RowChange): void => this.#onRow(row);

@@ -78,17 +78,17 @@ interface StartOptions {
   readonly within: Uint8Array;
   readonly after: string | undefined;
 }
-const START = { within: KEY.default(EMPTY), after: POSITION_OPTION };
+const START_FIELDS = { within: KEY.default(EMPTY), after: POSITION_OPTION };
 const READ_SCHEMA = schema.call<LogReadOptions, StartOptions>({
-  ...START,
+  ...START_FIELDS,
   limit: schema.integer(1).default(1_000),
 });
 const FOLLOW_SCHEMA = schema.object<LogFollowOptions, StartOptions>({
-  ...START,
+  ...START_FIELDS,
   pollMs: schema.duration.default(250),
   signal: schema.signal,
 });
 const TRIM_SCHEMA = schema.call<LogTrimOptions, { within: Uint8Array; through: string }>({
-  within: START.within,
+  within: START_FIELDS.within,
   through: POSITION_OPTION.required(),
 });

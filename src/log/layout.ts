@@ -67,8 +67,11 @@ export function decodeEntry<V extends Codec<unknown>>(
   return coding.decodeValue(stored.subarray(1), key);
 }
 
-function formatError(what: string): TikvError {
-  return new TikvError("codec", `Cannot decode a log ${what}: the prefix has other data, or a newer format`);
+function formatError(recordType: string): TikvError {
+  return new TikvError(
+    "codec",
+    `Cannot decode a log ${recordType}: the prefix has other data, or a newer format`,
+  );
 }
 
 const VERSION = 1;

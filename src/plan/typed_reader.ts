@@ -7,8 +7,8 @@ import type { KeyMap, ReadonlyKeyMap } from "../bytes/key_map.ts";
 import type { KeyRange } from "../bytes/key_range.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
 import {
+  checkIterable,
   type Coding,
-  iterable,
   type KeyIn,
   type KeyOut,
   type ValueOut,
@@ -119,7 +119,7 @@ export class TypedReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
     const coding = this.#coding;
     return this.#call(source.names.batchGet, async () => {
       const result = await source.batchGet(
-        iterable(keys, "keys"),
+        checkIterable(keys, "keys"),
         (key) => coding.encodeKeyPooled(key),
         options,
       );

@@ -4,7 +4,7 @@ import { EMPTY } from "../bytes/concat.ts";
 import type { Clock } from "../async/time/clock.ts";
 import { encodeAll, type EncodedItems } from "../async/time/time_slice.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
-import { type Coding, iterable, type KeyIn, type ValueIn } from "../codec/coding.ts";
+import { checkIterable, type Coding, type KeyIn, type ValueIn } from "../codec/coding.ts";
 import { checkNames } from "../config/checks.ts";
 import type { PutEntry } from "./api.ts";
 import type { RawBatchEntry } from "./batch.ts";
@@ -33,7 +33,7 @@ export class ViewEncoder<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
   }
 
   keys(keys: Iterable<KeyIn<K>>): EncodedItems<Uint8Array> {
-    return encodeAll(iterable(keys, "keys"), (key) => this.transientKey(key), this.#clock);
+    return encodeAll(checkIterable(keys, "keys"), (key) => this.transientKey(key), this.#clock);
   }
 
   /** Encodes an entry into short-lived buffers that must not outlive the call. */
@@ -50,7 +50,11 @@ export class ViewEncoder<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
   }
 
   entries(entries: Iterable<PutEntry<K, V>>, defaultTtl: bigint): EncodedItems<RawBatchEntry> {
-    return encodeAll(iterable(entries, "entries"), (entry) => this.putEntry(entry, defaultTtl), this.#clock);
+    return encodeAll(
+      checkIterable(entries, "entries"),
+      (entry) => this.putEntry(entry, defaultTtl),
+      this.#clock,
+    );
   }
 
   get #clock(): Clock {

@@ -7,8 +7,8 @@ import type { Codec, KeyCodec } from "../codec/codec.ts";
 import {
   type ByteKeys,
   type ByteValues,
+  checkIterable,
   type Coding,
-  iterable,
   type KeyIn,
   ROOT_CODING,
   subCoding,
@@ -16,7 +16,7 @@ import {
   type ValueOut,
   type ViewCodecs,
 } from "../codec/coding.ts";
-import { addToCounter, type Changed, type CountOf, stepOf } from "../codec/counter.ts";
+import { addToCounter, type Changed, type CountOf, resolveStep } from "../codec/counter.ts";
 import { isVersioned } from "../codec/schema_codec.ts";
 import { checkCallOptions, checkNames, namesOf } from "../config/checks.ts";
 import { kindOf } from "../errors.ts";
@@ -79,7 +79,10 @@ class PlainView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends B
       }
     }
     const { data, version } = request;
-    const ranges = Array.from(iterable(request.ranges, "ranges"), (range) => this.#coding.encodeRange(range));
+    const ranges = Array.from(
+      checkIterable(request.ranges, "ranges"),
+      (range) => this.#coding.encodeRange(range),
+    );
     const dataCopy = copyTree(data);
     const dataOf = (regionRanges: readonly KeyRange[]): Uint8Array =>
       typeof dataCopy === "function" ? copyTree(dataCopy(copyTree(regionRanges))) : dataCopy;
@@ -141,7 +144,7 @@ class AtomicView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends 
 
   async increment(key: KeyIn<K>, by?: CountOf<V>, options?: PutOptions): Promise<CountOf<V>> {
     const ttl = checkPutOptions(options, this.#scope.ttl);
-    const step = stepOf(by, (value) => this.#coding.encodeValue(value));
+    const step = resolveStep(by, (value) => this.#coding.encodeValue(value));
     const change = (value: ValueOut<V> | undefined): ValueIn<V> => addToCounter(value, step) as ValueIn<V>;
     return await this.#update("raw.increment", { key, ttl, change }, options) as CountOf<V>;
   }

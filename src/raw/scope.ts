@@ -70,7 +70,7 @@ function withResourceGroup(session: Session, resourceGroup: string): Session {
 }
 
 /** A scan created before the client closes may still fetch its remaining pages. */
-export function scopeOfScan(scope: RawScope): RawScope {
+export function scanScope(scope: RawScope): RawScope {
   const { session } = scope;
   return session.running?.isClosed === true ? scope : { ...scope, session: admittedSession(session) };
 }

@@ -24,7 +24,7 @@ import type { CallOptions, Entry } from "../types.ts";
 import { getValues } from "./batch.ts";
 import { getValue } from "./point.ts";
 import { checksumOf } from "./range.ts";
-import { type RawScope, runCall, scopeOfScan } from "./scope.ts";
+import { type RawScope, runCall, scanScope } from "./scope.ts";
 import { assertNoPairError } from "./server_error.ts";
 
 /** The byte-level reads of a raw view. */
@@ -64,10 +64,14 @@ export class RawSource implements ByteSource {
   }
 
   scan(scan: ScanRequest): ScanPass {
-    const scope = scopeOfScan(this.#scope);
+    const scope = scanScope(this.#scope);
     return (limit, timing) => {
       const start = { name: scan.name, options: scan, defaults: scope.defaults };
-      return scanPages({ ...scan, limit }, loaderOf(scope, scan), pageCallsOf(scope.session, start, timing));
+      return scanPages(
+        { ...scan, limit },
+        pageLoader(scope, scan),
+        pageCallsOf(scope.session, start, timing),
+      );
     };
   }
 
@@ -93,13 +97,13 @@ export async function scanRanges(
   const shards = scans.map((scan) => ({ scan, entries: [] as Entry[] }));
   await runShards(shards, async ({ scan, entries }, rangeOperation) => {
     const calls = pageCallsWithin(scope.session, rangeOperation);
-    for await (const page of scanPages(scan, loaderOf(scope, scan), calls)) entries.push(...page);
+    for await (const page of scanPages(scan, pageLoader(scope, scan), calls)) entries.push(...page);
     return undefined;
   }, { operation, concurrency: scope.session.routing.concurrency });
   return shards.map(({ entries }) => entries);
 }
 
-function loaderOf({ session, columnFamily }: RawScope, scan: ScanRequest): LoadPage<Entry> {
+function pageLoader({ session, columnFamily }: RawScope, scan: ScanRequest): LoadPage<Entry> {
   const { routing: { sender }, settings } = session;
   return async (page, operation) => {
     const request = sender.request(SCAN_RAW_ENTRIES, {

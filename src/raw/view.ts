@@ -2,8 +2,8 @@
 
 import type { Codec, KeyCodec } from "../codec/codec.ts";
 import {
+  checkIterable,
   type Coding,
-  iterable,
   type KeyIn,
   type KeyOut,
   type ValueIn,
@@ -170,7 +170,7 @@ export class BaseView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
     const name = isKeysOnly ? "raw.batchScanKeys" : "raw.batchScan";
     const scanOptions = checkBatchScanOptions(options);
     const scans = Array.from(
-      iterable(ranges, "ranges"),
+      checkIterable(ranges, "ranges"),
       (range) => ({ ...scanOptions, name, range: this.#coding.encodeRange(range), isKeysOnly }),
     );
     return runCall(this.#scope, name, {
@@ -182,7 +182,7 @@ export class BaseView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
 
 function sourceOf<T>(entries: AsyncIterable<T> | Iterable<T>): AsyncIterable<T> | Iterable<T> {
   const isAsync = typeof entries === "object" && entries !== null && Symbol.asyncIterator in entries;
-  return isAsync ? entries : iterable(entries, "entries");
+  return isAsync ? entries : checkIterable(entries, "entries");
 }
 
 // An explicitly undefined bound is probably an unset variable. Treating it as unbounded would delete more

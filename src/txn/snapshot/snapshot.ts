@@ -7,8 +7,8 @@ import type { Codec, KeyCodec } from "../../codec/codec.ts";
 import {
   type ByteKeys,
   type ByteValues,
+  checkIterable,
   type Coding,
-  iterable,
   type KeyIn,
   type KeyOut,
   ROOT_CODING,
@@ -190,7 +190,7 @@ class SnapshotView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extend
     options?: CallOptions,
   ): Promise<ReadonlyKeyMap<VersionedValue<ValueOut<V>>, KeyOut<K>>> {
     const encode = (key: KeyIn<K>): Uint8Array => this.#coding.encodeKeyPooled(key);
-    const result = await this.#source.batchGet(iterable(keys, "keys"), encode, options, WITH_COMMIT_TS);
+    const result = await this.#source.batchGet(checkIterable(keys, "keys"), encode, options, WITH_COMMIT_TS);
     return await this.#coding.decodeMap(
       result,
       (entry, key) => toVersionedValue(this.#coding.decodeValue(entry.value, key), entry),

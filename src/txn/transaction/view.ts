@@ -8,8 +8,8 @@ import type { Codec, KeyCodec } from "../../codec/codec.ts";
 import {
   type ByteKeys,
   type ByteValues,
+  checkIterable,
   type Coding,
-  iterable,
   type KeyIn,
   type KeyOut,
   ROOT_CODING,
@@ -20,7 +20,7 @@ import {
   type ViewRange,
 } from "../../codec/coding.ts";
 import { checkBoolean, checkCallOptions, checkNames, checkNumber, namesOf } from "../../config/checks.ts";
-import { addToCounter, type Changed, type CountOf, stepOf } from "../../codec/counter.ts";
+import { addToCounter, type Changed, type CountOf, resolveStep } from "../../codec/counter.ts";
 import { isVersioned } from "../../codec/schema_codec.ts";
 import { checkScanOptions, remainingRange } from "../../plan/scan_options.ts";
 import { TypedReader } from "../../plan/typed_reader.ts";
@@ -275,7 +275,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
 
   increment(key: KeyIn<K>, by?: CountOf<V>, options?: UpdateOptions): Promise<CountOf<V>> {
     const change = (value: ValueOut<V> | undefined): ValueIn<V> => {
-      const step = stepOf(by, (value) => this.#coding.encodeValue(value));
+      const step = resolveStep(by, (value) => this.#coding.encodeValue(value));
       return addToCounter(value, step) as ValueIn<V>;
     };
     return this.#update("txn.increment", { key, change, options }) as Promise<CountOf<V>>;
@@ -505,7 +505,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
   }
 
   #keysOf(keys: Iterable<KeyIn<K>>): Uint8Array[] {
-    return Array.from(iterable(keys, "keys"), (key) => this.#keyOf(key));
+    return Array.from(checkIterable(keys, "keys"), (key) => this.#keyOf(key));
   }
 }
 
