@@ -79,7 +79,7 @@ export function createKeyvStore(client: Client, options: StoreOptions = {}): Key
 
 /**
  * Keyv normally prefixes keys with the namespace. Keyv 5 with `useKeyPrefix: false` passes unprefixed keys,
- * which are stored under the namespace and `BARE`. Earlier releases stored them unchanged. Such legacy
+ * which are stored under the namespace and `BARE_MARKER`. Earlier releases stored them unchanged. Such legacy
  * entries have no namespace, so every namespace falls back to them until its first `clear()` stores a marker.
  *
  * `hasMany()` is omitted on purpose: if it existed, Keyv 6 would stop prefixing keys, and instances could no
