@@ -10,7 +10,7 @@
  * - `prefix` + byte 1, if present, holds the position of the last trimmed entry.
  * - `prefix` + byte 2 + a position is an entry: a byte 1, and the bytes of the value codec.
  * - A position has 12 bytes: the maximum commit timestamp of the entry's transaction (8 bytes), and the index
- *   of the append within that transaction in 4. The API shows it in lowercase hex.
+ *   of the append within that transaction (4 bytes). The API returns positions in lowercase hex.
  *
  * @example Append an event together with the write that it describes
  * ```ts
