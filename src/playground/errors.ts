@@ -15,14 +15,14 @@ export class Panic extends Error {
   }
 }
 
-/** A command that deadlocks on itself: it never responds, and blocks one TiKV thread permanently. */
+/** A self-deadlock in TiKV: the command never responds, and blocks one thread permanently. */
 export class Hang extends Error {}
 
 /** A store crash caused by a request. */
 export interface StoreCrash {
   /** The ID of the store that crashed. */
   readonly storeId: bigint;
-  /** The RPC that caused it, such as `UnsafeDestroyRange`. A batched command has its unary RPC's name. */
+  /** The RPC that caused the crash, such as `UnsafeDestroyRange`. Batched commands use the unary RPC name. */
   readonly method: string;
   /** The panic message that TiKV would log. */
   readonly reason: string;

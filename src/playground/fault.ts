@@ -34,7 +34,7 @@ export const fault = {
     isExecuted: isExecuted(options) ?? false,
   }),
 
-  /** The connection breaks. The request was not executed unless `isExecuted`. */
+  /** Resets the connection. The request is executed first only if `isExecuted` is set. */
   resetConnection: (options: { readonly isExecuted?: boolean } = {}): FaultEffect => ({
     type: "cut",
     isExecuted: isExecuted(options) ?? false,
@@ -46,20 +46,20 @@ export const fault = {
   /** @deprecated Use `resetConnection()`. */
   cutStream: (options?: { readonly isExecuted?: boolean }): FaultEffect => fault.resetConnection(options),
 
-  /** The request is executed twice; on a batch stream it also gets two responses. */
+  /** Executes the request twice. On a batch stream, both responses are sent. */
   duplicate: (): FaultEffect => ({ type: "duplicate" }),
 
-  /** The call ends with a gRPC status. For a batched command, the whole stream ends with it. */
+  /** Ends the call with a gRPC status. For a batched command, ends the whole stream. */
   grpcStatus: (
     code: number = GRPC_UNAVAILABLE,
     message: string = "injected fault",
     options: { readonly isExecuted?: boolean } = {},
   ): FaultEffect => ({ type: "status", code, message, isExecuted: isExecuted(options) ?? false }),
 
-  /** The response cannot be decoded. */
+  /** Sends a response that cannot be decoded. */
   corrupt: (): FaultEffect => ({ type: "corrupt" }),
 
-  /** The response is at least this large: unknown fields are added to it. */
+  /** Pads the response with an unknown field to at least `bytes` bytes. */
   pad: (bytes: number): FaultEffect => ({ type: "pad", bytes }),
 
   /** The response to a batched command carries an unknown request ID. */
@@ -72,7 +72,7 @@ export const fault = {
     isExecuted: isExecuted(options),
   }),
 
-  /** The TSO microservice has no primary, which PD reports after a delay. For `Tso` only. */
+  /** Fails a `Tso` call with the error that PD returns if the TSO microservice has no primary. */
   noTsoPrimary: (): FaultEffect => ({
     type: "status",
     code: GRPC_NOT_FOUND,

@@ -9,7 +9,7 @@ import { equalBytes } from "../bytes/compare.ts";
 import { type KeyInput, toBytes } from "../bytes/utf8.ts";
 import { checkNames, namesOf } from "../config/checks.ts";
 
-/** A region error as a store returns it. */
+/** A region error (`errorpb.Error`). */
 export type RegionErrorInit = MessageInitShape<typeof ErrorSchema>;
 
 /** A call or batched command, as matched by fault rules. */
@@ -28,11 +28,11 @@ export interface FaultTarget {
 
 /** Selects the calls that a rule applies to. Omitted fields match anything. */
 export interface FaultMatch {
-  /** One RPC, or one of several, such as `RawGet`. */
+  /** The RPC name or names to match, such as `RawGet`. */
   readonly method?: string | readonly string[] | undefined;
-  /** The store that is called. */
+  /** The ID of the target store. */
   readonly storeId?: bigint | undefined;
-  /** The PD member that is called, such as `pd-1`. */
+  /** The name of the target PD member, such as `pd-1`. */
   readonly member?: string | undefined;
   /** The region ID of the request. */
   readonly regionId?: bigint | undefined;
@@ -67,7 +67,7 @@ export type FaultEffect =
   | { readonly type: "pad"; readonly bytes: number }
   | { readonly type: "unknown-id" };
 
-/** An active fault rule. Disposing of it removes it. */
+/** An active fault rule. Disposal removes the rule. */
 export interface FaultRule extends Disposable {
   /** Number of times the rule has fired. */
   readonly hits: number;
@@ -79,7 +79,7 @@ export interface FaultRule extends Disposable {
 
 /** The faults to inject into one call. */
 export interface FaultPlan {
-  /** The delay before the call arrives. */
+  /** The delay before the call is handled. */
   readonly delayMs: number;
   /** The effect applied after the delay. */
   readonly effect: FaultEffect | undefined;
@@ -115,8 +115,8 @@ export class Faults {
   }
 
   /**
-   * Evaluates the rules for a call: delays are summed, then the first other effect applies. Returns undefined
-   * if no rule fires.
+   * Evaluates the rules for a call. All delays are summed; of the other effects, only the first applies.
+   * Returns undefined if no rule fires.
    */
   plan(target: () => FaultTarget): FaultPlan | undefined {
     if (this.#rules.length === 0) return undefined;

@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
 /**
- * An in-process TiKV emulator for tests and experiments: PD, stores, regions and fault injection, using the
- * real protocol in memory and on TCP ports. Data is kept in memory, or for development in a `dataDir`.
+ * An in-process emulator of TiKV and PD, with fault injection, for tests and experiments. It serves the real
+ * protocol over an in-memory network or TCP. Data is kept in memory, and can be persisted in a `dataDir` for
+ * development.
  *
  * @example Start a cluster of three stores and split it
  * ```ts

@@ -154,7 +154,7 @@ function storeStatus({ rules, limits }: Cluster, path: string): unknown {
   };
 }
 
-/** The port of the n-th node: consecutive if the first is fixed, otherwise 0. */
+/** The port of the n-th node: `first + index`, or 0 (any free port) if `first` is not set. */
 function nthPort(first: number | undefined, index: number): number {
   return first === undefined || first === 0 ? 0 : first + index;
 }
@@ -208,7 +208,7 @@ export class Node {
     return this.#listeners.length > 0;
   }
 
-  /** Starts serving. `memoryName` is the address if there are no TCP ports; port 0 picks a free one. */
+  /** Starts serving. Without TCP ports, the address is `memoryName`. Port 0 selects a free port. */
   async start(memoryName: string, port: number): Promise<void> {
     const { network, ports, clock } = this.#environment;
     if (ports === undefined) {
@@ -245,7 +245,7 @@ export class Node {
     const { listenStatus } = await import("../server/status_server.ts");
     const host = ports.host ?? "127.0.0.1";
     const listen = (port: number): Promise<Listener> => listenStatus(statusHandler, { host, port });
-    // A restarted store prefers its old port, but the system may have given that to another process.
+    // A restarted store tries its previous status port first, but another process may have bound it.
     const listener = this.#statusAddress === ""
       ? await listen(0)
       : await listen(portOf(this.#statusAddress)).catch(() => listen(0));

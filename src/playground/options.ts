@@ -26,7 +26,7 @@ export interface PlaygroundTls {
   readonly cert: string | Uint8Array;
   /** The server's private key. */
   readonly key: string | Uint8Array;
-  /** The CA of client certificates. If set, clients must present one (mutual TLS). */
+  /** The CA that verifies client certificates. If set, clients must present a certificate (mutual TLS). */
   readonly ca?: string | Uint8Array | undefined;
 }
 
@@ -81,9 +81,9 @@ export interface PlaygroundServices {
 /** Options of `Playground.start()`. */
 export interface PlaygroundOptions {
   /**
-   * Keeps the cluster in this directory, which is created if necessary. Acknowledged writes survive a restart
-   * or a killed process, but not a power loss: this is for development. The directory remembers `apiVersion`,
-   * `stores`, `replicas` and `clusterId`; a different value is a `RangeError`.
+   * Persists the cluster in this directory, which is created if necessary. Intended for development:
+   * acknowledged writes survive a restart or a process crash, but not a power loss. `apiVersion`, `stores`,
+   * `replicas` and `clusterId` are fixed at creation; reopening with a different value throws a `RangeError`.
    *
    * @default data is kept in memory only
    */
@@ -124,8 +124,8 @@ export interface PlaygroundOptions {
    */
   readonly apiVersion?: ApiVersionInput | undefined;
   /**
-   * The data mode, which determines how `split()`, `splitKeys` and other actions encode keys. In V1, raw
-   * region boundaries are unencoded keys, which transactions cannot read.
+   * The data mode, which determines how `split()`, `splitKeys` and other actions encode keys. On API V1, raw
+   * mode uses unencoded keys as region boundaries, which transactional clients cannot decode.
    *
    * @default the first one used; until then transactional encoding, which both modes can read
    */
@@ -134,7 +134,10 @@ export interface PlaygroundOptions {
   readonly mode?: ClusterMode | undefined;
   /** Keyspaces besides `DEFAULT`; API V2 only. */
   readonly keyspaces?: readonly string[] | undefined;
-  /** Initial region boundaries (a million is feasible); in V2, in the default keyspace. An existing `dataDir` keeps its own. */
+  /**
+   * Initial region boundaries; scales to a million keys. On API V2 they belong to the default keyspace.
+   * Ignored if `dataDir` already holds a cluster.
+   */
   readonly splitKeys?: readonly KeyInput[] | undefined;
   /**
    * Distributes the initial regions across stores round-robin.
@@ -150,11 +153,11 @@ export interface PlaygroundOptions {
   readonly seed?: number | undefined;
   /** The in-memory network to listen on; a new one by default. */
   readonly network?: MemoryNetwork | undefined;
-  /** Listens on real ports as well, for other processes. */
+  /** Also listens on TCP ports, so that other processes can connect. */
   readonly ports?: PlaygroundPorts | undefined;
-  /** Store size limits. Omitted ones use TiKV's defaults. */
+  /** Store size limits. Omitted limits use TiKV's defaults. */
   readonly limits?: Partial<ClusterLimits> | undefined;
-  /** The ID of the cluster. By default it is fixed, or random for a new `dataDir`. */
+  /** The cluster ID. Defaults to a constant, or to a random ID for a new `dataDir`. */
   readonly clusterId?: bigint | undefined;
   /**
    * What a store does when a request crashes it (see `Playground.crashes`): stay down until `startStore()`,
@@ -186,7 +189,8 @@ export interface PlaygroundOptions {
    */
   readonly version?: PlaygroundVersion | undefined;
   /**
-   * The stores' TiKV version. Like that release, they reject or crash on newer requests.
+   * The TiKV version that the stores emulate. Requests that this version does not support are rejected or
+   * crash the store.
    *
    * @default that of `version`
    */
@@ -197,7 +201,7 @@ export interface PlaygroundOptions {
 export interface KeyOptions {
   /** The key is an encoded region boundary rather than a user key. */
   readonly isEncoded?: boolean | undefined;
-  /** In V2, the keyspace of the key; `DEFAULT` unless given. */
+  /** On API V2, the keyspace of the key. Defaults to `DEFAULT`. */
   readonly keyspace?: string | undefined;
 }
 

@@ -81,7 +81,7 @@ export class Playground implements AsyncDisposable {
     return playground;
   }
 
-  /** The in-memory network, with link faults. */
+  /** The in-memory network, on which link faults can be injected. */
   get network(): MemoryNetwork {
     return this.#network;
   }
@@ -130,7 +130,7 @@ export class Playground implements AsyncDisposable {
     };
   }
 
-  /** Every region in key order, as the stores see them; PD's view may lag. */
+  /** All regions in key order. This is the stores' current state; PD's view may lag. */
   regions(): readonly Region[] {
     return this.#cluster.regions.all();
   }
@@ -165,7 +165,7 @@ export class Playground implements AsyncDisposable {
     return this.#runAction(() => this.#cluster.splitAt(this.#encodeBoundary(key, options)));
   }
 
-  /** Merges the region that begins at the key into the one before it. */
+  /** Merges the region that starts at the key into its left neighbor. */
   merge(key: KeyInput, options: KeyOptions = {}): Promise<void> {
     return this.#runAction(() => this.#cluster.mergeAt(this.#encodeBoundary(key, options)));
   }
@@ -213,7 +213,7 @@ export class Playground implements AsyncDisposable {
     return this.splitBuckets(region, keys, options);
   }
 
-  /** While frozen, PD does not see changes to regions, as when heartbeats are late. */
+  /** Freezes or unfreezes PD's view of the regions, emulating delayed region heartbeats. */
   freezePdRegions(isFrozen: boolean): void {
     this.#cluster.freezeRegions(isFrozen);
   }
@@ -230,7 +230,7 @@ export class Playground implements AsyncDisposable {
     await this.#nodes.stopStore(id, options);
   }
 
-  /** Starts a stopped store at its old address. Regions without a leader elect one on it. */
+  /** Restarts a stopped store at its previous address. Leaderless regions then elect a leader. */
   async startStore(id: bigint): Promise<void> {
     const store = this.#cluster.storeOf(id);
     const node = this.#nodes.store(id);
@@ -250,8 +250,8 @@ export class Playground implements AsyncDisposable {
   }
 
   /**
-   * Adds a store, with a voter of every region unless `isEmpty`. With the label `engine: "tiflash"` it
-   * emulates TiFlash: it holds learners and rejects most requests.
+   * Adds a store and, unless `isEmpty`, a voter on it for every region. With the label `engine: "tiflash"`,
+   * the store emulates TiFlash: it hosts learners and rejects most requests.
    */
   async addStore(
     options: { readonly isEmpty?: boolean; readonly labels?: Readonly<Record<string, string>> } = {},
@@ -270,7 +270,10 @@ export class Playground implements AsyncDisposable {
     return id;
   }
 
-  /** Starts decommissioning a store. It keeps serving and leading until `removeStore()`. */
+  /**
+   * Starts decommissioning a store. It keeps its peers and leaders, and serves requests, until
+   * `removeStore()`.
+   */
   retireStore(id: bigint): void {
     this.#cluster.storeOf(id).nodeState = "removing";
     this.#save();
@@ -302,8 +305,8 @@ export class Playground implements AsyncDisposable {
   }
 
   /**
-   * Drops the pessimistic locks of a region, as a leader crash does: TiKV keeps them only in memory. Their
-   * transactions detect the loss at prewrite.
+   * Drops the pessimistic locks of a region, as a leader crash does: TiKV keeps them only in memory. The
+   * affected transactions detect the loss at prewrite.
    */
   losePessimisticLocks(region: KeyInput | bigint, options: KeyOptions = {}): void {
     const match = this.#cluster.regions.byId(this.#regionId(region, options));
@@ -333,16 +336,16 @@ export class Playground implements AsyncDisposable {
   }
 
   /**
-   * Sets a store's replication lag; `Infinity` pauses replication and 0 catches up. Stale reads of missing
-   * data are rejected, and follower reads wait.
+   * Sets a store's replication lag. `Infinity` pauses replication, and 0 removes the lag. The store's
+   * followers reject stale reads above their safe timestamp, and delay follower reads until they catch up.
    */
   lagStore(id: bigint, ms: number): void {
     setLag(this.#cluster, id, ms);
   }
 
   /**
-   * Sets a store's TiKV version, as a rolling upgrade does. Like that release, the store rejects or crashes on
-   * newer requests. The version is not persisted.
+   * Sets a store's TiKV version, as a rolling upgrade does. Requests that this version does not support are
+   * rejected or crash the store. The version is not persisted.
    */
   setStoreVersion(id: bigint, version: string): void {
     this.#cluster.storeOf(id).version = version;
@@ -355,8 +358,8 @@ export class Playground implements AsyncDisposable {
   }
 
   /**
-   * Transfers PD leadership to the named or the next running member. With `electionMs` there is no leader for
-   * that long, as in a real election; the promise resolves when it completes.
+   * Transfers PD leadership to the named member, or to the next running one. PD has no leader for
+   * `electionMs`, and the promise resolves when the election completes.
    */
   async movePdLeader(name?: string, options: { readonly electionMs?: number } = {}): Promise<void> {
     checkNames("the options of the election", options, ELECTION_NAMES);
@@ -399,12 +402,15 @@ export class Playground implements AsyncDisposable {
     this.#save();
   }
 
-  /** Stalls TSO responses for this long. */
+  /** Stalls TSO responses for `ms` milliseconds. */
   stallTso(ms: number): void {
     this.#cluster.oracle.stall(ms);
   }
 
-  /** Shifts the TSO by this much. Unlike in a real PD, it can move backwards. */
+  /**
+   * Shifts the TSO's physical time by `ms`. A negative value makes timestamps regress, which a real PD never
+   * does.
+   */
   jumpTso(ms: number): void {
     this.#cluster.oracle.jump(ms);
   }

@@ -5,10 +5,10 @@ import type { Nodes } from "./nodes.ts";
 import type { Cluster } from "./state/cluster.ts";
 import type { KeyspaceGroup, ServiceServer } from "./state/services.ts";
 
-/** Options of an election. */
+/** Election options. */
 export interface ElectionOptions {
   /**
-   * How long there is no primary; the promise resolves when the election completes.
+   * Duration of the election, during which there is no primary. The promise resolves when it completes.
    *
    * @default {0}
    */
@@ -42,7 +42,7 @@ export class ServiceControl {
     return this.#cluster.services.groups;
   }
 
-  /** Stops a server. Its primary roles fail over after the election. */
+  /** Stops a server. If it was a primary, another server takes over after `electionMs`. */
   async stop(name: string, options: ElectionOptions = {}): Promise<void> {
     const server = this.#find(name);
     const { electionMs = 0 } = checkElectionOptions(options);
@@ -87,7 +87,10 @@ export class ServiceControl {
     }));
   }
 
-  /** Merges a group into the default group, which serves no timestamps until the merge completes. */
+  /**
+   * Merges a keyspace group into the default group. The default group serves no timestamps until the merge
+   * completes.
+   */
   async mergeGroup(groupId: number, options: { readonly mergeMs?: number } = {}): Promise<void> {
     checkNames("the options of the merge", options, MERGE_NAMES);
     const { services } = this.#cluster;

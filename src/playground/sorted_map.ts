@@ -18,7 +18,7 @@ const MAX_CHUNK_SIZE = 512;
  * It is a list of sorted chunks, a two-level B-tree, which is enough for test data.
  */
 export class SortedMap<V> {
-  /** Called for each change, except by `clear()`. */
+  /** Called for each change. */
   onChange: ChangeListener<Uint8Array, V> | undefined;
   #chunks: SortedEntry<V>[][] = [[]];
   #size = 0;

@@ -3,7 +3,7 @@
 /** Called with the new value of a key, or with undefined when the key was deleted. */
 export type ChangeListener<K, V> = (key: K, value: V | undefined) => void;
 
-/** A map that reports its changes. It starts empty. */
+/** A `Map` that reports each change to `onChange`. */
 export class WatchedMap<K, V> extends Map<K, V> {
   onChange: ChangeListener<K, V> | undefined;
 

@@ -30,13 +30,13 @@ export const BYTES: RecordCodec<Uint8Array> = {
   read: (reader) => reader.ownBytes(),
 };
 
-/** Like `BYTES`, but returns a view, which loads faster but retains its file chunk. */
+/** Like `BYTES`, but decodes without copying. This is faster, but keeps the whole read buffer in memory. */
 export const VALUE: RecordCodec<Uint8Array> = { ...BYTES, read: (reader) => reader.bytes() };
 
 /** The key of a table that has one row. */
 export const UNIT_KEY: RecordCodec<null> = { write: () => {}, read: () => null };
 
-/** JSON text. Strings use it too, because it can represent lone surrogates. */
+/** Encodes a value as JSON. Also used for strings, because JSON preserves lone surrogates. */
 export function json<T>(): RecordCodec<T> {
   return {
     write: (writer, value) => writer.string(formatBigJson(value)),
@@ -44,7 +44,7 @@ export function json<T>(): RecordCodec<T> {
   };
 }
 
-/** A member of a union of strings, as its index among the names. */
+/** Encodes a string enum as an integer. */
 export function enumCodec<T extends string>(indexes: Readonly<Record<T, number>>): RecordCodec<T> {
   const names = new Map(Object.entries<number>(indexes).map(([name, index]) => [index, name as T]));
   return {
@@ -82,7 +82,7 @@ export function list<T>(codec: RecordCodec<T>): RecordCodec<readonly T[]> {
   };
 }
 
-/** Every field of an object, in the order given. The names are not stored. */
+/** Encodes an object's fields in the given order, without their names. */
 export function struct<T>(fields: { readonly [Name in keyof T]-?: RecordCodec<T[Name]> }): RecordCodec<T> {
   const names = Object.keys(fields) as (keyof T)[];
   return {
@@ -97,7 +97,7 @@ export function struct<T>(fields: { readonly [Name in keyof T]-?: RecordCodec<T[
   };
 }
 
-/** Stores a value as another type. */
+/** Adapts a codec to another type through a pair of conversion functions. */
 export function mapCodec<T, Stored>(
   codec: RecordCodec<Stored>,
   { encode, decode }: { readonly encode: (value: T) => Stored; readonly decode: (stored: Stored) => T },

@@ -18,7 +18,7 @@ import type { DiskLog, DiskTable } from "./table.ts";
 
 type PersistencePhase =
   | { readonly kind: "starting" | "open" | "closed" }
-  /** Memory is ahead of the log, so no further request may be served. */
+  /** A log write failed, so memory holds unpersisted changes and all requests are rejected. */
   | { readonly kind: "failed"; readonly error: Error };
 
 /** Persists a cluster in a data directory. */
@@ -47,7 +47,7 @@ export class Persistence {
     this.config = resumedConfig(options, IDENTITY.read(new ProtoReader(identityRecord)));
   }
 
-  /** Locks the directory and reads its identity. */
+  /** Locks the directory and reads its identity record. */
   static async open(dataDir: string, options: PlaygroundOptions): Promise<Persistence> {
     let directory: DataDirectory | undefined;
     try {
@@ -229,7 +229,9 @@ function newConfig(options: PlaygroundOptions): PlaygroundConfig {
   return resolveConfig({ ...options, clusterId });
 }
 
-/** Resolves the options for an existing directory: any that are given must equal the stored ones. */
+/**
+ * Resolves the options for an existing directory. Throws if an explicit option differs from its stored value.
+ */
 function resumedConfig(options: PlaygroundOptions, stored: Identity): PlaygroundConfig {
   const requested = { ...options, apiVersion: checkApiVersion(options.apiVersion) };
   for (const [name, label] of Object.entries(LABELS) as [keyof Identity, string][]) {
@@ -249,7 +251,7 @@ const LABELS: Readonly<Record<keyof Identity, string>> = {
   replicas: "replica count",
 };
 
-/** The frequent RPCs, which cannot change PD's tables and so skip polling them. */
+/** Matches the hot-path RPCs. They cannot change `pdTables`, so those are not polled for them. */
 const DATA_PATH = /^\/(tikvpb|cdcpb)\.|\/Tso$/;
 const PENDING_CHUNK_BYTES = 64 * 1024;
 const SNAPSHOT_RECORD_BYTES = 256 * 1024;

@@ -27,7 +27,7 @@ import {
 } from "./codecs.ts";
 
 export interface Counters {
-  /** No timestamp with a later physical part has been allocated. */
+  /** An upper bound on the physical part of all allocated timestamps. */
   readonly physicalMs: bigint;
   readonly lastId: bigint;
   readonly mode: ClusterMode | undefined;
@@ -38,7 +38,7 @@ export interface Counters {
 
 export type StoredStore = Pick<StoreState, "nodeState" | "labels">;
 
-/** Identifies a GC barrier. A global one has no keyspace. */
+/** Identifies a GC barrier. `keyspaceId` is undefined for a global barrier. */
 export interface BarrierKey {
   readonly keyspaceId: number | undefined;
   readonly id: string;

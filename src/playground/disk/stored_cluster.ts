@@ -21,7 +21,7 @@ export class StoredCluster {
   readonly dataTables: readonly DiskTable[];
   /** The polled tables that only PD requests and the methods of `Playground` change. */
   readonly pdTables: readonly DiskTable[];
-  /** The stores that the log lists. The playground starts them. */
+  /** The stores restored from the log, for the playground to start. */
   readonly stores: Map<bigint, StoredStore> = new Map();
   readonly #cluster: Cluster;
   /** Earlier releases stored the keys of the etcd API separately from PD's meta storage. */
@@ -89,14 +89,14 @@ export class StoredCluster {
     this.#physicalMs = this.#restoredCounters.physicalMs;
   }
 
-  /** Removes the registrations of the previous run's microservices, as their expired leases would. */
+  /** Removes the microservice registrations of the previous run, emulating etcd lease expiry. */
   expireLeases(): void {
     const { meta, clusterId } = this.#cluster;
     const start = utf8Encode(`/ms/${clusterId}/`);
     meta.write(meta.range({ start, end: prefixEnd(start) }).map(({ key }) => ({ key })));
   }
 
-  /** Moves the etcd keys of an earlier release into meta storage; existing keys win. */
+  /** Migrates the etcd keys of an earlier release to meta storage, without overwriting existing keys. */
   migrateEtcd(): void {
     const { meta } = this.#cluster;
     const entries = [...this.#legacyEtcd.ascending(ALL_KEYS)];

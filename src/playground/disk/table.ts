@@ -10,7 +10,7 @@ import type { RecordCodec } from "./codecs.ts";
 
 export interface Rows<K, V> {
   entries(): Iterable<readonly [K, V]>;
-  /** Applies an operation of the log; undefined deletes the row. */
+  /** Replays a logged operation. An undefined value deletes the row. */
   restore(key: K, value: V | undefined): void;
   /** Subscribes to changes. Omitted for small tables of mutable objects, which are polled instead. */
   watch?(listener: ChangeListener<K, V>): void;
@@ -19,18 +19,18 @@ export interface Rows<K, V> {
 /** Adds an operation to the next record. */
 export type DiskLog = (write: (writer: ProtoWriter) => void) => void;
 
-/** Connects rows in memory to the log. */
+/** Logs and replays the changes to one in-memory table. */
 export interface DiskTable {
   readonly id: number;
-  /** Reads and applies one operation, whose tag has been read. */
+  /** Decodes and applies one operation. The caller has already consumed its tag. */
   replay(reader: ProtoReader, kind: "put" | "delete"): void;
   /** Writes a put for every row, and yields after each. */
   snapshot(writer: ProtoWriter): Iterable<void>;
-  /** Starts logging changes. For a polled table, returns the function that finds and logs them. */
+  /** Starts logging changes. For a polled table, returns the poll function, which logs the changed rows. */
   startLogging(log: DiskLog): (() => void) | undefined;
 }
 
-/** Defines a table. Its ID is part of the format. */
+/** Defines a table. Its ID is part of the on-disk format. */
 export function table<K, V>(
   id: number,
   [keys, values]: readonly [RecordCodec<K>, RecordCodec<V>],

@@ -27,9 +27,9 @@ export class Downstream {
   readonly options: DownstreamOptions;
   /** The incremental scan has finished, so resolved timestamps may be sent. */
   isInitialized = false;
-  /** Injected fault: sends nothing more, without an error. */
+  /** Set by fault injection: the downstream stalls without reporting an error. */
   isFrozen = false;
-  /** Never decreases. */
+  /** The resolved timestamp, which never decreases. */
   resolvedTs = 0n;
   #hasEnded = false;
 
@@ -99,7 +99,7 @@ export class Conn {
     this.isMultiplexed = isMultiplexed;
   }
 
-  /** Records the TiCDC version of the first request; an invalid one counts as 0.0.0. */
+  /** Records the TiCDC version of the first request. An invalid version is treated as 0.0.0. */
   setVersion(version: string): void {
     this.#version ??= parseVersion(version);
   }
@@ -109,7 +109,7 @@ export class Conn {
     return isAtLeast(this.#version, [5, 3, 0]);
   }
 
-  /** Whether the client accepts batched `ResolvedTs`, the only form that a multiplexed stream gets. */
+  /** Whether the client accepts batched `ResolvedTs` events. A multiplexed stream supports no other form. */
   get supportsBatchResolvedTs(): boolean {
     return isAtLeast(this.#version, [4, 0, 8]);
   }
@@ -139,7 +139,7 @@ export class Conn {
     }
   }
 
-  /** Sends one resolved timestamp for a group of regions: their minimum. */
+  /** Sends the minimum resolved timestamp of a group of regions. */
   sendResolvedTs(requestId: bigint, regions: readonly Downstream[], ts: bigint): void {
     const ids = regions.map(({ options }) => options.regionId);
     if (this.supportsBatchResolvedTs) {

@@ -160,7 +160,7 @@ class CdcEndpoint {
     this.#scan(downstream, rows);
   }
 
-  /** Sends the incremental scan immediately, or in pieces spread over `scanMs`. */
+  /** Sends the incremental scan immediately, or in batches spread over `scanMs`. */
   #scan(downstream: Downstream, rows: readonly FeedRow[]): void {
     const { cluster } = this.#host;
     const { scanMs = 0 } = cluster.feedFaults;
@@ -192,7 +192,10 @@ class CdcEndpoint {
     downstream.end(error);
   }
 
-  /** Observes writes and region changes and advances resolved timestamps, while a connection is open. */
+  /**
+   * Starts observing writes and region changes, and starts the resolved ts timer. Both stop when the last
+   * connection closes.
+   */
   #startObserving(): void {
     if (this.#stopObserving !== undefined) return;
     const { cluster } = this.#host;
@@ -288,7 +291,8 @@ class CdcEndpoint {
 
   /**
    * Advances each region's resolved timestamp to the start timestamp of its oldest put or delete lock, or to
-   * the current timestamp. Raising max_ts first guarantees that nothing commits below it later.
+   * the current timestamp. max_ts is raised first, so that no later commit falls below the resolved
+   * timestamp.
    */
   #advanceResolvedTs(): void {
     const { cluster, storeId } = this.#host;
@@ -317,7 +321,10 @@ class CdcEndpoint {
     }
   }
 
-  /** Sends the minimum resolved timestamp per group of regions: slowest first, in growing groups. */
+  /**
+   * Sorts the regions by resolved timestamp, splits them into groups of increasing size, and sends the
+   * minimum of each group.
+   */
   #emitResolvedTs(connection: Conn, requestId: bigint, downstreams: Downstream[]): void {
     downstreams.sort((a, b) => (a.resolvedTs < b.resolvedTs ? -1 : 1));
     for (
@@ -339,8 +346,8 @@ class CdcEndpoint {
 }
 
 /**
- * Whether CDC skips a change to a key with the raw prefix `r`: it ignores lock CF deletes, and parses a write
- * record as raw data if its last byte is a valid raw flag.
+ * Whether CDC skips a change because its key has the raw prefix `r`. For such keys, CDC ignores lock CF
+ * deletes, and parses a write record as raw data if the record's last byte is a valid raw flag.
  */
 function isIgnoredRawChange(change: AppliedCommand["changes"][number]): boolean {
   if (change.key[0] !== RAW_KEY_PREFIX) return false;

@@ -2,17 +2,20 @@
 
 import { checkNames, namesOf } from "../../config/checks.ts";
 
-/** Change feed (CDC) faults that mimic TiKV's. Fractions range from 0 to 1. */
+/** Change feed (CDC) faults to inject. Fractions range from 0 to 1. */
 export interface FeedFaults {
-  /** Duration of initial scans; concurrent writes are interleaved. */
+  /** Duration of each incremental scan. Concurrent writes are interleaved with its rows. */
   readonly scanMs?: number | undefined;
   /** Fraction of prewrites that are sent twice, the second time without a value. */
   readonly repeats?: number | undefined;
   /** Fraction of resolved timestamps that regress. */
   readonly fallbacks?: number | undefined;
-  /** Fraction of regions that stall silently, per interval. */
+  /** Fraction of regions that stall without an error in each resolved timestamp interval. */
   readonly freezes?: number | undefined;
-  /** Fraction of regions that fail because the CDC memory quota is exceeded, per interval. */
+  /**
+   * Fraction of regions that fail with `congested` (CDC memory quota exceeded) in each resolved timestamp
+   * interval.
+   */
   readonly congestions?: number | undefined;
   /** Fraction of subscriptions rejected because too many scans are queued. */
   readonly busy?: number | undefined;

@@ -15,7 +15,7 @@ import type { RawChange } from "../state/raw_log.ts";
 
 export type RowInit = MessageInitShape<typeof Event_RowSchema>;
 
-/** An event row with its encoded key, which is empty for a row without a change. */
+/** An event row and its encoded key. The key is empty for the row of a Lock record. */
 export interface FeedRow {
   readonly key: Uint8Array;
   readonly row: RowInit;
@@ -71,7 +71,7 @@ export function liveRows(
   }
   const rows: FeedRow[] = [];
   for (const [key, { hasValue, oldValueTs, ...row }] of pending) {
-    // Skip a rewritten lock, which does not carry its long value.
+    // Skip a rewritten lock whose value is in the default CF: this command's writes do not include the value.
     const isIncomplete = row.type === Event_LogType.PREWRITE && row.opType === Event_Row_OpType.PUT &&
       !hasValue;
     if (isIncomplete) continue;
@@ -165,7 +165,9 @@ function prewriteRow(key: Uint8Array, lock: Lock): RowFields {
   };
 }
 
-/** Returns undefined for a Lock record: the row is then sent without a key or type. */
+/**
+ * Converts a write record to row fields. Returns undefined for a Lock record, whose row has no key or type.
+ */
 function writeRow(key: Uint8Array, commitTs: bigint, write: Write): RowFields | undefined {
   // The record was rewritten to mark an overlapped rollback of the transaction that started at `commitTs`.
   if (write.gcFence !== undefined) return rollbackRow(key, commitTs);

@@ -30,16 +30,16 @@ export interface VersionKey {
 const NO_VERSIONS: readonly Version[] = [];
 
 /**
- * The lock, write and default column families of the whole cluster. Keys are memcomparable-encoded like
- * region boundaries, so a region is a range of them.
+ * The lock, write and default column families of the whole cluster. Keys are memcomparable-encoded, so they
+ * can be compared directly with region boundaries.
  */
 export class ColumnFamilies {
   readonly locks: SortedMap<LockRecord> = new SortedMap();
   /** Versions of each key, oldest first; no list is empty. */
   readonly #versions = new SortedMap<Version[]>();
-  /** Long values of each key by start timestamp. */
+  /** The default CF: values too large to inline, by key and start timestamp. */
   readonly #values = new SortedMap<Map<bigint, Uint8Array>>();
-  /** Called for each change to the write CF and the default CF. */
+  /** Listeners for changes to the write CF and the default CF. */
   onWrite: ChangeListener<VersionKey, Write> | undefined;
   onValue: ChangeListener<VersionKey, Uint8Array> | undefined;
 
@@ -62,7 +62,7 @@ export class ColumnFamilies {
     return this.#values.get(key)?.get(startTs);
   }
 
-  /** Long values of a key, newest first. */
+  /** The default CF values of a key, newest first. */
   values(key: Uint8Array): (readonly [bigint, Uint8Array])[] {
     return [...this.#values.get(key) ?? []].sort(([a], [b]) => (a < b ? 1 : -1));
   }

@@ -34,8 +34,9 @@ export function resolveKeys(txn: MvccTxn, keys: readonly Uint8Array[], commitTs:
 }
 
 /**
- * ResolveLock: resolves every lock of the given transactions in a range. `txnStatus` maps start to commit
- * timestamps, where 0 rolls back. Returns the transactions that had a key committed.
+ * ResolveLock: resolves every lock of the given transactions in a range. `txnStatus` maps each start
+ * timestamp to a commit timestamp, or to 0 for a rollback. Returns the transactions for which at least one
+ * key was committed.
  */
 export function resolveRange(
   txn: MvccTxn,
@@ -85,7 +86,7 @@ function commitKey(txn: MvccTxn, key: Uint8Array, commitTs: bigint, role: Commit
   txn.putSharedLocks(key, remainingLocks, commitTs);
 }
 
-/** Without the lock, a commit fails with TxnLockNotFound unless the key is already committed. */
+/** Handles a commit whose lock is missing: throws TxnLockNotFound unless the key is already committed. */
 function checkCommitted(txn: MvccTxn, key: Uint8Array, commitTs: bigint, role: CommitRole): void {
   const { startTs, cfs } = txn;
   const record = commitRecordOf(cfs, key, startTs);

@@ -12,10 +12,10 @@ export interface WaitEdge {
   readonly resourceGroupTag: Uint8Array;
 }
 
-/** The cycle that a new edge would close. */
+/** The wait-for cycle that a new edge would create. */
 export interface Deadlock {
   /**
-   * `deadlock_key_hash`: the hash of the key, locked by the requester, that completes the cycle. Clients
+   * `deadlock_key_hash`: the hash of a key in the cycle that the requesting transaction has locked. Clients
    * compare it with the hashes of their own keys.
    */
   readonly keyHash: bigint;
@@ -38,7 +38,7 @@ export class DetectTable {
     this.#ttlMs = ttlMs;
   }
 
-  /** Adds the edge, or returns the cycle that it would close. */
+  /** Adds the edge, unless it would create a cycle; in that case returns the deadlock. */
   detect(edge: WaitEdge, now: number): Deadlock | undefined {
     const existingEdge = this.#waits.get(edge.txn)?.get(edge.waitFor);
     if (existingEdge !== undefined) {

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-// TiKV's transaction layer (`src/storage/txn/`). A command checks its region (`store/txn_access.ts`), reads the
-// column families through an `MvccTxn`, which buffers its writes, and applies them in one step. Commands run
-// synchronously, so there are no latches; only a pessimistic lock request waits (`lock_manager.ts`).
+// TiKV's transaction layer (`src/storage/txn/`). A command checks its region (`store/txn_access.ts`), buffers
+// its writes in an `MvccTxn`, and applies them atomically. Commands run synchronously, so no latches are
+// needed. Only a pessimistic lock request can wait (`lock_manager.ts`).
 
 import type { Clock } from "../../async/time/clock.ts";
 import type { KeyRange } from "../../bytes/key_range.ts";
@@ -139,7 +139,7 @@ const STATUS_CACHE_TTL_MS = 30_000;
 
 /**
  * A store's cache of recently committed transactions. A delayed duplicate prewrite of such a transaction is
- * treated as a retry, so that the constraint check is not skipped.
+ * treated as a retry, so that its constraint check always runs.
  */
 export class StoreTxnStatusCache {
   readonly #clock: Clock;

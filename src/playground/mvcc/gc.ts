@@ -5,9 +5,8 @@ import type { ColumnFamilies, Modify } from "./column_families.ts";
 import type { Write } from "./records.ts";
 
 /**
- * MVCC GC (`actions/gc.rs`): for each key, removes everything older than the newest put or delete at or
- * before the safe point, and that version too if it is a delete. Locks must be resolved first. Returns the
- * number of versions removed.
+ * MVCC GC (`actions/gc.rs`). Of each key's versions at or before the safe point, keeps only the put that is
+ * visible at the safe point, if any. Locks must be resolved first. Returns the number of versions removed.
  */
 export function collectGarbage(cfs: ColumnFamilies, range: KeyRange, safePoint: bigint): number {
   const changes: Modify[] = [];

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Checks whether a lock blocks a read (`check_ts_conflict` in `components/txn_types`). Reads need not check
-// memory locks: a command is atomic here, so a reader sees all of a prewrite or none of it.
+// Checks whether a lock blocks a read (`check_ts_conflict` in `components/txn_types`). Unlike in TiKV, reads
+// need not check memory locks, because a prewrite is applied synchronously.
 
 import { WriteConflict_Reason } from "../../../gen/kvrpcpb_pb.ts";
 import { equalBytes } from "../../bytes/compare.ts";

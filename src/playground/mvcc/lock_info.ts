@@ -47,7 +47,10 @@ export function isPrimary(encoded: Uint8Array, primary: Uint8Array): boolean {
   return equalBytes(rawKey(encoded), primary);
 }
 
-/** Converts a lock record to `LockInfo`. Shared locks are nested in one that has no start timestamp. */
+/**
+ * Converts a lock record to `LockInfo`. Shared locks go in the `shared_lock_infos` of a wrapper without a
+ * start timestamp.
+ */
 export function lockInfoOf(key: Uint8Array, record: LockRecord): LockInfoInit {
   if (!isShared(record)) return singleLockInfo(rawKey(key), record);
   const userKey = rawKey(key);
@@ -114,7 +117,9 @@ function mvccLock(lock: Lock): MessageInitShape<typeof MvccLockSchema> {
   };
 }
 
-/** TiKV reports the last change of a write only when it is unknown, so those fields are always zero. */
+/**
+ * Omits `last_change_ts` and `versions_to_last_change`, which TiKV always returns as zero for a write record.
+ */
 function mvccWrite({ commitTs, write }: Version): MessageInitShape<typeof MvccWriteSchema> {
   return {
     type: WRITE_OPS[write.kind],

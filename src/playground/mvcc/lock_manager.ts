@@ -20,11 +20,14 @@ const WAKE_UP_DELAY_MS = 20;
 
 export interface LockManagerOptions {
   readonly clock: Clock;
-  /** The deadlock detector (the first region's leader) and its term; undefined disables detection. */
+  /**
+   * Identifies the deadlock detector (the first region's leader) by store and term. Undefined disables
+   * detection.
+   */
   readonly detector: () => string | undefined;
 }
 
-/** The lock waiters of all stores. A store wakes only the requests that wait on it. */
+/** The lock waiters of all stores. Releasing a lock wakes only the waiters on the same store. */
 export class LockManager {
   readonly #clock: Clock;
   readonly #detector: () => string | undefined;
@@ -175,8 +178,8 @@ export class LockManager {
   }
 
   /**
-   * A woken legacy waiter may never retry, so the others are woken after `wake-up-delay-duration`. Each
-   * further wake-up on the key restarts the delay.
+   * Wakes the remaining waiters after `wake-up-delay-duration`, in case the woken legacy waiter never
+   * retries. Each further wake-up on the key restarts the delay.
    */
   #scheduleDelayedWakeUp(queue: LockWaitQueue, storeId: bigint, key: Uint8Array): void {
     queue.delayedWakeUp?.cancel();
@@ -312,7 +315,10 @@ export class LockWaitQueue {
     return index >= 0;
   }
 
-  /** Pops the first waiter; if it requests a shared lock, also the shared waiters that directly follow it. */
+  /**
+   * Pops the first waiter. If it requests a shared lock, also pops the consecutive shared lock waiters after
+   * it.
+   */
   pop(): LockWaiter[] {
     const first = this.#shift();
     if (first === undefined) return [];
@@ -325,8 +331,8 @@ export class LockWaitQueue {
   }
 
   /**
-   * Pops the legacy waiters that arrived before the last wake-up. Stops after a fair locking waiter, which
-   * will acquire the key and wake the rest on release.
+   * Pops the legacy waiters that arrived before the last wake-up. Stops after the first fair locking waiter:
+   * it will acquire the lock, and its release will wake the remaining waiters.
    */
   popOverdue(): LockWaiter[] {
     const overdueWaiters: LockWaiter[] = [];

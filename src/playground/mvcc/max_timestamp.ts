@@ -4,7 +4,7 @@ import { MAX_TS } from "./records.ts";
 
 export interface MaxTsUpdate {
   readonly ts: bigint;
-  /** The command, for the panic message. */
+  /** The command that caused the update, for the panic message. */
   readonly source: string;
   /** Whether the timestamp is validated against PD's TSO without the `max-drift` allowance. */
   readonly isExact: boolean;
@@ -13,7 +13,7 @@ export interface MaxTsUpdate {
 /** Throws if a store must reject the update. */
 export type CheckMaxTs = (update: MaxTsUpdate) => void;
 
-/** The largest timestamp that a store has read at. Async commit and 1PC must commit above it. */
+/** A store's max_ts: its largest read timestamp. Async commit and 1PC must commit above it. */
 export class MaxTimestamp {
   readonly #check: CheckMaxTs;
   #value = 0n;

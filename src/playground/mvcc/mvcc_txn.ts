@@ -16,7 +16,7 @@ export interface ReleasedLock {
   readonly commitTs: bigint;
 }
 
-/** A pending 1PC lock. It is written as a lock only if the commit falls back to 2PC. */
+/** A pending 1PC lock, which is written to the lock CF only if the commit falls back to 2PC. */
 export interface OnePcLock {
   readonly key: Uint8Array;
   readonly lock: Lock;
@@ -31,7 +31,9 @@ const LOCK_OVERHEAD_BYTES = 64;
 export class MvccTxn {
   readonly cfs: ColumnFamilies;
   readonly maxTs: MaxTimestamp;
-  /** The current transaction. Commands that handle the locks of several transactions reassign it. */
+  /**
+   * The start timestamp of the current transaction. Reassigned by commands that resolve several transactions.
+   */
   startTs: bigint;
   readonly #isExact: boolean;
   #changes: Modify[] = [];
@@ -110,8 +112,8 @@ export class MvccTxn {
   }
 
   /**
-   * Throws {@linkcode Hang} if the command already holds the key's memory lock, which blocks readers while
-   * min_commit_ts is chosen. TiKV deadlocks on such a duplicate key.
+   * Throws {@linkcode Hang} if the command already holds the key's memory lock. TiKV takes that lock to block
+   * readers while it computes min_commit_ts, so a duplicate key in one request deadlocks.
    */
   assertMemoryLock(key: Uint8Array): void {
     if (this.#memoryLocks.has(key)) throw new Hang("the command waits for a lock of its own");

@@ -58,12 +58,11 @@ export type LockOutcome =
   /** Another transaction holds one of the keys. Nothing was locked. */
   | { readonly kind: "blocked"; readonly key: LockKey; readonly lock: LockInfoInit }
   /**
-   * The key's shared locks were marked shrink-only. The caller must persist that change, and the client must
-   * retry.
+   * The key's shared locks were marked shrink-only. The caller must apply that write and return KeyIsLocked.
    */
   | { readonly kind: "shrunk"; readonly lock: LockInfoInit };
 
-/** Locks all keys, or none. */
+/** Locks all keys atomically. */
 export function acquirePessimisticLocks(
   txn: MvccTxn,
   keys: readonly LockKey[],
@@ -256,8 +255,8 @@ function resultOf(
 }
 
 /**
- * Releases the transaction's pessimistic locks up to `forUpdateTs`. No rollback record is written, so the
- * transaction may lock the keys again.
+ * Releases the transaction's pessimistic locks whose for_update_ts is at most `forUpdateTs`. No rollback
+ * record is written, so the transaction may lock the keys again.
  */
 export function rollbackPessimistic(txn: MvccTxn, keys: readonly Uint8Array[], forUpdateTs: bigint): void {
   for (const key of keys) {

@@ -22,7 +22,7 @@ export interface PrewriteRequest {
   readonly secondaries: readonly Uint8Array[] | undefined;
 }
 
-/** If `locks` is not empty, nothing is written. */
+/** The result of a prewrite. If `locks` is not empty, nothing was written. */
 export interface PrewriteResult {
   readonly locks: readonly ErrorInner[];
   /** 0 without async commit, or after a fallback to 2PC. */

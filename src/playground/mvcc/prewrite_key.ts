@@ -114,7 +114,7 @@ export function prewriteKey(context: PrewriteContext, mutation: PrewriteMutation
 
   const skipsChecks = skipsConstraintCheck(props, mutation);
   const newest = skipsChecks ? undefined : checkForNewerVersion(context, mutation, draft);
-  // The assertion of a key from an earlier flush was checked by that flush.
+  // Skip a key that an earlier flush wrote, because that flush already checked its assertion.
   if (!isAmended && !(generation > 0n && status.kind === "locked")) {
     checkAssertion(txn, props, mutation, {
       newest,
@@ -233,8 +233,8 @@ function checkForNewerVersion(
 }
 
 /**
- * Handles a missing pessimistic lock, which a leader crash can cause. Prewrite may proceed if the key was not
- * written since the transaction started (`amend_pessimistic_lock`).
+ * Handles a missing pessimistic lock, such as one lost in a leader crash. Prewrite may proceed if the key has
+ * not been written since the transaction started (`amend_pessimistic_lock`).
  */
 function amendPessimisticLock(
   { txn, props }: PrewriteContext,
@@ -329,7 +329,6 @@ function putShared(
   txn.putLock(key, withSharedLock(shared, lock), false);
 }
 
-/** Whether the check for newer versions can be skipped. */
 function skipsConstraintCheck({ mode, isRetry }: PrewriteProperties, { action }: PrewriteMutation): boolean {
   if (mode.kind === "optimistic") return mode.skipsConstraintCheck;
   if (action === "pessimistic-check") return true;

@@ -87,7 +87,10 @@ export function readFlushed(cfs: ColumnFamilies, key: Uint8Array, startTs: bigin
   );
 }
 
-/** Returns a lock whose value must be read (`committed_locks`). Throws if the lock blocks the read. */
+/**
+ * Returns the lock if the read must take its value from it (`committed_locks`), or undefined if the lock can
+ * be ignored. Throws if the lock blocks the read.
+ */
 function lockToReadThrough(
   key: Uint8Array,
   record: LockRecord,
@@ -126,7 +129,7 @@ function checkNoNewerVersion(cfs: ColumnFamilies, key: Uint8Array, ts: bigint): 
     startTs: ts,
     conflictStartTs: 0n,
     conflictCommitTs: newest.commitTs,
-    // TiKV reports the key of the write CF here: encoded, with its timestamp.
+    // TiKV reports the write CF key here: the encoded key with its timestamp suffix.
     key: concatBytes(key, suffix),
     primary: EMPTY,
     reason: WriteConflict_Reason.RcCheckTs,

@@ -26,7 +26,7 @@ export function physicalOf(ts: bigint): bigint {
   return ts >> 18n;
 }
 
-/** For a record that changes no data, the position of the last version that did. */
+/** TiKV's `LastChange`: a pointer from a Lock record to the key's latest put or delete. */
 export type LastChange =
   | { readonly kind: "exists"; readonly ts: bigint; readonly versions: bigint }
   | { readonly kind: "not-exists" };
@@ -51,8 +51,8 @@ export interface Lock {
   /** The secondary keys of an async commit; set only on the primary. */
   readonly secondaries: readonly Uint8Array[];
   /**
-   * Transactions rolled back on this key while it was locked. A commit at one of these timestamps must mark
-   * an overlapped rollback.
+   * The start timestamps of other transactions that were rolled back on this key while it was locked. A
+   * commit at one of these timestamps must set `hasOverlappedRollback`.
    */
   readonly rollbackTs: readonly bigint[];
   readonly lastChange: LastChange | undefined;
@@ -64,7 +64,7 @@ export interface Lock {
 
 /** The shared locks on a key, by start timestamp. They block only writers. */
 export interface SharedLocks {
-  /** A writer is waiting, so no new holder may join. */
+  /** An exclusive lock request is waiting, so no new shared lock is granted. */
   readonly isShrinkOnly: boolean;
   readonly locks: ReadonlyMap<bigint, Lock>;
 }
@@ -82,7 +82,10 @@ export interface Write {
   readonly shortValue: Uint8Array | undefined;
   /** Also records the rollback of the transaction that started at this record's commit timestamp. */
   readonly hasOverlappedRollback: boolean;
-  /** The next version's commit timestamp when the overlapped rollback was written; 0 if there was none. */
+  /**
+   * The commit timestamp of the next put or delete at the time the overlapped rollback was written; 0 if
+   * there was none.
+   */
   readonly gcFence: bigint | undefined;
   readonly lastChange: LastChange | undefined;
   readonly txnSource: bigint;
@@ -155,7 +158,7 @@ export function writeOfLock(lock: Lock): Write {
   });
 }
 
-/** Whether the GC fence allows the record to be the latest version at `readTs`. */
+/** Whether the record is valid at `readTs`: it has no GC fence, or the fence is after `readTs`. */
 export function isBeforeGcFence({ gcFence }: Write, readTs: bigint): boolean {
   return gcFence === undefined || gcFence === 0n || gcFence > readTs;
 }

@@ -35,7 +35,7 @@ export function rollbackLock(txn: MvccTxn, key: Uint8Array, lock: Lock, shouldCo
   assertNotCommitted(record, key, txn.startTs);
   if (record.kind === "none") {
     if (lock.kind === "put" && lock.shortValue === undefined) txn.deleteValue(key, lock.startTs);
-    // The primary's rollback decides the transaction, so it must not be collapsed.
+    // The primary's rollback record determines the transaction's status, so it must not be collapsed.
     const isProtected = isPrimary(key, lock.primary) || lock.generation > 0n;
     putRollback(txn, key, isProtected, record);
     if (shouldCollapse) collapsePrevRollback(txn, key);
@@ -137,8 +137,8 @@ export function markRollbackOnMismatchingLock(
 }
 
 /**
- * Writes the rollback record. If another transaction committed at that timestamp, a protected rollback marks
- * its record as overlapped instead.
+ * Writes the rollback record. If another transaction committed at this start timestamp, its commit record is
+ * kept; a protected rollback sets `hasOverlappedRollback` on it.
  */
 export function putRollback(
   txn: MvccTxn,

@@ -36,7 +36,10 @@ export interface StatusRequest {
   readonly verifiesPrimary: boolean;
 }
 
-/** Returns the status of `txn.startTs` from its primary key, and rolls it back if its lock has expired. */
+/**
+ * Returns the transaction's status from its primary key, and rolls the transaction back if the primary lock
+ * has expired.
+ */
 export function checkTxnStatus(txn: MvccTxn, key: Uint8Array, request: StatusRequest): MvccTxnStatus {
   const { currentTs, callerStartTs } = request;
   for (const ts of [txn.startTs, currentTs, callerStartTs]) txn.raiseMaxTs(ts, "check_txn_status");
@@ -92,7 +95,10 @@ function statusOfLock(txn: MvccTxn, key: Uint8Array, lock: Lock, request: Status
   return { kind: "alive", lock: updatedLock, isMinCommitTsPushed };
 }
 
-/** Handles a lock whose primary is another key, as after a primary change. */
+/**
+ * Handles a lock whose primary is not the requested key, which happens if the transaction changed its
+ * primary.
+ */
 function handlePrimaryMismatch(
   txn: MvccTxn,
   key: Uint8Array,
@@ -134,15 +140,17 @@ export function heartBeat(
   return lock;
 }
 
-/** Either all keys are locked, or one of them determines the outcome of the transaction. */
+/**
+ * The result of CheckSecondaryLocks. Unless all keys are locked, the transaction is committed or rolled back.
+ */
 export type SecondaryStatus =
   | { readonly kind: "locked"; readonly locks: readonly LockInfoInit[] }
   | { readonly kind: "committed"; readonly commitTs: bigint }
   | { readonly kind: "rolled-back" };
 
 /**
- * CheckSecondaryLocks for async commit recovery. Stops at the first key that is not prewritten, and rolls it
- * back unless it has a record of the transaction.
+ * CheckSecondaryLocks for async commit recovery. Stops at the first key without a prewrite lock, and writes a
+ * rollback record there unless the transaction already has a commit or rollback record on that key.
  */
 export function checkSecondaryLocks(txn: MvccTxn, keys: readonly Uint8Array[]): SecondaryStatus {
   txn.raiseMaxTs(txn.startTs, "check_secondary_locks");

@@ -9,7 +9,7 @@ import { isBeforeGcFence, type LastChange, MAX_TS, previousTs, type Version, typ
 /** The outcome of a transaction on a key according to the write CF. */
 export type CommitRecord =
   | { readonly kind: "own"; readonly commitTs: bigint; readonly write: Write }
-  /** Rolled back, as marked in another transaction's record. */
+  /** Rolled back: another transaction's commit record has `hasOverlappedRollback` set. */
   | { readonly kind: "overlapped-rollback"; readonly commitTs: bigint }
   /** No record. `overlapped` is set if another transaction committed at exactly this start timestamp. */
   | {

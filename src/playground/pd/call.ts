@@ -20,12 +20,12 @@ import type { Cluster, MemberState } from "../state/cluster.ts";
 import { keysOf } from "../store/command.ts";
 
 /**
- * The members that may serve an RPC. A follower needs `pd-allow-follower-handle`. `leader-of-any-cluster`,
- * used by meta storage, skips the cluster ID check.
+ * Which members may serve an RPC. A follower serves only calls with the `pd-allow-follower-handle` header.
+ * `leader-of-any-cluster` is `leader` without the cluster ID check.
  */
 export type PdRole = "any" | "leader" | "leader-or-follower" | "leader-of-any-cluster";
 
-/** The member that was called. */
+/** The context of a PD handler: the cluster and the member that received the call. */
 export interface PdScope {
   readonly cluster: Cluster;
   readonly member: MemberState;

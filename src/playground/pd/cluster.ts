@@ -43,7 +43,7 @@ export function addClusterMethods(table: ServiceTable, scope: PdScope): void {
     role: "any",
     handler: () => {
       const leader = cluster.leader;
-      // A real PD reports its version only over HTTP.
+      // PD 8.5 reports its version only over HTTP.
       const version = cluster.version === "8.5" ? "" : `v${cluster.pdVersion}`;
       const message = (member: MemberState) => memberMessage(member, version);
       return create(GetMembersResponseSchema, {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // The etcd RPCs that TiKV clients send to PD: MemberList, and Range and Put for the safe point of old
-// clients. The project has no etcd protobuf definitions, so the messages are coded by hand.
+// clients. The project has no etcd protobuf definitions, so the messages are encoded and decoded manually.
 
 import { EMPTY } from "../../bytes/concat.ts";
 import { keyAfter } from "../../bytes/key_range.ts";

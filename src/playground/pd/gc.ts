@@ -185,7 +185,7 @@ function addLegacyMethods(table: ServiceTable, scope: PdScope): void {
         create(UpdateServiceGCSafePointResponseSchema, {
           header: okHeader(cluster),
           serviceId: new TextEncoder().encode(serviceId),
-          // The time until the maximum int64 expiry.
+          // An infinite TTL is reported as the seconds until the maximum int64 expiry time.
           TTL: FOREVER_SECONDS - unixSeconds(cluster.environment.clock),
           minSafePoint,
         });
@@ -266,7 +266,9 @@ function txnSafePointKey(keyspaceId: number): string {
 const GC_MANAGEMENT = "gc_management_type";
 const KEYSPACE_LEVEL = "keyspace_level";
 
-/** A keyspace without keyspace-level GC shares the state of the null keyspace. */
+/**
+ * The ID of a keyspace's GC state. Keyspaces without keyspace-level GC share the state of the null keyspace.
+ */
 function stateIdOf(cluster: Cluster, scope: KeyspaceScope | undefined): number {
   const id = scope?.keyspace.case === "keyspaceId" ? scope.keyspace.value : NULL_KEYSPACE;
   return hasKeyspaceLevelGc(cluster, id) ? id : NULL_KEYSPACE;

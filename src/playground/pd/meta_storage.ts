@@ -36,8 +36,8 @@ export function addMetaMethods(table: ServiceTable, scope: PdScope): void {
   const { method } = MetaStorageService;
   const header = () => ({ clusterId: cluster.clusterId, revision: meta.revision });
 
-  // This service checks leadership but not the cluster ID. It returns etcd errors in the header, and only the
-  // key and value of an entry.
+  // This service checks leadership but not the cluster ID. It returns etcd errors in the response header. Get
+  // returns only keys and values, without revisions.
   const errorResponse = (message: string) => ({
     header: { clusterId: cluster.clusterId, error: { type: MetaErrorType.UNKNOWN, message } },
   });

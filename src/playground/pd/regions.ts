@@ -222,7 +222,7 @@ function pdRegion(
   };
 }
 
-/** After this long without a heartbeat a peer is reported as down (`max-peer-down-duration`). */
+/** The `down_seconds` reported for a down peer: TiKV's default `max-peer-down-duration`. */
 const DOWN_SECONDS = 600n;
 
 /** Scans the ranges in key order, after merging overlapping and adjacent ones. */

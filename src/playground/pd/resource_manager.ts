@@ -131,7 +131,10 @@ function checkService({ cluster, member }: PdScope, isWrite: boolean): void {
   throw new GrpcStatusError(GRPC.FAILED_PRECONDITION, "resource group metadata writes must be handled by PD");
 }
 
-/** In microservice mode, PD proxies all but writes (`server/resource_group_proxy_service.go`). */
+/**
+ * In microservice mode, PD handles writes itself and proxies all other requests to the resource manager
+ * (`server/resource_group_proxy_service.go`).
+ */
 function checkPd({ cluster: { services } }: PdScope, isWrite: boolean): void {
   const isMicroservice = services.servers.some(({ kind }) => kind === "resource_manager");
   if (isWrite || !isMicroservice || services.resourceManager !== undefined) return;

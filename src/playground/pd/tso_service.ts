@@ -65,7 +65,7 @@ export function tsoService(scope: PdScope): Service {
       if (mismatch !== undefined) return reject(ErrorType.INVALID_VALUE, mismatch);
       if (modRevision > services.revision) return reject(ErrorType.INVALID_VALUE, STALE_REVISION_MESSAGE);
       const group = services.groupOf(keyspace.case === "keyspaceId" ? keyspace.value : 0);
-      // A server outside the group does not observe its elections.
+      // A server that is not a member of the group cannot report the group's primary.
       const isGroupMember = group.members.includes(member.name);
       return create(FindGroupByKeyspaceIDResponseSchema, {
         header: headerOf(cluster, group.id),
@@ -105,7 +105,7 @@ export function tsoService(scope: PdScope): Service {
   return table.service();
 }
 
-/** The minimum of the next timestamps of all keyspace groups; undefined while one has no primary. */
+/** The minimum of the next timestamps of all keyspace groups; undefined if any group has no primary. */
 export function minTimestamp(cluster: Cluster): OracleTimestamp | undefined {
   const { groups } = cluster.services;
   return groups.every(({ primary }) => primary !== undefined) ? minNextTimestamp(cluster, groups) : undefined;

@@ -15,7 +15,7 @@ export interface ResponseSink {
   reply(message: Message): void;
   /** Sends an undecodable message. */
   corrupt(): void;
-  /** Responds with a wrong request ID, if the call has IDs. */
+  /** Responds with a wrong request ID. A call without request IDs gets a normal response. */
   replyWithWrongId(message: Message): void;
   /** Ends the whole call with a status. */
   end(status: ServerStatus): void;
@@ -155,7 +155,7 @@ export function unarySink(
     fail: (status) => call.end(status),
     disconnect: () => {
       disconnect();
-      // If the transport cannot drop a single connection, the call still ends as if it had.
+      // Also end the call explicitly, in case the transport cannot drop the connection.
       call.end(CONNECTION_LOST);
     },
   };

@@ -36,7 +36,7 @@ export function addHealth(table: ServiceTable, cluster: Cluster, host: HealthHos
       execute: servingResponse,
     });
   });
-  // The status never changes: a server that stops drops its connections.
+  // The status is always SERVING, because a stopped server closes its connections.
   table.serverStream(watch, (_request, stream) => stream.send(servingResponse()));
 }
 

@@ -60,7 +60,7 @@ export class ApiRules {
     return this.version === "v2" ? decodeBytes(key) : key;
   }
 
-  /** The mode of the first command that had keys. */
+  /** The mode of the first validated command. */
   get firstMode(): CommandMode | undefined {
     return this.#firstMode;
   }
@@ -148,7 +148,10 @@ function keyModeOf(key: Uint8Array): ParsedKeyMode {
   }
 }
 
-/** A range has a mode if both bounds share it, or the end is the upper bound of the mode's prefix. */
+/**
+ * The key mode of a range. Both bounds must have the same prefix byte, or the end must be that prefix's
+ * exclusive upper bound.
+ */
 function rangeModeOf({ start, end }: RequestRange): ParsedKeyMode {
   const startByte = start[0];
   const endByte = end?.[0];

@@ -44,9 +44,12 @@ export interface ClusterLimits {
 
 /** The replication lag of a store's followers. */
 export interface ReplicationLag {
-  /** Replication lag; `Infinity` means paused. */
+  /** The lag in milliseconds; `Infinity` if replication is paused. */
   readonly ms: number;
-  /** When the lag began, and the timestamp up to which the followers had applied all commits at that time. */
+  /**
+   * The clock time at which the lag began. `sinceTs` is the timestamp up to which the followers had applied
+   * commits by then.
+   */
   readonly sinceMs: number;
   readonly sinceTs: bigint;
 }
@@ -91,11 +94,11 @@ export interface StoreState {
 export interface MemberState {
   /** The member ID. */
   readonly id: bigint;
-  /** Such as `pd-1`. */
+  /** The member name, such as `pd-1`. */
   readonly name: string;
   /** The advertised client URL. */
   url: string;
-  /** `host:port` of that URL. */
+  /** The `host:port` of `url`. */
   address: string;
   /** Whether the member accepts connections. */
   isRunning: boolean;
@@ -105,7 +108,7 @@ export interface ClusterOptions {
   readonly environment: Environment;
   readonly clusterId: bigint;
   readonly apiVersion: ApiVersionName;
-  /** If undefined, the first command determines it. */
+  /** If undefined, the mode of the first command is used. */
   readonly mode: ClusterMode | undefined;
   readonly limits: ClusterLimits;
   readonly stores: number;
@@ -168,11 +171,11 @@ export class Cluster {
   /** PD's microservices. */
   readonly services: Services;
   readonly gc: GcStates;
-  /** The safe timestamp of each region, by region ID. Nothing commits at or below it. */
+  /** The safe timestamp of each region, by region ID. No new commit falls at or below it. */
   readonly safeTs: Map<bigint, bigint> = new Map();
   readonly scheduling: Scheduling;
   readonly flows: Flows;
-  /** By region ID. */
+  /** Bucket boundaries by region ID. */
   readonly buckets: WatchedMap<bigint, Buckets> = new WatchedMap();
   readonly rawLog: RawLog = new RawLog();
   readonly observers: Set<WriteObserver> = new Set();
@@ -239,8 +242,9 @@ export class Cluster {
   }
 
   /**
-   * The timestamp for API V2 raw writes and resolved timestamps. TiKV caches 3 s of TSO batches and uses the
-   * oldest first (`causal_ts/src/tso.rs`); here the lag is three feed intervals.
+   * The timestamp for API V2 raw writes and resolved timestamps. It lags PD, because TiKV caches 3 s of TSO
+   * batches and uses the oldest first (`causal_ts/src/tso.rs`). The playground uses a lag of three
+   * `feedIntervalMs`.
    */
   causalTs(): bigint {
     const ageMs = this.rules.version === "v2" ? 3 * this.feedIntervalMs : 0;
@@ -278,7 +282,7 @@ export class Cluster {
     return this.knownMode ?? "txn";
   }
 
-  /** The configured mode, or else that of the first command. */
+  /** The configured mode, or else the mode of the first command. */
   get knownMode(): ClusterMode | undefined {
     return this.#mode ?? this.rules.firstMode;
   }
@@ -288,7 +292,7 @@ export class Cluster {
     return [...this.raw.keysIn(range), ...this.mvcc.cfs.versionedKeys(range)].sort(compareBytes);
   }
 
-  /** The approximate size of a region. For transactional data, only the keys count. */
+  /** The approximate size of a region. The values of transactional keys are not counted. */
   sizeOf(region: Region): { keys: number; bytes: number } {
     const { pairs, bytes } = this.raw.checksum(region, (key) => key);
     let [keys, total] = [Number(pairs), Number(bytes)];

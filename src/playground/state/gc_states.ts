@@ -37,7 +37,10 @@ export class GcError extends Error {
 /** The keyspace ID that means "no keyspace". */
 export const NULL_KEYSPACE = 0xffff_ffff;
 
-/** The service ID of the transaction safe point in older versions. No barrier may use it. */
+/**
+ * The service ID under which the legacy API stores the transaction safe point. It is reserved as a barrier
+ * ID.
+ */
 export const GC_WORKER_ID = "gc_worker";
 
 /** An infinite TTL. */
@@ -49,7 +52,7 @@ const MAX_ETCD_TXN_OPS = 128;
 /** The GC states of all keyspaces, and the global barriers. */
 export class GcStates {
   readonly #clock: Clock;
-  /** By keyspace ID. */
+  /** GC states by keyspace ID. */
   readonly states: Map<number, GcState> = new Map();
   readonly #globalBarriers = new Map<string, GcBarrier>();
   /** Called when a transaction safe point is set, even to the same value. */
@@ -60,7 +63,10 @@ export class GcStates {
     this.#clock = clock;
   }
 
-  /** As in PD, a state keeps its expired barriers until the transaction safe point is next advanced. */
+  /**
+   * Returns a keyspace's GC state, creating it if needed. As in PD, expired barriers remain until the
+   * transaction safe point is next advanced.
+   */
   of(keyspaceId: number): GcState {
     let state = this.states.get(keyspaceId);
     if (state === undefined) {
@@ -81,7 +87,7 @@ export class GcStates {
     return remainingSeconds > 0n ? remainingSeconds : 0n;
   }
 
-  /** Advances as far as the barriers allow. The safe point never decreases. */
+  /** Advances the transaction safe point toward `target`, up to the lowest barrier. It never decreases. */
   advanceTxnSafePoint(keyspaceId: number, target: bigint): TxnSafePointAdvance {
     const state = this.of(keyspaceId);
     const oldSafePoint = state.txnSafePoint;
@@ -91,7 +97,8 @@ export class GcStates {
         `trying to update txn safe point to a smaller value, current value: ${oldSafePoint}, given: ${target}`,
       );
     }
-    // One etcd transaction deletes the expired barriers and writes the safe point and a revision.
+    // PD deletes the expired barriers in one etcd transaction, which needs two more operations for the safe
+    // point and the revision.
     const expiredBarriers = [...state.barriers.values(), ...this.globalBarriers()]
       .filter((barrier) => this.ttlSeconds(barrier) === 0n);
     if (expiredBarriers.length + 2 > MAX_ETCD_TXN_OPS) {

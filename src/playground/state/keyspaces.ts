@@ -37,7 +37,7 @@ const TRANSITIONS: Readonly<Record<KeyspaceState, readonly KeyspaceState[]>> = {
 
 export class Keyspaces {
   readonly #clock: Clock;
-  /** By ID. */
+  /** Keyspaces by ID. */
   readonly all: WatchedMap<number, Keyspace> = new WatchedMap();
 
   constructor(clock: Clock) {

@@ -41,7 +41,7 @@ export class TsoAllocator {
     return { physical: this.#physical, logical: this.#logical };
   }
 
-  /** Ensures that all later timestamps are greater than this one. */
+  /** Ensures that all later timestamps are greater than `timestamp`. */
   advancePast(timestamp: bigint): void {
     const physical = timestamp >> 18n;
     if (physical < this.#physical) return;
@@ -50,8 +50,8 @@ export class TsoAllocator {
   }
 
   /**
-   * Restores the physical time after a restart. If the wall clock is behind it, keeps the difference as an
-   * offset; otherwise the physical time would stall and locks would not expire.
+   * Restores the physical time after a restart. If the wall clock is behind `physicalMs`, the difference is
+   * kept as an offset. Without it, the physical time would stall and locks would not expire.
    */
   resume(physicalMs: bigint): void {
     const aheadMs = physicalMs - BigInt(this.#clock.wallNow());
@@ -80,12 +80,15 @@ export class TsoAllocator {
     return Math.max(0, this.#stalledUntil - this.#clock.now());
   }
 
-  /** Delays all responses for this long. */
+  /** Delays all responses for `ms` milliseconds. */
   stall(ms: number): void {
     this.#stalledUntil = this.#clock.now() + ms;
   }
 
-  /** Shifts the physical part. Unlike in PD it can regress, to test that clients detect this. */
+  /**
+   * Shifts the physical time. A negative shift makes timestamps regress, to test that clients detect a TSO
+   * fallback.
+   */
   jump(ms: number): void {
     this.#offsetMs += BigInt(ms);
     if (ms < 0) {

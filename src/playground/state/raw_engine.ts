@@ -10,7 +10,7 @@ import type { KeyRange } from "../../bytes/key_range.ts";
 import { SortedMap } from "../sorted_map.ts";
 import { unixSeconds } from "./oracle.ts";
 
-/** The column families that raw commands may name. */
+/** The column families that raw commands can access. */
 export type ColumnFamily = "default" | "lock" | "write";
 
 export interface RawPair {
@@ -99,7 +99,7 @@ export class RawEngine {
     return pairs;
   }
 
-  /** Writes if the current value equals `expected`; undefined expects a missing key. */
+  /** Writes if the current value equals `expected`. An undefined `expected` requires the key to be absent. */
   compareAndSwap(
     family: ColumnFamily,
     pair: RawPair,
@@ -148,7 +148,10 @@ export class RawEngine {
     return stored === undefined || isExpired(stored, unixSeconds(this.#clock)) ? undefined : stored;
   }
 
-  /** TiKV's addition saturates (`ttl_to_expire_ts`), so the largest TTLs never expire. */
+  /**
+   * Converts a TTL to an expiry time. The addition saturates, as in TiKV's `ttl_to_expire_ts`, so a huge TTL
+   * never expires.
+   */
   expiryOf(ttlSeconds: bigint): bigint | undefined {
     if (ttlSeconds === 0n) return undefined;
     const expiresAt = unixSeconds(this.#clock) + ttlSeconds;

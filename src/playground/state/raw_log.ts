@@ -5,11 +5,11 @@ import { SortedMap } from "../sorted_map.ts";
 
 /** A raw write, as CDC observes it. */
 export interface RawChange {
-  /** In its stored encoding. */
+  /** The key in its stored encoding. */
   readonly key: Uint8Array;
   /** Undefined for a delete. */
   readonly value: Uint8Array | undefined;
-  /** In Unix seconds; 0 without a TTL. */
+  /** The expiry time in Unix seconds; 0 without a TTL. */
   readonly expiresAt: bigint;
   /** The causal timestamp; 0 on API V1, which has none. */
   readonly ts: bigint;

@@ -65,7 +65,7 @@ export class RegionMap {
   readonly #byId: Map<bigint, Region> = new Map();
   /** A cache of all regions in key order, cleared by any change. */
   #all: readonly Region[] | undefined;
-  /** The same cache, grouped by store. */
+  /** The cached regions, grouped by store. */
   #regionsByStore: ReadonlyMap<bigint, readonly Region[]> | undefined;
 
   /** Starts with one region that has a voter on each store. `allocate` returns the cluster's next ID. */
@@ -259,15 +259,16 @@ export class RegionMap {
     this.#all = undefined;
     this.#regionsByStore = undefined;
     for (const region of replaced) {
-      // Do not delete and reinsert a surviving ID: a `Map` keeps scanning deleted entries until it is
-      // rehashed.
+      // Keep the entry of a surviving ID instead of deleting and reinserting it: deleted entries slow down
+      // `Map` lookups until the next rehash.
       if (!newRegions.some(({ id }) => id === region.id)) this.#byId.delete(region.id);
     }
     for (const region of newRegions) {
       this.byStart.set(region.start, region);
       this.#byId.set(region.id, region);
     }
-    // The first new region overwrote the first old one; delete the start keys that a merge removed.
+    // The first new region has replaced the old entry with the same start key. After a merge, delete the
+    // other start keys.
     for (const { start } of replaced.slice(newRegions.length)) this.byStart.delete(start);
   }
 }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-// Replication lag, safe timestamps and follower reads. All stores share their data, so lag affects only when
-// a follower responds and its safe timestamp. A read at or below the safe timestamp returns the same data on
-// any replica.
+// Replication lag, safe timestamps and follower reads. All stores share their data, so lag only delays a
+// follower's responses and holds back its safe timestamp. A read at or below the safe timestamp returns the
+// same data on any replica.
 
 import type { Context } from "../../../gen/kvrpcpb_pb.ts";
 import { compareBytes } from "../../bytes/compare.ts";
@@ -58,8 +58,8 @@ export function storeSafeTs(cluster: Cluster, storeId: bigint, range: KeyRange):
 }
 
 /**
- * Emulates ReadIndex for a follower read: waits until the follower has applied what the leader had when the
- * read arrived, or throws a region error. Returns undefined if no wait is needed.
+ * Emulates ReadIndex for a follower read. Waits until the follower has applied all writes that were committed
+ * when the read arrived, or throws a region error. Returns undefined if no wait is needed.
  */
 export function waitForReadIndex(cluster: Cluster, read: ReplicaReadRequest): Promise<void> | undefined {
   const { region, storeId, ts, context } = read;
@@ -118,8 +118,8 @@ function assertLeader(region: Region): void {
 }
 
 /**
- * Advances and returns a region's safe timestamp, which never decreases and advances only with a running
- * leader. Raising the leader's max_ts ensures that later commits have a greater timestamp.
+ * Advances and returns a region's safe timestamp. It never decreases, and advances only while the leader is
+ * running. The leader's max_ts is raised so that later commits have a greater timestamp.
  */
 function resolve(cluster: Cluster, region: Region): bigint {
   const { mvcc, safeTs } = cluster;

@@ -69,7 +69,7 @@ export class ResourceGroups {
     this.#put(keyspaceId, group);
   }
 
-  /** Replaces the settings of a group. The new tokens are added to the existing ones. */
+  /** Replaces the settings of a group. The tokens in `newSettings` are added to the group's balance. */
   modify(keyspaceId: number, newSettings: ResourceGroup): void {
     if (newSettings.name === "") throw invalidGroupError("the group name");
     const group = this.get(keyspaceId, newSettings.name);
@@ -205,8 +205,9 @@ export interface TokenGrantRequest {
 
 /**
  * The token bucket that the clients of a resource group share. A client that requests more than is available
- * borrows from the next period, and must spread the tokens over it (`assignSlotTokens()` in PD's
- * `pkg/mcs/resourcemanager/server/token_buckets.go`). Unlike in PD, all active clients get an equal share.
+ * borrows tokens from the next period, and must consume them gradually over that period (`assignSlotTokens()`
+ * in PD's `pkg/mcs/resourcemanager/server/token_buckets.go`). Unlike in PD, all active clients get an equal
+ * share.
  */
 export class TokenBucket {
   #tokens: number | undefined;
@@ -261,7 +262,7 @@ export class TokenBucket {
 const UNLIMITED = -1;
 const MODERATED = -2;
 const MODERATED_RATE = 10_000;
-/** The initial tokens of a group; the second request caps them at the burst limit. */
+/** The initial token balance of a group. The first refill caps it at the burst limit. */
 const INITIAL_TOKENS = 100_000;
 const MIN_GRANT_FRACTION = 0.5;
 const CLIENT_EXPIRY_MS = 600_000;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// PD's scheduling configuration. The playground stores it but never schedules; only operators take effect,
-// immediately.
+// PD's scheduling configuration. The playground stores it but runs no schedulers. Only operators have an
+// effect, and they finish immediately.
 
 import type { Clock } from "../../async/time/clock.ts";
 
@@ -56,7 +56,7 @@ export interface FinishedOperator {
 /** The sections of PD's configuration that requests may change. */
 export type PdServerConfig = Record<string, Record<string, unknown>>;
 
-/** The state that a data directory stores, as JSON. Maps are lists of entries. */
+/** The JSON form in which the scheduling state is persisted. Maps are stored as entry lists. */
 export interface SavedScheduling {
   readonly rules: readonly (readonly [string, PlacementRule])[];
   readonly groups: readonly (readonly [string, RuleGroup])[];
@@ -65,13 +65,12 @@ export interface SavedScheduling {
   readonly settings: PdServerConfig;
 }
 
-/** Rules, labels, schedulers and settings. */
 export class Scheduling {
   readonly rules: Map<string, PlacementRule> = new Map();
   readonly groups: Map<string, RuleGroup> = new Map();
   readonly labels: Map<string, LabelRule> = new Map();
   readonly schedulers: Map<string, Scheduler>;
-  /** By region ID. */
+  /** The last finished operator of each region, by region ID. */
   readonly operators: Map<bigint, FinishedOperator> = new Map();
   readonly settings: PdServerConfig;
   readonly #clock: Clock;

@@ -15,7 +15,10 @@ export interface ServiceUpdate {
   readonly ttlSeconds: bigint;
 }
 
-/** Applies an update unless it is below the minimum, and returns the new minimum. */
+/**
+ * Updates a service safe point, unless the new value is below the minimum of all services. Returns the
+ * resulting minimum.
+ */
 export function updateServiceSafePoint(cluster: Cluster, { id, ts, ttlSeconds }: ServiceUpdate): GcBarrier {
   if (ttlSeconds <= 0n) removeServiceSafePoint(cluster, id);
   const minimum = loadMinServiceSafePoint(cluster);
@@ -54,8 +57,8 @@ function removeServiceSafePoint(cluster: Cluster, id: string): void {
 }
 
 /**
- * Returns the GC safe point. Throws a parse error if a service ID that contains `..` has overwritten its etcd
- * key.
+ * Returns the GC safe point. As in PD, throws a parse error if the safe point's etcd key was overwritten
+ * through a service ID that contains `..`.
  */
 export function loadGcSafePoint(cluster: Cluster): bigint {
   if (cluster.meta.get(utf8Encode(gcSafePointPath(cluster))) !== undefined) {
@@ -73,7 +76,9 @@ export function updateGcSafePoint(cluster: Cluster, target: bigint): bigint {
   return target;
 }
 
-/** Deletes the expired service safe points and returns the lowest one; among equals, the first by key. */
+/**
+ * Deletes the expired service safe points and returns the lowest remaining one. Ties are broken by key order.
+ */
 function loadMinServiceSafePoint(cluster: Cluster): GcBarrier {
   const { barriers, txnSafePoint } = cluster.gc.of(NULL_KEYSPACE);
   const now = unixSeconds(cluster.environment.clock);

@@ -16,11 +16,11 @@ export interface ServiceServer {
   readonly kind: ServiceKind;
   /** The server ID, unique in the cluster. */
   readonly id: bigint;
-  /** Such as `tso-1`. */
+  /** The server name, such as `tso-1`. */
   readonly name: string;
   /** The advertised URL. */
   url: string;
-  /** `host:port` of that URL. */
+  /** The `host:port` of `url`. */
   address: string;
   /** Whether the server accepts connections. */
   isRunning: boolean;
@@ -28,7 +28,7 @@ export interface ServiceServer {
 
 /** Keyspaces that share a TSO. */
 export interface KeyspaceGroup {
-  /** Group 0 is the default for unassigned keyspaces. */
+  /** The group ID. Unassigned keyspaces belong to group 0. */
   readonly id: number;
   /** The IDs of the keyspaces assigned to the group. */
   readonly keyspaces: ReadonlySet<number>;
@@ -112,7 +112,7 @@ export class Services {
     return this.#server(primary);
   }
 
-  /** Registers a started server, and fills vacant members and primaries. */
+  /** Registers a started server, then assigns missing group members and elects missing primaries. */
   join(server: ServiceServer): void {
     if (!this.servers.includes(server)) this.servers.push(server);
     server.isRunning = true;
@@ -167,8 +167,8 @@ export class Services {
   }
 
   /**
-   * Moves keyspaces to a new group and returns its ID. The new group's TSO starts above the timestamps of
-   * their previous groups.
+   * Moves keyspaces to a new group and returns its ID. The new group's TSO starts above every timestamp that
+   * the source groups have allocated.
    */
   split(keyspaces: readonly number[]): number {
     const id = this.#nextGroup++;
@@ -218,7 +218,7 @@ export class Services {
     return members.filter((name) => this.#server(name)?.isRunning === true);
   }
 
-  /** Completes pending elections: every role without a primary gets a running server. */
+  /** Elects a running server for each TSO group, and for the resource manager, that has no primary. */
   electPrimaries(): void {
     const running = this.running("tso").map(({ name }) => name);
     for (const group of this.#groups.values()) {

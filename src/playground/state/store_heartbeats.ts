@@ -42,7 +42,7 @@ type QueryCounts = Record<QueryKind, bigint>;
 
 interface HeartbeatRecord {
   readonly atSeconds: bigint;
-  /** Since the start of the store. */
+  /** Cumulative counts since the store started. */
   readonly totals: QueryCounts;
   readonly bytes: ByteTotals;
   readonly stats: MessageInitShape<typeof StoreStatsSchema>;

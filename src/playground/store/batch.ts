@@ -111,7 +111,7 @@ export function serveBatch(
     pendingCommands++;
     const command = host.commands.get(cmd.case ?? "");
     if (cmd.case === undefined || (command !== undefined && lacksCommand(host.scope, command))) {
-      // A command that the release lacks gets an empty response.
+      // A command that the emulated TiKV version does not support gets an empty response.
       push({ id, response: {} });
       return settle();
     }
@@ -132,7 +132,7 @@ export function serveBatch(
     }
     const request: Message = cmd.value;
     if (isClusterIdMismatch(cluster, request)) {
-      // TiKV builds a status and message for a cluster ID mismatch, but drops both and cancels the stream.
+      // On a cluster ID mismatch, TiKV cancels the stream without sending the error status.
       return stream.end(NO_RESPONSE);
     }
     cluster.counts.add(command.method.name, `store-${host.scope.storeId}`);

@@ -16,7 +16,7 @@ export interface StoreCommand {
   readonly method: DescMethodUnary;
   /** Its `cmd` case in BatchCommands; undefined if it cannot be batched. */
   readonly batchCase: string | undefined;
-  /** TiKV runs it in the read pool, whose queue can make the store busy. */
+  /** Whether TiKV runs the command in the read pool, where a long queue causes ServerIsBusy. */
   readonly usesReadPool?: boolean;
   run(scope: StoreScope, request: Message): Message | Promise<Message>;
 }
@@ -29,7 +29,7 @@ export function storeCommand<I extends DescMessage, O extends DescMessage>(
   return {
     method,
     batchCase,
-    // The dispatcher decodes with `method.input`, so the message has the shape of the method.
+    // The cast is safe, because the dispatcher decodes the request with `method.input`.
     run: (scope, request) => run(scope, request as MessageShape<I>),
   };
 }
@@ -44,7 +44,7 @@ export function contextOf(request: Message): Context | undefined {
   return "context" in request ? request.context as Context | undefined : undefined;
 }
 
-/** The names of the fields that hold keys, in the requests of stores and of PD. */
+/** The key fields of TiKV and PD requests. */
 const KEY_FIELDS = ["key", "startKey", "splitKey", "regionKey", "primaryLock"] as const;
 const KEY_LIST_FIELDS = ["keys", "splitKeys", "prevKeys"] as const;
 

@@ -50,8 +50,8 @@ function checksum(
   const buckets = scope.cluster.bucketsOf(region);
   const requestBucketsVersion = context?.bucketsVersion ?? 0n;
   if (buckets !== undefined && requestBucketsVersion !== 0n && requestBucketsVersion < buckets.version) {
-    // As in `handle_unary_request_impl` (`src/coprocessor/endpoint.rs`), a request without a buckets version
-    // is served.
+    // The check is skipped for a request without a buckets version, as in `handle_unary_request_impl`
+    // (`src/coprocessor/endpoint.rs`).
     const keys = [...buckets.keys];
     throw new RaftStoreError({ bucketVersionNotMatch: { version: buckets.version, keys } });
   }
@@ -86,7 +86,7 @@ function checksum(
   return create(ResponseSchema, { data, latestBucketsVersion: buckets?.version ?? 0n });
 }
 
-/** Field 4 of `tipb.ChecksumRequest`. */
+/** Decodes the rewrite rule, field 4 of `tipb.ChecksumRequest`. */
 function ruleOf(data: Uint8Array): RewriteRule {
   const reader = new ProtoReader(data);
   let [oldPrefix, newPrefix] = [EMPTY, EMPTY];

@@ -147,7 +147,10 @@ interface RawScanOptions {
   readonly isReverse: boolean;
 }
 
-/** On API V2 a get is a seek, which fails with KeyNotInRegion. On V1 the error is only a string. */
+/**
+ * Rejects a key outside the region. On API V2 a get is a seek, which fails with KeyNotInRegion. On API V1 it
+ * fails with an error string instead of a region error.
+ */
 export function checkRawReadInRegion({ version }: ApiRules, region: Region, key: Uint8Array): void {
   if (version === "v2") checkKeyInRegion(region, key);
   else checkReadInRegion(region, key);

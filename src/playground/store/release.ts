@@ -12,7 +12,7 @@ export function lacksCommand(scope: StoreScope, { method }: StoreCommand): boole
   return releaseOf(scope) < (FIRST_RELEASE[method.name] ?? 0);
 }
 
-/** Whether the request has an enum value that the release lacks, so that decoding the message fails. */
+/** Whether the request has an enum value that the store's TiKV version cannot decode. */
 export function isUndecodable(scope: StoreScope, request: Message): boolean {
   const { mutations } = request as { readonly mutations?: readonly { readonly op: Op }[] };
   return mutations !== undefined && isBefore856(scope) &&
@@ -39,10 +39,7 @@ export function dropUnsupportedFields(scope: StoreScope, request: Message): Mess
   return clearedFields === undefined ? request : { ...request, ...clearedFields };
 }
 
-/**
- * Whether the store lacks the features added in 8.5.6. This includes 9.0.0-beta.1, which was released
- * earlier.
- */
+/** Whether the store lacks the features added in 8.5.6. That includes 9.0.0-beta.1, which predates 8.5.6. */
 function isBefore856(scope: StoreScope): boolean {
   return releaseOf(scope) < 8_05_06 || versionOf(scope).includes("9.0.0-beta.1");
 }

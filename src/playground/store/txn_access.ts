@@ -125,22 +125,22 @@ export function openForWrite(
 }
 
 /**
- * Rejects a key outside the region. In TiKV the error comes from the lock CF read, the first step of every
- * command with keys.
+ * Rejects a key outside the region. TiKV detects this when it reads the lock CF, which is the first step for
+ * each key.
  */
 export function checkTxnReadInRegion(region: Region, key: Uint8Array): void {
   checkReadInRegion(region, key, (debug) => `Txn(Error(Mvcc(Error(${debug}))))`);
 }
 
 export interface ApplyOptions {
-  /** Split across several Raft entries, so the entry size limit does not apply. */
+  /** The writes span several Raft entries, so the entry size limit does not apply. */
   readonly isSplit?: boolean | undefined;
-  /** Kept in the leader's memory (pessimistic locks). */
+  /** The writes are in-memory pessimistic locks, which bypass the disk-full check. */
   readonly isInMemory?: boolean | undefined;
   readonly isOnePc?: boolean | undefined;
   /**
-   * For CDC, a flashback's writes count as 1PC, except the last two, which commit the key locked in the
-   * prepare phase.
+   * CDC sees a flashback's writes as 1PC commits. The last two writes are the exception: they commit the key
+   * that the prepare phase locked.
    */
   readonly isFlashback?: boolean | undefined;
 }
@@ -152,7 +152,8 @@ const ENTRY_OVERHEAD_BYTES = 32;
 export function applyWrites(scope: RegionScope, txn: MvccTxn, options: ApplyOptions = {}): void {
   const { cluster, storeId, region, context } = scope;
   if (txn.changes.length === 0) return;
-  // Pessimistic locks that exceed the leader's memory quota are proposed like any other write.
+  // The size limit also applies to pessimistic locks, because TiKV proposes them through Raft if they exceed
+  // the in-memory quota.
   if (options.isSplit !== true) checkEntrySize(cluster, region, txn.sizeBytes() + ENTRY_OVERHEAD_BYTES);
   // A full disk rejects the write regardless of `disk_full_opt` (`check_normal_proposal_with_disk_full_opt`).
   if (options.isInMemory !== true) checkRegion(cluster, storeId, context, { isWrite: true });
@@ -201,14 +202,14 @@ export function assertKeys(command: string, { length }: { readonly length: numbe
 }
 
 /**
- * Whether a lock resolution timestamp is validated without the `max-drift` allowance, which only TiDB's
- * requests get.
+ * Whether a lock resolution request's timestamps are validated without the `max-drift` allowance. TiKV grants
+ * that allowance only to requests from TiDB.
  */
 export function needsExactTs(context: Context | undefined): boolean {
   return context?.requestOrigin !== RequestOrigin.RequestOriginTiDB;
 }
 
-/** During a flashback, only reads before its start timestamp are allowed. */
+/** Rejects a request during a flashback, unless it is a read below the flashback's start timestamp. */
 export function checkFlashback({ cluster }: StoreScope, region: Region, readTs: bigint): void {
   const startTs = cluster.mvcc.flashbacks.get(region.id);
   if (startTs === undefined || (readTs !== 0n && readTs < startTs)) return;

@@ -158,7 +158,8 @@ function resumeLock(
   const region = openForWrite(scope, context, [target.key]);
   const txn = scope.cluster.mvcc.begin(scope.storeId, startVersion);
   const outcome = acquirePessimisticLocks(txn, [target], params);
-  // A resumed request does not mark shared locks shrink-only; the client must retry for that.
+  // A resumed request does not mark shared locks shrink-only. It fails with KeyIsLocked, and the client's
+  // retry marks them.
   if (outcome.kind === "shrunk") throw keyIsLockedError(outcome.lock);
   if (outcome.kind === "blocked") {
     if ((outcome.lock.sharedLockInfos ?? []).length > 0) throw keyIsLockedError(outcome.lock);
@@ -253,7 +254,7 @@ function statusReply(status: MvccTxnStatus): CheckTxnStatusResponse {
       return create(CheckTxnStatusResponseSchema, { commitVersion: status.commitTs });
     case "alive": {
       const { lock, isMinCommitTsPushed } = status;
-      // TiKV reports the lock under its primary key.
+      // TiKV sets the `key` of the returned lock to the lock's primary key.
       const lockInfo = lockInfoOf(encodeBytes(lock.primary), lock);
       const action = isMinCommitTsPushed ? Action.MinCommitTSPushed : Action.NoAction;
       return create(CheckTxnStatusResponseSchema, { action, lockTtl: lock.ttlMs, lockInfo });

@@ -38,7 +38,7 @@ export const TXN_RANGES: readonly StoreCommand[] = [
   }),
 
   txnCommand(Tikv.method.unsafeDestroyRange, undefined, ({ cluster }, { startKey, endKey }) => {
-    // TiKV asserts both bounds, so that an omitted one cannot destroy all data.
+    // TiKV asserts that both bounds are non-empty, so that an omitted bound cannot destroy all data.
     if (startKey.length === 0) throw new Panic("assertion failed: !req.get_start_key().is_empty()");
     if (endKey.length === 0) throw new Panic("assertion failed: !req.get_end_key().is_empty()");
     // Bypasses Raft and region checks, and deletes both transactional and raw data.
@@ -67,7 +67,8 @@ export const TXN_RANGES: readonly StoreCommand[] = [
     const end = endKey.length === 0 ? EMPTY : encodeBytes(endKey);
     const range = clampToRegion(region, { start: encodeBytes(startKey), end });
     const txn = cluster.mvcc.begin(storeId, startTs);
-    // A retry after completion has nothing to write and succeeds. Any write requires a prepared region.
+    // A retry of a completed flashback writes nothing and succeeds. Otherwise the region must be in the
+    // prepared state.
     const isDone = finishFlashback(txn, { range, version, startTs }, commitTs) &&
       (txn.changes.length === 0 || cluster.mvcc.flashbacks.has(region.id));
     if (!isDone) {

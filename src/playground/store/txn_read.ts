@@ -193,7 +193,7 @@ function pairError(error: unknown): NonNullable<PairInit["error"]> {
   throw error;
 }
 
-/** Only committed keys are found by their start timestamp. */
+/** Finds the first key with a write record of the transaction. Locks are not searched. */
 function keyByStartTs(cfs: ColumnFamilies, region: Region, startTs: bigint): Uint8Array | undefined {
   for (const key of cfs.versionedKeys(region)) {
     if (cfs.versions(key).some(({ write }) => write.startTs === startTs)) return key;
@@ -226,7 +226,7 @@ function detailsOf(
       processedVersionsSize: BigInt(size),
       totalVersions: BigInt(versions),
     },
-    // Keys count whether or not they exist (`get` and `batch_get` in `src/storage/mod.rs`).
+    // Missing keys count as processed too (`get` and `batch_get` in `src/storage/mod.rs`).
     ruV2: batchKeys === undefined
       ? { storageProcessedKeysGet: 1n }
       : { storageProcessedKeysBatchGet: BigInt(batchKeys) },

@@ -189,7 +189,7 @@ function mutationOf({ op, key, value, assertion }: Mutation, action: Pessimistic
   return {
     op: kind,
     key: encodeBytes(key),
-    // Copy: the value is a view of a larger message, which the client may still own.
+    // Copy the value, because it is a view of the request buffer, which the client may reuse.
     value: kind === "put" || kind === "insert" ? copyBytes(value) : undefined,
     assertion: ASSERTIONS[assertion] ?? "none",
     action,

@@ -211,7 +211,6 @@ function hotPeerJson(
   };
 }
 
-/** Whether `second` starts where `first` ends. */
 export function isLeftNeighbor(first: Region, second: Region): boolean {
   return first.end.length > 0 && compareBytes(first.end, second.start) === 0;
 }

@@ -118,7 +118,10 @@ function serve(
   });
 }
 
-/** A follower redirects a request to the leader, and waits for a running election. */
+/**
+ * Waits for an election in progress, as a PD follower does before redirecting. Returns whether there is a
+ * leader.
+ */
 async function hasLeader(cluster: Cluster): Promise<boolean> {
   for (let waitedMs = 0; cluster.leader === undefined && waitedMs < ELECTION_WAIT_MS; waitedMs += POLL_MS) {
     await new Promise<void>((resolve) => cluster.after(POLL_MS, resolve));

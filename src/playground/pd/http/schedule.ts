@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// PD's HTTP API for operators, which run immediately here, and schedulers, which never schedule anything.
+// PD's HTTP API for operators and schedulers. In the playground, operators finish immediately and schedulers
+// do nothing.
 
 import { hex, parseHex } from "../../../bytes/hex.ts";
 import type { Cluster } from "../../state/cluster.ts";
@@ -105,9 +106,9 @@ const OPERATORS: Readonly<Record<string, (cluster: Cluster, input: RequestBody) 
     if (!isLeftNeighbor(source, target) && !isLeftNeighbor(target, source)) {
       throw new PdApiError(500, "[PD:region:ErrRegionNotAdjacent]two regions are not adjacent");
     }
-    // During a flashback PD creates the operator, but TiKV rejects its steps until it times out.
+    // During a flashback PD creates the operator, but TiKV rejects the merge until the operator times out.
     if ([source, target].some(({ id }) => cluster.mvcc.flashbacks.has(id))) return [source.id, target.id];
-    // PD first moves the source's peers to the stores of the target's.
+    // PD first moves the source region's peers to the stores that host the target region.
     for (const { storeId, role } of target.peers) cluster.regions.addPeer(source.id, storeId, role);
     for (const { storeId } of source.peers) {
       if (peerOn(target, storeId) === undefined) cluster.removePeer(source.id, storeId);
@@ -176,7 +177,9 @@ function checkStore(cluster: Cluster, storeId: bigint): void {
   }
 }
 
-/** The middle key of a region as a split key; none if it would be the region's start. */
+/**
+ * Returns the region's median key as the only split key, or no keys if the median is the region's start key.
+ */
 function middleKey(cluster: Cluster, region: Region): Uint8Array[] {
   const keys = cluster.keysIn(region);
   const middle = keys[keys.length >> 1];
