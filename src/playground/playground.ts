@@ -475,10 +475,10 @@ export class Playground implements AsyncDisposable {
       for (const name of keyspaces) this.createKeyspace(name);
     }
     const boundaries = splitKeys.map((key) => this.#encodeBoundary(key, {}));
-    if (spreadsRegions) this.#cluster.spreadRegions(boundaries);
+    if (spreadsRegions) this.#cluster.splitAndScatter(boundaries);
     else {
       for (const boundary of boundaries) this.#cluster.splitAt(boundary);
-      this.#cluster.spreadLeaders();
+      this.#cluster.scatterLeaders();
     }
   }
 

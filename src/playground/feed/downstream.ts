@@ -8,7 +8,7 @@ import {
   Event_LogType,
   type EventSchema,
 } from "../../../gen/cdcpb_pb.ts";
-import type { ReplyStream } from "../service/table.ts";
+import type { ResponseStream } from "../service/table.ts";
 import { type FeedRow, passesFilter, rowBytes, type RowFilter, type RowInit } from "./rows.ts";
 
 export type EventInit = MessageInitShape<typeof EventSchema>;
@@ -43,14 +43,14 @@ export class Downstream {
     const selectedRows = isScan && this.options.isRaw
       ? rows
       : rows.filter((row) => passesFilter(this.options, row));
-    if (selectedRows.length > 0) this.options.send(this.#eventsOf(selectedRows.map(({ row }) => row)));
+    if (selectedRows.length > 0) this.options.send(this.#toEvents(selectedRows.map(({ row }) => row)));
   }
 
   /** Sends INITIALIZED, which ends the incremental scan. */
   initialize(): void {
     if (this.#hasEnded || this.isFrozen) return;
     this.isInitialized = true;
-    this.options.send(this.#eventsOf([{ type: Event_LogType.INITIALIZED }]));
+    this.options.send(this.#toEvents([{ type: Event_LogType.INITIALIZED }]));
   }
 
   /** Stops the downstream. The error, if any, is its last event. */
@@ -62,7 +62,7 @@ export class Downstream {
     send([{ regionId, requestId, event: { case: "error", value: error } }]);
   }
 
-  #eventsOf(rows: readonly RowInit[]): EventInit[] {
+  #toEvents(rows: readonly RowInit[]): EventInit[] {
     const { regionId, requestId } = this.options;
     const groups: RowInit[][] = [[]];
     let bytes = 0;
@@ -88,13 +88,13 @@ export class Downstream {
  * request selects its features.
  */
 export class Conn {
-  readonly #stream: ReplyStream<ChangeDataEvent>;
+  readonly #stream: ResponseStream<ChangeDataEvent>;
   /** Whether a region may be subscribed under several request IDs (`stream-multiplexing`). */
   readonly isMultiplexed: boolean;
   #downstreams = new Map<string, Downstream>();
   #version: CdcVersion | undefined;
 
-  constructor(stream: ReplyStream<ChangeDataEvent>, isMultiplexed: boolean) {
+  constructor(stream: ResponseStream<ChangeDataEvent>, isMultiplexed: boolean) {
     this.#stream = stream;
     this.isMultiplexed = isMultiplexed;
   }

@@ -18,7 +18,7 @@ import { Panic, RaftStoreError } from "../errors.ts";
 import type { ColumnFamilies, Modify } from "../mvcc/column_families.ts";
 import { isShared } from "../mvcc/records.ts";
 import { CONNECTION_LOST } from "../service/deliver.ts";
-import type { ReplyStream, RequestSink, ServiceTable } from "../service/table.ts";
+import type { RequestSink, ResponseStream, ServiceTable } from "../service/table.ts";
 import { SortedMap } from "../sorted_map.ts";
 import type { Cluster } from "../state/cluster.ts";
 import type { AppliedCommand } from "../state/observers.ts";
@@ -54,7 +54,7 @@ class CdcEndpoint {
   }
 
   open(
-    stream: ReplyStream<ChangeDataEvent>,
+    stream: ResponseStream<ChangeDataEvent>,
     { isV2 }: { readonly isV2: boolean },
   ): RequestSink<ChangeDataRequest> {
     const { cluster, storeId } = this.#host;
@@ -66,7 +66,7 @@ class CdcEndpoint {
     );
     const rejection = unknownFeatures.length > 0
       ? { code: GRPC.UNIMPLEMENTED, message: unknownFeatures.join(",") }
-      : this.#faultOf(method);
+      : this.#injectFault(method);
     if (rejection !== undefined) {
       stream.end(rejection);
       return { onRequest: () => {} };
@@ -94,7 +94,7 @@ class CdcEndpoint {
   }
 
   /** Applies the fault rules to the opening of a stream. */
-  #faultOf(method: string): { readonly code: number; readonly message: string } | undefined {
+  #injectFault(method: string): { readonly code: number; readonly message: string } | undefined {
     const { cluster, storeId, disconnect } = this.#host;
     const effect = cluster.faults.plan(() => ({
       method,
@@ -125,9 +125,9 @@ class CdcEndpoint {
     if (connection.validatesClusterId && header?.clusterId !== current) {
       return downstream.end({ clusterIdMismatch: { current, request: header?.clusterId ?? 0n } });
     }
-    const isKnownApi = !isRaw && request.kvApi === ChangeDataRequest_KvAPI.TiDB ||
+    const isSupportedApi = !isRaw && request.kvApi === ChangeDataRequest_KvAPI.TiDB ||
       isRaw && cluster.rules.version === "v2";
-    if (!isKnownApi) {
+    if (!isSupportedApi) {
       return downstream.end({ compatibility: { requiredVersion: "6.2.0" } });
     }
     if (this.#shouldInject(cluster.feedFaults.busy)) {
@@ -168,11 +168,11 @@ class CdcEndpoint {
       downstream.sendRows(rows, { isScan: true });
       return downstream.initialize();
     }
-    const size = Math.ceil(rows.length / SLOW_SCAN_PIECES);
-    for (let piece = 1; piece <= SLOW_SCAN_PIECES; piece++) {
-      cluster.after(scanMs * piece / SLOW_SCAN_PIECES, () => {
-        downstream.sendRows(rows.slice((piece - 1) * size, piece * size), { isScan: true });
-        if (piece === SLOW_SCAN_PIECES) downstream.initialize();
+    const size = Math.ceil(rows.length / SLOW_SCAN_BATCHES);
+    for (let batch = 1; batch <= SLOW_SCAN_BATCHES; batch++) {
+      cluster.after(scanMs * batch / SLOW_SCAN_BATCHES, () => {
+        downstream.sendRows(rows.slice((batch - 1) * size, batch * size), { isScan: true });
+        if (batch === SLOW_SCAN_BATCHES) downstream.initialize();
       });
     }
   }
@@ -204,7 +204,7 @@ class CdcEndpoint {
       onWrite: (write: AppliedCommand) => this.#onWrite(write),
       onRawWrite: (region: Region, changes: readonly RawChange[]) => this.#onRawWrite(region, changes),
     };
-    const onRegion = (change: RegionChange): void => this.#onRegion(change);
+    const onRegion = (change: RegionChange): void => this.#onRegionChange(change);
     cluster.observers.add(observer);
     cluster.regions.watchers.add(onRegion);
     const tick = (): void => {
@@ -262,7 +262,7 @@ class CdcEndpoint {
     }
   }
 
-  #onRegion(change: RegionChange): void {
+  #onRegionChange(change: RegionChange): void {
     const { storeId } = this.#host;
     if (change.kind === "leader") {
       const { id, leader } = change.region;
@@ -418,7 +418,7 @@ export class LockTracker {
 }
 
 const MULTIPLEXING = "stream-multiplexing";
-const SLOW_SCAN_PIECES = 4;
+const SLOW_SCAN_BATCHES = 4;
 const INITIAL_GROUP_SIZE = 8;
 const GROUP_GROWTH = 4;
 const REGRESSION_MS = 2_500n;

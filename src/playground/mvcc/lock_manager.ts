@@ -33,7 +33,7 @@ export class LockManager {
   readonly #detector: () => string | undefined;
   readonly #stores = new Map<bigint, KeyMap<LockWaitQueue>>();
   readonly #graph = new DetectTable(WAIT_FOR_LOCK_TIMEOUT_MS);
-  #detectorName: string | undefined;
+  #detectorId: string | undefined;
 
   constructor({ clock, detector }: LockManagerOptions) {
     this.#clock = clock;
@@ -208,8 +208,8 @@ export class LockManager {
 
   #detect(waiter: LockWaiter): void {
     const name = this.#detector();
-    if (name !== this.#detectorName) this.#graph.clear();
-    this.#detectorName = name;
+    if (name !== this.#detectorId) this.#graph.clear();
+    this.#detectorId = name;
     if (name === undefined) return;
     for (const edge of edgesOf(waiter, waiter.lock)) {
       const deadlock = this.#graph.detect(edge, this.#clock.now());

@@ -92,7 +92,7 @@ export class MvccError extends Error {
 
 /** An MVCC error in Rust's `Debug` format, which TiKV returns in `KeyError.abort`. */
 export function mvccAbort(variant: string, fields: Readonly<Record<string, DebugValue>>): MvccError {
-  return new MvccError({ kind: "abort", debug: txnDebug(`Mvcc(Error(${debugOf(variant, fields)}))`) });
+  return new MvccError({ kind: "abort", debug: txnDebug(`Mvcc(Error(${formatVariant(variant, fields)}))`) });
 }
 
 /** TiKV's `ErrorInner::Other`. */
@@ -101,7 +101,7 @@ export function otherAbort(text: string): MvccError {
 }
 
 export function invalidTso(startTs: bigint, commitTs: bigint): MvccError {
-  const debug = debugOf("InvalidTxnTso", { start_ts: startTs, commit_ts: commitTs });
+  const debug = formatVariant("InvalidTxnTso", { start_ts: startTs, commit_ts: commitTs });
   return new MvccError({ kind: "abort", debug: txnDebug(debug) });
 }
 
@@ -173,7 +173,7 @@ export function extractKeyError(inner: ErrorInner): KeyErrorInit {
 }
 
 /** Unwraps an {@linkcode MvccError}; rethrows any other error. */
-export function innerOf(error: unknown): ErrorInner {
+export function unwrapMvccError(error: unknown): ErrorInner {
   if (error instanceof MvccError) return error.inner;
   throw error;
 }
@@ -186,14 +186,14 @@ function reasonName(reason: WriteConflict_Reason): string {
 type DebugValue = bigint | Uint8Array | string | boolean | undefined;
 
 function mvccDebug(variant: string, fields: Readonly<Record<string, DebugValue>>): string {
-  return txnDebug(`Mvcc(Error(${debugOf(variant, fields)}))`);
+  return txnDebug(`Mvcc(Error(${formatVariant(variant, fields)}))`);
 }
 
 function txnDebug(inner: string): string {
   return `Error(Txn(Error(${inner})))`;
 }
 
-function debugOf(variant: string, fields: Readonly<Record<string, DebugValue>>): string {
+function formatVariant(variant: string, fields: Readonly<Record<string, DebugValue>>): string {
   const formattedFields = Object.entries(fields).map(([name, value]) => `${name}: ${debugValue(value)}`);
   return `${variant} { ${formattedFields.join(", ")} }`;
 }

@@ -166,7 +166,7 @@ function lockNewKey(
       throw conflict === undefined ? error : writeConflict(params, key, conflict);
     }
     if (params.returnsValues || params.checksExistence || conflict !== undefined) {
-      const put = newestValue(txn, key, newestVersion, startTs);
+      const put = newestPut(txn, key, newestVersion, startTs);
       if (put !== undefined) value = valueOf(cfs, key, put.write);
     }
   }
@@ -183,7 +183,7 @@ function lockNewKey(
   return resultOf(params, conflict?.commitTs, value);
 }
 
-function newestValue(
+function newestPut(
   txn: MvccTxn,
   key: Uint8Array,
   newestVersion: Version,

@@ -4,7 +4,7 @@
 import { compareBytes } from "../../bytes/compare.ts";
 import { concatBytes } from "../../bytes/concat.ts";
 import { isPrimary } from "./lock_info.ts";
-import { type ErrorInner, innerOf, MvccError, otherAbort } from "./mvcc_error.ts";
+import { type ErrorInner, MvccError, otherAbort, unwrapMvccError } from "./mvcc_error.ts";
 import type { MvccTxn } from "./mvcc_txn.ts";
 import {
   GenerationOutOfOrder,
@@ -69,7 +69,7 @@ export function flush(
       prewriteKey({ txn, props, secondaries: undefined, generation }, mutation);
     } catch (error) {
       if (error instanceof GenerationOutOfOrder) continue;
-      const inner = innerOf(error);
+      const inner = unwrapMvccError(error);
       if (isNewerConflict(inner) || inner.kind === "locked") {
         if (committedTs(txn, mutation.key) !== undefined) {
           txn.clear();
@@ -113,7 +113,7 @@ class Prewriter {
         if (minCommitTs === 0n) this.#fallBack();
         else if (minCommitTs > this.#minCommitTs) this.#minCommitTs = minCommitTs;
       } catch (error) {
-        const inner = innerOf(error);
+        const inner = unwrapMvccError(error);
         if (inner.kind === "assertion-failed") {
           assertionFailure ??= error as MvccError;
           continue;

@@ -262,8 +262,8 @@ function writeLock(context: PrewriteContext, mutation: PrewriteMutation, write: 
   const { txn, props, secondaries, generation } = context;
   const { key, op, value } = mutation;
   const { draft, status } = write;
-  const isShort = value !== undefined && value.length <= SHORT_VALUE_MAX_BYTES;
-  if (value !== undefined && !isShort) txn.putValue(key, props.startTs, value);
+  const isShortValue = value !== undefined && value.length <= SHORT_VALUE_MAX_BYTES;
+  if (value !== undefined && !isShortValue) txn.putValue(key, props.startTs, value);
   const requestForUpdateTs = props.mode.kind === "pessimistic" ? props.mode.forUpdateTs : 0n;
   const kind = op === "delete"
     ? "delete" as const
@@ -275,7 +275,7 @@ function writeLock(context: PrewriteContext, mutation: PrewriteMutation, write: 
     primary: props.primary,
     startTs: props.startTs,
     ttlMs: draft.ttlMs,
-    shortValue: isShort ? value : undefined,
+    shortValue: isShortValue ? value : undefined,
     forUpdateTs: status.kind === "pessimistic"
       ? max(requestForUpdateTs, status.forUpdateTs)
       : requestForUpdateTs,

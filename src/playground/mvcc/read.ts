@@ -52,7 +52,7 @@ export function readKey(
 /** Scans a range in order. A locked key counts toward the limit. */
 export function scanKeys(cfs: ColumnFamilies, request: MvccScanRequest, view: ReadView): ScanItem[] {
   const items: ScanItem[] = [];
-  let rows = 0;
+  let rowCount = 0;
   if (request.limit === 0) return items;
   for (const { key, value: lock } of mergedKeys(cfs, request.range, request.isReverse)) {
     let result: MvccValue | undefined;
@@ -68,8 +68,8 @@ export function scanKeys(cfs: ColumnFamilies, request: MvccScanRequest, view: Re
       continue;
     }
     if (result === undefined) continue;
-    rows++;
-    if (request.sampleStep > 0 && (rows - 1) % request.sampleStep !== 0) continue;
+    rowCount++;
+    if (request.sampleStep > 0 && (rowCount - 1) % request.sampleStep !== 0) continue;
     items.push({ kind: "pair", key: rawKey(key), value: request.keysOnly ? EMPTY : result.value });
     if (items.length >= request.limit) break;
   }

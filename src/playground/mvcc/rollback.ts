@@ -67,11 +67,11 @@ export function cleanup(txn: MvccTxn, key: Uint8Array, currentTs: bigint, isProt
   if (record !== undefined && isShared(record)) {
     const ownLock = record.locks.get(startTs);
     if (ownLock !== undefined) {
-      checkExpired(key, ownLock, record, currentTs);
+      assertExpired(key, ownLock, record, currentTs);
       return rollbackSharedLock(txn, key, record, !isProtected);
     }
   } else if (record?.startTs === startTs) {
-    checkExpired(key, record, record, currentTs);
+    assertExpired(key, record, record, currentTs);
     return rollbackLock(txn, key, record, !isProtected);
   }
   const mismatchingLock = record === undefined || isShared(record) ? undefined : record;
@@ -86,7 +86,7 @@ export function cleanup(txn: MvccTxn, key: Uint8Array, currentTs: bigint, isProt
   }
 }
 
-function checkExpired(key: Uint8Array, lock: Lock, record: Lock | SharedLocks, currentTs: bigint): void {
+function assertExpired(key: Uint8Array, lock: Lock, record: Lock | SharedLocks, currentTs: bigint): void {
   if (currentTs === 0n || physicalOf(lock.startTs) + lock.ttlMs < physicalOf(currentTs)) return;
   throw keyIsLocked(key, record);
 }

@@ -34,7 +34,7 @@ export interface PdScope {
 }
 
 /** The member that serves a call after forwarding, and whether it is a follower. */
-export interface PdCaller {
+export interface ServingMember {
   readonly member: MemberState;
   readonly isFollower: boolean;
 }
@@ -70,7 +70,7 @@ export function pdUnary<I extends DescMessage, O extends DescMessage>(
     readonly role: PdRole;
     readonly handler: (
       request: MessageShape<I>,
-      caller: PdCaller,
+      caller: ServingMember,
     ) => MessageShape<O> | Promise<MessageShape<O>>;
   },
 ): void {
@@ -149,10 +149,10 @@ export function validateRole(
   scope: PdScope,
   call: ServerCall,
   options: { readonly role: PdRole; readonly header: { readonly clusterId: bigint } | undefined },
-): PdCaller {
+): ServingMember {
   const { cluster } = scope;
   if (options.role === "any") return { member: scope.member, isFollower: false };
-  const member = forwardedTo(scope, call) ?? scope.member;
+  const member = forwardTarget(scope, call) ?? scope.member;
   const isLeader = cluster.leader === member;
   if (!isLeader) {
     if (options.role !== "leader-or-follower") throw new GrpcStatusError(GRPC.UNAVAILABLE, "not leader");
@@ -160,12 +160,12 @@ export function validateRole(
       throw new GrpcStatusError(GRPC.UNAVAILABLE, "not leader and follower handling not allowed");
     }
   }
-  if (options.role !== "leader-of-any-cluster") checkCluster(cluster, options.header);
+  if (options.role !== "leader-of-any-cluster") checkClusterId(cluster, options.header);
   return { member, isFollower: !isLeader };
 }
 
 /** Rejects a header with a wrong or missing cluster ID. */
-export function checkCluster(cluster: Cluster, header: { readonly clusterId: bigint } | undefined): void {
+export function checkClusterId(cluster: Cluster, header: { readonly clusterId: bigint } | undefined): void {
   const requestClusterId = header?.clusterId ?? 0n;
   if (requestClusterId === cluster.clusterId) return;
   throw new GrpcStatusError(
@@ -175,7 +175,7 @@ export function checkCluster(cluster: Cluster, header: { readonly clusterId: big
 }
 
 /** The forwarding target, if any. It must be the leader (`validatePDForwardedHost` in PD's `forward.go`). */
-export function forwardedTo({ cluster }: PdScope, call: ServerCall): MemberState | undefined {
+export function forwardTarget({ cluster }: PdScope, call: ServerCall): MemberState | undefined {
   const host = call.metadata[FORWARDED_HOST];
   if (host === undefined || host === "") return undefined;
   const { leader } = cluster;

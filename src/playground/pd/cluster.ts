@@ -26,7 +26,15 @@ import {
 import { GRPC } from "../../rpc/grpc_status.ts";
 import { GrpcStatusError, type ServiceTable } from "../service/table.ts";
 import type { MemberState, StoreState } from "../state/cluster.ts";
-import { checkCluster, errorHeader, forwardedTo, okHeader, type PdScope, pdStream, pdUnary } from "./call.ts";
+import {
+  checkClusterId,
+  errorHeader,
+  forwardTarget,
+  okHeader,
+  type PdScope,
+  pdStream,
+  pdUnary,
+} from "./call.ts";
 import {
   checkTsoService,
   minTimestamp,
@@ -149,7 +157,7 @@ function addTimestamps(table: ServiceTable, scope: PdScope): void {
       // In microservice mode, any member forwards the request to the TSO service.
       if (cluster.services.hasTsoService) checkTsoService(cluster, count);
       else {
-        servingMember ??= forwardedTo(scope, call) ?? scope.member;
+        servingMember ??= forwardTarget(scope, call) ?? scope.member;
         if (cluster.leader !== servingMember) throw new GrpcStatusError(GRPC.UNKNOWN, TSO_NOT_LEADER);
         if (count === 0) throw new GrpcStatusError(GRPC.UNKNOWN, TSO_NO_COUNT);
       }
@@ -157,7 +165,7 @@ function addTimestamps(table: ServiceTable, scope: PdScope): void {
       return create(TsoResponseSchema, { header: okHeader(cluster), count, timestamp });
     };
     return ({ header, count }) => {
-      checkCluster(cluster, header);
+      checkClusterId(cluster, header);
       return respondInOrder(() => allocate(count));
     };
   });

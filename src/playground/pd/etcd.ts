@@ -50,32 +50,32 @@ function unary(call: ServerCall, handler: (request: Uint8Array) => Uint8Array): 
 }
 
 function memberList(cluster: Cluster): Uint8Array {
-  const reply = header(cluster);
+  const response = header(cluster);
   for (const { id, name, url } of cluster.members) {
     const member = new ProtoWriter(MESSAGE_BYTES);
     member.tag(1, VARINT).varint64(id);
     member.tag(2, LENGTH_DELIMITED).string(name);
     member.tag(3, LENGTH_DELIMITED).string(url);
     member.tag(4, LENGTH_DELIMITED).string(url);
-    reply.tag(2, LENGTH_DELIMITED).bytes(member.finish());
+    response.tag(2, LENGTH_DELIMITED).bytes(member.finish());
   }
-  return reply.finish();
+  return response.finish();
 }
 
 function range(cluster: Cluster, request: Uint8Array): Uint8Array {
   const { 1: key = EMPTY, 2: rangeEnd } = bytesFields(request);
   // No `range_end` selects one key; a single zero byte means unbounded.
   const end = rangeEnd === undefined ? keyAfter(key) : isZero(rangeEnd) ? EMPTY : rangeEnd;
-  const reply = header(cluster);
+  const response = header(cluster);
   let count = 0;
   for (const { key: entryKey, value } of cluster.meta.range({ start: key, end })) {
     const pair = new ProtoWriter(MESSAGE_BYTES);
     pair.tag(1, LENGTH_DELIMITED).bytes(entryKey);
     pair.tag(5, LENGTH_DELIMITED).bytes(value);
-    reply.tag(2, LENGTH_DELIMITED).bytes(pair.finish());
+    response.tag(2, LENGTH_DELIMITED).bytes(pair.finish());
     count++;
   }
-  return reply.tag(4, VARINT).varint(count).finish();
+  return response.tag(4, VARINT).varint(count).finish();
 }
 
 function put(cluster: Cluster, request: Uint8Array): Uint8Array {

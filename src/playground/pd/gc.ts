@@ -50,7 +50,7 @@ export function addGcMethods(table: ServiceTable, scope: PdScope): void {
   gc.onTxnSafePoint = (keyspaceId, safePoint) => {
     cluster.meta.write([{ key: toBytes(txnSafePointKey(keyspaceId)), value: toBytes(String(safePoint)) }]);
   };
-  gc.onGcSafePoint = (keyspaceId, safePoint) => collectKeyspace(cluster, keyspaceId, safePoint);
+  gc.onGcSafePoint = (keyspaceId, safePoint) => runKeyspaceGc(cluster, keyspaceId, safePoint);
   if (cluster.version === "8.5") return addServiceSafePointMethods(table, scope);
 
   pdUnary(table, scope, method.getGCState, {
@@ -143,8 +143,8 @@ export function addGcMethods(table: ServiceTable, scope: PdScope): void {
       create(
         AdvanceGCSafePointResponseSchema,
         withHeaderError(() => {
-          const old = gc.advanceGcSafePoint(managedStateIdOf(cluster, keyspaceScope), target);
-          return { header: header(), oldGcSafePoint: old, newGcSafePoint: target };
+          const oldSafePoint = gc.advanceGcSafePoint(managedStateIdOf(cluster, keyspaceScope), target);
+          return { header: header(), oldGcSafePoint: oldSafePoint, newGcSafePoint: target };
         }),
       ),
   });
@@ -325,7 +325,7 @@ function formatBarrier({ id, ts }: GcBarrier): string {
  * Runs GC immediately when a GC safe point advances. TiKV applies the null keyspace's safe point to all keys,
  * even in keyspaces with keyspace-level GC.
  */
-function collectKeyspace(cluster: Cluster, keyspaceId: number, safePoint: bigint): void {
+function runKeyspaceGc(cluster: Cluster, keyspaceId: number, safePoint: bigint): void {
   const range = keyspaceId === NULL_KEYSPACE ? { start: EMPTY, end: EMPTY } : rangeOf(cluster, keyspaceId);
   cluster.mvcc.collectGarbage(range, safePoint);
 }

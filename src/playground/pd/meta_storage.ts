@@ -90,7 +90,7 @@ export function addMetaMethods(table: ServiceTable, scope: PdScope): void {
     const { startRevision } = request;
     if (startRevision !== 0n && startRevision < meta.oldestRevision) {
       const compactRevision = meta.oldestRevision;
-      const error = { type: MetaErrorType.DATA_COMPACTED, message: compactedText(startRevision, meta) };
+      const error = { type: MetaErrorType.DATA_COMPACTED, message: compactedError(startRevision, meta) };
       stream.send(create(WatchResponseSchema, { header: { ...header(), error }, compactRevision }));
       throw new GrpcStatusError(GRPC.UNKNOWN, COMPACTED);
     }
@@ -141,7 +141,7 @@ function addGlobalConfig(table: ServiceTable, scope: PdScope): void {
     cluster.counts.add(method.watchGlobalConfig.name, scope.member.name);
     const configDir = configDirOf(configPath);
     if (revision !== 0n && revision < meta.oldestRevision) {
-      const error = { type: ErrorType.DATA_COMPACTED, message: compactedText(revision, meta) };
+      const error = { type: ErrorType.DATA_COMPACTED, message: compactedError(revision, meta) };
       stream.send(create(WatchGlobalConfigResponseSchema, { header: { ...okHeader(cluster), error } }));
       throw new GrpcStatusError(GRPC.UNKNOWN, COMPACTED);
     }
@@ -165,7 +165,7 @@ const NO_LEASE = "etcdserver: requested lease not found";
 const FUTURE_REVISION = "etcdserver: mvcc: required revision is a future revision";
 const COMPACTED = "etcdserver: mvcc: required revision has been compacted";
 
-function compactedText(revision: bigint, { oldestRevision }: MetaStorage): string {
+function compactedError(revision: bigint, { oldestRevision }: MetaStorage): string {
   return `required watch revision: ${revision} is smaller than current compact/min revision ${oldestRevision}.`;
 }
 

@@ -25,7 +25,15 @@ import { GrpcStatusError, type ServiceTable } from "../service/table.ts";
 import type { Cluster } from "../state/cluster.ts";
 import { peerMessage, regionMessage } from "../state/region_check.ts";
 import { indexOfKey, peerOn, type Region, regionsIn } from "../state/regions.ts";
-import { checkCluster, errorHeader, okHeader, type PdRole, type PdScope, pdStream, pdUnary } from "./call.ts";
+import {
+  checkClusterId,
+  errorHeader,
+  okHeader,
+  type PdRole,
+  type PdScope,
+  pdStream,
+  pdUnary,
+} from "./call.ts";
 
 /** Registers the region lookups of the router microservice, which shares PD's view of the regions. */
 export function addRouterMethods(table: ServiceTable, scope: PdScope): void {
@@ -149,7 +157,7 @@ function addLookupMethods(
   pdUnary(table, scope, method.getRegionByID, {
     role,
     handler: ({ regionId, needBuckets }, { isFollower }) =>
-      regionResponse(regionOfId(cluster, regionId), { isFollower, needBuckets }),
+      regionResponse(regionById(cluster, regionId), { isFollower, needBuckets }),
   });
   pdUnary(table, scope, method.batchScanRegions, {
     role,
@@ -168,7 +176,7 @@ function addLookupMethods(
 
   // QueryRegion is served by the member that receives it, and never forwarded.
   pdStream(table, scope, method.queryRegion, (_call) => (request) => {
-    checkCluster(cluster, request.header);
+    checkClusterId(cluster, request.header);
     const needBuckets = request.needBuckets && (role === "any" || cluster.leader === scope.member);
     const regionsById: Record<string, MessageInitShape<typeof RegionResponseSchema>> = {};
     const idOf = (region: Region | undefined): bigint => {
@@ -178,7 +186,7 @@ function addLookupMethods(
     };
     const keyIdMap = request.keys.map((key) => idOf(regionAt(cluster, key)));
     const prevKeyIdMap = request.prevKeys.map((key) => idOf(regionBefore(cluster, key)));
-    for (const id of request.ids) if (id !== 0n) idOf(regionOfId(cluster, id));
+    for (const id of request.ids) if (id !== 0n) idOf(regionById(cluster, id));
     return create(QueryRegionResponseSchema, {
       header: okHeader(cluster),
       keyIdMap,
@@ -198,7 +206,7 @@ function regionBefore(cluster: Cluster, key: Uint8Array): Region | undefined {
   return regions[indexOfKey(regions, key) - 1];
 }
 
-function regionOfId(cluster: Cluster, id: bigint): Region | undefined {
+function regionById(cluster: Cluster, id: bigint): Region | undefined {
   if (cluster.pdRegions === cluster.regions.all()) return cluster.regions.byId(id);
   return cluster.pdRegions.find((region) => region.id === id);
 }

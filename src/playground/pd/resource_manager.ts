@@ -32,7 +32,7 @@ export function addResourceManagerMethods(
   // In PD 8.5, resource groups have no keyspace.
   const hasKeyspaces = cluster.version !== "8.5";
   const idOf = (value: KeyspaceIDValue | undefined): number => keyspaceOf(hasKeyspaces ? value : undefined);
-  const withStatsIf = (keyspaceId: number, group: ResourceGroup, withStats: boolean): ResourceGroup => {
+  const attachStats = (keyspaceId: number, group: ResourceGroup, withStats: boolean): ResourceGroup => {
     group.RUStats = withStats ? groups.consumptionOf(keyspaceId, group.name) : undefined;
     return group;
   };
@@ -62,7 +62,7 @@ export function addResourceManagerMethods(
     ({ keyspaceId, withRuStats }) =>
       create(ListResourceGroupsResponseSchema, {
         groups: groups.list(idOf(keyspaceId)).map((group) =>
-          withStatsIf(idOf(keyspaceId), group, withRuStats)
+          attachStats(idOf(keyspaceId), group, withRuStats)
         ),
       }),
   );
@@ -70,7 +70,7 @@ export function addResourceManagerMethods(
     method.getResourceGroup,
     ({ keyspaceId, resourceGroupName, withRuStats }) =>
       create(GetResourceGroupResponseSchema, {
-        group: withStatsIf(idOf(keyspaceId), groups.get(idOf(keyspaceId), resourceGroupName), withRuStats),
+        group: attachStats(idOf(keyspaceId), groups.get(idOf(keyspaceId), resourceGroupName), withRuStats),
       }),
   );
   addUnary(method.addResourceGroup, ({ group = create(ResourceGroupSchema) }) => {

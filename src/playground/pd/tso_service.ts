@@ -19,7 +19,7 @@ import { GrpcStatusError, ServiceTable } from "../service/table.ts";
 import type { Cluster } from "../state/cluster.ts";
 import type { OracleTimestamp, TsoAllocator } from "../state/oracle.ts";
 import type { KeyspaceGroup } from "../state/services.ts";
-import { checkCluster, type PdScope, pdStream, pdUnary } from "./call.ts";
+import { checkClusterId, type PdScope, pdStream, pdUnary } from "./call.ts";
 
 type GroupWithOracle = KeyspaceGroup & { readonly oracle: TsoAllocator };
 
@@ -33,7 +33,7 @@ export function tsoService(scope: PdScope): Service {
     let oracle = cluster.oracle;
     const respondInOrder = orderedResponder<TsoResponse>(cluster, () => oracle);
     return ({ header, count }) => {
-      checkCluster(cluster, header);
+      checkClusterId(cluster, header);
       const mismatch = calleeMismatch(scope, header);
       if (mismatch !== undefined) throw new GrpcStatusError(GRPC.FAILED_PRECONDITION, mismatch);
       const initialGroup = groupFor(scope, header);

@@ -25,9 +25,9 @@ export class GrpcStatusError extends Error {
   }
 }
 
-export interface ReplyStream<O> {
+export interface ResponseStream<O> {
   readonly call: ServerCall;
-  send(reply: O): void;
+  send(response: O): void;
   end(status?: ServerStatus): void;
 }
 
@@ -67,7 +67,7 @@ export class ServiceTable {
 
   serverStream<I extends DescMessage, O extends DescMessage>(
     method: DescMethodServerStreaming<I, O>,
-    handler: (request: MessageShape<I>, stream: ReplyStream<MessageShape<O>>) => void,
+    handler: (request: MessageShape<I>, stream: ResponseStream<MessageShape<O>>) => void,
   ): void {
     this.#add(method, (call) => ({
       onMessage: (message) => {
@@ -79,7 +79,7 @@ export class ServiceTable {
 
   bidiStream<I extends DescMessage, O extends DescMessage>(
     method: DescMethodBiDiStreaming<I, O>,
-    handler: (stream: ReplyStream<MessageShape<O>>) => RequestSink<MessageShape<I>>,
+    handler: (stream: ResponseStream<MessageShape<O>>) => RequestSink<MessageShape<I>>,
   ): void {
     this.#add(method, (call) => {
       const sink = handler(streamOf(method.output, call));
@@ -121,11 +121,11 @@ export function statusOf(error: unknown): ServerStatus {
   return { code: GRPC.INTERNAL, message: error instanceof Error ? error.message : String(error) };
 }
 
-function streamOf<O extends DescMessage>(output: O, call: ServerCall): ReplyStream<MessageShape<O>> {
+function streamOf<O extends DescMessage>(output: O, call: ServerCall): ResponseStream<MessageShape<O>> {
   return {
     call,
-    send: (reply) => {
-      call.send(toBinary(output, reply));
+    send: (response) => {
+      call.send(toBinary(output, response));
     },
     end: (status) => call.end(status),
   };

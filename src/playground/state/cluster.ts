@@ -22,7 +22,7 @@ import type { WriteObserver } from "./observers.ts";
 import { TsoAllocator } from "./oracle.ts";
 import { RawEngine } from "./raw_engine.ts";
 import { RawLog } from "./raw_log.ts";
-import { byStore, type Region, RegionMap } from "./regions.ts";
+import { groupByStore, type Region, RegionMap } from "./regions.ts";
 import { ResourceGroups } from "./resource_groups.ts";
 import { Scheduling } from "./scheduling.ts";
 import { Services } from "./services.ts";
@@ -191,7 +191,7 @@ export class Cluster {
   /** The value of the last SetExternalTimestamp. */
   externalTimestamp = 0n;
   #mode: ClusterMode | undefined;
-  #nextId = 0n;
+  #lastId = 0n;
   /**
    * The lower bound of causal timestamps after a restart, because a restarted store discards its cached TSO
    * batch.
@@ -259,7 +259,7 @@ export class Cluster {
     readonly mode: ClusterMode | undefined;
     readonly externalTimestamp: bigint;
   }): void {
-    this.#nextId = stored.lastId;
+    this.#lastId = stored.lastId;
     this.#mode ??= stored.mode;
     this.externalTimestamp = stored.externalTimestamp;
     this.oracle.resume(stored.physicalMs);
@@ -268,13 +268,13 @@ export class Cluster {
 
   /** The last ID that was allocated. */
   get lastId(): bigint {
-    return this.#nextId;
+    return this.#lastId;
   }
 
   /** Allocates an ID. Stores, regions and peers share one sequence, as in PD. */
   allocateId(): bigint {
-    this.#nextId += 1n;
-    return this.#nextId;
+    this.#lastId += 1n;
+    return this.#lastId;
   }
 
   /** The data mode; "txn" until it is known. */
@@ -331,8 +331,8 @@ export class Cluster {
   pdRegionsOn(storeId: bigint): readonly Region[] {
     const frozenRegions = this.#frozenRegions;
     return frozenRegions === undefined
-      ? this.regions.onStore(storeId)
-      : byStore(frozenRegions).get(storeId) ?? [];
+      ? this.regions.regionsOnStore(storeId)
+      : groupByStore(frozenRegions).get(storeId) ?? [];
   }
 
   /** Pauses or resumes region heartbeats to PD. */
@@ -377,7 +377,7 @@ export class Cluster {
   }
 
   /** Splits at the encoded keys, then distributes all regions across the stores round-robin. */
-  spreadRegions(boundaries: readonly Uint8Array[]): void {
+  splitAndScatter(boundaries: readonly Uint8Array[]): void {
     const sorted = [...boundaries].sort(compareBytes);
     for (let index = 0; index < sorted.length;) {
       const region = this.regions.byKey(sorted[index] ?? EMPTY);
@@ -388,7 +388,7 @@ export class Cluster {
       }
       this.regions.split(region.id, splitKeys);
     }
-    this.regions.spread([...this.stores.keys()]);
+    this.regions.scatter([...this.stores.keys()]);
   }
 
   /** Merges the region that starts at this key into its left neighbor. */
@@ -470,7 +470,7 @@ export class Cluster {
   }
 
   /** Distributes the leaders across the stores round-robin. */
-  spreadLeaders(): void {
+  scatterLeaders(): void {
     this.regions.all().forEach((region, index) => {
       const peer = region.peers[index % region.peers.length];
       if (peer !== undefined) this.regions.setLeader(region.id, peer.storeId);

@@ -95,12 +95,12 @@ export class MetaStorage {
    * cancels the watch.
    */
   watch(range: KeyRange, fromRevision: bigint, watcher: Watcher): () => void {
-    const missedEvents = fromRevision === 0n
+    const pastEvents = fromRevision === 0n
       ? []
       : [...this.history.values()].filter(({ key, revision }) =>
         revision >= fromRevision && contains(range, key)
       );
-    if (missedEvents.length > 0) watcher(missedEvents);
+    if (pastEvents.length > 0) watcher(pastEvents);
     this.#watchers.set(watcher, range);
     return () => {
       this.#watchers.delete(watcher);

@@ -182,7 +182,7 @@ function siblingsOf(cluster: Cluster, storeId: bigint, region: Region, requestVe
   let maxVersion = region.version;
   if (requestVersion >= maxVersion) return [];
   let versionGap = maxVersion - requestVersion;
-  const storeRegions = cluster.regions.onStore(storeId);
+  const storeRegions = cluster.regions.regionsOnStore(storeId);
   const siblings: Region[] = [];
   for (let i = storeRegions.indexOf(region) - 1; i >= 0 && siblings.length < MAX_REGIONS_IN_ERROR; i--) {
     const sibling = storeRegions[i];

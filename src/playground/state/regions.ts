@@ -60,7 +60,7 @@ const INITIAL_TERM = 6n;
 export class RegionMap {
   /** Called on splits, merges and leader changes. */
   readonly watchers: Set<(change: RegionChange) => void> = new Set();
-  readonly #allocate: () => bigint;
+  readonly #allocateId: () => bigint;
   readonly byStart: SortedMap<Region> = new SortedMap();
   readonly #byId: Map<bigint, Region> = new Map();
   /** A cache of all regions in key order, cleared by any change. */
@@ -69,10 +69,10 @@ export class RegionMap {
   #regionsByStore: ReadonlyMap<bigint, readonly Region[]> | undefined;
 
   /** Starts with one region that has a voter on each store. `allocate` returns the cluster's next ID. */
-  constructor(allocate: () => bigint, storeIds: readonly bigint[]) {
-    this.#allocate = allocate;
-    const id = allocate();
-    const peers = storeIds.map((storeId): Peer => ({ id: allocate(), storeId, role: "voter" }));
+  constructor(allocateId: () => bigint, storeIds: readonly bigint[]) {
+    this.#allocateId = allocateId;
+    const id = allocateId();
+    const peers = storeIds.map((storeId): Peer => ({ id: allocateId(), storeId, role: "voter" }));
     const region: Region = {
       id,
       start: EMPTY,
@@ -103,8 +103,8 @@ export class RegionMap {
   }
 
   /** The regions that have a peer on the store, in key order. */
-  onStore(storeId: bigint): readonly Region[] {
-    this.#regionsByStore ??= byStore(this.all());
+  regionsOnStore(storeId: bigint): readonly Region[] {
+    this.#regionsByStore ??= groupByStore(this.all());
     return this.#regionsByStore.get(storeId) ?? [];
   }
 
@@ -128,9 +128,9 @@ export class RegionMap {
     const newRegions: Region[] = [];
     let start = region.start;
     for (const key of splitKeys) {
-      const peers = region.peers.map((peer): Peer => ({ ...peer, id: this.#allocate() }));
+      const peers = region.peers.map((peer): Peer => ({ ...peer, id: this.#allocateId() }));
       const leader = peers.find((peer) => peer.storeId === region.leader?.storeId);
-      const id = this.#allocate();
+      const id = this.#allocateId();
       newRegions.push({
         ...region,
         id,
@@ -164,7 +164,7 @@ export class RegionMap {
     if (!isLeft && !isRight) {
       throw new RangeError(`Cannot merge region ${sourceId} into ${targetId}: they are not neighbours`);
     }
-    if (storesOf(source) !== storesOf(target)) {
+    if (storeSetKey(source) !== storeSetKey(target)) {
       throw new RangeError(
         `Cannot merge region ${sourceId} into ${targetId}: their peers are on other stores`,
       );
@@ -199,7 +199,7 @@ export class RegionMap {
     const otherPeers = region.peers.filter((peer) => peer.storeId !== storeId);
     const existing = region.peers.find((peer) => peer.storeId === storeId);
     if (existing?.role === role) return region;
-    const peer: Peer = { id: existing?.id ?? this.#allocate(), storeId, role };
+    const peer: Peer = { id: existing?.id ?? this.#allocateId(), storeId, role };
     return this.#update({ ...region, peers: [...otherPeers, peer], confVer: region.confVer + 1n });
   }
 
@@ -218,7 +218,7 @@ export class RegionMap {
   }
 
   /** Distributes the peers across the stores round-robin; the first peer of each region is its leader. */
-  spread(storeIds: readonly bigint[]): void {
+  scatter(storeIds: readonly bigint[]): void {
     for (const [index, region] of this.all().entries()) {
       const peers = region.peers.map((peer, peerIndex): Peer => ({
         ...peer,
@@ -274,7 +274,7 @@ export class RegionMap {
 }
 
 /** Groups regions by the stores that host their peers. */
-export function byStore(regions: readonly Region[]): ReadonlyMap<bigint, readonly Region[]> {
+export function groupByStore(regions: readonly Region[]): ReadonlyMap<bigint, readonly Region[]> {
   const result = new Map<bigint, Region[]>();
   for (const region of regions) {
     for (const { storeId } of region.peers) {
@@ -328,7 +328,7 @@ function regionAt(sorted: readonly Region[], index: number): Region {
   return region;
 }
 
-function storesOf(region: Region): string {
+function storeSetKey(region: Region): string {
   return region.peers.map((peer) => peer.storeId).sort().join();
 }
 

@@ -32,7 +32,7 @@ export function setLag(cluster: Cluster, storeId: bigint, ms: number): void {
  * timestamp.
  */
 export function safeTsOf(cluster: Cluster, region: Region, storeId: bigint): bigint {
-  const safeTs = resolve(cluster, region);
+  const safeTs = advanceSafeTs(cluster, region);
   const lag = cluster.stores.get(storeId)?.lag;
   if (lag === undefined || region.leader?.storeId === storeId) return safeTs;
   const laggedTs = lag.ms === Infinity
@@ -44,14 +44,14 @@ export function safeTsOf(cluster: Cluster, region: Region, storeId: bigint): big
 
 /** Advances the safe timestamps of the regions that a store leads, before it loses leadership. */
 export function advanceStoreSafeTs(cluster: Cluster, storeId: bigint): void {
-  for (const region of cluster.regions.onStore(storeId)) {
-    if (region.leader?.storeId === storeId) resolve(cluster, region);
+  for (const region of cluster.regions.regionsOnStore(storeId)) {
+    if (region.leader?.storeId === storeId) advanceSafeTs(cluster, region);
   }
 }
 
 /** The minimum safe timestamp of a store's regions that overlap the range; 0 if there are none. */
 export function storeSafeTs(cluster: Cluster, storeId: bigint, range: KeyRange): bigint {
-  const safeTimestamps = cluster.regions.onStore(storeId)
+  const safeTimestamps = cluster.regions.regionsOnStore(storeId)
     .filter((region) => overlaps(region, range))
     .map((region) => safeTsOf(cluster, region, storeId));
   return safeTimestamps.reduce((min, ts) => min === 0n || ts < min ? ts : min, 0n);
@@ -107,7 +107,9 @@ async function waitUntilReady(
         serverIsBusy: { reason: "deadline is exceeded" },
       });
     }
-    await new Promise<void>((resolve) => cluster.after(Math.min(remainingMs, READ_INDEX_RETRY_MS), resolve));
+    await new Promise<void>((advanceSafeTs) =>
+      cluster.after(Math.min(remainingMs, READ_INDEX_RETRY_MS), advanceSafeTs)
+    );
     assertLeader(cluster.regions.byId(read.region.id) ?? read.region);
   }
 }
@@ -121,7 +123,7 @@ function assertLeader(region: Region): void {
  * Advances and returns a region's safe timestamp. It never decreases, and advances only while the leader is
  * running. The leader's max_ts is raised so that later commits have a greater timestamp.
  */
-function resolve(cluster: Cluster, region: Region): bigint {
+function advanceSafeTs(cluster: Cluster, region: Region): bigint {
   const { mvcc, safeTs } = cluster;
   const previousSafeTs = safeTs.get(region.id) ?? 0n;
   const leaderId = region.leader?.storeId;

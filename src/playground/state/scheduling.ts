@@ -109,15 +109,15 @@ export class Scheduling {
   }
 
   setRule(rule: PlacementRule): void {
-    this.rules.set(keyOf(rule.group_id, rule.id), rule);
+    this.rules.set(ruleKey(rule.group_id, rule.id), rule);
   }
 
   rule(group: string, id: string): PlacementRule | undefined {
-    return this.rules.get(keyOf(group, id));
+    return this.rules.get(ruleKey(group, id));
   }
 
   deleteRule(group: string, id: string): void {
-    this.rules.delete(keyOf(group, id));
+    this.rules.delete(ruleKey(group, id));
   }
 
   /** Rules in the order in which PD applies them. */
@@ -145,21 +145,21 @@ export class Scheduling {
   }
 
   restore(saved: SavedScheduling): void {
-    refill(this.rules, saved.rules);
-    refill(this.groups, saved.groups);
-    refill(this.labels, saved.labels);
-    refill(this.schedulers, saved.schedulers);
+    replaceEntries(this.rules, saved.rules);
+    replaceEntries(this.groups, saved.groups);
+    replaceEntries(this.labels, saved.labels);
+    replaceEntries(this.schedulers, saved.schedulers);
     Object.assign(this.settings, saved.settings);
   }
 }
 
 /** Replaces the contents of a map. */
-export function refill<V>(map: Map<string, V>, entries: Iterable<readonly [string, V]>): void {
+export function replaceEntries<V>(map: Map<string, V>, entries: Iterable<readonly [string, V]>): void {
   map.clear();
   for (const [key, value] of entries) map.set(key, value);
 }
 
-function keyOf(group: string, id: string): string {
+function ruleKey(group: string, id: string): string {
   return JSON.stringify([group, id]);
 }
 

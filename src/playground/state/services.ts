@@ -95,7 +95,7 @@ export class Services {
 
   groupOf(keyspaceId: number): KeyspaceGroup & { readonly oracle: TsoAllocator } {
     for (const group of this.#groups.values()) if (group.keyspaces.has(keyspaceId)) return group;
-    return this.#groupOfId(0);
+    return this.#requireGroup(0);
   }
 
   group(id: number): (KeyspaceGroup & { readonly oracle: TsoAllocator }) | undefined {
@@ -144,7 +144,7 @@ export class Services {
 
   /** Transfers a group's TSO primary to the named member, or the next one. */
   movePrimary(groupId: number, to: string | undefined): void {
-    const group = this.#groupOfId(groupId);
+    const group = this.#requireGroup(groupId);
     const next = to ?? this.nextMember(groupId);
     if (next === undefined || !this.#runningMembers(group).includes(next)) {
       throw new RangeError(
@@ -156,14 +156,14 @@ export class Services {
 
   /** The next running member after the group's primary. */
   nextMember(groupId: number): string | undefined {
-    const group = this.#groupOfId(groupId);
+    const group = this.#requireGroup(groupId);
     const running = this.#runningMembers(group);
     return running[(running.indexOf(group.primary ?? "") + 1) % running.length];
   }
 
   /** Leaves a group without a primary. */
   dropPrimary(groupId: number): void {
-    this.#elect(this.#groupOfId(groupId), undefined);
+    this.#elect(this.#requireGroup(groupId), undefined);
   }
 
   /**
@@ -199,8 +199,8 @@ export class Services {
 
   /** Starts merging a group into the default group. */
   beginMerge(id: number): void {
-    const target = this.#groupOfId(0);
-    const source = this.#groupOfId(id);
+    const target = this.#requireGroup(0);
+    const source = this.#requireGroup(id);
     if (id === 0) throw new RangeError("Cannot merge group 0: it is the one that others are merged into");
     for (const keyspace of source.keyspaces) target.keyspaces.add(keyspace);
     target.oracle.advancePast(source.oracle.highest);
@@ -211,7 +211,7 @@ export class Services {
   }
 
   endMerge(): void {
-    this.#groupOfId(0).isMerging = false;
+    this.#requireGroup(0).isMerging = false;
   }
 
   #runningMembers({ members }: KeyspaceGroup): readonly string[] {
@@ -268,7 +268,7 @@ export class Services {
     return this.servers.find((server) => server.name === name);
   }
 
-  #groupOfId(id: number): TsoGroupRecord {
+  #requireGroup(id: number): TsoGroupRecord {
     const group = this.#groups.get(id);
     if (group === undefined) throw new RangeError(`Cannot find keyspace group ${id}`);
     return group;

@@ -93,7 +93,7 @@ export class StoreHeartbeats {
       available: store.isFull ? 0n : CAPACITY / 10n * 9n,
       bytesRead: bytes.read - read,
       bytesWritten: bytes.write - write,
-      regionCount: this.#regions.onStore(store.id).length,
+      regionCount: this.#regions.regionsOnStore(store.id).length,
       interval: { startTimestamp: lastHeartbeat?.atSeconds ?? this.#startSeconds, endTimestamp: now },
       // The delta is negative if a test has reset the call counts.
       queryStats: mapQueries((_, kind) => {

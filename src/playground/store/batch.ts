@@ -17,7 +17,7 @@ import {
   NO_RESPONSE,
   type ResponseSink,
 } from "../service/deliver.ts";
-import type { ReplyStream, RequestSink } from "../service/table.ts";
+import type { RequestSink, ResponseStream } from "../service/table.ts";
 import { healthFeedback } from "./admin.ts";
 import { isClusterIdMismatch, type StoreCommand, type StoreScope } from "./command.ts";
 import { isUndecodable, lacksCommand } from "./release.ts";
@@ -49,7 +49,7 @@ const MIN_EMPTY_DELAY_MS = 10n;
 
 export function serveBatch(
   host: BatchHost,
-  stream: ReplyStream<BatchCommandsResponse>,
+  stream: ResponseStream<BatchCommandsResponse>,
 ): RequestSink<BatchCommandsRequest> {
   const { cluster } = host.scope;
   // Responses that become ready while a message is being handled are sent in one batch.
@@ -57,7 +57,7 @@ export function serveBatch(
   let isHandling = false;
   let lastFeedbackAt = -Infinity;
   let pendingCommands = 0;
-  let hasEnded = false;
+  let isHalfClosed = false;
 
   const flush = (): void => {
     if (readyResponses.length === 0) return;
@@ -78,7 +78,7 @@ export function serveBatch(
   };
   const settle = (): void => {
     pendingCommands--;
-    if (hasEnded && pendingCommands === 0) stream.end();
+    if (isHalfClosed && pendingCommands === 0) stream.end();
   };
 
   const sinkOf = (id: bigint, batchCase: string): ResponseSink => {
@@ -159,7 +159,7 @@ export function serveBatch(
       flush();
     },
     onEnd: () => {
-      hasEnded = true;
+      isHalfClosed = true;
       if (pendingCommands === 0) stream.end();
     },
   };

@@ -17,7 +17,7 @@ import { RaftStoreError } from "../errors.ts";
 import { MvccError } from "../mvcc/mvcc_error.ts";
 import { scanKeys } from "../mvcc/read.ts";
 import { readPoolCommand, type StoreCommand, type StoreScope } from "./command.ts";
-import { openForRead, viewOf } from "./txn_access.ts";
+import { openForRead, readViewOf } from "./txn_access.ts";
 import { scanRange } from "./txn_read.ts";
 
 export const COPROCESSOR: readonly StoreCommand[] = [
@@ -26,7 +26,7 @@ export const COPROCESSOR: readonly StoreCommand[] = [
       const hint = tp === REQ_TYPE_DAG || tp === REQ_TYPE_ANALYZE ? ", the playground knows no columns" : "";
       return create(ResponseSchema, { otherError: `unsupported tp ${tp}${hint}` });
     }
-    return checksum(scope, context, { rule: ruleOf(data), ranges, startTs });
+    return checksum(scope, context, { rule: decodeRewriteRule(data), ranges, startTs });
   }),
 ];
 
@@ -62,7 +62,7 @@ function checksum(
       // Here an empty end is the smallest key, not unbounded.
       const range = scanRange(region, encodeBytes(start), encodeBytes(end));
       const scanRequest = { range, limit: Infinity, isReverse: false, keysOnly: false, sampleStep: 0 };
-      for (const item of scanKeys(scope.cluster.mvcc.cfs, scanRequest, viewOf(context, startTs))) {
+      for (const item of scanKeys(scope.cluster.mvcc.cfs, scanRequest, readViewOf(context, startTs))) {
         if (item.kind === "error") throw new MvccError(item.error);
         if (!startsWith(item.key, newPrefix)) {
           return create(ResponseSchema, { otherError: `Wrong prefix expect: [${newPrefix.join(", ")}]` });
@@ -87,7 +87,7 @@ function checksum(
 }
 
 /** Decodes the rewrite rule, field 4 of `tipb.ChecksumRequest`. */
-function ruleOf(data: Uint8Array): RewriteRule {
+function decodeRewriteRule(data: Uint8Array): RewriteRule {
   const reader = new ProtoReader(data);
   let [oldPrefix, newPrefix] = [EMPTY, EMPTY];
   while (reader.pos < reader.end) {

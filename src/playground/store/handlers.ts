@@ -68,7 +68,7 @@ export interface StoreProcesses {
 }
 
 export function storeService(cluster: Cluster, storeId: bigint, processes: StoreProcesses): Service {
-  const localService = tableOf(hostOf({ cluster, storeId }, processes));
+  const localService = buildService(createBatchHost({ cluster, storeId }, processes));
   const tiflash = tiflashService(cluster, storeId, localService);
   const forwardedServices = new Map<bigint, Service>();
   return (call) => {
@@ -82,7 +82,7 @@ export function storeService(cluster: Cluster, storeId: bigint, processes: Store
     }
     let service = forwardedServices.get(target.id);
     if (service === undefined) {
-      service = tableOf(hostOf({ cluster, storeId: target.id }, processes));
+      service = buildService(createBatchHost({ cluster, storeId: target.id }, processes));
       forwardedServices.set(target.id, service);
     }
     return service(call);
@@ -94,7 +94,7 @@ function storeAt(cluster: Cluster, address: string): StoreState | undefined {
   return undefined;
 }
 
-function hostOf(scope: StoreScope, processes: StoreProcesses): BatchHost {
+function createBatchHost(scope: StoreScope, processes: StoreProcesses): BatchHost {
   const { cluster, storeId } = scope;
   return {
     scope,
@@ -160,7 +160,7 @@ function targetOf(storeId: bigint, command: StoreCommand, request: Message): Fau
   };
 }
 
-function tableOf(host: BatchHost): Service {
+function buildService(host: BatchHost): Service {
   const { cluster, storeId } = host.scope;
   const table = new ServiceTable();
   for (const command of COMMANDS) {

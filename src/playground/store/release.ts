@@ -9,7 +9,7 @@ import type { StoreCommand, StoreScope } from "./command.ts";
 
 /** Whether the store's release lacks the RPC. */
 export function lacksCommand(scope: StoreScope, { method }: StoreCommand): boolean {
-  return releaseOf(scope) < (FIRST_RELEASE[method.name] ?? 0);
+  return versionNumber(scope) < (FIRST_RELEASE[method.name] ?? 0);
 }
 
 /** Whether the request has an enum value that the store's TiKV version cannot decode. */
@@ -24,7 +24,7 @@ export function isUndecodable(scope: StoreScope, request: Message): boolean {
  * crashes that release.
  */
 export function dropUnsupportedFields(scope: StoreScope, request: Message): Message {
-  if (request.$typeName === "kvrpcpb.PessimisticRollbackRequest" && releaseOf(scope) < 7_06_00) {
+  if (request.$typeName === "kvrpcpb.PessimisticRollbackRequest" && versionNumber(scope) < 7_06_00) {
     const { keys } = request as Message & { readonly keys: readonly Uint8Array[] };
     if (keys.length === 0) {
       throw new Panic("write lock is expected for command kv::command::pessimistic_rollback");
@@ -33,7 +33,7 @@ export function dropUnsupportedFields(scope: StoreScope, request: Message): Mess
   const fields: Message & { readonly needCommitTs?: boolean; readonly delete?: boolean } = request;
   const clearedFields = fields.needCommitTs === true && isBefore856(scope)
     ? { needCommitTs: false }
-    : fields.delete === true && releaseOf(scope) < 9_00_00
+    : fields.delete === true && versionNumber(scope) < 9_00_00
     ? { delete: false }
     : undefined;
   return clearedFields === undefined ? request : { ...request, ...clearedFields };
@@ -41,11 +41,11 @@ export function dropUnsupportedFields(scope: StoreScope, request: Message): Mess
 
 /** Whether the store lacks the features added in 8.5.6. That includes 9.0.0-beta.1, which predates 8.5.6. */
 function isBefore856(scope: StoreScope): boolean {
-  return releaseOf(scope) < 8_05_06 || versionOf(scope).includes("9.0.0-beta.1");
+  return versionNumber(scope) < 8_05_06 || versionOf(scope).includes("9.0.0-beta.1");
 }
 
 /** The store's version as a number: 8.5.6 is `8_05_06`. An unparsable version counts as the latest. */
-function releaseOf(scope: StoreScope): number {
+function versionNumber(scope: StoreScope): number {
   const match = /^v?(\d+)\.(\d+)\.(\d+)/.exec(versionOf(scope));
   return match === null ? Infinity : Number(match[1]) * 10_000 + Number(match[2]) * 100 + Number(match[3]);
 }

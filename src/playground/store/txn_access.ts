@@ -171,7 +171,7 @@ export function writeDetailsOf(txn: MvccTxn): MessageInitShape<typeof ExecDetail
   return { ruV2: { raftstoreStoreWriteTriggerWbBytes: BigInt(txn.sizeBytes()) } };
 }
 
-export function viewOf(context: Context | undefined, ts: bigint): ReadView {
+export function readViewOf(context: Context | undefined, ts: bigint): ReadView {
   return {
     ts,
     isolation: ISOLATIONS[context?.isolationLevel ?? IsolationLevel.SI] ?? "snapshot",

@@ -60,10 +60,10 @@ export const TXN_LOCKS: readonly StoreCommand[] = [
     const txn = mvcc.begin(scope.storeId, startVersion);
     const outcome = acquirePessimisticLocks(txn, targets, params);
     applyWrites(region, txn, { isInMemory: true });
-    if (outcome.kind === "locked") return lockReply(params, outcome.results);
+    if (outcome.kind === "locked") return lockResponse(params, outcome.results);
     if (outcome.kind === "shrunk") throw keyIsLockedError(outcome.lock);
     // A negative timeout means no wait, and 0 means the store's default.
-    if (waitTimeout < 0n) return failedReply(params, keyIsLockedError(outcome.lock));
+    if (waitTimeout < 0n) return failedResponse(params, keyIsLockedError(outcome.lock));
     const timeoutMs = waitTimeout === 0n ? WAIT_FOR_LOCK_TIMEOUT_MS : Number(waitTimeout);
     const target = outcome.key;
     const resume = () => resumeLock(scope, request, target, params);
@@ -75,8 +75,8 @@ export const TXN_LOCKS: readonly StoreCommand[] = [
       resourceGroupTag: context?.resourceGroupTag ?? new Uint8Array(0),
       resume,
     }, outcome.lock).then(
-      (result) => lockReply(params, [result]),
-      (error: unknown) => failedReply(params, error),
+      (result) => lockResponse(params, [result]),
+      (error: unknown) => failedResponse(params, error),
     );
   }),
 
@@ -118,7 +118,7 @@ export const TXN_LOCKS: readonly StoreCommand[] = [
     if (status.kind === "committed") {
       scope.cluster.mvcc.txnStatusCache(scope.storeId).add(request.lockTs, status.commitTs);
     }
-    return statusReply(status);
+    return statusResponse(status);
   }),
 
   txnCommand(Tikv.method.kvCheckSecondaryLocks, "CheckSecondaryLocks", (scope, request) => {
@@ -202,20 +202,20 @@ function keyIsLockedError(lock: LockInfoInit): MvccError {
 }
 
 /** Fair locking returns per-key `results`; otherwise `values` and `not_founds` are parallel to the keys. */
-function lockReply(params: LockParameters, results: readonly LockResult[]): PessimisticLockResponse {
+function lockResponse(params: LockParameters, results: readonly LockResult[]): PessimisticLockResponse {
   if (params.allowsConflict) {
     return create(PessimisticLockResponseSchema, { results: results.map(resultMessage) });
   }
-  const reply = create(PessimisticLockResponseSchema);
+  const response = create(PessimisticLockResponseSchema);
   for (const result of results) {
     if (result.kind === "value") {
-      reply.values.push(result.value ?? new Uint8Array(0));
-      reply.notFounds.push(result.value === undefined);
+      response.values.push(result.value ?? new Uint8Array(0));
+      response.notFounds.push(result.value === undefined);
     } else if (result.kind === "existence") {
-      reply.notFounds.push(!result.exists);
+      response.notFounds.push(!result.exists);
     }
   }
-  return reply;
+  return response;
 }
 
 function resultMessage(result: LockResult): MessageInitShape<typeof PessimisticLockKeyResultSchema> {
@@ -238,7 +238,7 @@ function resultMessage(result: LockResult): MessageInitShape<typeof PessimisticL
 }
 
 /** Builds the response to a failed wait. With fair locking, the error is accompanied by a failed result. */
-function failedReply({ allowsConflict }: LockParameters, error: unknown): PessimisticLockResponse {
+function failedResponse({ allowsConflict }: LockParameters, error: unknown): PessimisticLockResponse {
   if (!allowsConflict) throw error;
   const results = [{ type: PessimisticLockKeyResultType.LockResultFailed }];
   if (error instanceof RaftStoreError) {
@@ -248,7 +248,7 @@ function failedReply({ allowsConflict }: LockParameters, error: unknown): Pessim
   return create(PessimisticLockResponseSchema, { results, errors: [extractKeyError(error.inner)] });
 }
 
-function statusReply(status: MvccTxnStatus): CheckTxnStatusResponse {
+function statusResponse(status: MvccTxnStatus): CheckTxnStatusResponse {
   switch (status.kind) {
     case "committed":
       return create(CheckTxnStatusResponseSchema, { commitVersion: status.commitTs });

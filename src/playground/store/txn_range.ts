@@ -33,7 +33,7 @@ export const TXN_RANGES: readonly StoreCommand[] = [
       throw new RaftStoreError({ message: "invalid delete range command, start_key is not before end_key" });
     }
     checkRangeInRegion(region, range);
-    if (!notifyOnly) deleteStored(scope.cluster, range);
+    if (!notifyOnly) deleteFromAllCfs(scope.cluster, range);
     return create(DeleteRangeResponseSchema);
   }),
 
@@ -43,7 +43,7 @@ export const TXN_RANGES: readonly StoreCommand[] = [
     if (endKey.length === 0) throw new Panic("assertion failed: !req.get_end_key().is_empty()");
     // Bypasses Raft and region checks, and deletes both transactional and raw data.
     const range = { start: encodeBytes(startKey), end: encodeBytes(endKey) };
-    if (compareBytes(range.start, range.end) < 0) deleteStored(cluster, range);
+    if (compareBytes(range.start, range.end) < 0) deleteFromAllCfs(cluster, range);
     return create(UnsafeDestroyRangeResponseSchema);
   }),
 
@@ -94,7 +94,7 @@ export const TXN_RANGES: readonly StoreCommand[] = [
 ];
 
 /** TiKV deletes the encoded range from every column family, so on API V1 it deletes raw keys too. */
-function deleteStored({ mvcc, raw }: Cluster, range: KeyRange): void {
+function deleteFromAllCfs({ mvcc, raw }: Cluster, range: KeyRange): void {
   mvcc.cfs.deleteRange(range);
   for (const family of Object.values(raw.families)) family.deleteRange(range);
 }

@@ -34,8 +34,8 @@ import {
   openForRead,
   openForWrite,
   readCommand,
+  readViewOf,
   txnCommand,
-  viewOf,
 } from "./txn_access.ts";
 
 type PairInit = MessageInitShape<typeof KvPairSchema>;
@@ -50,9 +50,9 @@ export const TXN_READS: readonly StoreCommand[] = [
       const { region } = openForRead(scope, context, maxTsUpdateFor(version, "get"));
       checkTxnReadInRegion(region, encoded);
       const { cfs } = scope.cluster.mvcc;
-      const result = readKey(cfs, encoded, viewOf(context, version), needCommitTs);
+      const result = readKey(cfs, encoded, readViewOf(context, version), needCommitTs);
       const versions = cfs.versions(encoded).length;
-      const execDetailsV2 = detailsOf(scope, { pairs: [[key, result?.value]], versions, startedAt });
+      const execDetailsV2 = readDetailsOf(scope, { pairs: [[key, result?.value]], versions, startedAt });
       if (result === undefined) return create(GetResponseSchema, { notFound: true, execDetailsV2 });
       const commitTs = needCommitTs ? result.commitTs ?? 0n : 0n;
       return create(GetResponseSchema, { value: result.value, commitTs, execDetailsV2 });
@@ -67,7 +67,7 @@ export const TXN_READS: readonly StoreCommand[] = [
       checkTxnKeys(scope, "batch_get", context, encoded.map((entry) => entry.encoded));
       const { region } = openForRead(scope, context, maxTsUpdateFor(version, "batch_get"));
       const { cfs } = scope.cluster.mvcc;
-      const view = viewOf(context, version);
+      const view = readViewOf(context, version);
       const pairs: PairInit[] = [];
       let versions = 0;
       for (const { key, encoded: encodedKey } of encoded) {
@@ -83,7 +83,12 @@ export const TXN_READS: readonly StoreCommand[] = [
         }
       }
       const read = pairs.map(({ key, value }) => [key ?? EMPTY, value] as const);
-      const execDetailsV2 = detailsOf(scope, { pairs: read, versions, startedAt, batchKeys: keys.length });
+      const execDetailsV2 = readDetailsOf(scope, {
+        pairs: read,
+        versions,
+        startedAt,
+        batchKeys: keys.length,
+      });
       return create(BatchGetResponseSchema, { pairs, execDetailsV2 });
     },
   }),
@@ -106,7 +111,7 @@ export const TXN_READS: readonly StoreCommand[] = [
       const items = scanKeys(
         mvcc.cfs,
         { range, limit, isReverse, keysOnly: keyOnly, sampleStep },
-        viewOf(context, version),
+        readViewOf(context, version),
       );
       return create(ScanResponseSchema, { pairs: items.map(pairOf) });
     },
@@ -202,7 +207,7 @@ function keyByStartTs(cfs: ColumnFamilies, region: Region, startTs: bigint): Uin
 }
 
 /** The execution details of a read. With a manual clock the durations are zero. */
-function detailsOf(
+function readDetailsOf(
   { cluster }: StoreScope,
   { pairs, versions, startedAt, batchKeys }: {
     readonly batchKeys?: number;

@@ -55,8 +55,8 @@ export const TXN_WRITES: readonly StoreCommand[] = [
     const mutations = mutationsOf(request, isPessimistic);
     checkWriteKeys(scope, "prewrite", request, mutations);
     const regionScope = openForWrite(scope, context, mutations.map(({ key }) => key));
-    const statuses = mvcc.txnStatusCache(scope.storeId);
-    const isAlreadyCommitted = isPessimistic && statuses.commitTs(startVersion) !== undefined;
+    const statusCache = mvcc.txnStatusCache(scope.storeId);
+    const isAlreadyCommitted = isPessimistic && statusCache.commitTs(startVersion) !== undefined;
     const txn = mvcc.begin(scope.storeId, startVersion);
     const result = prewrite(txn, {
       props: propertiesOf(request, (context?.isRetryRequest ?? false) || isAlreadyCommitted),
@@ -64,7 +64,7 @@ export const TXN_WRITES: readonly StoreCommand[] = [
       secondaries: useAsyncCommit ? request.secondaries.map(copyBytes) : undefined,
     });
     applyWrites(regionScope, txn, { isOnePc: result.onePcCommitTs !== 0n });
-    if (result.onePcCommitTs !== 0n) statuses.add(startVersion, result.onePcCommitTs);
+    if (result.onePcCommitTs !== 0n) statusCache.add(startVersion, result.onePcCommitTs);
     return create(PrewriteResponseSchema, {
       errors: result.locks.map(extractKeyError),
       minCommitTs: result.minCommitTs,
@@ -141,7 +141,7 @@ export const TXN_WRITES: readonly StoreCommand[] = [
   txnCommand(Tikv.method.kvResolveLock, "ResolveLock", (scope, request) => {
     const { context, startVersion, commitVersion } = request;
     const { mvcc } = scope.cluster;
-    const statuses = mvcc.txnStatusCache(scope.storeId);
+    const statusCache = mvcc.txnStatusCache(scope.storeId);
     const keys = encodeKeys(request.keys);
     if (keys.length > 0 && startVersion === 0n) throw new Panic("assertion failed: !start_ts.is_zero()");
     const regionScope = openForWrite(scope, context, keys);
@@ -149,7 +149,7 @@ export const TXN_WRITES: readonly StoreCommand[] = [
     if (keys.length > 0) {
       resolveKeys(txn, keys, commitVersion);
       applyWrites(regionScope, txn);
-      if (commitVersion !== 0n) statuses.add(startVersion, commitVersion);
+      if (commitVersion !== 0n) statusCache.add(startVersion, commitVersion);
       return create(ResolveLockResponseSchema);
     }
     const txnStatus = startVersion > 0n
@@ -157,7 +157,7 @@ export const TXN_WRITES: readonly StoreCommand[] = [
       : new Map(request.txnInfos.map((info) => [info.txn, info.status]));
     const committed = resolveRange(txn, regionScope.region, txnStatus);
     applyWrites(regionScope, txn, { isSplit: true });
-    for (const [startTs, commitTs] of committed) statuses.add(startTs, commitTs);
+    for (const [startTs, commitTs] of committed) statusCache.add(startTs, commitTs);
     return create(ResolveLockResponseSchema);
   }),
 ];

@@ -43,16 +43,16 @@ test("on() lists a store's regions after peer changes", () => {
   const map = newMap();
   map.split(map.byKey(bytes("")).id, [bytes("c"), bytes("m")]);
   const middle = map.byKey(bytes("d"));
-  map.spread([1n, 2n, 3n, 4n]);
-  assert.deepEqual([1n, 2n, 3n, 4n].map((id) => bounds(map.onStore(id))), [
+  map.scatter([1n, 2n, 3n, 4n]);
+  assert.deepEqual([1n, 2n, 3n, 4n].map((id) => bounds(map.regionsOnStore(id))), [
     ["..c", "m.."],
     ["..c", "c..m"],
     ["..c", "c..m", "m.."],
     ["c..m", "m.."],
   ]);
   map.removePeer(middle.id, 3n);
-  assert.deepEqual(bounds(map.onStore(3n)), ["..c", "m.."]);
-  assert.deepEqual(map.onStore(9n), []);
+  assert.deepEqual(bounds(map.regionsOnStore(3n)), ["..c", "m.."]);
+  assert.deepEqual(map.regionsOnStore(9n), []);
 });
 
 test("split() rejects keys outside the region or equal to its start", () => {

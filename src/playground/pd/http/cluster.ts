@@ -125,12 +125,12 @@ export const CLUSTER_ROUTES: ApiRoutes = {
 
   "GET /pd/api/v1/config": (_, { scheduling }) => scheduling.settings,
   "POST /pd/api/v1/config": ({ json }, { scheduling }) => {
-    changeSettings(scheduling.settings, json() as Record<string, unknown>);
+    updateConfig(scheduling.settings, json() as Record<string, unknown>);
     return "The config is updated.";
   },
   "GET /pd/api/v1/config/schedule": (_, { scheduling }) => scheduling.settings["schedule"],
   "POST /pd/api/v1/config/schedule": ({ json }, { scheduling }) => {
-    changeSettings(scheduling.settings, json() as Record<string, unknown>);
+    updateConfig(scheduling.settings, json() as Record<string, unknown>);
     return "The config is updated.";
   },
   "GET /pd/api/v1/config/replicate": (_, { scheduling }) => scheduling.settings["replication"],
@@ -218,7 +218,7 @@ function storeJson(cluster: Cluster, store: StoreState): unknown {
 }
 
 /** Sets config items, named with or without their section. Unknown items are rejected. */
-function changeSettings(
+function updateConfig(
   settings: Cluster["scheduling"]["settings"],
   changes: Readonly<Record<string, unknown>>,
 ): void {

@@ -10,7 +10,7 @@ import { type ApiRoutes, PdApiError } from "./router.ts";
 
 export const REGION_ROUTES: ApiRoutes = {
   "GET /pd/api/v1/region/id/{id}": ({ vars }, cluster) =>
-    regionJson(cluster, regionOfId(cluster, vars["id"])),
+    regionJson(cluster, regionById(cluster, vars["id"])),
   "GET /pd/api/v1/region/key/{key}": ({ key }, cluster) => {
     const region = cluster.pdRegions[indexOfKey(cluster.pdRegions, key("key"))];
     if (region === undefined) throw notFound("");
@@ -31,7 +31,7 @@ export const REGION_ROUTES: ApiRoutes = {
   },
   "GET /pd/api/v1/regions/sibling/{id}": ({ vars }, cluster) => {
     const regions = cluster.pdRegions;
-    const index = regions.indexOf(regionOfId(cluster, vars["id"]));
+    const index = regions.indexOf(regionById(cluster, vars["id"]));
     return listJson(
       cluster,
       regions.slice(Math.max(0, index - 1), index + 2).filter((_, i, items) => items[i] !== regions[index]),
@@ -68,7 +68,7 @@ export const REGION_ROUTES: ApiRoutes = {
 };
 
 /** Finds a region by the ID in a request, or throws a 404. */
-export function regionOfId(cluster: Cluster, id: unknown): Region {
+export function regionById(cluster: Cluster, id: unknown): Region {
   const regionId = parseUint(id);
   const region = cluster.pdRegions.find((region) => region.id === regionId);
   if (region === undefined) throw notFound(String(regionId));

@@ -54,7 +54,7 @@ export class PlainText {
 
 /** Serves plain HTTP requests, and passes gRPC calls to `next`. */
 export function withHttpApi(scope: PdScope, handlers: ApiRoutes, next: Service): Service {
-  const routes = Object.keys(handlers).map(routeOf);
+  const routes = Object.keys(handlers).map(parseRoute);
   return (call) => {
     if (call.path.startsWith("/") || call.path === "") return next(call);
     let body: Uint8Array = EMPTY;
@@ -102,14 +102,14 @@ function serve(
       },
     },
     execute: async () => {
-      if (!LOCAL_ROUTES.has(name) && !await hasLeader(cluster)) return messageOf(503, NO_LEADER);
+      if (!LOCAL_ROUTES.has(name) && !await waitForLeader(cluster)) return wrapResponse(503, NO_LEADER);
       try {
         const value = await run();
-        return messageOf(200, value instanceof PlainText ? value.text : `${formatBigJson(value)}\n`);
+        return wrapResponse(200, value instanceof PlainText ? value.text : `${formatBigJson(value)}\n`);
       } catch (error) {
-        if (error instanceof PdApiError) return messageOf(error.status, `${formatBigJson(error.value)}\n`);
+        if (error instanceof PdApiError) return wrapResponse(error.status, `${formatBigJson(error.value)}\n`);
         const isBadRequest = error instanceof RangeError || error instanceof TypeError;
-        return messageOf(
+        return wrapResponse(
           isBadRequest ? 400 : 500,
           `${JSON.stringify(error instanceof Error ? error.message : error)}\n`,
         );
@@ -122,7 +122,7 @@ function serve(
  * Waits for an election in progress, as a PD follower does before redirecting. Returns whether there is a
  * leader.
  */
-async function hasLeader(cluster: Cluster): Promise<boolean> {
+async function waitForLeader(cluster: Cluster): Promise<boolean> {
   for (let waitedMs = 0; cluster.leader === undefined && waitedMs < ELECTION_WAIT_MS; waitedMs += POLL_MS) {
     await new Promise<void>((resolve) => cluster.after(POLL_MS, resolve));
   }
@@ -142,7 +142,7 @@ const LOCAL_ROUTES: ReadonlySet<string> = new Set([
 ]);
 
 /** Wraps an HTTP response in a protobuf `Any` for `deliver()`, with the status as the type URL. */
-function messageOf(status: number, text: string): Message {
+function wrapResponse(status: number, text: string): Message {
   return create(AnySchema, { typeUrl: String(status), value: new TextEncoder().encode(text) });
 }
 
@@ -165,7 +165,7 @@ interface RouteMatch {
   readonly query: ReadonlyMap<string, string>;
 }
 
-function routeOf(name: string): Route {
+function parseRoute(name: string): Route {
   const [method = "", path = ""] = name.split(" ");
   return { name, method, segments: path.split("/") };
 }

@@ -8,11 +8,11 @@ import { decodeBytes } from "../../../bytes/memcomparable.ts";
 import {
   type LabelRule,
   type PlacementRule,
-  refill,
+  replaceEntries,
   type RuleGroup,
   type Scheduling,
 } from "../../state/scheduling.ts";
-import { regionOfId } from "./regions.ts";
+import { regionById } from "./regions.ts";
 import { type ApiRoutes, PdApiError, PlainText } from "./router.ts";
 
 interface Bundle {
@@ -105,16 +105,16 @@ export const RULE_ROUTES: ApiRoutes = {
     return rule;
   },
   "POST /pd/api/v1/config/region-label/rule": ({ json }, { scheduling }) => {
-    setLabels(scheduling, [json() as LabelRule]);
+    setLabelRules(scheduling, [json() as LabelRule]);
     return "Update region label rule successfully.";
   },
   "PATCH /pd/api/v1/config/region-label/rules": ({ json }, { scheduling }) => {
     // Go encodes an empty slice as null.
     const body = json() as { sets?: LabelRule[] | null; deletes?: string[] | null };
     const [sets, deletes] = [body.sets ?? [], body.deletes ?? []];
-    for (const rule of sets) checkLabel(rule);
+    for (const rule of sets) checkLabelRule(rule);
     for (const id of deletes) scheduling.labels.delete(id);
-    setLabels(scheduling, sets);
+    setLabelRules(scheduling, sets);
     return "Update region label rules successfully.";
   },
   "DELETE /pd/api/v1/config/region-label/rule/{id}": ({ vars }, { scheduling }) => {
@@ -126,7 +126,7 @@ export const RULE_ROUTES: ApiRoutes = {
     return new PlainText("Delete rule successfully.");
   },
   "GET /pd/api/v1/region/id/{id}/labels": ({ vars }, cluster) => {
-    const region = regionOfId(cluster, vars["id"]);
+    const region = regionById(cluster, vars["id"]);
     const covers = ({ data }: LabelRule): boolean =>
       data.some(({ start_key, end_key }) =>
         compareBytes(parseHex(start_key), region.start) <= 0 &&
@@ -170,15 +170,15 @@ function applyRuleChange(scheduling: Scheduling, change: () => void): void {
   const isCovered = [...scheduling.rules.values()].some(({ start_key, end_key, role }) =>
     start_key === "" && end_key === "" && role !== "learner"
   );
-  if (isCovered || coversAll(scheduling)) return;
-  refill(scheduling.rules, savedState.rules);
-  refill(scheduling.groups, savedState.groups);
+  if (isCovered || coversKeySpace(scheduling)) return;
+  replaceEntries(scheduling.rules, savedState.rules);
+  replaceEntries(scheduling.groups, savedState.groups);
   const reason = 'no rule for range {"", ""}';
   throw new PdApiError(500, `[PD:placement:ErrBuildRuleList]build rule list failed, ${reason}`);
 }
 
 /** Whether the voter rules cover the whole key space. */
-function coversAll(scheduling: Scheduling): boolean {
+function coversKeySpace(scheduling: Scheduling): boolean {
   const ranges = [...scheduling.rules.values()].filter(({ role }) => role !== "learner")
     .map(({ start_key, end_key }) => ({ start: parseHex(start_key), end: parseHex(end_key) }))
     .sort((a, b) => compareBytes(a.start, b.start));
@@ -194,7 +194,7 @@ function coversAll(scheduling: Scheduling): boolean {
 function checkRule(scheduling: Scheduling, rule: PlacementRule): PlacementRule {
   const invalidRule = (reason: string): PdApiError =>
     new PdApiError(400, `[PD:placement:ErrRuleContent]invalid rule content, ${reason}`);
-  const [start, end] = [bytesOf(rule.start_key), bytesOf(rule.end_key)];
+  const [start, end] = [parseHexKey(rule.start_key), parseHexKey(rule.end_key)];
   if (end.length > 0 && compareBytes(end, start) <= 0) {
     throw invalidRule("endKey should be greater than startKey");
   }
@@ -222,7 +222,7 @@ function checkRule(scheduling: Scheduling, rule: PlacementRule): PlacementRule {
   return rule;
 }
 
-function checkLabel(rule: LabelRule): void {
+function checkLabelRule(rule: LabelRule): void {
   const invalidRule = (reason: string): PdApiError =>
     new PdApiError(400, `[PD:region:ErrRegionRuleContent]invalid region rule content, ${reason}`);
   if (!rule.id) throw invalidRule("empty rule id");
@@ -230,19 +230,19 @@ function checkLabel(rule: LabelRule): void {
   if (rule.rule_type !== "key-range") throw invalidRule(`invalid rule type: ${rule.rule_type}`);
   if (!rule.data?.length) throw invalidRule("no key ranges");
   for (const { start_key, end_key } of rule.data) {
-    const [start, end] = [bytesOf(start_key), bytesOf(end_key)];
+    const [start, end] = [parseHexKey(start_key), parseHexKey(end_key)];
     if (end.length > 0 && compareBytes(end, start) <= 0) {
       throw invalidRule("endKey should be greater than startKey");
     }
   }
 }
 
-function setLabels(scheduling: Scheduling, rules: readonly LabelRule[]): void {
-  for (const rule of rules) checkLabel(rule);
+function setLabelRules(scheduling: Scheduling, rules: readonly LabelRule[]): void {
+  for (const rule of rules) checkLabelRule(rule);
   for (const rule of rules) scheduling.labels.set(rule.id, rule);
 }
 
-function bytesOf(text: string): Uint8Array {
+function parseHexKey(text: string): Uint8Array {
   try {
     return parseHex(text);
   } catch {

@@ -5,7 +5,7 @@
 import { hex, parseHex } from "../../../bytes/hex.ts";
 import type { Cluster } from "../../state/cluster.ts";
 import { peerOn, type Region } from "../../state/regions.ts";
-import { isLeftNeighbor, parseUint, regionOfId } from "./regions.ts";
+import { isLeftNeighbor, parseUint, regionById } from "./regions.ts";
 import { type ApiRoutes, PdApiError } from "./router.ts";
 
 type RequestBody = Readonly<Record<string, unknown>>;
@@ -74,7 +74,7 @@ const SCHEDULER_NOT_FOUND = "[PD:scheduler:ErrSchedulerNotFound]scheduler not fo
 const OPERATORS: Readonly<Record<string, (cluster: Cluster, input: RequestBody) => bigint[]>> = {
   "transfer-leader": (cluster, input) => {
     const region = requireRegion(cluster, input, "region_id");
-    const storeId = idOf(input, "to_store_id", "missing store id to transfer leader to");
+    const storeId = requireId(input, "to_store_id", "missing store id to transfer leader to");
     if (peerOn(region, storeId)?.role !== "voter") {
       throw new PdApiError(500, `region has no voter in store ${storeId}`);
     }
@@ -83,8 +83,8 @@ const OPERATORS: Readonly<Record<string, (cluster: Cluster, input: RequestBody) 
   },
   "transfer-peer": (cluster, input) => {
     const region = requireRegion(cluster, input, "region_id");
-    const fromStoreId = idOf(input, "from_store_id", "invalid store id to transfer peer from");
-    const toStoreId = idOf(input, "to_store_id", "invalid store id to transfer peer to");
+    const fromStoreId = requireId(input, "from_store_id", "invalid store id to transfer peer from");
+    const toStoreId = requireId(input, "to_store_id", "invalid store id to transfer peer to");
     const role = requirePeer(region, fromStoreId).role;
     checkStore(cluster, toStoreId);
     cluster.regions.addPeer(region.id, toStoreId, role);
@@ -95,7 +95,7 @@ const OPERATORS: Readonly<Record<string, (cluster: Cluster, input: RequestBody) 
   "add-learner": (cluster, input) => addPeer(cluster, input, "learner"),
   "remove-peer": (cluster, input) => {
     const region = requireRegion(cluster, input, "region_id");
-    const storeId = idOf(input, "store_id", "invalid store id to transfer peer to");
+    const storeId = requireId(input, "store_id", "invalid store id to transfer peer to");
     requirePeer(region, storeId);
     cluster.removePeer(region.id, storeId);
     return [region.id];
@@ -134,7 +134,7 @@ const OPERATORS: Readonly<Record<string, (cluster: Cluster, input: RequestBody) 
 
 function addPeer(cluster: Cluster, input: RequestBody, role: "voter" | "learner"): bigint[] {
   const region = requireRegion(cluster, input, "region_id");
-  const storeId = idOf(input, "store_id", "invalid store id to transfer peer to");
+  const storeId = requireId(input, "store_id", "invalid store id to transfer peer to");
   if (peerOn(region, storeId) !== undefined) {
     throw new PdApiError(500, `region already has peer in store ${storeId}`);
   }
@@ -144,20 +144,20 @@ function addPeer(cluster: Cluster, input: RequestBody, role: "voter" | "learner"
 }
 
 function requireRegion(cluster: Cluster, input: RequestBody, name: string): Region {
-  const id = idOf(
+  const id = requireId(
     input,
     name,
     name.startsWith("target") ? "invalid target region id to merge to" : "missing region id",
   );
   try {
-    return regionOfId(cluster, id);
+    return regionById(cluster, id);
   } catch (error) {
     // This endpoint returns 500 instead of 404.
     throw error instanceof PdApiError ? new PdApiError(500, error.value) : error;
   }
 }
 
-function idOf(input: RequestBody, name: string, errorMessage: string): bigint {
+function requireId(input: RequestBody, name: string, errorMessage: string): bigint {
   const value = input[name];
   if (typeof value !== "number" && typeof value !== "bigint") throw new PdApiError(400, errorMessage);
   return BigInt(value);
