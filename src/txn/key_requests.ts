@@ -89,7 +89,7 @@ export async function sendPrimary(
   }
 }
 
-/** Returns a window of a sorted list around index `at`: the candidates for that item's batch. */
+/** Returns the items of a sorted list around the given index: the candidates for that item's batch. */
 export function windowAround<T>(items: readonly T[], at: number): readonly T[] {
   const from = Math.max(0, Math.min(at - WINDOW_RADIUS, items.length - 2 * WINDOW_RADIUS));
   return items.slice(from, from + 2 * WINDOW_RADIUS);

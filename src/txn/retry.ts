@@ -9,13 +9,13 @@ import { YOUNG } from "../bytes/young_array.ts";
 import { type AnyTikvError, TikvError, TimeoutError, withContext } from "../errors.ts";
 import { queueKeyOf } from "./serializable/range_queue.ts";
 
-/** One transaction that runs the callback. */
+/** One attempt: a transaction in which the callback runs once. */
 export interface Attempt<H> {
   /** The argument of the callback. */
   readonly handle: H;
   /**
-   * Whether the attempt can never commit, so that a retry cannot apply it twice. Not a getter: V8 would
-   * create a hidden class per object literal, which retains the attempt until the next major GC.
+   * Whether the attempt is rolled back, so that a retry cannot apply it twice. Not a getter: V8 would create
+   * a hidden class per object literal, and that class would retain the attempt until the next major GC.
    */
   readonly isUndone: () => boolean;
   /** Describes the pending work of a callback that timed out. */
@@ -36,7 +36,6 @@ export interface AttemptPlan {
   readonly conflictKeys: readonly Uint8Array[];
 }
 
-/** The options of {@linkcode runTransaction}. */
 export interface RetryOptions<H> {
   readonly maxAttempts: number;
   /** The number of conflicts after which attempts are pessimistic. */
@@ -97,7 +96,8 @@ async function runAttempt<H, T>(
     readonly operation: Operation;
   },
 ): Promise<AttemptResult<T>> {
-  // The commit's error reports an undetermined outcome. That state must not carry over to the next attempt.
+  // Isolate the undetermined flag, so that it does not carry over to the next attempt. The commit reports an
+  // undetermined outcome through its error.
   const attemptOperation = operation.fork({ isolatesUndetermined: true });
   try {
     const attempt = await options.begin(plan, attemptOperation);
@@ -173,10 +173,7 @@ async function waitBeforeRetry<H>(
   await operation.deadline.withSignal(closing).sleep(waitMs, "run the transaction again");
 }
 
-/**
- * Returns the first `TikvError` in the cause chain if a transaction retry can fix it. Its own causes are
- * ignored.
- */
+/** Finds the first `TikvError` in the cause chain, and returns it if retrying the transaction can fix it. */
 export function retryReasonOf(error: unknown): AnyTikvError | undefined {
   let cause = error;
   for (let depth = 0; depth < MAX_CAUSES && typeof cause === "object" && cause !== null; depth++) {
@@ -192,7 +189,7 @@ export function conflictKeysOf(reason: AnyTikvError): Uint8Array[] | undefined {
   const keys = reason.kind === "deadlock"
     ? [reason.key, reason.deadlockKey]
     : [reason.range === undefined ? reason.key : queueKeyOf(reason.range)];
-  // A response may omit the key, and so may an error that the caller constructed.
+  // The key can be missing, in TiKV's response or in an error that the caller constructed.
   return keys.filter((key): key is Uint8Array => key !== undefined && key.length > 0);
 }
 

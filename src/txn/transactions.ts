@@ -32,7 +32,6 @@ import type { TxnSession } from "./session.ts";
 
 export type { TransactionOptions };
 
-/** The dependencies of {@linkcode Transactions}. */
 export interface TransactionsDependencies extends SnapshotDependencies {
   readonly session: TxnSession;
   /** Undefined with `connectTxn()`. */
@@ -43,7 +42,7 @@ export interface TransactionsDependencies extends SnapshotDependencies {
 export class Transactions {
   readonly #dependencies: TransactionsDependencies;
   readonly #defaults: CallOptions;
-  /** The session of running transactions, whose calls are still accepted during a graceful close. */
+  /** The session for transactions that have already begun. It still accepts calls during a graceful close. */
   readonly #admitted: TxnSession;
   readonly #queue: KeyQueue;
 
@@ -112,8 +111,8 @@ export class Transactions {
                 () => contention.reserve(plan, attemptOperation.deadline.withSignal(session.closing)),
               );
             }
-            // The deadlock detector does not see a prewrite's lock wait. So the prewrite fails instead, and
-            // the retry waits with pessimistic locks.
+            // TiKV's deadlock detector does not cover a prewrite that backs off on a lock. The prewrite
+            // therefore fails instead, and the retry waits with pessimistic locks.
             const yieldsToLocks = !isPessimistic && canQueue;
             const canYield = number < maxAttempts && canQueue;
             const queueRole = contention?.hasPreLocks === true ? "holds" : canYield ? "yields" : undefined;
@@ -233,8 +232,8 @@ export class Transactions {
   }
 
   #runSeparately(body: (txn: Transaction) => Promise<void>): Promise<void> {
-    // This is part of an accepted transaction, so it runs during a graceful close. It bypasses the caller's
-    // options because other transactions may await it too.
+    // This runs on behalf of a transaction that has already begun, so it is allowed during a graceful close.
+    // It does not inherit that transaction's signal, because other transactions may await its result too.
     const { timeoutMs } = this.#defaults;
     return new Transactions({ ...this.#dependencies, session: this.#admitted }, { timeoutMs }).run(body, {
       isolation: "snapshot",

@@ -12,7 +12,6 @@ export interface WriteQueueClient {
   transaction<T>(body: (txn: Transaction) => Promise<T> | T, options?: TransactionOptions): Promise<T>;
 }
 
-/** The options of a {@linkcode WriteQueue} with writes of type `W` and results of type `R`. */
 export interface WriteQueueOptions<W, R> {
   /**
    * Applies the writes in order and returns one result per write. It runs again after a conflict. If it throws, the
@@ -25,7 +24,7 @@ export interface WriteQueueOptions<W, R> {
   readonly isNoOp?: ((result: R) => boolean) | undefined;
   /** Whether to retry `apply` after an error that wrote nothing. */
   readonly retriesOn?: ((error: unknown) => boolean) | undefined;
-  /** Commits the writes that are still queued while the client closes. */
+  /** The client that commits the remaining queued writes during a graceful close. */
   readonly draining?: WriteQueueClient | undefined;
   readonly transaction?: TransactionOptions | undefined;
 }
@@ -120,7 +119,7 @@ export class WriteQueue<W, R> {
     for (const next of ready) void this.#run(next);
   }
 
-  /** Collects a batch. A write joins it once all its predecessors have. */
+  /** Collects a batch. A write is added only if all its unfinished predecessors are in the batch. */
   #batchFrom(first: PendingWrite<W, R>): PendingWrite<W, R>[] {
     const { bytesOf = () => 0 } = this.#options;
     const batch = [first];
@@ -163,7 +162,8 @@ export class WriteQueue<W, R> {
   /** Throws only if nothing was written. */
   async #commit(batch: readonly PendingWrite<W, R>[]): Promise<void> {
     const { apply, isNoOp, retriesOn, draining = this.#client } = this.#options;
-    // Callers lock the keys that they depend on, so a serializable client default would only add cost.
+    // Callers lock the keys that they depend on, so serializable isolation would only add cost, even if it is
+    // the client's default.
     const transaction = { isolation: "snapshot", ...this.#options.transaction } as const;
     const writes = batch.map(({ write }) => write);
     let results: readonly R[] = [];

@@ -11,7 +11,7 @@ import type { KeyFlags } from "./key_flags.ts";
  */
 export class ByteArena {
   readonly #blocks: Uint8Array<ArrayBuffer>[] = youngArray();
-  // The current block, free from `#at` to `#end`. Large strings get dedicated blocks.
+  // The current block, free from `#offset` to `#end`. Large strings get dedicated blocks.
   #currentBlock = -1;
   #offset = 0;
   #end = 0;
@@ -138,8 +138,8 @@ export class IntList {
 }
 
 /**
- * Keys by ID, in insertion order. Typed arrays hold them without per-key objects, so a million keys are about
- * a dozen objects for the garbage collector.
+ * Keys by ID, in insertion order. They are stored in typed arrays, so the garbage collector has no per-key
+ * objects to trace.
  */
 export class KeyList {
   readonly #bytes = new ByteArena();

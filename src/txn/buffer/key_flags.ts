@@ -14,11 +14,13 @@ export const KEY_FLAG = {
   lockedValueExists: 1 << 3,
   /** This transaction inserted the key, so a later delete needs no tombstone. */
   newlyInserted: 1 << 4,
-  /** Prewrite asserts that the key exists. Together with `assertNotExist`, it means unknown. */
+  /** Prewrite asserts that the key exists. If `assertNotExist` is set too, nothing is asserted. */
   assertExist: 1 << 5,
   /** The prewrite asserts that the key does not exist. */
   assertNotExist: 1 << 6,
-  /** Prewrite must run the conflict and constraint checks, because no pessimistic lock has. */
+  /**
+   * Prewrite must run the conflict and constraint checks, because no pessimistic lock request has run them.
+   */
   needConstraintCheckInPrewrite: 1 << 7,
 } as const satisfies Readonly<Record<string, KeyFlags>>;
 
@@ -54,8 +56,9 @@ export function applyFlagChanges(flags: KeyFlags, changes: readonly FlagChange[]
 }
 
 /**
- * Returns a key's flags after an undo: persistent flags from `current`, the others from `previous`. client-go
- * never restores flags, so it loses a delete when a later insert, which set `newlyInserted`, is undone.
+ * Returns a key's flags after an undo: persistent flags from `current`, the others from `previous`. Unlike
+ * client-go, this restores `newlyInserted`. Otherwise, undoing an insert that followed a delete would drop
+ * the delete from the commit.
  */
 export function flagsAfterUndo(current: KeyFlags, previous: KeyFlags, hadValue: boolean): KeyFlags {
   const flags = (current & PERSISTENT_FLAGS) | (previous & ~PERSISTENT_FLAGS);

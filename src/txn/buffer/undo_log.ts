@@ -33,7 +33,8 @@ export class UndoLog {
   #previousRecords: number[] = [];
   // The position of each entry's newest record; absent or below the oldest mark if it has none.
   #latestRecords: number[] = [];
-  // The position of record 0. It only grows, so dropped records precede every mark.
+  // The log position of record 0. It only increases, so the positions of dropped records are below every
+  // mark.
   #base = 0;
   #marks: Mark[] = [];
   #depth = 0;

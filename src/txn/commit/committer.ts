@@ -226,7 +226,8 @@ async function retryCommitTs(run: CommitRun, error: KeyError, operation: Operati
     throw writeErrorOf(error, { txn, method: "KvCommit" });
   }
   const { minCommitTs, attemptedCommitTs } = commitTsExpired;
-  // No reader is that far ahead, so the lock or the response is corrupt (as in client-go's `commit.go`).
+  // No reader can push min_commit_ts that far, so the lock or the response is corrupt. client-go's
+  // `commit.go` has the same check.
   if (minCommitTs - attemptedCommitTs > MAX_COMMIT_TS_PUSH) {
     const aheadMs = physicalMsOf((minCommitTs - attemptedCommitTs) as Timestamp);
     throw new TikvError(
@@ -326,9 +327,9 @@ async function prepareTimestamps(run: CommitRun, operation: Operation): Promise<
 async function fetchCommitTs(run: CommitRun, operation: Operation): Promise<Timestamp> {
   const { acceptsCommitTs, checkSchema, validate, txn } = run.options;
   let commitTs = await timestampAfterWait(run, operation);
-  // A validated commit's locks have no min_commit_ts, so the client must enforce the bound. A fair lock can
-  // be granted over a version whose commitTs TiKV calculated and PD has not allocated yet; committing at that
-  // same timestamp would overwrite the version.
+  // With serializable validation the locks have no min_commit_ts, so the client must enforce commitTs >=
+  // minCommitTs itself. A fair lock can be granted on top of an async commit whose commitTs PD has not
+  // allocated yet. Committing at that same timestamp would overwrite its version.
   while (validate !== undefined && commitTs < run.minCommitTs) {
     const cause = new TikvError("timeout", "Cannot commit: the TSO is behind a version that was read");
     await operation.backoffs.wait("commitTSLag", cause);

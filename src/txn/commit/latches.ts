@@ -133,7 +133,7 @@ export class Latches {
     return latch;
   }
 
-  /** Evicts the latches of a slot that do not match `keeps`, and returns the rest. */
+  /** Evicts the latches of a slot that do not match `predicate`, and returns the remaining ones. */
   #retain(slotIndex: number, predicate: (latch: Latch) => boolean): Latch[] {
     const retained = (this.#slots.get(slotIndex) ?? []).filter(predicate);
     if (retained.length === 0) this.#slots.delete(slotIndex);

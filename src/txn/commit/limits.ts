@@ -82,8 +82,8 @@ export class MinCommitTs {
 /** Timestamps, flags, key padding and protobuf framing of one lock. */
 const LOCK_OVERHEAD_BYTES = 128;
 /**
- * The minimum request size. A smaller `maxEntryBytes` is an application's limit on values, not TiKV's Raft
- * entry limit.
+ * The lower bound of the request size. A very small `maxEntryBytes` is assumed to be an application's value
+ * size limit rather than TiKV's Raft entry limit.
  */
 const MIN_REQUEST_BYTES = 32 * 1024;
 /** Half of TiKV's default `raft-entry-max-size`. */

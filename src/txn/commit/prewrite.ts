@@ -51,8 +51,8 @@ export async function prewriteAll(run: CommitRun, operation: Operation): Promise
     // The transaction may be committed only if a prewrite is undetermined, the prewrite is the commit point
     // (1PC or async commit), and every key was sent.
     if (child.isUndetermined && run.isDecidedByPrewrite && run.unsentKeys === 0) {
-      // After a lost proposal, the 1PC request cannot be applied later than a new request, so CheckTxnStatus
-      // gives the final outcome. That does not hold for a request that may still be in flight.
+      // After StaleCommand or RegionNotFound, the 1PC proposal is either applied or dropped before any later
+      // request, so CheckTxnStatus gives the final outcome. This does not hold after an RPC timeout.
       if (run.triesOnePc && child.uncertainty === "lost-proposal" && !operation.deadline.isExpired()) {
         run.onePcCommitTs = await queryOnePcCommitTs(run, operation);
         if (run.onePcCommitTs !== 0n) return;
@@ -193,9 +193,10 @@ async function prewriteBatch(
         reply.errors,
       );
       const { pastUncertainty } = operation;
-      // This response has cleared the undetermined state of any earlier attempt. Restore it unless the key
-      // error rules that attempt out. An attempt in flight can still succeed unless the error is permanent. A
-      // lost proposal is already applied or dropped, so it is enough that the error shows it was not applied.
+      // Receiving a response cleared the undetermined flag. Set it again unless this key error proves that
+      // the earlier attempt cannot commit. After an RPC failure the request may still be in flight, so only a
+      // permanent error proves that. After StaleCommand or RegionNotFound, any error that shows that the
+      // attempt was not applied is enough.
       const isRuledOut = pastUncertainty === "in-flight" ? isPermanent : provesNotApplied;
       if (pastUncertainty !== undefined && !isRuledOut) operation.markUndetermined(pastUncertainty);
       if (failure !== undefined) throw failure;
@@ -217,7 +218,7 @@ async function prewriteBatch(
         operation,
       );
       if (waitMs > 0) {
-        // With other batches, the transaction may hold prewrite locks that block others while it waits.
+        // If there are other batches, their prewrite locks may block other transactions during this wait.
         const hasOtherBatches = batch.mutations.length < run.options.mutations.length;
         // If the lock has changed owner, pessimistic transactions are queued for it. A prewrite cannot join
         // that queue and would starve.
@@ -404,7 +405,7 @@ function secondariesOf({ options }: CommitRun): Uint8Array[] {
 
 /**
  * Pins the for_update_ts of each pessimistic lock. Otherwise TiKV accepts any lock of the transaction
- * (`actions/prewrite.rs`), including one that an abandoned request acquired over a version that the
+ * (`actions/prewrite.rs`). That includes a lock acquired by an abandoned request, after a write that the
  * transaction has not read.
  */
 function constraintsOf(
@@ -424,8 +425,8 @@ export function mutationBody({ op, key, value, assertion }: CommitMutation): Mut
 }
 
 /**
- * Splits the regions that receive very many mutations, to spread the load across stores. Best effort: it uses
- * a fraction of the deadline, and a failure only emits a warning.
+ * Splits the regions that receive very many mutations, to spread the load across stores. The split uses a
+ * fraction of the deadline, and only emits a warning if it fails. A failed region lookup fails the commit.
  */
 async function preSplit(run: CommitRun, operation: Operation): Promise<void> {
   const { session } = run.options.txn;

@@ -8,9 +8,12 @@ import type { CommitMutation, CommitRun } from "./run.ts";
 import { expandSharedLock } from "../locks/lock.ts";
 
 export interface PrewriteErrors {
-  /** Aborts the commit. */
+  /** A key error that aborts the commit. */
   readonly failure: TikvError | undefined;
-  /** Also aborts the commit, but any other failure takes precedence because it may be the cause. */
+  /**
+   * An assertion failure. It also aborts the commit, but any other failure takes precedence, as it may have
+   * caused this one.
+   */
   readonly assertion: TikvError | undefined;
   /** Locks to resolve before the request is retried. */
   readonly locks: readonly LockInfo[];

@@ -69,7 +69,10 @@ export interface CommitterOptions {
   readonly failsOnLock: boolean;
   /** Fail with a write conflict instead of waiting for a live transaction while holding prewrite locks. */
   readonly yieldsToLocks?: boolean | undefined;
-  /** Other transactions are queued for these keys: with `yieldsToLocks`, never wait. */
+  /**
+   * Other transactions are queued for these keys. With `yieldsToLocks`, even a single-batch prewrite then
+   * fails instead of waiting.
+   */
   readonly isContended?: boolean | undefined;
   /** Returns false to reject a commitTs. Disables async commit and 1PC. */
   readonly acceptsCommitTs?: ((commitTs: Timestamp) => boolean) | undefined;
@@ -77,9 +80,10 @@ export interface CommitterOptions {
   /** Throws if the caller's schema is not valid at `ts`. */
   readonly checkSchema?: ((ts: Timestamp) => void | PromiseLike<void>) | undefined;
   /**
-   * Throws unless the reads are still valid at the commit timestamp. Requires two-phase commit. The locks then
-   * have no `min_commit_ts`, so that readers wait instead of pushing it (`actions/check_txn_status.rs`): each
-   * push would need another validation, and steady readers would starve the commit.
+   * Serializable validation: throws unless the reads are still valid at commitTs. Requires 2PC. The locks are
+   * then written without `min_commit_ts`, so that readers wait instead of pushing it
+   * (`actions/check_txn_status.rs`). Each push would force a new commitTs and another validation, so
+   * continuous reads would starve the commit.
    */
   readonly validate?: ((commitTs: Timestamp, operation: Operation) => Promise<void>) | undefined;
   /** Starts the heartbeat; called once the primary is prewritten. */
@@ -92,8 +96,9 @@ export class CommitRun {
   readonly limits: CommitLimits;
   readonly sizeBytes: number;
   /**
-   * The prewrite's for_update_ts. It must be nonzero for a constraint check, even if no lock is held. That
-   * check fails on versions newer than for_update_ts, so readTs is used if it is before startTs.
+   * The prewrite's for_update_ts. DO_CONSTRAINT_CHECK needs a nonzero value even if no lock is held, and
+   * fails on versions newer than it. If readTs < startTs, readTs is used, so that writes between the two are
+   * conflicts.
    */
   readonly forUpdateTs: bigint;
   triesOnePc: boolean;
@@ -114,8 +119,8 @@ export class CommitRun {
   /** The number of prewrite batches that are waiting for locks. */
   blockedBatches = 0;
   /**
-   * An assertion failure. It is thrown after all batches, because any other failure may be its cause and
-   * takes precedence.
+   * An assertion failure. It is thrown only after all batches finish, because another batch's error may have
+   * caused it and takes precedence.
    */
   assertionError: TikvError | undefined;
   /** Set if the commit wait had to back off. */

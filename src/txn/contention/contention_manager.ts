@@ -1,14 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
-// Contention handling for `client.transaction()`. The read/write set of a failed attempt is
-// used to predict the keys of the retry, which reserves them before it takes its snapshot:
+// Contention handling for `client.transaction()`. The read/write set of a failed attempt predicts the keys of
+// the retry. The retry reserves those keys before it takes its snapshot:
 //
-// 1. It acquires a permit (a local latch on all the keys) from the client's `KeyQueue`. This needs no RPC
+// 1. It acquires a permit (a local latch on all the keys) from the client's `KeyQueue`. This needs no RPC,
 //    and orders the transactions of this client.
-// 2. If other clients contend too, it also acquires pessimistic locks on the keys, in key order.
+// 2. If other clients also contend for the keys, it pre-locks them: it acquires pessimistic locks, in key
+//    order, before the callback runs (`lock_ahead.ts`).
 //
-// The permit, and the locks of an optimistic transaction, are leased: they are released after a timeout, even
-// if the callback is still running. Correctness depends on neither. The transaction keeps its mode and the
-// commit detects the same conflicts, so a wrong prediction or an expired lease costs only a retry.
+// The permit has a lease: it is released after a timeout, even if the callback is still running. The same
+// applies to the pre-locks of an optimistic transaction. Neither is needed for correctness: the commit
+// detects the same conflicts without them, so a wrong prediction or an expired lease costs only a retry.
 
 import type { Timer } from "../../async/time/clock.ts";
 import type { Deadline } from "../../async/time/deadline.ts";
@@ -25,7 +26,7 @@ import type { AttemptHooks, TransactionData } from "../transaction/data.ts";
 import { type Access, isWrite, type ReadWriteSet, readWriteSetOf } from "./read_write_set.ts";
 import { type KeyQueue, LEASE_MS, type Permit, WAIT_FOR_QUEUE } from "./key_queue.ts";
 
-/** The permit and pessimistic locks of one attempt. */
+/** The permit and the pre-locks of one attempt. */
 interface Reservation {
   readonly keys: KeyMap<Access>;
   readonly permit: Permit;
@@ -34,7 +35,6 @@ interface Reservation {
   readonly tasks: Promise<void>[];
   core?: TransactionCore;
   lease?: Timer;
-  /** The time at which the locks were acquired. */
   lockedAt?: number;
 }
 
@@ -49,14 +49,14 @@ export class ContentionManager implements AttemptHooks {
   #readWriteSet: ReadWriteSet | undefined;
   #conflictKeys: readonly Uint8Array[] = [];
   #reservation: Reservation | undefined;
-  /** Set when an attempt conflicts despite its locks. Later attempts lock their whole read/write set. */
+  /** Set when an attempt conflicts despite its pre-locks. Later attempts lock their whole read/write set. */
   #locksAll = false;
-  /**
-   * Whether the callback accesses different keys in each attempt, which makes locking the predicted ones
-   * useless.
-   */
+  /** Whether the callback accesses different keys in each attempt, so that pre-locking would be useless. */
   #isUnpredictable = false;
-  /** Grows with the duration of the last attempt, so that a slow callback can finish within its lease. */
+  /**
+   * The lease duration. It is extended by twice the last attempt's duration, so that a slow callback can
+   * finish.
+   */
   #leaseMs = LEASE_MS;
   #localConflictError: WriteConflictError | undefined;
 
@@ -69,7 +69,7 @@ export class ContentionManager implements AttemptHooks {
     this.#maxKeys = maxKeys;
   }
 
-  /** Whether the current attempt locks keys before its callback. */
+  /** Whether the current attempt acquires pessimistic locks before its callback runs. */
   get hasPreLocks(): boolean {
     return (this.#reservation?.locks.length ?? 0) > 0;
   }
@@ -82,7 +82,7 @@ export class ContentionManager implements AttemptHooks {
     return error === this.#localConflictError;
   }
 
-  /** Acquires the permit of a retry and chooses the keys to lock. */
+  /** Acquires the permit for a retry, and chooses the keys to pre-lock. */
   async reserve({ number, conflictKeys }: AttemptPlan, deadline: Deadline): Promise<void> {
     this.#attempt = number;
     this.#hasEnded = false;
@@ -100,18 +100,18 @@ export class ContentionManager implements AttemptHooks {
   }
 
   /**
-   * Returns `committed_locks` for the attempt's reads, so that they do not block on the locks of earlier local
-   * transactions that have committed.
+   * Returns `committed_locks` for the attempt's reads: the previous permit holders that have committed, but
+   * whose locks may still exist.
    */
   committedLocks(readTs: bigint): bigint[] | undefined {
-    // TiKV returns the value of such a lock without checking its commitTs. An async commit's can exceed readTs
-    // if another client has read at a future timestamp.
+    // TiKV reads the value of a lock in `committed_locks` without checking its commitTs, so check it here. An
+    // async commit can have commitTs > readTs if another client has read at a future timestamp.
     return this.#reservation?.permit.predecessors.flatMap(({ startTs, commitTs }) =>
       commitTs <= readTs ? startTs : []
     );
   }
 
-  /** Acquires the locks, and prefetches the previous attempt's point reads with one BatchGet. */
+  /** Acquires the pre-locks, and prefetches the previous attempt's point reads with one BatchGet. */
   async prepare(core: TransactionCore, operation: Operation): Promise<void> {
     const reservation = this.#reservation;
     if (reservation === undefined) return;
@@ -138,8 +138,8 @@ export class ContentionManager implements AttemptHooks {
   }
 
   /**
-   * Releases the permit after the attempt's locks are committed or rolled back, so that the next waiter's reads
-   * do not back off. If the attempt committed without up-front locks, the next waiter starts immediately.
+   * Releases the permit after the attempt's locks are committed or rolled back, so that the next waiter's
+   * reads do not back off. If the attempt committed without pre-locks, the next waiter starts immediately.
    */
   end(): void {
     this.#hasEnded = true;
@@ -147,8 +147,8 @@ export class ContentionManager implements AttemptHooks {
     const { permit, tasks, lease, locks, core } = this.#reservation;
     lease?.cancel();
     this.#reservation = undefined;
-    // If this attempt needed pessimistic locks, the next waiter probably does too, and its lock request would
-    // block until the background commit finishes.
+    // Hand over early only without pre-locks. Otherwise the next waiter probably pre-locks too, and its lock
+    // request would block until this attempt's background commit finishes.
     if (core?.state.name === "committed" && tasks.length > 0 && locks.length === 0) {
       const { commitTs } = core.state;
       if (commitTs !== undefined) permit.handOver(core.txn.startTs, commitTs);
@@ -165,13 +165,15 @@ export class ContentionManager implements AttemptHooks {
     const reservation = this.#reservation;
     if (reservation !== undefined) await this.#awaitPredecessors(operation);
     if (this.#attempt >= this.#maxAttempts) return false;
-    // Returning true makes the commit fail on another transaction's lock instead of waiting. With up-front
-    // locks, a wait would violate key order, and TiKV can take a second to detect the resulting deadlock.
+    // Returning true makes the commit fail on another transaction's lock instead of waiting. Waiting while
+    // holding pre-locks could acquire locks out of key order, and TiKV can take a second to detect the
+    // resulting deadlock.
     if (this.hasPreLocks) {
       if (settings.isPessimistic || this.#locksAll) return true;
-      // The key of an unpredicted put is usually derived from a locked value, so it rarely conflicts. Prewrite it
-      // with DO_CONSTRAINT_CHECK instead of locking it, which saves an RPC while the hot keys are locked. TiKV
-      // then checks for writes after startTs, which is stricter than a lock at readTs.
+      // A blind put to a key that was not reserved rarely conflicts, because the key is usually derived from
+      // a locked value (such as a counter). Prewrite it with DO_CONSTRAINT_CHECK instead of locking it, which
+      // saves an RPC while the hot keys are locked. This is safe: TiKV rejects any write after startTs,
+      // whereas a pessimistic lock would reject only writes after the later readTs.
       for (const [key, access] of readWriteSetOf(data).keys) {
         if (access.endsWith("write") && !reservation?.keys.has(key) && buffer.get(key)?.kind === "value") {
           buffer.updateFlags(key, ["need-constraint-check"]);
@@ -179,9 +181,9 @@ export class ContentionManager implements AttemptHooks {
       }
       return true;
     }
-    // A prewrite that backs off on a lock would stall every local waiter. Fail instead, so that the retry waits
-    // in TiKV's lock wait queue. A serializable attempt still backs off, because its retry may have to lock its
-    // whole read set.
+    // This attempt holds a permit, so a prewrite that backs off on a lock would stall every local waiter.
+    // Fail instead, so that the retry waits in TiKV's lock wait queue. A serializable attempt still backs
+    // off, because its retry may have to lock its whole read set.
     if (reservation !== undefined && !data.commitsLocked && !settings.isSerializable) return true;
     if (this.#queue.isIdle) return false;
     const keys = [...readWriteSetOf(data).keys];
@@ -189,8 +191,10 @@ export class ContentionManager implements AttemptHooks {
     const canFailFast = this.#reservation === undefined && locks.size === 0 &&
       settings.filter === undefined &&
       !settings.failsOnLock;
-    // Under snapshot isolation, the only key that is not in the buffer is the sentinel key of a scanned range.
-    // An append that bypassed its lock would keep winning against the lock holder, and starve it.
+    // An attempt must queue if local attempts are queued for one of its keys, or if other clients contend for
+    // the sentinel key of a range that it appends to. (Under snapshot isolation, the sentinel is the only key
+    // here that is not in the buffer.) Otherwise its appends would keep invalidating the transaction that
+    // holds the sentinel lock, and starve it.
     const mustQueue = ([key, access]: [Uint8Array, Access]): boolean =>
       this.#queue.isQueued({ key, isWrite: isWrite(access) }) ||
       (!settings.isSerializable && buffer.flags(key) === undefined && this.#queue.isRemotelyContended(key));
@@ -233,29 +237,30 @@ export class ContentionManager implements AttemptHooks {
   }
 
   /**
-   * Waits until earlier local transactions have committed their locks. A lock or prewrite request that
-   * encountered one would count it as contention with another client.
+   * Waits until the previous permit holders have committed all their keys. Otherwise a PessimisticLock or
+   * Prewrite request could encounter their locks, which would be mistaken for contention with another client.
    */
   async #awaitPredecessors({ deadline }: Operation): Promise<void> {
     const predecessors = this.#reservation?.permit.predecessors ?? [];
     await deadline.race(Promise.all(predecessors.map(({ done }) => done)), WAIT_FOR_QUEUE);
   }
 
-  /** Returns the reserved keys that need a pessimistic lock. */
+  /** Returns the reserved keys to pre-lock. */
   #keysToLock(keys: KeyMap<Access>, isForced: boolean): Uint8Array[] {
     const contendedKeys = [...keys].filter(([key]) => this.#queue.isRemotelyContended(key));
     if (contendedKeys.length === 0 && !isForced) return [];
-    // Locks count toward `maxKeys`, even if the attempt does not use them.
+    // Pre-locks count toward `maxKeys` even if the attempt does not use them, so near that limit lock only
+    // the read-modify-write keys.
     if (2 * keys.size > this.#maxKeys) {
       return [...keys].filter(([, access]) => access === "update").map(([key]) => key);
     }
-    // Locking a read-only key would serialize all its readers, so reads are locked only after conflicts on
-    // them.
+    // Locking a read-only key serializes all its readers. Lock every key only if earlier pre-locks did not
+    // prevent a conflict, or if several read or scanned keys are contended.
     if (this.#locksAll || contendedKeys.filter(([, access]) => !isDirectWrite(access)).length > 1) {
       return [...keys.keys()];
     }
-    // Lock blind writes only if the transaction has no read-modify-write. Otherwise their keys may depend on
-    // a value that was read, and change on retry.
+    // Lock blind writes only if the transaction has no read-modify-write. If it has one, the keys of its
+    // blind writes may be derived from the value read, and change on retry.
     const locksBlindWrites = contendedKeys.length > 0 &&
       ![...this.#readWriteSet?.keys.values() ?? []].includes("update");
     return [
@@ -266,8 +271,8 @@ export class ContentionManager implements AttemptHooks {
 }
 
 /**
- * Whether a conflict indicates sustained contention with other clients. A write conflict with a committed
- * version, without local waiters, is retried without locks.
+ * Whether a conflict indicates sustained contention with other clients. An isolated write conflict with a
+ * committed version, on keys without local waiters, does not.
  */
 function isRemoteConflict(reason: AnyTikvError, permit: Permit | undefined): boolean {
   if (reason.kind !== "write-conflict" || hasYielded(reason)) return true;
@@ -276,9 +281,9 @@ function isRemoteConflict(reason: AnyTikvError, permit: Permit | undefined): boo
 }
 
 /**
- * Whether a key with this access type can be marked as contended by other clients. This includes rows that
- * were only read in a range that is written to: overlapping ranges have different sentinel keys, so only row
- * locks serialize their transactions.
+ * Whether a key with this access type can be marked as contended by other clients. `range-read` rows qualify:
+ * overlapping ranges have different sentinel keys, so only row locks can serialize the transactions that
+ * write to them.
  */
 function canMarkContended(access: Access): boolean {
   return access !== "read";

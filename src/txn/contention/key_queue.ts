@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// An in-process reader-writer lock table for the retries of conflicting transactions. It only avoids wasted
-// attempts: TiKV still detects every conflict.
+// An in-process reader-writer lock table that schedules the retries of conflicting transactions. It is only
+// an optimization: TiKV still detects every conflict.
 
 import type { Clock } from "../../async/time/clock.ts";
 import type { Deadline } from "../../async/time/deadline.ts";
@@ -13,15 +13,18 @@ export interface KeyClaim {
   readonly isWrite: boolean;
 }
 
-/** Permission to run one attempt. */
+/** The local latches on all keys of one attempt. */
 export interface Permit {
-  /** Whether claims had conflicted on one of the keys when the permit was granted. */
+  /** Whether one of the keys had local contention when the permit was granted. */
   readonly isHot: boolean;
-  /** For each key, the last local transaction that committed it and called `handOver()`. */
+  /** The previous holders of these keys that committed and called `handOver()`; at most one per key. */
   readonly predecessors: readonly PendingCommit[];
-  /** Admits the next attempts at the commit point, while this one's locks are still being committed. */
+  /**
+   * Releases the keys at the commit point, while the transaction's locks are still being committed in the
+   * background.
+   */
   handOver(startTs: bigint, commitTs: bigint): void;
-  /** Admits the next attempts, and reports that this one has no locks left. Idempotent. */
+  /** Releases the keys, once the attempt has no locks left in TiKV. Idempotent. */
   release(): void;
 }
 
@@ -29,40 +32,41 @@ export interface Permit {
 export interface PendingCommit {
   readonly startTs: bigint;
   readonly commitTs: bigint;
-  /** Resolves when its locks are committed or its lease expires. */
+  /** Resolves when the transaction's locks are committed, or when its permit expires. */
   readonly done: Promise<void>;
 }
 
-/** The options of {@linkcode KeyQueue.acquire}. */
 export interface AcquireOptions {
   readonly deadline: Deadline;
-  /** Whether the attempt can still commit. It may keep its permit after that, for background cleanup. */
+  /**
+   * Whether the attempt can still commit. A finished attempt may keep its permit during background cleanup.
+   */
   readonly isActive: () => boolean;
   /** The permit expires this long after it is granted. */
   readonly leaseMs?: number | undefined;
 }
 
 /**
- * How long a permit, or the locks of an optimistic callback, may block other transactions beyond the
- * attempt's expected duration. The callback may be awaiting one of those transactions, a deadlock that TiKV
- * cannot detect.
+ * The base lease duration. When a lease expires, the attempt's permit is released, as are the pessimistic
+ * locks that an optimistic transaction acquired before its callback. This breaks a deadlock that TiKV cannot
+ * detect: a callback that awaits another transaction, which is blocked on the same keys.
  */
 export const LEASE_MS = 1_000;
 
-/** Describes the wait in timeout errors. */
 export const WAIT_FOR_QUEUE = "wait for conflicting transactions of this client";
 
 /**
  * Grants an attempt all its keys atomically, so that it holds none while it waits. An attempt whose keys are
- * free overtakes up to `MAX_OVERTAKES` blocked ones per key. Keys that other clients contend for are
- * strictly FIFO: their permits include lock waits in TiKV, so each overtaking attempt would add a long delay.
+ * free may overtake up to `MAX_OVERTAKES` blocked attempts per key. Keys contended by other clients are
+ * strictly FIFO: a permit for such a key is held during a lock wait in TiKV, so each overtaking attempt would
+ * add a long delay.
  */
 export class KeyQueue {
   readonly #clock: Clock;
   readonly #keys = new KeyMap<KeyState>();
   /**
-   * Keys that other clients contend for. An entry is dropped after `locksLeft` more uncontended locks, or at
-   * the time `until`.
+   * Keys contended by other clients. An entry expires at time `until`, or after the key has been locked
+   * `locksLeft` more times without contention.
    */
   readonly #remotelyContended = new KeyMap<{ readonly locksLeft: number; readonly until: number }>();
   #remoteUntil = 0;
@@ -80,7 +84,10 @@ export class KeyQueue {
     return this.#keys.size === 0 && this.#remotelyContended.size === 0;
   }
 
-  /** Whether a commit with this claim would conflict with attempts that are queued for a hot key. */
+  /**
+   * Whether committing with this claim would conflict with an attempt that holds or waits for the key. Always
+   * false for a key without contention.
+   */
   isQueued({ key, isWrite }: KeyClaim): boolean {
     const state = this.#keys.get(key);
     if (state === undefined || (!state.isHot && !this.isRemotelyContended(key))) return false;
@@ -92,7 +99,10 @@ export class KeyQueue {
     return false;
   }
 
-  /** Whether other clients recently contended for a key, so that only a pessimistic lock protects it. */
+  /**
+   * Whether other clients recently contended for a key. A local permit does not exclude them, so the key
+   * needs a pessimistic lock.
+   */
   isRemotelyContended(key: Uint8Array): boolean {
     return (this.#remotelyContended.get(key)?.until ?? 0) > this.#clock.now();
   }
@@ -198,9 +208,9 @@ export class KeyQueue {
   }
 
   /**
-   * Moves waiters with less than `neededMs` left from the front of the queue to the back, once each, and
-   * returns their claims. Otherwise, once the queueing delay reaches the timeout, every permit would go to a
-   * call that times out while it holds it.
+   * Moves waiters whose deadline is less than `neededMs` away from the front of the queue to the back, and
+   * returns their claims. Each waiter is moved at most once. Without this, under overload every permit would
+   * go to a call that is about to time out, and none would commit.
    */
   #requeueExpiring({ waiting }: KeyState, neededMs: number): QueuedClaim[] {
     const movedClaims: QueuedClaim[] = [];
@@ -242,13 +252,13 @@ interface KeyState {
   tickets: number;
   /** The number of waiters that a claim may overtake. */
   window: number;
-  /** In order of arrival. */
+  /** The waiting claims, in FIFO order. */
   readonly waiting: Set<QueuedClaim>;
   /** The exclusive claims in `waiting`. */
   readonly writers: Set<QueuedClaim>;
   /** One writer, or any number of readers. */
   readonly holders: Set<QueuedClaim>;
-  /** Whether two claims have conflicted since the key was last unclaimed. */
+  /** Whether two claims on the key have conflicted since its queue was last empty. */
   isHot: boolean;
   lastCommit?: PendingCommit;
 }
@@ -279,9 +289,12 @@ function isInWindow(claim: QueuedClaim): boolean {
   return claim.ticket - oldest.ticket <= claim.state.window;
 }
 
-/** Bounds starvation, and the number of waiters that a release checks. */
+/** Bounds starvation, and the number of waiters that are scanned when a permit is released. */
 const MAX_OVERTAKES = 16;
-/** A contention mark expires after this many uncontended locks, or this long after the last contended one. */
+/**
+ * A key stops counting as contended by other clients after it has been locked this many times without
+ * contention, or `CONTENTION_TTL_MS` after the last conflict.
+ */
 const REMOTE_LOCKS = 3;
 const REMOTE_MS = 2_000;
 const MAX_REMOTE_KEYS = 4_096;

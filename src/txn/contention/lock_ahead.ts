@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-// Locks that an attempt takes before its callback runs.
+// Pre-locks: pessimistic locks that a retry acquires on contended keys before its callback runs.
 //
-// An optimistic transaction stays optimistic: the locks are provisional, like those of a statement, and invisible to
-// the callback. Its commit adopts them, and locks any other key as of the read timestamp, so it detects the same
-// conflicts as a transaction that began at that timestamp.
+// An optimistic transaction stays optimistic. Its pre-locks are provisional, like the fair locks of a
+// statement, and invisible to the callback. The commit keeps them, and locks all other keys with forUpdateTs
+// = readTs. It therefore detects the same conflicts as an optimistic transaction that began at readTs.
 
 import type { Operation } from "../../async/operation/operation.ts";
 import { compareBytes } from "../../bytes/compare.ts";
@@ -11,7 +11,10 @@ import { ALL_KEYS } from "../../bytes/key_range.ts";
 import type { TransactionData } from "../transaction/data.ts";
 import { lockKeys } from "../transaction/locks.ts";
 
-/** Locks distinct keys, then moves the read timestamp past the locks. */
+/**
+ * Locks `keys`, which must be distinct, and then advances the read timestamp so that reads see their latest
+ * values.
+ */
 export async function lockAhead(
   data: TransactionData,
   keys: readonly Uint8Array[],
@@ -39,7 +42,10 @@ export async function lockAhead(
   reads.moveTo(await txn.session.oracle.timestamp(operation));
 }
 
-/** Makes the provisional locks of an optimistic transaction part of its commit. */
+/**
+ * Keeps an optimistic transaction's pre-locks for the commit, or rolls them back if they would exceed
+ * `maxKeys`.
+ */
 export function adoptLocks({ settings, buffer, locks }: TransactionData): void {
   if (settings.isPessimistic || locks.size === 0) return;
   let added = locks.size;

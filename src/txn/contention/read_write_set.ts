@@ -10,29 +10,31 @@ import { queueKeyOf } from "../serializable/range_queue.ts";
 import type { TransactionData } from "../transaction/data.ts";
 
 /**
- * How a key was accessed:
+ * How a key was accessed. A scanned range is represented by its sentinel key; see `range_queue.ts`.
  *
- * - `update`: read and written, or locked. Also the sentinel key (`queueKeyOf()`) of a range that was read
- *   and written to.
- * - `write`: written without a read. Such a key is often derived from a value, and differs in the next attempt.
- * - `read`: read by a serializable transaction. Also the sentinel key of a range that was only read.
- * - `range-write`, `range-read`: written or returned within a range that has an `update` sentinel key.
+ * - `update`: read and written, or locked. Also the sentinel key of a range that was scanned and written to.
+ * - `write`: a blind write. Such a key is often derived from a value, and differs in the next attempt.
+ * - `read`: read by a serializable transaction. Also the sentinel key of a range that was only scanned.
+ * - `range-write`: written within a scanned range.
+ * - `range-read`: returned by a scan of a range that was also written to.
  */
 export type Access = "update" | "write" | "read" | "range-write" | "range-read";
 
-/** The keys that an attempt accessed. */
 export interface ReadWriteSet {
   readonly keys: KeyMap<Access>;
-  /** The keys of point reads at either isolation level; empty if there are too many. */
+  /** The keys read by `get` and `batchGet`, at any isolation level; empty if there are too many. */
   readonly pointReads: readonly Uint8Array[];
 }
 
-/** Whether an access conflicts with every other one. */
+/** Whether an access needs an exclusive claim. */
 export function isWrite(access: Access): boolean {
   return access !== "read" && access !== "range-read";
 }
 
-/** Returns the read/write set of an unfinished transaction. Omits writes or reads if there are too many. */
+/**
+ * Returns the read/write set of an unfinished transaction. Reads are omitted above `MAX_ORDERED_KEYS`, and
+ * `keys` is empty if the writes exceed that limit.
+ */
 export function readWriteSetOf({ buffer, reads }: TransactionData): ReadWriteSet {
   const pointReads = reads.snapshot.cachedKeys?.(MAX_ORDERED_KEYS) ?? [];
   const keys = new KeyMap<Access>();
@@ -46,9 +48,10 @@ export function readWriteSetOf({ buffer, reads }: TransactionData): ReadWriteSet
   const readSet = reads.readSet?.readsUpTo(MAX_ORDERED_KEYS);
   const writtenKeys = [...keys.keys()];
   if (readSet === undefined) {
-    // A scan with a limit of N and at least N writes in its range is treated as an append or a pop: all callers
-    // compete for one end of the range, and a retry writes different keys. Other scans are ignored, because
-    // reads do not conflict under snapshot isolation.
+    // Snapshot isolation keeps no read set, so only the last scan is considered. If it had a limit of N and
+    // the transaction wrote at least N keys in its range, assume a queue-like append or pop. Such
+    // transactions compete for one end of the range and write different keys on each retry, so they queue on
+    // the range's sentinel key instead.
     const { range = ALL_KEYS, limit = Infinity } = reads.lastScan ?? {};
     const writtenInRange = writtenKeys.filter((key) => contains(range, key));
     if (writtenInRange.length >= limit) {
@@ -66,7 +69,8 @@ export function readWriteSetOf({ buffer, reads }: TransactionData): ReadWriteSet
     for (const key of writtenInRange) keys.set(key, "range-write");
   }
   for (const { key } of readSet.keys) keys.set(key, isWrite(keys.get(key) ?? "read") ? "update" : "read");
-  // Ranges with different starts have different sentinel keys, but their rows overlap.
+  // Add the scanned rows too: ranges with different start keys have different sentinel keys, but can share
+  // rows.
   for (const { scan, rows } of readSet.ranges) {
     if (keys.size + rows.count > MAX_ORDERED_KEYS) continue;
     const access = sentinelKeys.get(queueKeyOf(scan.range)) === "update" ? "range-read" : "read";

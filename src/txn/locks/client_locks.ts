@@ -68,8 +68,9 @@ export interface Locks {
 
   /**
    * Returns a transaction's outcome, waiting for a live one within the call's timeout. A transaction with no
-   * record on its primary key is rolled back to make the result final, so do not query one that has yet to
-   * write. Once GC has passed a transaction, the outcome is `unknown` unless its commit record remains.
+   * record on its primary key is rolled back to make the result final, so do not query a transaction that has
+   * not prewritten yet. Once the GC safe point has passed its startTs, the outcome is `unknown` unless its
+   * commit record remains.
    *
    * @example Query a transaction's outcome
    * ```ts

@@ -20,7 +20,7 @@ export function formatOwner(startTs: bigint): string {
   return `transaction ${startTs} (${startTime})`;
 }
 
-/** Returns one lock per holder of a shared lock, whose own startTs and primary are meaningless. */
+/** Expands a shared lock into one lock per holder. The outer lock's startTs and primary are meaningless. */
 export function expandSharedLock(lock: LockInfo): readonly LockInfo[] {
   if (lock.sharedLockInfos.length === 0) return [lock];
   return lock.sharedLockInfos.map((holder) => holder.key.length > 0 ? holder : { ...holder, key: lock.key });
@@ -31,7 +31,7 @@ export function countLocks(locks: readonly LockInfo[]): number {
   return locks.reduce((sum, lock) => sum + Math.max(1, lock.sharedLockInfos.length), 0);
 }
 
-/** Locks that one CheckTxnStatus decides. */
+/** Locks whose status is determined by a single CheckTxnStatus request. */
 export interface LockGroup {
   /** The representative: all locks have the same startTs, kind and primary. */
   readonly first: LockInfo;

@@ -164,8 +164,8 @@ export class LockCalls {
           },
         });
       } catch (error) {
-        // TiKV resolves a few hundred locks at a time and responds only at the end, so a retry makes
-        // progress.
+        // TiKV resolves a few hundred locks at a time and responds only when all are done. A timed-out
+        // request has still made progress, so retry it.
         const isRequestTimeout = TikvError.is(error) && error.kind === "timeout" &&
           !operation.deadline.isExpired();
         if (isRequestTimeout) continue;

@@ -109,7 +109,9 @@ export class LockCleaner {
 }
 
 const OPERATION_NAME = "txn.resolveLocks";
-/** client-go allows 10,000 (`AsyncResolveLockSemaphoreLimit`), more than a store can use. */
+/**
+ * client-go allows 10,000 (`AsyncResolveLockSemaphoreLimit`), far more than a store processes concurrently.
+ */
 const MAX_BACKGROUND_JOBS = 256;
 /** client-go's `asyncResolveLockMaxBackoff`. */
 const CLEAN_UP_TIMEOUT_MS = 40_000;

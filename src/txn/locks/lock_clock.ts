@@ -85,7 +85,7 @@ export class LockClock implements Oracle {
 
   /**
    * Returns a timestamp at most `MAX_AGE_MS` old, or an older one if PD is unavailable. A cached timestamp
-   * before `since` is refreshed.
+   * below `minTs` is refreshed.
    */
   async now(operation: Operation, minTs: bigint = 0n): Promise<Timestamp> {
     const last = this.#last;

@@ -50,7 +50,6 @@ export interface ResolveResult {
   readonly readThrough: readonly bigint[];
 }
 
-/** The dependencies that all calls of one resolver share. */
 export interface ResolverDependencies {
   readonly calls: LockCalls;
   readonly clock: LockClock;
@@ -342,8 +341,8 @@ function unknownStatusError(lock: LockInfo, lockCase: string): TikvError {
 }
 
 /**
- * How often a missing primary is polled before the caller retries its request, which shows whether the lock
- * still exists. On a hot key, the next rollback removes the primary's rollback record
+ * The number of times a missing primary is polled before the caller retries its request, which shows whether
+ * the lock still exists. On a hot key, the next rollback removes the primary's rollback record
  * (`collapse_prev_rollback` in TiKV). Without this limit, a transaction that was rolled back long ago would
  * appear pending for its whole TTL.
  */

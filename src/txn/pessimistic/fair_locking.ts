@@ -123,8 +123,8 @@ export class StatementLocks {
   }
 
   /**
-   * Starts the next run. Returns the keys to roll back: locks of the run before that the finished run did not
-   * request again.
+   * Starts the next run. Returns the keys to roll back: those that the previous run locked and the run that
+   * just ended did not request again.
    */
   next(now: number): Uint8Array[] {
     const unused = this.unused();

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 // Locks several keys so that every wait is fair and in key order.
 //
-// TiKV grants a released lock to the oldest waiter only if its request has a single key. It wakes any other
-// request with a write conflict, and the rest of the queue 20 ms later
+// TiKV grants a released lock to the oldest waiter only if its request has a single key. A multi-key request
+// is woken with a write conflict instead, and the remaining waiters are woken 20 ms later
 // (`src/storage/lock_manager/lock_waiting_queue.rs`). Batches are therefore sent in no-wait mode, and a
 // blocked key is retried in a single-key request while no later key is held.
 
@@ -10,7 +10,6 @@ import { compareBytes, countBefore } from "../../bytes/compare.ts";
 import { KeySet } from "../../bytes/key_map.ts";
 import type { LockedKey, LockTarget } from "./pessimistic_request.ts";
 
-/** The requests that {@linkcode lockInOrder} uses. */
 export interface LockSteps {
   /** Locks one key, waiting if necessary. */
   readonly wait: (target: LockTarget) => Promise<LockedKey[]>;
@@ -21,8 +20,8 @@ export interface LockSteps {
   ) => Promise<LockedKey[]>;
   readonly rollBack: (keys: readonly Uint8Array[]) => Promise<void>;
   /**
-   * Whether the first key would be sent in a separate request before all others, as a new primary in another
-   * region is.
+   * Whether the first key must be locked in a separate request: it becomes the primary, and the next key is
+   * in another region.
    */
   readonly isFirstAlone: boolean;
 }

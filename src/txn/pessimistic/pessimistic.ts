@@ -232,7 +232,9 @@ export class PessimisticLocks {
     this.#abandonedRequests.endInBackground(outcome, this.#takeAll());
   }
 
-  /** After a commit attempt, rolls back the undetermined locks, which its mutations did not cover. */
+  /**
+   * After a commit attempt, rolls back the keys that may be locked but were not among the commit's mutations.
+   */
   rollBackUndetermined(outcome: LocksOutcome): void {
     const keys = [...this.#undetermined].filter((key) => !this.#held.has(key));
     this.#undetermined.clear();
@@ -289,16 +291,16 @@ export class PessimisticLocks {
     operation: Operation,
   ): Promise<LockedKey[]> {
     const [first, second] = targets as [LockTarget, ...LockTarget[]];
-    // Ordered locking does not help with a fixed forUpdateTs, which conflicts after any wait for a writer, or
-    // in a statement retry, which already holds the locks of its previous run.
+    // Ordered locking does not help in two cases. With a fixed forUpdateTs, waiting for a writer ends in a
+    // write conflict anyway. A statement retry already holds the locks of its previous run.
     const isOrdered = options.isFair && !options.isShared && options.waitMs > 0 &&
       options.forUpdateTs === undefined &&
       (this.#statementLocks?.size ?? 0) === 0 && targets.length <= MAX_ORDERED_KEYS;
     if (second === undefined || !isOrdered) return await this.#lockBatch(targets, options, operation);
     const waitUntil = this.#now() + options.waitMs;
     const { routing: { regions }, oracle } = this.#txn.session;
-    // Once an orphaned lock was found, stop using no-wait batches: each orphan costs a full server-side wait,
-    // and only a waiting batch resolves many together.
+    // After an orphaned lock is found, stop using no-wait batches. Single-key requests would pay a full
+    // server-side wait per orphan, whereas a waiting batch can resolve a whole region's orphans together.
     const owners = { startTs: new Set<bigint>(), hasResolved: false };
     let recentTs: bigint | undefined = await oracle.timestamp(operation);
     const step = async (

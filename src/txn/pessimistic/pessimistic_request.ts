@@ -44,8 +44,8 @@ export interface LockCallOptions {
   /** If set, a batch that encounters a lock or a newer version is skipped, and the key is reported here. */
   readonly onBlocked?: ((key: Uint8Array) => void) | undefined;
   /**
-   * Without `forUpdateTs`, the timestamp to try first. An earlier request of the same call used it, so no TSO
-   * request is needed.
+   * The forUpdateTs to try first if `forUpdateTs` is unset. It is reused from an earlier request of the same
+   * call, which saves a TSO request.
    */
   readonly recentTs?: bigint | undefined;
   /** Shared by all requests of a `lockInOrder()` call. */
@@ -228,7 +228,8 @@ async function lockUntilDone(
 ): Promise<LockBatch[] | undefined> {
   const { session, context } = call.txn;
   const lateHandler: LateResponseHandler = {
-    // A lock granted to the request expires after this time, and other transactions can then resolve it.
+    // Stop awaiting a late response after the lock TTL: by then, other transactions can resolve any lock that
+    // it acquired.
     timeoutMs: MANAGED_LOCK_TTL_MS,
     onResponse: (response) => call.onAbandon(batch.targets, response as Promise<PessimisticLockReply>),
   };

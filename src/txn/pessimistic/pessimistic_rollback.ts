@@ -16,7 +16,6 @@ import { idempotentSender } from "../locks/lock_calls.ts";
 import { writeErrorOf } from "../locks/write_error.ts";
 import { lockedAt } from "./pessimistic_request.ts";
 
-/** The parameters of a PessimisticRollback. */
 export interface PessimisticRollback {
   readonly keys: readonly Uint8Array[];
   /**
@@ -81,7 +80,8 @@ export type LocksOutcome = "committed" | "undone";
  *
  * Without a response, the request may still be in flight. A rolled-back transaction then writes a rollback
  * record on the key, which makes TiKV reject the request (`actions/acquire_pessimistic_lock.rs`). A committed
- * transaction must not: the key may be a former primary, and CheckTxnStatus on it would report a rollback.
+ * transaction must not write that record: the key may be a former primary, and CheckTxnStatus on it would
+ * then report the transaction as rolled back.
  */
 export class AbandonedLockRequests {
   readonly rollbacks: PendingRollbacks;
@@ -215,7 +215,7 @@ export class AbandonedLockRequests {
 }
 
 /**
- * Writes protected rollback records, using CheckSecondaryLocks. An unprotected record would not do: the next
+ * Writes protected rollback records, using CheckSecondaryLocks. An unprotected record is not enough: the next
  * rollback on the key collapses it, which happens almost immediately on a hot key.
  */
 async function writeRollbacks(

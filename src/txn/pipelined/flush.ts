@@ -328,7 +328,7 @@ function extendRange(range: KeyRange | undefined, first: Uint8Array, last: Uint8
   return { start: isBefore ? first.slice() : range.start, end: isAfter ? keyAfter(last) : range.end };
 }
 
-/** Mutations grouped per step; a step takes well under a millisecond. */
+/** The number of mutations grouped between two time slice checks. */
 const WINDOW_MUTATIONS = 1_024;
 
 /** client-go's total backoff for a flush. */

@@ -15,7 +15,8 @@ import { Pipeline, type PipelineDependencies } from "./pipeline.ts";
 
 /**
  * The read layers below a pipelined transaction's buffer: the in-flight flush, the flushed locks, then the
- * snapshot. A write only moves to later layers, so reading them in this order never misses it.
+ * snapshot. Writes move only from the buffer toward TiKV, so reading the layers in this order cannot miss
+ * one.
  */
 export class PipelinedSource implements SnapshotSource {
   readonly ts: Timestamp;

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 // Fairness among transactions that scan a range and write to it. TiKV has no range locks, so transactions
-// that conflict repeatedly queue for a pessimistic lock on a sentinel key of the range. Other transactions
-// yield while it is locked; otherwise they would keep invalidating the reads of the lock holder. Correctness
-// does not depend on this.
+// that conflict repeatedly queue for a pessimistic lock on a sentinel key, which represents the range. While
+// it is locked, other transactions abort and queue too; otherwise they would keep invalidating the lock
+// holder's reads. Correctness does not depend on this.
 
 import type { Operation } from "../../async/operation/operation.ts";
 import { countBefore, equalBytes } from "../../bytes/compare.ts";
@@ -18,8 +18,8 @@ import { readConflictError } from "./conflict.ts";
 import type { Reads } from "./read_set.ts";
 
 /**
- * An attempt's role in the range queues. `holds`: it has locked the sentinel keys. `yields`: it fails if
- * another transaction has locked one, and can queue for it in the next attempt.
+ * How an attempt uses sentinel locks. `holds`: it has locked the sentinel keys of its ranges. `yields`: it
+ * aborts if another transaction has locked one of them, and queues for that lock on retry.
  */
 export type QueueRole = "holds" | "yields";
 
@@ -69,5 +69,5 @@ export async function yieldToQueue(
 const SUFFIX = utf8Encode("\0queue");
 /** The range's start is truncated to this length, because it can exceed the key size limit. */
 const MAX_START_BYTES = 256;
-/** Each queue check costs a request. */
+/** The maximum number of sentinel keys checked per commit. Each costs a ScanLock request. */
 const MAX_QUEUES = 16;

@@ -49,9 +49,12 @@ export interface ScannedPage extends Pick<RangeRead, "range" | "except"> {
 }
 
 /**
- * The reads of one transaction. Reads survive savepoints and failed statements, because the caller has seen
- * their results. So do the reads of a statement run that is retried, unless a later run repeats them: a result
- * may have outlived its run, in a cache or because the read was concurrent with the callback.
+ * The reads of one transaction. They are kept when a savepoint or a statement is rolled back, because the
+ * caller has seen their results.
+ *
+ * When a statement is retried, a read of an earlier run is dropped only if a later run repeats it. The
+ * application may still use the old result, for example from a cache or in code that ran concurrently with
+ * the callback.
  */
 export class ReadSet {
   readonly #limitBytes: number;
@@ -60,7 +63,10 @@ export class ReadSet {
   #ts: bigint | undefined;
   #isOneSnapshot = true;
   #sizeBytes = 0;
-  /** The size of the reads that the current statement run is expected to supersede. */
+  /**
+   * Extra room above the limit: the size of the previous statement run's reads, which the current run is
+   * expected to replace.
+   */
   #allowanceBytes = 0;
   /** Whether reads were dropped, because of the limit or the end of the transaction. */
   #isDropped = false;
@@ -81,7 +87,7 @@ export class ReadSet {
     return this.#sizeBytes;
   }
 
-  /** Creates the log of a statement run, given that of the previous run. */
+  /** Creates the log of a statement run. `previous` is the log of the previous run, if any. */
   createLog(previous?: ReadLog): ReadLog {
     const log = new ReadLog((ts, bytes) => this.#admit(ts, bytes));
     this.#logs.add(log);
@@ -138,7 +144,7 @@ export class ReadSet {
 /** Records reads. It copies all bytes, because the caller may change what a read returned. */
 export class ReadLog {
   readonly #admit: (ts: bigint, bytes: number) => boolean;
-  /** A key has several reads if they differ, as before and after a pessimistic lock. */
+  /** A key can have several reads with different results, for example before and after a pessimistic lock. */
   readonly #keys = new KeyMap<{ readonly reads: KeyRead[]; calls: number }>();
   ranges: RangeRead[] = [];
   counts: CountRead[] = [];
@@ -166,7 +172,7 @@ export class ReadLog {
     const index = existingReads?.findIndex((other) => isSameResult(other, read)) ?? -1;
     const duplicate = existingReads?.[index];
     if (existingReads !== undefined && duplicate !== undefined) {
-      // The latest read is the one most likely to be protected by a lock.
+      // Keep the latest timestamp: a read at or after the key's forUpdateTs needs no validation.
       if (this.#reserve(ts, 0) && ts > duplicate.ts) existingReads[index] = { ...duplicate, ts };
       return;
     }
@@ -241,7 +247,7 @@ export class ReadLog {
   }
 }
 
-/** Returns the range requests of `earlier` that occur at least as often in `later`. */
+/** Returns the scans or counts of an earlier run that the later run repeats at least as often. */
 function filterRepeated<T extends Pick<CountRead, "range"> & Partial<RangeRead["scan"]>>(
   previousItems: readonly T[],
   laterLog: readonly T[],

@@ -1,15 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
-// Repeats the reads of a transaction at its commit timestamp. If the results are the same, the transaction would
-// have done the same at that instant, so the order of commit timestamps is a serial order.
+// Re-executes a transaction's read set at commitTs. If no result has changed, the transaction is equivalent
+// to one that ran entirely at commitTs, so commitTs order is a serial order.
 //
-// This relies only on a snapshot read at a timestamp from PD being repeatable (TiKV at 8e964719):
-// - A two-phase writer that commits at or below it had prewritten before it was allocated, so the read finds
-//   the lock or the version (`check_ts_conflict_si` in `components/txn_types/src/lock.rs`).
+// This requires only that a snapshot read at a timestamp `ts` from PD is repeatable (TiKV at 8e964719):
+//
+// - A 2PC writer with commitTs <= ts finished its prewrite before PD allocated `ts`, so the read finds its
+//   lock or its version (`check_ts_conflict_si` in `components/txn_types/src/lock.rs`).
 // - The read raises the store's `max_ts` before it checks memory locks (`prepare_snap_ctx` in
-//   `src/storage/mod.rs`), so a later async or one-phase commit gets a higher timestamp.
-// - After a leader change or a region merge, a store rejects such commits until it has raised `max_ts` to a
-//   new timestamp from PD (`require_updating_max_ts` in `components/raftstore/src/store/peer.rs`, and
-//   `src/storage/txn/commands/prewrite.rs`). API V2 does the same through its causal timestamp provider.
+//   `src/storage/mod.rs`), so a later async commit or 1PC gets commitTs > ts.
+// - After a leader change or a region merge, a store rejects async commit and 1PC until it has raised
+//   `max_ts` to a new timestamp from PD (`require_updating_max_ts` in
+//   `components/raftstore/src/store/peer.rs`, and `src/storage/txn/commands/prewrite.rs`). API V2 does the
+//   same through its causal timestamp provider.
 // - A stale read does not raise `max_ts`, so validation reads from leaders, regardless of `replicaRead`.
 
 import type { LockInfo } from "../../../gen/kvrpcpb_pb.ts";
@@ -78,7 +80,7 @@ export async function validate(validation: Validation, ts: Timestamp, operation:
 /** A concurrent validation task, which may return subtasks. */
 type ValidationTask = (operation: Operation) => Promise<ValidationTask[] | undefined>;
 
-/** Rows that a range within one region must contain. */
+/** The expected rows of a range within one region. */
 interface RangeCheck extends Omit<RangeRead, "rows"> {
   readonly rows: readonly Entry[];
 }
@@ -187,6 +189,6 @@ class Validator {
   }
 }
 
-/** Readers of the written keys are blocked during this wait, so a retry is better than a long one. */
+/** This wait blocks readers of the prewritten keys, so keep it short and retry the transaction instead. */
 export const MAX_LOCK_WAIT_MS = 1_000;
 const YIELD_WAIT_MS = 250;

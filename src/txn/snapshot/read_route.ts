@@ -67,7 +67,6 @@ export type CheckedRoute = schema.Checked<
   { matchLabels: ReadonlyMap<string, string>; matchStores: ReadonlySet<bigint> }
 >;
 
-/** The schema of {@linkcode ReplicaReadOptions}. */
 export const ROUTE_FIELDS: schema.Fields<ReplicaReadOptions, CheckedRoute> = {
   replicaRead: schema.asGiven((_, value) => typeof value === "function" || checkReplicas(value)),
   matchLabels: schema.custom(checkLabels).default(new Map()),
@@ -113,8 +112,8 @@ export function routesOf(
   throw new TypeError('Cannot use "matchLabels" or "matchStores" with "leader": expected "replicaRead"');
 }
 
-// A stale read that encountered a lock is retried on the leader: a follower may not have applied its
-// resolution yet.
+// A stale read that encountered a lock is retried on the leader: a follower may not have applied the
+// ResolveLock yet.
 function routeAfterLock(route: ReadRoute | undefined, { hasMetLock }: RoutedRequest): ReadRoute | undefined {
   return hasMetLock && route?.isStale === true ? undefined : route;
 }

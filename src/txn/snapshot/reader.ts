@@ -49,12 +49,13 @@ export interface Reader<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<
   scanKeys(range: ViewRange<K>, options?: ReadScanOptions<KeyIn<K>>): ScanResult<KeyOut<K>>;
 
   /**
-   * Counts the keys that {@linkcode Reader.scanKeys} would return. The stores count, with two requests per region
-   * and without transferring entries. They read the whole range, so raise `timeoutMs` for a large one.
+   * Counts the keys that {@linkcode Reader.scanKeys} would return. Counting is pushed down to the stores: it
+   * takes two requests per region and transfers no entries. The stores still scan the whole range, so raise
+   * `timeoutMs` for a large one.
    *
-   * A transaction also reads the keys that it has written or locked in the range, to correct the total. The
-   * client scans the keys instead, with `timeoutMs` per page, in a pipelined transaction that has written, and
-   * with `"read-committed-check-ts"` isolation.
+   * A transaction also reads the keys that it has written or locked in the range, to correct the total. Two
+   * cases fall back to a client-side scan, with `timeoutMs` per page: a pipelined transaction that has
+   * written, and `"read-committed-check-ts"` isolation.
    */
   count(range: ViewRange<K>, options?: CallOptions): Promise<number>;
 

@@ -29,9 +29,10 @@ export interface SharedSafePoint {
  * each read, because GC may run during the read. GC also removes the commit records that transaction status
  * checks and conflict detection rely on.
  *
- * GC starts only some time after its safe point is published, so a recently loaded value is sufficient.
- * Before PD 9, a GC worker can skip that announcement; the value is then refreshed much more often, and such
- * a GC is detected at most a few seconds late. It is loaded on demand, so an idle client sends no requests.
+ * A GC worker normally publishes its safe point some time before it starts, so a recently loaded value is
+ * sufficient. Before PD 9, a worker can start without that delay. In that case the cache is refreshed much
+ * more often, and GC is detected at most a few seconds late. The safe point is loaded on demand, so an idle
+ * client sends no requests.
  */
 export class SafePoint {
   readonly #options: SafePointOptions;
@@ -58,16 +59,16 @@ export class SafePoint {
   }
 
   /**
-   * Throws {@linkcode SnapshotTooOldError} if GC may have removed evidence of a write conflict since `ts`: a
-   * deleted key leaves no version behind (TiKV's `actions/gc.rs`). `ageMs` is the transaction's age.
+   * Throws {@linkcode SnapshotTooOldError} if GC may have removed a conflicting write made after `ts`: GC
+   * removes all versions of a deleted key (TiKV's `actions/gc.rs`). `ageMs` is the transaction's age.
    *
-   * A short transaction never waits for PD. A longer one requires a safe point loaded in the second half of
-   * its lifetime, which adds little to its duration. If PD is unavailable, the cached value is accepted up to
-   * the same age as for reads.
+   * A short transaction never waits for PD. For a longer one, the cached safe point must be younger than
+   * `ageMs / 2`; reloading it is cheap relative to the transaction's duration. If PD is unavailable, the
+   * cached value is accepted for as long as it is valid for reads.
    */
   checkCommit(ts: Timestamp, ageMs: number, operation: Operation): void | Promise<void> {
     const isShort = ageMs < SHORT_TXN_MS;
-    // GC does not reach such a recent timestamp.
+    // Skip the load: in practice the safe point is never this recent.
     if (isShort && !this.#isValid) return;
     const maxAgeMs = isShort ? Infinity : ageMs / 2;
     return this.#check({ ts, maxAgeMs, errorOf: commitError }, operation);
@@ -90,8 +91,8 @@ export class SafePoint {
   }
 
   /**
-   * Waits for a load, but only briefly if it is optional or the cached value is valid. A load is shared and
-   * can time out before the caller's deadline, in which case it is retried.
+   * Waits for a safe point load. If `isOptional` is set or the cached value is valid, waits at most
+   * `FALLBACK_TIMEOUT_MS`. Otherwise retries transient failures until the caller's deadline.
    */
   async #reload({ deadline, backoffs }: Operation, isOptional = false): Promise<void> {
     for (;;) {
@@ -183,7 +184,6 @@ export class SafePoint {
   }
 }
 
-/** A timestamp to check against the safe point. */
 interface SafePointCheck {
   readonly ts: Timestamp;
   /** The maximum age of the cached value, if shorter than its normal validity. */
@@ -218,11 +218,11 @@ const ACTIVE_GC_INTERVALS = { refreshMs: 2_000, validMs: 5_000 };
 const RETRY_DELAY_MS = 1_000;
 const LOAD_TIMEOUT_MS = 10_000;
 const RETRY_MS = 100;
-/** The error kinds of a load during which PD was unavailable. */
+/** Error kinds that indicate that PD is unavailable. */
 const TRANSIENT_ERROR_KINDS: readonly string[] = ["timeout", "connection"];
 /** The timeout for PD when a fallback exists. */
 const FALLBACK_TIMEOUT_MS = 1_000;
-/** A younger transaction never triggers a safe point load at commit. */
+/** A transaction younger than this never waits for a safe point load at commit. */
 const SHORT_TXN_MS = 1_000;
 /** Far below any practical GC life time; TiDB's minimum is 10 minutes. */
 const RECENT_TXN_MS = 60_000;

@@ -23,7 +23,10 @@ export class SnapshotCache {
   readonly #limitBytes: number;
   readonly #entries = new KeyMap<CachedEntry>();
   #sizeBytes = 0;
-  /** The first batch stays packed until the next access, which most snapshots never make. */
+  /**
+   * The first batch is stored packed and indexed on the next access, because most snapshots are read only
+   * once.
+   */
   #packed: PackedReads | undefined;
   /** The current block for small copies. */
   #block = EMPTY;

@@ -87,9 +87,9 @@ export async function hasLock(
 }
 
 /**
- * Throws if a flashback blocks reads of the region at this timestamp. TiKV exempts checksum requests from that check
- * (`allowed_in_flashback` in `src/coprocessor/endpoint.rs`), so a read of no keys goes first. If it passes, the region
- * is already restored, or any flashback of it commits after this timestamp.
+ * Throws if a flashback blocks reads of the region at this timestamp. TiKV exempts checksum requests from
+ * that check (`allowed_in_flashback` in `src/coprocessor/endpoint.rs`), so an empty BatchGet is sent first.
+ * If that succeeds, any flashback of the region has either finished or will commit after this timestamp.
  */
 async function checkFlashback(
   snapshot: SnapshotContext,

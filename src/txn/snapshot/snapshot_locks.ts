@@ -13,8 +13,8 @@ export interface LockedReadOptions {
   /** Resolves only the encountered keys, not all of the transaction's locks in the region. */
   readonly isLite: boolean;
   /**
-   * Waits until the locks are removed instead of reading through them, because a lock has no commit
-   * timestamp.
+   * Waits for the locks to be resolved instead of using `committed_locks`. Set for reads that must return a
+   * commitTs, which TiKV cannot supply from a lock.
    */
   readonly needsCleanUp: boolean;
 }
@@ -71,8 +71,8 @@ export class LockedRead {
   }
 
   /**
-   * A read at `"latest"` waits only for the first transaction it encounters. It can be ordered before later
-   * ones, and waiting for those could starve it on a hot key.
+   * A read at `"latest"` waits only for the first transaction that blocks it. Transactions that lock the key
+   * later can be ordered after the read, and waiting for them could starve the read on a hot key.
    */
   #canIgnore(locks: readonly LockInfo[]): boolean {
     const first = this.#firstLockTs ??= locks[0]?.lockVersion;

@@ -44,9 +44,9 @@ export interface SnapshotOptions extends CallOptions, ReplicaReadOptions, Contex
    */
   readonly staleMs?: number | undefined;
   /**
-   * Bounded staleness, instead of `ts`: reads at the safe timestamp of the stores (or those matching the
-   * labels of `replicaRead`), but no further back than this. While in use, safe timestamps are polled every
-   * two seconds.
+   * Bounded staleness; an alternative to `ts`. Reads at the minimum safe timestamp of the stores, but at most
+   * this many milliseconds in the past. If `replicaRead` selects stores by label, only those stores count.
+   * Safe timestamps are refreshed on demand, at most every two seconds.
    *
    * @default {undefined}
    */
@@ -59,9 +59,12 @@ export interface SnapshotOptions extends CallOptions, ReplicaReadOptions, Contex
    */
   readonly staleRead?: boolean | undefined;
   /**
+   * The isolation level of the reads.
+   *
    * - `"snapshot"`: snapshot isolation. Waits for or resolves locks.
-   * - `"read-committed"`: ignores locks, so it may see part of a transaction.
-   * - `"read-committed-check-ts"`: the same, but fails with `write-conflict` on newer data.
+   * - `"read-committed"`: ignores locks, so a read may see part of a transaction.
+   * - `"read-committed-check-ts"`: fails with `write-conflict` if it encounters a newer version or a write
+   *   lock.
    *
    * @default {"snapshot"}
    */
@@ -90,7 +93,7 @@ export interface SnapshotOptions extends CallOptions, ReplicaReadOptions, Contex
   readonly details?: ReadDetails | undefined;
 }
 
-/** Options of a scan of a snapshot. */
+/** Snapshot scan options. */
 export interface SnapshotScanOptions<K = never> extends ReadScanOptions<K> {
   /**
    * Samples about every n-th key, to estimate the key distribution. The count restarts on each page.

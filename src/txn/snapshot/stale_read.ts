@@ -19,8 +19,8 @@ export interface StaleTimeOptions {
 }
 
 /**
- * Derives stale read timestamps from the last TSO response and the time since, without a round trip. The
- * result is capped at that timestamp, so local clock drift cannot produce a future timestamp.
+ * Derives stale read timestamps from the last TSO timestamp plus the elapsed local time, without a round
+ * trip. The result is capped at the last TSO timestamp, so clock drift cannot produce a future timestamp.
  */
 export class StaleTime {
   readonly #options: StaleTimeOptions;

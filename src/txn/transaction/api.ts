@@ -32,15 +32,15 @@ export interface LockOptions extends CallOptions {
   readonly waitMs?: number | undefined;
   /**
    * Takes a shared lock: others may also share-lock the key, but not write it. The transaction must already
-   * hold an exclusive lock, and can no longer write this key. An optimistic transaction takes an ordinary
-   * lock. Requires TiKV 8.5.6.
+   * hold an exclusive lock, and can no longer write this key. An optimistic transaction takes an exclusive
+   * lock instead. Requires TiKV 8.5.6.
    *
    * @default {false}
    */
   readonly shared?: boolean | undefined;
 }
 
-/** Options of a read that locks. */
+/** Options of a locking read. */
 export interface ReadLockOptions extends CallOptions {
   /** As in {@linkcode LockOptions}. @default {Infinity} */
   readonly waitMs?: number | undefined;
@@ -65,7 +65,7 @@ export interface ScanForUpdateOptions<K = never> extends CallOptions {
   readonly limit: number;
   /** Scans in descending key order. @default {false} */
   readonly reverse?: boolean | undefined;
-  /** Starts after this key. @default {undefined} the edge of the range */
+  /** Starts after this key. @default {undefined} the start of the range, or its end with `reverse` */
   readonly after?: K | undefined;
   /** As in {@linkcode LockOptions}. @default {Infinity} */
   readonly waitMs?: number | undefined;
@@ -82,10 +82,13 @@ export interface UpdateOptions extends CallOptions {
 /** Options of {@linkcode Transaction.insert}. */
 export interface InsertOptions {
   /**
-   * Defers the existence check to commit in a pessimistic transaction. This saves a lock request, but a key
-   * written since the transaction began is a `write-conflict`. The key is locked only if another transaction
-   * holds it, after waiting; a retry on hot keys fails with `write-conflict` instead. A commit of several keys
-   * that may wait uses 1PC or 2PC, not async commit. No effect in optimistic transactions.
+   * In a pessimistic transaction, defers the existence check to the prewrite, which saves a lock request. The
+   * commit fails with `write-conflict` if the key was written after the transaction began. No effect in
+   * optimistic transactions.
+   *
+   * If another transaction has locked the key, the commit waits for a pessimistic lock on it; a retry on
+   * contended keys fails with `write-conflict` instead of waiting. A multi-key commit that may wait like this
+   * uses 1PC or 2PC, never async commit.
    *
    * @default {false}
    */
@@ -95,10 +98,12 @@ export interface InsertOptions {
 /** Options of {@linkcode Transaction.statement}. */
 export interface StatementOptions {
   /**
-   * Uses current reads instead of the transaction's snapshot: reads see everything committed before the first
-   * of them, and unlocked written keys are locked at the end. If a locked key changed after those reads, the
-   * callback is retried with its writes undone and its locks kept. Locks that the last run did not request
-   * are released, as are all the statement's locks if it fails. Pessimistic transactions only.
+   * Reads from a new snapshot, taken at the statement's first read, instead of the transaction's snapshot.
+   * Written keys that are not locked yet are locked when the callback returns. Pessimistic transactions only.
+   *
+   * If a locked key was modified after that snapshot, the statement's writes are undone and the callback runs
+   * again, keeping its locks. Locks that the last run did not request are released. If the statement fails,
+   * all its locks are released.
    *
    * @default {false}
    */
@@ -109,7 +114,10 @@ export interface StatementOptions {
    * @default {256} as in TiDB
    */
   readonly maxRuns?: number | undefined;
-  /** Lock wait timeout for the locks taken at the end; see {@linkcode LockOptions}. @default {Infinity} */
+  /**
+   * Lock wait timeout for locking the written keys when the callback returns; see {@linkcode LockOptions}.
+   * @default {Infinity}
+   */
   readonly waitMs?: number | undefined;
 }
 
@@ -122,9 +130,10 @@ export type Savepoint = BufferCheckpoint;
  * Writes are synchronous and buffered until commit. Reads and locks must be awaited; commit fails while one
  * is pending. Reads see the transaction's own writes, and the latest value of pessimistically locked keys.
  *
- * If two concurrent optimistic transactions write the same key, the later one fails with `write-conflict`. Under snapshot
- * isolation, keys that are only read may change (write skew); lock them or use `isolation: "serializable"` where
- * that matters. After the transaction ends, further calls fail with `misuse` and report how it ended.
+ * If two concurrent optimistic transactions write the same key, the one that commits later fails with
+ * `write-conflict`. Under snapshot isolation, keys that are only read may change (write skew); lock them or
+ * use `isolation: "serializable"` where that matters. After the transaction ends, further calls fail with
+ * `misuse` and report how it ended.
  */
 export interface Transaction<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<unknown> = ByteValues>
   extends Reader<K, V>, AsyncDisposable {
@@ -134,8 +143,8 @@ export interface Transaction<K extends KeyCodec<unknown> = ByteKeys, V extends C
    */
   readonly startTs: Timestamp;
   /**
-   * The read timestamp: the start timestamp, or the `startTs` option. A retry that locks contended keys before
-   * its callback reads at a later one.
+   * The read timestamp. It equals the start timestamp, unless the `startTs` option sets an earlier one. It is
+   * later than the start timestamp in a retry that locks contended keys before its callback runs.
    */
   readonly readTs: Timestamp;
   /** The commit timestamp; undefined before commit, or if there were no writes. */
@@ -152,9 +161,9 @@ export interface Transaction<K extends KeyCodec<unknown> = ByteKeys, V extends C
    * Memory used by the write buffer in bytes, which drops when the transaction ends; see `onMemoryChange`.
    */
   readonly memoryBytes: number;
-  /** Total bytes of keys and values written. A key counts again in each flush. */
+  /** Total size of the written keys and values. In a pipelined transaction, a key counts once per flush. */
   readonly sizeBytes: number;
-  /** Number of keys written or locked. A key counts again in each flush. */
+  /** Number of keys written or locked. In a pipelined transaction, a key counts once per flush. */
   readonly keyCount: number;
 
   /**
@@ -164,14 +173,14 @@ export interface Transaction<K extends KeyCodec<unknown> = ByteKeys, V extends C
    */
   put(key: KeyIn<K>, value: ValueIn<V>): void;
   /**
-   * Writes a value for a key that must not exist. If it does, the commit, or a lock of the key, fails with
-   * `key-exists`; a key that this transaction has written fails immediately. After a delete in this
-   * transaction, it acts as a put.
+   * Writes a value for a key that must not exist. If the key exists in TiKV, locking it or committing fails
+   * with `key-exists`. If this transaction has already written the key, the call throws `key-exists`
+   * immediately. After a delete in this transaction, an insert is a plain put.
    */
   insert(key: KeyIn<K>, value: ValueIn<V>, options?: InsertOptions): void;
   /**
-   * Deletes a key; a missing key is not an error. For a key inserted in this transaction, only the check that
-   * it did not exist remains.
+   * Deletes a key; a missing key is not an error. If this transaction inserted the key, the commit still
+   * checks that it did not exist before.
    */
   delete(key: KeyIn<K>): void;
   /**
@@ -205,8 +214,8 @@ export interface Transaction<K extends KeyCodec<unknown> = ByteKeys, V extends C
   ): Promise<ReadonlyKeyMap<ValueOut<V>, KeyOut<K>>>;
 
   /**
-   * Locks the first entries of a range and reads their latest values. Keys come from the transaction's
-   * snapshot; those deleted since are neither returned nor locked.
+   * Locks the first `limit` entries of a range and reads their latest values. The keys are scanned in the
+   * transaction's snapshot; keys deleted since then are neither returned nor locked.
    *
    * With `skipLocked`, concurrent workers claim different entries without waiting. Costs one request per page
    * of keys, one for the locks, and one per skipped key.
@@ -354,8 +363,9 @@ export interface Transaction<K extends KeyCodec<unknown> = ByteKeys, V extends C
   ): Transaction<K2, V2>;
 
   /**
-   * Returns a view whose reads a serializable transaction does not validate, so that later changes to what they
-   * returned cause no conflict. Its writes and locks work as usual. No effect under snapshot isolation.
+   * Returns a view whose reads are excluded from serializable validation, so that concurrent writes to those
+   * keys cause no conflict. Writes and locks through the view work as usual. No effect under snapshot
+   * isolation.
    *
    * @example Exempt a contended counter from validation
    * ```ts
@@ -406,9 +416,9 @@ export interface Transaction<K extends KeyCodec<unknown> = ByteKeys, V extends C
   /**
    * Commits, and resolves once the writes are visible to transactions that begin afterwards. Idempotent.
    *
-   * Rejects with `undetermined` if the outcome of the request that reaches the commit point is unknown,
-   * including after an abort; any other error means the transaction is rolled back. `client.transaction()`
-   * commits when its callback finishes.
+   * Rejects with `undetermined` if the transaction may or may not have committed, for example because the
+   * response was lost or the call was aborted at the commit point. Any other error means that the transaction
+   * is rolled back. `client.transaction()` commits automatically when its callback finishes.
    */
   commit(options?: CallOptions): Promise<CommitResult>;
   /** Discards the writes and releases the locks. Idempotent. */

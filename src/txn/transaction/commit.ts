@@ -66,7 +66,6 @@ export async function commitWrites(source: CommitSource, operation: Operation): 
   });
 }
 
-/** Returns a reader of the stored values, which bypasses the write buffer. */
 function storedValueReader({ reads }: TransactionData): Pick<SnapshotSource, "batchGet"> {
   const writes = { get: () => undefined, entries: () => [] };
   return { batchGet: (keys, operation) => reads.batchGet(keys, { operation, writes, validates: "nothing" }) };

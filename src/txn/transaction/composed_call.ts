@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 // Library calls that consist of several transaction calls, such as a collection's `put`. The transaction
-// tracks each as a whole, so that commit detects a missing `await`.
+// tracks such a call as one unit, so that `commit()` can detect a missing `await`.
 
 import type { TransactionCore } from "./core.ts";
 
 export interface ComposedCall {
   /** The name used in errors, such as `"collection.put"`. */
   readonly name: string;
-  /** The names of its nested calls, which errors omit. */
+  /** The names of its nested calls, which are omitted from error messages. */
   readonly parts: readonly string[];
 }
 
@@ -19,7 +19,6 @@ export const MAX_KEY_BYTES: unique symbol = Symbol.for("@tikv/client/maxKeyBytes
 /** The transaction method that exposes the core and the view's prefix to the library's upper layers. */
 export const CORE: unique symbol = Symbol.for("@tikv/client/transactionCore");
 
-/** The result of a transaction view's `CORE` method. */
 export interface ViewInternals {
   readonly core: TransactionCore;
   readonly prefix: Uint8Array;

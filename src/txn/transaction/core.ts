@@ -169,9 +169,9 @@ export class TransactionCore implements TransactionData {
   }
 
   /**
-   * Rolls back a pipelined transaction that has flushed if `handle`, which every view references, is
-   * garbage-collected. Otherwise the heartbeat would keep its locks alive for a day. Pessimistic locks are
-   * kept, because holding them may be the transaction's whole purpose.
+   * Rolls back a flushed pipelined transaction when `handle` is garbage-collected, which means that no view
+   * of it is reachable. Otherwise the heartbeat would keep its locks alive for a day. Pessimistic
+   * transactions are not rolled back, because an application may open one only to hold its locks.
    */
   endAfter(handle: object): void {
     const { pipeline, txn: { startTs, session } } = this;
@@ -206,7 +206,7 @@ export class TransactionCore implements TransactionData {
     return measured({ details, session: this.txn.session }, { ...YOUNG, step, operation }, work);
   }
 
-  /** Locks keys before the first read, and advances the read timestamp to their forUpdateTs. */
+  /** Locks keys before the first read, and then advances the read timestamp to a new one from PD. */
   async lockAhead(keys: readonly Uint8Array[], operation: Operation): Promise<void> {
     this.#rollBackOnClose({ holdsLocks: true });
     await this.measured("lock", operation, () => lockAhead(this, keys, operation));
@@ -346,8 +346,8 @@ export class TransactionCore implements TransactionData {
       if (this.#run?.undeterminedError !== undefined && error === this.#run.undeterminedError) {
         this.#transition(states.undetermined(error));
         // PessimisticRollback does not affect prewritten locks, so it is safe here. It removes the remaining
-        // pessimistic locks, which would block others until their TTL expires. An in-flight prewrite still
-        // succeeds without its lock if there is no newer write.
+        // pessimistic locks, which would block others until their TTL expires. A prewrite still in flight can
+        // succeed without its pessimistic lock, if the key has no newer write.
         this.locks.rollBackInBackground("committed");
         this.#resolveUndetermined(this.#run.options.primary);
       } else {
@@ -424,7 +424,7 @@ export class TransactionCore implements TransactionData {
     this.#heartbeat.close();
     this.pipeline?.stop();
     this.#calls.detach();
-    // Creating an error would dominate the cost of ending, so share one if no call is in flight.
+    // Constructing an error is expensive, so use a shared one if no call is in flight to receive it.
     this.#ended?.abort(this.#calls.isIdle ? END_REASON : notActiveError("go on", this.#state));
     // Free the values, in case the caller keeps a reference to the finished transaction.
     this.buffer.discardValues();
@@ -491,8 +491,8 @@ interface RunningCall extends TrackedCall {
 }
 
 /**
- * Tracks a transaction's in-flight calls, so that commit can reject while one is pending and none becomes an
- * unhandled rejection when the transaction ends.
+ * Tracks a transaction's in-flight calls. A commit is rejected while any is pending, and their rejections are
+ * marked as handled when the transaction ends.
  */
 class TransactionCalls {
   readonly #running = new Set<RunningCall>();
@@ -542,7 +542,9 @@ class TransactionCalls {
   }
 }
 
-/** The delay before an undetermined commit is resolved. Its in-flight requests rarely arrive later. */
+/**
+ * The delay before an undetermined commit is resolved, long enough for most in-flight requests to reach TiKV.
+ */
 const RESOLVE_DELAY_MS = 5_000;
 /** client-go's backoff budget for PessimisticRollback. */
 const ROLLBACK_TIMEOUT_MS = 20_000;

@@ -39,8 +39,8 @@ export interface TransactionData {
 /** Hooks by which the retry loop observes each attempt. */
 export interface AttemptHooks {
   /**
-   * Throws a write conflict if the commit is certain to fail. Returns true if the commit must fail on a lock
-   * instead of waiting.
+   * Throws a write conflict if the attempt must first queue for a contended key. Returns true if the commit
+   * must fail on a lock instead of waiting.
    */
   beforeCommit(data: TransactionData, operation: Operation): Promise<boolean>;
   /** Called on rollback, before the writes and the read set are discarded. */

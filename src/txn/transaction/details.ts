@@ -106,7 +106,7 @@ export class TransactionDetails {
   #writtenKeys = 0;
   #writtenBytes = 0;
 
-  /** Requests that lock and write, by the name of their RPC. */
+  /** Lock and write requests, by RPC name. */
   get requests(): ReadonlyMap<string, WriteStats> {
     return new Map(
       Array.from(this.#requests, ([name, { count, totalMs, busyMs, ids, slowest }]) => [
@@ -124,7 +124,7 @@ export class TransactionDetails {
     return this.#steps;
   }
 
-  /** Backoffs of locks and commits, by reason. */
+  /** Backoffs during lock calls and commits, by reason. */
   get waits(): ReadonlyMap<string, RetryCause> {
     return this.#writes.waits;
   }

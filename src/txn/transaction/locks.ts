@@ -81,7 +81,8 @@ async function lockPessimistic(
     targets.push({ key, shouldNotExist: isInsert(data, key) });
   }
   const values = wants === "values" || onlyIfExists;
-  // Missing keys stay unlocked, so fix the statement's read timestamp before observing their absence.
+  // Missing keys stay unlocked, so fetch the statement's read timestamp first. If such a key is inserted
+  // later, locking it then reports a conflict.
   if (onlyIfExists) await statement?.source(operation);
   const options = {
     forUpdateTs: statement?.readTs,
@@ -108,8 +109,8 @@ async function lockPessimistic(
   const result = new KeyMap<LockedValue>();
   for (const { target: { key, shouldNotExist }, exists = false, value, forUpdateTs: ts } of locked) {
     result.set(key, { exists, value });
-    // Locking without `key-exists` reveals that the key is absent. Record that as a read, since the caller
-    // may rely on it even if the insert is undone.
+    // A successful lock with the NotExist assertion shows the caller that the key is absent. Record that as a
+    // read, since the caller may rely on it even if the insert is undone.
     if (shouldNotExist) log?.addKey({ key, exists: false, value: undefined, ts });
     if (validates === "nothing" || log === undefined || isWritten(data, key)) continue;
     log.addKey({ key, exists, value: validates === "values" ? value : undefined, ts });
@@ -135,7 +136,6 @@ function validatedOf({ wants, isUnvalidated }: LockRequest): Validated {
   return isUnvalidated === true ? "nothing" : wants;
 }
 
-/** Applies the transaction's buffered writes to the result. */
 function applyBufferedWrites({ buffer }: Pick<TransactionData, "buffer">, result: KeyMap<LockedValue>): void {
   for (const key of result.keys()) {
     const pending = buffer.get(key);

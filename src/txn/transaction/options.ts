@@ -33,7 +33,7 @@ export interface CommitInfo {
   readonly startTs: Timestamp;
   /** The commit timestamp; undefined on failure. */
   readonly commitTs: Timestamp | undefined;
-  /** The commit protocol used or, on failure, selected so far. */
+  /** The commit protocol. On failure, the protocol that was being attempted. */
   readonly path: CommitPath;
   /** Whether async commit fell back to two-phase commit. */
   readonly hasAsyncFallback: boolean;
@@ -62,7 +62,7 @@ export interface CommitWaitOptions {
   /** The timestamp that the commit timestamp must exceed. */
   readonly untilTs: Timestamp;
   /**
-   * Maximum wait; a larger gap fails immediately.
+   * Maximum wait in milliseconds. The commit fails immediately if `untilTs` is further ahead than this.
    *
    * @default {1000} as in client-go
    */
@@ -72,65 +72,73 @@ export interface CommitWaitOptions {
 /** Options of a transaction. */
 export interface BeginOptions extends CallOptions, ReplicaReadOptions, ContextOptions {
   /**
-   * `optimistic` detects conflicts at commit. `pessimistic` locks keys beforehand, and contenders wait.
+   * `optimistic` detects conflicts at commit. `pessimistic` locks keys before the commit, so conflicting
+   * transactions wait for each other.
    *
    * @default {"optimistic"}
    */
   readonly mode?: "optimistic" | "pessimistic" | undefined;
   /**
-   * `serializable` repeats the transaction's reads at its commit timestamp, and fails with `write-conflict` if a
-   * result differs. This prevents write skew and phantoms, in both modes. It needs two-phase commit and one more
-   * round trip, unless the transaction only reads or writes every key that it reads.
+   * The isolation level. `serializable` re-executes the transaction's reads at its commit timestamp, and
+   * fails with `write-conflict` if a result differs. This prevents write skew and phantoms, in both
+   * optimistic and pessimistic mode.
+   *
+   * Validation requires two-phase commit and one more round trip. It is skipped if the transaction writes
+   * every key that it reads, or is read-only and reads from a single snapshot.
    *
    * @default `isolation` of the client
    */
   readonly isolation?: TransactionIsolation | undefined;
   /**
-   * Maximum size of the keys and values that a serializable transaction keeps for validation, plus about 256
-   * bytes per point read and scan page. Beyond it, the commit fails with `too-large` before it writes anything.
-   * A transaction that only reads is not limited.
+   * Maximum size of a serializable transaction's read set: the keys and values read, plus about 256 bytes per
+   * point read and scan page. If it is exceeded, the commit fails with `too-large` before it writes anything.
+   * The limit does not apply to a read-only transaction that reads from a single snapshot.
    *
    * @default {104857600} 100 MiB
    */
   readonly maxReadSetBytes?: number | undefined;
   /**
-   * Flushes writes while the transaction runs, so that it can be larger than memory. From 8 MiB on, writes
-   * are flushed as locks whose values only this transaction sees; they still commit atomically. Use
-   * `await txn.ready()` in the write loop to bound memory. A small transaction behaves as usual.
+   * Flushes writes to TiKV while the transaction runs, so that it can be larger than memory. Whenever the
+   * buffer reaches `flushBytes` (8 MiB), its writes are flushed as locks. They stay invisible to other
+   * transactions, and commit atomically. Use `await txn.ready()` in the write loop to bound memory. A
+   * transaction that never fills the buffer commits like an ordinary one.
    *
-   * Always optimistic and never serializable: a conflict during a flush aborts the transaction. It cannot lock keys, run a
-   * `statement()`, scan in reverse after writing, or roll back to a savepoint across a flush. `maxTotalBytes`
-   * and `maxKeys` limit unflushed writes. Requires TiKV 8.1.
+   * A pipelined transaction is always optimistic and never serializable, and a conflict during a flush aborts
+   * it. It cannot lock keys, run a `statement()`, scan in reverse after writing, or roll back to a savepoint
+   * across a flush. `maxTotalBytes` and `maxKeys` limit only the unflushed writes. Requires TiKV 8.1.
    *
    * @default {false}
    */
   readonly pipelined?: boolean | PipelinedOptions | undefined;
   /**
-   * In a pessimistic transaction, the store grants a released lock to the next waiter with the latest value,
-   * so later arrivals cannot overtake it. Otherwise all waiters retry.
+   * Enables fair locking in a pessimistic transaction: TiKV grants a released lock to the oldest waiter, so
+   * that later requests cannot overtake it. If disabled, waiters are woken and compete for the lock again.
    *
    * @default {true} ignored by stores without support
    */
   readonly fairLocking?: boolean | undefined;
   /**
-   * Reads at an earlier timestamp, such as a snapshot's. Later writes by others cause a `write-conflict` on
-   * keys that this transaction writes, or locks optimistically. Those keys are locked at commit, which costs
-   * an extra round trip. A future timestamp is a `RangeError`; one below the GC safe point is
-   * `snapshot-too-old`.
+   * Reads at an earlier timestamp, such as a snapshot's. The commit fails with `write-conflict` if a key that
+   * this transaction writes or optimistically locks was modified after that timestamp. This check locks those
+   * keys at commit, which costs an extra round trip.
+   *
+   * A future timestamp is a `RangeError`, and one below the GC safe point fails with `snapshot-too-old`.
    *
    * @default the transaction's own start timestamp
    */
   readonly startTs?: Timestamp | undefined;
   /**
-   * The commit protocol. `auto` uses one-phase commit (1PC) if all keys are in one region, async commit for
-   * small transactions, and two-phase commit (2PC) otherwise. The other values restrict this choice.
+   * The commit protocol. `auto` uses one-phase commit (1PC) if all writes fit in one request to one region
+   * (see the client's `commitBatchBytes`), async commit for other small transactions, and two-phase commit
+   * (2PC) otherwise. `1pc` and `async` enable only that optimization, and fall back to 2PC.
    *
    * @default {"auto"}
    */
   readonly commit?: "auto" | "1pc" | "async" | "2pc" | undefined;
   /**
-   * Skips one TSO request at commit. Dependent transactions remain ordered, but independent ones are no
-   * longer guaranteed to be ordered in real time.
+   * Skips the TSO request before a 1PC or async commit, giving causal consistency instead of linearizability.
+   * Transactions that write or lock the same keys remain ordered, but the commit timestamps of others may not
+   * follow real-time order.
    *
    * @default {false}
    */
@@ -139,7 +147,7 @@ export interface BeginOptions extends CallOptions, ReplicaReadOptions, ContextOp
   readonly commitWait?: CommitWaitOptions | undefined;
   /**
    * Return false to reject the commit timestamp and fail with `txn-aborted`. Forces two-phase commit, the
-   * only protocol in which the timestamp is known in advance.
+   * only protocol in which the timestamp is known before the commit point.
    */
   readonly acceptsCommitTs?: ((commitTs: Timestamp) => boolean) | undefined;
   /**
@@ -147,8 +155,8 @@ export interface BeginOptions extends CallOptions, ReplicaReadOptions, ContextOp
    * that error and writes nothing.
    *
    * Two-phase commit passes the commit timestamp. Async commit and 1PC pass an estimate, which the commit
-   * timestamp exceeds by at most `asyncCommitWindowMs`. After a failed assertion it is called again with the
-   * current time, since it may explain the failure.
+   * timestamp exceeds by at most `asyncCommitWindowMs`. After an assertion failure the callback is called
+   * again with a new timestamp, because a schema change may have caused the failure.
    */
   readonly checkSchema?: ((ts: Timestamp) => void | PromiseLike<void>) | undefined;
   /**
@@ -157,7 +165,8 @@ export interface BeginOptions extends CallOptions, ReplicaReadOptions, ContextOp
    */
   readonly filter?: ((write: PlannedWrite) => boolean) | undefined;
   /**
-   * Whether a commit that encounters a lock waits or fails with a conflict.
+   * How the commit handles another transaction's lock. `resolve` resolves the lock or waits for it;
+   * `conflict` fails immediately with `write-conflict`.
    *
    * @default {"resolve"}
    */
@@ -172,7 +181,7 @@ export interface BeginOptions extends CallOptions, ReplicaReadOptions, ContextOp
    * Whether writes are allowed on almost full disks. TiKV treats `"write-full"` like `"write-almost-full"`: a
    * full disk rejects every write.
    *
-   * @default {"reject"} of which `"refuse"` is a deprecated alias
+   * @default {"reject"} `"refuse"` is a deprecated alias
    */
   readonly onFullDisk?: "reject" | "refuse" | "write-almost-full" | "write-full" | undefined;
   /**
@@ -212,8 +221,8 @@ export interface BeginOptions extends CallOptions, ReplicaReadOptions, ContextOp
   /** Called with the outcome of a non-empty commit. Exceptions are ignored. */
   readonly onCommit?: ((info: CommitInfo) => void) | undefined;
   /**
-   * Called just before each background task starts, with a promise for its completion. The client's `close()`
-   * waits a few seconds for these tasks.
+   * Called just before each background task (committing secondaries or rolling back locks) starts, with a
+   * promise for its completion. The client's `close()` waits a few seconds for these tasks.
    */
   readonly onBackground?: ((task: BackgroundTask) => void) | undefined;
 }
@@ -227,17 +236,23 @@ export interface TransactionOptions extends Omit<BeginOptions, "startTs"> {
    */
   readonly maxAttempts?: number | undefined;
   /**
-   * Number of conflicts after which the transaction retries in pessimistic mode. Earlier retries keep their mode, but
-   * already queue for their keys, and lock them before the callback if other clients compete. Another transaction's
-   * lock also counts as a conflict if waiting for it would mean holding other locks, or if others queue for it.
-   * With `maxAttempts` or more, retries only back off.
+   * Number of conflicts after which the transaction is retried in pessimistic mode.
+   *
+   * Earlier retries keep their mode, but first wait in the client's queue for the keys of the failed attempt.
+   * If other clients contend for those keys, the retry also locks them before the callback runs.
+   *
+   * An optimistic commit that encounters another transaction's lock normally waits. It fails instead, which
+   * counts as a conflict, if it may already hold other locks or if other transactions are queued for that
+   * lock.
+   *
+   * A value of `maxAttempts` or more disables all of this, and retries only back off.
    *
    * @default {3} never with `mode: "optimistic"` or the client's `localLatches`
    */
   readonly pessimisticAfter?: number | undefined;
 }
 
-/** The options whose checked type differs from what {@linkcode schema.Checked} derives. */
+/** Options whose validated type differs from the default mapping of {@linkcode schema.Checked}. */
 interface ConvertedBeginOptions extends schema.Call, CheckedRoute, CheckedContext {
   mode: BeginOptions["mode"];
   isolation: BeginOptions["isolation"];
@@ -259,7 +274,7 @@ export interface TxnSettings extends CheckedBegin {
   readonly isCausal: boolean;
   readonly failsOnLock: boolean;
   readonly assertionLevel: AssertionLevel;
-  /** See {@linkcode CommitterOptions.yieldsToLocks}. */
+  /** Fail the prewrite instead of waiting for a lock; see {@linkcode CommitterOptions.yieldsToLocks}. */
   readonly yieldsToLocks?: boolean | undefined;
   readonly queueRole?: QueueRole | undefined;
   readonly context: ContextFields | undefined;

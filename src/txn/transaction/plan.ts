@@ -50,13 +50,15 @@ export interface TxnCommitPlan {
 }
 
 /**
- * Plans the commit, or returns undefined if there is nothing to commit. A pessimistic transaction first locks
- * its unlocked writes with its read timestamp as forUpdateTs, which detects writes since then.
+ * Plans the commit, or returns undefined if there is nothing to commit.
  *
- * So does a transaction whose read timestamp precedes its startTs: prewrite only detects conflicts after
- * startTs, whereas a pessimistic lock detects those after forUpdateTs (TiKV's `acquire_pessimistic_lock.rs`).
- * Such a lock can be lost in a leader change, and prewrite amends it if nothing is newer than startTs. That
- * is too weak here, so these mutations use the constraint check, like lazy inserts.
+ * A pessimistic transaction first locks its unlocked writes with forUpdateTs = readTs, which detects writes
+ * after readTs. A transaction with readTs < startTs does the same, because Prewrite detects only writes after
+ * startTs (TiKV's `acquire_pessimistic_lock.rs`).
+ *
+ * A pessimistic lock can be lost in a leader change. Prewrite then amends it if no version is newer than
+ * startTs, which would miss writes between readTs and startTs. If readTs < startTs, these mutations therefore
+ * use DO_CONSTRAINT_CHECK, like lazy inserts.
  */
 export async function planOf(
   data: TransactionData,
@@ -65,7 +67,7 @@ export async function planOf(
 ): Promise<TxnCommitPlan | undefined> {
   const { isPessimistic } = data.settings;
   if (isPessimistic && !hasWrites(data)) {
-    // Without a prewrite to detect lost locks, only the local check remains.
+    // No prewrite will run to detect lost locks, so at least check that the heartbeat has not failed.
     data.locks.assertAlive();
     return undefined;
   }
@@ -106,10 +108,11 @@ export async function planOf(
   const validate = validatorOf(data, mutations);
   const canCommitInPrewrite = !isShared && acceptsCommitTs === undefined && stashedError === undefined &&
     validate === undefined;
-  // A failed CheckNotExists writes nothing, so async commit recovery would find all locks and commit.
+  // Async commit cannot be used with CheckNotExists. A failed check leaves no record, so recovery would find
+  // all the locks and commit the transaction.
   const isRecoverable = mutations.every(({ op }) => op !== "check-not-exists");
-  // Bound the lock wait of a validated commit. Readers block on its prewrite locks, which the deadlock
-  // detector does not see, and the lock holder may be such a reader.
+  // Bound the lock wait of a commit that needs serializable validation. Readers block on its prewrite locks,
+  // and the awaited lock may belong to such a reader: a deadlock that TiKV does not detect.
   const waitMs = isContended === true ? 0 : validate === undefined ? Infinity : MAX_LOCK_WAIT_MS;
   // Readers also block on async commit locks. If the prewrite may wait for a lock, use 2PC, where readers can
   // push min_commit_ts instead.
@@ -154,9 +157,10 @@ function filteredKeys(data: TransactionData): KeySet | undefined {
 }
 
 /**
- * Pessimistically locks the keys of lazy inserts that another transaction has locked, so that the wait is
- * queued and deadlocks are detected. Otherwise TiKV would report the lock with TTL 0, and the prewrite would
- * roll back its owner even if it is alive. TiKV intends that for keys that are never locked directly.
+ * Acquires pessimistic locks on lazy inserts whose prewrite hit another transaction's lock, so that the wait
+ * uses TiKV's lock wait queue and deadlock detector. Resolving the lock as usual would roll back its owner
+ * even if it is alive: TiKV reports it with TTL 0, assuming that such keys (TiDB's non-unique index keys) are
+ * never locked directly.
  */
 async function lockLazyInserts(
   { buffer, locks, reads, txn }: TransactionData,
@@ -198,7 +202,8 @@ async function lockUnlockedKeys(
     // Keys without a mutation need no lock, nor do lazy inserts, which prewrite checks. An insert that was
     // later deleted still needs its existence check.
     const needsLock = opOf(bufferedKey) !== undefined || (shouldNotExist && !bufferedKey.isFiltered);
-    // DO_PESSIMISTIC_CHECK skips the existence check, so a key that is flagged as locked needs a real lock.
+    // A lazy insert that is also flagged as locked is prewritten with DO_PESSIMISTIC_CHECK, which skips the
+    // existence check. It therefore needs a lock request.
     const isLazy = !reads.isPast && pessimisticActionOf(bufferedKey) === "constraint";
     const held = locks.heldLock(key);
     if (held === undefined && needsLock && !isLazy) targets.push({ key, shouldNotExist });
@@ -225,8 +230,8 @@ async function lockUnlockedKeys(
 }
 
 /**
- * Keys per lock call. A larger call would not have more keys in flight, and preparing it would block the
- * event loop.
+ * Keys per lock call. A larger call would not increase concurrency, and building it would block the event
+ * loop.
  */
 const LOCK_BATCH_KEYS = 16_384;
 
@@ -290,8 +295,8 @@ function mutationOf(
 }
 
 /**
- * Repeats the checks of a write that was buffered before its key was locked. Prewrite does not recheck locked
- * keys.
+ * Rejects a write to a share-locked key, or an insert of a key whose lock found a value. The write may have
+ * been buffered before the key was locked, and Prewrite does not recheck locked keys.
  */
 function assertAllowed({ locks, txn }: TransactionData, { op, key }: CommitMutation): void {
   if (op !== "shared-lock") locks.assertExclusive(key);
@@ -364,8 +369,9 @@ function fitsAsyncCommit({ txn }: TransactionData, mutations: readonly CommitMut
  * the deadline (TiKV v8.5.7):
  * - In 1PC and async commit it is the prewrite's `max_commit_ts`. A store that would choose a later timestamp
  *   writes a 2PC lock instead (`async_commit_timestamps` in `actions/prewrite.rs`).
- * - Recovery of an async commit uses the largest `min_commit_ts` of its locks. Each passed that check, and
- *   readers do not push it (`actions/check_txn_status.rs`). If one lock fell back, only the owner can commit.
+ * - Recovery of an async commit uses the largest `min_commit_ts` of its locks. Each is at most
+ *   `max_commit_ts`, and readers cannot push it (`actions/check_txn_status.rs`). If one lock fell back, only
+ *   the owner can commit.
  * - In 2PC the owner checks each commit timestamp, including the new one after a reader's push.
  */
 export async function versionstampWrites(
@@ -435,8 +441,8 @@ function unprotectedReads(
   // Without writes, the transaction is ordered at the timestamp of its reads.
   if (readSet.isOneSnapshot && mutations.every(({ op }) => op === "check-not-exists")) return undefined;
   const { keys: keyReads, ranges, counts } = readSet.reads();
-  // For each key that the commit locks, the timestamp after which a new version fails the commit. A read at
-  // or after it needs no validation.
+  // For each key that the commit locks, the timestamp from which conflict detection covers it. A read at or
+  // after that timestamp needs no validation.
   const unchangedSince = new KeyMap<bigint>();
   for (const { op, key } of keyReads.length === 0 ? [] : mutations) {
     if (op !== "check-not-exists") unchangedSince.set(key, locks.heldLock(key)?.forUpdateTs ?? txn.startTs);

@@ -92,7 +92,7 @@ export class TransactionSource implements ByteSource {
   }
 }
 
-/** A read-only view of a transaction: as it was before a statement, or for a live query. */
+/** A read-only transaction view, used for statement snapshots and live queries. */
 export class StatementReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends TypedReader<K, V>
   implements Reader<K, V> {
   readonly #source: ByteSource;

@@ -89,7 +89,7 @@ export class TransactionReads {
     return this.#options.readSet;
   }
 
-  /** The read log that a read starting now is recorded in. */
+  /** The log that records new reads: the running statement's, or else the transaction's. */
   get log(): ReadLog | undefined {
     return this.statement?.log ?? this.#options.readSet?.main;
   }
@@ -172,8 +172,8 @@ export class TransactionReads {
   }
 
   /**
-   * The snapshot for locked keys. They cannot change while locked, so the largest forUpdateTs serves all of
-   * them.
+   * Returns the snapshot for reading locked keys. They cannot change while locked, so all can be read at the
+   * largest forUpdateTs.
    */
   atLocks(): SnapshotSource {
     return this.at(this.#options.locks.forUpdateTs as Timestamp);

@@ -80,8 +80,8 @@ async function* unionPages(
         core.assertActive(scan.name);
         const { done, value: page } = await core.call({ name: scan.name }, () => pages.next());
         core.assertActive(scan.name);
-        // A page covers the range up to its last key. The end of the scan covers the rest, unless the limit
-        // was reached.
+        // A page covers the range up to its last key. When the scan is exhausted, the remaining range has no
+        // stored keys, unless the scan stopped at its limit.
         const last: Uint8Array | undefined = done === true ? undefined : lastKeyOf(page);
         if (done === true && fetchedCount >= fetchLimit) break;
         const range: KeyRange = last === undefined
@@ -107,8 +107,8 @@ async function* unionPages(
     } finally {
       await pages.return();
     }
-    // Buffered deletes left the result short of the limit. Double the fetch size to bound the number of
-    // rounds.
+    // Buffered deletes hid some rows, so the limit is not reached yet. Double the fetch size to bound the
+    // number of rounds.
     fetchLimit *= 2;
   }
 }

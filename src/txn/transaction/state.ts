@@ -7,7 +7,7 @@ import { formatOwner, type ResolvingLock } from "../locks/lock.ts";
 
 /** Accepts reads, writes and locks, until commit or rollback. */
 export interface ActiveState {
-  /** Tag of the state. */
+  /** The state discriminant. */
   readonly name: "active";
 }
 
@@ -17,13 +17,13 @@ export interface ActiveState {
  * undetermined.
  */
 export interface CommittingState {
-  /** Tag of the state. */
+  /** The state discriminant. */
   readonly name: "committing";
 }
 
 /** Final state: the writes are visible. */
 export interface CommittedState {
-  /** Tag of the state. */
+  /** The state discriminant. */
   readonly name: "committed";
   /** The commit timestamp; undefined if there were no writes. */
   readonly commitTs: Timestamp | undefined;
@@ -36,7 +36,7 @@ export interface CommittedState {
  * determines the outcome.
  */
 export interface UndeterminedState {
-  /** Tag of the state. */
+  /** The state discriminant. */
   readonly name: "undetermined";
   /** The error that made the outcome undetermined. */
   readonly cause: unknown;
@@ -47,7 +47,7 @@ export interface UndeterminedState {
  * to expire by its TTL.
  */
 export interface RollingBackState {
-  /** Tag of the state. */
+  /** The state discriminant. */
   readonly name: "rolling-back";
   /** The reason for the rollback; absent if the caller requested it. */
   readonly cause: unknown;
@@ -55,7 +55,7 @@ export interface RollingBackState {
 
 /** Final state: none of the writes will become visible. */
 export interface RolledBackState {
-  /** Tag of the state. */
+  /** The state discriminant. */
   readonly name: "rolled-back";
   /** The reason for the rollback; absent if the caller requested it. */
   readonly cause: unknown;
@@ -70,7 +70,7 @@ export type TransactionState =
   | RollingBackState
   | RolledBackState;
 
-/** The tag of a state. */
+/** The name of a transaction state. */
 export type TransactionStateName = TransactionState["name"];
 
 export const TRANSACTION_TRANSITIONS = {

@@ -90,7 +90,7 @@ async function runCurrent<T>(
     }
   } finally {
     core.reads.statement = undefined;
-    // Also on unexpected errors, so that the next statement does not start in fair locking mode.
+    // Leave fair locking on every exit path, so that it does not carry over to the next statement.
     locks.cancelFair();
   }
 }
@@ -167,7 +167,7 @@ function rollBackStage(core: TransactionCore, stage: number, cause: unknown): vo
 }
 
 /**
- * Concurrent statements interleave their writes, which cannot be undone separately, so the transaction fails.
+ * Fails the transaction if statements overlap: their writes are interleaved, and cannot be undone separately.
  */
 function assertInnermost(core: TransactionCore, stage: number, cause?: unknown): void {
   if (core.buffer.depth === stage) return;

@@ -57,8 +57,8 @@ import {
 } from "./composed_call.ts";
 
 /**
- * Creates the root view of a transaction. Every view references `handle`, so it is reachable while the
- * transaction can still be ended.
+ * Creates the root view of a transaction. Every view references `handle`, so `handle` is garbage-collected
+ * only once no view can commit or roll back.
  */
 export function createTransactionView(core: TransactionCore, handle: object = {}): Transaction {
   return new TransactionView<ByteKeys, ByteValues>(core, {
@@ -466,7 +466,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
     );
   }
 
-  /** With a schema codec, a blind write must not replace a value of a later version. */
+  /** With a versioned codec, a blind write must not overwrite a value that has a newer schema version. */
   #guardVersion(key: KeyIn<K>): void {
     const coding = this.#coding;
     if (!isVersioned(coding.values)) return;
@@ -487,8 +487,8 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
   }
 
   /**
-   * Checks only the key size limit of reads. An assertion is sent only with a write or lock of its key, which
-   * checks the stricter limit.
+   * Applies the looser key size limit of reads. An assertion is sent only with a write or lock of its key,
+   * and that call checks the stricter limit.
    */
   #assertedKeyOf(key: KeyIn<K>): Uint8Array {
     return assertKeySize(this.#core.txn.session.settings, this.#coding.encodeKey(key));

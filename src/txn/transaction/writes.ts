@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Buffered writes. One that contradicts an earlier write or assertion of the transaction throws immediately.
+// Buffered writes. A write throws immediately if it contradicts an earlier write or assertion of the
+// transaction.
 
 import { shortKey } from "../../bytes/redact.ts";
 import { KeyExistsError, TikvError } from "../../errors.ts";
@@ -17,7 +18,7 @@ export function putKey(data: TransactionData, key: Uint8Array, value: Uint8Array
   data.pipeline?.onWrite();
 }
 
-/** Deleting an inserted key leaves only the check that it did not exist. */
+/** If the transaction inserted the key, the commit still checks that it did not exist. */
 export function deleteKey(data: TransactionData, key: Uint8Array): void {
   data.assertActive("delete");
   data.locks.assertExclusive(key);
@@ -79,7 +80,6 @@ export function assertKey(data: TransactionData, key: Uint8Array, assertion: "ex
   data.buffer.updateFlags(key, ["assert-exist"]);
 }
 
-/** Contradictory assertions would always fail the commit. */
 function contradictionError(
   { txn }: TransactionData,
   call: string,
