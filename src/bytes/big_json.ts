@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// JSON with the 64-bit integers that Go programs emit, which `JSON.parse()` would round.
+// Parses and serializes JSON with 64-bit integers, which Go programs emit and `JSON.parse()` would round.
 
 /** Parses JSON, returning unsafe integers as bigints. */
 export function parseBigJson(text: string): unknown {

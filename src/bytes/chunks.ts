@@ -2,7 +2,7 @@
 
 import { joinBytes } from "./concat.ts";
 
-/** A message in several arrays, so that its large values need not be copied. */
+/** A message split across several arrays, to avoid copying its large values. */
 export class Chunks {
   readonly list: readonly Uint8Array[];
   readonly length: number;
@@ -23,5 +23,5 @@ export function flatten(message: EncodedMessage): Uint8Array {
   return message instanceof Chunks ? joinBytes(message.list) : message;
 }
 
-/** Size from which an array is cheaper to send as a separate chunk than to copy. */
+/** The minimum size at which sending an array as a separate chunk is cheaper than copying it. */
 export const MIN_CHUNK_BYTES = 16 * 1024;

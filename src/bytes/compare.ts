@@ -15,7 +15,9 @@ export function compareBytes(a: Uint8Array, b: Uint8Array): number {
   return a.length - b.length;
 }
 
-/** Returns the lower bound of `key` in items sorted by key. */
+/**
+ * Returns the number of items whose key is less than `key`, by binary search. Items must be sorted by key.
+ */
 export function countBefore(items: readonly KeyedItem[], key: Uint8Array): number {
   let [low, high] = [0, items.length];
   while (low < high) {

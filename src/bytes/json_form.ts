@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Makes results safe for `JSON.stringify()`: bigints become strings, bytes hex, and maps objects.
+// Makes results safe for `JSON.stringify()`: converts bigints to strings, bytes to hex, and maps to objects.
 
 import { hex } from "./hex.ts";
 

@@ -36,7 +36,7 @@ export interface ReadonlyKeyMap<V, K = Uint8Array, A = KeyArgument<K>> extends I
 /** Inserts a key without a lookup. The key must be absent. */
 export let setNew: <V>(map: KeyMap<V>, key: Uint8Array, value: V) => void;
 
-/** Returns the map's own storage, for a loop without iterators. */
+/** Returns the map's backing storage, so that hot loops can avoid iterators. */
 export let entriesOf: <V>(map: KeyMap<V>) => { readonly table: KeyTable; readonly values: (V | undefined)[] };
 
 /**
@@ -230,7 +230,7 @@ class Cursor<V> {
   next(): boolean {
     this.#index++;
     for (let target = this.#entries.movedTo; target !== undefined; target = this.#entries.movedTo) {
-      // After compaction, the position is the number of visited entries that were still live.
+      // The index after compaction equals the number of visited entries that had not been removed.
       const visitedKeys = this.#entries.table.keys.slice(0, this.#index);
       this.#index = visitedKeys.reduce((count, key) => key === undefined ? count : count + 1, 0);
       this.#entries = target;
@@ -374,5 +374,5 @@ export class KeySet implements Iterable<Uint8Array> {
   }
 }
 
-/** Storage longer than this is compacted once more than half of it is holes. */
+/** Storage with more entries than this is compacted when over half of them have been removed. */
 const MIN_COMPACTION_LENGTH = 32;

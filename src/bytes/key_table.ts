@@ -208,7 +208,7 @@ const SHORT_KEY_BYTES = 128;
 const FNV_OFFSET_BASIS = 0x811c9dc5;
 const FNV_PRIME = 0x01000193;
 
-/** Up to this size, a linear search is as fast and needs no slots. */
+/** Up to this many keys, a linear search is as fast as hashing and needs no slots. */
 const LINEAR_SEARCH_MAX_KEYS = 16;
 /** Far longer than any probe sequence expected at load factor 0.5, even with a million keys. */
 const MAX_PROBES = 256;

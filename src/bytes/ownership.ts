@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Copies at the boundary of the public API; the rule is in docs/guides/data.md#buffer-ownership.
+// Defensive copies at the public API boundary; see docs/guides/data.md#buffer-ownership.
 
 import { copyBytes } from "./concat.ts";
 import { asBytes, type KeyInput, toBytes } from "./utf8.ts";
@@ -10,8 +10,8 @@ export function toOwnBytes(input: KeyInput): Uint8Array {
 }
 
 /**
- * Returns a new array for an empty one, which may be the shared `EMPTY`. If the caller transferred `EMPTY`,
- * it would be detached for every client.
+ * Replaces an empty array with a new one, because it may be the shared `EMPTY`. If a caller transferred the
+ * buffer of `EMPTY`, it would be detached for every client.
  */
 export function unshareEmpty(bytes: Uint8Array): Uint8Array {
   return bytes.length === 0 ? new Uint8Array(0) : bytes;
@@ -29,8 +29,8 @@ export function copyTree<T>(tree: T): T {
 }
 
 /**
- * Makes a transfer of a block throw, as Node does for its `Buffer` pool. Otherwise transferring one view would
- * silently empty the others. Does nothing in a runtime without that facility.
+ * Marks a shared block as untransferable, as Node does for its `Buffer` pool. Transferring one view's buffer
+ * would silently detach all other views. Does nothing if the runtime lacks `markAsUntransferable`.
  */
 export function pinBlock(block: ArrayBuffer): ArrayBuffer {
   (pin ??= loadMarkUntransferable())(block);

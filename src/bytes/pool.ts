@@ -24,7 +24,10 @@ export function pooledBytes(prefix: Uint8Array, text: string): Uint8Array | unde
   return new Uint8Array(blockBuffer, start, length);
 }
 
-/** Copies a prefix and bytes into a pooled block, or into a new array if they are long or that is cheaper. */
+/**
+ * Concatenates a prefix and bytes in a pooled block. Allocates a new array instead if the result is large or
+ * allocation is cheaper in this runtime.
+ */
 export function pooledCopy(prefix: Uint8Array, bytes: Uint8Array): Uint8Array {
   const length = prefix.length + bytes.length;
   if (prefix.length === 0 && (length > MAX_COPY_BYTES || HAS_CHEAP_ARRAYS)) return copyBytes(bytes);
@@ -36,7 +39,7 @@ export function pooledCopy(prefix: Uint8Array, bytes: Uint8Array): Uint8Array {
   return new Uint8Array(blockBuffer, start, length);
 }
 
-/** Allocates `length` bytes from a pooled block, or a new array if that is too long. */
+/** Allocates `length` bytes from a pooled block, or a new array if `length` exceeds `MAX_ARRAY_BYTES`. */
 export function pooledArray(length: number): Uint8Array {
   if (length > MAX_ARRAY_BYTES) return new Uint8Array(length);
   const start = reserve(length);

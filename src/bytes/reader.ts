@@ -129,7 +129,7 @@ export class ProtoReader {
     const end = offset + length;
     if (length > MAX_SHARED_BYTES || HAS_CHEAP_ARRAYS) return this.#copy(offset, length);
     if (end > this.#blockEnd || offset < this.#blockStart) {
-      // No later field can share a block with the last one, so copy it; the copy is also transferable.
+      // This is the last field, so a new block would not be shared. A plain copy is also transferable.
       if (end >= this.#shareEnd) return this.#copy(offset, length);
       this.#blockStart = offset;
       this.#blockEnd = Math.min(offset + BLOCK_BYTES, this.#shareEnd);
@@ -207,7 +207,7 @@ export class ProtoReader {
   #readLength(): number {
     const byte = this.#buf[this.pos];
     if (byte === undefined || byte >= 0x80) return this.varintNumber();
-    // If this passes `end`, the caller's bounds check fails.
+    // If this moves `pos` past `end`, the caller's bounds check fails.
     this.pos++;
     return byte;
   }
@@ -277,7 +277,7 @@ const MAX_LOOP_BYTES = 48;
 
 const MAX_DEPTH = 100;
 const BLOCK_BYTES = 8 * 1024;
-// A larger field justifies an allocation, and would waste the rest of a block.
+// Larger fields get a separate array: the allocation cost is amortized, and they would waste block space.
 const MAX_SHARED_BYTES = 1024;
 const EMPTY_BLOCK = new ArrayBuffer(0);
 const TWO_32 = 0x1_0000_0000;

@@ -67,7 +67,7 @@ export class ProtoWriter {
     return this.#varintHalves(SCRATCH.getUint32(0, true), SCRATCH.getUint32(4, true));
   }
 
-  /** Negative values take 10 bytes. */
+  /** Writes an `int64`. Negative values take 10 bytes. */
   int64(value: bigint): this {
     if (BigInt.asIntN(64, value) !== value) {
       throw new RangeError(`Cannot write ${value} as an int64: expected an integer from -2^63 to 2^63 - 1`);
@@ -110,7 +110,7 @@ export class ProtoWriter {
     return this.raw(bytes);
   }
 
-  /** Throws a `TypeError` for a lone surrogate. */
+  /** Writes a `string` field. Throws a `TypeError` for a lone surrogate. */
   string(text: string): this {
     return this.bytes(utf8Encode(text));
   }

@@ -5,7 +5,7 @@ export function youngArray<T>(): T[] {
   return EMPTY_TEMPLATE.slice();
 }
 
-/** An object literal that begins with `...YOUNG` is a spread copy, which V8 never pretenures either. */
+/** Begin an object literal with `...YOUNG` to make it a spread copy, which V8 never pretenures. */
 export const YOUNG: Record<never, never> = {};
 
 const EMPTY_TEMPLATE: never[] = [];

@@ -32,9 +32,9 @@
 // This layer clears the state in one place, `settleByResponse()`: a later attempt gets a response without a
 // region error. A region error or an error string on the retry does not describe the earlier attempt, so it
 // does not clear it, and a response that the earlier attempt may have caused (`maySeeOwnWrite`) throws. A key
-// error does clear it, although an `in-flight` attempt may still be applied, so prewrite checks
-// `pastUncertainty` and sets it again where needed. If the operation fails with the state set,
-// `Operation.fail()` converts the error to an `UndeterminedError`.
+// error does clear the state, although an `in-flight` attempt may still be applied, so prewrite marks the
+// operation undetermined again unless the error proves that the earlier attempt cannot commit. If the
+// operation fails with the state set, `Operation.fail()` converts the error to an `UndeterminedError`.
 
 import type { Error as RegionError } from "../../gen/errorpb_pb.ts";
 import type { BackoffName } from "../async/operation/backoff.ts";
@@ -147,9 +147,9 @@ export class RegionCall<I, O> {
     }
   }
 
-  // Takes the replica's pending backoff. Also backs off before retrying the same replica or after too many
-  // immediate retries: peers with circular leader hints, or a rapidly moving leader, would otherwise cause a
-  // busy loop until the deadline.
+  // Waits for the replica's pending backoff. Also backs off before retrying the same replica, or after too
+  // many immediate retries. Otherwise circular leader hints or frequent leader changes would cause a busy
+  // loop until the deadline.
   async #backOffBefore(
     target: ReplicaTarget,
     lastTarget: ReplicaTarget | undefined,
@@ -202,7 +202,7 @@ export class RegionCall<I, O> {
     const { region, request, operation } = this.#args;
     if ("error" in outcome || regionErrorOf(outcome.reply, request.command) !== undefined) return undefined;
     if (target.proxy !== undefined) region.proxyIndex = target.proxy.index;
-    // Only the leader can serve a request without a replica read flag.
+    // The request had no replica read flag and succeeded, so this replica must be the leader.
     if (target.state === "probe" || target.state === "suspect") {
       this.#options.regions.updateLeader(region, target.replica.index);
     }
@@ -441,7 +441,7 @@ export class RegionCall<I, O> {
     });
   }
 
-  // Emits the event for an immediate retry. A backoff emits its own.
+  // Emits the `retry` event for a retry without backoff. `backoffs.wait()` emits it for the others.
   #emitRetry(reason: string, target: ReplicaTarget): void {
     const { region, operation } = this.#args;
     this.#options.settings.observe({
@@ -486,5 +486,5 @@ function isMaybeExecuted(error: unknown): boolean {
   return !TikvError.is(error) || error.kind === "timeout" || error.kind === "connection";
 }
 
-/** Enough to follow a leader transfer, with some margin. */
+/** Retries allowed without a backoff: enough to follow a leader transfer, with some margin. */
 const MAX_IMMEDIATE_RETRIES = 5;

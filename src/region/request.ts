@@ -60,7 +60,8 @@ export interface LateResponseHandler {
   /** How long to wait for a response, measured from sending the attempt. */
   readonly timeoutMs: number;
   /**
-   * Called for each abandoned attempt with its undecoded response, a promise that rejects if none arrives.
+   * Called for each abandoned attempt with a promise of its undecoded response. The promise rejects if no
+   * response arrives.
    */
   readonly onResponse: (response: Promise<unknown>) => void;
 }
@@ -95,7 +96,6 @@ export interface ConsumedUnits extends RequestUnits {
   readonly version2: number;
 }
 
-/** The dependencies of a `RegionSender`. */
 export interface SenderOptions {
   readonly client: Pick<StoreClient, "call" | "closeAddress">;
   readonly regions: Pick<
@@ -236,8 +236,8 @@ function raceDeadline<O>(
   });
 }
 
-// Prefixes `request_source` with the read type. TiKV labels metrics by the prefix and applies limits by the
-// rest.
+// Prefixes `request_source` with the read type. TiKV uses the prefix as a metric label, and the original
+// source to apply limits.
 function fieldsOf<I, O>(
   request: RegionRequest<I, O>,
   role: "leader" | "follower",

@@ -81,7 +81,7 @@ export class RegionSender {
   /** Returns the response of `sendToLeader()` with decoded keys, or undefined if it needs a `retry()`. */
   accept<I, O>({ region, request: { command }, operation }: RegionCallArgs<I, O>, reply: O): O | undefined {
     if (regionErrorOf(reply, command) !== undefined) return undefined;
-    // A response resolves an earlier attempt's undetermined outcome.
+    // A response to this retry may determine the outcome of an earlier attempt.
     if (operation.isUndetermined) settleByResponse(command, reply, operation);
     if (command.quirks.returnsBucketsVersion) checkBucketsVersion(region, reply);
     return this.#options.api.decodeReply(command, reply);

@@ -4,8 +4,9 @@ import type { ExecDetailsV2, WriteDetail } from "../../gen/kvrpcpb_pb.ts";
 import type { FinishedSpan } from "../async/operation/tracing.ts";
 
 /**
- * Converts `ExecDetailsV2` to a span tree with client-go's span names. TiKV reports only durations, so as in
- * client-go the root ends when the response arrives and its children are laid out sequentially.
+ * Converts `ExecDetailsV2` to a span tree with client-go's span names. TiKV reports only durations, so start
+ * times are inferred as in client-go: the root span ends when the response arrives, and child spans follow
+ * each other.
  */
 export function storeTimeOf(
   { timeDetailV2: ns, timeDetail: ms, scanDetailV2: scan, writeDetail: write }: ExecDetailsV2,
@@ -98,7 +99,7 @@ function durationOf(parts: readonly StorePhase[]): number {
   return longestMs;
 }
 
-/** Omits phases with zero duration. */
+/** Converts a phase to a span, omitting children with zero duration. */
 function spanOf(phase: StorePhase, startedAt: number): FinishedSpan {
   const parts: FinishedSpan[] = [];
   let at = startedAt;

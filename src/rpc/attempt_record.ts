@@ -9,8 +9,8 @@ import type { CallTimes } from "../async/operation/call_times.ts";
 export type RpcEvent = Extract<ClientEvent, { type: "rpc" }>;
 
 /**
- * One finished attempt of a store request. Events, call times, spans, details and RU accounting all read it, and
- * it is created only if one of them is enabled.
+ * The record of one finished attempt of a store request. It feeds events, call timings, spans, execution
+ * details and RU accounting, and is created only if one of those is enabled.
  */
 export class AttemptRecord implements MeasuredReply {
   readonly event: RpcEvent;

@@ -1,10 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-// The table of server capabilities. This module must export nothing else: `deno task reference` generates "Server
-// requirements" from its rows, and each row's comment says what the client does on an older server.
+// The table of server capabilities. This module must export nothing else: `deno task reference` generates
+// "Server requirements" from its rows, and each row's comment describes the client's behavior on an older
+// server.
 //
-// A store's version is the one that PD reports for it, and is checked before each request that names a row; stores
-// differ during a rolling upgrade. A PD RPC is always tried, since an older PD rejects it harmlessly. A field that an
-// older PD would ignore is checked against the leader's version.
+// Before each request that requires a capability, the client checks the version that PD reports for the
+// target store, since versions differ during a rolling upgrade. PD RPCs are sent without a check, because an
+// older PD rejects them harmlessly. If an older PD would silently ignore a field, the client checks the PD
+// leader's version first.
 
 import type { Capability } from "./server_version.ts";
 
@@ -46,7 +48,8 @@ export const SHARED_LOCKS: Capability = {
   server: "TiKV",
   name: "shared locks",
   since: ["8.5.6", "9.0.0-beta.2"],
-  // An older store cannot decode the mutation and ends the whole batch stream. Nor can it parse the stored lock.
+  // An older store cannot decode the mutation, and ends the whole batch stream. It also cannot parse a stored
+  // shared lock.
   scope: "replicas",
 };
 
@@ -100,7 +103,7 @@ export const BATCH_REGION_LOOKUPS: Capability = {
 export const MODERATED_BURST: Capability = {
   server: "PD",
   name: "moderated burst of resource groups",
-  // An older PD stores it, and treats it as unlimited.
+  // An older PD stores the setting, but treats the burst as unlimited.
   since: ["9.0.0-beta.1"],
 };
 

@@ -17,7 +17,7 @@ import { errorOfStatus, GRPC } from "./grpc_status.ts";
 import type { Endpoint, Metadata, Transport, WireOptions, WireStatus, WireStream } from "./transport.ts";
 
 export interface ConnectTransportOptions {
-  /** Measures the `timeoutMs` of a call. */
+  /** The clock that enforces each call's `timeoutMs`. */
   readonly clock: Clock;
   readonly maxMessageBytes?: number | undefined;
   /**

@@ -10,8 +10,8 @@ export const FRAME_HEADER_BYTES = 5;
 const COMPRESSED = 1;
 
 /**
- * How far a compressed message may exceed the limit if the receiver streams large messages. Decompression
- * needs the whole message in memory.
+ * The number of bytes by which a compressed message may exceed the size limit when `onLarge` is set. Such a
+ * message cannot be streamed, because decompression needs all of it in memory.
  */
 const LARGE_COMPRESSED_BYTES = 256 * 1024 * 1024;
 
@@ -35,8 +35,8 @@ export function encodeFrame(message: Uint8Array, gzip?: Gzip): Uint8Array {
 export type LargeHandler = (size: number) => (chunk: Uint8Array) => void;
 
 /**
- * Splits a byte stream into messages. Checks the length in the header before buffering, so it holds at most
- * one message within the limit.
+ * Splits a byte stream into messages. Checks each length prefix against the size limit before buffering, and
+ * buffers at most one message.
  */
 export class FrameDecoder {
   /** Provides the memory for a message that spans chunks. */

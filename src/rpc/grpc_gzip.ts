@@ -33,7 +33,7 @@ export function loadGzip(): Gzip {
       const maxOutputLength = Math.min(maxBytes, MAX_BUFFER_BYTES);
       try {
         const { buffer, byteOffset, length } = gunzipSync(message, { maxOutputLength });
-        // A plain view: slice() of the runtime's Buffer would not copy.
+        // Convert to a plain Uint8Array, because Buffer.slice() does not copy.
         return new Uint8Array(buffer, byteOffset, length);
       } catch (cause) {
         if ((cause as { readonly code?: unknown }).code === "ERR_BUFFER_TOO_LARGE") {

@@ -116,7 +116,7 @@ const UNIT_MS: Readonly<Record<string, number>> = {
   n: 1e-6,
 };
 
-/** Set by the transport, or not allowed in HTTP/2 (RFC 9113 8.2.2). */
+/** Header names that the transport sets or that HTTP/2 forbids (RFC 9113 8.2.2). */
 const RESERVED: ReadonlySet<string> = new Set([
   "te",
   "content-type",

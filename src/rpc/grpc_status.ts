@@ -48,7 +48,7 @@ const KIND_OF_CODE: Readonly<Record<number, ErrorKind>> = {
   [GRPC.UNAUTHENTICATED]: "server",
 };
 
-/** How a call failed; the fields have the same meaning as in {@linkcode WireStatus}. */
+/** Details of a failed call. The fields have the same meaning as in {@linkcode WireStatus}. */
 export interface RpcErrorOptions extends TikvErrorOptions {
   readonly code: number;
   readonly origin: WireStatus["origin"];
@@ -90,7 +90,7 @@ export function unsentError(
 
 /** Converts a call's final status to an error. */
 export function errorOfStatus(status: WireStatus, path: string, address: string): RpcError {
-  // A plain HTTP path starts with the method, and its query may contain keys.
+  // For plain HTTP, `path` is the method and target. Strip the query, which may contain keys.
   const method = path.startsWith("/") ? path.slice(path.lastIndexOf("/") + 1) : path.replace(/\?.*/, "");
   const reason = status.message === "" ? `status ${status.code}` : status.message;
   const kind = kindOfStatus(status);

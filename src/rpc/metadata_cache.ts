@@ -1,19 +1,23 @@
 // SPDX-License-Identifier: Apache-2.0
-// Lets short-lived clients, such as one per request, reuse what an earlier client loaded from PD.
+// Lets short-lived clients, such as one per request, reuse metadata that an earlier client loaded from PD.
 //
-// Each client still loads the PD members and its keyspace, and the key is made of the results. So a PD failover or
-// another cluster at the same address selects a new record, and a disabled keyspace never reaches one. Stale stores
-// and regions are corrected like those of a long-lived client. Records must hold plain data only: in Cloudflare
-// Workers, promises and I/O objects belong to one request.
+// Each client still loads the PD members and its keyspace, and derives the cache key from them. After a PD
+// failover, or with another cluster at the same address, the key therefore differs. A client of a disabled
+// keyspace fails before it reads the cache. Stale stores and regions are corrected by the usual region error
+// handling. Records must hold only plain data, because in Cloudflare Workers promises and I/O objects belong
+// to one request.
 
 import { type Clock, Instant } from "../async/time/clock.ts";
 import type { Transport } from "./transport.ts";
 
-/** A bounded set of records that expire. The layers above define and fill their fields. */
+/** A size-bounded cache of records with a TTL. Callers define and populate the record fields. */
 export class MetadataCache {
   readonly #entries = new Map<string, { clock: Clock; createdAt: Instant; record: object }>();
 
-  /** Returns the key's record, which is empty if it is new. Records contain times, so a clock has its own. */
+  /**
+   * Returns the key's record, creating an empty one if needed. Records contain clock readings, so a record
+   * created with another clock is replaced.
+   */
   get<T extends object>(key: string, clock: Clock): Partial<T> {
     const entries = this.#entries;
     let entry = entries.get(key);
@@ -31,12 +35,12 @@ export class MetadataCache {
   }
 }
 
-/** A transport whose factory keeps a cache for all of its clients. */
+/** A transport with a metadata cache that is shared by all clients created from the same factory. */
 export interface CachingTransport extends Transport {
   readonly metadataCache?: MetadataCache;
 }
 
-/** Below the 15 seconds after which a client refreshes its stores. */
+/** Shorter than the client's 15-second store refresh interval. */
 const TTL_MS = 10_000;
 /** A record has one page of regions, typically 50 kB. A cluster needs one record, plus one per keyspace. */
 const MAX_RECORDS = 32;

@@ -4,11 +4,11 @@
 /** A feature that only some releases of TiKV or PD support. */
 export interface Capability {
   readonly server: "TiKV" | "PD";
-  /** Its name in errors and in the manual. */
+  /** The feature's name in error messages and documentation. */
   readonly name: string;
   /**
-   * The first release that has it. A backported feature lists one release per major version, in ascending
-   * order.
+   * The first release that supports the feature. A backported feature lists one release per major version, in
+   * ascending order.
    */
   readonly since: readonly [string, ...string[]];
   /**
@@ -16,7 +16,8 @@ export interface Capability {
    * version passes.
    *
    * - `replicas`: every replica of the region, because each must be able to read what the request writes.
-   * - `verified`: a store of unknown version counts as lacking it, because the request crashes older ones.
+   * - `verified`: a store of unknown version is treated as unsupported, because the request crashes older
+   *   stores.
    */
   readonly scope?: "replicas" | "verified" | undefined;
 }
@@ -32,7 +33,10 @@ export function supports(version: string | undefined, { since, scope }: Capabili
   return diffIndex === -1 || (actualParts[diffIndex] ?? 0) > (minVersion[diffIndex] ?? 0);
 }
 
-/** For messages: `TiKV 8.5.6 or later is required for shared locks, but store 4 runs 8.5.5`. */
+/**
+ * Formats an error message such as `TiKV 8.5.6 or later is required for shared locks, but store 4 runs
+ * 8.5.5`.
+ */
 export function requirement(
   { server, name, since }: Capability,
   actual?: { readonly node: string; readonly version: string | undefined },

@@ -56,8 +56,9 @@ export interface StreamHandlers {
   /** Called when the send buffer has drained after `send` returned false. */
   onDrain?(): void;
   /**
-   * The peer raised its initial flow-control window after this stream opened. Bun does not apply that to
-   * streams that already received a window update, which can stall them, so replace long-lived streams.
+   * Called when the peer raises its initial flow-control window after this stream opened. Bun does not apply
+   * the change to a stream that has already received a window update, which can stall it. The caller should
+   * therefore replace a long-lived stream.
    */
   onOutdated?(): void;
   onClose(status: WireStatus): void;
@@ -76,7 +77,7 @@ export interface WireStream {
    * because a retry sends them again. Without this method, the client joins them.
    */
   sendChunks?(chunks: readonly Uint8Array[]): boolean;
-  /** Half-closes: no message follows. */
+  /** Half-closes the stream: the client sends no more messages. */
   end(): void;
   /** Ends the call on both sides; `onClose` follows with `origin: "caller"` and this cause. */
   cancel(cause: unknown): void;
@@ -101,9 +102,9 @@ export interface UnaryReply {
 
 /** A plain HTTP request, for APIs without a gRPC method. */
 export interface HttpRequest {
-  /** Such as `"GET"`. */
+  /** The HTTP method, such as `"GET"`. */
   readonly method: string;
-  /** The path and the query, encoded. */
+  /** The percent-encoded path and query. */
   readonly target: string;
   /** A UTF-8 JSON body. */
   readonly body?: Uint8Array | undefined;
@@ -111,7 +112,7 @@ export interface HttpRequest {
 
 /** The response to a plain HTTP request, whatever its status. */
 export interface HttpReply {
-  /** Such as 200 or 404. */
+  /** The HTTP status code. */
   readonly status: number;
   /** The whole body; owned by the receiver. */
   readonly body: Uint8Array;
@@ -143,11 +144,14 @@ export interface Transport {
    * The client then sends large requests as unary calls.
    */
   mayStall?(address: string): boolean;
-  /** Closes each connection after its last call. A client that owns the transport calls it when it becomes idle. */
+  /**
+   * Closes each connection after its last call ends. Called when the client that owns the transport becomes
+   * idle.
+   */
   drain?(): void;
   /**
-   * Whether an open connection keeps the process alive. If so, a client that closes its idle connections
-   * keeps the process alive by other means.
+   * Whether an open connection keeps the process alive. If so, the client keeps the process alive itself
+   * after closing idle connections, so that the idle close does not change when the process exits.
    */
   keepsProcessAlive?(): boolean;
   /** Ends every call and resolves when all connections are closed. Idempotent. */

@@ -47,8 +47,8 @@ export class DataDirectory {
   }
 
   /**
-   * Removes the temporary file of an interrupted compaction, and writes the PID file, so that another process
-   * can name the owner in its error.
+   * Removes the temporary file of an interrupted compaction, and writes the PID file. A process that fails to
+   * lock the directory includes that PID in its error.
    */
   claim(): void {
     this.#isClaimed = true;
@@ -80,18 +80,22 @@ function describeOwner(path: string): string {
 
 // `node:fs` has no `flock`, and a PID file cannot distinguish its owner from a zombie or a reused PID. The
 // lock is therefore a listening local socket named after the directory, which the kernel closes when the
-// process dies. It is outside the directory, because file watchers and copy tools fail on socket files.
+// process dies. The socket is outside the directory, because file watchers and copy tools fail on socket
+// files.
 
 export type Unlock = () => Promise<void>;
 
-/** Locks a directory against this process and others. Returns undefined if it is already locked. */
+/**
+ * Takes an exclusive lock on a directory. Returns undefined if any process, including this one, holds the
+ * lock.
+ */
 function lockDirectory(path: string): Promise<Unlock | undefined> {
   // The inode is the same under every path that leads to the directory.
   const { dev, ino } = statSync(path, { bigint: true });
   const name = `tikv-playground-${dev}-${ino}`;
   if (platform === "linux") return listenOn(`\0${name}`);
   if (platform === "win32") return listenOn(`\\\\.\\pipe\\${name}`);
-  // Not `tmpdir()`, which depends on the environment of the process.
+  // Use a fixed path: `tmpdir()` depends on environment variables, so it can differ between processes.
   return lockSocketFile(`/tmp/${name}.sock`);
 }
 
@@ -128,8 +132,8 @@ const WAL_NAME = "playground.wal";
 const PID_NAME = "playground.pid";
 
 /**
- * Files that do not make a directory non-empty: from an interrupted first start, Git, a file manager or a new
- * volume.
+ * Files ignored when checking that a directory is empty. They are left by an interrupted first start, Git, a
+ * file manager or a new volume.
  */
 const IGNORED_NAMES: ReadonlySet<string> = new Set([
   WAL_NAME + TEMPORARY_SUFFIX,

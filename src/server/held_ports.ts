@@ -14,7 +14,9 @@ export interface PortReservation<Value> {
 }
 
 /**
- * Listens on a port that other playgrounds do not use until it is released, even if the listener closes.
+ * Listens on a reserved port. Other playgrounds do not use the port until `release()` is called, even after
+ * the listener closes.
+ *
  * @param listen must reject a port in use in the same way as {@linkcode bind}
  */
 export async function listenAndHold<Value>(
@@ -69,7 +71,7 @@ function release(port: number): void {
 }
 
 async function claimGroup(): Promise<PortGroup | undefined> {
-  // Start at random, so that processes do not keep reusing each other's just-released ports.
+  // Start at a random group, so that processes do not keep reusing each other's just-released ports.
   nextGroup ??= Math.floor(systemRandom.next() * GROUP_COUNT);
   for (let attempt = 0; attempt < GROUP_COUNT; attempt++) {
     // Always advance: clients may still be dialing ports of the previous group.

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// The server of `tikv relay`: accepts WebSockets, checks their token and address, and limits their number.
+// The `tikv relay` server: accepts WebSockets, validates their token and target address, and limits
+// connections.
 
 import { createHash, timingSafeEqual } from "node:crypto";
 import net, { type AddressInfo, type Socket } from "node:net";
@@ -23,7 +24,10 @@ export interface RelayOptions {
   /** @default {"127.0.0.1"} */
   readonly host?: string | undefined;
   readonly port?: number | undefined;
-  /** The limit of tunnels, and separately of connections that have not authenticated. @default {1024} */
+  /**
+   * The maximum number of tunnels. The same limit applies separately to unauthenticated connections. @default
+   * {1024}
+   */
   readonly maxConnections?: number | undefined;
   /**
    * The idle timeout of a tunnel. The default exceeds the 3 minutes after which a client closes an idle
@@ -82,7 +86,7 @@ export async function listenRelay(options: RelayOptions): Promise<Relay> {
     // Errors are handled by the "close" event that follows.
     socket.on("error", () => {});
     socket.setNoDelay(true);
-    // Evict the oldest, so that silent connections cannot lock clients out.
+    // Evict the oldest unauthenticated connections, so that idle ones cannot lock out legitimate clients.
     for (const oldest of unauthenticated) {
       if (unauthenticated.size < maxConnections) break;
       unauthenticated.delete(oldest);

@@ -28,7 +28,7 @@ export interface Upstream {
   readonly protocol: string;
 }
 
-/** Copies bytes between an accepted WebSocket and one server. Each side pauses while the other is full. */
+/** Copies bytes between an accepted WebSocket and one server, with backpressure in both directions. */
 export class Tunnel {
   readonly #client: Socket;
   readonly #options: TunnelOptions;
@@ -58,8 +58,8 @@ export class Tunnel {
       : tls.connect({ ...tlsConnectOptions(target, credentials), ALPNProtocols: [protocol] });
     let isConnected = false;
     let hasResponded = false;
-    // With TLS 1.3, a server that rejects the client certificate may just close. An HTTP/2 client sends no request
-    // before the server's SETTINGS, so it is certain that none was executed.
+    // With TLS 1.3, a server that rejects the client certificate may close without an alert. An HTTP/2 client
+    // sends no request before the server's SETTINGS, so no request can have been executed.
     const closeBeforeResponse = (reason: string): void => {
       const validity = credentials === undefined ? "" : describeValidity(credentials, clock.wallNow());
       this.close(validity === "" ? RELAY_CLOSE.failed : RELAY_CLOSE.tls, reason + validity);
@@ -110,7 +110,8 @@ export class Tunnel {
     if (this.#isClosed) return;
     this.#release();
     if (code !== RELAY_CLOSE.ended) this.#options.onFailure(reason);
-    // Closing with unread input would reset the connection, and the client could lose the reason.
+    // Discard unread input: closing with it pending would reset the connection, and the client could lose the
+    // close frame.
     this.#client.resume().end(encodeClose(code, reason));
     this.#timer = this.#options.clock.timer(LINGER_MS, () => this.#client.destroy());
   }

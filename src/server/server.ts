@@ -34,7 +34,7 @@ export interface ListenOptions {
   readonly port?: number | undefined;
   readonly tls?: ListenTlsOptions | undefined;
   /**
-   * Per connection. The default is TiKV's.
+   * The stream limit per connection. The default matches TiKV.
    *
    * @default {1024}
    */

@@ -59,10 +59,11 @@ class Http2ServerCall implements ServerCall {
   readonly #stream: ServerHttp2Stream;
   readonly #headers: IncomingHttpHeaders;
   readonly #arrivedAt: number;
-  /** Set for a caller that compresses; its responses are compressed too. */
+  /** Set if the request uses gzip, in which case responses use it too. */
   readonly #gzip: Gzip | undefined;
   #metadata: Metadata | undefined;
-  // Created lazily: most services never read the signal, and it doubles the cost of a small call.
+  // Created lazily: most services never read the signal, and an AbortController doubles the cost of a small
+  // call.
   #abort: AbortController | undefined;
   #timer: Timer | undefined;
   #isClosed = false;
@@ -137,7 +138,8 @@ class Http2ServerCall implements ServerCall {
         waitForTrailers: true,
       });
     }
-    // Node emits "drain" only after a write() that returned false, which happens well below this limit.
+    // Node emits "drain" only after write() returns false. Its high-water mark is well below
+    // `SEND_BUFFER_BYTES`, so "drain" will follow.
     if (stream.write(encodeFrame(message, this.#gzip)) || stream.writableLength <= SEND_BUFFER_BYTES) {
       return true;
     }

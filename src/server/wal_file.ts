@@ -22,21 +22,24 @@ import { utf8Encode } from "../bytes/utf8.ts";
 /** The suffix of the file that a compaction writes before it replaces the log. */
 export const TEMPORARY_SUFFIX = ".tmp";
 
-/** One log file. All I/O is synchronous, so that no response can overtake its record. */
+/** A WAL file. I/O is synchronous, so a record is always written before its response is sent. */
 export class WalFile {
   readonly #path: string;
   #fd: number | undefined;
   /** The end offsets of the snapshot and of the last complete record. */
   #snapshotEnd = 0;
   #end = 0;
-  /** Larger than `#end` while the file has a torn tail. */
+  /** The file size. Exceeds `#end` while the file has a torn tail. */
   #fileBytes = 0;
 
   constructor(path: string) {
     this.#path = path;
   }
 
-  /** Whether the appended records outweigh the snapshot, which keeps the total cost of compaction linear. */
+  /**
+   * Whether the appended records are larger than the snapshot. This threshold keeps total compaction cost
+   * linear.
+   */
   get needsCompaction(): boolean {
     return this.#end - this.#snapshotEnd > Math.max(this.#snapshotEnd, MIN_COMPACTION_BYTES);
   }
@@ -72,7 +75,7 @@ export class WalFile {
     this.#end = position;
   }
 
-  /** Appends a record. When this returns, the record survives the death of the process. */
+  /** Appends a record without fsync. On return it survives a process crash, but not a power loss. */
   append(record: Uint8Array): void {
     const fd = this.#checkedFd();
     if (this.#fileBytes > this.#end) ftruncateSync(fd, this.#end);
@@ -116,8 +119,8 @@ export class WalFile {
   }
 
   /**
-   * Returns the file descriptor after checking for what the directory lock cannot prevent: a deleted
-   * directory, or a writer in another container.
+   * Returns the file descriptor. Throws in the two cases that the directory lock cannot prevent: the file was
+   * deleted, or a process in another container wrote to it.
    */
   #checkedFd(): number {
     if (this.#fd === undefined) throw new Error(`"${this.#path}" is not open`);

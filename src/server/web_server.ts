@@ -73,7 +73,6 @@ export async function listenWeb(handler: WebHandler, options: WebListenOptions):
     socket.once("close", () => sockets.delete(socket));
   });
   await bind(acceptor, host, port);
-  /** Waits for all of `work`, but no longer than `ms`. */
   const waitForAll = async (work: Iterable<Promise<void>>, ms: number): Promise<void> => {
     const timeout = Promise.withResolvers<void>();
     const timer = clock.timer(ms, timeout.resolve);
@@ -292,7 +291,10 @@ function peerOf({ remoteAddress, remotePort }: Socket): string {
 /** Node's default `headersTimeout`. */
 const IDLE_TIMEOUT_MS = 60_000;
 
-/** The maximum stream ID, so that requests sent before the client receives GOAWAY are still served. */
+/**
+ * The last stream ID in GOAWAY. With the maximum, requests sent before the client receives GOAWAY are still
+ * served.
+ */
 const MAX_STREAM_ID = 2 ** 31 - 1;
 
 const GOAWAY_GRACE_MS = 500;

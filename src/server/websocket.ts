@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-// The server side of WebSocket (RFC 6455) for a stream of bytes. Message boundaries are ignored, so nothing but a
-// control frame is ever buffered. It runs on plain sockets, which behave alike in all runtimes.
+// The server side of WebSocket (RFC 6455), used as a byte stream. Message boundaries are ignored, so only
+// frame headers and control frames are buffered. It runs on plain sockets, which behave the same in all
+// runtimes.
 
 import { createHash } from "node:crypto";
 import { concatBytes } from "../bytes/concat.ts";
@@ -11,7 +12,7 @@ export const OPCODE = { CONTINUATION: 0, BINARY: 2, CLOSE: 8, PING: 9, PONG: 10 
 export interface Upgrade {
   readonly query: URLSearchParams;
   readonly subprotocols: readonly string[];
-  /** Returns the response that accepts it. */
+  /** Returns the HTTP response that accepts the upgrade. */
   accept(subprotocol: string): string;
 }
 
@@ -50,7 +51,7 @@ export function encodeFrame(opcode: number, payload: Uint8Array): Uint8Array {
   return concatBytes(Uint8Array.of(0x80 | opcode, ...size), payload);
 }
 
-/** Encodes a close frame. The reason is reduced to the 123 bytes that fit, in printable ASCII. */
+/** Encodes a close frame. The reason is converted to printable ASCII and truncated to the 123-byte limit. */
 export function encodeClose(code: number, reason: string): Uint8Array {
   const text = new TextEncoder().encode(reason.replace(/[^ -~]/g, "?").slice(0, 123));
   return encodeFrame(OPCODE.CLOSE, Uint8Array.of(code >>> 8, code, ...text));
@@ -70,7 +71,7 @@ export class WebSocketReader {
   #remainingPayload = 0;
   #isFragmented = false;
 
-  /** Throws for text, unmasked or malformed frames. */
+  /** Yields the unmasked payloads in a chunk. Throws for text, unmasked or malformed frames. */
   *read(chunk: Uint8Array): Generator<FramePart> {
     let remaining = this.#pending.length === 0 ? chunk : concatBytes(this.#pending, chunk);
     while (remaining.length > 0) {

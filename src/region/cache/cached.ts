@@ -111,8 +111,8 @@ export class CachedRegions {
   }
 
   /**
-   * Inserts a region and invalidates the regions it replaces, unless `keepsReplaced`. Returns false if the
-   * cache has a newer one.
+   * Inserts a region and invalidates the regions it replaces, unless `keepsReplaced` is set. Returns false if
+   * the cache has a newer version.
    */
   insert(region: Region, { keepsReplaced = false }: { readonly keepsReplaced?: boolean } = {}): boolean {
     if (this.#isClosed) return false;
@@ -142,8 +142,8 @@ export class CachedRegions {
   }
 
   /**
-   * Applies a background refresh. An unchanged region gets a new TTL. An uncached region is inserted only if
-   * it fits without evicting others; otherwise returns false.
+   * Applies a background refresh. An unchanged region gets a new TTL. Returns false without inserting if the
+   * region is not cached and would evict others.
    */
   renew(region: Region): boolean {
     const cached = this.#index.byId(region.id);
@@ -236,8 +236,8 @@ export class CachedRegions {
     }, { background: true });
   }
 
-  // Visits a bounded number of regions. Drops expired ones, and stops extending the TTL of regions with a
-  // peer on an unreachable store, which access would otherwise keep cached forever.
+  // Visits a bounded number of regions and drops expired ones. Stops extending the TTL of regions with a peer
+  // on an unreachable store; otherwise frequent access would keep them cached forever.
   #sweepOnce(): void {
     this.#nowMs = this.#options.environment.clock.now();
     // Compute the round size once per pass, so that the sweep does not slow down as it drops regions.
@@ -322,9 +322,7 @@ class RegionLru {
   }
 }
 
-/**
- * Bounds the number of regions with a `RecentRegionState`, which takes more memory than the region itself.
- */
+/** Limits how many regions have a `RecentRegionState`, which takes more memory than the region itself. */
 export class RecentRegions {
   // A ring buffer: when it is full, a new region replaces the oldest.
   readonly #regions: Region[] = [];
@@ -352,7 +350,7 @@ export class RecentRegions {
   }
 }
 
-// About 2 MB in total.
+// The state of this many regions takes about 2 MB.
 const MAX_RECENT_REGIONS = 2_048;
 
 // As in client-go's `gcRoundFunc`: 50 regions per second.

@@ -28,14 +28,14 @@ export interface RegionLoadOptions {
   readonly why?: string | undefined;
 }
 
-/** The first page of regions, if this or another client has loaded it. */
+/** The first page of regions, shared between clients. Unset until one of them loads it. */
 export interface SharedRegions {
   regions?: readonly RegionMeta[];
 }
 
 export interface LoadedRanges {
   readonly regions: readonly Region[];
-  /** The regions cover the ranges without gaps, or the response reached the limit. */
+  /** Whether the regions cover the ranges without gaps, or the response reached the limit. */
   readonly isComplete: boolean;
 }
 
@@ -73,8 +73,8 @@ export class RegionLoader {
   }
 
   /**
-   * Loads the distinct regions of many keys in one request. Returns none if it fails or PD does not support
-   * it.
+   * Loads the distinct regions of many keys in one request. Returns an empty list if the request fails or PD
+   * does not support it.
    */
   async byKeys(keys: readonly Uint8Array[]): Promise<readonly Region[]> {
     const { environment, settings, meta } = this.#options;
@@ -90,7 +90,9 @@ export class RegionLoader {
     }
   }
 
-  /** Loads the first `limit` regions of sorted, disjoint ranges, unless `shared` has them. */
+  /**
+   * Loads the first `limit` regions of sorted, disjoint ranges. Uses `shared.regions` instead of PD if set.
+   */
   async byRanges(
     ranges: readonly KeyRange[],
     limit: number,
@@ -104,7 +106,7 @@ export class RegionLoader {
       (metaOptions) => this.#options.meta.batchScanRegions(ranges, scan, metaOptions),
     );
     await this.#resolveStores(metas, this.#metaOptions(options).deadline);
-    // Skip unusable regions; a single lookup of one reports the error.
+    // Skip unusable regions. A later point lookup of such a region reports the error.
     const regions = metas.flatMap((meta) => this.#tryBuild(meta) ?? []);
     return { regions, isComplete: metas.length >= limit || !hasGap(ranges, metas) };
   }
@@ -136,7 +138,7 @@ export class RegionLoader {
     if (unresolvedIds.size > 0) await stores.resolveMany(unresolvedIds, deadline);
   }
 
-  // The stores must be resolved. Returns undefined if none has an address.
+  // Requires resolved stores. Returns undefined if no peer's store has an address.
   #tryBuild(meta: RegionMeta): Region | undefined {
     const eligiblePeers = meta.peers.filter((peer) =>
       (peer.id === meta.leader?.id || !peer.isWitness) && !this.#isTiFlash(peer)
@@ -195,7 +197,7 @@ export class RegionLoader {
     }
   }
 
-  // Each waiter has a deadline; this one bounds the shared request.
+  // Each waiter enforces its own deadline. This deadline bounds the PD request that they share.
   #metaOptions({ signal, leaderOnly }: RegionLoadOptions): MetaOptions {
     const { environment, settings } = this.#options;
     const deadline = Deadline.after(environment.clock, PD_ATTEMPTS * settings.pdTimeoutMs, signal);

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The subset of PD that this layer uses, typed structurally so that tests can substitute it.
+// The subset of the PD client that the region cache uses, typed structurally so that tests can substitute it.
 
 import type { PdMeta } from "../../pd/metadata/meta.ts";
 import { type ErrorKind, TikvError } from "../../errors.ts";

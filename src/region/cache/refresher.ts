@@ -9,7 +9,7 @@ export interface RefreshOptions {
   readonly observe: Observer;
   /** Time from the end of one round to the next. */
   readonly intervalMs: number;
-  /** Stops the refresh permanently. */
+  /** Aborting it stops the refresh permanently. */
   readonly closing: AbortSignal;
   readonly caches: () => readonly RegionCache[];
 }

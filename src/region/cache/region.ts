@@ -43,8 +43,8 @@ export interface PeerContext {
   /** The fields common to all requests. */
   readonly fixed: Uint8Array;
   /**
-   * The complete context of a first attempt with the `kind`, `maxExecutionMs` and `bucketsVersion` below. If
-   * `maxExecutionMs` is -1, none is cached and this holds only the fixed fields.
+   * The complete encoded context for a first attempt with the `kind`, `maxExecutionMs` and `bucketsVersion`
+   * below. Equal to `fixed` if `maxExecutionMs` is -1, which means that no complete context is cached.
    */
   readonly firstAttempt: Uint8Array;
   readonly kind: ReadType;
@@ -93,7 +93,7 @@ export class PackedRange implements KeyRange {
     return this.#isUnbounded ? EMPTY : this.#buffer.slice(this.#endOffset, this.#limitOffset);
   }
 
-  /** The start key without a copy. Do not keep it: it retains the whole buffer. */
+  /** A view of the start key. Do not store it, because it retains the whole buffer. */
   get startView(): Uint8Array {
     return this.#buffer.subarray(this.#startOffset, this.#endOffset);
   }
@@ -155,7 +155,7 @@ export class PackedRange implements KeyRange {
       next.#buffer === this.#buffer;
   }
 
-  /** Appends the keys to the first `usedBytes` of `memory` and returns the new used length. */
+  /** Copies the keys into `buffer` after its first `usedBytes` bytes, and returns the new used length. */
   moveTo(buffer: Uint8Array, usedBytes: number): number {
     const oldBuffer = this.#buffer;
     const from = this.#startOffset;
@@ -189,9 +189,12 @@ export class PackedRange implements KeyRange {
   }
 }
 
-/** A cached region. A caller may keep using it after it is replaced; TiKV then returns a region error. */
+/**
+ * A cached region. A caller may keep using an entry that was replaced; TiKV returns a region error if it is
+ * stale.
+ */
 export class Region extends PackedRange {
-  /** The key in `RegionIndex`. */
+  /** The region ID, as the key of `RegionIndex`'s map. */
   readonly compactId: CompactU64;
   readonly #confVer: CompactU64;
   readonly #version: CompactU64;
@@ -313,7 +316,7 @@ export class Region extends PackedRange {
     this.#setRare({ reload });
   }
 
-  /** A newer region overlaps the right part of this one. */
+  /** Whether a newer region overlaps the end of this region's range. */
   get isShadowed(): boolean {
     return this.#rareFields.isShadowed;
   }

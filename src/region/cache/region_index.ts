@@ -147,7 +147,7 @@ export class RegionIndex {
     return regions[countBefore(regions, key, bound) - 1];
   }
 
-  /** Returns the successor of the region that `#before()` returns. */
+  /** Returns the successor of the region that `#findPrevious()` returns. */
   #findNext(key: Uint8Array, bound: Bound): Region | undefined {
     const pageIndex = this.#pageOf(key, bound);
     const { regions } = this.#pages[pageIndex] as RegionPage;
@@ -202,7 +202,7 @@ class RegionPage {
   readonly #regions: Region[] = [];
   #buffer: Uint8Array = EMPTY;
   #usedBytes = 0;
-  // Upper bound of the bytes needed, if no two regions share a boundary key.
+  // An upper bound on the buffer size, which assumes that no two regions share a boundary key.
   #maxBytes = 0;
 
   /** Sorted by start key. */
@@ -222,7 +222,7 @@ class RegionPage {
     const [region] = this.#regions.splice(index, 1);
     if (region === undefined) return;
     this.#maxBytes -= region.keyBytes;
-    // Otherwise a caller that still holds the region would retain the page's buffer.
+    // Copy the keys out, so that a caller that still holds the region does not retain the page's buffer.
     region.moveTo(new Uint8Array(region.keyBytes), 0);
     if (this.#maxBytes * SHRINK_RATIO < this.#buffer.length) this.#pack();
   }
@@ -244,7 +244,7 @@ class RegionPage {
 
   #pack(): void {
     this.#reallocate(this.#maxBytes);
-    // The first pass measured the size with shared boundaries; shrink to it.
+    // The first reallocation deduplicated boundary keys; shrink the buffer to the size it used.
     this.#reallocate(this.#usedBytes);
   }
 

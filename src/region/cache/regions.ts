@@ -135,7 +135,7 @@ export class RegionCache {
     const options = { signal, leaderOnly: false, why: "missing", shared };
     this.#prefetching = this.#loader.byRanges([{ start: EMPTY, end: EMPTY }], SCAN_LIMIT, options)
       .then(({ regions }) => regions.forEach((region) => this.#cached.insert(region)))
-      // The next lookup reports the error if it persists.
+      // Ignore the error: if it persists, the next lookup reports it.
       .catch(() => {})
       .finally(() => this.#prefetching = undefined);
   }
@@ -176,8 +176,8 @@ export class RegionCache {
   }
 
   /**
-   * Records an EpochNotMatch. Returns true if the same epoch was already rejected and then reloaded: PD lags
-   * the stores, so an immediate lookup would return it again.
+   * Records an EpochNotMatch. Returns true if TiKV rejected this epoch before and a reload returned it again.
+   * In that case PD lags the stores, so the caller should back off before the next lookup.
    */
   noteStaleEpoch(region: Region): boolean {
     const first = this.#staleEpochs.get(region.id);
@@ -283,8 +283,8 @@ export class RegionCache {
     }
   }
 
-  // Loads the first regions of the ranges. A response with gaps switches to the PD leader; an RPC error does
-  // not. The caller must handle gaps in the leader's response.
+  // Loads the first `limit` regions of the ranges. Retries on the PD leader after a response with gaps, but
+  // not after an RPC error. The caller must handle gaps in the leader's response.
   async #loadRanges(ranges: readonly KeyRange[], limit: number, operation: Operation): Promise<void> {
     const [first] = ranges;
     const last = ranges[ranges.length - 1];
@@ -402,7 +402,7 @@ class MissBatch {
   }
 }
 
-// Regions per scan request, as client-go's `defaultRegionsPerBatch`.
+// Regions per scan request; the same as client-go's `defaultRegionsPerBatch`.
 const SCAN_LIMIT = 128;
 // Keys per request, as in PD's Go client: servers limit the request size.
 const MAX_BATCH_KEYS = 10_000;

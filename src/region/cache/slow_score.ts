@@ -31,8 +31,8 @@ export class SlowScores {
   }
 
   /**
-   * Returns whether to request health feedback: the reported score is above 1 and was last updated or polled
-   * at least a tick ago.
+   * Returns whether to request health feedback: the reported score is above 1, and neither an update nor a
+   * poll happened in the last `TICK_MS`.
    */
   shouldPoll(nowMs: number): boolean {
     return this.#reported.shouldPoll(nowMs);

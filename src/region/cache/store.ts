@@ -20,7 +20,9 @@ const TRANSITIONS = {
   "tombstone": [],
 } as const satisfies Record<CachedStoreState, readonly CachedStoreState[]>;
 
-/** A peer without its ID, so that all regions with the same role on a store can share the object. */
+/**
+ * A peer without its ID, so that all regions whose peer on a store has the same role can share one object.
+ */
 export interface RegionPeer {
   readonly storeId: bigint;
   readonly role: PeerMeta["role"];

@@ -30,7 +30,7 @@ export interface StoreCacheOptions {
   readonly closeAddress: (address: string) => void;
 }
 
-/** The store list, if this or another client has loaded it. */
+/** The store list, shared between clients. Unset until one of them loads it. */
 export interface SharedStores {
   stores?: readonly StoreMeta[];
 }
@@ -109,9 +109,9 @@ export class StoreCache {
    * stores.
    */
   prefetch(shared?: SharedStores): void {
-    // The shared list may be older than a store that this client has already loaded.
+    // Use the shared list only if the cache is empty, because it may be older than metadata already loaded.
     if (shared?.stores !== undefined && this.#stores.size === 0) return this.#applyAll(shared.stores);
-    // The next lookup reports the error if it persists.
+    // Ignore the error: if it persists, the next lookup reports it.
     this.#background.start(
       "list the stores",
       (signal) => this.#list(this.#deadline(signal), shared).catch(() => {}),
@@ -250,7 +250,6 @@ export class StoreCache {
     });
   }
 
-  // All metadata from PD is applied here.
   #apply(storeId: bigint, meta: StoreMeta | undefined): CachedStore {
     const { observe, closeAddress } = this.#options;
     const store = this.#stores.get(storeId) ?? new CachedStore(storeId);
@@ -409,9 +408,10 @@ function backgroundSleep(clock: Environment["clock"], delayMs: number, signal: A
   });
 }
 
-// client-go's `startHealthCheckLoop` also probes every second, but re-resolves only every 30 s, which leaves
-// a store that restarted at a new address unreachable for that long.
+// client-go's `startHealthCheckLoop` also probes every second, but re-resolves the address only every 30 s. A
+// store that restarts at a new address would stay unreachable for that long.
 const HEALTH_CHECK_INTERVAL_MS = 1_000;
 const RE_RESOLVE_ROUNDS = 3;
-// Up to this many stores are resolved individually, as client-go does for all.
+// Above this many unknown stores, one GetAllStores replaces individual GetStore calls. client-go always uses
+// GetStore.
 const GET_ALL_STORES_THRESHOLD = 8;

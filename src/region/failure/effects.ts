@@ -97,7 +97,7 @@ export function compareEpochs(region: Region, error: RegionError): RegionErrorCo
 
 interface EpochUpdate {
   readonly region: Region;
-  /** With decoded region boundaries. */
+  /** The region error, with its region boundaries decoded. */
   readonly error: RegionError;
   /** The store that returned the error, assumed to lead the new regions. */
   readonly storeId: bigint;
@@ -122,7 +122,7 @@ async function cacheCurrentRegions(
       newRegion.updateBuckets(region.buckets);
       regions.insert(newRegion);
     } catch (cause) {
-      // Its stores could not be resolved; the region is loaded from PD on demand.
+      // The new region's stores could not be resolved. Skip it; a later lookup loads it from PD.
       if (operation.deadline.isExpired()) throw cause;
     }
   }

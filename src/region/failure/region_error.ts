@@ -78,7 +78,7 @@ export type RegionErrorEffect =
   | "adopt-buckets"
   /** Records the store's estimated wait. */
   | "record-load"
-  /** Like `record-load`, and this request prefers other replicas. */
+  /** Like `record-load`, and also makes this request prefer other replicas. */
   | "flag-busy"
   /**
    * Marks the store slow. On the second occurrence, flags the leader as possibly partitioned from its Raft
@@ -108,10 +108,10 @@ export interface RegionErrorRule {
    */
   readonly next: "same" | "next-replica" | "relocate" | "fatal";
   /**
-   * TiKV also returns this error for proposed writes, which may still have been committed (`find_proposal`
-   * and `ready_to_destroy` in raftstore's `peer.rs`; `apply.rs`). Their outcome is final by then, but
-   * unknown. With `late`, the write was usually never proposed, and can have been committed only if the error
-   * arrives after an election timeout.
+   * TiKV also returns this error for writes that it has proposed to Raft, which may have been committed
+   * (`find_proposal` and `ready_to_destroy` in raftstore's `peer.rs`; `apply.rs`). By then the write is
+   * either applied or dropped, but the client cannot tell which. `late` means that the write can have been
+   * committed only if the error arrives after an election timeout; usually it was never proposed.
    */
   readonly mayBeCommitted?: "always" | "late";
   /** The error carries the current regions, so the lookup needs no backoff. */
@@ -150,8 +150,8 @@ export function classify(error: RegionError, context: RegionErrorContext): Regio
 }
 
 /**
- * In matching order. Follows client-go's `onRegionError` (`internal/locate/region_request.go` at b75f6efa),
- * except where noted.
+ * The rules, in matching order. They follow client-go's `onRegionError` (`internal/locate/region_request.go`
+ * at b75f6efa), except where noted.
  */
 export const REGION_ERRORS = {
   undeterminedWrite: {
@@ -217,9 +217,9 @@ export const REGION_ERRORS = {
     next: "relocate",
     kind: "region-unavailable",
   },
-  // TiKV checks the flashback state before leadership (`validate_request` in raftstore's `worker/read.rs`),
-  // so a lagging follower reports a finished flashback, even for a request that only probes it for the
-  // leader.
+  // TiKV checks the flashback state before leadership (`validate_request` in raftstore's `worker/read.rs`). A
+  // lagging follower can therefore return FlashbackInProgress after the flashback has finished, even where it
+  // would otherwise return NotLeader.
   flashbackOnReplica: {
     is: (e, f) => e.FlashbackInProgress !== undefined && f.isFollower,
     effect: "leader-mode",
@@ -410,8 +410,8 @@ export const REGION_ERRORS = {
 } satisfies Record<RegionErrorName, RegionErrorRule> as Readonly<Record<RegionErrorName, RegionErrorRule>>;
 
 /**
- * Messages of errors that have no `errorpb` field. See client-go's `isDeadlineExceeded` and
- * `isInvalidMaxTsUpdate`; it does not retry `noTs`.
+ * Messages of errors that have no `errorpb` field; see client-go's `isDeadlineExceeded` and
+ * `isInvalidMaxTsUpdate`. Unlike this client, client-go does not retry the `noTs` error.
  */
 const MESSAGES = {
   busy: "deadline is exceeded",

@@ -47,12 +47,12 @@ interface KnownMessage {
   readonly errorOf: (text: string) => MessageInitShape<typeof compact.errorpb_Error>;
 }
 
-/** Errors in TiKV's `src/storage/errors.rs` (8e964719) that it does not convert to region errors. */
+/** Errors that TiKV returns as strings instead of region errors (`src/storage/errors.rs` at 8e964719). */
 const KNOWN_MESSAGES: readonly KnownMessage[] = [
   // An API V2 raw write could not get a timestamp from PD (`get_causal_ts`). Nothing was written.
   { words: ["Fail to get ts"], errorOf: (message) => ({ message }) },
   // Taking the snapshot timed out because the region has no leader with a quorum (`snapshot` in
-  // `components/tikv_kv/src/lib.rs`). That precedes any write.
+  // `components/tikv_kv/src/lib.rs`). The snapshot is taken before any write, so nothing was written.
   {
     words: ["timeout after ", "Error(Timeout("],
     errorOf: (text) => ({ message: `Deadline is exceeded: ${text}` }),

@@ -24,7 +24,7 @@ export function isCancelledByPeer(error: unknown): error is RpcError {
 
 const ACTION_OF_KIND: Readonly<Record<ErrorKind, FailureAction>> = {
   "connection": "probe",
-  // The attempt's timeout. An expired operation deadline is handled earlier.
+  // The per-attempt timeout. The caller has already checked the operation's deadline.
   "timeout": "probe",
   "server-busy": "probe",
   "region-unavailable": "probe",
@@ -33,7 +33,7 @@ const ACTION_OF_KIND: Readonly<Record<ErrorKind, FailureAction>> = {
   "closed": "fatal",
   "unsupported": "fatal",
   "too-large": "fatal",
-  // A client-side limit, which retries would make worse.
+  // A client-side queue is full, and retries would add to the load.
   "overloaded": "fatal",
   "protocol": "fatal",
   "server": "fatal",

@@ -5,7 +5,9 @@ import { type ErrorContext, UndeterminedError } from "../../errors.ts";
 import type { Descriptor } from "../../rpc/commands/descriptor.ts";
 import { textErrorOf } from "./reply_error.ts";
 
-/** A write that got a region error which TiKV also returns after proposing (StaleCommand, RegionNotFound). */
+/**
+ * A write that failed with StaleCommand or RegionNotFound, which TiKV can return after proposing it to Raft.
+ */
 export interface LostProposal {
   readonly command: Pick<Descriptor<unknown, unknown>, "name" | "isIdempotent">;
   readonly mayBeCommitted: "always" | "late";
@@ -18,9 +20,9 @@ export interface LostProposal {
 /**
  * Marks the operation undetermined, and throws unless the write can be retried.
  *
- * A non-idempotent write is still retried if RegionNotFound arrives within an election timeout, because the
- * peer was then already gone. A proposal can commit without its proposer's knowledge only under a new leader,
- * whose election takes at least that long.
+ * A non-idempotent write is still retried if RegionNotFound arrives within an election timeout. A proposal
+ * can commit unnoticed by its proposer only under a new leader, and an election takes at least that long. An
+ * earlier error therefore means that the write was not committed.
  */
 export function onLostProposal(proposal: LostProposal, operation: Operation): void {
   const { command, mayBeCommitted, elapsedMs, cause, context } = proposal;

@@ -30,7 +30,8 @@ export interface ReadRoute {
   /** IDs of preferred stores; empty for no preference. */
   readonly storeIds: ReadonlySet<bigint>;
   /**
-   * A store whose estimated wait is longer returns ServerIsBusy, and another replica is tried. 0 disables it.
+   * If a store's estimated wait exceeds this, it returns ServerIsBusy and another replica is tried. 0
+   * disables the check.
    */
   readonly busyThresholdMs: number;
 }
@@ -43,11 +44,11 @@ export class Replica {
   attemptedMs = 0;
   isNotLeader = false;
   isTimedOut = false;
-  /** May be a leader that is partitioned from its Raft group. */
+  /** Whether this may be a leader that is partitioned from its Raft group. */
   isSuspect = false;
-  /** Returned DataIsNotReady for a stale read. */
+  /** Whether it returned DataIsNotReady for a stale read. */
   isLagging = false;
-  /** Its estimated wait exceeded the busy threshold. */
+  /** Whether its estimated wait exceeded the busy threshold. */
   isBusy = false;
   /** Timeouts and ServerIsBusy errors that count toward `isSuspect`. */
   failures = 0;
@@ -59,7 +60,7 @@ export class Replica {
     this.index = index;
   }
 
-  /** Not cached, because `Region.setLeader()` replaces the peer object. */
+  /** Read from the region each time, because `Region.setLeader()` replaces the peer object. */
   get peer(): RegionPeer {
     return this.#region.peerAt(this.index) as RegionPeer;
   }
@@ -121,7 +122,7 @@ export interface SelectorOptions {
   /** Defaults to the leader. */
   readonly route?: ReadRoute | undefined;
   readonly isSlow: (store: CachedStore) => boolean;
-  /** The clock, for stores' wait estimates. */
+  /** Returns the current time, to compute a store's remaining estimated wait. */
   readonly now: () => number;
 }
 
@@ -217,7 +218,8 @@ export class ReplicaSelector {
   onLeaderKnown(index: number): void {
     const replica = this.#replicas[index];
     if (replica === undefined) return;
-    // Each hint grants one more attempt. This terminates because each follower is tried once.
+    // Each hint grants the leader one more attempt. Retries stay bounded, because each follower is tried only
+    // once.
     if (!hasAttemptsLeft(replica)) {
       replica.attempts = MAX_LEADER_ATTEMPTS - 1;
       replica.attemptedMs = 0;
@@ -271,15 +273,15 @@ export class ReplicaSelector {
     if (route.isStale && this.#readAttempts === 2 && leader.attempts === 0 && isLeaderCandidate(leader)) {
       return this.#transition("leader", leader);
     }
-    // Once the leader has been tried, retry lagging followers with ReadIndex. If it timed out or is busy,
-    // ReadIndex would be slow too, so continue with stale reads.
+    // Once the leader has been tried, retry lagging followers with ReadIndex. If the leader timed out or is
+    // busy, ReadIndex would be slow too, so continue with stale reads.
     const keepsStaleRead = route.isStale && (leader.attempts === 0 || leader.isTimedOut || leader.isBusy);
     const untried = keepsStaleRead ? this.#replicas.filter(({ attempts }) => attempts === 0) : this.#replicas;
     let chosen = this.#choose(route, untried) ?? this.#choose(route);
     if (chosen === undefined && this.#disableBusyThreshold()) chosen = this.#choose(route);
     if (chosen === undefined) return this.#exhaust();
-    // Unlike client-go, send the leader a normal read. A stale read would not advance its max_ts, so a later
-    // commit could change the snapshot.
+    // Unlike client-go, send a normal read to the leader. A stale read would not advance the leader's max_ts,
+    // so a later commit could change the snapshot.
     if (chosen === leader) return this.#transition("leader", leader);
     return this.#transition(keepsStaleRead ? "stale-read" : "replica-read", chosen);
   }
@@ -329,7 +331,7 @@ export class ReplicaSelector {
     return undefined;
   }
 
-  // Picks a peer to probe for the leader: voters first, at random to spread clients.
+  // Picks a peer to query for the current leader. Prefers voters, and chooses at random to spread the load.
   #pickFollower(): Replica | undefined {
     const candidatePeers = this.#replicas.filter((replica) =>
       replica.attempts === 0 && !replica.isNotLeader && !isStale(replica.peer) &&
@@ -421,15 +423,15 @@ function readTypeOf(state: ReplicaTarget["state"]): ReadType {
   return state === "replica-read" ? "replica" : "plain";
 }
 
-// Whether a stale peer calls for a delayed region reload: its store has recovered, or it was the leader,
-// which has probably changed.
+// Whether to schedule a region reload for a stale peer: either its store has recovered, or it was the leader
+// and a new one has probably been elected.
 function isOutdated(replica: Replica, leader: Replica): boolean {
   const { peer } = replica;
   return isStale(peer) && (peer.store.liveness === "reachable" || replica === leader);
 }
 
-// The leader must be known to be reachable, whereas followers may have unknown liveness: only a request to a
-// follower wakes a hibernated group whose leader is down.
+// The leader's store must be known to be reachable. If its liveness is unknown, a follower is tried instead,
+// because only a request to a follower wakes a hibernated Raft group whose leader is down.
 function isLeaderCandidate(leader: Replica): boolean {
   return leader.peer.store.liveness === "reachable" && !isStale(leader.peer) && hasAttemptsLeft(leader) &&
     !leader.isNotLeader && !leader.isTimedOut;
@@ -446,5 +448,5 @@ function baseMs(pending: PendingBackoff): number {
 // `maxReplicaAttempt` and `maxReplicaAttemptTime` of client-go.
 const MAX_LEADER_ATTEMPTS = 10;
 const MAX_LEADER_MS = 50_000;
-// Timeouts or ServerIsBusy errors without a wait estimate after which a leader is suspect.
+// A leader becomes suspect after this many failures: timeouts, or ServerIsBusy without a wait estimate.
 const SUSPECT_THRESHOLD = 2;

@@ -85,7 +85,7 @@ export class BatchEntry implements BatchItem, AbortListener {
     if (this.#signal !== undefined) listenToAbort(this.#signal, this);
   }
 
-  /** The entry implements `AbortListener` directly, which saves a closure. */
+  /** Part of `AbortListener`, which the entry implements directly to avoid allocating a closure. */
   get isDone(): boolean {
     return this.isSettled;
   }

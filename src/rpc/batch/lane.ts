@@ -29,7 +29,7 @@ export interface LanesOwner {
   onResponses(responses: BatchResponses): void;
   /** A batch was sent; `waiting` commands remain queued. */
   onBatch(commands: number, waiting: number): void;
-  /** Queued commands cannot be sent now. */
+  /** Called when `waiting` queued commands are blocked by flow control or the in-flight limit. */
   onBlocked?(waiting: number): void;
   onLate(): void;
   onUnknownId(id: number): void;
@@ -42,7 +42,7 @@ export interface LanesOwner {
     entries: BatchEntry[],
     details: { readonly hasResponded: boolean; readonly forwardedHost: string | undefined },
   ): void;
-  /** The store ended the stream before its first response, with a status that gives no reason. */
+  /** The store ended the stream before its first response, with a status that does not identify the cause. */
   onUnexplained(entries: BatchEntry[], details: AmbiguousClose): void;
 }
 
@@ -156,7 +156,7 @@ export class BatchLanes implements EntryOwner, BatchStreamOwner {
     this.#flushSoon();
   }
 
-  /** Half-closes the streams. Requires that no command is unsettled. */
+  /** Half-closes the streams. All commands must have settled. */
   retire(): void {
     for (const stream of this.#streams) stream?.retire();
     for (const stream of this.#drainingStreams) stream.cancel(undefined);
@@ -365,14 +365,15 @@ export class BatchLanes implements EntryOwner, BatchStreamOwner {
 }
 
 /**
- * Returns the error for the commands of a closed stream. Any status counts as a lost connection, except an
- * authentication or permission error before the first response.
+ * Returns a function that creates the error for each command of a closed stream. Any status counts as a lost
+ * connection, except an authentication or permission error before the first response.
  */
 function streamErrorFactory(
   status: WireStatus,
   { hasResponded }: BatchStream,
 ): (entry: BatchEntry, address: string) => RpcError {
-  // A proxy can revoke access in the middle of a stream, after it has forwarded commands.
+  // After a response, an auth error does not prove that a command was not executed: a proxy can revoke access
+  // mid-stream.
   const isAuthError = !hasResponded &&
     (status.code === GRPC.UNAUTHENTICATED || status.code === GRPC.PERMISSION_DENIED);
   const normalizedStatus: WireStatus = {
@@ -380,7 +381,7 @@ function streamErrorFactory(
     code: status.code === GRPC.OK ? GRPC.UNAVAILABLE : status.code,
     message: status.code === GRPC.OK ? "the peer ended the stream" : status.message,
     origin: status.origin === "peer" && !isAuthError ? "transport" : status.origin,
-    // UNIMPLEMENTED implies "not executed" for one command, but not for the others on the stream.
+    // UNIMPLEMENTED proves only that one command was not executed; the others on the stream may have been.
     isMaybeExecuted: status.isMaybeExecuted || status.code === GRPC.UNIMPLEMENTED,
   };
   return (entry, address) =>
@@ -401,7 +402,7 @@ export const URGENT = 10;
 /** Microtasks to wait for more commands: about 1 µs, within the same event loop turn. */
 const GATHER_STEPS = 16;
 
-/** In-flight commands at which the next lane is used: eight full batches. */
+/** The next lane is used once a lane has this many commands in flight (eight full batches). */
 const LANE_CAPACITY = 1024;
 
 /** Bounds head-of-line blocking. A larger command is sent alone. */

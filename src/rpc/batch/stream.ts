@@ -29,7 +29,10 @@ export interface BatchStreamOwner {
 /** The commands in flight when a stream closed. */
 export interface InFlight {
   readonly entries: BatchEntry[];
-  /** At most one command was in flight, including abandoned ones, so it caused the status. */
+  /**
+   * Whether at most one command was in flight, counting abandoned ones. If so, that command caused the
+   * status.
+   */
   readonly isSingle: boolean;
 }
 
@@ -47,8 +50,8 @@ export const BATCH_COMMANDS_PATH = "/tikvpb.Tikv/BatchCommands";
 /**
  * One BatchCommands stream. Commands are sent in batches, and responses arrive in any order.
  *
- * When the stream breaks, all its commands fail immediately. (client-go does that for only one stream of a
- * connection, and lets the commands of the others time out.)
+ * When the stream breaks, all its commands fail immediately. (client-go does so for only one stream per
+ * connection; commands on its other streams time out.)
  */
 export class BatchStream implements EntryHolder {
   readonly #clock: Clock;
@@ -112,7 +115,9 @@ export class BatchStream implements EntryHolder {
     return this.#isClosed;
   }
 
-  /** After a response, UNIMPLEMENTED refers to a command and not to BatchCommands itself. */
+  /**
+   * Whether a response has arrived. If so, UNIMPLEMENTED refers to a command, not to BatchCommands itself.
+   */
   get hasResponded(): boolean {
     return this.#hasResponded;
   }
@@ -240,14 +245,18 @@ export class BatchStream implements EntryHolder {
     this.#owner.onBroken(this, this.#effectiveStatus(status), inFlight);
   }
 
-  // Cancelling over a malformed message yields `origin: "caller"`; report it as a transport failure.
+  // Cancelling the stream after a malformed message yields `origin: "caller"`; report it as a transport
+  // failure.
   #effectiveStatus(status: WireStatus): WireStatus {
     const cause = this.#corruption;
     return cause === undefined ? status : { ...status, origin: "transport", message: cause.message, cause };
   }
 }
 
-/** Sends a message, without joining its chunks if the transport can. Returns false if the stream is full. */
+/**
+ * Sends a message, as separate chunks if the transport supports that. Returns false if the send buffer is
+ * full.
+ */
 export function sendMessage(wire: WireStream, message: EncodedMessage): boolean {
   return message instanceof Chunks && wire.sendChunks !== undefined
     ? wire.sendChunks(message.list)
@@ -380,14 +389,15 @@ class AbandonedCommands {
   }
 }
 
-// Allocating a large response costs more than filling it, so all batch streams of the process share a few buffers.
+// Allocating the buffer for a large response costs more than filling it, so all batch streams in the process
+// share a small pool.
 const MAX_POOLED_BUFFERS = 2;
 const MAX_POOLED_BYTES = 4 * 1024 * 1024;
 
 /** Sorted by size, descending. */
 const bufferPool: ArrayBufferLike[] = [];
 
-/** Returns `size` bytes with arbitrary content. */
+/** Returns a buffer of `size` bytes from the pool, or a new one. Pooled buffers are not zeroed. */
 export function takeBuffer(size: number): Uint8Array {
   const index = bufferPool.findLastIndex(({ byteLength }) => byteLength >= size);
   const [pooledBuffer] = index < 0 ? [] : bufferPool.splice(index, 1);
@@ -402,15 +412,16 @@ export function returnBuffer({ buffer }: Uint8Array): void {
 }
 
 /**
- * TiKV measures `max_execution_duration_ms` from the command's arrival, so it stops later than the client.
+ * Extra time that an abandoned command counts as in flight. TiKV measures `max_execution_duration_ms` from
+ * the command's arrival, so its deadline is later than the client's.
  */
 const GRACE_MS = 100;
-/** The assumed maximum execution time of a command, which matters if it has no earlier deadline. */
+/** The assumed maximum execution time of an abandoned command whose deadline is later than this. */
 const MAX_EXECUTION_MS = 60_000;
 /** Maximum number of expired IDs to track. Responses to older commands are reported as unknown. */
 const MAX_EXPIRED_IDS = 16_384;
 
 const BYTES = 2;
 
-/** Approximate number of microtasks between a scan's response and its caller. */
+/** Approximate number of microtasks from resolving a scan response until its caller resumes. */
 const RESUME_STEPS = 24;

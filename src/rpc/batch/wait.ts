@@ -41,7 +41,7 @@ export class BatchWait {
     this.#avgBatchSize = settings.batchWaitSize;
   }
 
-  /** Records the first command of an event loop callback; later ones join its batch without waiting. */
+  /** Records an arrival. Commands submitted in the same event loop callback count as one arrival. */
   noteArrival(now: number): void {
     if (this.#policy === undefined) return;
     const { weight, maxInterval } = this.#policy;

@@ -30,7 +30,10 @@ export function encodeUnaryRequest(context: Uint8Array, body: EncodedMessage): U
   return concatBytes(prefix.finish(), ...chunksOf(body));
 }
 
-/** Writes `requests` 1, `request_ids` 2 and `client_send_time_ns` 3. Large bodies are not copied. */
+/**
+ * Encodes a `BatchCommandsRequest`: requests = 1, request_ids = 2, client_send_time_ns = 3. Large bodies are
+ * not copied.
+ */
 export function writeBatchRequest(
   writer: ProtoWriter,
   items: readonly BatchItem[],
@@ -119,7 +122,7 @@ export class BatchResponses {
   }
 }
 
-/** store_id 1, feedback_seq_no 2, slow_score 3. */
+/** Decodes a `HealthFeedback`: store_id = 1, feedback_seq_no = 2, slow_score = 3. */
 export function readHealthFeedback(bytes: Uint8Array): HealthFeedback {
   const reader = new ProtoReader(bytes);
   let storeId = 0n;

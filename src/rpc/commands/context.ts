@@ -77,7 +77,7 @@ export interface ContextFields {
   readonly txnSource?: bigint | undefined;
   readonly busyThresholdMs?: number | undefined;
   readonly resourceGroup?: string | undefined;
-  /** The group's priority, which saves the store a lookup. */
+  /** The resource group's priority, sent so that the store need not look it up. */
   readonly resourceGroupPriority?: number | undefined;
   /** The group's consumption on other stores, as an encoded `resource_manager.Consumption`. */
   readonly resourceGroupPenalty?: Uint8Array | undefined;

@@ -81,7 +81,7 @@ export interface Definition<I, O> extends Policies<I> {
   readonly codec: MessageCodec<I, O>;
   readonly call: {
     readonly batchTag: number | undefined;
-    /** Any replica may serve a `replica-read`. A `write-once` is not idempotent. */
+    /** The kind of operation. Any replica may serve a `replica-read`; a `write-once` is not idempotent. */
     readonly effect: "read" | "replica-read" | "write" | "write-once";
     readonly isLong: boolean;
     /** The capability that the RPC requires. For individual fields, see {@linkcode Quirks.fieldNeeds}. */
@@ -97,7 +97,7 @@ export interface Definition<I, O> extends Policies<I> {
     & Partial<Pick<CommandFacts<I, O>, "path" | "hasContext" | "unsupportedReason" | "maySeeOwnWrite">>;
 }
 
-/** The checks before a request is sent, and its resource accounting. */
+/** An RPC's pre-send checks and resource accounting. */
 export interface Policies<I> {
   /**
    * Returns the largest timestamp in the request, which PD must have issued already; see
@@ -121,9 +121,9 @@ export interface Policies<I> {
   /**
    * `"tidb"` for the commands with `require_request_origin_check` (TiKV at 8e964719,
    * `components/concurrency_manager/src/lib.rs`). For any other origin, a store compares the request's
-   * timestamp with a cached TSO that it refreshes every 15 s. If the request's is newer, the store blocks a
-   * scheduler thread for up to 5 s to query PD, and crashes if it is ahead of PD too. This client validates
-   * timestamps itself, and more strictly.
+   * timestamp with a cached TSO that it refreshes every 15 s. If the timestamp is newer than that, the store
+   * blocks a scheduler thread for up to 5 s to query PD, and crashes if the timestamp is also ahead of PD.
+   * This client makes a stricter check before sending.
    */
   readonly origin: "tidb" | undefined;
 }
@@ -139,14 +139,15 @@ export interface Quirks<I, O> {
    * `client/keys.ts`.
    */
   readonly destroysRange?: boolean;
-  /** The response has region boundaries, which are encoded in API V1 too. */
+  /** The response contains region boundaries, which need decoding even in API V1. */
   readonly returnsRegions?: boolean;
   /** The response has `latestBucketsVersion`. */
   readonly returnsBucketsVersion?: boolean;
   /** The response's error strings come from a plugin, and must not be interpreted. */
   readonly hasOpaqueErrors?: boolean;
   /**
-   * Returns the capability that a field or lock type of this request requires, if it is newer than the RPC.
+   * Returns the capability required by a field or lock type in this request that was added later than the
+   * RPC.
    */
   fieldNeeds?(body: I): Capability | undefined;
   /** Encodes a request with a large value without copying the value. Returns undefined for other requests. */
@@ -209,7 +210,7 @@ export function schemas<I extends Message, O extends Message>(
 ): MessageCodec<Init<GenMessage<I>>, O> {
   return {
     encode: (body) => toBinary(request, create(request, body as MessageInitShape<GenMessage<I>>)),
-    // The generated decoder returns views into its input.
+    // Copy first, because the generated decoder returns views into its input.
     decode: (bytes) => fromBinary(reply, copyBytes(bytes)) as O,
   };
 }

@@ -16,7 +16,8 @@ import * as field from "./keyspace_fields.ts";
 import * as raw from "./wire_raw.ts";
 import * as txn from "./wire_txn.ts";
 
-// esbuild applies this annotation only within a module. With it, bundles omit the descriptors that they do not use.
+// Local wrappers, because esbuild honors the annotation below only within a module. It lets bundlers drop
+// unused descriptors.
 /* @__NO_SIDE_EFFECTS__ */
 const define: typeof descriptor.define = (name, definition) => descriptor.define(name, definition);
 /* @__NO_SIDE_EFFECTS__ */
@@ -228,7 +229,7 @@ export const KvResolveLock: Generated<pb.ResolveLockRequest, pb.ResolveLockRespo
     keys: { mode: "txn", encode: field.manyKeys, decode: field.oneError },
     timestamp: ({ commitVersion, txnInfos = [] }) =>
       check.largest([], [commitVersion, ...txnInfos.map(({ status }) => status)]),
-    // `From<ResolveLockRequest>` in `src/storage/txn/commands/mod.rs`.
+    // TiKV panics on this; see `From<ResolveLockRequest>` in `src/storage/txn/commands/mod.rs`.
     guard: ({ keys = [], startVersion = 0n }) =>
       keys.length > 0 && startVersion === 0n ? "with keys it must have a start timestamp" : undefined,
     cost: { writesData: false, endsLocks: true },
@@ -573,7 +574,7 @@ export const BroadcastTxnStatus: Generated<pb.BroadcastTxnStatusRequest, pb.Broa
     call: { batchTag: 40, effect: "write", isLong: false, needs: capability.STATUS_BROADCAST },
     keys: { mode: "any", encode: field.identity, decode: field.identity },
     timestamp: undefined,
-    // `update_txn_status_cache` in `src/storage/mod.rs`.
+    // TiKV asserts this; see `update_txn_status_cache` in `src/storage/mod.rs`.
     guard: ({ txnStatus = [] }) =>
       txnStatus.some(({ isCompleted, rolledBack, commitTs = 0n }) =>
           isCompleted && !rolledBack && commitTs === 0n

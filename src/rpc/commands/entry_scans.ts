@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Scan descriptors that decode each pair directly into the `{ key, value }` entry returned to the caller.
-// Those in `descriptors.ts` would allocate two objects per row.
+// Scan descriptors that decode each pair directly into the `{ key, value }` entry returned to the caller. The
+// general scan descriptors in `descriptors.ts` would allocate two objects per row.
 
 import { ProtoReader } from "../../bytes/reader.ts";
 import type { RawScanBody, RawScanReply, ScanBody, ScannedEntry, ScanReply } from "./bodies.ts";

@@ -21,8 +21,8 @@ export function execDetailsOf(reply: MeasuredReply): ExecDetailsV2 | undefined {
 }
 
 /**
- * Returns the RPC's total wall time on the store, if reported. Seeks to that field instead of decoding all
- * sixty or so.
+ * Returns the RPC's total wall time on the store, if reported. Reads only that field instead of decoding the
+ * message's roughly 60 fields.
  */
 export function storeMsOf(reply: unknown): number | undefined {
   if (typeof reply !== "object" || reply === null) return undefined;
@@ -33,7 +33,7 @@ export function storeMsOf(reply: unknown): number | undefined {
   return ns === 0 ? undefined : ns / NS_PER_MS;
 }
 
-/** Returns the store's read time and bytes read, for a hand-decoded response. */
+/** Returns the store's read time and bytes read, for a response whose execution details are still encoded. */
 export function readCostOf(
   { execDetailsV2Bytes: bytes }: MeasuredReply,
 ): { readonly readMs: number; readonly readBytes: number } | undefined {
@@ -42,7 +42,7 @@ export function readCostOf(
   return { readMs, readBytes: readNestedVarint(bytes, READ_BYTES) };
 }
 
-/** A field number in `ExecDetailsV2`, and one in that nested message. */
+/** The field number of a nested message in `ExecDetailsV2`, and a field number within that message. */
 type FieldPath = readonly [message: number, field: number];
 
 function readNestedVarint(bytes: Uint8Array, path: FieldPath): number {
@@ -63,7 +63,7 @@ function seek(reader: ProtoReader, targetTag: number): boolean {
 
 const VARINT = 0;
 const BYTES = 2;
-/** `total_rpc_wall_time_ns` and `kv_read_wall_time_*` of `time_detail_v2` and of the older `time_detail`. */
+/** The total RPC time and KV read time fields, in `time_detail_v2` and in the older `time_detail`. */
 const TOTAL_NS: FieldPath = [4, 5];
 const OLD_TOTAL_NS: FieldPath = [1, 4];
 const READ_NS: FieldPath = [4, 4];

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-// Checks that descriptors share. Some of TiKV's handlers panic on a request instead of rejecting it, and any panic
-// crashes the process (`set_panic_hook` in `components/tikv_util/src/lib.rs`); the retry would crash the next
-// leader. A guard returns the violated rule, or undefined. Source references are to TiKV at 8e964719.
+// Request checks shared by the descriptors. Some of TiKV's handlers panic on a request instead of rejecting
+// it, and any panic crashes the process (`set_panic_hook` in `components/tikv_util/src/lib.rs`); the retry
+// would crash the next leader. A guard returns the violated rule, or undefined. Source references are to TiKV
+// at 8e964719.
 
 import { Op } from "../../../gen/kvrpcpb_pb.ts";
 import { compareBytes } from "../../bytes/compare.ts";
@@ -14,7 +15,7 @@ import type { MutationBody, PessimisticLockBody, PrewriteBody } from "./bodies.t
 
 type Mutations = readonly { readonly op?: Op | undefined }[];
 
-/** The timestamp of a read, unless it reads the latest data. */
+/** Returns a read's timestamp, or undefined if it reads the latest data. */
 export function readTs({ version }: { readonly version?: bigint | undefined }): bigint | undefined {
   return version === MAX_TS ? undefined : version;
 }
@@ -40,8 +41,8 @@ export function largest(
 export function prewrite(body: PrewriteBody): string | undefined {
   const { mutations, forUpdateTs = 0n, pessimisticActions = [], tryOnePc, useAsyncCommit } = body;
   return startTs(body.startVersion) ?? notMax("forUpdateTs", forUpdateTs) ?? writes(mutations) ??
-    // TiKV drops mutations without an action, and a 1PC with none left fails an assertion
-    // (`From<PrewriteRequest>` in `src/storage/txn/commands/mod.rs`).
+    // TiKV drops mutations that have no pessimistic action, and a 1PC prewrite with no mutations left fails
+    // an assertion (`From<PrewriteRequest>` in `src/storage/txn/commands/mod.rs`).
     (forUpdateTs === 0n || pessimisticActions.length >= mutations.length
       ? undefined
       : "each of its mutations must have a pessimistic action") ??
@@ -58,14 +59,14 @@ export function writes(mutations: Mutations = []): string | undefined {
 }
 
 /**
- * A rollback writes a record at the start timestamp. One at 0 makes every later reader of the key fail the
- * assertion in `TimeStamp::prev` (`components/txn_types/src/timestamp.rs`).
+ * A rollback writes a record at the start timestamp. A record at timestamp 0 makes every later reader of the
+ * key fail the assertion in `TimeStamp::prev` (`components/txn_types/src/timestamp.rs`).
  */
 export function startTs(ts: bigint = 0n): string | undefined {
   return ts === 0n ? "it must have a start timestamp" : notMax("the start timestamp", ts);
 }
 
-/** A write without keys to latch panics (`TaskContext::new` in `src/storage/txn/scheduler.rs`). */
+/** TiKV panics on a write with no keys to latch (`TaskContext::new` in `src/storage/txn/scheduler.rs`). */
 export function notEmpty(items: readonly unknown[] | undefined): string | undefined {
   return items === undefined || items.length === 0 ? "it must have at least one key" : undefined;
 }
@@ -122,7 +123,7 @@ function allowedOps(mutations: Mutations, allowed: ReadonlySet<Op>): string | un
   return `it cannot have a mutation of the kind "${name}"`;
 }
 
-/** A limit this large already makes TiKV preallocate a few GiB. */
+/** The maximum scan limit. Even this value makes TiKV preallocate a few GiB. */
 const MAX_LIMIT = 2 ** 24;
 
 /** The sentinel for "latest", which TiKV always accepts. */
@@ -130,11 +131,11 @@ const MAX_TS = 0xffff_ffff_ffff_ffffn;
 
 /**
  * One second. Commit timestamps and versions reported by stores may be ahead of this client's last timestamp,
- * though never of PD. Within this margin, they are not validated with PD.
+ * but never ahead of PD. Within this margin, they are not validated with PD.
  */
 const STORE_TS_TOLERANCE = 1_000n << 18n;
 
-/** `From<kvrpcpb::Mutation>` in `components/txn_types/src/types.rs`. */
+/** The operations accepted by `From<kvrpcpb::Mutation>` in `components/txn_types/src/types.rs`. */
 const WRITE_OPS: ReadonlySet<Op> = new Set([
   Op.Put,
   Op.Del,
@@ -144,5 +145,5 @@ const WRITE_OPS: ReadonlySet<Op> = new Set([
   Op.CheckNotExists,
 ]);
 
-/** `From<PessimisticLockRequest>` in `src/storage/txn/commands/mod.rs`. */
+/** The operations accepted by `From<PessimisticLockRequest>` in `src/storage/txn/commands/mod.rs`. */
 const LOCK_OPS: ReadonlySet<Op> = new Set([Op.PessimisticLock, Op.SharedPessimisticLock]);

@@ -8,7 +8,7 @@ import type { Descriptor } from "./descriptor.ts";
 export interface ApiContext {
   /** `kvrpcpb.APIVersion`. */
   readonly apiVersion: number;
-  /** The null keyspace ID except in API V2. */
+  /** The keyspace ID in API V2; otherwise the null keyspace ID. */
   readonly keyspaceId: number;
   readonly keyspaceName?: string | undefined;
 }

@@ -23,12 +23,12 @@ type Reversible = { readonly reverse?: boolean | undefined };
 type WithKeyError = { error?: KeyError | undefined };
 type KeyedResult = WithKeyError & { key: Uint8Array };
 
-/** For a message without keys. */
+/** The key mapping for messages that contain no keys. */
 export function identity<T>(message: T): T {
   return message;
 }
 
-/** Translates a field if it is set. */
+/** Applies `map` to a field if it is set. */
 export function optional<T, F extends keyof T>(
   message: T,
   field: F,
@@ -46,7 +46,7 @@ export function manyKeys<B extends { readonly keys?: Keys }>(body: B, keys: ApiK
   return { ...body, keys: encodeKeys(body.keys ?? [], keys) };
 }
 
-/** An empty primary key means that there is none, and stays empty. */
+/** Encodes the primary key. An empty one means "no primary key" and is left empty. */
 export function primary<B extends { readonly primaryKey?: Key }>(body: B, keys: ApiKeyCodec): B {
   return isSet(body.primaryKey) ? { ...body, primaryKey: keys.encodeKey(body.primaryKey) } : body;
 }
@@ -63,7 +63,7 @@ export function lockKeys<B extends PessimisticLockBody & { readonly secondaries?
   };
 }
 
-/** An unbounded end becomes the end of the keyspace. */
+/** Encodes `startKey` and `endKey`. An unbounded end becomes the end of the keyspace. */
 export function bounds<B extends Bounds>(body: B, keys: ApiKeyCodec): B {
   const { start, end } = keys.encodeRange({ start: body.startKey ?? EMPTY, end: body.endKey ?? EMPTY });
   return { ...body, startKey: start, endKey: end };
@@ -116,7 +116,7 @@ export function mvcc<R extends { info?: MvccInfo | undefined }>(reply: R, keys: 
   return reply.info === undefined ? reply : { ...reply, info: decodeMvcc(reply.info, keys) };
 }
 
-/** Filters and decodes the locks of this keyspace, since a store reports those of all keyspaces. */
+/** Decodes the locks in this keyspace and drops the rest, since a store reports locks from all keyspaces. */
 export function keyspaceLocks<R extends { locks: LockInfo[] }>(reply: R, keys: ApiKeyCodec): R {
   const inKeyspace = reply.locks.filter(({ key }) => isInKeyspace(key, keys));
   return { ...reply, locks: inKeyspace.map((lock) => decodeLock(lock, keys)) };
@@ -155,7 +155,7 @@ export function coprocessorReply(reply: coprocessor.Response, keys: ApiKeyCodec)
   });
   return {
     ...optional(optional(reply, "locked", lock), "range", range),
-    // client-go does not decode the responses to batched tasks.
+    // Unlike client-go, also decode the responses to batched tasks.
     batchResponses: reply.batchResponses.map((item) =>
       optional(optional(item, "locked", lock), "regionError", (error) => decodeRegionError(error, keys))
     ),

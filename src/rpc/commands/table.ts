@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-// The table of store RPCs and its types, derived from the descriptors. In `src/`, import `descriptors.ts` itself as
-// a namespace: through `COMMANDS` of this module, esbuild keeps every descriptor.
+// The table of store RPCs and its types, derived from the descriptors. Code in `src/` should import
+// `descriptors.ts` as a namespace instead: importing `COMMANDS` from here prevents esbuild from dropping
+// unused descriptors.
 
 import type { CommandFacts } from "./descriptor.ts";
 import * as COMMANDS from "./descriptors.ts";

@@ -98,7 +98,7 @@ function bytesSize(bytes: Uint8Array): number {
   return bytes.length === 0 ? 0 : 1 + varintSize(bytes.length) + bytes.length;
 }
 
-/** A repeated `KvPair`: key 2, value 3. */
+/** Writes a repeated `KvPair`: key = 2, value = 3. */
 export function writePairs(writer: ProtoWriter, tag: number, pairs: readonly KvPairBody[]): void {
   for (const { key, value } of pairs) {
     writer.varint(tag).varint(bytesSize(key) + bytesSize(value));
@@ -107,7 +107,7 @@ export function writePairs(writer: ProtoWriter, tag: number, pairs: readonly KvP
   }
 }
 
-/** A repeated `Mutation`: op 1, key 2, value 3, assertion 4. */
+/** Writes a repeated `Mutation`: op = 1, key = 2, value = 3, assertion = 4. */
 export function writeMutations(writer: ProtoWriter, tag: number, mutations: readonly MutationBody[]): void {
   for (const { op, key, value = EMPTY, assertion } of mutations) {
     const mark = writer.varint(tag).fork(8 + key.length + value.length);
@@ -120,8 +120,9 @@ export function writeMutations(writer: ProtoWriter, tag: number, mutations: read
 }
 
 /**
- * A `KvPair`: error 1, key 2, value 3, commit_ts 4. Call `reader.startSharing()` first: the pairs of one
- * response share memory blocks. An `"entry"` has only the fields that a scan returns to its caller.
+ * Reads a `KvPair`: error = 1, key = 2, value = 3, commit_ts = 4. Call `reader.startSharing()` first, because
+ * the pairs of one response share memory blocks. The `"entry"` shape has only the fields that a scan returns
+ * to its caller.
  */
 export function readPair<S extends keyof PairShapes>(reader: ProtoReader, shape: S): PairShapes[S] {
   const outer = reader.enter();
@@ -142,7 +143,7 @@ export function readPair<S extends keyof PairShapes>(reader: ProtoReader, shape:
   return (error === undefined ? { key, value } : { key, value, error }) as PairShapes[S];
 }
 
-/** A scan or a raw batch get: region_error 1, pairs 2, and in `ScanResponse` error 3. */
+/** Reads a scan or raw batch get response: region_error = 1, pairs = 2, error = 3 (`ScanResponse` only). */
 export function readPairs<S extends keyof PairShapes>(
   reader: ProtoReader,
   shape: S,
@@ -184,8 +185,9 @@ export function readKeyError(reader: ProtoReader): KeyError {
 }
 
 /**
- * For a conflict with a newer version, TiKV reports the memcomparable key followed by the inverted commit timestamp
- * (`point_getter.rs`, `scanner/`); for a conflict with a lock, the plain key.
+ * Returns the user key of an RcCheckTs conflict. If the conflict is with a newer version, TiKV reports the
+ * memcomparable key followed by the inverted commit timestamp (`point_getter.rs`, `scanner/`). If it is with
+ * a lock, TiKV reports the user key.
  */
 function plainKeyOf({ key, conflictCommitTs }: WriteConflict): Uint8Array {
   const end = key.length - 8;

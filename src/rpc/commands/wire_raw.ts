@@ -40,7 +40,7 @@ function writePut(writer: ProtoWriter, body: hot.RawPutBody): void {
   writeBool(writer, 6 << 3 | VARINT, body.forCas);
 }
 
-/** Puts the value last, as a separate chunk. Protobuf allows any field order. */
+/** Encodes a large RawPut with the value last, as a separate chunk. Protobuf allows any field order. */
 export function encodeLargePut(body: hot.RawPutBody): Chunks | undefined {
   const { value = EMPTY } = body;
   if (value.length < MIN_CHUNK_BYTES) return undefined;
@@ -95,7 +95,7 @@ export const rawScan: MessageCodec<hot.RawScanBody, hot.RawScanReply> = manualCo
   writeBytes(writer, 7 << 3 | BYTES, body.endKey);
 }, (reader) => readKvs(reader, "pair"));
 
-/** region_error 1, error 2, value 3, not_found 4. */
+/** Fields: region_error = 1, error = 2, value = 3, not_found = 4. */
 function readRawGet(reader: ProtoReader): hot.RawGetReply {
   let regionError: RegionError | undefined;
   let error = "";
@@ -112,7 +112,7 @@ function readRawGet(reader: ProtoReader): hot.RawGetReply {
   return { regionError, error, value, notFound };
 }
 
-/** region_error 1, error 2: the layout of every raw write response. */
+/** Reads a raw put or delete response, single or batch: region_error = 1, error = 2. */
 function readRawReply(reader: ProtoReader): hot.RawReply {
   let regionError: RegionError | undefined;
   let error = "";

@@ -117,7 +117,7 @@ function writePessimisticLock(writer: ProtoWriter, body: hot.PessimisticLockBody
   writeEnum(writer, 14 << 3 | VARINT, body.wakeUpMode);
 }
 
-/** region_error 1, error 2, value 3, not_found 4, exec_details_v2 6, commit_ts 7. */
+/** Fields: region_error = 1, error = 2, value = 3, not_found = 4, exec_details_v2 = 6, commit_ts = 7. */
 function readGet(reader: ProtoReader): hot.GetReply {
   let regionError: RegionError | undefined;
   let error: KeyError | undefined;
@@ -138,7 +138,7 @@ function readGet(reader: ProtoReader): hot.GetReply {
   return { regionError, error, value, notFound, execDetailsV2Bytes, commitTs };
 }
 
-/** region_error 1, pairs 2, exec_details_v2 4, error 5. */
+/** Fields: region_error = 1, pairs = 2, exec_details_v2 = 4, error = 5. */
 function readBatchGet(reader: ProtoReader): hot.BatchGetReply {
   let regionError: RegionError | undefined;
   let error: KeyError | undefined;
@@ -156,7 +156,7 @@ function readBatchGet(reader: ProtoReader): hot.BatchGetReply {
   return { regionError, pairs, execDetailsV2Bytes, error };
 }
 
-/** region_error 1, errors 2, min_commit_ts 3, one_pc_commit_ts 4, exec_details_v2 5. */
+/** Fields: region_error = 1, errors = 2, min_commit_ts = 3, one_pc_commit_ts = 4, exec_details_v2 = 5. */
 function readPrewrite(reader: ProtoReader): hot.PrewriteReply {
   let regionError: RegionError | undefined;
   const errors: KeyError[] = [];
@@ -175,7 +175,7 @@ function readPrewrite(reader: ProtoReader): hot.PrewriteReply {
   return { regionError, errors, minCommitTs, onePcCommitTs, execDetailsV2Bytes };
 }
 
-/** region_error 1, error 2, commit_version 3, exec_details_v2 4. */
+/** Fields: region_error = 1, error = 2, commit_version = 3, exec_details_v2 = 4. */
 function readCommit(reader: ProtoReader): hot.CommitReply {
   let regionError: RegionError | undefined;
   let error: KeyError | undefined;
@@ -193,8 +193,8 @@ function readCommit(reader: ProtoReader): hot.CommitReply {
 }
 
 /**
- * region_error 1, errors 2, commit_ts 3, value 4, values 5, not_founds 6, exec_details_v2 7,
- * results 8.
+ * Fields: region_error = 1, errors = 2, commit_ts = 3, value = 4, values = 5, not_founds = 6, exec_details_v2
+ * = 7, results = 8.
  */
 function readPessimisticLock(reader: ProtoReader): PessimisticLockReply {
   const reply: PessimisticLockReply = {
@@ -229,7 +229,7 @@ function readFlags(reader: ProtoReader, flags: boolean[]): void {
   reader.leave(outer);
 }
 
-/** type 1, value 2, existence 3, locked_with_conflict_ts 4, skip_resolving_lock 11. */
+/** Fields: type = 1, value = 2, existence = 3, locked_with_conflict_ts = 4, skip_resolving_lock = 11. */
 function readKeyResult(reader: ProtoReader): PessimisticLockKeyResultReply {
   const outer = reader.enter();
   let type: PessimisticLockKeyResultType = 0;

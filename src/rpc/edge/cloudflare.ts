@@ -36,7 +36,7 @@ export function cloudflareDialer(connect: (address: string) => CloudflareSocket)
       );
     }
     const socket = connect(address);
-    // `opened`, a read or a write reports the same error.
+    // Ignore this rejection: `opened`, a read or a write reports the same error.
     socket.closed.catch(() => {});
     const close = (): void => void socket.close().catch(() => {});
     signal.addEventListener("abort", close);

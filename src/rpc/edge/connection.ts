@@ -33,7 +33,7 @@ interface PartialHeaderBlock {
   bytes: number;
 }
 
-/** The protocol state of one connection. The session above it enforces the peer's stream limit. */
+/** The protocol state of one connection. `Http2ClientSession` enforces the peer's stream limit. */
 export class Connection implements Http2Peer, StreamHost {
   readonly remoteSettings = { maxConcurrentStreams: Infinity, initialWindowSize: INITIAL_WINDOW_BYTES };
   destroyed = false;
@@ -55,7 +55,7 @@ export class Connection implements Http2Peer, StreamHost {
   #unacknowledgedBytes = 0;
   #onPong: ((error: null) => void) | undefined;
 
-  /** @param onOutput called whenever `takeOutput()` may have more, except for the preface */
+  /** @param onOutput called when output may be available from `takeOutput()`; not called for the preface */
   constructor(windowBytes: number, onOutput: () => void) {
     this.#windowBytes = windowBytes;
     this.#onOutput = () => {};
@@ -70,7 +70,7 @@ export class Connection implements Http2Peer, StreamHost {
     this.#onOutput = onOutput;
   }
 
-  /** Sets the one listener of an event. */
+  /** Sets the listener for an event, replacing any previous one. */
   on<E extends keyof ConnectionListeners>(event: E, listener: ConnectionListeners[E]): void {
     this.#listeners[event] = listener;
   }
@@ -229,12 +229,12 @@ export class Connection implements Http2Peer, StreamHost {
       fragment = fragment.subarray(skipped);
     }
     const block = this.#block ??= { first: frame, parts: [], bytes: 0 };
-    // Frame headers count too, which bounds a run of empty frames.
+    // Count frame headers toward the limit too, so that a flood of empty CONTINUATION frames is bounded.
     assertHeadersWithin(block.bytes += FRAME_HEADER_BYTES + fragment.length);
     block.parts.push(fragment.slice());
     if ((frame.flags & FLAG.END_HEADERS) === 0) return;
     this.#block = undefined;
-    // A block for a closed stream still updates the dynamic table.
+    // Decode even if the stream is closed, because the block updates the HPACK dynamic table.
     const fields = this.#hpack.decode(joinBytes(block.parts));
     this.#streams.get(frame.streamId)?.receiveHeaders(fields, block.first.flags);
   }
@@ -282,8 +282,8 @@ export class Connection implements Http2Peer, StreamHost {
   }
 
   /**
-   * Queues an acknowledgement. The count is bounded, since a peer could otherwise request them without ever
-   * reading.
+   * Queues a SETTINGS ACK, PING ACK or WINDOW_UPDATE. The count is bounded, so that a peer that sends without
+   * reading cannot exhaust memory.
    */
   #reply(frame: Frame): void {
     if (++this.#queuedReplies > MAX_QUEUED_REPLIES) {
@@ -329,7 +329,7 @@ const RULES: Readonly<Record<number, FrameRule>> = {
 const MAX_31_BITS = 0x7fff_ffff;
 const INITIAL_WINDOW_BYTES = 65_535;
 const MAX_QUEUED_REPLIES = 10_000;
-/** Maximum DATA per write, well below the 1 MiB to which platforms limit a WebSocket message. */
+/** Maximum DATA bytes per write, well below the 1 MiB WebSocket message limit of edge platforms. */
 const WRITE_BYTES = 256 * 1024;
 
 // Setting identifiers (RFC 9113, section 6.5.2).

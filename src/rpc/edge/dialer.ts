@@ -11,25 +11,30 @@ export interface Duplex {
   readonly readable: ReadableStream<Uint8Array>;
   /** Bytes to the server. The transport waits for each write before the next. */
   readonly writable: WritableStream<Uint8Array>;
-  /** Releases the connection. Without it, the transport cancels both streams. */
+  /** Closes the connection. If this method is absent, the transport cancels both streams instead. */
   close?(): void | Promise<void>;
 }
 
-/** The details of a connection that a {@linkcode Dialer} opens. */
+/** Connection parameters passed to a {@linkcode Dialer}. */
 export interface DialOptions {
-  /** The host of the address, without the brackets of IPv6. */
+  /** The host name or IP address. An IPv6 address has no brackets. */
   readonly host: string;
-  /** The port of the address. */
+  /** The TCP port. */
   readonly port: number;
-  /** The protocol that will run on it, for ALPN. Only PD's HTTP API uses `"http/1.1"`. */
+  /** The application protocol, for ALPN. Only PD's HTTP API uses `"http/1.1"`. */
   readonly protocol: "h2" | "http/1.1";
-  /** Present if the cluster uses TLS, which the dialer must then provide: the client's `tls` option, as PEM. */
+  /**
+   * The client's `tls` option as PEM, if the cluster uses TLS. The dialer must then open a TLS connection.
+   */
   readonly tls: DialTls | undefined;
   /** Aborted when the connection is no longer needed, whether it was established or not. */
   readonly signal: AbortSignal;
 }
 
-/** The client's TLS settings for one connection. All fields are absent if it has only `https://` addresses. */
+/**
+ * The client's TLS settings for one connection. All fields are absent if TLS is enabled only by `https://`
+ * addresses.
+ */
 export interface DialTls {
   /** Trusted certificates. */
   readonly ca?: string | undefined;
@@ -39,7 +44,7 @@ export interface DialTls {
   readonly key?: string | undefined;
   /** The name that the server's certificate must have, instead of the host. */
   readonly serverName?: string | undefined;
-  /** The server's certificate must not be verified. */
+  /** If true, the dialer skips verification of the server's certificate. */
   readonly dangerouslyDisableVerification?: boolean | undefined;
 }
 
@@ -80,13 +85,13 @@ export async function openChannel(dial: Dialer, config: ChannelConfig): Promise<
       duplex.close === undefined
         ? await Promise.all([reader.cancel(), writer.abort()])
         : await duplex.close();
-    // Releasing a broken connection repeats the error that a read or write has reported.
+    // Ignore errors: closing a broken connection repeats the error that a read or write has reported.
     const close = (): void => void release().catch(() => {});
     if (signal.aborted) close();
     signal.throwIfAborted();
     signal.addEventListener("abort", close, { once: true });
     return {
-      // A plain view, because slice() of a Node Buffer does not copy.
+      // Convert to a plain Uint8Array, because Buffer.slice() does not copy.
       read: () => reader.read().then(({ value }) => value && toPlainBytes(value)).catch(rethrow),
       write: (chunk) => writer.write(chunk).catch(rethrow),
     };
@@ -95,7 +100,10 @@ export async function openChannel(dial: Dialer, config: ChannelConfig): Promise<
   }
 }
 
-/** Throws if `connect()` has called a dialer as its `transport`, with options instead of an address. */
+/**
+ * Throws if a dialer was passed directly as `transport`, in which case it receives options instead of an
+ * address.
+ */
 export function assertAddressArgument(address: unknown): void {
   if (typeof address === "string") return;
   throw new TypeError('Cannot use a dialer as "transport": pass streamTransport(dialer)');

@@ -27,10 +27,12 @@ export const FRAME = {
 /** Frame flags other than END_STREAM. */
 export const FLAG = { ACK: 1, END_HEADERS: 4, PADDED: 8, PRIORITY: 32 } as const;
 
-/** Size of a frame header. */
 export const FRAME_HEADER_BYTES = 9;
 
-/** The initial SETTINGS_MAX_FRAME_SIZE. Every peer accepts it, and the client neither sends nor allows more. */
+/**
+ * The initial SETTINGS_MAX_FRAME_SIZE, which every peer supports. The client neither sends nor accepts larger
+ * frames.
+ */
 export const MAX_PAYLOAD_BYTES = 16_384;
 
 /** A connection error (RFC 9113 5.4.1). */
@@ -47,7 +49,10 @@ export class ProtocolViolation extends Error {
 
 /** Splits bytes into frames. It buffers at most one frame. */
 export class FrameReader {
-  /** The incomplete frame: a buffer for its header, then one for the whole frame. */
+  /**
+   * Buffers an incomplete frame. Sized for the header at first, then for the whole frame once its length is
+   * known.
+   */
   #partial: Uint8Array | undefined;
   #filled = 0;
 

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// HPACK (RFC 7541). The decoder is complete. The encoder writes only literals: nearly all requests travel on a few
-// long-lived streams, so compressing their headers would save little.
+// HPACK (RFC 7541). The decoder supports the full format. The encoder writes only literals: nearly all
+// requests use a few long-lived streams, so header compression would save little.
 
 import { H2_ERROR } from "../http2/connector.ts";
 import type { Metadata } from "../transport.ts";
@@ -9,7 +9,7 @@ import { ProtocolViolation } from "./frames.ts";
 /** A header name and its value, with one character per byte. */
 export type HeaderField = readonly [name: string, value: string];
 
-/** The limit of a header list, both encoded and decoded. */
+/** The maximum size of a header list, both encoded and decoded. */
 export const MAX_HEADER_BYTES: number = 256 * 1024;
 
 export function encodeHeaders(headers: Metadata): Uint8Array {
@@ -18,7 +18,8 @@ export function encodeHeaders(headers: Metadata): Uint8Array {
   let regular = "";
   for (const name in headers) {
     const field = `\0${literal(name)}${literal(headers[name] ?? "")}`;
-    // Pseudo-headers must come first, and an object lists numeric names before all others.
+    // Pseudo-headers must come first. Insertion order is not enough, because objects enumerate integer keys
+    // first.
     if (name.startsWith(":")) pseudo += field;
     else regular += field;
   }
@@ -28,7 +29,7 @@ export function encodeHeaders(headers: Metadata): Uint8Array {
   return block;
 }
 
-/** A string literal (5.2), with one character per byte. */
+/** Encodes a string literal (RFC 7541 5.2), with one character per byte. */
 function literal(text: string): string {
   const bytes = /[^ -~]/.test(text)
     ? Array.from(new TextEncoder().encode(text), (byte) => String.fromCharCode(byte)).join("")
@@ -171,7 +172,8 @@ function parseTable(text: string): HeaderField[] {
 function decodeHuffman(bytes: Uint8Array): string | undefined {
   const { counts, symbols } = table ??= buildTable();
   let text = "";
-  // The bits of the current symbol, and the first code of that length with its index in `symbols`.
+  // Canonical decoding state: `code` holds the `length` bits read so far, `first` is the smallest code of
+  // that length, and `index` is its position in `symbols`.
   let code = 0, length = 0, first = 0, index = 0;
   for (const byte of bytes) {
     for (let bit = 7; bit >= 0; bit--) {
@@ -198,7 +200,7 @@ function decodeHuffman(bytes: Uint8Array): string | undefined {
 interface HpackTable {
   /** The number of codes of each length. */
   readonly counts: readonly number[];
-  /** In the order of their codes. */
+  /** The symbols, sorted by code. */
   readonly symbols: readonly number[];
 }
 

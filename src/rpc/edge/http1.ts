@@ -74,7 +74,7 @@ class ResponseReader {
     return { status, body: joinBytes(this.#body) };
   }
 
-  /** Moves bytes to the body; `Infinity` takes all until the connection closes. */
+  /** Reads `size` bytes into the body. With `Infinity`, reads until the connection closes. */
   async #take(size: number): Promise<void> {
     for (let remaining = size; remaining > 0;) {
       const chunk = this.#unread.length > 0 ? this.#unread : await this.#channel.read();
@@ -83,7 +83,7 @@ class ResponseReader {
       const piece = chunk.subarray(0, remaining);
       this.#unread = chunk.subarray(piece.length);
       assertBodyWithin(this.#bodyBytes += piece.length, this.#maxBodyBytes);
-      // A view would pin the whole chunk, which the limit does not count.
+      // Copy: a view would retain the whole chunk, and the size limit counts only the body.
       this.#body.push(piece.slice());
       remaining -= piece.length;
     }

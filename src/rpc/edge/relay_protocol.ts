@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 // The protocol between `webSocketDialer()` and `tikv relay`.
 //
-// One WebSocket carries one TCP connection as binary messages with arbitrary boundaries. The query has
-// `address` and `protocol`. The token is a subprotocol, because the WebSocket API cannot set headers and URLs
-// are logged. A rejection is a close frame after the upgrade, because that API hides the HTTP status.
+// One WebSocket carries one TCP connection as binary messages with arbitrary boundaries. The URL has the
+// query parameters `address` and `protocol`. The token is sent as a subprotocol, because the WebSocket API
+// cannot set headers and URLs are logged. The relay rejects a connection with a close frame after the
+// upgrade, because the WebSocket API hides the HTTP status.
 
 /** The subprotocol that the relay selects. */
 export const RELAY_PROTOCOL = "tikv-relay.v1";
@@ -24,7 +25,7 @@ export const RELAY_CLOSE = {
   failed: 4004,
 } as const;
 
-/** Describes a valid token. */
+/** The token format, for error messages. */
 export const RELAY_TOKEN_FORM = '16 to 512 characters of A-Z, a-z, 0-9, ".", "_", "~" and "-"';
 
 export function isRelayToken(value: unknown): value is string {

@@ -8,7 +8,7 @@ import type { HeaderField } from "./hpack.ts";
 export interface StreamHost {
   /** The stream may have data to send. */
   wake(stream: Stream): void;
-  /** The stream has closed. A `resetCode` must be sent to the peer. */
+  /** Called when the stream has closed. If `resetCode` is set, the host must send RST_STREAM with it. */
   remove(stream: Stream, resetCode: number | undefined): void;
 }
 
@@ -22,12 +22,15 @@ interface StreamListeners {
   drain(): void;
 }
 
-/** One HTTP/2 stream: its send queue, its flow-control windows and the order of the response's parts. */
+/**
+ * One HTTP/2 stream. Holds its send queue and flow-control windows, and validates the order of response
+ * frames.
+ */
 export class Stream implements Http2Stream {
   readonly id: number;
   rstCode: number | undefined;
   writableLength = 0;
-  /** Negative after the peer has lowered its initial window. */
+  /** The send window. It can be negative after the peer lowers its initial window size. */
   sendWindow: number;
   /** Received bytes for which no WINDOW_UPDATE was sent yet. */
   unacknowledgedBytes = 0;
@@ -45,12 +48,12 @@ export class Stream implements Http2Stream {
     this.sendWindow = sendWindow;
   }
 
-  /** Sets the one listener of an event. */
+  /** Sets the listener for an event, replacing any previous one. */
   on<E extends keyof StreamListeners>(event: E, listener: StreamListeners[E]): void {
     this.#listeners[event] = listener;
   }
 
-  /** Always returns false: `drain` follows whenever the queue empties. */
+  /** Queues a chunk. Always returns false, and emits `drain` whenever the queue empties. */
   write(chunk: Uint8Array): boolean {
     if (this.#isClosed || this.#sending !== "open") return false;
     this.#queue.push(chunk);
@@ -133,7 +136,9 @@ export class Stream implements Http2Stream {
     if ((flags & END_STREAM) !== 0) this.#onPeerEnd();
   }
 
-  /** The response is complete, so in gRPC the rest of the request no longer matters. */
+  /**
+   * Handles END_STREAM from the peer. In gRPC this ends the call, so any unsent request data is discarded.
+   */
   #onPeerEnd(): void {
     if (this.#isClosed) return;
     this.#listeners.end?.();

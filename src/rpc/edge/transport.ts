@@ -16,9 +16,10 @@ import { Connection } from "./connection.ts";
 import { ProtocolViolation } from "./frames.ts";
 
 /**
- * Returns a value for the `transport` option of `connect()` that speaks HTTP/2 on the dialer's streams. It holds
- * no connections, so it can be created at module scope and used for any number of clients. They share store, region and
- * GC safe point metadata for up to 10 seconds, which saves a new client most of its PD requests.
+ * Returns a value for the `transport` option of `connect()` that speaks HTTP/2 on the dialer's streams. It
+ * holds no connections, so it can be created at module scope and used for any number of clients. Those
+ * clients share store, region and GC safe point metadata for up to 10 seconds, which saves a new client most
+ * of its PD requests.
  *
  * Timeouts, keepalive, errors and undetermined writes behave as with the default transport. TLS is the dialer's
  * responsibility.
@@ -98,7 +99,7 @@ class StreamDial implements PendingDial {
     this.#listener.connected({
       h2,
       link: { request: (headers) => h2.request(headers), noteRead: () => {}, destroy, isDestroyedSoon: true },
-      // `h2.destroyed` covers the channel too.
+      // A placeholder socket: `h2.destroyed` is also set when the channel closes.
       socket: { destroyed: false, destroy },
     });
   }
@@ -135,7 +136,7 @@ class StreamDial implements PendingDial {
 
   #end(code: number): void {
     if (this.#stage === "over") return;
-    // A server opens no streams, so it has no use for a graceful GOAWAY.
+    // Send GOAWAY only for errors. A server opens no streams, so a graceful GOAWAY has no effect.
     const canSend = this.#stage === "connected" && code !== H2_ERROR.NO_ERROR;
     this.#stage = "over";
     this.#connection.destroy(code);

@@ -22,8 +22,8 @@ export interface WebSocketDialerOptions {
 /**
  * Returns a dialer that reaches the cluster through `tikv relay`, with the runtime's `WebSocket`.
  *
- * If the cluster uses TLS, give `connect()` its `https://` addresses and the relay the certificates. A client with
- * certificates of its own fails with `unsupported`.
+ * If the cluster uses TLS, pass `https://` addresses to `connect()` and configure the certificates on the
+ * relay. A client configured with certificates fails with `unsupported`.
  *
  * @param url the relay's `ws://` or `wss://` URL
  */
@@ -60,7 +60,7 @@ function streamsOf(
   let isOpen = false;
   let isClosed = false;
   socket.binaryType = "arraybuffer";
-  // A WebSocket cannot pause its input. HTTP/2 flow control bounds it instead.
+  // A WebSocket has no receive backpressure. HTTP/2 flow control bounds the buffered input instead.
   const readable = new ReadableStream<Uint8Array>({
     start(controller): void {
       const end = (connectionError: ConnectionLost | undefined): void => {
@@ -86,9 +86,9 @@ function streamsOf(
   });
   const writable = new WritableStream<Uint8Array>({
     async write(chunk): Promise<void> {
-      // The readable side reports why a socket has closed.
+      // Drop writes to a closed socket; the readable side reports the error.
       if (socket.readyState === OPEN) socket.send(chunk as Uint8Array<ArrayBuffer>);
-      // There is no drain event.
+      // Poll, because a WebSocket has no drain event.
       while (!isClosed && socket.bufferedAmount > MAX_BUFFERED_BYTES) {
         await new Promise<void>((resume) => systemClock.timer(POLL_MS, resume));
       }

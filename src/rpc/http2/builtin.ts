@@ -26,7 +26,7 @@ export function builtin<N extends keyof Builtins>(name: N): Builtins[N] {
   return builtinModule as Builtins[N];
 }
 
-/** The error for a module that is absent, or a stub. */
+/** Creates the error for a built-in module that is missing or only a stub. */
 export function missingBuiltin(name: keyof Builtins, cause?: unknown): TikvError {
   return new TikvError(
     "unsupported",

@@ -106,7 +106,8 @@ export class Http2Call implements WireStream, LaneWaiter, SessionCall {
       this.#backlogBytes += message.length + FRAME_HEADER_BYTES;
       if (this.#backlogBytes <= this.#config.sendBufferBytes) return true;
     } else {
-      // Node emits "drain" only after a write() that returned false, which happens well below this limit.
+      // Node emits "drain" only after write() returns false. Its high-water mark is well below
+      // `sendBufferBytes`, so "drain" will follow.
       if (
         writeFrame(stream, message, this.#config.gzip) ||
         stream.writableLength <= this.#config.sendBufferBytes
@@ -159,7 +160,7 @@ export class Http2Call implements WireStream, LaneWaiter, SessionCall {
       this.#hasEnded = true;
       if (this.#statusHeaders !== undefined) this.#finishByPeer();
     });
-    // "close" follows every end, with or without an error, and determines the status.
+    // Ignore "error": "close" always follows, and its handler determines the status.
     stream.on("error", () => {});
     stream.on("close", () => this.#onStreamClosed(session, stream));
     // The call was cancelled while the stream was opening.
@@ -259,7 +260,7 @@ export class Http2Call implements WireStream, LaneWaiter, SessionCall {
   #onData(chunk: Uint8Array): void {
     if (this.#isFinished || this.#earlyError) return;
     try {
-      // A plain view: slice() of the runtime's Buffer would not copy.
+      // Convert to a plain Uint8Array, because Buffer.slice() does not copy.
       this.#decoder.push(new Uint8Array(chunk.buffer, chunk.byteOffset, chunk.byteLength));
     } catch (error) {
       if (this.#hasHeaders) this.#failWithCause(error);
@@ -296,7 +297,7 @@ export class Http2Call implements WireStream, LaneWaiter, SessionCall {
   /** Handles the stream's final event. */
   #onStreamClosed(session: Http2ClientSession, stream: Http2Stream): void {
     if (!this.#isFinished && this.#statusHeaders === undefined) {
-      // The session may report a lost connection just after its streams close.
+      // Wait one event loop turn: the session may report a lost connection just after its streams close.
       this.#options.deadline.clock.timer(0, () => {
         if (!this.#isFinished) this.#failByReset(session, stream);
         session.release(this);
@@ -320,7 +321,7 @@ export class Http2Call implements WireStream, LaneWaiter, SessionCall {
   #isMaybeExecuted(): boolean {
     const stream = this.#stream;
     if (stream === undefined) return false;
-    // A response proves that the stream was processed, whatever the peer or a proxy claims later.
+    // Response headers prove that the request was processed, even if a REFUSED_STREAM or GOAWAY follows.
     if (this.#hasHeaders) return true;
     if (stream.rstCode === H2_ERROR.REFUSED_STREAM) return false;
     return this.#session?.isBeyondGoaway(stream.id) !== true;
@@ -379,7 +380,9 @@ export class Http2Call implements WireStream, LaneWaiter, SessionCall {
   }
 }
 
-/** Writes a small message together with its header, and a large one without copying it. */
+/**
+ * Writes a gRPC frame. A small message is copied into one buffer with its header; a large one is not copied.
+ */
 function writeFrame(stream: Http2Stream, message: EncodedMessage, gzip: Gzip | undefined): boolean {
   if (message.length <= COALESCE_BYTES || gzip !== undefined) {
     return stream.write(encodeFrame(flatten(message), gzip));

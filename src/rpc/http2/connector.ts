@@ -14,7 +14,7 @@ export interface Connector {
   dial(config: DialConfig, listener: DialListener): PendingDial;
   /** Sends one HTTP/1.1 request on a new connection. */
   exchange(config: ExchangeConfig, request: HttpRequest): Promise<HttpReply>;
-  /** The connector pings its connections, so the session must not. */
+  /** Whether the connector sends keepalive pings itself, in which case the session sends none. */
   readonly sendsPings?: boolean | undefined;
 }
 
@@ -56,7 +56,7 @@ export interface DialListener {
 export interface PendingDial {
   /** Cancels the dial. The listener is not called afterwards. */
   cancel(): void;
-  /** Describes the pending step, as the start of an error message. */
+  /** Describes the pending dial stage, for use at the start of a timeout message. */
   describeStage(): string;
 }
 
@@ -87,7 +87,9 @@ export interface Http2Streams {
   noteRead(stream: Http2Stream): void;
   /** Ends the session and its streams. */
   destroy(connectionError: ConnectionLost): void;
-  /** `destroy()` may be called in a microtask, rather than in a later turn of the event loop. */
+  /**
+   * Whether `destroy()` is safe to call in a microtask. Otherwise it is deferred to a later event loop turn.
+   */
   readonly isDestroyedSoon?: boolean | undefined;
 }
 

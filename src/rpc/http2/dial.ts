@@ -128,8 +128,8 @@ class DialAttempt implements PendingDial {
     try {
       link = this.#config.link(`${scheme}://${this.#config.address}`, {
         createConnection: () => socket,
-        // The stream window must equal the connection window: Bun applies the latter to its streams, and
-        // never replenishes a smaller stream window.
+        // The stream window must equal the connection window. Bun uses the connection window size for streams
+        // too, so it never replenishes a smaller stream window.
         settings: { enablePush: false, initialWindowSize: this.#config.limits.windowBytes },
         maxSessionMemory: SESSION_MEMORY_MB,
         // Otherwise a `grpc-message` with leading or trailing space, which PD sometimes sends, is silently
@@ -168,7 +168,7 @@ class DialAttempt implements PendingDial {
       this.#diagnose(error, target, credentials);
     } else {
       const closeError = error === undefined ? peerClosedError() : toConnectionLost(error);
-      // PD and TiKV without TLS close the connection on a ClientHello, without an alert.
+      // A PD or TiKV server that has TLS disabled closes the connection on a ClientHello, without an alert.
       const closedInHandshake = credentials !== undefined &&
         (error === undefined || codeOf(error) === "ECONNRESET");
       const message = `${closeError.message} during the TLS handshake (does it speak TLS?)`;
@@ -191,7 +191,10 @@ class DialAttempt implements PendingDial {
     });
   }
 
-  /** Suggests a likely cause when the peer closes silently, though it may simply have stopped. */
+  /**
+   * Suggests a likely cause when the peer closes without sending anything. The peer may also just have shut
+   * down.
+   */
   #hint(credentials: PemMaterial | undefined): string {
     if (credentials === undefined) return " (does it expect TLS?)";
     if (credentials.cert === undefined) return "";
@@ -259,7 +262,7 @@ export function createNativeLink(authority: string, options: SecureClientSession
     session,
     request: (headers) => session.request(headers),
     noteRead: () => {},
-    // Without an error, streams in Node and Deno end silently and their callers hang.
+    // Pass an error: without one, streams in Node and Deno end silently and their callers hang.
     destroy: (connectionError) => session.destroy(connectionError, H2_ERROR.CANCEL),
   };
 }

@@ -21,7 +21,7 @@ export interface HttpCallConfig {
   readonly clock: Clock;
   readonly target: () => DialTarget | Promise<DialTarget>;
   readonly tls: TlsSource | undefined;
-  /** With lowercase names. */
+  /** Request headers, with lowercase names. */
   readonly headers: Metadata;
   readonly maxBodyBytes: number;
   /** Aborted with a `ConnectionLost` when the transport closes. */

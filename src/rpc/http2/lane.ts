@@ -12,11 +12,11 @@ export interface LaneWaiter {
   /** Called when the call is queued. `start()` or `reject()` follows later. */
   waits?(): void;
   /**
-   * Opens the call's stream. Returns false if the session cannot accept it, so that a new connection must be
-   * dialed.
+   * Opens the call's stream. Returns false if the session cannot accept it; the lane then dials a new
+   * connection.
    */
   start(session: Http2ClientSession): boolean;
-  /** No connection is available. */
+  /** Fails the call because no connection is available. */
   reject(connectionError: ConnectionLost, connection: ConnectionId | undefined): void;
 }
 
@@ -51,7 +51,7 @@ export class Lane implements SessionOwner {
   #retryAt = 0;
   #dialedAt = 0;
   #lostAt: number | undefined;
-  // Set while closing deliberately, so that events do not report an error.
+  // Set during a client-initiated close, so that `connection` events do not report an error.
   #isClosing = false;
   readonly #drained = new WeakSet<Http2ClientSession>();
   #lastFailure: { readonly connectionError: ConnectionLost; readonly id: ConnectionId } | undefined;
@@ -111,7 +111,7 @@ export class Lane implements SessionOwner {
     this.#waiters.delete(waiter);
   }
 
-  /** Closes the sessions up to a version. Waiting calls trigger a new dial. */
+  /** Closes the sessions whose version is at most `version`. Waiting calls trigger a new dial. */
   closeSessions(version: number, connectionError: ConnectionLost): void {
     const wasClosing = this.#isClosing;
     this.#isClosing = true;

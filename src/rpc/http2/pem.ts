@@ -41,7 +41,7 @@ export function readPem(name: string, value: unknown, content: PemContent): stri
 
 const BEGIN = "-----BEGIN ";
 const PEM_LABELS = {
-  // OpenSSL accepts two more labels; TRUSTED has extra data after the certificate.
+  // OpenSSL also accepts the X509 and TRUSTED labels. A TRUSTED block has extra data after the certificate.
   "certificates": { label: "CERTIFICATE", fitting: /^(X509 |TRUSTED )?CERTIFICATE$/ },
   "private key": { label: "PRIVATE KEY", fitting: /^((RSA|EC|DSA|ENCRYPTED) )?PRIVATE KEY$/ },
 } as const;
@@ -76,7 +76,7 @@ type Fail = (problem: string) => never;
 
 interface Block {
   readonly label: string;
-  /** Present in legacy encrypted keys. */
+  /** RFC 1421 headers, which legacy encrypted keys have. */
   readonly headers: string;
   readonly body: string;
 }

@@ -21,7 +21,7 @@ export interface SessionConfig {
 }
 
 export interface SessionCall {
-  /** Delivers the stream, possibly synchronously from `Session.open()`. */
+  /** Delivers the stream, possibly synchronously from `Http2ClientSession.open()`. */
   opened(stream: Http2Stream): void;
   /** The stream could not be opened because the session was closing. Nothing was sent. */
   notOpened(): void;
@@ -35,7 +35,9 @@ export interface SessionCall {
 
 export interface SessionOwner {
   onStateChange(session: Http2ClientSession, reason: string | undefined): void;
-  /** A stream can be opened again: below the stream limit, or after a successful ping. */
+  /**
+   * Called when the session can open streams again: it is below the stream limit, or a ping was acknowledged.
+   */
   onCapacity(session: Http2ClientSession): void;
 }
 
@@ -46,7 +48,9 @@ interface Connecting {
   readonly timer: Timer;
 }
 
-/** Accepts new streams. GOAWAY or idleness leads to draining, a lost connection to closed. */
+/**
+ * Accepts new streams. Moves to draining on GOAWAY or idle timeout, and to closed if the connection is lost.
+ */
 interface Ready extends EstablishedConnection {
   readonly t: "ready";
 }
@@ -89,7 +93,7 @@ export class Http2ClientSession {
   #lastStreamId = Infinity;
   #lastReadAt = 0;
   #lastUsedAt = 0;
-  /** New streams wait for a ping acknowledgement. */
+  /** Whether new streams must wait for a ping acknowledgement. */
   #awaitsPingAck = false;
   #pingTimer: Timer | undefined;
   #wakeTimer: Timer | undefined;
@@ -133,9 +137,9 @@ export class Http2ClientSession {
   }
 
   /**
-   * Returns whether a stream may be opened. After a long silence, sends a ping instead and returns false;
-   * `onCapacity()` follows the acknowledgement. This keeps a call from failing on a connection that died
-   * while idle.
+   * Returns whether a stream may be opened. If an idle connection has received nothing for `pingIntervalMs`,
+   * sends a ping and returns false; `onCapacity()` follows the acknowledgement. This keeps a call from
+   * failing on a connection that died while idle.
    */
   canOpen(): boolean {
     if (this.#state.t !== "ready" || this.#awaitsPingAck) return false;
@@ -281,7 +285,6 @@ export class Http2ClientSession {
     if (!hadRoom && this.#state.t === "ready") this.#owner.onCapacity(this);
   }
 
-  /** All state changes happen here. */
   #transition(next: SessionPhase, reason: string | undefined): void {
     const from = this.#state.t;
     if (!SESSION_TRANSITIONS[from].includes(next.t)) throw new Error(`Cannot move from ${from} to ${next.t}`);
@@ -290,8 +293,8 @@ export class Http2ClientSession {
   }
 
   /**
-   * One timer drives both pings and the idle close. To avoid resetting it on every call, it checks the
-   * elapsed time when it fires and re-arms for the remainder.
+   * Schedules the timer for both pings and the idle close. The timer is not reset on every call; when it
+   * fires, it checks the elapsed time and re-arms for the remainder.
    */
   #wakeWithin(ms: number): void {
     const at = this.#clock.now() + ms;

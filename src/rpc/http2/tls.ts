@@ -76,7 +76,10 @@ function assertKeyMatches(
   throw new TypeError(`Cannot use "${from}.key": ${reason}`);
 }
 
-/** Returns undefined if `node:crypto` cannot parse the key or certificate, which TLS may still accept. */
+/**
+ * Returns whether the key matches the certificate. Returns undefined if `node:crypto` cannot parse either,
+ * since the TLS stack may still accept them.
+ */
 function matchesKey(certificate: X509Certificate | undefined, key: string): boolean | undefined {
   try {
     return certificate?.checkPrivateKey(builtin("node:crypto").createPrivateKey(key));
@@ -162,8 +165,9 @@ export function describeTlsFailure(
 }
 
 /**
- * Whether the error is a TLS alert that rejects the handshake. In TLS 1.3 it arrives after the client
- * considers the handshake complete. After any other error, the server may have read the request.
+ * Whether the error is a TLS alert that rejects the handshake, so that the server has read no request. In TLS
+ * 1.3 the alert arrives after the client considers the handshake complete. After any other error, the server
+ * may have read the request.
  */
 export function isLateRejection(error: unknown): boolean {
   return Object.hasOwn(ALERTS, ALERT.exec(codeOf(error) ?? "")?.[1] ?? "");
@@ -174,8 +178,8 @@ export function describeValidity(credentials: PemMaterial, wallMs: number): stri
   const notes = (["cert", "ca"] as const).flatMap((name) => {
     const pem = credentials[name];
     const certificates = pem === undefined ? [] : certificatesOf(pem);
-    // Check only the leaf of the chain. CA bundles often contain expired entries, so report them only if all
-    // are.
+    // For `cert`, check only the leaf. CA bundles often contain expired entries, so report `ca` only if all
+    // its certificates are invalid.
     const problems = (name === "cert" ? certificates.slice(0, 1) : certificates).map((certificate) =>
       validityProblemOf(certificate, wallMs)
     );

@@ -44,7 +44,7 @@ export type DialWatcher = (address: string) => (failure: Error | undefined) => v
 export interface Http2TransportOptions {
   readonly environment?: Environment | undefined;
   readonly observer?: Observer | undefined;
-  /** Encrypts every connection. */
+  /** If set, every connection uses TLS. */
   readonly tls?: TransportTlsOptions | undefined;
   /** Maps advertised addresses. By default they are dialed unchanged. */
   readonly resolve?: ResolveEndpoint | undefined;
@@ -56,7 +56,7 @@ export interface Http2TransportOptions {
   readonly connectTimeoutMs?: number | undefined;
   /**
    * Time without received data after which the peer is pinged, while calls are open or before a call on an
-   * idle connection. TiKV and PD permit the default rate.
+   * idle connection. TiKV and PD accept pings at the default interval.
    *
    * @default {10000}
    */
@@ -82,8 +82,11 @@ export interface Http2TransportOptions {
   /** Maximum size of a received message, unless the call overrides it.
    * @default {268435456} */
   readonly maxMessageBytes?: number | undefined;
-  /** Unsent bytes of one stream above which `send` returns false.
-   * @default {1048576} */
+  /**
+   * `send` returns false while a stream has more than this many unsent bytes.
+   *
+   * @default {1048576}
+   */
   readonly sendBufferBytes?: number | undefined;
   /** Compresses the calls to stores. PD does not support it.
    * @default {"none"} */
@@ -111,7 +114,7 @@ export interface Http2Transport extends Transport {
   stats(): Http2Stats;
 }
 
-/** Supplies an external HTTP/2 implementation that sends its own pings, within these limits. */
+/** Plugs in an external HTTP/2 implementation, which sends keepalive pings itself according to `limits`. */
 export type SessionManagerFactory = (limits: SessionLimits) => LinkFactory;
 
 /**
@@ -191,7 +194,7 @@ class PooledTransport implements Http2Transport {
           headers = metadata;
         },
         onMessage(bytes): void {
-          // The receiver owns the message, and a view would pin the whole chunk.
+          // The caller keeps the message, so copy it: a view would retain the whole chunk.
           reply = bytes.byteLength < bytes.buffer.byteLength ? bytes.slice() : bytes;
           replyCount++;
         },
@@ -378,16 +381,16 @@ function clientClosedError(): ConnectionLost {
 }
 
 /**
- * PD uses etcd's gRPC server, which closes connections that ping more often (`DefaultGRPCKeepAliveMinTime`).
- * TiKV has no limit.
+ * The minimum ping interval for PD. It uses etcd's gRPC server, which closes connections that ping more often
+ * (`DefaultGRPCKeepAliveMinTime`). TiKV has no such limit.
  */
 const PD_PING_INTERVAL_MS = 5_000;
 
 const USER_AGENT = `tikv-client-ts/${VERSION}`;
 
 /**
- * The smallest initial window at which a stream cannot stall in Bun, where a stream keeps its initial window.
- * gRPC-Go starts at 64 KiB and, after raising it, waits for more bytes than Bun will send. TiKV's initial
- * window fits a whole batch.
+ * The smallest initial window at which a stream cannot stall in Bun, which does not apply a larger initial
+ * window to an open stream. gRPC-Go starts at 64 KiB, raises the window later, and then waits for more bytes
+ * than Bun will send. TiKV's initial window fits a whole batch.
  */
 const SAFE_WINDOW_BYTES = 1024 * 1024;

@@ -18,7 +18,7 @@ import type {
 export interface CallLink {
   readonly request: PipeLink;
   readonly reply: PipeLink;
-  /** Undelivered messages in one direction at which `send` returns false. */
+  /** `send` returns false once this many messages are undelivered in one direction. */
   readonly windowMessages: number;
   readonly copiesMessages: boolean;
   /** Looks up the service when the call arrives; undefined if the connection is refused. */
@@ -101,7 +101,7 @@ export class MemoryCall implements WireStream {
     this.#close({ code: GRPC.UNAVAILABLE, message, origin: "transport", cause });
   }
 
-  /** Delivers the messages held while the link was silent. */
+  /** Delivers the messages that were queued while the link state was `"silent"`. */
   resume(): void {
     this.#toServer.resume();
     this.#toClient.resume();

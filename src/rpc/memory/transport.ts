@@ -34,7 +34,7 @@ export interface MemoryNetworkOptions {
   readonly latencyMs?: ((link: MemoryLink) => number) | undefined;
   /** Copies messages on delivery, to expose mutation after sending. Slower. */
   readonly copiesMessages?: boolean | undefined;
-  /** Undelivered messages of a stream at which `send` returns false; unlimited by default. */
+  /** `send` returns false once a stream has this many undelivered messages. Unlimited by default. */
   readonly windowMessages?: number | undefined;
 }
 
@@ -292,8 +292,8 @@ function closedError(): TikvError {
 
 /**
  * Schedules in-memory deliveries as microtasks, which are fast and, on a simulated clock, deterministic. A
- * request loop would then starve timers, so on the system clock it yields to the event loop every few
- * milliseconds.
+ * loop of requests would starve timers that way, so on the system clock the scheduler yields to the event
+ * loop every few milliseconds.
  */
 class DeliveryScheduler {
   readonly #clock: Clock;

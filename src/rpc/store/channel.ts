@@ -72,7 +72,8 @@ export class StoreChannel implements LanesOwner {
   readonly #lanes = new Map<string, BatchLanes>();
   readonly #direct: BatchLanes;
   #isBatchUnsupported = false;
-  // Commands that the store does not implement. In a batch, one would end the whole stream.
+  // Commands that the store does not implement. They are sent as unary calls, because in a batch they would
+  // end the whole stream.
   readonly #unaryOnlyCommands = new Set<string>();
   #unaryCalls = 0;
   #unaryInFlight = 0;
@@ -121,7 +122,7 @@ export class StoreChannel implements LanesOwner {
     };
   }
 
-  /** Returns whether the channel has been idle since the previous call. */
+  /** Returns whether the channel has been idle since the previous `sweep()`. */
   sweep(): boolean {
     const { batches, unaryCalls, inFlight, queued } = this.stats();
     const requestCount = batches + unaryCalls;
@@ -227,8 +228,8 @@ export class StoreChannel implements LanesOwner {
   }
 
   /**
-   * Sends a unary probe, for which TiKV reports a cluster ID mismatch explicitly, and then rejects the
-   * entries.
+   * Sends a unary probe to find out why the stream ended, then rejects the entries. TiKV reports a cluster ID
+   * mismatch explicitly only for unary calls.
    */
   async #diagnose(
     entries: readonly BatchEntry[],
@@ -252,7 +253,8 @@ export class StoreChannel implements LanesOwner {
   }
 
   /**
-   * Resends a command of a failed batch as a unary call, which reveals whether it is the unimplemented one.
+   * Resends a command from a failed batch as a unary call, which shows whether this command caused
+   * UNIMPLEMENTED.
    */
   async #resend(entry: BatchEntry, forwardedHost: string | undefined): Promise<void> {
     const { command, context, body, deadline } = entry;
@@ -406,7 +408,7 @@ interface FinishedAttempt {
   readonly outcome: unknown;
 }
 
-/** The client-wide consumers and inputs of attempt records. */
+/** Client-wide dependencies for building and emitting attempt records. */
 export interface Recorders {
   readonly clock: Clock;
   /** Absent if no observer is configured, so that no events are built. */
@@ -417,7 +419,7 @@ export interface Recorders {
   readonly zone?: string | undefined;
 }
 
-/** Whether anything consumes the record of a request. */
+/** Whether an observer or the request itself needs an attempt record. */
 export function isRecorded({ observer }: Recorders, purpose: RequestPurpose | undefined): boolean {
   return observer !== undefined || purpose?.times !== undefined || purpose?.records !== undefined;
 }

@@ -79,9 +79,9 @@ export interface StoreCallOptions extends RequestPurpose {
   readonly signal?: AbortSignal | undefined;
   /** 1 for the first attempt of the operation. */
   readonly attempt?: number | undefined;
-  /** Priority in the send queue. From `URGENT` up, the request bypasses the in-flight limit. */
+  /** Priority in the send queue. At `URGENT` or above, the request bypasses the in-flight limit. */
   readonly priority?: number | undefined;
-  /** The target region, for capabilities that all of its replicas need. */
+  /** The target region, for capability checks that cover all of its replicas. */
   readonly region?: Replicas | undefined;
 }
 
@@ -202,7 +202,7 @@ export class StoreClient {
     options: StoreCallOptions,
   ): Promise<O> {
     if (this.#isClosed) return Promise.reject(closedError());
-    // Every request passes through here, after interceptors have modified it.
+    // Run the guards here, so that they see the request as modified by interceptors.
     const violation = command.guard?.(request.plain, this.#settings.apiVersion);
     if (violation !== undefined) return Promise.reject(guardError(command, violation, store.address));
     const capability = command.needs?.(request.plain);
@@ -289,8 +289,8 @@ export class StoreClient {
     return this.#withDeadline(startIntercepted(send, call) as Promise<O>, command, { store, options });
   }
 
-  // An interceptor may never settle, so enforce the deadline, the signal and `close()` around it. The request
-  // may have been sent in that case.
+  // An interceptor's promise may never settle, so enforce the deadline, the abort signal and `close()` here.
+  // The resulting error reports that the request may have been executed.
   #withDeadline<I, O>(
     response: Promise<O>,
     command: Descriptor<I, O>,
@@ -317,7 +317,7 @@ export class StoreClient {
       };
       let stop = (): void => {};
       this.#intercepted.add(abort);
-      // Expire slightly after the request, whose error is more precise.
+      // Expire slightly later than the request itself, so that its more precise timeout error is reported.
       const { clock, at, signal, startedAt } = options.deadline;
       const graceDeadline = new Deadline(clock, at + GRACE_MS, signal, startedAt);
       stop = graceDeadline.onExpired("wait for an interceptor", abort);

@@ -22,8 +22,8 @@ export interface ClusterTime {
 }
 
 /**
- * Fetches a new timestamp and throws if `ts` is ahead of it. The request has not been sent, so its errors
- * never make a write undetermined.
+ * Fetches a new timestamp and throws if `ts` is ahead of it. This runs before the request is sent, so an
+ * error here never makes a write undetermined.
  *
  * TiKV advances its max_ts to a request's timestamp, and panics if PD has not reached it (`update_max_ts` in
  * `components/concurrency_manager/src/lib.rs` at 8e964719, `action-on-invalid-update`); each retry would
@@ -62,9 +62,9 @@ type Send = (address: string, request: ChannelRequest) => Promise<unknown>;
  * (`commands/guards.ts`). V1 and V1TTL requests are identical, so a client misconfigured as "v1ttl" otherwise
  * works normally.
  *
- * The check is a RawPut with a TTL, which plain stores reject before any other validation (`raw_put` in
- * TiKV's `src/storage/mod.rs` at 8e964719). It targets the nonexistent region 0, so other stores return a
- * region error and write nothing.
+ * The check is a RawPut with a TTL, which stores without TTL support reject before any other validation
+ * (`raw_put` in TiKV's `src/storage/mod.rs` at 8e964719). It targets the nonexistent region 0, so other
+ * stores return a region error and write nothing.
  */
 export class TtlChecks {
   readonly #send: Send;
