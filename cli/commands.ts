@@ -511,7 +511,7 @@ const COMMAND_DEFINITIONS = {
   },
 } as const satisfies CliCommands;
 
-/** Every command, in the order of the help. */
+/** All commands, in the order that `--help` lists them. */
 export const COMMANDS: CliCommands = COMMAND_DEFINITIONS;
 
 type NameIn<Syntax> = Syntax extends `${infer Name} ${string}` ? Name : Syntax;

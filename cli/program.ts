@@ -5,7 +5,7 @@ import process from "node:process";
 import { printToStdout } from "./terminal/output.ts";
 import { main } from "./tikv.ts";
 
-// An unhandled stream error would crash the process. The write callback receives it too, and fails the
+// An unhandled stream error would crash the process. The write callback receives the same error and fails the
 // command.
 for (const stream of [process.stdout, process.stderr]) stream.on("error", () => {});
 process.exitCode = await main(process.argv.slice(2), printToStdout);

@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The types of command declarations, from which parsing, help, shell completion and the reference page
-// derive.
+// Command declarations. Parsing, help, shell completion and the reference page are generated from them.
 
 import type { Run } from "../client/connect.ts";
 import type { OptionType } from "./arguments.ts";
@@ -21,9 +20,12 @@ export interface CliCommand {
   readonly options: Options;
   /** Command lines without the program name. */
   readonly examples: readonly string[];
-  /** The command has side effects, so an option that it does not accept is an error rather than a warning. */
+  /**
+   * Set if the command has side effects. An option that does not apply to it is then an error instead of a
+   * warning.
+   */
   readonly isWrite?: true;
-  /** Options that only cause a warning despite `isWrite`. */
+  /** Inapplicable options that cause only a warning, even with `isWrite`. */
   readonly ignores?: readonly string[];
   /** The command does not connect to a cluster, so the global options do not apply. */
   readonly isLocal?: true;
@@ -58,7 +60,6 @@ export interface Option {
   readonly choices: readonly string[];
 }
 
-/** Parses the syntax of declared options. */
 export function parseOptionSpecs(options: Options): Option[] {
   return Object.keys(options).map((syntax) => {
     const [name = "", value] = syntax.split(" ");
@@ -67,7 +68,7 @@ export function parseOptionSpecs(options: Options): Option[] {
   });
 }
 
-/** The alternatives of a placeholder such as `hex|utf8`. */
+/** Parses the alternatives of a placeholder such as `hex|utf8`. */
 export function parseChoices(placeholder: string = ""): string[] {
   return /^[a-z\d|]+$/.test(placeholder) ? placeholder.split("|") : [];
 }

@@ -6,7 +6,7 @@ import type { OptionName } from "../commands.ts";
 import { UsageError } from "./arguments.ts";
 import { type CommandLine, textOf } from "./options.ts";
 
-/** An option such as `90s`, `30m`, `24h` or `7d`, in milliseconds. */
+/** Returns a duration option such as `90s`, `30m`, `24h` or `7d` in milliseconds. */
 export function durationOf(args: CommandLine, name: OptionName): number | undefined {
   const text = textOf(args, name);
   if (text === undefined) return undefined;

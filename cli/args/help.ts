@@ -13,7 +13,9 @@ export const EXIT_CODES: Readonly<Record<number, string>> = {
   143: "Terminated by SIGTERM",
 };
 
-/** The help of the command, or group of subcommands, that `words` begin with; otherwise the overview. */
+/**
+ * Returns the help for the command or command group named by the arguments, or the overview if none matches.
+ */
 export function helpText(commands: CliCommands, [first, second]: readonly string[]): string {
   const allCommands = Object.entries(commands);
   const exactMatches = allCommands.filter(([name]) => name === `${first} ${second}`);

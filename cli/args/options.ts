@@ -131,7 +131,7 @@ function apiVersionOf(args: CommandLine): ApiVersion | undefined {
   }
 }
 
-/** The range of `--prefix`, or of `--start` and `--end`; undefined when none of them was given. */
+/** Returns the range given by `--prefix`, or by `--start` and `--end`; undefined if none is set. */
 export function rangeOf(args: CommandLine): RangeInput | undefined {
   const prefix = textOf(args, "prefix");
   const start = textOf(args, "start");
@@ -160,8 +160,8 @@ export function showRange({ start, end }: KeyRange): string {
 export type TlsPaths = Readonly<Record<"ca" | "cert" | "key", string | undefined>>;
 
 /**
- * Reads the files, and reloads them for each new connection. A certificate renewal replaces them one by one,
- * so the last valid set stays in use while they are missing or mismatched.
+ * Reads the TLS files, and reloads them for each new connection. A certificate renewal replaces the files one
+ * by one, so the last valid set is used while any file is missing or mismatched.
  */
 async function loadTlsFiles(paths: TlsPaths): Promise<TransportTlsOptions> {
   const initialFiles = await readFiles(paths);
@@ -203,7 +203,7 @@ async function readFiles(paths: TlsPaths): Promise<Partial<Record<keyof TlsPaths
   return contents;
 }
 
-/** Reads the file that an option names, or throws a {@linkcode UsageError}. */
+/** Reads the file given by an option, or throws a {@linkcode UsageError}. */
 export function readOptionFile(name: OptionName, path: string): Promise<string> {
   return readFile(path, "utf8").catch((cause: Error) => {
     throw new UsageError(`--${name}: cannot read "${path}": ${cause.message}`);

@@ -37,8 +37,8 @@ export function parseCommandLine(args: readonly string[]): CommandLine & { reado
 }
 
 /**
- * Options may precede their command, so those of all commands are accepted here. `playground` is parsed
- * separately, because it gives some options another type.
+ * Accepts the options of all commands, because an option may precede its command. `playground` is parsed
+ * separately, because some of its options have the same name but a different type.
  */
 function tokenize(args: readonly string[], isPlayground: boolean): Arguments {
   const options = Object.entries(COMMANDS).filter(([name]) => (name === "playground") === isPlayground)
@@ -67,7 +67,7 @@ function ignoredOptions(
   { options, isWrite, ignores = [] }: CliCommand,
   provided: readonly string[],
 ): string[] {
-  // Wrapper scripts pass --txn, --yes and --cf to every command.
+  // Wrapper scripts pass --txn, --yes and --cf to every command, so these are never an error.
   const acceptedNames = [
     "txn",
     "yes",

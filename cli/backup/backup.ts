@@ -49,7 +49,7 @@ export function backup(args: CommandLine): ClientWork {
       const tailFault = existing?.faults.get(TAIL);
       if (tailFault !== undefined) warn(`${tailFault.message}; fetching those changes again`);
       const backup = new BackupDirectory({ directory, manifest, version: existing?.version }, lock);
-      // Save the manifest first, so that a crash cannot leave a GC barrier whose name no later run can find.
+      // Save the manifest first: it stores the GC barrier's name, which the next run needs after a crash.
       if (existing === undefined) await backup.save();
       await new BackupRun(client, { ...settings, backup, signal }).run();
       return backup;
@@ -57,7 +57,7 @@ export function backup(args: CommandLine): ClientWork {
   };
 }
 
-/** Applies retention without a cluster. */
+/** Applies the retention policy without connecting to a cluster. */
 export async function pruneBackup(args: CommandLine, print: Print): Promise<number> {
   const retainMs = durationOf(args, "retain");
   if (retainMs === undefined) throw new UsageError("backup prune needs --retain");

@@ -57,7 +57,7 @@ export class BackupRun {
   readonly #sourceMonitor: SourceMonitor;
   readonly #retention: Retention;
   readonly #status = new StatusLine();
-  /** Aborted when the log or the background task fails. */
+  /** Aborted when log writing or the background task fails. */
   readonly #abortController = new AbortController();
   readonly #signal: AbortSignal;
   /** The background task: a snapshot or retention. */
@@ -122,7 +122,7 @@ export class BackupRun {
     console.error(`(${await this.#shutDown(true)})`);
   }
 
-  /** Frees disk space and verifies the latest snapshot and its logs. Does not renew the GC barrier. */
+  /** Frees disk space, and verifies the latest snapshot and the logs after it. */
   async #prepare(): Promise<void> {
     const [backup, signal] = [this.#backup, this.#signal];
     // Discard an interrupted snapshot: it may predate the problem that --snapshot is meant to fix.
@@ -139,7 +139,10 @@ export class BackupRun {
     throw new InputError([...faults.map(({ message }) => message), advice].join("\n"));
   }
 
-  /** Resumes the log at its checkpoint, or starts it now if there is none or GC has passed it. */
+  /**
+   * Resumes the log at its checkpoint. If there is no checkpoint or GC has passed it, starts the log at the
+   * current timestamp.
+   */
   async #openLog(): Promise<void> {
     const [backup, signal] = [this.#backup, this.#signal];
     const { checkpointTs: fromTs, snapshots } = backup.manifest;
@@ -319,7 +322,10 @@ export class BackupRun {
     return physicalMsOf(checkpointTs) - physicalMsOf(ts) >= this.#settings.snapshotEveryMs;
   }
 
-  /** Starts the next task. The log must not advance concurrently: a segment must end at each snapshot. */
+  /**
+   * Starts the next background task. The log must not advance during this call, because a log segment must
+   * end at each snapshot timestamp.
+   */
   async #schedule(): Promise<void> {
     if (this.#task !== undefined) return;
     if (this.#retention.isDue) return this.#startTask(this.#retention.apply(this.#signal));
@@ -356,8 +362,8 @@ export class BackupRun {
   }
 
   /**
-   * Completes the pending snapshot. Discards it if it may be inconsistent with the log; the next checkpoint
-   * then starts a new one.
+   * Completes the pending snapshot, or discards it if it may be inconsistent with the log. After a discard,
+   * the next checkpoint starts a new snapshot.
    */
   async #snapshot(ts: Timestamp): Promise<void> {
     const [backup, signal] = [this.#backup, this.#signal];
@@ -403,7 +409,7 @@ export class BackupRun {
     await this.#backup.removeOrphans();
   }
 
-  /** Records a gap that lasts until now, even if the run is being stopped. */
+  /** Records a gap that ends at the current timestamp, even during shutdown. */
   async #recordGap(gap: Omit<Gap, "toTs">): Promise<void> {
     const { pendingTs = 0n } = this.#backup.manifest;
     const endTs = latestTs(this.#backup.manifest);

@@ -44,7 +44,7 @@ export class BackupBarrier {
     });
   }
 
-  /** Leaves the barrier for the next run, or releases it. Returns a message on how to resume. */
+  /** Releases the barrier, or leaves it in PD for the next run. Returns a resume hint. */
   async detachOrRelease(): Promise<string> {
     const resumeHint = "rerun the command to resume before GC passes the end of the log";
     try {

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-// Lists a backup directory. The files are authoritative; the manifest is an index that avoids reading them
-// and reveals missing ones. In a copied directory, the manifest may be older or newer than the files.
+// Lists a backup directory. The data files are authoritative. The manifest is an index, used to avoid reading
+// every file and to detect missing files. In a copied directory, the manifest may be older or newer than the
+// files.
 
 import { readdir } from "node:fs/promises";
 import { join } from "node:path";
@@ -24,11 +25,11 @@ import { FileFault } from "./segment.ts";
 import { scanSegment, type SegmentScan } from "./segment_scan.ts";
 import type { Corruption, CorruptionsByFile } from "./windows.ts";
 
-/** A backup, with the faults and warnings found while listing its directory. */
+/** A backup, with the corruptions and warnings found while listing its directory. */
 export interface Catalog extends Backup {
   /** The format version of the manifest on disk; undefined if it is missing or damaged. */
   readonly version: number | undefined;
-  /** Missing files, and damage to the manifest or to unlisted files such as the tail. */
+  /** Missing files, and corruption in the manifest or in files that it does not list, such as the tail. */
   readonly faults: CorruptionsByFile;
   /** Warnings that the directory was copied while the backup was running. */
   readonly warnings: readonly string[];
@@ -54,7 +55,7 @@ interface FindOptions {
   readonly trustsFiles?: boolean | undefined;
 }
 
-/** Undefined if the directory has no backup. */
+/** Reads a backup; undefined if the directory has none. */
 export async function findBackup(directory: string, options: FindOptions = {}): Promise<Catalog | undefined> {
   for (let attempt = 1; attempt < MAX_LOAD_ATTEMPTS; attempt++) {
     // A running backup may create, rename or delete a file between two of the reads.
@@ -68,7 +69,8 @@ export async function findBackup(directory: string, options: FindOptions = {}): 
 }
 
 async function load(directory: string, { trustsFiles = false }: FindOptions): Promise<Catalog | undefined> {
-  // Read in this order, so that the listing has every segment that precedes the manifest or the tail.
+  // List the directory last, so that the listing includes every segment sealed before the manifest and the
+  // tail were read.
   const [stored, fault] = await tryReadManifest(join(directory, MANIFEST));
   const tail = await scanSegment(join(directory, TAIL));
   const names = await listFileNames(directory);
@@ -122,7 +124,7 @@ async function listFileNames(directory: string): Promise<ReadonlySet<string>> {
 interface ListingOptions {
   readonly names: ReadonlySet<string>;
   readonly source: BackupSource;
-  /** The directory is not a copy, so a listed file that is absent was lost. */
+  /** Whether this is the original directory rather than a copy. If so, a missing file means data loss. */
   readonly isOriginal: boolean;
 }
 
@@ -192,7 +194,10 @@ class Listing {
     return isSameBackup;
   }
 
-  /** A missing file is a fault in the original directory; in a copy it only shortens the window. */
+  /**
+   * Checks that the listed files exist. A missing file is corruption in the original directory; in a copy it
+   * only shortens the restorable window.
+   */
   #filterPresent(files: Pick<Manifest, "snapshots" | "logs">): Pick<Manifest, "snapshots" | "logs"> {
     const { names, isOriginal } = this.#options;
     const missing = filesOf(files).map(({ name }) => name).filter((name) => !names.has(name));

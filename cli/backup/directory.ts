@@ -32,7 +32,7 @@ export async function prepareDirectory(directory: string): Promise<void> {
 export class BackupDirectory implements Backup {
   readonly directory: string;
   readonly lock: DirectoryLock;
-  /** Ahead of the manifest on disk until the next {@linkcode save}. */
+  /** May be newer than the manifest on disk until the next {@linkcode save}. */
   manifest: Manifest;
   #hasFormat1: boolean;
   #pendingSave: Promise<unknown> = Promise.resolve();
@@ -66,7 +66,9 @@ export class BackupDirectory implements Backup {
     return savePromise;
   }
 
-  /** Deletes the selected data files, except those of the manifest and of the pending snapshot. */
+  /**
+   * Deletes the selected data files, unless the manifest lists them or they belong to the pending snapshot.
+   */
   async remove(shouldDelete: (file: ParsedFileName, names: ReadonlySet<string>) => boolean): Promise<void> {
     await this.lock.assertHeld();
     const names = new Set((await readdir(this.directory)).sort());
@@ -95,8 +97,8 @@ export class BackupDirectory implements Backup {
   }
 
   /**
-   * Keeps a copy of the format 1 manifest: format 1 files are not rewritten, and have no header with their
-   * metadata.
+   * Keeps a copy of the format 1 manifest. Format 1 files have no header and are not rewritten, so only that
+   * manifest has their metadata.
    */
   async #upgrade(): Promise<void> {
     await this.remove(({ type }) => type === "format 1");

@@ -23,7 +23,7 @@ import {
 } from "./windows.ts";
 
 export interface FileReadOptions {
-  /** Stop reading a log at this timestamp, so that later damage does not matter. */
+  /** Stop reading a log at this timestamp, ignoring any corruption after it. */
   readonly untilTs?: Timestamp | undefined;
   readonly signal?: AbortSignal | undefined;
 }
@@ -45,7 +45,7 @@ export async function* readEntries(
   }
 }
 
-/** Verifies the files and returns the faults by file name. */
+/** Verifies the files and returns the corruptions by file name. */
 export async function verifyFiles(
   backup: Backup,
   files: readonly BackupFile[],
@@ -148,7 +148,7 @@ async function openSegment(backup: Backup, file: BackupFile | LogFile): Promise<
   }
 }
 
-/** Format 1 has one checksum per file, so damage is reported at the end. */
+/** Format 1 has one checksum per file, so corruption is detected only at the end of the file. */
 async function* readFormat1(
   { directory, manifest }: Backup,
   file: BackupFile,
@@ -179,7 +179,7 @@ function sizeFault(path: string, size: number, { bytes }: BackupFile): FileFault
   return new FileFault(path, `is damaged: it has ${size} bytes, expected ${bytes}`);
 }
 
-/** Finds a verified chain for `ts`, falling back to older snapshots. Also returns the faults found. */
+/** Finds a verified chain for `ts`, falling back to older snapshots. Also returns the corruptions found. */
 export async function findIntactChain(
   backup: Backup,
   ts: Timestamp,

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The recorded gaps of a log.
+// Merges and formats the gap records of a backup log.
 
 import { showTimestamp } from "../args/duration.ts";
 import { showRange } from "../args/options.ts";
@@ -18,7 +18,7 @@ export function mergeNotes(records: readonly Notes[]): Notes {
   };
 }
 
-/** The gaps that limit the restorable window of a snapshot at this timestamp. */
+/** Returns the gaps that end after a snapshot, and so limit its restorable window. */
 export function gapsAfter({ gaps }: Pick<Notes, "gaps">, snapshotTs: bigint): Gap[] {
   return gaps.filter(({ toTs }) => toTs > snapshotTs);
 }

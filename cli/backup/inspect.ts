@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// `tikv backup list`, `backup status` and `backup verify`. None connects to a cluster or writes.
+// `tikv backup list`, `backup status` and `backup verify`. All are offline and read-only.
 
 import { physicalMsOf } from "../../mod.ts";
 import { durationOf, showTimestamp } from "../args/duration.ts";
@@ -76,7 +76,10 @@ export async function listBackup(args: CommandLine, print: Print): Promise<numbe
   return 0;
 }
 
-/** Prints the age of the last restorable time. Exits with 1 if there is none, or it exceeds `--max-lag`. */
+/**
+ * Prints the backup lag: the age of the last restorable timestamp. Exits with 1 if nothing is restorable, a
+ * required file is missing, or the lag exceeds `--max-lag`.
+ */
 export async function backupStatus(args: CommandLine, print: Print): Promise<number> {
   const maxLagMs = durationOf(args, "max-lag") ?? Infinity;
   const backup = await openCatalog(args);
@@ -123,7 +126,7 @@ export async function verifyBackup(args: CommandLine, print: Print): Promise<num
     if (manifest.gaps.some(({ fromTs, toTs }) => fromTs <= hole.fromTs && hole.fromTs < toTs)) continue;
     faults.push(`The log has a gap from ${showWindows([hole])}: files are missing`);
   }
-  // A recorded gap counts as a fault only until a later snapshot exists.
+  // A recorded gap fails verification only until a later snapshot exists.
   faults.push(...showOpenGaps(manifest));
   const isValid = faults.length === 0 && windows.length > 0;
   if (args.isJson) {

@@ -69,7 +69,10 @@ function processExists(pid: number): boolean {
   }
 }
 
-/** Polls for an mtime change. The local clock is not compared, since the holder's may differ. */
+/**
+ * Polls for an mtime change. Comparing the mtime with the local clock would be unsafe because of clock skew
+ * between hosts.
+ */
 async function hasHeartbeat(path: string, signal: AbortSignal): Promise<boolean> {
   const readMtime = (): Promise<number | undefined> =>
     stat(path).then(({ mtimeMs }) => mtimeMs, () => undefined);

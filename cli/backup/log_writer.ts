@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Changes are appended to the tail file. Sealing renames it to an immutable segment, which works even on a
-// full disk.
+// Writes the backup log. Changes are appended to the tail file. Sealing turns the tail into an immutable
+// segment by renaming it, which works even on a full disk.
 
 import { truncate } from "node:fs/promises";
 import { join } from "node:path";
@@ -52,7 +52,10 @@ export class BackupLogWriter {
     }
   }
 
-  /** Records durably that the log is complete up to `toTs`. No later change may have been appended. */
+  /**
+   * Durably records that the log is complete up to `toTs`. Must be called before any change after `toTs` is
+   * appended.
+   */
   async checkpoint(toTs: Timestamp): Promise<void> {
     const tail = await this.#flush();
     const { manifest } = this.#backup;

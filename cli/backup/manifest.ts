@@ -9,7 +9,7 @@ import { isFormat1 } from "./names.ts";
 export interface BackupFile {
   readonly name: string;
   readonly bytes: number;
-  /** Empty for the tail, and for a file that was found damaged. */
+  /** Empty for the tail and for a corrupt file. */
   readonly sha256: string;
   readonly entries: number;
 }
@@ -28,7 +28,10 @@ export interface LogFile extends BackupFile {
   readonly toTs: Timestamp;
 }
 
-/** The log is incomplete after `fromTs`, so later times are restorable only from a snapshot at `toTs` or later. */
+/**
+ * An interval that the log does not cover. Timestamps after `fromTs` are restorable only from a snapshot at
+ * `toTs` or later.
+ */
 export interface Gap {
   readonly cause: "gc" | "range-deletion" | "late-commit" | "source-reverted" | "mismatch" | "unknown";
   readonly fromTs: Timestamp;
@@ -55,7 +58,7 @@ export interface BackupSource extends ClusterScope {
   readonly range: KeyRange;
   /** Empty unless the range was given as a prefix. */
   readonly prefix: Uint8Array;
-  /** The name of its GC barrier, which also identifies the backup. */
+  /** The name of the backup's GC barrier, also used as the backup ID. */
   readonly barrier: string;
 }
 
@@ -65,9 +68,9 @@ export interface Manifest extends BackupSource, Notes {
   readonly checkpointTs: Timestamp;
   /** The timestamp of a snapshot that is not complete yet. */
   readonly pendingTs: Timestamp | undefined;
-  /** Oldest first, as are the logs. */
+  /** Oldest first. */
   readonly snapshots: readonly SnapshotFile[];
-  /** The tail comes last. */
+  /** Oldest first; the tail is last. */
   readonly logs: readonly LogFile[];
 }
 
@@ -76,7 +79,6 @@ export interface Backup {
   readonly manifest: Manifest;
 }
 
-/** The files that hold the entries of a snapshot. */
 export function dataFilesOf(snapshot: SnapshotFile): readonly BackupFile[] {
   return isFormat1(snapshot.name) ? [snapshot] : snapshot.parts;
 }

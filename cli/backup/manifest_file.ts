@@ -14,7 +14,7 @@ import { coverageGapsOf } from "./windows.ts";
 
 export interface StoredManifest extends Manifest {
   readonly tikvBackup: number;
-  /** The {@linkcode directoryIdOf} of the directory that it was written in. */
+  /** The {@linkcode directoryIdOf} of the directory when the manifest was written. */
   readonly directoryId?: string | undefined;
 }
 
@@ -96,8 +96,8 @@ function fromFormat1(
     keyspace: keyspace ?? undefined,
     range: { start: parseHex(startHex), end: parseHex(endHex) },
     prefix: parseHex(prefixHex),
-    // Format 1 records no gaps. It lists every file and only GC could cause a gap, so derive them from the
-    // log coverage.
+    // Format 1 has no gap records, so derive the gaps from the log coverage. Its manifest lists every file,
+    // and GC is the only possible cause.
     gaps: coverageGapsOf({ ...stored, ...files }).map((hole): Gap => ({ ...hole, cause: "gc" })),
     omitted: [],
   };

@@ -3,7 +3,7 @@
 
 import type { Timestamp } from "../../mod.ts";
 
-/** An index of the other files. */
+/** The manifest, which indexes the data files. */
 export const MANIFEST = "manifest.json";
 /** The saved manifest of a directory upgraded from format 1, whose files have no metadata header. */
 export const FORMAT_1_MANIFEST = "manifest-1.json";
@@ -23,7 +23,7 @@ export function logName(fromTs: Timestamp, toTs: Timestamp): string {
   return `log-${fromTs}-${toTs}.tikvseg`;
 }
 
-/** The name of the file that completes a snapshot. */
+/** The name of a snapshot's index file, which lists its parts and is written last. */
 export function snapshotName(ts: Timestamp): string {
   return `snapshot-${ts}.tikvseg`;
 }
@@ -32,7 +32,7 @@ export function partName(ts: Timestamp, index: number): string {
   return `snapshot-${ts}-${String(index).padStart(6, "0")}.tikvseg`;
 }
 
-/** Undefined for the tail, the manifests and foreign files. */
+/** Parses a data file name; undefined for the tail, the manifests and unrelated files. */
 export function parseName(name: string): ParsedFileName | undefined {
   for (const [type, pattern] of PATTERNS) {
     const [, ts, toTs = ts] = pattern.exec(name) ?? [];

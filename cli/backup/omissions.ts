@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Collections, expiring entries and Deno KV keep keys outside their prefix, which a backup or restore of that prefix
-// omits.
+// Collections, expiring entries and Deno KV store auxiliary keys outside their prefix. A backup or restore of
+// the prefix omits those keys.
 
 import type { CallOptions, Client } from "../../mod.ts";
 import { covers, type KeyRange, underPrefix } from "../../src/bytes/key_range.ts";

@@ -46,15 +46,15 @@ export function unsupportedVersionError(path: string, version: number): InputErr
 }
 
 /**
- * Returns the gaps of the last two snapshot intervals. Every file repeats them, so that a gap record survives
- * the loss of a file.
+ * Returns the omissions, and the gaps of the last two snapshot intervals. Every file stores a copy, so that a
+ * gap record survives the loss of one file.
  */
 export function recentNotes({ gaps, omitted, snapshots }: Manifest): Notes {
   const sinceTs = snapshots.at(-2)?.ts ?? 0n;
   return { gaps: gaps.filter(({ toTs }) => toTs > sinceTs), omitted };
 }
 
-/** Encodes a header, notes or the end of a part. */
+/** Encodes the payload of a header, notes or end frame. */
 export function jsonPayload(value: object): Uint8Array {
   return utf8Encode(toStoredJson(value));
 }
@@ -82,7 +82,7 @@ export function entriesPayload(entries: readonly Entry[]): Uint8Array {
   return concatBytes(head, deflateRawSync(block, { level: COMPRESSION_LEVEL }));
 }
 
-/** The number of entries, without decompressing them. */
+/** Returns the entry count without decompressing the payload. */
 export function entryCountOf(payload: Uint8Array): number {
   return viewOf(payload).getUint32(0);
 }
@@ -91,7 +91,7 @@ export function entryCountOf(payload: Uint8Array): number {
 export function decodeEntries(payload: Uint8Array): Entry[] {
   const size = viewOf(payload).getUint32(4);
   const inflated = inflateRawSync(payload.subarray(8), { chunkSize: size + 64, maxOutputLength: size + 64 });
-  // Views of a `Buffer` are much slower to create.
+  // `subarray()` is much slower on a `Buffer` than on a plain `Uint8Array`.
   const block = new Uint8Array(inflated.buffer, inflated.byteOffset, inflated.length);
   const entries: Entry[] = [];
   let [at, slabOffset] = [0, 0];
@@ -150,7 +150,9 @@ export function logValueOf(record: Uint8Array): Uint8Array | undefined {
 /** The format version that is written. */
 export const FORMAT_VERSION = 2;
 
-/** Compact format 2 JSON: timestamps and the cluster ID are decimal strings, and keys are hex. */
+/**
+ * Serializes to the JSON of format 2: timestamps and the cluster ID are decimal strings, and keys are hex.
+ */
 export function toStoredJson(value: object): string {
   return JSON.stringify(value, function (this: Record<string, unknown>, name, converted: unknown): unknown {
     // Read the original field, because `Buffer.toJSON()` has already run.
@@ -159,7 +161,7 @@ export function toStoredJson(value: object): string {
   });
 }
 
-/** Parses text whose checksum has been verified. */
+/** The inverse of {@linkcode toStoredJson}. The caller must have verified the checksum. */
 export function parseStored<T>(text: string): T {
   return JSON.parse(text, (name, value) => {
     if (/^(?:ts|.*Ts|clusterId)$/.test(name)) return BigInt(value);

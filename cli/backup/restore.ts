@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// `tikv restore`: computes the state at a timestamp as a sorted stream, and writes its difference from the
-// target. A restore therefore resumes without a checkpoint, and never writes to the backup directory.
+// `tikv restore`: computes the state at a timestamp as a sorted stream, and writes only the entries that
+// differ in the target. A restore can therefore resume without a checkpoint, and never modifies the backup.
 
 import type { Client, Entry } from "../../mod.ts";
 import { equalBytes, startsWith } from "../../src/bytes/compare.ts";
@@ -179,7 +179,7 @@ class RestoreRun {
     this.#state = new RestoredState(backup, { chain, range, signal, onSkipped });
   }
 
-  /** Computes and checks the state, without writing. */
+  /** Computes and validates the restored state, without writing to the target. */
   async prepare(): Promise<{ readonly entries: number; readonly omitted: readonly Omission[] }> {
     const { client, source, target, signal } = this.#options;
     await this.#state.load();

@@ -96,7 +96,7 @@ export async function verifyChain(
   return chain;
 }
 
-/** Suggests the last restorable time before `ts`, given the faults and gaps. */
+/** Formats a hint with the last restorable timestamp before `ts`, given the corruptions and gaps. */
 function showFallback(
   { manifest }: Backup,
   { ts, faults }: { readonly ts: Timestamp; readonly faults: CorruptionsByFile },

@@ -58,7 +58,7 @@ export class RestoredState {
     }
   }
 
-  /** The entries in key order. It can be called repeatedly. */
+  /** Yields the entries in key order. May be called repeatedly. */
   async *pages(): SortedPages {
     if (!this.#hasChanges) return yield* this.#snapshot();
     for await (const pairs of joinEntries(this.#changes.sorted(), this.#snapshot())) {
@@ -107,7 +107,7 @@ interface SortedRun {
 export class ChangeSorter {
   readonly #directory: string;
   readonly #maxBytes: number;
-  /** Oldest first; levels never ascend. */
+  /** Oldest first, with non-increasing levels. */
   readonly #runs: SortedRun[] = [];
   #buffer = new KeyMap<Uint8Array>();
   #bytes = 0;
@@ -128,7 +128,7 @@ export class ChangeSorter {
     }
   }
 
-  /** The entries in key order. It can be called repeatedly. */
+  /** Yields the entries in key order. May be called repeatedly. */
   sorted(): SortedPages {
     return mergeSorted([...this.#runs.map(readRun), pagesOf(this.#buffer)]);
   }

@@ -8,7 +8,10 @@ import { gapsAfter } from "./gaps.ts";
 import { filesOf, type SnapshotFile } from "./manifest.ts";
 import { TAIL } from "./names.ts";
 
-/** Deletes the files that precede a snapshot, but only after reading that snapshot and finding it intact. */
+/**
+ * Applies the retention policy. Files older than a snapshot are deleted only after that snapshot has been
+ * verified.
+ */
 export class Retention {
   readonly #backup: BackupDirectory;
   readonly #retainMs: number;
@@ -24,7 +27,7 @@ export class Retention {
     return this.#oldestRetainedSnapshot() !== undefined;
   }
 
-  /** Needs neither the cluster nor free disk space. */
+  /** Deletes expired files. Works offline and on a full disk. */
   async apply(signal: AbortSignal): Promise<void> {
     for (let oldest; (oldest = this.#oldestRetainedSnapshot()) !== undefined;) {
       const faults = await verifyFiles(this.#backup, filesOf({ snapshots: [oldest], logs: [] }), { signal });

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// The container of every format 2 file: a header and checksummed frames. It is specified in docs/production/backup-format.md.
+// Segments, the container format of all format 2 data files: a header and checksummed frames. See
+// docs/production/backup-format.md.
 
 import { createHash } from "node:crypto";
 import { type FileHandle, open, rm, stat } from "node:fs/promises";
@@ -102,7 +103,9 @@ export class SegmentWriter {
   }
 }
 
-/** Reads the frames that a file had when it was opened. Every failure is a {@linkcode FileFault}. */
+/**
+ * Reads frames up to the size that the file had when it was opened. Every failure is a {@linkcode FileFault}.
+ */
 export class SegmentReader {
   readonly path: string;
   readonly size: number;
@@ -135,7 +138,7 @@ export class SegmentReader {
     return this.#hash.copy().digest("hex");
   }
 
-  /** The next frame; undefined at the end of the file, or at a frame that was not written completely. */
+  /** Returns the next frame; undefined at the end of the file or at a torn frame. */
   async next(): Promise<SegmentFrame | undefined> {
     if (this.offset === 0) {
       const magic = await this.#read(0, MAGIC.length);
@@ -170,7 +173,7 @@ export class SegmentReader {
     return this.#handle.close();
   }
 
-  /** Returns fewer bytes at the end of the file. Offsets must not decrease. */
+  /** Reads `length` bytes, or fewer at the end of the file. Offsets must not decrease. */
   async #read(offset: number, length: number): Promise<Uint8Array> {
     if (offset + length > this.#chunkOffset + this.#chunk.length) {
       const chunk = new Uint8Array(Math.min(Math.max(length, CHUNK_BYTES), this.size - offset));
@@ -196,7 +199,7 @@ export function temporaryPath(path: string): string {
 }
 
 const MAGIC = utf8Encode("TIKVBKUP");
-/** The letters H, E, N, C and Z. */
+/** Frame type codes: ASCII H, E, N, C and Z. */
 const KINDS = { header: 0x48, entries: 0x45, notes: 0x4e, checkpoint: 0x43, end: 0x5a } as const;
 const KIND_BY_CODE: ReadonlyMap<number | undefined, SegmentFrame["kind"]> = new Map(
   (Object.keys(KINDS) as SegmentFrame["kind"][]).map((kind) => [KINDS[kind], kind]),

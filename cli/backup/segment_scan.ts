@@ -13,12 +13,14 @@ export interface SegmentScan {
   readonly notes: readonly Notes[];
   /** The last checkpoint of a log, with the size, hash and entry count up to it. */
   readonly checkpoint: (Omit<BackupFile, "name"> & { readonly ts: Timestamp }) | undefined;
-  /** The end frame of a part: the key at which the next part starts, unless it is the last. */
+  /**
+   * The end frame of a snapshot part. `start` is the next part's start key, and is absent in the last part.
+   */
   readonly end: { readonly start?: Uint8Array | undefined } | undefined;
   readonly fault: FileFault | undefined;
 }
 
-/** Reads a segment without a manifest. A torn final frame ends the scan and is not a fault. */
+/** Reads a segment without a manifest. A torn final frame ends the scan and does not count as corruption. */
 export async function scanSegment(path: string): Promise<SegmentScan> {
   const notes: Notes[] = [];
   let reader: SegmentReader | undefined;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// A snapshot is written as numbered parts, and resumes after the last complete one. A final file lists them.
+// Writes a snapshot as numbered part files, followed by an index file that lists them. An interrupted
+// snapshot resumes after its last complete part.
 
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
@@ -103,7 +104,7 @@ export class SnapshotWriter {
     }
   }
 
-  /** Can be called again to resume after a failure. */
+  /** Scans the remaining range into parts. Calling it again after a failure resumes the scan. */
   async #scan(): Promise<void> {
     if (this.#start === undefined) return;
     const { client, backup, signal } = this.#options;
@@ -174,7 +175,7 @@ export class SnapshotWriter {
 }
 
 export interface SnapshotCheck {
-  /** The whole range was compared and is equal. */
+  /** The snapshot matched the replayed log over the whole range. */
   readonly isChecked: boolean;
   /** The mismatch, and the timestamp of the base snapshot. */
   readonly mismatch?: Pick<Gap, "fromTs" | "detail"> | undefined;

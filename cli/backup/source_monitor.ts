@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Keeps the backup's registration in PD up to date, and derives gaps from it.
+// Updates the backup's registration in PD, and derives log gaps from the records there.
 
 import { type Client, type Timestamp, timestampOf } from "../../mod.ts";
 import { type BackupRegistration, BackupRegistry, type Deletion } from "../../src/admin/backup_registry.ts";
@@ -10,15 +10,18 @@ import { filesOf, type Gap } from "./manifest.ts";
 import { isFormat1 } from "./names.ts";
 import { withRetry } from "./retrying.ts";
 
-/** Detects range deletions, and a source cluster or backup directory reverted to an earlier state. */
+/**
+ * Detects range deletions, and detects if the source cluster or the backup directory was reverted to an
+ * earlier state.
+ */
 export class SourceMonitor {
   readonly #client: Client;
   readonly #backup: BackupDirectory;
   readonly #registry: BackupRegistry;
   readonly #barrierTtlMs: number;
-  /** PD has acknowledged at least this `seenTs`; 0 before the backup is registered. */
+  /** The last `seenTs` that PD acknowledged; 0 before the backup is registered. */
   #seenTs: Timestamp;
-  /** The latest gap registered in PD, which retention may have dropped from the directory. */
+  /** The latest gap registered in PD. Retention may already have removed its record from the directory. */
   #knownGap: BackupRegistration["gap"];
   #pendingSync: Promise<unknown> = Promise.resolve();
   /** A range deletion was running at the last {@linkcode sync}. */
@@ -37,9 +40,9 @@ export class SourceMonitor {
   }
 
   /**
-   * Call after reading the source up to `readTs`, and before that data becomes restorable. A range deletion
-   * registers in PD before it starts, so a deletion that is not registered yet cannot have affected that
-   * data.
+   * Syncs with the registry in PD. Call it after reading the source up to `readTs`, and before making that
+   * data restorable. A range deletion registers in PD before it starts, so an unregistered deletion cannot
+   * have affected that data.
    */
   sync(readTs: Timestamp, signal: AbortSignal): Promise<void> {
     const syncPromise = this.#pendingSync.then(() =>
@@ -62,7 +65,10 @@ export class SourceMonitor {
     await this.sync(this.#seenTs, signal);
   }
 
-  /** Publishes the last checkpoint. A failure is safe: range deletions then see an older checkpoint. */
+  /**
+   * Publishes the last checkpoint to PD. Errors are ignored, because an older checkpoint only makes range
+   * deletions more conservative.
+   */
   async close({ releaseOnExit }: { readonly releaseOnExit: boolean }): Promise<void> {
     await this.#pendingSync;
     const timeout = new AbortController();
@@ -90,7 +96,7 @@ export class SourceMonitor {
     this.isDeleting = deletions.some(({ untilTs }) => untilTs > nowTs);
     const seenTs = [readTs, current?.seenTs ?? readTs, this.#seenTs].reduce((a, b) => a > b ? a : b);
     const previousRegistration = await this.#putRegistration({ seenTs, barrierTtlMs, signal });
-    // The cluster may also have been replaced between the two calls.
+    // The cluster may also have been reverted between the read and the write of the registration.
     if ((previousRegistration?.seenTs ?? 0n) < (current?.seenTs ?? 0n)) {
       await this.#saveGaps(
         this.#detectRevert(previousRegistration, await this.#client.pd.timestamp({ signal })),
@@ -108,7 +114,10 @@ export class SourceMonitor {
     return [{ cause: "source-reverted", fromTs, toTs: nowTs > fromTs ? nowTs : fromTs + 1n as Timestamp }];
   }
 
-  /** Gaps from range deletions, and gaps that PD has but this (older) copy of the directory lacks. */
+  /**
+   * Returns the gaps caused by range deletions, and any gap that is recorded in PD but missing from an
+   * outdated copy of the directory.
+   */
   #findMissedGaps(
     current: BackupRegistration | undefined,
     { deletions, nowTs }: { readonly deletions: readonly Deletion[]; readonly nowTs: Timestamp },
@@ -129,8 +138,8 @@ export class SourceMonitor {
       missedGaps.push({ ...gap, cause: "unknown" });
     }
     if ((current?.checkpointTs ?? 0n) <= checkpointTs) return missedGaps;
-    // PD has a later checkpoint than this directory, so the log up to those gaps is missing here. Extend them
-    // back to this directory's checkpoint.
+    // PD has a later checkpoint, so this directory is an outdated copy and lacks the log that precedes later
+    // gaps. Extend those gaps back to the directory's checkpoint.
     const laterGaps = [...gaps, ...missedGaps].filter(({ fromTs }) => fromTs > checkpointTs);
     return [...missedGaps, ...laterGaps.map((gap) => ({ ...gap, fromTs: checkpointTs }))];
   }

@@ -13,7 +13,7 @@ import {
   type SnapshotFile,
 } from "./manifest.ts";
 
-/** Restorable timestamps; both bounds are inclusive. */
+/** A timestamp interval. In a restorable window, both bounds are inclusive. */
 export interface Window {
   readonly fromTs: Timestamp;
   readonly toTs: Timestamp;
@@ -27,11 +27,10 @@ export interface Chain extends Window {
 
 export interface Corruption {
   readonly message: string;
-  /** A log is intact up to this checkpoint. */
+  /** For a log, the last checkpoint before the corruption. */
   readonly intactTs?: Timestamp | undefined;
 }
 
-/** Faults by file name. */
 export type CorruptionsByFile = ReadonlyMap<string, Corruption>;
 
 type Files = Pick<Manifest, "snapshots" | "logs" | "gaps">;
@@ -81,7 +80,7 @@ export function unverifiedWindows(
   });
 }
 
-/** The end of the backup, whether or not it is restorable. */
+/** Returns the backup's latest timestamp, which is not necessarily restorable. */
 export function latestTs({ snapshots, checkpointTs }: Manifest): Timestamp {
   const snapshotTs = snapshots.at(-1)?.ts ?? checkpointTs;
   return snapshotTs > checkpointTs ? snapshotTs : checkpointTs;
@@ -107,7 +106,7 @@ export function allFilesOfChain({ snapshot, logs }: Chain): BackupFile[] {
   return filesOf({ snapshots: [snapshot], logs });
 }
 
-/** Drops faulty snapshots, and truncates each faulty log at its last intact checkpoint. */
+/** Drops corrupt snapshots and truncates each corrupt log at its last intact checkpoint. */
 export function withoutCorruptFiles<T extends Files>(files: T, corruptions: CorruptionsByFile): T {
   return {
     ...files,

@@ -24,7 +24,7 @@ export async function connectFor(
   return await connect(pdAddressesOf(args), { ...await connectOptionsOf(args), dataMode: mode, tracer });
 }
 
-/** Creates a command that validates its input before it connects. */
+/** Creates a command that validates its input before connecting. */
 export function withPreparation(
   prepare: (args: CommandLine) => ClientWork | Promise<ClientWork>,
   mode?: "txn",
@@ -40,7 +40,7 @@ export function withPreparation(
   };
 }
 
-/** Creates a transactional command that runs the data mode check after it connects. */
+/** Creates a transactional command that calls `checkDataMode()` after connecting. */
 export function withDataModeCheck(
   prepare: (args: CommandLine) => ClientWork | Promise<ClientWork>,
   action: "subscribe" | "txn-write",

@@ -31,15 +31,16 @@ export type DataAccess =
   | { readonly action: "raw-split" };
 
 /**
- * Throws if the access can crash a store or damage data of the other mode, and warns if it only mixes the modes.
- * Call it once the command has connected. It does nothing on API V1TTL and V2.
+ * Throws if the access can crash a store or corrupt data of the other mode, and warns if it only mixes the
+ * modes. Call it after connecting. A no-op on API V1TTL and V2.
  */
 export async function checkDataMode(args: CommandLine, access: DataAccess): Promise<void> {
   const options = await connectOptionsOf(args);
   if (!isApiV1(options)) return;
   const isDestructive = access.action === "raw-delete-range" || access.action === "raw-split";
   if (args.values["allow-mixed"] === true && !isDestructive) return;
-  // An unavailable region elsewhere in the cluster must not fail a write.
+  // For ordinary writes the check is best effort, so that an unavailable region elsewhere cannot fail the
+  // write.
   const isRequired = isDestructive || access.action === "subscribe";
   const timeoutMs = isRequired
     ? options.timeoutMs
@@ -57,7 +58,7 @@ export async function checkDataMode(args: CommandLine, access: DataAccess): Prom
   }
 }
 
-/** The access of a command that writes these keys, as raw data or, with `--txn`, in transactions. */
+/** Returns the `DataAccess` for a write to these keys: raw, or transactional with `--txn`. */
 export function writeAccessOf(
   args: CommandLine,
   action: "raw-put" | "raw-delete",
@@ -92,7 +93,10 @@ export function assertSafeValue(args: CommandLine, value: Uint8Array): void {
   if (hazard !== undefined) throw new InputError(`${args.command} is refused: ${hazard}`);
 }
 
-/** Throws if a range has raw data only: on any API version, a copy or backup of it would be empty. */
+/**
+ * Throws if a range has only raw data. Copies and backups read transactional data, so the result would be
+ * empty.
+ */
 export async function assertTransactionalRange(
   client: Client,
   args: CommandLine,
@@ -164,8 +168,8 @@ async function checkRawKeys(
   if (await new DataProbe(client).hasTransactions({ ...QUICK_SAMPLE, start: keys[0] })) {
     evidence = "has transactional data";
   } else if (hazard !== undefined) {
-    // If the range of a backup or copy is still empty, only its GC barrier reveals that a change feed is
-    // running.
+    // A backup or copy of an empty range has no data to detect, so check for the GC barrier of its change
+    // feed.
     const feedBarrier = (await client.pd.safePoints.state()).barriers.find(({ name, ttlMs }) =>
       ttlMs > 0 && FEED_BARRIER_NAME.test(name)
     );
@@ -220,7 +224,8 @@ export async function otherModeHint(
     const client = await connect(pdAddressesOf(args), options);
     try {
       if (isTxn) {
-        // A raw scan returns the deleted long values of transactions until GC removes them.
+        // A raw scan also returns MVCC-encoded values from the default CF, even deleted ones until GC runs.
+        // Ignore them.
         const keys = await client.raw.scanKeys(range, { limit: RAW_SAMPLE_SIZE }).toArray();
         if (!areMvccKeys(keys.map((key) => ({ key })))) {
           return "the range has raw data: omit --txn";
@@ -239,7 +244,7 @@ export async function otherModeHint(
   return undefined;
 }
 
-/** Whether a range has raw data, for commands that always work on transactional data. */
+/** Whether a range has raw data, regardless of `--txn`. */
 export async function hasRawData(args: CommandLine, range: RangeInput): Promise<boolean> {
   return await otherModeHint({ ...args, values: { ...args.values, txn: true } }, range) !== undefined;
 }
@@ -252,7 +257,7 @@ export function areMvccKeys(entries: readonly Pick<Entry, "key">[]): boolean {
   return entries.every(({ key }) => isMvccKey(key));
 }
 
-/** Whether an error means that the stores do not serve this mode in the range. */
+/** Whether an error means that the stores do not support the requested data mode in the range. */
 export function isModeUnsupported(error: unknown): boolean {
   return TikvError.is(error) && UNSUPPORTED_MODE_KINDS.has(error.kind);
 }

@@ -10,7 +10,9 @@ import type { PdRegion } from "../../src/pd/mod.ts";
 /** Transactions append a timestamp of this size to their keys. */
 export const TIMESTAMP_BYTES = 8;
 
-/** The regions to probe: the first `regions` of the cluster, and the same number starting at `start`. */
+/**
+ * The regions to probe: the first `regions` regions of the cluster, and as many again from the key `start`.
+ */
 export interface Sample {
   readonly start: Uint8Array | undefined;
   readonly regions: number;
@@ -26,11 +28,13 @@ export const THOROUGH_SAMPLE: Omit<Sample, "start"> = { regions: 256, pages: 64 
 /** Whether a key in this column family is MVCC-encoded. */
 export function isMvccKey(key: Uint8Array, columnFamily: string = "default"): boolean {
   const encoded = columnFamily === "lock" ? key : key.subarray(0, -TIMESTAMP_BYTES);
-  // `load` tests every key, and a failed decoding is slow. The last byte of an encoded key is a padding marker.
+  // Check the trailing padding marker first: `load` calls this for every key, and a failed decode is slow.
   return (encoded.at(-1) ?? 0) >= 0xf7 && isEncodedBoundary(encoded);
 }
 
-/** Reads samples through a client in raw mode, which can address regions with boundaries of either mode. */
+/**
+ * Samples the cluster through a raw-mode client, which can route to regions with raw or encoded boundaries.
+ */
 export class DataProbe {
   readonly #client: Client;
 
@@ -63,8 +67,8 @@ export class DataProbe {
 
   /** Whether a raw range contains records of transactions, including old versions. */
   async hasMvccKeys(range: KeyRange, columnFamily: string): Promise<boolean> {
-    // Every value in the default CF has a write or lock record. Without such records there is no
-    // transactional data, so skip the scan.
+    // Every transactional value in the default CF has a write or lock record, so skip the scan if there are
+    // no such records.
     const firstKeys = await this.#firstKeys(range);
     if (!firstKeys.some(({ key, family }) => isMvccKey(key, family))) return false;
     for await (const keys of this.#client.raw.columnFamily(columnFamily).scanKeys(range).pages()) {

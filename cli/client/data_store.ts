@@ -31,7 +31,7 @@ export interface DataStore {
   get(key: Uint8Array): Promise<Uint8Array | undefined>;
   batchGet(keys: readonly Uint8Array[]): Promise<{ get(key: Uint8Array): Uint8Array | undefined }>;
   batchPut(entries: readonly (readonly [Uint8Array, Uint8Array])[], options: PutOptions): Promise<void>;
-  /** Like `batchPut`, with a TTL per entry, and with empty values in transactions. */
+  /** Like `batchPut`, but takes a TTL per entry and allows empty values in transactions. */
   restore(entries: readonly StoredEntry[]): Promise<void>;
   batchDelete(keys: readonly Uint8Array[]): Promise<void>;
   deleteRange(range: RangeInput): Promise<void>;
@@ -86,13 +86,13 @@ export function storeOf(client: Client, args: CommandLine): DataStore {
   };
 }
 
-/** Raw data, in the column family of `--cf`. */
+/** Returns the raw API for the column family given by `--cf`. */
 export function rawOf(client: Client, args: CommandLine): Raw {
   const columnFamily = textOf(args, "cf");
   return columnFamily === undefined ? client.raw : client.raw.columnFamily(columnFamily);
 }
 
-/** The timestamp of `--ts`. */
+/** Parses `--ts`. */
 export function timestampOf(args: CommandLine): Timestamp | undefined {
   const text = textOf(args, "ts");
   if (text === undefined) return undefined;
@@ -103,11 +103,12 @@ export function timestampOf(args: CommandLine): Timestamp | undefined {
 }
 
 /**
- * Whether the data that the command line addresses can have a TTL.
+ * Whether the selected data mode and cluster support TTLs.
  *
- * API V1 requests work with and without `storage.enable-ttl`, and reading a TTL without it crashes the store.
- * So the probe is a batch with two TTLs and no entries: it cannot write anything, and only a store with TTL
- * support rejects it for its length (`check_ttl_valid` in `src/storage/mod.rs` of TiKV at 8e964719).
+ * API V1 requests succeed with and without `storage.enable-ttl`, and reading a TTL crashes a store that has
+ * it disabled. The probe is therefore a RawBatchPut with two TTLs and no pairs. It writes nothing, and only a
+ * store with TTL support rejects the length mismatch (`check_ttl_valid` in `src/storage/mod.rs` of TiKV at
+ * 8e964719).
  */
 export async function supportsTtl(client: Client, args: CommandLine): Promise<boolean> {
   if (args.values.txn === true) return false;

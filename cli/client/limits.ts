@@ -27,7 +27,7 @@ export async function limitsOf(args: CommandLine): Promise<SizeLimits> {
   };
 }
 
-/** Returns the size limit that an entry exceeds as a message, or undefined. */
+/** Returns an error message if the entry exceeds a size limit. */
 export function sizeErrorOf(
   [key, value]: readonly [key: Uint8Array, value: Uint8Array],
   { keyBytes, entryBytes, valueBytes }: SizeLimits,
@@ -38,7 +38,7 @@ export function sizeErrorOf(
   return size <= limit ? undefined : `the key and its value have ${size} bytes, expected at most ${limit}`;
 }
 
-/** An upper bound on what IDs, epochs and a keyspace prefix add to the smallest Raft entry. */
+/** The most bytes that IDs, epochs and a keyspace prefix can add to a Raft entry. */
 const HEADER_MARGIN_BYTES = 64;
 /** Commands that write transactional data without `--txn`. */
 const TXN_COMMANDS: ReadonlySet<string> = new Set(["txn import", "restore"]);

@@ -35,7 +35,7 @@ export function changes(args: CommandLine): ClientWork {
   };
 }
 
-/** A cursor, a timestamp, or milliseconds before now. */
+/** Parses `--since`: a cursor, a timestamp, or an age in milliseconds. */
 function sinceOf(args: CommandLine): string | Timestamp | number | undefined {
   const text = textOf(args, "since");
   if (text === undefined) return undefined;

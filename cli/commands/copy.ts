@@ -135,7 +135,7 @@ class CopyJob {
     return this.#path !== undefined && TikvError.is(error) && error.kind === "snapshot-too-old";
   }
 
-  /** Saves the checkpoint and leaves the GC barrier for the next run. Returns how to resume. */
+  /** Saves the checkpoint and leaves the GC barrier for the next run. Returns a resume hint. */
   async #pause(): Promise<string> {
     const { keepMs } = this.#options;
     if (this.#path === undefined || this.#state === undefined) {
@@ -180,7 +180,7 @@ class CopyJob {
     return await this.#follow(signal);
   }
 
-  /** Opens a trial feed, so that an unsupported range or TiKV version fails before any write. */
+  /** Opens a probe feed, so that an unsupported range or TiKV version fails before any write. */
   async #assertFeedSupported(signal: AbortSignal): Promise<void> {
     const { source, range } = this.#options;
     const timeout = AbortSignal.timeout(PROBE_TIMEOUT_MS);
@@ -254,8 +254,8 @@ class CopyJob {
       if (event.kind === "transaction") count++;
       if (event.kind === "transaction" && bytes < BATCH_BYTES) continue;
       await commitWrites(target, Array.from(pendingWrites, ([key, value]) => ({ key, value })));
-      // Another transaction may have the same commit timestamp, so only a resolved event completes
-      // `event.ts`.
+      // More transactions with this commitTs may follow, so `event.ts` is fully applied only after a resolved
+      // event.
       const doneTs = (event.kind === "resolved" ? event.ts : event.ts - 1n) as Timestamp;
       this.#state = { ...state, cursor: event.cursor, doneTs };
       pendingWrites = new KeyMap();
@@ -270,7 +270,10 @@ class CopyJob {
     return 0;
   }
 
-  /** No changes are applied during the comparison, so the target stays at the source's state at `ts`. */
+  /**
+   * Compares the target with the source at `ts`. Replication is paused during the comparison, so the target
+   * does not change.
+   */
   async #compare(ts: Timestamp, signal: AbortSignal): Promise<boolean> {
     const { source, target, range, args, print } = this.#options;
     const [sourceTotals, targetTotals] = [{ entries: 0, checksum: 0n }, { entries: 0, checksum: 0n }];
@@ -305,7 +308,7 @@ class CopyJob {
   }
 }
 
-/** Passes pages through, adding them to the totals that are reported. */
+/** Passes pages through, accumulating their entry count and checksum in `totals`. */
 async function* withTotals(pages: SortedPages, totals: { entries: number; checksum: bigint }): SortedPages {
   for await (const page of pages) {
     totals.entries += page.length;
@@ -328,7 +331,7 @@ export interface CopyState {
   readonly doneTs: Timestamp | undefined;
 }
 
-/** Returns undefined if the file does not exist. */
+/** Reads the `--state` file; undefined if it does not exist. */
 async function readCopyState(path: string, what: string): Promise<CopyState | undefined> {
   const text = await readIfExists(path);
   if (text === undefined) return undefined;
@@ -354,7 +357,7 @@ async function readCopyState(path: string, what: string): Promise<CopyState | un
   };
 }
 
-/** Throws unless the file can be written. Leaves no file. */
+/** Throws unless the path is writable, which is tested with a temporary file. */
 async function assertWritable(path: string): Promise<void> {
   try {
     await writeFile(`${path}.new`, "\n");
@@ -379,7 +382,7 @@ async function writeCopyState(path: string, state: CopyState): Promise<void> {
 const BATCH_BYTES = 1 << 20;
 const CHECKPOINT_INTERVAL_MS = 2_000;
 /**
- * The timeout of the trial feed. A rejected subscription fails immediately, so a timeout counts as success.
+ * The timeout of the probe feed. A rejected subscription fails immediately, so a timeout counts as success.
  */
 const PROBE_TIMEOUT_MS = 5_000;
 const DEFAULT_BARRIER_TTL_MS = 3_600_000;

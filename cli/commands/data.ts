@@ -49,7 +49,7 @@ async function readStdin(args: CommandLine): Promise<Uint8Array> {
   return joinBytes(chunks);
 }
 
-/** Formats a value for JSON output. A value that is not UTF-8 is escaped and marked as such. */
+/** Formats a value for JSON output. Invalid UTF-8 is escaped, and `encoding` is then set. */
 function valueToJson(
   value: Uint8Array | undefined,
   encoding: TextEncoding,
@@ -59,9 +59,12 @@ function valueToJson(
   return encoding === "text" && tryDecodeUtf8(value) === undefined ? { text, encoding: "escaped" } : { text };
 }
 
-/** Formats a single value: text verbatim, even multi-line, unless it has terminal control characters. */
+/**
+ * Formats a single value. Text is printed verbatim, including line breaks, unless it has other control
+ * characters.
+ */
 function showValue(value: Uint8Array, encoding: TextEncoding): string {
-  // A pipe gets `--values utf8` unchanged.
+  // With `--values utf8`, escape only for a terminal; piped output is unchanged.
   const shouldEscape = encoding === "text" || (encoding === "utf8" && process.stdout.isTTY === true);
   if (!shouldEscape) return showBytes(value, encoding);
   const text = tryDecodeUtf8(value);
@@ -166,7 +169,7 @@ export async function count(client: Client, args: CommandLine, print: Print): Pr
 }
 
 async function hintOtherMode(args: CommandLine, range: RangeInput): Promise<void> {
-  // Only a hint: the read itself has succeeded.
+  // Ignore errors: the read has succeeded, and the hint is optional.
   const advice = await otherModeHint(args, range, HINT_TIMEOUT_MS).catch(() => undefined);
   if (advice !== undefined) console.error(`(nothing found, but ${advice})`);
 }

@@ -47,7 +47,7 @@ export async function dump(client: Client, args: CommandLine, print: Print): Pro
   return 0;
 }
 
-/** A client that can read TTLs; undefined if there are none to read. */
+/** Returns a client that can read TTLs; undefined with `--no-ttl` or without TTL support. */
 async function ttlClientOf(client: Client, args: CommandLine): Promise<Client | undefined> {
   if (args.values["no-ttl"] === true) return undefined;
   const options = await connectOptionsOf(args);

@@ -153,7 +153,7 @@ async function run(
   return 0;
 }
 
-/** Saves a checkpoint if possible, leaves the GC barrier in place, and returns how to resume. */
+/** Saves a checkpoint if possible and leaves the GC barrier in place. Returns a resume hint. */
 async function pause(gcBarrier: HeldHistory, file: ExportFile, path: string): Promise<string> {
   // If saving fails, as on a full disk, the next run resumes from the previous checkpoint.
   const isSaved = file.info.entries > 0 && await file.save().then(() => true, () => false);
@@ -216,7 +216,7 @@ async function sizeOf(path: string): Promise<number | undefined> {
   }
 }
 
-/** The checkpoint interval: the most work that a crash loses. */
+/** The checkpoint interval, which bounds the work lost in a crash. */
 const CHECKPOINT_BYTES = 64_000_000;
 const CHECKPOINT_INTERVAL_MS = 10_000;
 

@@ -144,7 +144,7 @@ async function showGcState(client: Client, args: CommandLine, print: Print): Pro
   await print(`\n${table(["held back by", "timestamp", "time", "for"], rows)}`);
 }
 
-/** The barriers of all keyspaces, expired ones included. */
+/** Returns the global GC barriers, which apply to all keyspaces, including expired ones. */
 export async function globalBarriersOf({ pd }: Pick<Client, "pd">): Promise<readonly PdGcBarrier[]> {
   try {
     const { barriers, expiredBarriers = [] } = await pd.safePoints.states();

@@ -76,7 +76,7 @@ interface ImportFile {
   readonly info: ExportManifest;
 }
 
-/** Wraps a source so that every pass fails at the end if its SHA-256 differs from the manifest's. */
+/** Wraps a source so that each full read throws at EOF if the SHA-256 differs from the manifest's. */
 function withSha256Check(source: InputSource, { sha256 }: ExportManifest): InputSource {
   if (sha256 === undefined) return source;
   return {

@@ -80,7 +80,10 @@ function ageOf({ lockVersion }: LockInfo, now: Timestamp): number {
   return Math.max(0, physicalMsOf(now) - physicalMsOf(lockVersion as Timestamp));
 }
 
-/** Prints the locks of a key and their status, read-only. Returns whether the key is locked. */
+/**
+ * Prints the locks on a key and their transaction status, without resolving them. Returns whether the key is
+ * locked.
+ */
 async function explain(
   client: Client,
   { args, print }: { readonly args: CommandLine; readonly print: Print },
@@ -160,7 +163,7 @@ async function stateOf(client: Client, lock: LockInfo): Promise<LockState> {
     };
 }
 
-/** Resolves the locks of finished and expired transactions. Live transactions keep theirs. */
+/** Resolves the locks of finished and expired transactions, skipping those of live transactions. */
 async function resolve(client: Client, args: CommandLine, print: Print): Promise<0 | 1> {
   const range = rangeOf(args) ?? {};
   // Ignore transactions that start after this command.

@@ -105,8 +105,8 @@ export class RelayRoutes {
   }
 
   /**
-   * Returns the dial target, or undefined if the address is not allowed. Only an unknown address waits for
-   * PD, so known ones work during a PD outage.
+   * Returns the dial target, or undefined if the address is not allowed. Only a lookup of an unknown address
+   * blocks on PD, so known addresses work during a PD outage.
    */
   async route(address: string): Promise<DialTarget | undefined> {
     const { addressMap, warn } = this.#options;
@@ -154,7 +154,7 @@ export class RelayRoutes {
         try {
           urls.push(urlOf(value) ?? "");
         } catch {
-          // Other keys share the prefix, and clients skip an unreadable entry too.
+          // Skip unparsable entries, as clients do: unrelated keys share this prefix.
         }
       }
     }

@@ -13,7 +13,7 @@ import { InterruptedError, withInterrupt } from "../terminal/interrupt.ts";
 import { json, type Print, table } from "../terminal/output.ts";
 import { megabytes } from "../terminal/progress.ts";
 
-/** Stores send a heartbeat to PD every 10 seconds, so faster redraws would show little new. */
+/** Stores send a heartbeat to PD only every 10 seconds, so a faster refresh is not useful. */
 const REDRAW_MS = 2_000;
 /** Three missed store heartbeats. */
 const HEARTBEAT_TIMEOUT_MS = 35_000;

@@ -20,7 +20,7 @@ export interface CsvDialect {
   readonly skipInitialSpace?: boolean | undefined;
   /** Quotes are ordinary characters, as in database exports. */
   readonly isUnquoted?: boolean | undefined;
-  /** A BOM at the start of a row, where files were concatenated, is not part of the first cell. */
+  /** Skip a BOM at the start of a row, as occurs in concatenated files. */
   readonly skipsBom?: boolean | undefined;
 }
 
@@ -114,7 +114,7 @@ function isEndOfCell(code: number, separator: number): boolean {
   return code === separator || code === LF || code === CR;
 }
 
-/** The offset of the quote that closes the one at `open`; undefined if it is not in the text yet. */
+/** Returns the offset of the quote that closes the one at `openOffset`; undefined if it is not in `text`. */
 function closingQuote(text: string, openOffset: number): number | undefined {
   for (let at = text.indexOf('"', openOffset + 1); at >= 0; at = text.indexOf('"', at + 2)) {
     if (text.charCodeAt(at + 1) !== QUOTE) return at;

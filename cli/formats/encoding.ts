@@ -46,7 +46,7 @@ export function showBytes(bytes: Uint8Array, encoding: TextEncoding): string {
   }
 }
 
-/** Like {@linkcode showBytes}, but escapes line breaks and control characters in the `text` encoding. */
+/** Like {@linkcode formatBytes}, but escapes line breaks and control characters in the `text` encoding. */
 export function showInLine(bytes: Uint8Array, encoding: TextEncoding): string {
   return showBytes(bytes, encoding === "text" ? "typed" : encoding);
 }
@@ -66,7 +66,7 @@ export function printable(text: string): string {
   return text.replace(UNPRINTABLE, (character) => escapeBytes(utf8Encode(character)));
 }
 
-/** User text for a message: quoted, truncated and printable. */
+/** Quotes, truncates and escapes user input for an error message. */
 export function quoted(text: string): string {
   return `"${printable(text.length <= 80 ? text : `${text.slice(0, 80)}…`)}"`;
 }

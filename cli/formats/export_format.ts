@@ -18,8 +18,9 @@ export type ExportFormat = "json" | "csv" | "binary";
 /**
  * One line of a dump.
  *
- * A string without a backslash is literal. A hex string or one with a backslash has an encoding field. Files
- * from other programs lack these fields, as do older dumps, in which every string is `escaped`.
+ * `keyEncoding` and `valueEncoding` are set if the string is hex or contains a backslash; otherwise the
+ * string is literal. Files from other programs lack these fields. So do older dumps, in which every string is
+ * `escaped`.
  */
 export interface DumpLine {
   readonly key: string;
@@ -39,7 +40,7 @@ export function dumpLine({ key, value }: Entry, { keys, valuesAs }: Encodings): 
 
 export type Encodings = Pick<CommandLine, "keys" | "valuesAs">;
 
-/** Encodes bytes as a string, and returns the encoding too unless the string is literal. */
+/** Encodes bytes as a string. Also returns the encoding, unless the string is literal. */
 export function encodeField(
   bytes: Uint8Array,
   requested: TextEncoding,
@@ -127,7 +128,10 @@ function cellOf(bytes: Uint8Array): string {
   return /[",;\s]/.test(text) ? `"${text.replaceAll('"', '""')}"` : text;
 }
 
-/** The binary format. Per entry: the prefix length shared with the previous key, key suffix, and value. */
+/**
+ * Encodes the binary format. Each entry has the length of the prefix shared with the previous key, the key
+ * suffix, and the value.
+ */
 export function encodeBinary(entries: readonly Entry[]): Uint8Array {
   const writer = new ProtoWriter(1 << 18);
   let previousKey: Uint8Array = new Uint8Array(0);

@@ -10,7 +10,7 @@ import { createGunzip } from "node:zlib";
 import { concatBytes } from "../../src/bytes/concat.ts";
 import { UsageError } from "../args/arguments.ts";
 
-/** A 1-based position in a text. Columns count characters. */
+/** A 1-based line and column. Columns count characters. */
 export interface TextPosition {
   readonly line: number;
   readonly column: number;
@@ -68,8 +68,8 @@ export async function sourceOf(path: string): Promise<InputSource> {
 }
 
 /**
- * Decodes bytes to chunks of text, without the BOM. `encoding` is a WHATWG encoding label, used unless there
- * is a BOM; the default is UTF-8 or detected UTF-16.
+ * Decodes bytes to text chunks, stripping the BOM. A BOM overrides `encoding`, a WHATWG encoding label.
+ * Without either, the input is read as UTF-8 unless UTF-16 is detected.
  */
 export async function* decodeText(
   input: AsyncIterable<Uint8Array>,
@@ -222,7 +222,7 @@ function validPrefixLength(bytes: Uint8Array, encoding: string): number {
       invalidLength = middle;
     }
   }
-  // The bytes before the bad one may belong to the same character.
+  // Back up to a character boundary: the invalid byte may be inside a multi-byte sequence.
   while (validLength > 0 && !isDecodable(bytes.subarray(0, validLength), encoding)) validLength--;
   return validLength;
 }
@@ -264,7 +264,7 @@ const BOMS: readonly { readonly bytes: readonly number[]; readonly encoding: str
 
 const MULTI_BYTE_ENCODINGS = /^(?:gb|big5|euc-|shift_jis)/;
 
-/** Formats that users mistake for text or gzip. */
+/** Binary formats that users may pass by mistake. */
 const OTHER_FORMATS: readonly { readonly signature: readonly number[]; readonly description: string }[] = [
   {
     signature: [0x50, 0x4b, 3, 4],

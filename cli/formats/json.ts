@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-// Parses a stream of JSON objects: separated by whitespace, or the items of one array.
+// Parses a stream of JSON objects, either separated by whitespace or wrapped in one array.
 
 import { isBatchFull, MAX_COLUMNS, MAX_STRING_BYTES, ParseError, type RecordParser } from "./records.ts";
 
 export interface JsonObject {
-  /** The original text, in which no number is rounded. */
+  /** The original text, which preserves the precision of numbers. */
   readonly source: string;
   /** In a long row, nested arrays and objects are left empty. */
   readonly members: Readonly<Record<string, unknown>>;
@@ -72,7 +72,7 @@ const EXPECTED: Readonly<Record<ParserState, string>> = {
   "nothing": "nothing after the array; several arrays are several files",
 };
 
-/** The value of a top-level member exactly as it is written. */
+/** Returns the source text of a top-level member's value. */
 export function sourceOfMember({ source }: JsonObject, memberName: string): string {
   let token = "";
   findJsonError(source, (name, value) => {
@@ -99,7 +99,10 @@ function parseLazily(source: string, at: number): Readonly<Record<string, unknow
   return members;
 }
 
-/** The size of a JSON string once it is parsed: one character above U+00FF doubles it. */
+/**
+ * Returns the heap size of a JSON string after parsing. Any character above U+00FF makes the whole string two
+ * bytes per character.
+ */
 function heapBytesOf(source: string): number {
   let [length, width] = [0, 1];
   for (let at = 0; at < source.length; at++, length++) {
@@ -155,8 +158,8 @@ function endOfObject(text: string, open: number): number | undefined {
 }
 
 /**
- * Finds the first JSON syntax error, if any. The messages of `JSON.parse()` differ between runtimes, and two of
- * them give no position.
+ * Finds the first JSON syntax error, if any. The error messages of `JSON.parse()` differ between runtimes,
+ * and some have no position.
  *
  * @param onMember receives the source of the name and of the value of each top-level member
  */

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-// Recognizes the lines that concatenation, database shells and spreadsheets add to a table. A line that is
-// certainly not data is skipped, one that may be data is kept, and both are reported.
+// Detects non-data lines in a table, such as repeated headers and the footers of database shells and
+// spreadsheets. Lines that are certainly not data are skipped, and uncertain lines are kept. Both kinds are
+// reported.
 
 import { quoted } from "./encoding.ts";
 import { InputError, type TextPosition } from "./input.ts";
@@ -10,7 +11,7 @@ import type { TableLayout } from "./table_layout.ts";
 export interface LineNote {
   readonly line: number;
   readonly isSkipped: boolean;
-  /** Such as `a repeated header`. */
+  /** A description such as `a repeated header`. */
   readonly what: string;
   readonly text: string;
 }
@@ -23,10 +24,13 @@ export class NonDataFilter {
   readonly #onNote: (note: LineNote) => void;
   #rows = 0;
   #nextLine: number;
-  /** Properties shared by the first cell of every row so far. */
+  /** Whether the first cell of every row so far is numeric, and whether it is free of spaces. */
   #isNumeric = true;
   #isUnspaced = true;
-  /** A warning that is reported only if its row is the last of a table, as a total or footer would be. */
+  /**
+   * A deferred warning about a possible total or footer. It is reported only if the row turns out to be the
+   * last of its table.
+   */
   #pendingNote: LineNote | undefined;
 
   constructor(layout: TableLayout, onNote: (note: LineNote) => void) {
@@ -37,7 +41,7 @@ export class NonDataFilter {
     this.#nextLine = (layout.headerLine ?? 0) + 1;
   }
 
-  /** Whether to store a row. Throws if the rows after it would be misread. */
+  /** Returns whether to store a row. Throws if the row shows that later rows would be misparsed. */
   keeps(position: TextPosition, cells: readonly string[]): boolean {
     const isAfterGap = position.line > this.#nextLine;
     this.#nextLine = position.line + 1;
@@ -84,7 +88,8 @@ export class NonDataFilter {
     position: TextPosition,
   ): string | undefined {
     const names = this.#names;
-    // A two-column row that matches the header only case-insensitively can be a dictionary entry.
+    // In a two-column table, a row that matches the header only case-insensitively may be data, as in a
+    // glossary.
     const isDistinct = names.length > 2 || (this.#rows > 0 && this.#isNumeric) ||
       rawCells.every((cell) => cell === "" || this.#layout.names.includes(cell.trim()));
     if (isDistinct && names.length > 1 && cells.length === names.length && names.includes(cells[0] ?? "")) {
@@ -114,7 +119,7 @@ export class NonDataFilter {
     return TOOL_LINES.find(({ pattern }) => pattern.test(text))?.what;
   }
 
-  /** Whether a row of punctuation underlines the header, or is one line drawn across all columns. */
+  /** Whether a row of punctuation is a horizontal rule that underlines the header or spans all columns. */
   #isFullRule(cells: readonly string[]): boolean {
     const names = this.#names;
     const ruleCells = cells.filter((cell, at) => cell !== "" || names[at] !== "");
@@ -150,7 +155,7 @@ export class NonDataFilter {
   }
 }
 
-/** Collects the notes of both passes over a file, each line once. */
+/** Collects the notes from both passes over a file, deduplicated by line. */
 export class LineNotes {
   readonly #shownNotes: LineNote[] = [];
   #lastLine = 0;
@@ -198,7 +203,7 @@ const LONG_RULE = /([-=_*~─━═])\1\1/;
 const TOTAL =
   /^(?:(?:grand |sub-?)?totals?|total (?:general|général|geral|rows|records|count)|sum|average|count|(?:gesamt|zwischen)?summe|gesamt(?:ergebnis)?|ergebnis|totale|totaal|somme|suma|итого|合计|总计|合計|総計)\s*:?$/;
 
-/** Footers of SQL*Plus, Db2 and psql that are also ordinary text. */
+/** Footers of SQL*Plus, Db2 and psql that could also be ordinary data. */
 const STATUS = /^(?:(?:\d+|no) (?:rows?|record\(s\)) (?:in set|selected|returned)(?:$|[.,]| \()|copy \d+$)/;
 
 const TOOL_LINES: readonly { readonly pattern: RegExp; readonly what: string }[] = [

@@ -21,10 +21,10 @@ export interface ParsedRecord<T> {
 }
 
 /**
- * An incremental parser: appends the complete records of `text` to `records`, and returns the offset of the
- * unparsed rest. The next call gets that rest plus more input, or `isLast` at the end. It returns early once
- * {@linkcode isBatchFull}, and throws a {@linkcode ParseError} after appending the records that precede the
- * error.
+ * An incremental parser. It appends the complete records in `text` to `records`, and returns the offset of
+ * the unparsed remainder. The next call receives that remainder plus more input; `isLast` is set at EOF. The
+ * parser returns early once {@linkcode isBatchFull} is true. On a syntax error, it appends the preceding
+ * records and throws a {@linkcode ParseError}.
  */
 export type RecordParser<T> = (text: string, isLast: boolean, records: ParsedRecord<T>[]) => number;
 
@@ -33,7 +33,7 @@ export interface LocatedRecord<T> {
   readonly record: T;
 }
 
-/** Whether a parser must return: parsed records take many times the memory of their text. */
+/** Whether a parser must end its batch. Parsed records take many times the memory of their text. */
 export function isBatchFull(records: readonly unknown[], characters: number): boolean {
   return records.length >= BATCH_RECORDS || (records.length > 0 && characters >= BATCH_CHARACTERS);
 }
@@ -44,7 +44,10 @@ export const MAX_COLUMNS = 100_000;
 /** The maximum size of a cell or string: the largest entry, 8 MiB, with every byte written as `\xNN`. */
 export const MAX_STRING_BYTES = 34_000_000;
 
-/** The records of a text that begins at `start`, in batches of bounded size. A batch may be empty. */
+/**
+ * Yields the records in batches of bounded size; a batch may be empty. `start` is the position of the first
+ * character.
+ */
 export async function* recordsOf<T>(
   chunks: AsyncIterable<string>,
   parse: RecordParser<T>,

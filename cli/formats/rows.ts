@@ -16,9 +16,9 @@ export interface FileHints extends TableHints {
   readonly format?: FileFormat | undefined;
   /** A WHATWG encoding label. */
   readonly encoding?: string | undefined;
-  /** In an export, a row of empty cells is the empty key with an empty value. */
+  /** Keep rows whose cells are all empty. In an export, such a row is the empty key with an empty value. */
   readonly keepsEmptyRows?: boolean | undefined;
-  /** Called for lines of a table that may not be data. Without it, every line is a row. */
+  /** Called for table lines that may not be data. If unset, every line is treated as a row. */
   readonly onNote?: ((note: LineNote) => void) | undefined;
   /** Called before the first row of a table. */
   readonly onTable?: ((layout: TableLayout) => void) | undefined;
@@ -34,7 +34,7 @@ export interface FileRow {
   encodingOf(column: string): NamedEncoding | undefined;
   /** When the entry of a dump line expires, in Unix milliseconds. */
   expiresAtMs(): number | undefined;
-  /** Whether it has the columns and the layout that `dump` or `txn export` writes. */
+  /** Whether the row has the columns and layout that `dump` or `txn export` writes. */
   hasDumpColumns(): boolean;
   /** Returns the whole row as JSON. A table row throws early if the result would exceed `maxBytes`. */
   toJson(maxBytes?: number): string;
@@ -99,7 +99,10 @@ async function* prependText(
   yield* chunks;
 }
 
-/** Anything that looks like JSON, or like a known mistake in JSON, is parsed as JSON; the rest as CSV. */
+/**
+ * Chooses JSON if the input starts like JSON or with one of the JSON parser's `COMMON_MISTAKES`, and CSV
+ * otherwise.
+ */
 function detectFormat(start: string): FileFormat {
   const at = start.search(/\S/);
   return at < 0 || /[{[]/.test(start.charAt(at)) || !/^"/.test(describeTokenAt(start, at)) ? "json" : "csv";
@@ -128,8 +131,8 @@ class ObjectRow implements FileRow {
     const { members } = this.#object;
     const value = Object.hasOwn(members, column) ? members[column] : undefined;
     if (typeof value === "string") return value;
-    // Accept an integer ID as a key. Other numbers have several spellings, and a value must be stored
-    // verbatim.
+    // Accept an integer as a key. Reject other numbers, which have several representations, and numeric
+    // values, which must be stored verbatim.
     if (use === "key" && Number.isSafeInteger(value)) return String(value);
     if (value === undefined) throw new InputError(this.#missingColumnMessage(column), this.position);
     const source = sourceOfMember(this.#object, column);

@@ -24,21 +24,21 @@ export interface TableLayout extends CsvDialect {
   readonly titles?: readonly (readonly string[])[] | undefined;
   /** A name in the header ends with a space. */
   readonly isPadded?: boolean | undefined;
-  /** A later line could be the header too, but is more probably data. */
+  /** A later line could also be the header, but is more likely data. */
   readonly isHeaderUncertain?: boolean | undefined;
   /** The offset of the first data row. */
   readonly dataAt: number;
 }
 
 /**
- * Detects the layout in which the start of a file has the required columns.
+ * Detects the separator and the header line that has the required columns.
  *
- * Searches the first rows, because exports put titles above a table, and tries each separator instead of
- * guessing by frequency. Throws if another line is equally likely to be the header. `isWhole` means that
- * `start` is the entire file.
+ * Searches the first rows, because exports may have title lines above the table, and tries each separator
+ * instead of guessing by frequency. Throws if another line is equally likely to be the header. `isWhole`
+ * means that `start` is the entire file.
  */
 export function detectLayout(start: string, isWhole: boolean, hints: TableHints): TableLayout {
-  // Excel's `sep=` directive, which it does not display.
+  // Excel's `sep=` directive, which declares the separator.
   const [directive = "", declaredSeparator] = /^"?sep=([^"\r\n])"?(?:\r\n?|\n)/i.exec(start) ?? [];
   const from = hints.headerLine === undefined ? directive.length : offsetOfLine(start, hints.headerLine);
   const candidates = Array.from(
@@ -83,7 +83,8 @@ export function detectLayout(start: string, isWhole: boolean, hints: TableHints)
       { line: first?.line ?? 1, column: 1 },
     );
   }
-  // A title line has fewer cells than its table. A line with exactly the required column names is the header.
+  // A line with exactly the required columns is the header. Otherwise later matches are candidates too,
+  // unless they have fewer cells.
   const isExact = names.length > 1 && names.length === columns.length;
   const laterMatches = isExact
     ? []

@@ -12,7 +12,7 @@ export class StatusLine {
   readonly #isTerminal = process.stderr.isTTY === true;
   #shownAt = performance.now();
 
-  /** Shows the text, rate-limited. A function is called only if its result is shown. */
+  /** Shows the text, rate-limited. If `text` is a function, it is called only when the line is drawn. */
   show(text: string | (() => string)): void {
     const now = performance.now();
     if (now - this.#shownAt < (this.#isTerminal ? REDRAW_MS : LOG_MS)) return;
@@ -21,7 +21,7 @@ export class StatusLine {
     process.stderr.write(this.#isTerminal ? `\r\x1b[2K${message}` : `${message}\n`);
   }
 
-  /** Clears the line of the terminal. */
+  /** Clears the status line in a terminal. */
   end(): void {
     if (this.#isTerminal) process.stderr.write("\r\x1b[2K");
   }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Compares two sorted streams entry by entry. TiKV's checksum cannot prove equality: it is an XOR of CRCs, in
-// which the same change to two entries cancels out.
+// Compares two sorted streams entry by entry. TiKV's checksum cannot prove equality: it is an XOR of CRCs, so
+// identical changes to two entries cancel out.
 
 import type { Entry } from "../../mod.ts";
 import { compareBytes, equalBytes } from "../../src/bytes/compare.ts";
@@ -34,10 +34,10 @@ export async function compareEntries(expected: SortedPages, actual: SortedPages)
   return differences;
 }
 
-/** The entries of one key in two streams. */
+/** The left and right entry for one key; at least one is defined. */
 export type JoinedEntry = readonly [Entry, Entry | undefined] | readonly [undefined, Entry];
 
-/** A full outer join by key, which holds one page of each stream. */
+/** A full outer join by key. Keeps one page of each stream in memory. */
 export async function* joinEntries(
   left: SortedPages,
   right: SortedPages,

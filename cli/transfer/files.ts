@@ -6,7 +6,10 @@ import { tmpdir } from "node:os";
 import { dirname } from "node:path";
 import process from "node:process";
 
-/** The `spillDirectory` of the CLI's change feeds: the system's temporary directory, unless it is read-only. */
+/**
+ * Returns the `spillDirectory` for change feeds: the system's temporary directory, or undefined if it is not
+ * writable.
+ */
 export function spillDirectory(): string | undefined {
   try {
     accessSync(tmpdir(), constants.W_OK);
@@ -29,7 +32,7 @@ export async function writeAt(handle: FileHandle, bytes: Uint8Array, offset: num
   }
 }
 
-/** Replaces a file atomically. Only with `syncsDirectory` is the replacement sure to survive a power loss. */
+/** Replaces a file atomically. With `syncsDirectory`, the replacement also survives a power loss. */
 export async function replaceFile(
   path: string,
   content: string | Uint8Array,

@@ -16,7 +16,8 @@ export async function* scanWithGcBarrier(
 ): AsyncGenerator<readonly Entry[], void, undefined> {
   // Do not pass the signal: an aborted barrier write would be reported as undetermined.
   const gcBarrier = await client.holdHistory({ ts }).catch((error) => {
-    // Without barriers the scan is still correct: it fails if GC passes it.
+    // If PD does not support barriers, scan without one. This is safe: the scan fails if GC passes its
+    // timestamp.
     if (!TikvError.is(error) || error.kind !== "unsupported") throw error;
   });
   try {

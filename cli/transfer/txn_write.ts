@@ -10,8 +10,8 @@ export interface KeyWrite {
 }
 
 /**
- * Commits restored or replicated writes atomically. A cluster has stored them before, so the limits for
- * applications (transaction size, no empty values) do not apply.
+ * Commits restored or replicated writes in one transaction. The source cluster has already accepted them, so
+ * the client's size limits and its check for empty values are disabled.
  */
 export async function commitWrites(client: Client, writes: readonly KeyWrite[]): Promise<void> {
   if (writes.length === 0) return;
@@ -47,7 +47,7 @@ export async function* commitPages(
   }
 }
 
-/** Splits a page into chunks that each end with the entry that reaches `maxBytes`. */
+/** Splits a page into chunks. A chunk ends as soon as its size reaches `maxBytes`. */
 export function* chunksOf(page: readonly Entry[], maxBytes: number): Generator<readonly Entry[], void> {
   let [start, bytes] = [0, 0];
   for (const [at, { key, value }] of page.entries()) {
@@ -70,8 +70,8 @@ async function* roundsOf(
   for await (const page of pages) {
     for (const entry of page) {
       if (rowsToSkip-- > 0) continue;
-      // Write a large value in a separate transaction, so that it commits with 1PC. With 2PC, its Raft entry
-      // must also fit a lock with the primary key.
+      // Write a large value in a separate transaction, so that it commits with 1PC. With 2PC, the prewrite
+      // adds a lock containing the primary key, which could exceed the Raft entry size limit.
       if (chunk.length > 0 && (entry.value?.length ?? 0) >= CHUNK_BYTES) {
         chunks.push(chunk);
         chunk = [];

@@ -11,7 +11,7 @@ import type { TxnSession } from "../txn/session.ts";
 import { type CallOptions, physicalMsOf, type Timestamp, timestampOf } from "../types.ts";
 import type { BackupRegistration, BackupRegistry, Deletion } from "./backup_registry.ts";
 
-/** Access to the backup registry, and to the commits that a backup has not logged. */
+/** The backup registry, and a change feed for finding commits that a backup has not logged. */
 export interface BackupAccess {
   readonly registry: () => BackupRegistry;
   readonly changes: (
@@ -43,7 +43,7 @@ export async function guardBackups<T>(removal: RangeRemoval, remove: () => Promi
       await guard.announce(LEASE_MS).catch(warn);
     }
   })();
-  // After a failure, let the lease expire: a store may still be deleting.
+  // If `remove` fails, the lease is left to expire, because a store may still be deleting.
   const result = await remove().finally(() => {
     stopRenewals.abort();
     return renewals;
@@ -118,7 +118,10 @@ class BackupGuard {
     );
   }
 
-  /** Returns the timestamp up to which the deletion erases no unlogged commit. */
+  /**
+   * Returns the timestamp up to which the backup has logged every commit in the range, waiting for it to
+   * catch up if needed.
+   */
   async #safeTs(backup: BackupRegistration, nowTs: Timestamp): Promise<Timestamp> {
     const { operation: { deadline }, ignoreBackups } = this.#removal;
     const unchangedTs = await this.#unchangedUntil(backup, nowTs);
@@ -143,8 +146,8 @@ class BackupGuard {
   }
 
   /**
-   * Returns the timestamp up to which the range has no commit after the checkpoint; undefined if GC has
-   * passed the checkpoint.
+   * Returns the timestamp up to which the range is unchanged since the backup's checkpoint; undefined if GC
+   * has passed the checkpoint.
    */
   async #unchangedUntil(backup: BackupRegistration, nowTs: Timestamp): Promise<Timestamp | undefined> {
     const { backups, range, operation: { deadline } } = this.#removal;

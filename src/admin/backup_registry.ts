@@ -21,7 +21,7 @@ export interface BackupRegistration {
   readonly checkpointTs: Timestamp;
   /**
    * The highest timestamp that the backup has reported. It is written before each checkpoint, so a value
-   * behind the log means that PD has lost writes.
+   * older than the log's checkpoint means that PD has lost writes.
    */
   readonly seenTs: Timestamp;
   /** After this timestamp the backup counts as abandoned, and no longer delays a deletion. */
@@ -34,13 +34,16 @@ export interface BackupRegistration {
 export interface Deletion {
   readonly id: string;
   readonly range: KeyRange;
-  /** The deletion erases no unlogged commit up to this timestamp. */
+  /** The backup has logged every commit in the range up to this timestamp. */
   readonly fromTs: Timestamp;
-  /** When the deletion ended or, while it runs, when its lease expires. */
+  /** The end timestamp of the deletion, or its lease expiry while it is running. */
   readonly untilTs: Timestamp;
 }
 
-/** A registry for use within another call: it emits no call events, and works while the client drains. */
+/**
+ * Creates a registry for internal calls. It emits no call events, and remains usable while the client is
+ * closing.
+ */
 export function internalRegistry(core: PdCore): BackupRegistry {
   const run = runnerOf({ ...core, running: undefined }, { isInternal: true });
   return new BackupRegistry(
@@ -58,8 +61,8 @@ export class BackupRegistry {
   }
 
   /**
-   * Lists the backups. Skips empty records, which represent deleted ones on PD 7.5, and reports unparsable
-   * records.
+   * Lists the backups, reporting unparsable records to `onDamaged`. Empty records are tombstones on PD 7.5
+   * and are skipped.
    */
   async list(
     call: CallOptions,
@@ -81,7 +84,7 @@ export class BackupRegistry {
     return value?.length ? parse<BackupRegistration>(value) : undefined;
   }
 
-  /** Returns the previous registration. */
+  /** Writes a registration and returns the previous one. */
   async put(
     { range, ...fields }: BackupRegistration,
     call: CallOptions,

@@ -5,7 +5,7 @@ import type { CallOptions } from "../types.ts";
 import type { BackupAccess } from "./backup_guard.ts";
 import type { TxnLayers } from "./txn_layers.ts";
 
-/** The dependencies of an administrative call: the client's layers and the call defaults of the view. */
+/** The dependencies of an administrative call: the client's components and default call options. */
 export interface AdminContext extends TxnLayers {
   readonly defaults: CallOptions;
 }

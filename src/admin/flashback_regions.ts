@@ -49,7 +49,7 @@ export async function enterFlashbackState(
 ): Promise<void> {
   await forEachRegion(regions, async (region, { start }, regionOperation) => {
     // The whole region enters the flashback state regardless of the range. Pass an empty range, because TiKV
-    // rolls back the locks in it.
+    // rolls back all locks within the given range.
     const body = { startKey: start, endKey: start, version: startTs, startTs };
     return await sendWithRetry(
       regions,
@@ -82,8 +82,9 @@ export async function hasWriteLocks(
 
 /**
  * Runs the flashback's prewrite: each prepared region locks its first changed key. Returns false if a
- * response was lost. That request may still arrive and lock a key, and if its startTs has committed by then,
- * resolving the lock crashes TiKV (`rollback_lock` in `check_txn_status.rs`).
+ * response was lost, in which case `startTs` must not be reused. The request could still arrive and lock a
+ * key after `startTs` has committed, and resolving that lock crashes TiKV (`rollback_lock` in
+ * `check_txn_status.rs`).
  */
 export async function prewriteRegions(
   regions: FlashbackRangeContext,
@@ -119,9 +120,9 @@ export async function restoreRegions(
   operation: Operation,
 ): Promise<void> {
   await forEachRegion(regions, async (region, range, regionOperation) => {
-    // TiKV panics if it finds the flashback's lock next to a newer write (`flashback_to_version_read_write`),
-    // so skip regions that have left the flashback state. An older flashback startTs comes from a delayed
-    // Prepare request.
+    // TiKV panics if a key has both the flashback's lock and a newer write
+    // (`flashback_to_version_read_write`), so skip regions that have left the flashback state. A region may
+    // report an older startTs if a delayed Prepare request reached it; restore that region too.
     const flashbackStartTs = await getFlashbackStartTs(regions, { region, range }, regionOperation);
     if (flashbackStartTs === STALE) return STALE;
     if (flashbackStartTs === undefined) await rollBackFlashbackLocks(regions, range, regionOperation);
@@ -154,7 +155,10 @@ export async function restoreRegions(
   }, operation);
 }
 
-/** Takes regions out of the flashback state without changing data. Returns their count. */
+/**
+ * Takes regions out of the flashback state without changing data. Returns the number of regions that were in
+ * that state.
+ */
 export async function exitFlashbackState(
   regions: FlashbackRangeContext & { readonly onFlashbackFound?: ((startTs: bigint) => void) | undefined },
   operation: Operation,
@@ -281,8 +285,8 @@ async function forEachRegion(
 }
 
 /**
- * Retries on an error string until the deadline, and returns `STALE` if the region has changed. TiKV resumes
- * where the failed attempt stopped.
+ * Sends a request, retrying until the deadline while the response has an `error`. Returns `STALE` if the
+ * region has changed. On a retry, TiKV resumes where the failed attempt stopped.
  */
 async function sendWithRetry<I, O extends { readonly error: string }>(
   { session: { routing: { sender } } }: FlashbackRangeContext,

@@ -94,7 +94,7 @@ function historyOf({ lock, writes, values }: MvccInfo): KeyHistory {
         commitTs: kind === "rollback" ? undefined : write.commitTs as Timestamp,
         value: valueOf(write),
       };
-      // A rollback whose startTs equals this commitTs is stored as a flag on this record.
+      // An overlapped rollback, whose startTs equals this commitTs, is stored as a flag on this write record.
       return write.hasOverlappedRollback ? [rollbackOf(write.commitTs), version] : [version];
     }),
     lock: lock && {

@@ -65,7 +65,7 @@ export interface FlashbackProgress {
   readonly step: "close" | "restore";
   /** Number of regions completed in this phase. */
   readonly regions: number;
-  /** Resumes the flashback, also in another process; undefined before the restore step. */
+  /** A cursor that resumes the flashback from any process; undefined before the restore step. */
   readonly cursor: string | undefined;
 }
 
@@ -116,7 +116,8 @@ export async function flashbackRange(
   const checkpoint = cursor === undefined ? undefined : readCursor({ ...context, range, to }, cursor);
   const start = startOfLongCall(session, { name: "ranges.flashback", options, defaults });
   return await runOperation(session, start, async (parent) => {
-    // Isolate the undetermined state of single requests: errors report the outcome for the whole range.
+    // Ignore the undetermined state of individual requests: a flashback error reports the outcome for the
+    // whole range.
     const operation = parent.fork({ isolatesUndetermined: true });
     await clock.assertPast(to, operation, "flash a range back to");
     if (isEmptyRange(range)) return withJsonWithin({ regions: 0, beforeTs: to });
@@ -157,7 +158,10 @@ export async function cancelFlashback(
   });
 }
 
-/** The prepare phase. It cannot be resumed, so the client's shared GC barrier is enough to block GC. */
+/**
+ * Runs the prepare phase. This phase cannot be resumed, so it uses the client's shared GC barrier instead of
+ * a named one.
+ */
 async function prepare(run: FlashbackRun, operation: Operation): Promise<PreparedFlashback> {
   const gcBarrier = await acquireBarrier(
     run,
@@ -217,9 +221,8 @@ async function prepareWithoutLocks(run: FlashbackRun, operation: Operation): Pro
       };
       report(0);
       await enterFlashbackState(run, await oracle.timestamp(operation), operation);
-      // Every existing lock has a startTs before the next timestamp. The lock check is a read, which ignores
-      // locks whose min_commit_ts exceeds its timestamp. min_commit_ts can be the latest timestamp plus 1, so
-      // skip one timestamp.
+      // The lock check must see every existing lock, but as a read it skips locks whose min_commit_ts exceeds
+      // its timestamp. min_commit_ts can be the latest TSO timestamp plus 1, so discard one timestamp first.
       await oracle.timestamp(operation);
       const now = await oracle.timestamp(operation);
       await enterFlashbackState(run, now, operation);

@@ -28,7 +28,7 @@ export interface DestroyRangeOptions extends CallOptions {
    */
   readonly timeoutMs?: number | undefined;
   /**
-   * Stores, and then regions, processed in parallel.
+   * The number of stores or regions processed in parallel.
    *
    * @default {regionConcurrency} of the client
    */
@@ -83,7 +83,7 @@ export async function deleteRange(
   });
 }
 
-/** Sends UnsafeDestroyRange to every store, bypassing Raft. */
+/** Implements {@linkcode Ranges.unsafeDestroy}, which bypasses Raft. */
 export async function destroyRange(
   { session, stores, defaults, backups }: RangeContext,
   input: RangeInput,
@@ -103,7 +103,7 @@ export async function destroyRange(
   });
 }
 
-/** Returns the number of stores. */
+/** Sends UnsafeDestroyRange to every store, and returns the number of stores. */
 async function destroyOnAllStores(
   { session, stores }: Pick<RangeContext, "session" | "stores">,
   { range, concurrency }: { readonly range: KeyRange; readonly concurrency: number },
@@ -195,9 +195,9 @@ async function deleteInRegions(
 }
 
 /**
- * Requires both bounds. TiKV rejects an unbounded range or panics (`unsafe_destroy_range` in
- * `src/server/service/kv.rs`). In a keyspace the prefix would supply the bounds, but they are still required
- * because the operation is irreversible.
+ * Throws unless the range has both bounds. TiKV rejects an unbounded range or panics (`unsafe_destroy_range`
+ * in `src/server/service/kv.rs`). In a keyspace the prefix would supply the bounds, but they are still
+ * required because the operation is irreversible.
  */
 export function boundedRange(input: RangeInput, action: "delete" | "destroy" | "flash back"): KeyRange {
   const range = toRange(input);
@@ -211,7 +211,9 @@ const DESTROY_TIMEOUT_MS = 300_000;
 /** client-go's `deleteRangeOneRegionMaxBackoff`. */
 const REGION_TIMEOUT_MS = 100_000;
 
-/** Stays optional after validation, because it defaults to the client's setting. */
+/**
+ * The `concurrency` option. It stays optional after validation, because it defaults to the client's setting.
+ */
 export type Concurrency = Pick<DestroyRangeOptions, "concurrency">;
 
 type ConcurrentOptions = Omit<DestroyRangeOptions, "ignoreBackups">;

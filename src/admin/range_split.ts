@@ -35,7 +35,7 @@ export interface ScatterRangeOptions extends CallOptions {
 /** Options of {@linkcode Ranges.split}. */
 export interface SplitRangeOptions extends ScatterRangeOptions {
   /**
-   * Also scatters the regions and waits for it; see {@linkcode Ranges.scatter}.
+   * Whether to scatter the regions and wait for completion; see {@linkcode Ranges.scatter}.
    *
    * @default {true}
    */
@@ -52,7 +52,7 @@ export interface ScatteredRange {
 
 /** Result of {@linkcode Ranges.split}. */
 export interface SplitRange extends ScatteredRange {
-  /** The region boundaries: the range's ends and the split points. */
+  /** The region boundaries: the range's start and end keys, and the split keys. */
   readonly boundaries: readonly Uint8Array[];
   /** @deprecated Use `boundaries`. */
   readonly borders: readonly Uint8Array[];
@@ -197,7 +197,10 @@ async function scatterRegions(
   return [...failed];
 }
 
-/** Rejects a size that yields too many regions, which suggests a wrong unit. */
+/**
+ * Returns split keys for regions of `regionBytes`. Throws if that yields too many regions, which suggests a
+ * wrong unit.
+ */
 function splitKeysBySize(segments: readonly Segment[], regionBytes: number): Uint8Array[] {
   const bytes = segments.reduce((sum, { weight }) => sum + weight, 0);
   const regions = Math.ceil(bytes / regionBytes);
@@ -225,15 +228,15 @@ export interface Segment {
   readonly weight: number;
 }
 
-/** Reads the first entry and then every `sampleStep`-th, up to `limit`. */
+/** Scans every `sampleStep`-th entry of a range, starting with the first, up to `limit` entries. */
 export type ReadSamples = (
   range: KeyRange,
   options: { readonly sampleStep: number; readonly limit: number },
 ) => AsyncIterable<readonly Entry[]>;
 
 /**
- * Estimates the weight distribution of a range. The sampling step starts at 1 and doubles, so a small range
- * is exact and a large one is cheap.
+ * Estimates the weight distribution of a range. The sampling step starts at 1 and doubles after each scan, so
+ * the result is exact for a small range and cheap to compute for a large one.
  */
 async function sampleEntries(
   range: KeyRange,

@@ -42,8 +42,8 @@ import type { RangeContext } from "./context.ts";
  */
 export interface Ranges {
   /**
-   * Divides a range at region boundaries and runs a callback on the subranges in parallel. They cover every
-   * key once, even while regions change. The first failure cancels the other tasks and is thrown.
+   * Divides a range at region boundaries and runs a callback on the subranges in parallel. The subranges
+   * cover every key once, even while regions change. The first failure cancels the other tasks and is thrown.
    *
    * The latest progress cursor resumes an interrupted run. Subranges that had started run again, so the
    * callback must be idempotent.
@@ -81,8 +81,8 @@ export interface Ranges {
    *
    * On API V1 it also deletes the raw keys between the memcomparable-encoded bounds.
    *
-   * The range needs both ends. If a store fails, the others still drop the range and the error names that
-   * store; repeat the call.
+   * The range must have both bounds. If a store fails, the others still drop the range and the error names
+   * that store; repeat the call.
    *
    * If a `tikv backup` covers the range, the call first waits until it has logged the range's commits, and fails
    * with `misuse` if it is behind and not running. The deletion ends the backup's restorable window.
@@ -115,9 +115,9 @@ export interface Ranges {
    * Splits a range of transactional data into regions of similar entry count or size, and waits until they
    * are scattered.
    *
-   * The range's ends also become boundaries, and existing boundaries remain. Stores scan the whole range but
-   * return only a sample, one key in 64 for a large range. PD merges small regions again after
-   * `split-merge-interval`, one hour by default.
+   * The range's start and end keys also become boundaries, and existing boundaries remain. Stores scan the
+   * whole range but return only a sample, one key in 64 for a large range. PD merges small regions again
+   * after `split-merge-interval`, one hour by default.
    *
    * @example Split a hotspot
    * ```ts
@@ -136,7 +136,10 @@ export interface Ranges {
    */
   split(range: RangeInput, into: SplitTarget, options?: SplitRangeOptions): Promise<SplitRange>;
 
-  /** Spreads the replicas and leaders of a transactional range evenly over the stores, and waits for it. */
+  /**
+   * Spreads the replicas and leaders of a transactional range evenly over the stores, and waits for
+   * completion.
+   */
   scatter(range: RangeInput, options?: ScatterRangeOptions): Promise<ScatteredRange>;
 
   /**
@@ -171,7 +174,7 @@ export interface Ranges {
    * writers first:** the call fails if transactions keep committing in the range.
    *
    * `to` must not be in the future (`RangeError`) or before the GC safe point (`snapshot-too-old`). The range
-   * needs both ends.
+   * must have both bounds.
    *
    * A failure before any data has changed takes the range out of the flashback state. A later one is an
    * {@linkcode UnfinishedFlashbackError}, whose `cursor` resumes the flashback within a day.

@@ -2,7 +2,10 @@
 
 import type { Clock, Environment, Timer } from "../async/time/clock.ts";
 
-/** Timers that fire together, so that the requests of many feeds coalesce. The jitter is per client. */
+/**
+ * Timers aligned to common ticks, so that the requests of many feeds coalesce. Each client has a random phase
+ * offset.
+ */
 export class AlignedTimers {
   readonly #clock: Clock;
   readonly #phase: number;
@@ -13,7 +16,10 @@ export class AlignedTimers {
     this.#phase = Math.floor(random.next() * 60_000);
   }
 
-  /** Returns the first time on a grid of `stepMs` that is more than `minMs` from now. */
+  /**
+   * Returns the next multiple of `stepMs`, shifted by the client's phase offset, that is more than `minMs`
+   * from now.
+   */
   next(stepMs: number, minMs: number = stepMs / 2): number {
     return (Math.floor((this.#clock.now() + minMs + this.#phase) / stepMs) + 1) * stepMs - this.#phase;
   }

@@ -15,7 +15,7 @@ export interface BufferOptions {
   readonly startPosition: Position;
   readonly maxBytes: number;
   readonly createSpillFile: (() => SpillFile) | undefined;
-  /** A spilled transaction may be released in parts that fit `maxBytes`. */
+  /** Whether a spilled transaction may be emitted in chunks of at most `maxBytes`. */
   readonly splitsTransactions: boolean;
 }
 
@@ -24,11 +24,11 @@ interface ResolvedBatch {
   ts: bigint;
   /** In descending commit order, so that `pop()` returns the oldest. */
   txns: CommittedRows[];
-  /** `txns` is refilled from disk. */
+  /** Whether the transactions are on disk, and are loaded into `txns` on demand. */
   readonly isSpilled: boolean;
 }
 
-/** Sorts one reader's changes by commitTs, and releases them once they are resolved. */
+/** Sorts one reader's changes by commitTs, and emits them once the resolved timestamp reaches them. */
 export class ChangeBuffer {
   readonly #options: BufferOptions;
   readonly #pending = new PendingChanges();
@@ -46,7 +46,7 @@ export class ChangeBuffer {
     return this.#ready.length > 0;
   }
 
-  /** The fraction of `maxBytes` in use; always 0 with spilling, where memory does not limit the feed. */
+  /** The fraction of `maxBytes` in use; always 0 if spilling is enabled. */
   get pressure(): number {
     return this.#spilled === undefined
       ? (this.#pending.bytes + this.#readyBytes) / this.#options.maxBytes
@@ -75,7 +75,10 @@ export class ChangeBuffer {
     return last ?? resolvedTs;
   }
 
-  /** Releases the changes up to `ts`, all of which must have been added. */
+  /**
+   * Advances the resolved timestamp, making the changes up to `ts` ready to emit. All of them must have been
+   * added.
+   */
   resolve(ts: bigint): void {
     const isSpilled = this.#spilled?.isEmpty === false;
     if (isSpilled) this.#spilled?.write(this.#pending.takeAll());
@@ -124,7 +127,7 @@ export interface CommittedRows {
   readonly bytes: number;
 }
 
-/** Committed changes that wait in memory for the resolved timestamp. */
+/** Committed changes buffered in memory until the resolved timestamp reaches them. */
 export class PendingChanges {
   /** Keyed by commitTs, in arrival order; may contain duplicates. */
   readonly #rows = new Map<bigint, RowChange[]>();
@@ -159,7 +162,10 @@ export class PendingChanges {
     return this.#sortedCommitTs().map((commitTs) => this.#remove(commitTs));
   }
 
-  /** Drops the newest commits down to `bytes`, but never the oldest. Returns the last commitTs kept. */
+  /**
+   * Drops the newest commits until at most `bytes` remain, but always keeps the oldest commit. Returns the
+   * last commitTs kept.
+   */
   shrinkTo(bytes: number): bigint | undefined {
     const sorted = this.#sortedCommitTs();
     while (sorted.length > 1 && this.#bytes > bytes) this.#remove(sorted.pop() ?? 0n);
@@ -182,7 +188,10 @@ export class PendingChanges {
   }
 }
 
-/** The transactions in the rows of one commit timestamp that come after a position, without duplicates. */
+/**
+ * Groups rows with one commitTs into transactions, deduplicates them, and drops those at or before
+ * `startPosition`.
+ */
 function transactionsAfter(rows: RowChange[], startPosition: Position): CommittedRows[] {
   return transactionsOf(rows).filter(({ commitTs, startTs }) =>
     commitTs > startPosition.commitTs ||

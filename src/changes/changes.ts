@@ -20,7 +20,7 @@ import { type ChangesOptions, checkChangesOptions } from "./changes_options.ts";
 import { LazyIterator, type ScopeGuard } from "./lazy_iterator.ts";
 import type { FeedStart } from "./reader.ts";
 
-/** The change of one key by a transaction. */
+/** A transaction's change to one key. */
 export interface Change<K = Uint8Array, V = Uint8Array> {
   /** The key. */
   readonly key: K;
@@ -32,7 +32,10 @@ export interface Change<K = Uint8Array, V = Uint8Array> {
 
 /** A committed transaction or a resolved timestamp. */
 export interface ChangeEvent<K = Uint8Array, V = Uint8Array> {
-  /** A `resolved` event has no changes: a snapshot at its `ts` contains exactly those delivered so far. */
+  /**
+   * The event type. A `resolved` event has no changes, and marks that every change up to its `ts` has been
+   * delivered.
+   */
   readonly kind: "transaction" | "resolved";
   /** The commit timestamp, or the resolved timestamp. */
   readonly ts: Timestamp;

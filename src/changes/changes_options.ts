@@ -16,8 +16,9 @@ export interface ChangesOptions {
   /** Resumes after the event with this `cursor`. Takes precedence over `since`. */
   readonly cursor?: string | undefined;
   /**
-   * Which data to follow. Raw feeds need API version 2. They report each write request as a transaction, 3 seconds
-   * later and without old values, may omit overwritten values, and start 10 seconds before `since`.
+   * The data mode of the feed. A raw feed requires API version 2, and reports each write request as a
+   * transaction, with a 3-second delay and without old values. It may omit overwritten values, and starts 10
+   * seconds before `since`.
    *
    * @default {"txn"} or `"raw"` if that is the client's `dataMode`
    */
@@ -26,7 +27,10 @@ export interface ChangesOptions {
   readonly mode?: "raw" | "txn" | undefined;
   /** Ends the feed: the next read rejects with the signal's reason, and buffered events are discarded. */
   readonly signal?: AbortSignal | undefined;
-  /** Skips transactions with this `txnSource`, such as the reader's own. Use 16 to 255; TiCDC reserves the rest. */
+  /**
+   * Skips transactions with this `txnSource`, for example to ignore the consumer's writes. Use 16 to 255;
+   * TiCDC reserves the other values.
+   */
   readonly exceptSource?: number | bigint | undefined;
   /**
    * TTL of the GC barrier in milliseconds: how long a crashed reader has to resume from its cursor. A client's
@@ -36,8 +40,8 @@ export interface ChangesOptions {
    */
   readonly historyTtlMs?: number | undefined;
   /**
-   * Approximate memory limit for undelivered changes. The excess goes to `spillDirectory`, or is fetched again.
-   * In Cloudflare Workers the default is 16 MiB.
+   * Approximate memory limit for undelivered changes. The excess is spilled to `spillDirectory` if set, and
+   * is otherwise dropped and refetched later. In Cloudflare Workers the default is 16 MiB.
    *
    * @default {67_108_864} 64 MiB
    */
@@ -54,7 +58,8 @@ export function checkChangesOptions(options: ChangesOptions): void {
   CHANGES_OPTIONS_SCHEMA.read("the options of the changes", options);
 }
 
-// No defaults here: they depend on the client, or are applied by the reader, which other features also use.
+// Defaults are applied later: some depend on the client, and the rest are set by `ChangeReader`, which has
+// other callers too.
 const CHANGES_OPTIONS_SCHEMA = schema.object<ChangesOptions, ChangesOptions>({
   since: schema.asGiven((name, since) => {
     if (typeof since === "bigint") return assertValidTs(name, since);

@@ -18,7 +18,7 @@
 // Invariants:
 // - The spans cover the ranges exactly, across region splits and merges. The feed's resolved timestamp is
 //   their minimum, and never decreases.
-// - A change is released only once the feed's resolved timestamp has reached its commitTs. Transactions are
+// - A change is emitted only once the feed's resolved timestamp has reached its commitTs. Transactions are
 //   therefore complete within the ranges, and ordered by (commitTs, startTs).
 // - TiKV delivers at least once, and duplicates are dropped. A commit at or before the feed's resolved
 //   timestamp cannot be delivered in order, so it ends the feed with an `OutOfOrderError`.
@@ -52,8 +52,8 @@ export interface FeedOptions extends BufferOptions {
   /** Sorted and disjoint. */
   readonly ranges: readonly KeyRange[];
   /**
-   * Whether the reader can poll snapshots. If so, the feed does not subscribe to TiKV versions that a
-   * subscription can crash.
+   * Whether the reader can fall back to polling snapshots. If so, the feed does not subscribe to stores whose
+   * TiKV version can crash on a subscription.
    */
   readonly canPoll: boolean;
   /** Receives each committed row as it arrives: before it is resolved, in any order, and at least once. */
@@ -71,7 +71,7 @@ export class ChangeFeed {
   readonly #requestId: bigint;
   readonly #ended = new AbortController();
   readonly #stopListening: () => void;
-  /** The feed's resolved timestamp: all changes up to it have been released to the reader. */
+  /** The feed's resolved timestamp: all changes up to it are available to the reader. */
   #resolvedTs: bigint;
   /** `paused` lasts until the reader drains the buffer. `abandoned` is permanent, and the reader polls. */
   #state: "running" | "paused" | "abandoned" = "running";
@@ -116,7 +116,10 @@ export class ChangeFeed {
     return this.#state === "abandoned";
   }
 
-  /** The next item; periodically undefined while the feed is stalled. Rejects once closed. One call at a time. */
+  /**
+   * Returns the next item, or undefined periodically while the feed is stalled. Rejects once the feed is
+   * closed. Calls must not overlap.
+   */
   async next(): Promise<FeedItem | undefined> {
     for (;;) {
       if (this.#failure !== undefined) throw this.#failure.error;
@@ -271,8 +274,8 @@ export class ChangeFeed {
       else regions.invalidate(region, "no-leader");
     }
     if (failure.kind === "timeout") span.timeouts++;
-    // Reset the backoff. A region whose subscription is reset frequently advances only if it resubscribes
-    // before the store sends the next resolved timestamp.
+    // Reset the backoff: if the store resets a subscription frequently, the span advances only if it
+    // resubscribes before the next resolved timestamp is sent.
     if (failure.kind === "stale-region" && !this.#scanning.has(span)) span.failures = 0;
     this.#retryLater(span, failure.cause, failure.kind === "busy" ? failure.waitMs : 0);
   }
@@ -318,8 +321,8 @@ export class ChangeFeed {
 
   /**
    * An incremental scan silently omits versions that GC has removed (TiKV's `initializer.rs` never checks the
-   * safe point), and the barrier may have expired during a PD outage or a process pause. So a scan's results
-   * are released only after PD confirms that the safe point has not passed its start.
+   * safe point), and the barrier may have expired during a PD outage or a process pause. A scan's results are
+   * therefore emitted only after PD confirms that the safe point has not passed the scan's checkpoint.
    */
   async #checkGcThenResolve(minTs: bigint): Promise<void> {
     this.#isCheckingGc = true;
@@ -436,7 +439,7 @@ export class ChangeFeed {
   }
 }
 
-/** Warns about a stalled feed, choosing the slowest span with the most specific cause. */
+/** Warns about a stalled feed. Of the slowest spans, reports the one with the most specific cause. */
 function reportStall(deps: FeedDependencies, slowest: readonly KeySpan[]): void {
   const span = slowest.find(({ lastError }) => lastError !== undefined) ??
     slowest.find(({ subscription }) => subscription?.diagnose().isTentative === false) ?? slowest[0];

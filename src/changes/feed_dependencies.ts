@@ -19,7 +19,6 @@ export interface FeedDependencies {
   readonly keys: ApiKeyCodec;
 }
 
-/** An operation for one background step of a feed. */
 export function feedOperation({ session }: FeedDependencies, signal: AbortSignal): Operation {
   const { environment, observe: observer } = session.settings;
   const deadline = Deadline.after(environment.clock, STEP_TIMEOUT_MS, signal);

@@ -71,7 +71,7 @@ export function failureOfStatus({ code, message }: WireStatus, address: string):
   };
 }
 
-/** The error for a reader whose position GC has passed. */
+/** Creates the error for a reader whose position is older than the GC safe point. */
 export function historyLostError(
   ts: Timestamp,
   { safePoint, cause }: { readonly safePoint: Timestamp; readonly cause?: unknown },
@@ -93,7 +93,7 @@ export function messageOf(error: unknown): string {
   return error instanceof Error ? error.message : String(error);
 }
 
-/** Keys that start with `r`, which the feed treats as raw data in every API version (`sink_put` in TiKV). */
+/** Keys that start with `r`, which TiKV's CDC treats as raw data in every API version (`sink_put`). */
 export const RAW_KEYS: KeyRange = { start: Uint8Array.of(0x72), end: Uint8Array.of(0x73) };
 
 /** A store sent a commit at or below a timestamp that the feed had already resolved. */

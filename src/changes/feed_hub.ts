@@ -12,10 +12,16 @@ import { type FeedDependencies, feedOperation } from "./feed_dependencies.ts";
 import { RegionFeed, type RegionSubscription, type Subscriber } from "./region_feed.ts";
 import type { MemoryQuota } from "./row_matcher.ts";
 
-/** Why a watch reads a snapshot: to start, after a commit, or during a stall. */
+/**
+ * The reason for a watch's snapshot read: the initial state (`first`), a new commit (`prompt`), or a stalled
+ * feed (`poll`).
+ */
 export type SnapshotReason = "first" | "prompt" | "poll";
 
-/** Shared by all feeds of a client and data mode, so that cluster load does not grow with their number. */
+/**
+ * State shared by all feeds of one client and data mode, so that cluster load does not grow with the number
+ * of feeds.
+ */
 export class FeedHub {
   readonly timers: AlignedTimers;
   /**
@@ -57,7 +63,7 @@ export class FeedHub {
 
   /**
    * Verifies the API version with a Get, which TiKV rejects on a mismatch. A CDC registration carries no API
-   * version: with the wrong one it would return other keys, and can crash a V1 store that has raw data.
+   * version, so a mismatch would silently return the wrong keys, and can crash a V1 store that has raw data.
    */
   async assertApiVersion(
     region: Region,
@@ -105,11 +111,13 @@ export function hubOf(deps: FeedDependencies): FeedHub {
   return hub;
 }
 
-/** There is one region cache per client and data mode. */
+/** Keyed by region cache, since there is one per client and data mode. */
 const HUBS = new WeakMap<FeedDependencies["regions"], FeedHub>();
 const FIRST_KEY = new Uint8Array(1);
 const MAX_READS = 128;
 const MAX_LOCK_SCANS = 8;
-/** The memory for uncommitted prewrites. A transaction that exceeds it is rescanned after its commit. */
+/**
+ * The memory quota for uncommitted prewrites. A transaction that exceeds it is rescanned after its commit.
+ */
 const MATCHER_QUOTA_BYTES = memoryDefault({ usual: 32, inWorkers: 8 });
 const WARNING_INTERVAL_MS = 60_000;

@@ -14,7 +14,7 @@ export interface FeedStreamsOptions {
   readonly transport: Pick<Transport, "stream">;
   readonly clock: Clock;
   readonly clusterId: bigint;
-  /** The index of a connection that only change feeds use. */
+  /** The index of the connection reserved for change feeds. */
   readonly lane: number;
   /** Aborted when the client is closed. */
   readonly closing: AbortSignal;
@@ -58,7 +58,9 @@ export class FeedStreams {
     return ++this.#lastRequestId;
   }
 
-  /** Registers a range. The returned function deregisters it, unless it has already ended. */
+  /**
+   * Registers a range. The returned function deregisters it, and is a no-op if the registration has ended.
+   */
   open(requestId: bigint, request: FeedRequest, listener: FeedListener): () => void {
     const { address } = request;
     let stream = this.#streams.get(address);
@@ -194,7 +196,10 @@ function idOf(requestId: bigint, regionId: bigint): string {
   return `${requestId}/${regionId}`;
 }
 
-/** The TiCDC version to report. It enables all features; without one, TiKV sends no resolved timestamps. */
+/**
+ * The TiCDC version to report, which enables all features. If no version is sent, TiKV sends no resolved
+ * timestamps.
+ */
 const TICDC_VERSION = "8.5.0";
 /** gRPC's maximum. TiKV chooses the batch size, so a lower limit would fail on every retry. */
 const MAX_MESSAGE_BYTES = 2 ** 31 - 1;

@@ -37,7 +37,8 @@ export class LazyIterator<S, T> implements AsyncIterableIterator<T> {
 
   /** Concurrent calls are serialized. */
   async next(): Promise<IteratorResult<T>> {
-    // Checked outside `#next()`, where an error would also end the iteration for the request that owns it.
+    // Check here rather than in `#next()`, where the error would also close the iterator for the Workers
+    // request that owns it.
     this.#guard.assertInScope();
     const next = this.#previousCall.then(() => this.#next());
     this.#previousCall = next.catch(() => {});

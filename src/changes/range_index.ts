@@ -4,8 +4,8 @@ import { KeyMap } from "../bytes/key_map.ts";
 import { contains, type KeyRange } from "../bytes/key_range.ts";
 
 /**
- * Finds the ranges that contain a key. Each is indexed by the common prefix of its bounds, which all of its
- * keys share, so a lookup costs one probe per distinct prefix length.
+ * Finds the ranges that contain a key. Every key in a range shares the common prefix of the range's bounds,
+ * so ranges are indexed by that prefix. A lookup costs one probe per distinct prefix length.
  */
 export class RangeIndex<T extends KeyRange> {
   readonly #byLength = new Map<number, KeyMap<Set<T>>>();

@@ -42,8 +42,8 @@ export interface ReaderOptions extends ChangesOptions {
   /** The caller reads a snapshot whenever `nextOrStall()` returns undefined. */
   readonly canPoll?: boolean | undefined;
   /**
-   * Receives each committed row as it arrives: before it is resolved, in any order, and at least once. It must not
-   * change the bytes, which the row's event shares.
+   * Receives each committed row as it arrives: before it is resolved, in any order, and at least once. The
+   * callback must not modify the row's bytes, which are shared with the event delivered later.
    */
   readonly onCommit?: ((row: RowChange) => void) | undefined;
   /**
@@ -52,8 +52,8 @@ export interface ReaderOptions extends ChangesOptions {
    */
   readonly splitsTransactions?: boolean | undefined;
   /**
-   * The caller has its own GC barrier, so a feed with `since` sets none. The feed still fails if GC passes
-   * its position.
+   * The caller manages a GC barrier, so the feed acquires none if `since` is set. The feed still fails if GC
+   * passes its position.
    */
   readonly hasOwnBarrier?: boolean | undefined;
 }
@@ -129,7 +129,7 @@ async function startReader(
   });
 }
 
-/** One iteration over a change feed. It keeps a GC barrier at its position. */
+/** Reads one change feed, and holds a GC barrier at the current position. */
 export class ChangeReader implements ItemSource<ReaderEvent> {
   readonly #feed: ChangeFeed;
   readonly #gcBarrier: FeedBarrier;
@@ -138,7 +138,7 @@ export class ChangeReader implements ItemSource<ReaderEvent> {
   readonly #exceptSource: bigint | undefined;
   readonly #signal: AbortSignal | undefined;
   readonly #stopListening: (() => void) | undefined;
-  /** The timestamp of the snapshot that the changes apply to. */
+  /** The timestamp of the base snapshot, to which the changes apply. */
   readonly startTs: Timestamp;
   /** The position of the last event returned. */
   #position: Position;
@@ -283,7 +283,7 @@ function spillFilesOf(
   return () => new SpillFile(spillDirectory, session.settings.environment.random);
 }
 
-/** Rewords a barrier's error, since the barrier is internal to the feed. */
+/** Converts a GC barrier's `snapshot-too-old` error to a feed error, since the barrier is internal. */
 function toReaderError(error: unknown): unknown {
   if (!(error instanceof SnapshotTooOldError)) return error;
   return historyLostError(error.ts, { safePoint: error.safePoint, cause: error });
@@ -327,8 +327,8 @@ function assertSupported(
 
 const HISTORY_TTL_MS = 300_000;
 /**
- * Raw writes use timestamps that the store has prefetched, which are 3 s old
- * (`causal-ts.alloc-ahead-buffer`), and older under load.
+ * The assumed maximum age of a raw write's timestamp. Stores prefetch timestamps 3 s ahead
+ * (`causal-ts.alloc-ahead-buffer`), and they can be older under load.
  */
 const RAW_TIMESTAMP_AGE = timestampOf(10_000);
 /** How long `close()` waits for PD. */

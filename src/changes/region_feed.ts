@@ -34,7 +34,9 @@ export interface Subscriber {
   readonly range: KeyRange;
   /** The subscriber receives every change committed after this timestamp, possibly more than once. */
   readonly checkpointTs: bigint;
-  /** Stores batch the resolved timestamps of regions that are registered under one ID. */
+  /**
+   * The CDC request ID. A store batches the resolved timestamps of all regions registered under the same ID.
+   */
   readonly requestId: bigint;
   /** A multiplier of the timeouts for an unresponsive store. */
   readonly timeoutScale: number;
@@ -49,7 +51,10 @@ export interface RegionSubscription {
   cancel(): void;
   /** Clears locks that block the resolved timestamp, in the background. Rate-limited per region. */
   resolveBlockingLocks(): void;
-  /** Why the subscriber does not advance. `isTentative` if the cause may also lie in another region. */
+  /**
+   * Explains why the resolved timestamp is not advancing. `isTentative` is set if the cause may be in another
+   * region.
+   */
   diagnose(): { readonly cause: string; readonly isTentative: boolean };
 }
 
@@ -58,7 +63,7 @@ export interface RegionFeedOptions {
   readonly timers: AlignedTimers;
   readonly lockScans: Semaphore;
   readonly memoryQuota: MemoryQuota;
-  /** Called when the last subscriber has left or failed. */
+  /** Called when the last subscription has been cancelled or has failed. */
   readonly onEnd: () => void;
 }
 
@@ -88,7 +93,10 @@ export class RegionFeed {
   readonly #backfills = new Set<Registration>();
   readonly #ended = new AbortController();
   #live: Registration | undefined;
-  /** The first subscriber, if it covers the region: the live registration's scan is its backfill. */
+  /**
+   * The first subscriber, if its range covers the region. It needs no backfill, because the live registration
+   * scans from its checkpoint.
+   */
   #initialMember: Member | undefined;
   #timer: Timer | undefined;
   #resolvedTs = 0n;
@@ -247,9 +255,10 @@ export class RegionFeed {
   }
 
   /**
-   * Ends the backfills whose scans have finished, once the live registration's has too. This leaves no gap: a
-   * store sends a scan's rows after all earlier live rows on the stream (the barrier in `initializer.rs`), so
-   * the registration that took its snapshot first has delivered all changes up to the other's snapshot.
+   * Ends the finished backfills, once the live registration's scan has finished too. No change is missed at
+   * the handover: a store sends a scan's rows after all earlier live rows on the stream (the barrier in
+   * `initializer.rs`). Whichever registration took its snapshot first has therefore delivered all changes up
+   * to the later snapshot.
    */
   #finishScans(): void {
     if (this.#live?.matcher.isInitialized !== true) return;
@@ -364,7 +373,7 @@ export class RegionFeed {
   }
 }
 
-/** Each reader owns the bytes that it receives. */
+/** Deep-copies a change, so that readers never share buffers. */
 function copyOf(change: RowChange): RowChange {
   return {
     ...change,
@@ -414,10 +423,10 @@ async function clearLocksIn(
     if (page.locks.length > 0) await locks.resolveForWrite(page.locks, { startTs: 0n }, operation);
     remainingRange = page.rest;
   }
-  // TiKV's lock tracker drops a lock only when it sees a write record (`pop_lock` in `delegate.rs`). None is
-  // written by a range deletion, or by an unprotected rollback that overlaps a commit. CheckSecondaryLocks
-  // writes the missing rollback record, and changes nothing if the key is still prewritten or has been
-  // committed.
+  // TiKV's lock tracker drops a lock only when it observes a write record (`pop_lock` in `delegate.rs`). A
+  // range deletion writes no such record, nor does an unprotected rollback that overlaps a commit.
+  // CheckSecondaryLocks writes the missing rollback record, and changes nothing if the key is still
+  // prewritten or has been committed.
   for (const [key, startTimestamps] of staleLocks) {
     // In API V1 the tracker also misses commits of `r` keys, which it treats as raw data. A rollback record
     // at an unused timestamp does not decode as raw data, so the store resets the region's feeds and their
@@ -436,7 +445,10 @@ const STALE_LOCK_MESSAGE = "no lock blocks its resolved timestamp, so TiKV may b
   "a split or leader transfer clears it";
 /** A checkpoint whose scan returns locks only. It does not filter live rows. */
 const LOCKS_ONLY_CHECKPOINT = 2n ** 63n - 1n;
-/** A store runs 6 scans at a time (`cdc.incremental-scan-concurrency`). */
+/**
+ * Concurrent backfills per region. A store runs at most 6 scans at a time
+ * (`cdc.incremental-scan-concurrency`).
+ */
 const MAX_BACKFILLS = 4;
 const MAX_CHECKPOINT_DISTANCE = timestampOf(10_000);
 const CHECK_INTERVAL_MS = 2_000;

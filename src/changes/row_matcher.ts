@@ -119,7 +119,8 @@ export class RowMatcher {
       this.#charge(-sizeOf(row));
       if (row.type !== Event_LogType.COMMIT) continue;
       const isAmbiguous = this.#prewrites.get(row.startTs)?.get(row.key) === AMBIGUOUS;
-      // A commit without a prewrite preceded the scan's snapshot, so the scan has delivered it.
+      // If a commit has no prewrite, it happened before the scan's snapshot, and the scan has already
+      // delivered it.
       if (!this.#match(row) && isAmbiguous) outcome = "lost-prewrite";
     }
     for (const row of deferredRows) if (row.type === Event_LogType.ROLLBACK) this.#removePrewrite(row);

@@ -133,7 +133,10 @@ function readRecord({ file, position, length, commitTs }: SpilledRun, rows: RowC
   };
 }
 
-/** The part of `node:fs` that is used. It is looked up on demand, so the client loads without a file system. */
+/**
+ * The subset of `node:fs` used for spilling. The module is loaded on demand, so that the client works in
+ * runtimes without a file system.
+ */
 interface FileSystem {
   openSync(path: string, flags: string, mode: number): number;
   unlinkSync(path: string): void;

@@ -116,7 +116,7 @@ class Watch<V> implements ItemSource<WatchedState<V>> {
   readonly #options: WatchDependencies<V>;
   readonly #entries = new KeyMap<V>();
   readonly #closed = new AbortController();
-  /** The encoded values, which a poll compares. */
+  /** The undecoded values, for comparison with the next snapshot. */
   readonly #encodedValues = new KeyMap<Uint8Array>();
   #changed = new KeyMap<true>();
   #storedBytes = 0;
@@ -204,8 +204,7 @@ class Watch<V> implements ItemSource<WatchedState<V>> {
     for (const [key, commitTs] of [...this.#hints]) {
       if (commitTs > ts) continue;
       this.#hints.delete(key);
-      // Mark the key as changed even if the write repeated its value, which comparing snapshots cannot
-      // detect.
+      // Mark the key as changed here, because a snapshot diff cannot detect a write of the same value.
       this.#changed.set(key, true);
     }
     this.#isReadDue &&= this.#hints.size > 0;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Maps the errors of `tikv doctor` to advice. The error kind alone is not enough: a PD request sent to a
-// store and an API version mismatch are both "unsupported".
+// Maps the errors of `tikv doctor` to advice. The error kind alone is not enough: for example, both an API
+// version mismatch and a PD request sent to a store fail with "unsupported".
 
 import { TikvError } from "../../../mod.ts";
 import { isUnimplemented } from "../../../src/pd/errors.ts";

@@ -116,7 +116,7 @@ class Diagnosis {
       this.#add({ what, says, dialled, answer: "serves PD", isGood: true });
       return pd;
     } catch (error) {
-      // An invalid option, not a server problem.
+      // Other errors indicate an invalid option, not a server problem.
       if (!TikvError.is(error)) throw error;
       const context = { step: "pd", speaksTls: await speaksTls(hostPortOf(dialled)) } as const;
       this.#add({ what, says, dialled, ...this.#describeError(error, context) });

@@ -25,7 +25,10 @@ export interface StoreDetails {
   readonly reserveBytes?: number | undefined;
 }
 
-/** The store state that PD derives from heartbeats, independent of the store's and the local clock. */
+/**
+ * Returns the store state that PD derives from heartbeats. Unlike a heartbeat timestamp, it is not affected
+ * by clock skew.
+ */
 export async function stateNameOf(pd: Pd, id: bigint): Promise<string | undefined> {
   try {
     const response = await pd.http("GET", `/pd/api/v1/store/${id}`) as
@@ -85,8 +88,8 @@ function gibibytes(bytes: number): string {
 
 const DEFAULT_RESERVE_BYTES = 5 * 2 ** 30;
 /**
- * PD's defaults: it schedules no replicas to a store with a lower free-space ratio, and may evict leaders
- * from a store with a higher slow score.
+ * PD's default thresholds. PD schedules no replicas to a store below `LOW_SPACE_RATIO` of free space, and may
+ * evict leaders from a store above `SLOW_SCORE`.
  */
 const LOW_SPACE_RATIO = 0.2;
 const SLOW_SCORE = 80;

@@ -22,11 +22,11 @@ import { Progress } from "../../terminal/progress.ts";
 import { EscapeDetector, RowMapper, type RowMapping } from "./row_mapper.ts";
 import { Preview, RowValidator } from "./validation.ts";
 
-/** How much of a stream is validated before its first row is written. */
+/** Limits on the prefix of a stream that is validated before the first write. */
 const STREAM_VALIDATION_ROWS = 10_000;
 const STREAM_VALIDATION_BYTES = 16 << 20;
 
-/** Writes the rows of a file; `connectClient` is called once they are validated. */
+/** Loads the rows of a file. `connectClient` is called only after validation. */
 export async function load(
   args: CommandLine,
   connectClient: () => Promise<Client>,
@@ -94,7 +94,7 @@ class LoadRun {
     this.#stream = source.bytes === undefined ? new RewindableStream(source) : undefined;
   }
 
-  /** The first pass: all of a file, or the start of a stream. */
+  /** The first pass: validates a whole file, or a prefix of a stream. */
   async validate(): Promise<void> {
     const [stream, validator] = [this.#stream, this.#validator];
     const source = stream === undefined ? this.#source : { ...this.#source, read: () => stream.peek() };
@@ -166,7 +166,7 @@ class LoadRun {
     await this.#stream?.close();
   }
 
-  /** The second pass. It validates the rows that the first one did not reach. */
+  /** The second pass: visits every entry, and validates any rows that the first pass did not reach. */
   async #eachEntry(
     pass: Omit<Pass, "hints">,
     visit: (entry: [key: Uint8Array, value: Uint8Array], row: FileRow) => void | Promise<void>,
@@ -206,7 +206,7 @@ class LoadRun {
 
 interface Pass {
   readonly hints: FileHints;
-  /** For the progress line. */
+  /** The label of the progress line. */
   readonly verb: string;
   readonly shouldStop: () => boolean;
 }
@@ -235,7 +235,7 @@ async function eachRow(
   }
 }
 
-/** Omits the note in the ordinary case, a header on line 1, unless stderr is a terminal. */
+/** Reports the detected header line. An unambiguous header on line 1 is reported only to a terminal. */
 function reportHeader({ headerLine, names, isHeaderUncertain }: TableLayout): void {
   const isOrdinary = headerLine === 1 && isHeaderUncertain !== true;
   if (headerLine === undefined || (isOrdinary && process.stderr.isTTY !== true)) return;
@@ -246,12 +246,12 @@ function reportHeader({ headerLine, names, isHeaderUncertain }: TableLayout): vo
 const CHUNK_ROWS = 1_024;
 const CHUNK_BYTES = 1 << 20;
 
-/** An entry, and when it expires in Unix milliseconds. */
+/** An entry with its expiry time in Unix milliseconds. */
 export interface LoadedEntry extends StoredEntry {
   readonly expiresAtMs: number | undefined;
 }
 
-/** Writes entries in sequential batches, so that the last entry of a duplicate key wins. */
+/** Writes entries in sequential batches, so that the last write wins for duplicate keys. */
 export class LoadWriter {
   readonly #store: DataStore;
   readonly #skippedRows: number;
@@ -261,7 +261,7 @@ export class LoadWriter {
   #lastPosition: TextPosition | undefined;
   #writtenPosition: TextPosition | undefined;
 
-  /** Rows that are known to be written. */
+  /** The number of rows whose write was acknowledged. */
   written = 0;
   /** Rows that were skipped because their TTL had expired. */
   expired = 0;
@@ -275,8 +275,8 @@ export class LoadWriter {
 
   async add(entry: LoadedEntry, position: TextPosition): Promise<void> {
     if (this.#rowsToSkip-- > 0) return;
-    // Write a large value in a separate transaction, so that it commits with 1PC. With 2PC, its Raft entry
-    // must also fit a lock with the primary key.
+    // Write a large value in a separate transaction, so that it commits with 1PC. With 2PC, the prewrite adds
+    // a lock containing the primary key, which could exceed the Raft entry size limit.
     if (entry.value.length >= CHUNK_BYTES) await this.flush();
     this.#chunk.push(entry);
     this.#bytes += entry.key.length + entry.value.length;
@@ -335,7 +335,7 @@ export async function mappingOf(args: CommandLine, maxEntryBytes: number): Promi
   };
 }
 
-/** An export is recognized by its manifest. */
+/** Returns "export" if the file has an export manifest. */
 async function originOf({ operands: [path = ""] }: CommandLine): Promise<"export" | undefined> {
   const info = await readExportManifest(path).catch((error) => {
     // FILE.info may belong to another program.
@@ -376,13 +376,13 @@ function formatOf(args: CommandLine): string | undefined {
   throw new UsageError(`--format is "${format}", expected ${Object.keys(FORMATS).join(", ")}`);
 }
 
-/** Lets the start of a stream be read twice, by buffering its bytes outside the heap. */
+/** Buffers the prefix of a stream off-heap, so that it can be read twice. */
 export class RewindableStream {
   readonly #chunks: AsyncIterator<Uint8Array>;
-  /** Holds promises, because the first reader may stop while a read is in flight. */
+  /** Stores promises, because the first pass may stop while a read is in flight. */
   readonly #buffered: Promise<IteratorResult<Uint8Array>>[] = [];
   #isRewound = false;
-  /** Bytes that the first reader has consumed. */
+  /** The number of bytes read by the first pass. */
   bufferedBytes = 0;
 
   constructor(source: InputSource) {

@@ -11,7 +11,10 @@ export interface RowMapping extends EncodingOptions {
   readonly keyColumn?: string | undefined;
   /** A key with column placeholders, such as `user/{id}`. */
   readonly keyTemplate?: string | undefined;
-  /** Defaults to `value` without a key option; otherwise to the whole row as JSON. */
+  /**
+   * Defaults to the `value` column. If `keyColumn` or `keyTemplate` is set, the default is the whole row as
+   * JSON.
+   */
   readonly valueColumn?: string | undefined;
   /** Whether an empty cell may be stored. Empty values of a dump or an export are always stored. */
   readonly hasEmptyValues: boolean;
@@ -44,14 +47,15 @@ export class RowMapper {
     return this.#mapping.keyColumn === undefined && this.#mapping.keyTemplate === undefined;
   }
 
-  /** The entry of a row; throws an {@linkcode InputError} that names the row. */
+  /** Maps a row to a key and value. Throws an {@linkcode InputError} with the row's position. */
   entryOf(row: FileRow, decoding: Decoding): [key: Uint8Array, value: Uint8Array] {
     const isBackup = this.isPlain && (row.isObject || this.#mapping.origin === "export");
     try {
       const parts = this.#keyParts.map((part) => {
         if (typeof part !== "string") return part;
         const bytes = this.#bytesOf(row, part, { use: "key", decoding });
-        // Such a row is usually a total or a line of units, and its key would collide with similar rows.
+        // A row with an empty key column is usually a totals or units row, and its key could collide with
+        // others.
         if (bytes.length === 0 && !isBackup) {
           throw new InputError(`"${part}" is empty, and the key needs it`, row.position);
         }
@@ -67,7 +71,7 @@ export class RowMapper {
       }
       return [key, value];
     } catch (error) {
-      // The text is invalid in its encoding.
+      // A TypeError means invalid hex or an invalid escape.
       if (!(error instanceof TypeError)) throw error;
       throw new InputError(error.message, row.position);
     }
@@ -117,7 +121,7 @@ function partsOf(template: string): (string | Uint8Array)[] {
     .filter((part) => part.length > 0);
 }
 
-/** The decoding of text that has no encoding field. */
+/** How to decode a string that has no `keyEncoding` or `valueEncoding` field. */
 export type Decoding = "text" | "escaped";
 
 export interface EncodingOptions {
@@ -131,19 +135,20 @@ export interface EncodingOptions {
 }
 
 /**
- * Detects whether backslashes in the `key` and `value` columns are literal or escapes. Older dumps and CSV
- * exports use escapes without marking them; other programs do not use them at all.
+ * Detects whether backslashes in the `key` and `value` columns are literal or start escapes. Older dumps and
+ * CSV exports use escapes without declaring an encoding; in files from other programs, backslashes are
+ * literal.
  */
 export class EscapeDetector {
   readonly #options: EncodingOptions;
   readonly #hasExplicitEncoding: boolean;
-  /** The first backslash that starts no escape. */
+  /** The first backslash that does not start a valid escape. */
   #firstLiteralBackslash: TextPosition | undefined;
   /** The first `\xNN` that `dump` or `txn export` could have written. */
   #firstByteEscape: TextPosition | undefined;
   /** The first other escape, such as `\\`. */
   #firstOtherEscape: TextPosition | undefined;
-  /** The first unmarked text that `--keys hex` or `--values hex` applies to. */
+  /** The first string that declares no encoding and that `--keys hex` or `--values hex` applies to. */
   #firstHexText: TextPosition | undefined;
   #isTable = false;
   #looksLikeDump = true;
@@ -179,7 +184,10 @@ export class EscapeDetector {
     return hasEscapes && isDump && !this.#hasExplicitEncoding ? "escaped" : "text";
   }
 
-  /** Returns the decoding, or undefined while both give the same result. Throws if it is ambiguous. */
+  /**
+   * Returns the decoding, or undefined if "text" and "escaped" are equivalent for the rows so far. Throws if
+   * the file is ambiguous.
+   */
   decide(): Decoding | undefined {
     if (this.#firstByteEscape === undefined) {
       return (this.#firstLiteralBackslash ?? this.#firstOtherEscape) === undefined
@@ -225,7 +233,7 @@ export class EscapeDetector {
       "dump, or --format json if another program wrote the file";
   }
 
-  /** A warning if the file is loaded but could be decoded differently. */
+  /** A warning if the chosen decoding may be wrong. */
   get warning(): string | undefined {
     if (this.likelyDecoding === "escaped") {
       const explanation = this.#firstByteEscape === undefined
@@ -234,7 +242,7 @@ export class EscapeDetector {
       return `read as an older dump, in which ${explanation}; if another program wrote the file, pass --values utf8 ` +
         "--format json, and otherwise --format dump";
     }
-    // An older dump that another tool has reformatted.
+    // The file may be an older dump that another tool has reformatted.
     if (
       this.#firstByteEscape !== undefined && this.#firstLiteralBackslash === undefined && !this.#isTable &&
       !this.#hasExplicitEncoding

@@ -15,7 +15,7 @@ const MAX_TRACKED_DUMP_KEYS = 100_000;
 const SHOWN_ROWS = 5;
 const SHOWN_CHARACTERS = 60;
 
-/** Validates rows before they are written. It retains none of them. */
+/** Validates rows before they are written, without retaining them. */
 export class RowValidator {
   readonly #mapper: RowMapper;
   readonly #escapes: EscapeDetector;
@@ -117,19 +117,22 @@ function truncateForDisplay(bytes: Uint8Array): string {
 }
 
 /**
- * Detects duplicate keys in 12 bytes per slot, outside the heap, whatever their length.
+ * A set of keys for duplicate detection. It uses 12 bytes per slot, off-heap, regardless of key length.
  *
- * It stores randomly seeded 64-bit fingerprints. Among 5 million keys, about one run in a million reports a
- * false duplicate, and the next run does not.
+ * It stores randomly seeded 64-bit fingerprints. With 5 million keys, about one run in a million reports a
+ * false duplicate; a rerun uses new seeds.
  */
 export class SeenKeys {
   readonly #seeds = crypto.getRandomValues(new Int32Array(2));
   readonly #capacity: number;
-  /** Open addressing; each slot has two halves of a fingerprint and a line number, which is 0 if it is free. */
+  /**
+   * An open-addressing table. Each slot holds the two halves of a fingerprint and a line number; line 0 marks
+   * a free slot.
+   */
   #slots = new Int32Array(3 * 1_024);
   #count = 0;
 
-  /** Keys beyond `capacity` are looked up, but not stored. */
+  /** Once `capacity` keys are stored, further keys are looked up but not added. */
   constructor(capacity: number) {
     this.#capacity = capacity;
   }

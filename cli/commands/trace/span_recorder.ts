@@ -15,7 +15,7 @@ export interface RecordedSpan {
   readonly children: RecordedSpan[];
 }
 
-/** A tracer that records spans as a tree. The parent of a span is the one that was active when it started. */
+/** A tracer that records spans as a tree. A new span becomes a child of the active span. */
 export class SpanRecorder implements TracerLike {
   readonly roots: RecordedSpan[] = [];
   readonly #active = new AsyncLocalStorage<RecordedSpan>();

@@ -14,8 +14,9 @@ import { endOf, latencyBreakdown, waterfall } from "./waterfall.ts";
 type TracedRead = (client: Client) => Promise<boolean>;
 
 /**
- * Repeats the read, and shows the first one and the median of the rest. The first includes dialing and region
- * lookups, which long-running programs amortize. The spans are also shown if a step fails.
+ * Runs the read several times, and prints the trace of the first run and of the median later run. The first
+ * run includes dialing and region lookups, which long-running programs amortize. Traces are printed even if a
+ * step fails.
  */
 export async function trace(
   args: CommandLine,
@@ -45,7 +46,7 @@ export async function trace(
       await client.close();
     }
   } catch (error) {
-    // A usage error has no trace worth showing.
+    // Print no trace for a usage error.
     if (error instanceof UsageError) recorder.roots.length = 0;
     throw error;
   } finally {

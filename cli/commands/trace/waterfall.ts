@@ -116,13 +116,13 @@ export function latencyBreakdown(root: RecordedSpan): [use: LatencyCategory, ms:
   return [...totals].sort(([, a], [, b]) => b - a);
 }
 
-/** The end of a span; for an unfinished one, the time of its last event or child. */
+/** Returns a span's end time. For an unfinished span, uses the time of its last event or child. */
 export function endOf(span: RecordedSpan): number {
   return span.endedAt ??
     Math.max(span.startedAt, ...span.events.map(({ at }) => at), ...span.children.map(endOf));
 }
 
-/** When a request left the send queue; undefined for other spans. */
+/** Returns when a request left the send queue; undefined if the span has no `sent` event. */
 function sentAtOf({ events }: RecordedSpan): number | undefined {
   return events.find(({ name }) => name === "sent")?.at;
 }

@@ -15,7 +15,7 @@ import { MAX_TS, type Timestamp } from "../../types.ts";
 
 export interface GcBarriersOptions {
   readonly gc: GcSteps;
-  /** The client's keyspace has keyspace-level GC. */
+  /** Whether the client's keyspace has keyspace-level GC. */
   readonly hasOwnGc: boolean;
   readonly closing: AbortSignal;
   readonly background: Pick<Background, "start">;
@@ -64,7 +64,10 @@ export class GcBarriers {
     options.closing.addEventListener("abort", () => this.#close(), { once: true });
   }
 
-  /** Resolves once PD protects the timestamp. Sends no request if the barrier already covers it. */
+  /**
+   * Acquires a reference, and resolves once the barrier in PD protects its timestamp. Sends no request if the
+   * stored barrier already does.
+   */
   async acquire(request: BarrierRequest, operation: Operation): Promise<BarrierRef> {
     this.#options.closing.throwIfAborted();
     const barrier = request.name === undefined ? this.#sharedBarrier() : this.#getOrCreate(request.name);
@@ -125,7 +128,7 @@ export class GcBarriers {
     }
   }
 
-  /** Writes pending advances to PD. A failure only retains more history, so it emits a warning. */
+  /** Writes pending advances to PD. A failure only delays GC, so it emits a warning instead of throwing. */
   async flush(operation: Operation): Promise<void> {
     for (const barrier of [...this.#barriers.values()]) {
       if (barrier.needsUpdate) await this.#renewOrWarn(barrier, operation);
@@ -215,7 +218,10 @@ export class GcBarriers {
     barrier.needsUpdate = false;
   }
 
-  /** TiKV applies the shared safe point to every keyspace, so keyspace-level GC needs both scopes. */
+  /**
+   * Returns the PD records of a barrier. TiKV applies the shared safe point to every keyspace, so with
+   * keyspace-level GC the barrier is set in both the shared and the keyspace scope.
+   */
   #copiesOf({ name }: Barrier): { readonly name: string; readonly scope: GcScope }[] {
     const { gc: { scope }, hasOwnGc } = this.#options;
     const keyspaceCopy = { name, scope };
@@ -272,7 +278,8 @@ export function warnBarrierLeaked(observe: Observer, name: string, cause: unknow
 }
 
 function covers({ stored }: Barrier, { ts, ttlMs }: BarrierRef): boolean {
-  // The age matters after the process was suspended: the barrier may have expired before its timer fires.
+  // Check the age too: if the process was suspended, the barrier may have expired before its renewal timer
+  // fired.
   return stored !== undefined && stored.ts <= ts && stored.ttlMs >= ttlMs &&
     stored.writtenAt.ageMs < stored.ttlMs / 2;
 }

@@ -9,7 +9,7 @@
 //
 // One run has four steps:
 //
-// 1. Advance the transaction safe point to the target. PD grants at most the oldest barrier's timestamp.
+// 1. Advance the transaction safe point to the target. PD caps it at the oldest barrier's timestamp.
 // 2. Wait `waitMs`, until clients have refreshed their cached safe point and reject older reads.
 // 3. Resolve all locks with an earlier startTs, regardless of TTL, in every range that the safe point covers.
 // 4. Advance the GC safe point to the granted timestamp.
@@ -54,8 +54,8 @@ export interface GcOptions extends CallOptions {
    */
   readonly timeoutMs?: number | undefined;
   /**
-   * Delay between announcing the safe point and removing data. Clients cache the safe point, so with a
-   * shorter delay a running read can silently miss data.
+   * Delay between advancing the transaction safe point and removing data. Clients cache the safe point, so
+   * with too short a delay a running read can silently miss data.
    *
    * @default {100_000} longer than clients cache the safe point
    */
@@ -76,9 +76,9 @@ export interface GcProgress {
   readonly step: "wait" | "locks" | "done";
   /** The safe point that was granted. */
   readonly safePoint: Timestamp;
-  /** As {@linkcode GcResult.locks}, so far. */
+  /** The number of locks resolved so far. */
   readonly locks: number;
-  /** As {@linkcode GcResult.regions}, so far. */
+  /** The number of regions scanned so far. */
   readonly regions: number;
 }
 
@@ -104,7 +104,7 @@ export interface GcSpace extends LockSpace {
 /** Implements `client.gc()`. */
 export async function collectGarbage(
   { session, clock, defaults, gc, barriers, spaceOf }: AdminContext & {
-    /** Opens the key space that a GC state covers. */
+    /** Opens the key ranges that a GC state's safe point covers. */
     readonly spaceOf: (state: PdGcState) => GcSpace;
   },
   upTo: Timestamp | GcKeep,
@@ -209,7 +209,6 @@ function subtractMs(now: Timestamp, ms: number): Timestamp {
   return timestampOf(BigInt(Math.max(1, Math.floor(physicalMsOf(now) - ms))), 0n);
 }
 
-/** The safe point never moves back, even for a longer `keepMs`. */
 function maxTimestamp(a: Timestamp, b: Timestamp): Timestamp {
   return a > b ? a : b;
 }
@@ -277,7 +276,7 @@ const SHARED_RANGES: readonly KeyRange[] = [["m", "n"], ["t", "u"], ["x", "y"]].
 ) => ({ start: utf8Encode(start), end: utf8Encode(end) }));
 
 /**
- * Expired barriers that are left for PD to delete atomically. Well below etcd's limit, since more may expire
+ * The most expired barriers left for PD to delete. Well below etcd's operation limit, since more may expire
  * during the run.
  */
 const MAX_EXPIRED_BARRIERS = 32;

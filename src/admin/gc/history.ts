@@ -20,8 +20,8 @@ export interface HoldHistoryOptions extends CallOptions {
    */
   readonly ts?: Timestamp | undefined;
   /**
-   * The name of the GC barrier in PD. Another client that uses the same name takes the barrier over, so give
-   * each job its own name and reuse it when the job restarts.
+   * The name of the GC barrier in PD. Another client that uses the same name takes over the barrier, so use a
+   * unique name per job and reuse it when the job restarts.
    *
    * @default {undefined} one barrier shared by all unnamed holds, feeds and watches of this client
    */
@@ -42,11 +42,11 @@ export interface HeldHistory extends AsyncDisposable {
   /** The name of the GC barrier in PD. */
   readonly name: string;
   /**
-   * Aborted when the hold ends, with a `snapshot-too-old` error if GC has passed it. Pass it to the calls that
-   * depend on the history.
+   * Aborted when the barrier no longer protects `ts`. If GC has passed `ts`, the reason is a
+   * `snapshot-too-old` error. Pass this signal to the calls that depend on the history.
    */
   readonly signal: AbortSignal;
-  /** Moves the hold forward; an older timestamp is ignored. PD is updated at the next renewal. */
+  /** Advances the protected timestamp; an older timestamp is ignored. PD is updated at the next renewal. */
   advance(ts: Timestamp): void;
   /**
    * Renews a named barrier one last time and leaves it in PD for the job's next run, until its TTL expires.
@@ -54,16 +54,16 @@ export interface HeldHistory extends AsyncDisposable {
    */
   detach(options?: CallOptions): Promise<void>;
   /**
-   * Releases the hold. Idempotent. If PD cannot be reached, it rejects and can be called again; otherwise the
-   * barrier expires after its TTL.
+   * Releases the GC barrier. Idempotent. Rejects if PD is unreachable; the barrier then remains until a retry
+   * succeeds or its TTL expires.
    */
   release(options?: CallOptions): Promise<void>;
 }
 
 interface HistoryContext extends AdminContext {
   /**
-   * While the barrier has other references, defer the PD update of a release to the next renewal. Saves
-   * requests when there are many.
+   * If the barrier has other references, a release updates PD only at the next renewal. This saves requests
+   * when there are many references.
    */
   readonly releasesLazily?: boolean | undefined;
 }
@@ -179,7 +179,6 @@ class HistoryHandle implements HeldHistory {
   }
 }
 
-/** Almost 25 days. */
 const MAX_TTL_MS = 2 ** 31 - 1;
 const HOLD_OPTIONS_SCHEMA = schema.call<HoldHistoryOptions>({
   ts: schema.custom((_, value) => {

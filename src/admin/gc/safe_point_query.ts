@@ -9,7 +9,10 @@ import type { GcBarriersOptions } from "./barriers.ts";
 /** Returns the GC safe point, as read from PD after the call began. */
 export type SafePointQuery = (operation: Operation) => Promise<Timestamp>;
 
-/** Creates a query whose callers share requests, so that the load on PD does not depend on their number. */
+/**
+ * Creates a query that coalesces concurrent calls, so that the load on PD does not depend on the number of
+ * callers.
+ */
 export function createSafePointQuery(
   { gc: { calls, scope }, closing, environment, observe }: GcBarriersOptions,
 ): SafePointQuery {
@@ -36,7 +39,7 @@ export function createSafePointQuery(
   return ({ deadline }) => {
     if (nextRequest === undefined) {
       nextRequest = runDetached(send);
-      // Only orders the requests; the callers receive the error through `next`.
+      // This promise only serializes the requests; callers receive the error through `nextRequest`.
       previousRequest = nextRequest.catch(() => {});
     }
     return deadline.race(nextRequest, ACTION);

@@ -55,8 +55,8 @@ export async function runGcSchedule(client: GcClient, schedule: GcSchedule): Pro
       if (pending === undefined || gcSafePoint >= pending.ts) {
         pending = gcSafePoint < txnSafePoint ? { ts: txnSafePoint, seenAt: clock.now() } : undefined;
       }
-      // Short-lived processes can keep advancing the transaction safe point and exit before they advance the
-      // GC safe point. Run GC if it stays incomplete.
+      // Short-lived processes may repeatedly advance the transaction safe point and exit before advancing the
+      // GC safe point. Run GC if the GC safe point has lagged for `ABANDONED_MS`.
       const isAbandoned = pending !== undefined && clock.now() - pending.seenAt >= ABANDONED_MS;
       if (ageMs < keepMs + everyMs && !isAbandoned) {
         delayMs = Math.min(everyMs, keepMs + everyMs - ageMs) + jitterMs;
@@ -102,7 +102,7 @@ const SCHEMA_VERSION = "/tidb/ddl/global_schema_version";
 const KEYSPACES = "/keyspaces/tidb/";
 const PAGE_ENTRIES = 256;
 /**
- * About three times the default `waitMs`. If the other run is merely slow, running GC again only repeats its
- * work.
+ * How long until an unfinished GC run counts as abandoned: three times the default `waitMs`. If that run is
+ * merely slow, a second run only repeats its work.
  */
 const ABANDONED_MS = 300_000;
