@@ -7,7 +7,7 @@ import * as schema from "../config/schema.ts";
 import { runOperation, startOfLongCall } from "../observe/lifecycle.ts";
 import { SnapshotContext } from "../txn/snapshot/snapshot_context.ts";
 import { computeChecksum } from "../txn/snapshot/snapshot_checksum.ts";
-import { checkReadTs, transactionReads } from "../txn/snapshot/snapshot_options.ts";
+import { checkReadTs, txnSnapshotSettings } from "../txn/snapshot/snapshot_options.ts";
 import type { CallOptions, Timestamp } from "../types.ts";
 import type { RangeContext } from "./context.ts";
 
@@ -54,7 +54,7 @@ export async function checksumRange(
   const start = startOfLongCall(session, { name: "ranges.checksum", options, defaults });
   return await runOperation(session, start, async (operation) => {
     const ts = requestedTs ?? await session.oracle.timestamp(operation);
-    const snapshot = new SnapshotContext(context, ts, transactionReads(undefined, undefined));
+    const snapshot = new SnapshotContext(context, ts, txnSnapshotSettings(undefined, undefined));
     snapshot.assertFixedTs("checksum a range");
     return withJson({ ...await computeChecksum(snapshot, { range, keyPrefix }, operation), ts });
   });

@@ -18,7 +18,7 @@ import { Latches } from "../txn/commit/latches.ts";
 import { LockClock } from "../txn/locks/lock_clock.ts";
 import { LockResolver } from "../txn/locks/lock_resolver.ts";
 import { SafePoint, type SharedSafePoint } from "../txn/snapshot/safe_point.ts";
-import { SafeTs, type SafeTsOptions, StaleTime } from "../txn/snapshot/stale_read.ts";
+import { SafeTs, type SafeTsOptions, StaleTsProvider } from "../txn/snapshot/stale_read.ts";
 import type { TransactionsDependencies } from "../txn/transactions.ts";
 import { createRegionSplitter } from "./region_splitter.ts";
 
@@ -105,7 +105,7 @@ export function createTxnLayers(
     meta: pd.meta,
     regions: routing.regions,
     clock,
-    staleTime: new StaleTime({ clock, safeTs, background, environment, observe }),
+    staleTime: new StaleTsProvider({ clock, safeTs, background, environment, observe }),
     locks: locksOf(routing),
     locksOf,
     safePoint,

@@ -7,7 +7,7 @@ import type { Codec } from "../codec/codec.ts";
 import { kindOf, TikvError, TxnAbortedError } from "../errors.ts";
 import { assertKeySize } from "../plan/size_limits.ts";
 import { VERSIONSTAMP_BYTES } from "../txn/buffer/undo_log.ts";
-import type { TxnIdentity } from "../txn/identity.ts";
+import type { TxnContext } from "../txn/identity.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
 import { CORE, type ViewInternals } from "../txn/transaction/composed_call.ts";
 import { physicalMsOf, timestampOf } from "../types.ts";
@@ -57,7 +57,7 @@ export class LogWriters<V extends Codec<unknown>> {
     };
   }
 
-  #checkOnce(txn: TxnIdentity, logPrefix: Uint8Array): Promise<void> {
+  #checkOnce(txn: TxnContext, logPrefix: Uint8Array): Promise<void> {
     const { settings } = txn.session;
     const checks = this.#checks.get(settings) ?? new Map<string, Promise<void>>();
     this.#checks.set(settings, checks);
@@ -71,7 +71,7 @@ export class LogWriters<V extends Codec<unknown>> {
     return check;
   }
 
-  async #check({ runSeparately, startTs }: TxnIdentity, logPrefix: Uint8Array): Promise<void> {
+  async #check({ runSeparately, startTs }: TxnContext, logPrefix: Uint8Array): Promise<void> {
     const open = (txn: object): Promise<void> =>
       openLog((txn as Transaction).sub(logPrefix), this.#layout.windowMs);
     await runSeparately?.(open).catch((cause: unknown) => {

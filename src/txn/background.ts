@@ -2,7 +2,7 @@
 
 import { Deadline } from "../async/time/deadline.ts";
 import { Operation } from "../async/operation/operation.ts";
-import { type BackgroundTask, invokeCallback, type TxnIdentity } from "./identity.ts";
+import { type BackgroundTask, invokeCallback, type TxnContext } from "./identity.ts";
 
 export interface BackgroundWork {
   readonly kind: BackgroundTask["kind"];
@@ -15,7 +15,7 @@ export interface BackgroundWork {
  * rejects.
  */
 export function startInBackground(
-  { session, onBackground }: Pick<TxnIdentity, "session" | "onBackground">,
+  { session, onBackground }: Pick<TxnContext, "session" | "onBackground">,
   { kind, budgetMs }: BackgroundWork,
   work: (operation: Operation) => Promise<void>,
 ): Promise<void> {

@@ -24,7 +24,7 @@ export interface ContextOptions {
 /** {@linkcode ContextOptions} in wire form. */
 export type CheckedContext = schema.Checked<ContextOptions, { priority: number }>;
 
-export const CONTEXT: schema.Fields<ContextOptions, CheckedContext> = {
+export const CONTEXT_FIELDS: schema.Fields<ContextOptions, CheckedContext> = {
   // `kvrpcpb.CommandPri`.
   priority: schema.lookup({ "normal": 0, "low": 1, "high": HIGH_PRIORITY }).default(0).orNull(),
   resourceGroup: schema.text,
@@ -40,7 +40,7 @@ export function commonFields(
 }
 
 /** Returns undefined if all fields are defaults, so that requests reuse the peer's encoded context. */
-export function usedFields(fields: ContextFields): ContextFields | undefined {
+export function omitIfDefault(fields: ContextFields): ContextFields | undefined {
   const isUsed = Object.values(fields).some((value) => value !== undefined && value !== 0 && value !== false);
   return isUsed ? fields : undefined;
 }

@@ -9,7 +9,7 @@ import { sendToKey } from "../plan/dispatch.ts";
 import * as COMMANDS from "../rpc/commands/descriptors.ts";
 import { physicalMsOf } from "../types.ts";
 import { TxnAbortedError } from "../errors.ts";
-import type { TxnIdentity } from "./identity.ts";
+import type { TxnContext } from "./identity.ts";
 import { writeErrorOf } from "./locks/write_error.ts";
 
 /**
@@ -47,13 +47,13 @@ export interface HeartbeatOptions {
  * heartbeat, because lock resolution checks the primary.
  */
 export class Heartbeat {
-  readonly #txn: TxnIdentity;
+  readonly #txn: TxnContext;
   readonly #options: HeartbeatOptions;
   #loop: HeartbeatLoop | undefined;
   #lost: TxnAbortedError | undefined;
   #isClosed = false;
 
-  constructor(txn: TxnIdentity, options: HeartbeatOptions = {}) {
+  constructor(txn: TxnContext, options: HeartbeatOptions = {}) {
     this.#txn = txn;
     this.#options = options;
   }
@@ -106,7 +106,7 @@ class HeartbeatLoop {
   readonly #isBlocked: () => boolean;
   readonly #maxAgeMs: number;
   readonly #onRenewed: HeartbeatOptions["onRenewed"];
-  readonly #txn: TxnIdentity;
+  readonly #txn: TxnContext;
   readonly #onLost: (reason: TxnAbortedError) => void;
   readonly #controller = new AbortController();
   #stopListening: (() => void) | undefined;
@@ -116,7 +116,7 @@ class HeartbeatLoop {
   #isTooOld = false;
 
   constructor(
-    txn: TxnIdentity,
+    txn: TxnContext,
     { primary, ttlMs = MANAGED_LOCK_TTL_MS, isBlocked = () => false, maxAgeMs, onRenewed }:
       & KeepAliveOptions
       & HeartbeatOptions

@@ -11,7 +11,7 @@ import type { MinCommitTs } from "./commit/limits.ts";
 import type { TxnSession } from "./session.ts";
 
 /** The state that all requests of a transaction share. */
-export interface TxnIdentity {
+export interface TxnContext {
   readonly session: TxnSession;
   readonly locks: WriteLockResolver;
   readonly startTs: Timestamp;
@@ -57,7 +57,7 @@ export interface WriteLockResolver {
 }
 
 /** Time since a transaction began, in milliseconds. */
-export function elapsedMsOf({ session, beganAt }: Pick<TxnIdentity, "session" | "beganAt">): number {
+export function elapsedMsOf({ session, beganAt }: Pick<TxnContext, "session" | "beganAt">): number {
   return Math.max(0, Math.ceil(session.settings.environment.clock.now() - beganAt));
 }
 
@@ -71,7 +71,7 @@ export interface BackgroundTask {
 
 /** Invokes a user callback. An exception becomes a warning event and does not affect the transaction. */
 export function invokeCallback<T>(
-  { session }: Pick<TxnIdentity, "session">,
+  { session }: Pick<TxnContext, "session">,
   { name, callback }: { readonly name: string; readonly callback: ((value: T) => void) | undefined },
   value: T,
 ): void {

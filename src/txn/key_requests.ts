@@ -8,7 +8,7 @@ import { ItemsSource, type ItemsSourceOptions } from "../plan/dispatch.ts";
 import { batchByBytes, type ItemsShard, runShards, shardItems, type ShardWork } from "../plan/shard.ts";
 import { STALE, type Stale } from "../region/stale.ts";
 import { COMMIT_LIMITS } from "./commit/limits.ts";
-import type { TxnIdentity } from "./identity.ts";
+import type { TxnContext } from "./identity.ts";
 
 export type RegionKeys = ItemsShard<Uint8Array>;
 
@@ -16,7 +16,7 @@ export type RegionKeys = ItemsShard<Uint8Array>;
 export type SendKeys = (batch: RegionKeys, operation: Operation) => Promise<Stale | undefined>;
 
 function batchingOf(
-  { session }: Pick<TxnIdentity, "session">,
+  { session }: Pick<TxnContext, "session">,
 ): Omit<ItemsSourceOptions<Uint8Array>, "items"> {
   const maxSize = session.limits?.batchBytes ?? COMMIT_LIMITS.batchBytes;
   return {
@@ -29,7 +29,7 @@ function batchingOf(
 
 /** Groups keys by region and size. */
 function groupKeys(
-  txn: Pick<TxnIdentity, "session">,
+  txn: Pick<TxnContext, "session">,
   keys: readonly Uint8Array[],
   operation: Operation,
 ): Promise<RegionKeys[]> {
@@ -47,7 +47,7 @@ function groupKeys(
  * first error at the end.
  */
 export async function sendKeys(
-  txn: Pick<TxnIdentity, "session">,
+  txn: Pick<TxnContext, "session">,
   keys: readonly Uint8Array[],
   { operation, send }: { readonly operation: Operation; readonly send: SendKeys },
 ): Promise<void> {
@@ -70,7 +70,7 @@ export async function sendKeys(
 
 /** Sends only the batch that contains the primary, and returns the remaining keys. */
 export async function sendPrimary(
-  txn: Pick<TxnIdentity, "session">,
+  txn: Pick<TxnContext, "session">,
   { keys, primary }: { readonly keys: readonly Uint8Array[]; readonly primary: Uint8Array },
   { operation, send }: { readonly operation: Operation; readonly send: SendKeys },
 ): Promise<readonly Uint8Array[]> {
@@ -90,8 +90,8 @@ export async function sendPrimary(
 }
 
 /** Returns the items of a sorted list around the given index: the candidates for that item's batch. */
-export function windowAround<T>(items: readonly T[], at: number): readonly T[] {
-  const from = Math.max(0, Math.min(at - WINDOW_RADIUS, items.length - 2 * WINDOW_RADIUS));
+export function windowAround<T>(items: readonly T[], index: number): readonly T[] {
+  const from = Math.max(0, Math.min(index - WINDOW_RADIUS, items.length - 2 * WINDOW_RADIUS));
   return items.slice(from, from + 2 * WINDOW_RADIUS);
 }
 

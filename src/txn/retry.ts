@@ -7,7 +7,7 @@ import type { Operation } from "../async/operation/operation.ts";
 import { KeySet } from "../bytes/key_map.ts";
 import { YOUNG } from "../bytes/young_array.ts";
 import { type AnyTikvError, TikvError, TimeoutError, withContext } from "../errors.ts";
-import { queueKeyOf } from "./serializable/range_queue.ts";
+import { sentinelKeyOf } from "./serializable/range_queue.ts";
 
 /** One attempt: a transaction in which the callback runs once. */
 export interface Attempt<H> {
@@ -188,7 +188,7 @@ export function conflictKeysOf(reason: AnyTikvError): Uint8Array[] | undefined {
   if (reason.kind !== "write-conflict" && reason.kind !== "deadlock") return undefined;
   const keys = reason.kind === "deadlock"
     ? [reason.key, reason.deadlockKey]
-    : [reason.range === undefined ? reason.key : queueKeyOf(reason.range)];
+    : [reason.range === undefined ? reason.key : sentinelKeyOf(reason.range)];
   // The key can be missing, in TiKV's response or in an error that the caller constructed.
   return keys.filter((key): key is Uint8Array => key !== undefined && key.length > 0);
 }

@@ -15,12 +15,12 @@ import {
 } from "./transaction/options.ts";
 import { ContentionManager } from "./contention/contention_manager.ts";
 import { KeyQueue } from "./contention/key_queue.ts";
-import { type TxnIdentity } from "./identity.ts";
+import { type TxnContext } from "./identity.ts";
 import { MinCommitTs } from "./commit/limits.ts";
 import { measured, measuredLocks, measuredSession } from "./transaction/measured.ts";
 import type { Pipelining } from "./pipelined/source.ts";
 import { runTransaction } from "./retry.ts";
-import { transactionReads } from "./snapshot/snapshot_options.ts";
+import { txnSnapshotSettings } from "./snapshot/snapshot_options.ts";
 import { toWriteOutcome } from "./locks/txn_status.ts";
 import type { SnapshotDependencies } from "./snapshot/snapshot_context.ts";
 import { SnapshotReads } from "./snapshot/snapshot_reads.ts";
@@ -43,12 +43,12 @@ export class Transactions {
   readonly #dependencies: TransactionsDependencies;
   readonly #defaults: CallOptions;
   /** The session for transactions that have already begun. It still accepts calls during a graceful close. */
-  readonly #admitted: TxnSession;
+  readonly #admittedSession: TxnSession;
   readonly #queue: KeyQueue;
 
   constructor(dependencies: TransactionsDependencies, defaults: CallOptions) {
     this.#dependencies = dependencies;
-    this.#admitted = admittedSession(dependencies.session);
+    this.#admittedSession = admittedSession(dependencies.session);
     this.#defaults = defaults;
     this.#queue = dependencies.session.keyQueue ??
       new KeyQueue(dependencies.session.settings.environment.clock);
@@ -163,7 +163,7 @@ export class Transactions {
     const { details } = settings;
     // The time spent in the transaction's calls also counts toward the enclosing operation.
     const { times } = operation;
-    const timedSession = times === undefined ? this.#admitted : { ...this.#admitted, times };
+    const timedSession = times === undefined ? this.#admittedSession : { ...this.#admittedSession, times };
     const session = details === undefined ? timedSession : measuredSession(timedSession, details);
     const locks = details === undefined
       ? this.#dependencies.locks
@@ -184,14 +184,14 @@ export class Transactions {
     );
     const { startTs: readTs = startTs } = settings;
     await this.#dependencies.clock.assertPast(readTs, operation, "begin at");
-    const reads = { ...transactionReads(settings.context, settings.routes), details: details?.reads };
+    const reads = { ...txnSnapshotSettings(settings.context, settings.routes), details: details?.reads };
     // A pipelined transaction must not block on the locks that it has flushed.
     const resolvedLocks = settings.pipelined && [startTs];
     const committedLocks = hooks?.committedLocks(readTs);
     const snapshotSettings = (resolvedLocks ?? committedLocks)?.length
       ? { ...reads, context: { ...reads.context, resolvedLocks, committedLocks } }
       : reads;
-    const txn: TxnIdentity = {
+    const txn: TxnContext = {
       ...YOUNG,
       session,
       locks,
@@ -235,9 +235,12 @@ export class Transactions {
     // This runs on behalf of a transaction that has already begun, so it is allowed during a graceful close.
     // It does not inherit that transaction's signal, because other transactions may await its result too.
     const { timeoutMs } = this.#defaults;
-    return new Transactions({ ...this.#dependencies, session: this.#admitted }, { timeoutMs }).run(body, {
-      isolation: "snapshot",
-    });
+    return new Transactions({ ...this.#dependencies, session: this.#admittedSession }, { timeoutMs }).run(
+      body,
+      {
+        isolation: "snapshot",
+      },
+    );
   }
 
   async #resolveOutcome(
@@ -245,7 +248,11 @@ export class Transactions {
     options: CallOptions | undefined,
   ): Promise<WriteOutcome> {
     const start = { name: "resolve", options, defaults: { timeoutMs: this.#defaults.timeoutMs } };
-    return await runOperation(this.#admitted, start, (operation) => this.#forceOutcome(txn, operation));
+    return await runOperation(
+      this.#admittedSession,
+      start,
+      (operation) => this.#forceOutcome(txn, operation),
+    );
   }
 
   async #forceOutcome(

@@ -16,7 +16,7 @@ import { Transactions } from "../../src/txn/transactions.ts";
 import type { ClientEvent } from "../../src/observe/events.ts";
 import type { PessimisticLockBody, PrewriteBody } from "../../src/rpc/commands/bodies.ts";
 import type { Transaction } from "../../src/txn/mod.ts";
-import type { TxnIdentity } from "../../src/txn/identity.ts";
+import type { TxnContext } from "../../src/txn/identity.ts";
 import { Heartbeat } from "../../src/txn/heartbeat.ts";
 import { MinCommitTs } from "../../src/txn/commit/limits.ts";
 import { type HeldLock, PessimisticLocks } from "../../src/txn/pessimistic/pessimistic.ts";
@@ -207,7 +207,7 @@ export function keysOf({ mutations }: PessimisticLockBody): string[] {
 
 export interface PessimisticLocksFixture {
   readonly client: RecordingClient;
-  readonly txn: TxnIdentity;
+  readonly txn: TxnContext;
   readonly locks: PessimisticLocks;
   readonly heartbeat: Heartbeat;
   /** Keys reported through `onHeld`, in order. */
@@ -228,7 +228,7 @@ export async function openLocks(fixture: TxnFixture): Promise<PessimisticLocksFi
   const { environment } = session.settings;
   const operation = (timeoutMs = 10_000): Operation =>
     new Operation("test", { deadline: Deadline.after(clock, timeoutMs), environment });
-  const txn: TxnIdentity = {
+  const txn: TxnContext = {
     session,
     locks: resolver,
     startTs: await clock.run(session.oracle.timestamp(operation())),

@@ -125,7 +125,7 @@ export const OWN: readonly KnownBug[] = [
     from: "6399e6b",
     patches: [{
       file: "src/txn/snapshot/safe_point.ts",
-      text: "return this.#check({ ts, maxAgeMs, errorOf: commitError }, operation);",
+      text: "return this.#check({ ts, maxAgeMs, errorOf: commitErrorMessage }, operation);",
       replacement: "return;",
     }],
     caughtBy: {

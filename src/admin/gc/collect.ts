@@ -35,7 +35,7 @@ import { pdStep } from "../../pd/runner.ts";
 import { runSubranges } from "../../plan/range_task.ts";
 import { runOperation, startOfLongCall } from "../../observe/lifecycle.ts";
 import { type CallOptions, physicalMsOf, type Timestamp, timestampOf } from "../../types.ts";
-import { forceResolveRange, type LockSpace } from "../../txn/locks/lock_scan.ts";
+import { forceResolveRange, type LockScanDependencies } from "../../txn/locks/lock_scan.ts";
 import { type ApiKeyCodec, v1Codec } from "../../codec/keyspace.ts";
 import type { AdminContext } from "../context.ts";
 
@@ -95,7 +95,7 @@ export interface GcResult {
 }
 
 /** The keys that a safe point covers. */
-export interface GcSpace extends LockSpace {
+export interface GcSpace extends LockScanDependencies {
   /** The ranges that can contain locks. */
   readonly ranges: readonly KeyRange[];
   close(): void;
@@ -251,9 +251,9 @@ async function clearExpiredBarriers(
 export interface GcSpaceOptions {
   readonly hasKeyspace: boolean;
   /** The client's keyspace, or all keys on API V1. */
-  readonly own: LockSpace;
+  readonly own: LockScanDependencies;
   /** Opens routing and lock resolution for another key encoding. */
-  readonly open: (keys: ApiKeyCodec) => LockSpace & { close(): void };
+  readonly open: (keys: ApiKeyCodec) => LockScanDependencies & { close(): void };
 }
 
 export function gcSpaceOf({ hasKeyspace, own, open }: GcSpaceOptions, state: PdGcState): GcSpace {

@@ -51,11 +51,11 @@ function insertionSort(keys: KeyList, { ids, start, end, from }: SortRun): void 
   for (let i = start + 1; i < end; i++) {
     const id = ids[i] as number;
     const key = keys.key(id);
-    let at = i;
-    for (; at > start && keys.compare(ids[at - 1] as number, from, key) > 0; at--) {
-      ids[at] = ids[at - 1] as number;
+    let position = i;
+    for (; position > start && keys.compare(ids[position - 1] as number, from, key) > 0; position--) {
+      ids[position] = ids[position - 1] as number;
     }
-    ids[at] = id;
+    ids[position] = id;
   }
 }
 

@@ -78,8 +78,8 @@ export class UndoLog {
   /** Closes the innermost stage and keeps its changes. */
   release(handle: number): void {
     if (handle !== this.#depth || handle === 0) throw wrongStageError("release", handle, this.#depth);
-    const at = this.#marks.findLastIndex((mark) => mark.stage === handle);
-    this.#marks.splice(at, 1);
+    const index = this.#marks.findLastIndex((mark) => mark.stage === handle);
+    this.#marks.splice(index, 1);
     this.#depth--;
     if (this.#marks.length === 0) this.#drop();
   }
@@ -88,10 +88,10 @@ export class UndoLog {
   cleanup(handle: number): void {
     if (handle === 0 || handle > this.#depth) return;
     if (handle !== this.#depth) throw wrongStageError("clean up", handle, this.#depth);
-    const at = this.#marks.findLastIndex((mark) => mark.stage === handle);
-    const position = this.#marks[at]?.position ?? this.#end();
-    this.stamped.length = this.#marks[at]?.stampedCount ?? this.stamped.length;
-    this.#marks = this.#marks.slice(0, at);
+    const index = this.#marks.findLastIndex((mark) => mark.stage === handle);
+    const position = this.#marks[index]?.position ?? this.#end();
+    this.stamped.length = this.#marks[index]?.stampedCount ?? this.stamped.length;
+    this.#marks = this.#marks.slice(0, index);
     this.#depth--;
     this.#undoTo(position);
     if (this.#marks.length === 0) this.#drop();
@@ -110,21 +110,21 @@ export class UndoLog {
 
   /** Undoes the changes since a checkpoint, and invalidates later checkpoints. */
   revert(checkpoint: BufferCheckpoint): void {
-    const at = this.#marks.findIndex((mark) => mark === checkpoint);
-    if (at < 0) {
+    const index = this.#marks.findIndex((mark) => mark === checkpoint);
+    if (index < 0) {
       throw new TikvError(
         "misuse",
         "Cannot roll back to the savepoint: it belongs to another transaction, " +
           "or this one has since rolled back past it or flushed its writes",
       );
     }
-    if (this.#marks.slice(at).some((mark) => mark.stage !== undefined)) {
+    if (this.#marks.slice(index).some((mark) => mark.stage !== undefined)) {
       throw new TikvError(
         "misuse",
         "Cannot roll back to the savepoint: a statement that began after it is still running",
       );
     }
-    this.#marks = this.#marks.slice(0, at + 1);
+    this.#marks = this.#marks.slice(0, index + 1);
     this.stamped.length = (checkpoint as Mark).stampedCount;
     this.#undoTo(checkpoint.position);
   }
@@ -147,10 +147,10 @@ export class UndoLog {
   asOf(entry: number, position: number): { readonly states: EntryStates; readonly id: number } {
     let states = this.#states;
     let id = entry;
-    for (let at = this.#latestRecords[entry] ?? -1; at >= position;) {
+    for (let index = this.#latestRecords[entry] ?? -1; index >= position;) {
       states = this.#records;
-      id = at - this.#base;
-      at = this.#previousRecords[id] as number;
+      id = index - this.#base;
+      index = this.#previousRecords[id] as number;
     }
     return { states, id };
   }

@@ -26,7 +26,7 @@
 // Invariants:
 // - An undetermined transaction is neither rolled back nor retried: a rollback could remove secondaries of a
 //   committed transaction, and a retry could apply it twice. Lock resolution (`locks/lock_resolver.ts`)
-//   decides it: when another transaction encounters a lock, or through `TxnIdentity.forceOutcome()`, which
+//   decides it: when another transaction encounters a lock, or through `TxnContext.forceOutcome()`, which
 //   runs for `UndeterminedError.resolve()` and in the background after a delay.
 // - In 2PC the primary is committed before any other batch. A rollback also starts with the primary.
 // - All keys have the same commitTs. Only the primary's Commit may be retried with a later one, after a reader
@@ -48,7 +48,7 @@ import { writeErrorOf } from "../locks/write_error.ts";
 import { CLEANUP_TIMEOUT_MS, pessimisticRollbackInBackground } from "../pessimistic/pessimistic_rollback.ts";
 import type { Pipeline } from "../pipelined/pipeline.ts";
 import { prewriteAll, queryOnePcCommitTs } from "./prewrite.ts";
-import type { CommitPath, CommitRun } from "./run.ts";
+import type { CommitPath, CommitState } from "./run.ts";
 
 export interface CommitOutcome {
   readonly commitTs: Timestamp;
@@ -62,7 +62,7 @@ export interface CommitOutcome {
  * `UndeterminedError` if the outcome is unknown. Any other error means that the transaction will never
  * commit, and its locks are rolled back in the background.
  */
-export async function commitTransaction(run: CommitRun, operation: Operation): Promise<CommitOutcome> {
+export async function commitTransaction(run: CommitState, operation: Operation): Promise<CommitOutcome> {
   const { options } = run;
   emitIfLarge(run);
   try {
@@ -81,7 +81,7 @@ export async function commitTransaction(run: CommitRun, operation: Operation): P
 }
 
 /** Completes the commit after a successful prewrite. */
-async function finishCommit(run: CommitRun, operation: Operation): Promise<CommitOutcome> {
+async function finishCommit(run: CommitState, operation: Operation): Promise<CommitOutcome> {
   // A CheckNotExists mutation writes no lock.
   const mutations = run.options.mutations.filter(({ op }) => op !== "check-not-exists");
   const keys = mutations.map(({ key }) => key);
@@ -108,7 +108,7 @@ async function finishCommit(run: CommitRun, operation: Operation): Promise<Commi
  * Rolls back a failed commit in the background. Must not be called after an `UndeterminedError`, because the
  * transaction may be committed.
  */
-function rollBackInBackground(run: CommitRun): void {
+function rollBackInBackground(run: CommitState): void {
   const { txn, held, mutations, primary } = run.options;
   if (run.triesOnePc || !run.hasSent) {
     // No prewrite lock exists, only pessimistic locks acquired before or during the prewrite.
@@ -135,7 +135,7 @@ function rollBackInBackground(run: CommitRun): void {
 }
 
 /** A schema change can cause an assertion failure, so an error from `checkSchema` takes precedence. */
-async function preferSchemaError(run: CommitRun, error: unknown, operation: Operation): Promise<unknown> {
+async function preferSchemaError(run: CommitState, error: unknown, operation: Operation): Promise<unknown> {
   const { checkSchema, txn } = run.options;
   if (checkSchema === undefined || operation.deadline.isAbortReason(error)) return error;
   if (!TikvError.is(error) || error.kind !== "assertion-failed") return error;
@@ -155,7 +155,7 @@ async function preferSchemaError(run: CommitRun, error: unknown, operation: Oper
 }
 
 /** Emits `large-commit` at the thresholds at which client-go logs a large transaction. */
-function emitIfLarge({ options, sizeBytes }: CommitRun): void {
+function emitIfLarge({ options, sizeBytes }: CommitState): void {
   const { txn, mutations: { length: keys } } = options;
   if (keys <= LARGE_TXN_KEYS && sizeBytes <= LARGE_TXN_BYTES) return;
   txn.session.settings.observe({ type: "large-commit", startTs: txn.startTs, keys, sizeBytes });
@@ -173,7 +173,7 @@ interface CommitKeys {
  * committed.
  */
 async function commitPrimary(
-  run: CommitRun,
+  run: CommitState,
   { keys, commitTs }: CommitKeys,
   operation: Operation,
 ): Promise<CommitKeys> {
@@ -189,7 +189,7 @@ async function commitPrimary(
 }
 
 async function commitPrimaryBatch(
-  run: CommitRun,
+  run: CommitState,
   work: CommitKeys,
   operation: Operation,
 ): Promise<CommitKeys> {
@@ -219,7 +219,7 @@ async function commitPrimaryBatch(
  * Handles CommitTsExpired: a reader has pushed the primary's min_commit_ts past commitTs, so a new one is
  * fetched. Any other key error aborts the transaction.
  */
-async function retryCommitTs(run: CommitRun, error: KeyError, operation: Operation): Promise<Timestamp> {
+async function retryCommitTs(run: CommitState, error: KeyError, operation: Operation): Promise<Timestamp> {
   const { txn, primary } = run.options;
   const { commitTsExpired } = error;
   if (commitTsExpired === undefined || !equalBytes(commitTsExpired.key, primary)) {
@@ -242,7 +242,7 @@ async function retryCommitTs(run: CommitRun, error: KeyError, operation: Operati
  * Commits keys after the commit point. Failures are not returned to the caller: lock resolution commits any
  * remaining lock.
  */
-function commitInBackground(run: CommitRun, { keys, commitTs }: CommitKeys): void {
+function commitInBackground(run: CommitState, { keys, commitTs }: CommitKeys): void {
   if (keys.length === 0) return;
   const { txn, primary } = run.options;
   const sender = idempotentSender(txn.session.routing.sender);
@@ -264,7 +264,7 @@ function commitInBackground(run: CommitRun, { keys, commitTs }: CommitKeys): voi
 }
 
 function commitBody(
-  run: CommitRun,
+  run: CommitState,
   { keys, commitTs, role }: {
     readonly keys: readonly Uint8Array[];
     readonly commitTs: Timestamp;
@@ -288,7 +288,7 @@ function commitBody(
  * error means that the transaction is not committed.
  */
 export async function commitPipelined(
-  run: CommitRun,
+  run: CommitState,
   pipeline: Pipeline,
   operation: Operation,
 ): Promise<Timestamp> {
@@ -307,7 +307,7 @@ export async function commitPipelined(
  * Sets minCommitTs and maxCommitTs and checks the transaction's age. This precedes the prewrite, which is
  * irreversible in 1PC and async commit.
  */
-async function prepareTimestamps(run: CommitRun, operation: Operation): Promise<void> {
+async function prepareTimestamps(run: CommitState, operation: Operation): Promise<void> {
   const { txn, isCausal, commitWait, checkSchema, stamp } = run.options;
   if (stamp !== undefined && commitWait === undefined) run.raiseMinCommitTs(stamp.ts + 1n);
   else if (run.isDecidedByPrewrite && (!isCausal || commitWait !== undefined)) {
@@ -324,7 +324,7 @@ async function prepareTimestamps(run: CommitRun, operation: Operation): Promise<
 }
 
 /** Fetches the commitTs of a 2PC after the prewrite. Throws if a check rejects it. */
-async function fetchCommitTs(run: CommitRun, operation: Operation): Promise<Timestamp> {
+async function fetchCommitTs(run: CommitState, operation: Operation): Promise<Timestamp> {
   const { acceptsCommitTs, checkSchema, validate, txn } = run.options;
   let commitTs = await timestampAfterWait(run, operation);
   // With serializable validation the locks have no min_commit_ts, so the client must enforce commitTs >=
@@ -351,7 +351,7 @@ async function fetchCommitTs(run: CommitRun, operation: Operation): Promise<Time
  * Fetches a timestamp. With a commit wait, polls the TSO until it passes `untilTs`, and fails immediately if
  * the lag exceeds the timeout.
  */
-async function timestampAfterWait(run: CommitRun, operation: Operation): Promise<Timestamp> {
+async function timestampAfterWait(run: CommitState, operation: Operation): Promise<Timestamp> {
   const { txn, commitWait } = run.options;
   const { oracle } = txn.session;
   const first = await oracle.timestamp(operation);
@@ -382,7 +382,7 @@ function lagError(lagMs: number): TikvError<"timeout"> {
   );
 }
 
-function assertAge({ options, elapsedMs }: CommitRun, now: Timestamp): void {
+function assertAge({ options, elapsedMs }: CommitState, now: Timestamp): void {
   const { startTs } = options.txn;
   const ageMs = Math.max(physicalMsOf(now) - physicalMsOf(startTs), elapsedMs);
   if (ageMs < MAX_AGE_MS) return;
@@ -392,7 +392,7 @@ function assertAge({ options, elapsedMs }: CommitRun, now: Timestamp): void {
   );
 }
 
-function assertInWindow({ options: { stamp, txn } }: CommitRun, commitTs: Timestamp): void {
+function assertInWindow({ options: { stamp, txn } }: CommitState, commitTs: Timestamp): void {
   if (stamp === undefined || commitTs <= stamp.deadlineTs) return;
   const msUntil = (ts: Timestamp): number => physicalMsOf(ts) - physicalMsOf(stamp.ts);
   throw new TxnAbortedError(

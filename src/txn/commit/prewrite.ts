@@ -23,13 +23,13 @@ import type { LockWaitHandle } from "../locks/lock.ts";
 import { conflictWithLock, lockWaitError } from "../locks/write_error.ts";
 import { lockSizer } from "./limits.ts";
 import { classifyKeyErrors } from "./prewrite_errors.ts";
-import { type CommitMutation, type CommitRun, sizeOfMutation } from "./run.ts";
+import { type CommitMutation, type CommitState, sizeOfMutation } from "./run.ts";
 
 /**
  * Prewrites all keys. Rejects with an `UndeterminedError` if a request without a response may have committed
  * the transaction; any other error means that it is not committed.
  */
-export async function prewriteAll(run: CommitRun, operation: Operation): Promise<void> {
+export async function prewriteAll(run: CommitState, operation: Operation): Promise<void> {
   const { session } = run.options.txn;
   const child = operation.fork({ isolatesUndetermined: true });
   try {
@@ -80,7 +80,7 @@ interface BatchInput {
 
 /** Groups mutations by region and size, the primary's batch first. More than one batch disables 1PC. */
 async function buildBatches(
-  run: CommitRun,
+  run: CommitState,
   { mutations, origin }: BatchInput,
   operation: Operation,
 ): Promise<PrewriteBatch[]> {
@@ -115,7 +115,7 @@ async function buildBatches(
   return first === undefined ? batches : [first, ...batches];
 }
 
-function sizerOf({ options, limits }: CommitRun): (mutation: CommitMutation) => number {
+function sizerOf({ options, limits }: CommitState): (mutation: CommitMutation) => number {
   return lockSizer(options.primary, {
     batchBytes: limits.batchBytes,
     settings: options.txn.session.settings,
@@ -124,10 +124,10 @@ function sizerOf({ options, limits }: CommitRun): (mutation: CommitMutation) => 
 
 /** Builds a large commit's batches lazily, primary first, so that sending overlaps with grouping. */
 class LazyBatches implements ShardSource<PrewriteBatch> {
-  readonly #run: CommitRun;
+  readonly #run: CommitState;
   #secondaries: ItemsSource<CommitMutation> | undefined;
 
-  constructor(run: CommitRun) {
+  constructor(run: CommitState) {
     this.#run = run;
     run.triesOnePc = false;
   }
@@ -166,7 +166,7 @@ class LazyBatches implements ShardSource<PrewriteBatch> {
 }
 
 async function prewriteBatch(
-  run: CommitRun,
+  run: CommitState,
   batch: PrewriteBatch,
   operation: Operation,
 ): Promise<PrewriteBatch[] | undefined> {
@@ -197,8 +197,8 @@ async function prewriteBatch(
       // the earlier attempt cannot commit. After an RPC failure the request may still be in flight, so only a
       // permanent error proves that. After StaleCommand or RegionNotFound, any error that shows that the
       // attempt was not applied is enough.
-      const isRuledOut = pastUncertainty === "in-flight" ? isPermanent : provesNotApplied;
-      if (pastUncertainty !== undefined && !isRuledOut) operation.markUndetermined(pastUncertainty);
+      const cannotCommit = pastUncertainty === "in-flight" ? isPermanent : provesNotApplied;
+      if (pastUncertainty !== undefined && !cannotCommit) operation.markUndetermined(pastUncertainty);
       if (failure !== undefined) throw failure;
       if (assertion !== undefined) run.assertionError ??= assertion;
       const [blocker] = blockingLocks;
@@ -240,7 +240,7 @@ async function prewriteBatch(
 }
 
 async function sendPrewrite(
-  run: CommitRun,
+  run: CommitState,
   batch: PrewriteBatch,
   operation: Operation,
 ): Promise<PrewriteReply | Stale> {
@@ -267,7 +267,7 @@ async function sendPrewrite(
   }
 }
 
-function onPrewritten(run: CommitRun, batch: PrewriteBatch, reply: PrewriteReply): void {
+function onPrewritten(run: CommitState, batch: PrewriteBatch, reply: PrewriteReply): void {
   if (run.triesOnePc) {
     if (reply.onePcCommitTs !== 0n) {
       run.onePcCommitTs = reply.onePcCommitTs;
@@ -304,7 +304,7 @@ function onPrewritten(run: CommitRun, batch: PrewriteBatch, reply: PrewriteReply
  * needed because TiKV reports success for a later prewrite or commit of such a transaction without returning
  * its commitTs.
  */
-export async function queryOnePcCommitTs(run: CommitRun, operation: Operation): Promise<bigint> {
+export async function queryOnePcCommitTs(run: CommitState, operation: Operation): Promise<bigint> {
   const { txn, primary } = run.options;
   const { session, startTs, context } = txn;
   const request = session.routing.sender.request(COMMANDS.KvCheckTxnStatus, {
@@ -330,7 +330,7 @@ function isUndeterminedError(error: unknown, { deadline }: Operation): boolean {
   return TikvError.is(error) && error.kind === "undetermined" && !deadline.isAbortReason(error);
 }
 
-function hasPrimary(run: CommitRun, { mutations }: PrewriteBatch): boolean {
+function hasPrimary(run: CommitState, { mutations }: PrewriteBatch): boolean {
   return mutations.some(({ key }) => equalBytes(key, run.options.primary));
 }
 
@@ -365,7 +365,7 @@ export interface PrewriteBatch {
 }
 
 /** Builds a PrewriteRequest. In async commit, the primary's batch lists all secondaries. */
-function prewriteBody(run: CommitRun, batch: PrewriteBatch, hasPrimary: boolean): PrewriteBody {
+function prewriteBody(run: CommitState, batch: PrewriteBatch, hasPrimary: boolean): PrewriteBody {
   const { options } = run;
   const { txn, primary, isPessimistic, assertionLevel } = options;
   const { mutations } = batch;
@@ -388,7 +388,7 @@ function prewriteBody(run: CommitRun, batch: PrewriteBatch, hasPrimary: boolean)
   };
 }
 
-function prewriteTtl(run: CommitRun): bigint {
+function prewriteTtl(run: CommitState): bigint {
   const { txn, isPessimistic } = run.options;
   const ttlMs = lockTtlMs(run.sizeBytes, run.elapsedMs);
   if (!isPessimistic || !run.usesAsyncCommit) return BigInt(ttlMs);
@@ -397,7 +397,7 @@ function prewriteTtl(run: CommitRun): bigint {
   return BigInt(Math.max(ttlMs, windowMs));
 }
 
-function secondariesOf({ options }: CommitRun): Uint8Array[] {
+function secondariesOf({ options }: CommitState): Uint8Array[] {
   return options.mutations
     .filter(({ key }) => !equalBytes(key, options.primary))
     .map(({ key }) => key);
@@ -409,7 +409,7 @@ function secondariesOf({ options }: CommitRun): Uint8Array[] {
  * transaction has not read.
  */
 function constraintsOf(
-  { options }: CommitRun,
+  { options }: CommitState,
   mutations: readonly CommitMutation[],
 ): ForUpdateTsConstraintBody[] | undefined {
   const { held } = options;
@@ -428,7 +428,7 @@ export function mutationBody({ op, key, value, assertion }: CommitMutation): Mut
  * Splits the regions that receive very many mutations, to spread the load across stores. The split uses a
  * fraction of the deadline, and only emits a warning if it fails. A failed region lookup fails the commit.
  */
-async function preSplit(run: CommitRun, operation: Operation): Promise<void> {
+async function preSplit(run: CommitState, operation: Operation): Promise<void> {
   const { session } = run.options.txn;
   const { splitter, settings } = session;
   const { mutations } = run.options;
@@ -463,7 +463,7 @@ async function preSplit(run: CommitRun, operation: Operation): Promise<void> {
 }
 
 /** Returns a split key every `preSplitBytes`. */
-function splitKeysOf({ limits }: CommitRun, mutations: readonly CommitMutation[]): Uint8Array[] {
+function splitKeysOf({ limits }: CommitState, mutations: readonly CommitMutation[]): Uint8Array[] {
   const keys: Uint8Array[] = [];
   let bytes = 0;
   for (const mutation of mutations) {

@@ -4,7 +4,7 @@ import type { KeyError, LockInfo } from "../../../gen/kvrpcpb_pb.ts";
 import { equalBytes } from "../../bytes/compare.ts";
 import { KeyExistsError, TikvError } from "../../errors.ts";
 import { conflictWithLock, writeErrorOf } from "../locks/write_error.ts";
-import type { CommitMutation, CommitRun } from "./run.ts";
+import type { CommitMutation, CommitState } from "./run.ts";
 import { expandSharedLock } from "../locks/lock.ts";
 
 export interface PrewriteErrors {
@@ -26,7 +26,7 @@ export interface PrewriteErrors {
   readonly provesNotApplied: boolean;
 }
 
-export function classifyKeyErrors(run: CommitRun, errors: readonly KeyError[]): PrewriteErrors {
+export function classifyKeyErrors(run: CommitState, errors: readonly KeyError[]): PrewriteErrors {
   const { txn, isPessimistic, failsOnLock } = run.options;
   const locks: LockInfo[] = [];
   let assertion: TikvError | undefined;
@@ -60,7 +60,7 @@ export function classifyKeyErrors(run: CommitRun, errors: readonly KeyError[]): 
   return { failure: undefined, assertion, locks, isPermanent, provesNotApplied };
 }
 
-function failureOf(run: CommitRun, error: KeyError): TikvError {
+function failureOf(run: CommitState, error: KeyError): TikvError {
   const { txn } = run.options;
   const failure = writeErrorOf(error, { txn, method: "KvPrewrite" });
   if (!(failure instanceof KeyExistsError)) return failure;
@@ -84,16 +84,16 @@ function failureOf(run: CommitRun, error: KeyError): TikvError {
  * applied. The exception is a conflict on a CheckNotExists key: it is not locked, so another transaction may
  * have written it after that attempt.
  */
-function isPermanentError(run: CommitRun, { conflict, alreadyExist }: KeyError): boolean {
+function isPermanentError(run: CommitState, { conflict, alreadyExist }: KeyError): boolean {
   if (alreadyExist !== undefined) return true;
   return conflict !== undefined && mutationOf(run, conflict.key)?.op !== "check-not-exists";
 }
 
-function writesLockOn(run: CommitRun, key: Uint8Array): boolean {
+function writesLockOn(run: CommitState, key: Uint8Array): boolean {
   const mutation = mutationOf(run, key);
   return mutation !== undefined && mutation.op !== "check-not-exists";
 }
 
-function mutationOf(run: CommitRun, key: Uint8Array): CommitMutation | undefined {
+function mutationOf(run: CommitState, key: Uint8Array): CommitMutation | undefined {
   return run.options.mutations.find((mutation) => equalBytes(mutation.key, key));
 }

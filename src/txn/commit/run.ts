@@ -7,7 +7,7 @@ import type { ReadonlyKeyMap } from "../../bytes/key_map.ts";
 import { type TikvError, UndeterminedError } from "../../errors.ts";
 import type { Timestamp } from "../../types.ts";
 import type { KeepAliveOptions } from "../heartbeat.ts";
-import { elapsedMsOf, type TxnIdentity } from "../identity.ts";
+import { elapsedMsOf, type TxnContext } from "../identity.ts";
 import { COMMIT_LIMITS, type CommitLimits } from "./limits.ts";
 import { hasFlag, KEY_FLAG, type KeyFlags } from "../buffer/key_flags.ts";
 import type { PendingWrite } from "../buffer/buffer_store.ts";
@@ -40,7 +40,7 @@ export interface CommitVersionstamp {
 }
 
 export interface CommitterOptions {
-  readonly txn: TxnIdentity;
+  readonly txn: TxnContext;
   /** Sorted by key; not empty. */
   readonly mutations: readonly CommitMutation[];
   readonly primary: Uint8Array;
@@ -91,7 +91,7 @@ export interface CommitterOptions {
 }
 
 /** The state of one commit, like client-go's `twoPhaseCommitter`. */
-export class CommitRun {
+export class CommitState {
   readonly options: CommitterOptions;
   readonly limits: CommitLimits;
   readonly sizeBytes: number;
@@ -185,7 +185,7 @@ export class CommitRun {
 
   /**
    * Marks the commit as undetermined, and returns the error for the caller, whose `resolve()` calls
-   * `TxnIdentity.resolveOutcome()`.
+   * `TxnContext.resolveOutcome()`.
    */
   markUndetermined(error: unknown, operation?: Operation): UndeterminedError {
     const { txn, primary } = this.options;

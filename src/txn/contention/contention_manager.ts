@@ -20,11 +20,11 @@ import { type AnyTikvError, WriteConflictError } from "../../errors.ts";
 import type { Timestamp } from "../../types.ts";
 import type { BackgroundTask } from "../identity.ts";
 import { type AttemptPlan, conflictKeysOf, retryReasonOf } from "../retry.ts";
-import { hasYielded } from "../serializable/range_queue.ts";
+import { isSentinelConflict } from "../serializable/range_queue.ts";
 import type { TransactionCore } from "../transaction/core.ts";
 import type { AttemptHooks, TransactionData } from "../transaction/data.ts";
 import { type Access, isWrite, type ReadWriteSet, readWriteSetOf } from "./read_write_set.ts";
-import { type KeyQueue, LEASE_MS, type Permit, WAIT_FOR_QUEUE } from "./key_queue.ts";
+import { type KeyQueue, LEASE_MS, type Permit, QUEUE_WAIT_ACTION } from "./key_queue.ts";
 
 /** The permit and the pre-locks of one attempt. */
 interface Reservation {
@@ -50,7 +50,7 @@ export class ContentionManager implements AttemptHooks {
   #conflictKeys: readonly Uint8Array[] = [];
   #reservation: Reservation | undefined;
   /** Set when an attempt conflicts despite its pre-locks. Later attempts lock their whole read/write set. */
-  #locksAll = false;
+  #locksAllKeys = false;
   /** Whether the callback accesses different keys in each attempt, so that pre-locking would be useless. */
   #isUnpredictable = false;
   /**
@@ -169,7 +169,7 @@ export class ContentionManager implements AttemptHooks {
     // holding pre-locks could acquire locks out of key order, and TiKV can take a second to detect the
     // resulting deadlock.
     if (this.hasPreLocks) {
-      if (settings.isPessimistic || this.#locksAll) return true;
+      if (settings.isPessimistic || this.#locksAllKeys) return true;
       // A blind put to a key that was not reserved rarely conflicts, because the key is usually derived from
       // a locked value (such as a counter). Prewrite it with DO_CONSTRAINT_CHECK instead of locking it, which
       // saves an RPC while the hot keys are locked. This is safe: TiKV rejects any write after startTs,
@@ -226,11 +226,11 @@ export class ContentionManager implements AttemptHooks {
     );
     this.#isUnpredictable = 2 * unpredictedKeys.length > keys.length;
     if (this.#isUnpredictable) return;
-    if (this.hasPreLocks) this.#locksAll = true;
+    if (this.hasPreLocks) this.#locksAllKeys = true;
     if (!isRemoteConflict(reason, reservation?.permit)) return;
     for (const key of this.#conflictKeys) this.#queue.markRemotelyContended(key);
     for (const [key, access] of keys) {
-      if (access === "update" || (this.#locksAll && canMarkContended(access))) {
+      if (access === "update" || (this.#locksAllKeys && canMarkContended(access))) {
         this.#queue.markRemotelyContended(key);
       }
     }
@@ -242,7 +242,7 @@ export class ContentionManager implements AttemptHooks {
    */
   async #awaitPredecessors({ deadline }: Operation): Promise<void> {
     const predecessors = this.#reservation?.permit.predecessors ?? [];
-    await deadline.race(Promise.all(predecessors.map(({ done }) => done)), WAIT_FOR_QUEUE);
+    await deadline.race(Promise.all(predecessors.map(({ done }) => done)), QUEUE_WAIT_ACTION);
   }
 
   /** Returns the reserved keys to pre-lock. */
@@ -256,7 +256,7 @@ export class ContentionManager implements AttemptHooks {
     }
     // Locking a read-only key serializes all its readers. Lock every key only if earlier pre-locks did not
     // prevent a conflict, or if several read or scanned keys are contended.
-    if (this.#locksAll || contendedKeys.filter(([, access]) => !isDirectWrite(access)).length > 1) {
+    if (this.#locksAllKeys || contendedKeys.filter(([, access]) => !isDirectWrite(access)).length > 1) {
       return [...keys.keys()];
     }
     // Lock blind writes only if the transaction has no read-modify-write. If it has one, the keys of its
@@ -275,7 +275,7 @@ export class ContentionManager implements AttemptHooks {
  * committed version, on keys without local waiters, does not.
  */
 function isRemoteConflict(reason: AnyTikvError, permit: Permit | undefined): boolean {
-  if (reason.kind !== "write-conflict" || hasYielded(reason)) return true;
+  if (reason.kind !== "write-conflict" || isSentinelConflict(reason)) return true;
   const encounteredLock = reason.conflictTs > 0n && reason.conflictCommitTs === 0n;
   return permit !== undefined && (permit.isHot || encounteredLock);
 }

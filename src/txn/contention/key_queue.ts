@@ -53,7 +53,7 @@ export interface AcquireOptions {
  */
 export const LEASE_MS = 1_000;
 
-export const WAIT_FOR_QUEUE = "wait for conflicting transactions of this client";
+export const QUEUE_WAIT_ACTION = "wait for conflicting transactions of this client";
 
 /**
  * Grants an attempt all its keys atomically, so that it holds none while it waits. An attempt whose keys are
@@ -69,7 +69,7 @@ export class KeyQueue {
    * `locksLeft` more times without contention.
    */
   readonly #remotelyContended = new KeyMap<{ readonly locksLeft: number; readonly until: number }>();
-  #remoteUntil = 0;
+  #contendedUntil = 0;
   #sequence = 0;
 
   constructor(clock: Clock) {
@@ -78,7 +78,7 @@ export class KeyQueue {
 
   /** Whether no key is claimed or marked as contended by other clients. */
   get isIdle(): boolean {
-    if (this.#remotelyContended.size > 0 && this.#clock.now() >= this.#remoteUntil) {
+    if (this.#remotelyContended.size > 0 && this.#clock.now() >= this.#contendedUntil) {
       this.#remotelyContended.clear();
     }
     return this.#keys.size === 0 && this.#remotelyContended.size === 0;
@@ -109,9 +109,9 @@ export class KeyQueue {
 
   /** Records a conflict with another client. */
   markRemotelyContended(key: Uint8Array): void {
-    if (this.#remotelyContended.size >= MAX_REMOTE_KEYS) this.#remotelyContended.clear();
-    this.#remoteUntil = this.#clock.now() + REMOTE_MS;
-    this.#remotelyContended.set(key, { locksLeft: REMOTE_LOCKS, until: this.#remoteUntil });
+    if (this.#remotelyContended.size >= MAX_CONTENDED_KEYS) this.#remotelyContended.clear();
+    this.#contendedUntil = this.#clock.now() + CONTENTION_TTL_MS;
+    this.#remotelyContended.set(key, { locksLeft: CONTENTION_RESET_LOCKS, until: this.#contendedUntil });
   }
 
   /** Records that a key was locked without contention. */
@@ -129,7 +129,7 @@ export class KeyQueue {
   ): Promise<Permit> {
     return new Promise((resolve, reject) => {
       let stopWaiting = (): void => {};
-      const entry: Entry = {
+      const entry: QueuedAttempt = {
         sequence: this.#sequence++,
         claims: [],
         deadline,
@@ -161,14 +161,14 @@ export class KeyQueue {
       };
       entry.claims = keys.map((claim) => this.#enqueue(entry, claim));
       if (tryGrant(entry)) return;
-      stopWaiting = deadline.onExpired(WAIT_FOR_QUEUE, (reason) => {
+      stopWaiting = deadline.onExpired(QUEUE_WAIT_ACTION, (reason) => {
         this.#remove(entry);
         reject(reason);
       });
     });
   }
 
-  #enqueue(entry: Entry, { key, isWrite }: KeyClaim): QueuedClaim {
+  #enqueue(entry: QueuedAttempt, { key, isWrite }: KeyClaim): QueuedClaim {
     let state = this.#keys.get(key);
     if (state === undefined) {
       state = {
@@ -190,17 +190,17 @@ export class KeyQueue {
     return claim;
   }
 
-  #remove(entry: Entry, heldMs = 0): void {
+  #remove(entry: QueuedAttempt, heldMs = 0): void {
     const removedClaims = entry.claims.splice(0).flatMap((claim) => {
       const { state } = claim;
       for (const set of [state.waiting, state.writers, state.holders]) set.delete(claim);
       if (state.waiting.size + state.holders.size === 0) this.#keys.delete(state.key);
       return [claim, ...this.#requeueExpiring(state, 2 * heldMs)];
     });
-    const candidates = new Set<Entry>();
+    const candidates = new Set<QueuedAttempt>();
     for (const claim of removedClaims) {
       for (const next of conflictingWaiters(claim)) {
-        if (isInWindow(next)) candidates.add(next.entry);
+        if (canOvertake(next)) candidates.add(next.entry);
         else break;
       }
     }
@@ -229,7 +229,7 @@ export class KeyQueue {
 }
 
 /** A waiting or running attempt. */
-interface Entry {
+interface QueuedAttempt {
   sequence: number;
   claims: QueuedClaim[];
   readonly deadline: Deadline;
@@ -240,7 +240,7 @@ interface Entry {
 
 /** An attempt's claim in the queue of one key. */
 interface QueuedClaim {
-  readonly entry: Entry;
+  readonly entry: QueuedAttempt;
   readonly state: KeyState;
   readonly isWrite: boolean;
   ticket: number;
@@ -263,8 +263,8 @@ interface KeyState {
   lastCommit?: PendingCommit;
 }
 
-function tryGrant(entry: Entry): boolean {
-  if (entry.claims.some((claim) => conflictsWithHolder(claim) || !isInWindow(claim))) return false;
+function tryGrant(entry: QueuedAttempt): boolean {
+  if (entry.claims.some((claim) => conflictsWithHolder(claim) || !canOvertake(claim))) return false;
   for (const claim of entry.claims) {
     claim.state.waiting.delete(claim);
     claim.state.writers.delete(claim);
@@ -284,7 +284,7 @@ function conflictingWaiters({ state, isWrite }: QueuedClaim): ReadonlySet<Queued
   return isWrite ? state.waiting : state.writers;
 }
 
-function isInWindow(claim: QueuedClaim): boolean {
+function canOvertake(claim: QueuedClaim): boolean {
   const [oldest = claim] = conflictingWaiters(claim);
   return claim.ticket - oldest.ticket <= claim.state.window;
 }
@@ -295,6 +295,6 @@ const MAX_OVERTAKES = 16;
  * A key stops counting as contended by other clients after it has been locked this many times without
  * contention, or `CONTENTION_TTL_MS` after the last conflict.
  */
-const REMOTE_LOCKS = 3;
-const REMOTE_MS = 2_000;
-const MAX_REMOTE_KEYS = 4_096;
+const CONTENTION_RESET_LOCKS = 3;
+const CONTENTION_TTL_MS = 2_000;
+const MAX_CONTENDED_KEYS = 4_096;

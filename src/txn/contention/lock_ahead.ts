@@ -48,10 +48,10 @@ export async function lockAhead(
  */
 export function adoptLocks({ settings, buffer, locks }: TransactionData): void {
   if (settings.isPessimistic || locks.size === 0) return;
-  let added = locks.size;
+  let addedCount = locks.size;
   for (const { key } of buffer.entries(ALL_KEYS, { lockOnly: true })) {
-    if (locks.heldLock(key) !== undefined) added--;
+    if (locks.heldLock(key) !== undefined) addedCount--;
   }
-  if (buffer.keyCount + added <= settings.maxKeys) locks.doneFair();
+  if (buffer.keyCount + addedCount <= settings.maxKeys) locks.doneFair();
   else locks.cancelFair();
 }

@@ -6,7 +6,7 @@ import { KeyMap, KeySet } from "../../bytes/key_map.ts";
 import { ALL_KEYS, contains } from "../../bytes/key_range.ts";
 import { hasFlag, KEY_FLAG } from "../buffer/key_flags.ts";
 import { MAX_ORDERED_KEYS } from "../pessimistic/ordered_locks.ts";
-import { queueKeyOf } from "../serializable/range_queue.ts";
+import { sentinelKeyOf } from "../serializable/range_queue.ts";
 import type { TransactionData } from "../transaction/data.ts";
 
 /**
@@ -56,7 +56,7 @@ export function readWriteSetOf({ buffer, reads }: TransactionData): ReadWriteSet
     const writtenInRange = writtenKeys.filter((key) => contains(range, key));
     if (writtenInRange.length >= limit) {
       for (const key of writtenInRange) keys.set(key, "range-write");
-      keys.set(queueKeyOf(range), "update");
+      keys.set(sentinelKeyOf(range), "update");
     }
     return { keys, pointReads };
   }
@@ -64,8 +64,8 @@ export function readWriteSetOf({ buffer, reads }: TransactionData): ReadWriteSet
   const spans = [...readSet.ranges, ...readSet.counts.map(({ range }) => ({ range, scan: { range } }))];
   for (const { range, scan } of spans) {
     const writtenInRange = writtenKeys.filter((key) => contains(range, key));
-    if (writtenInRange.length > 0) sentinelKeys.set(queueKeyOf(scan.range), "update");
-    else sentinelKeys.add(queueKeyOf(scan.range), "read");
+    if (writtenInRange.length > 0) sentinelKeys.set(sentinelKeyOf(scan.range), "update");
+    else sentinelKeys.add(sentinelKeyOf(scan.range), "read");
     for (const key of writtenInRange) keys.set(key, "range-write");
   }
   for (const { key } of readSet.keys) keys.set(key, isWrite(keys.get(key) ?? "read") ? "update" : "read");
@@ -73,7 +73,7 @@ export function readWriteSetOf({ buffer, reads }: TransactionData): ReadWriteSet
   // rows.
   for (const { scan, rows } of readSet.ranges) {
     if (keys.size + rows.count > MAX_ORDERED_KEYS) continue;
-    const access = sentinelKeys.get(queueKeyOf(scan.range)) === "update" ? "range-read" : "read";
+    const access = sentinelKeys.get(sentinelKeyOf(scan.range)) === "update" ? "range-read" : "read";
     for (const { key } of rows.unpack()) keys.add(copyBytes(key), access);
   }
   for (const [key, access] of sentinelKeys) keys.set(key, access);

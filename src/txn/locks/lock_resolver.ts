@@ -273,8 +273,9 @@ async function batchResolveLocks(
   for (const entry of txns.filter((entry) => !hasUniqueStartTs(entry))) {
     await deps.calls.resolveKeys(entry.keys, entry.outcome, { operation, context });
   }
-  const rest = txns.filter(hasUniqueStartTs).map(({ outcome }) => outcome);
-  return rest.length === 0 || await deps.calls.resolveTransactions(region, rest, { operation, context });
+  const uniqueTxns = txns.filter(hasUniqueStartTs).map(({ outcome }) => outcome);
+  return uniqueTxns.length === 0 ||
+    await deps.calls.resolveTransactions(region, uniqueTxns, { operation, context });
 }
 
 async function forceCommitTs(

@@ -18,7 +18,7 @@ import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import { countLocks } from "./lock.ts";
 import type { LockResolver } from "./lock_resolver.ts";
 
-export interface LockSpace {
+export interface LockScanDependencies {
   readonly routing: Routing;
   readonly locks: Pick<LockResolver, "forceResolve" | "resolveForWrite">;
 }
@@ -46,7 +46,7 @@ export interface LockScanPage {
 
 /** Reads the first page of locks in a range, from one region. */
 export async function scanLocks(
-  { routing: { regions, sender }, locks }: Pick<LockSpace, "routing"> & {
+  { routing: { regions, sender }, locks }: Pick<LockScanDependencies, "routing"> & {
     readonly locks: Pick<LockResolver, "resolveForWrite">;
   },
   { range, maxTs, limit = PAGE_LOCKS }: LockScan,
@@ -92,21 +92,21 @@ export async function scanLocks(
 
 /** Like {@linkcode scanLocks}, but never truncates the holders of a shared lock. */
 export async function scanLocksUntruncated(
-  space: LockSpace,
+  deps: LockScanDependencies,
   scan: LockScan,
   operation: Operation,
 ): Promise<Pick<LockScanPage, "locks" | "rest">> {
-  const { locks, rest, partialKey } = await scanLocks(space, scan, operation);
+  const { locks, rest, partialKey } = await scanLocks(deps, scan, operation);
   if (partialKey === undefined) return { locks, rest };
   // Rescan the key without a limit: it may have more holders than fit in a page.
   const range = { start: partialKey, end: keyAfter(partialKey) };
-  const holders = await scanLocks(space, { range, maxTs: scan.maxTs, limit: NO_LIMIT }, operation);
+  const holders = await scanLocks(deps, { range, maxTs: scan.maxTs, limit: NO_LIMIT }, operation);
   return { locks: [...locks.slice(0, -1), ...holders.locks], rest };
 }
 
 /** Resolves all locks in a range up to `maxTs`, including live ones, and returns their number. */
 export async function forceResolveRange(
-  space: LockSpace,
+  deps: LockScanDependencies,
   { range, maxTs }: LockScan,
   operation: Operation,
 ): Promise<number> {
@@ -117,12 +117,12 @@ export async function forceResolveRange(
     const pageOperation = operation.fork({ deadline: operation.deadline.within(PAGE_TIMEOUT_MS) });
     try {
       const { locks, region, rest: next, partialKey }: LockScanPage = await scanLocks(
-        space,
+        deps,
         { range: rest, maxTs },
         pageOperation,
       );
       // Rescan if the region has changed.
-      if (locks.length > 0 && !await space.locks.forceResolve(locks, region, { operation: pageOperation })) {
+      if (locks.length > 0 && !await deps.locks.forceResolve(locks, region, { operation: pageOperation })) {
         continue;
       }
       count += locks.length;

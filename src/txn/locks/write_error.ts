@@ -5,12 +5,12 @@ import type { KeyError, LockInfo } from "../../../gen/kvrpcpb_pb.ts";
 import { shortKey } from "../../bytes/redact.ts";
 import { LockWaitTimeoutError, type TikvError, WriteConflictError } from "../../errors.ts";
 import type { Timestamp } from "../../types.ts";
-import type { TxnIdentity } from "../identity.ts";
+import type { TxnContext } from "../identity.ts";
 import { keyErrorOf } from "./key_error.ts";
 import { formatOwner } from "./lock.ts";
 
 export function writeErrorOf(error: KeyError, { txn, method }: {
-  readonly txn: Pick<TxnIdentity, "session">;
+  readonly txn: Pick<TxnContext, "session">;
   readonly method: string;
 }): TikvError {
   return keyErrorOf(error, { method, revealKeys: txn.session.settings.revealKeys });
@@ -18,7 +18,7 @@ export function writeErrorOf(error: KeyError, { txn, method }: {
 
 /** The write conflict for a lock that the transaction does not wait for. */
 export function conflictWithLock(
-  { session, startTs }: TxnIdentity,
+  { session, startTs }: TxnContext,
   lock: Pick<LockInfo, "lockVersion" | "key">,
 ): WriteConflictError {
   const { lockVersion, key } = lock;
@@ -36,7 +36,7 @@ export function conflictWithLock(
 }
 
 export function lockWaitError(
-  { session }: TxnIdentity,
+  { session }: TxnContext,
   lock: LockInfo,
   reason: string,
 ): LockWaitTimeoutError {

@@ -34,10 +34,10 @@ import { KeyMap, KeySet, type ReadonlyKeyMap } from "../../bytes/key_map.ts";
 import { YOUNG } from "../../bytes/young_array.ts";
 import { contains } from "../../bytes/key_range.ts";
 import { TikvError } from "../../errors.ts";
-import type { TxnIdentity } from "../identity.ts";
+import type { TxnContext } from "../identity.ts";
 import { StatementLocks } from "./fair_locking.ts";
 import type { Heartbeat } from "../heartbeat.ts";
-import { AbandonedLockRequests, type LocksOutcome } from "./pessimistic_rollback.ts";
+import { AbandonedLockRequests, type TxnEndState } from "./pessimistic_rollback.ts";
 import { lockInOrder, MAX_ORDERED_KEYS } from "./ordered_locks.ts";
 import {
   type LockAttemptOptions,
@@ -50,7 +50,7 @@ import {
 } from "./pessimistic_request.ts";
 
 export interface PessimisticLocksDependencies {
-  readonly txn: TxnIdentity;
+  readonly txn: TxnContext;
   readonly heartbeat: Heartbeat;
   /** Called for each lock that is now held until the transaction ends. */
   readonly onHeld: (key: Uint8Array, lock: HeldLock) => void;
@@ -58,7 +58,7 @@ export interface PessimisticLocksDependencies {
 
 /** The pessimistic locks and the primary key of one transaction. */
 export class PessimisticLocks {
-  readonly #txn: TxnIdentity;
+  readonly #txn: TxnContext;
   readonly #heartbeat: Heartbeat;
   readonly #onHeld: (key: Uint8Array, lock: HeldLock) => void;
   readonly #held = new HeldLocks();
@@ -227,7 +227,7 @@ export class PessimisticLocks {
   }
 
   /** Like {@linkcode rollBack}, in the background. Prewritten locks are not affected. */
-  rollBackInBackground(outcome: LocksOutcome): void {
+  rollBackInBackground(outcome: TxnEndState): void {
     this.#heartbeat.close();
     this.#abandonedRequests.endInBackground(outcome, this.#takeAll());
   }
@@ -235,7 +235,7 @@ export class PessimisticLocks {
   /**
    * After a commit attempt, rolls back the keys that may be locked but were not among the commit's mutations.
    */
-  rollBackUndetermined(outcome: LocksOutcome): void {
+  rollBackUndetermined(outcome: TxnEndState): void {
     const keys = [...this.#undetermined].filter((key) => !this.#held.has(key));
     this.#undetermined.clear();
     this.#abandonedRequests.endInBackground(outcome, keys);

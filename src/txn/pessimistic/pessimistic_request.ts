@@ -21,7 +21,7 @@ import type { LateResponseHandler } from "../../region/request.ts";
 import { STALE } from "../../region/stale.ts";
 import type { PessimisticLockBody, PessimisticLockReply } from "../../rpc/commands/bodies.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
-import { elapsedMsOf, type TxnIdentity } from "../identity.ts";
+import { elapsedMsOf, type TxnContext } from "../identity.ts";
 import { lockSizer } from "../commit/limits.ts";
 import { lockWaitError, writeErrorOf } from "../locks/write_error.ts";
 import { expandSharedLock, formatOwner, type LockWaitHandle } from "../locks/lock.ts";
@@ -86,7 +86,7 @@ export interface LockedKey {
 
 /** The state that all requests of one lock call share. */
 export interface LockCall extends Pick<LockCallOptions, "onBlocked" | "owners"> {
-  readonly txn: TxnIdentity;
+  readonly txn: TxnContext;
   readonly primary: Uint8Array;
   readonly forUpdateTs: bigint;
   /** The end of the lock wait on the local clock; undefined for no-wait. */
@@ -115,7 +115,7 @@ export interface LockBatch {
  * version is an error.
  */
 export async function retryOnConflict<T>(
-  { session }: Pick<TxnIdentity, "session">,
+  { session }: Pick<TxnContext, "session">,
   options: LockCallOptions,
   { operation, send }: {
     readonly operation: Operation;
@@ -211,11 +211,11 @@ async function lockBatch(
     if (blocker === undefined || !deadline.isExpired() || deadline.isAborted) throw error;
     // Report the blocking lock, which explains the timeout better than the last error.
     const keyText = shortKey(blocker.key, call.txn.session.settings.revealKeys);
-    const late = deadline.timeoutError(
+    const timeoutError = deadline.timeoutError(
       `lock key ${keyText}, held by ${formatOwner(blocker.lockVersion)}`,
       error,
     );
-    throw withContext(late, { waits: operation.backoffs.causes() });
+    throw withContext(timeoutError, { waits: operation.backoffs.causes() });
   } finally {
     blockers.watch.done();
   }

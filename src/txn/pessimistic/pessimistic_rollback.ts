@@ -10,7 +10,7 @@ import { RpcError } from "../../rpc/grpc_status.ts";
 import { MAX_TS } from "../../types.ts";
 import { startInBackground } from "../background.ts";
 import { MANAGED_LOCK_TTL_MS } from "../heartbeat.ts";
-import type { TxnIdentity } from "../identity.ts";
+import type { TxnContext } from "../identity.ts";
 import { sendKeys } from "../key_requests.ts";
 import { idempotentSender } from "../locks/lock_calls.ts";
 import { writeErrorOf } from "../locks/write_error.ts";
@@ -28,10 +28,10 @@ export interface PessimisticRollback {
 
 /** Tracks in-flight pessimistic rollbacks, which outlive the deadline of the failed lock call. */
 export class PendingRollbacks {
-  readonly #txn: TxnIdentity;
+  readonly #txn: TxnContext;
   readonly #running = new KeyMap<Promise<void>>();
 
-  constructor(txn: TxnIdentity) {
+  constructor(txn: TxnContext) {
     this.#txn = txn;
   }
 
@@ -62,7 +62,7 @@ export interface AbandonedRequest {
 }
 
 export interface AbandonedLockDependencies {
-  readonly txn: TxnIdentity;
+  readonly txn: TxnContext;
   /** Whether the transaction has since acquired the lock through another request. */
   readonly isHeld: (key: Uint8Array) => boolean;
   /** Whether the running lock call has requested the key. */
@@ -72,7 +72,7 @@ export interface AbandonedLockDependencies {
 }
 
 /** `committed` if the transaction may have committed; `undone` if it is certainly rolled back. */
-export type LocksOutcome = "committed" | "undone";
+export type TxnEndState = "committed" | "undone";
 
 /**
  * Cleans up after abandoned lock requests. A lock granted to one would block others until its TTL expires, so
@@ -87,10 +87,10 @@ export class AbandonedLockRequests {
   readonly rollbacks: PendingRollbacks;
   /** The background tasks that await a response, by key. */
   readonly #pending = new KeyMap<Promise<void>>();
-  readonly #txn: TxnIdentity;
+  readonly #txn: TxnContext;
   readonly #deps: AbandonedLockDependencies;
   readonly #keysWithoutResponse = new KeySet();
-  #txnOutcome: LocksOutcome | undefined;
+  #txnOutcome: TxnEndState | undefined;
 
   constructor(deps: AbandonedLockDependencies) {
     this.rollbacks = new PendingRollbacks(deps.txn);
@@ -140,14 +140,14 @@ export class AbandonedLockRequests {
    * Sends PessimisticRollback for `keys` when the transaction ends. If it did not commit, also fences off
    * requests still in flight.
    */
-  async end(outcome: LocksOutcome, keys: readonly Uint8Array[], operation: Operation): Promise<void> {
+  async end(outcome: TxnEndState, keys: readonly Uint8Array[], operation: Operation): Promise<void> {
     this.#txnOutcome = outcome;
     if (keys.length > 0) await pessimisticRollback(this.#txn, { keys }, operation);
     if (outcome === "undone") await this.#fenceLostRequests(operation);
   }
 
   /** Like {@linkcode end}, in the background. */
-  endInBackground(outcome: LocksOutcome, keys: readonly Uint8Array[]): void {
+  endInBackground(outcome: TxnEndState, keys: readonly Uint8Array[]): void {
     this.#txnOutcome = outcome;
     if (keys.length === 0 && (outcome === "committed" || !this.hasLost)) return;
     void startInBackground(
@@ -219,7 +219,7 @@ export class AbandonedLockRequests {
  * rollback on the key collapses it, which happens almost immediately on a hot key.
  */
 async function writeRollbacks(
-  txn: TxnIdentity,
+  txn: TxnContext,
   keys: readonly Uint8Array[],
   operation: Operation,
 ): Promise<void> {
@@ -247,7 +247,7 @@ export const CLEANUP_TIMEOUT_MS = 20_000;
 
 /** Sends PessimisticRollback in the background, even if the caller has aborted. Never rejects. */
 export function pessimisticRollbackInBackground(
-  txn: TxnIdentity,
+  txn: TxnContext,
   rollback: PessimisticRollback,
 ): Promise<void> {
   if (rollback.keys.length === 0) return Promise.resolve();
@@ -260,7 +260,7 @@ export function pessimisticRollbackInBackground(
 
 /** Sends PessimisticRollback for the keys. */
 export async function pessimisticRollback(
-  txn: TxnIdentity,
+  txn: TxnContext,
   { keys, forUpdateTs = MAX_TS }: PessimisticRollback,
   operation: Operation,
 ): Promise<void> {

@@ -23,7 +23,7 @@ import type { BodyOf } from "../../rpc/commands/table.ts";
 import { assertionOf, type CommitMutation, opOf } from "../commit/run.ts";
 import { mutationBody } from "../commit/prewrite.ts";
 import { MANAGED_LOCK_TTL_MS } from "../heartbeat.ts";
-import { elapsedMsOf, type TxnIdentity } from "../identity.ts";
+import { elapsedMsOf, type TxnContext } from "../identity.ts";
 import { COMMIT_LIMITS, lockSizer } from "../commit/limits.ts";
 import { expandSharedLock, type LockWaitHandle } from "../locks/lock.ts";
 import { idempotentSender } from "../locks/lock_calls.ts";
@@ -33,7 +33,7 @@ import type { WriteBuffer } from "../buffer/buffer.ts";
 import { contains, keyAfter, type KeyRange } from "../../bytes/key_range.ts";
 
 export interface Flush {
-  readonly txn: TxnIdentity;
+  readonly txn: TxnContext;
   /** Numbers the flushes from 1. TiKV never overwrites a lock with an older generation. */
   readonly generation: bigint;
   readonly primary: Uint8Array;

@@ -11,7 +11,7 @@ import type { Pages } from "../../plan/typed_reader.ts";
 import { STALE } from "../../region/stale.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import { Op } from "../../../gen/kvrpcpb_pb.ts";
-import type { TxnIdentity } from "../identity.ts";
+import type { TxnContext } from "../identity.ts";
 import type { LayerEntry } from "./layers.ts";
 import { countLocks } from "../locks/lock.ts";
 import { lockWaitError, writeErrorOf } from "../locks/write_error.ts";
@@ -21,7 +21,7 @@ import { lockWaitError, writeErrorOf } from "../locks/write_error.ts";
  * from the snapshot. Confusing the two would resurrect deleted keys.
  */
 export async function readFlushed(
-  txn: TxnIdentity,
+  txn: TxnContext,
   keys: readonly Uint8Array[],
   operation: Operation,
 ): Promise<KeyMap<Uint8Array>> {
@@ -46,13 +46,13 @@ export async function readFlushed(
 }
 
 /** Scans the flushed writes in key order: ScanLock finds the keys, and BufferBatchGet reads their values. */
-export function scanFlushed(txn: TxnIdentity, scan: ScanRequest, calls: PageCalls): Pages<LayerEntry> {
+export function scanFlushed(txn: TxnContext, scan: ScanRequest, calls: PageCalls): Pages<LayerEntry> {
   const { isKeysOnly } = scan;
   return scanPages(scan, (page, operation) => loadPage(txn, { page, isKeysOnly }, operation), calls);
 }
 
 async function loadPage(
-  txn: TxnIdentity,
+  txn: TxnContext,
   { page, isKeysOnly }: { readonly page: PageRequest; readonly isKeysOnly: boolean },
   operation: Operation,
 ): Promise<PartialPage<LayerEntry> | typeof STALE> {

@@ -14,7 +14,7 @@ import { startInBackground } from "../background.ts";
 import type { BufferView, WriteBuffer } from "../buffer/buffer.ts";
 import type { CommitMutation } from "../commit/run.ts";
 import { Heartbeat } from "../heartbeat.ts";
-import type { TxnIdentity } from "../identity.ts";
+import type { TxnContext } from "../identity.ts";
 import { FlushedRanges, flushWrites, mutationsOf } from "./flush.ts";
 import { readFlushed } from "./flushed.ts";
 import type { PipelinedSettings } from "./options.ts";
@@ -27,7 +27,7 @@ import {
 } from "./resolve.ts";
 
 export interface PipelineDependencies {
-  readonly txn: TxnIdentity;
+  readonly txn: TxnContext;
   readonly settings: PipelinedSettings;
   /** The transaction's write buffer, which each flush empties. */
   readonly buffer: WriteBuffer;
@@ -49,7 +49,7 @@ interface RunningFlush {
 
 /** The flush state of one pipelined transaction. */
 export class Pipeline {
-  readonly txn: TxnIdentity;
+  readonly txn: TxnContext;
   /** Makes the caller's write loop yield to the event loop. */
   readonly slicer: TimeSlicer;
   readonly #deps: PipelineDependencies;
@@ -227,7 +227,7 @@ export class Pipeline {
       const pendingCheck = this.#deps.beforeFlush?.(writes, operation);
       if (pendingCheck !== undefined) await pendingCheck;
       const dueAt = clock.now();
-      await this.#pause(operation);
+      await this.#throttle(operation);
       const beganAt = clock.now();
       const first = this.#choosePrimary(writes);
       if (first !== undefined) {
@@ -282,7 +282,7 @@ export class Pipeline {
   }
 
   /** Sleeps to maintain `writeThrottleRatio`. */
-  async #pause({ deadline }: Operation): Promise<void> {
+  async #throttle({ deadline }: Operation): Promise<void> {
     const { writeThrottleRatio: ratio } = this.#deps.settings;
     if (ratio === 0 || this.#averageFlushMs === undefined) return;
     await deadline.sleep(this.#averageFlushMs * ratio / (1 - ratio), "flush the writes");

@@ -9,12 +9,12 @@ import { sendToKey } from "../../plan/dispatch.ts";
 import { type RangeShard, runShards, shardRange } from "../../plan/shard.ts";
 import { STALE } from "../../region/stale.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
-import type { TxnIdentity } from "../identity.ts";
+import type { TxnContext } from "../identity.ts";
 import { idempotentSender } from "../locks/lock_calls.ts";
 import { writeErrorOf } from "../locks/write_error.ts";
 
 export interface FlushedLocks {
-  readonly txn: TxnIdentity;
+  readonly txn: TxnContext;
   /** Ranges that cover all flushed keys. */
   readonly ranges: readonly KeyRange[];
   /** 0 rolls the locks back. */
@@ -63,7 +63,7 @@ export async function resolveFlushed(
  * request cannot commit a partly rolled-back transaction.
  */
 export async function rollBackPrimary(
-  txn: TxnIdentity,
+  txn: TxnContext,
   primary: Uint8Array,
   operation: Operation,
 ): Promise<void> {
@@ -90,7 +90,7 @@ export interface BroadcastStatus {
  * ignored. The primary must already have this status.
  */
 export async function broadcast(
-  { session, startTs }: Pick<TxnIdentity, "session" | "startTs">,
+  { session, startTs }: Pick<TxnContext, "session" | "startTs">,
   status: BroadcastStatus,
   operation: Operation,
 ): Promise<void> {
@@ -117,7 +117,7 @@ export async function broadcast(
 
 /** Broadcasts in the background after a delay, unless the client closes first. */
 export function broadcastLater(
-  txn: Pick<TxnIdentity, "session" | "startTs">,
+  txn: Pick<TxnContext, "session" | "startTs">,
   status: BroadcastStatus,
   afterMs: number = 0,
 ): void {

@@ -4,7 +4,7 @@ import { shortKey } from "../../bytes/redact.ts";
 import type { KeyRange } from "../../bytes/key_range.ts";
 import { WriteConflictError } from "../../errors.ts";
 import type { Timestamp } from "../../types.ts";
-import type { TxnIdentity } from "../identity.ts";
+import type { TxnContext } from "../identity.ts";
 import { formatOwner } from "../locks/lock.ts";
 
 /** A read that is no longer valid, or cannot be validated. */
@@ -20,7 +20,7 @@ export interface ReadConflict {
 }
 
 export function readConflictError(
-  { session, startTs }: Pick<TxnIdentity, "session" | "startTs">,
+  { session, startTs }: Pick<TxnContext, "session" | "startTs">,
   { key, range, change }: ReadConflict,
 ): WriteConflictError {
   const formatKey = (bytes: Uint8Array): string => shortKey(bytes, session.settings.revealKeys);

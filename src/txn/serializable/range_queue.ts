@@ -12,7 +12,7 @@ import { contains, keyAfter, type KeyRange } from "../../bytes/key_range.ts";
 import { utf8Encode } from "../../bytes/utf8.ts";
 import type { WriteConflictError } from "../../errors.ts";
 import type { CommitMutation } from "../commit/run.ts";
-import type { TxnIdentity } from "../identity.ts";
+import type { TxnContext } from "../identity.ts";
 import { scanLocks } from "../locks/lock_scan.ts";
 import { readConflictError } from "./conflict.ts";
 import type { Reads } from "./read_set.ts";
@@ -21,20 +21,20 @@ import type { Reads } from "./read_set.ts";
  * How an attempt uses sentinel locks. `holds`: it has locked the sentinel keys of its ranges. `yields`: it
  * aborts if another transaction has locked one of them, and queues for that lock on retry.
  */
-export type QueueRole = "holds" | "yields";
+export type RangeLockRole = "holds" | "yields";
 
 /** Returns the sentinel key of a range. It is only locked, never written. */
-export function queueKeyOf({ start }: KeyRange): Uint8Array {
-  return concatBytes(start.subarray(0, MAX_START_BYTES), SUFFIX);
+export function sentinelKeyOf({ start }: KeyRange): Uint8Array {
+  return concatBytes(start.subarray(0, MAX_START_BYTES), SENTINEL_SUFFIX);
 }
 
 /** Whether a conflict was caused by another transaction's lock on the range's sentinel key. */
-export function hasYielded({ key, range }: WriteConflictError): boolean {
-  return range !== undefined && equalBytes(key, queueKeyOf(range));
+export function isSentinelConflict({ key, range }: WriteConflictError): boolean {
+  return range !== undefined && equalBytes(key, sentinelKeyOf(range));
 }
 
 /**
- * Returns up to `MAX_QUEUES` scanned or counted ranges that contain a mutation. `mutations` must be sorted by
+ * Returns up to `MAX_SENTINELS` scanned or counted ranges that contain a mutation. `mutations` must be sorted by
  * key.
  */
 export function rangesWrittenTo(
@@ -45,29 +45,29 @@ export function rangesWrittenTo(
   for (const { range } of [...reads.counts, ...reads.ranges.map(({ scan }) => scan)]) {
     const first = mutations[countBefore(mutations, range.start)];
     if (first !== undefined && contains(range, first.key)) ranges.set(range.start, range);
-    if (ranges.size === MAX_QUEUES) break;
+    if (ranges.size === MAX_SENTINELS) break;
   }
   return [...ranges.values()];
 }
 
 /** Throws a conflict if a transaction that started at or before `ts` has locked the range's sentinel key. */
-export async function yieldToQueue(
-  txn: TxnIdentity,
+export async function checkSentinelLock(
+  txn: TxnContext,
   { range, ts }: { readonly range: KeyRange; readonly ts: bigint },
   operation: Operation,
 ): Promise<undefined> {
-  const key = queueKeyOf(range);
-  const space = { routing: txn.session.routing, locks: txn.locks };
+  const key = sentinelKeyOf(range);
+  const deps = { routing: txn.session.routing, locks: txn.locks };
   const { locks: [lock] } = await scanLocks(
-    space,
+    deps,
     { range: { start: key, end: keyAfter(key) }, maxTs: ts },
     operation,
   );
   if (lock !== undefined) throw readConflictError(txn, { key, range, change: lock.lockVersion });
 }
 
-const SUFFIX = utf8Encode("\0queue");
+const SENTINEL_SUFFIX = utf8Encode("\0queue");
 /** The range's start is truncated to this length, because it can exceed the key size limit. */
 const MAX_START_BYTES = 256;
 /** The maximum number of sentinel keys checked per commit. Each costs a ScanLock request. */
-const MAX_QUEUES = 16;
+const MAX_SENTINELS = 16;

@@ -61,7 +61,7 @@ export class ReadSet {
   readonly #logs = new Set<ReadLog>();
   /** The timestamp of the first read. */
   #ts: bigint | undefined;
-  #isOneSnapshot = true;
+  #isSingleSnapshot = true;
   #sizeBytes = 0;
   /**
    * Extra room above the limit: the size of the previous statement run's reads, which the current run is
@@ -80,7 +80,7 @@ export class ReadSet {
 
   /** Whether all reads were at one timestamp, so that they are consistent without validation. */
   get isOneSnapshot(): boolean {
-    return this.#isOneSnapshot;
+    return this.#isSingleSnapshot;
   }
 
   get sizeBytes(): number {
@@ -96,8 +96,8 @@ export class ReadSet {
   }
 
   /** Removes the reads of earlier runs of a statement that the latest run has repeated. */
-  supersede(previousItems: readonly ReadLog[], latestLog: ReadLog): void {
-    for (const log of previousItems) this.#sizeBytes -= log.removeRepeated(latestLog);
+  supersede(previous: readonly ReadLog[], latestLog: ReadLog): void {
+    for (const log of previous) this.#sizeBytes -= log.removeRepeated(latestLog);
     this.#allowanceBytes = 0;
     if (this.#sizeBytes > this.#limitBytes) this.drop();
   }
@@ -133,7 +133,7 @@ export class ReadSet {
 
   // Exceeding the limit fails the commit, not the read, because a read-only transaction may read any amount.
   #admit(ts: bigint, bytes: number): boolean {
-    if (ts === 0n || ts !== (this.#ts ??= ts)) this.#isOneSnapshot = false;
+    if (ts === 0n || ts !== (this.#ts ??= ts)) this.#isSingleSnapshot = false;
     if (this.#isDropped) return false;
     this.#sizeBytes += bytes;
     if (this.#sizeBytes > this.#limitBytes + this.#allowanceBytes) this.drop();
@@ -249,15 +249,15 @@ export class ReadLog {
 
 /** Returns the scans or counts of an earlier run that the later run repeats at least as often. */
 function filterRepeated<T extends Pick<CountRead, "range"> & Partial<RangeRead["scan"]>>(
-  previousItems: readonly T[],
+  previous: readonly T[],
   laterLog: readonly T[],
 ): Set<T> {
   const idOf = ({ range, isKeysOnly, reverse, limit }: T): string =>
     [range.start, range.end, isKeysOnly, reverse, limit].join("/");
   const surplus = new Map<string, number>();
-  for (const id of previousItems.map(idOf)) surplus.set(id, (surplus.get(id) ?? 0) + 1);
+  for (const id of previous.map(idOf)) surplus.set(id, (surplus.get(id) ?? 0) + 1);
   for (const id of laterLog.map(idOf)) surplus.set(id, (surplus.get(id) ?? 0) - 1);
-  return new Set(previousItems.filter((read) => (surplus.get(idOf(read)) ?? 0) <= 0));
+  return new Set(previous.filter((read) => (surplus.get(idOf(read)) ?? 0) <= 0));
 }
 
 function sizeOfKeyRead({ key, value }: KeyRead): number {

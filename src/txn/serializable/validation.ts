@@ -23,18 +23,18 @@ import { pageCallsWithin } from "../../plan/scan.ts";
 import { runShards, shardRange } from "../../plan/shard.ts";
 import { SCAN_OPTIONS } from "../../plan/scan_options.ts";
 import type { Entry, Timestamp } from "../../types.ts";
-import type { TxnIdentity } from "../identity.ts";
+import type { TxnContext } from "../identity.ts";
 import type { LockWaitLimit } from "../locks/resolve_pass.ts";
 import type { SnapshotSource } from "../transaction/source.ts";
 import { readConflictError } from "./conflict.ts";
-import { yieldToQueue } from "./range_queue.ts";
+import { checkSentinelLock } from "./range_queue.ts";
 import type { CountRead, KeyRead, RangeRead, Reads } from "./read_set.ts";
 
 /** Opens an uncached snapshot on the leaders that ignores the transaction's own locks. */
 export type ValidationSource = (ts: Timestamp, limitLockWait: LockWaitLimit) => SnapshotSource;
 
 export interface Validation extends Reads {
-  readonly txn: TxnIdentity;
+  readonly txn: TxnContext;
   readonly sourceAt: ValidationSource;
   readonly sizeBytes: number;
   /**
@@ -102,7 +102,9 @@ class Validator {
     const tasks = ranges.map((read): ValidationTask => (child) => this.#shard(read, child));
     if (keys.length > 0) tasks.unshift((child) => this.#checkKeys(keys, child));
     for (const read of counts) tasks.push((child) => this.#checkCount(read, child));
-    for (const range of yieldsTo) tasks.unshift((child) => yieldToQueue(txn, { range, ts: this.#ts }, child));
+    for (const range of yieldsTo) {
+      tasks.unshift((child) => checkSentinelLock(txn, { range, ts: this.#ts }, child));
+    }
     const { concurrency } = txn.session.routing;
     await runShards(tasks, (task, child) => task(child), { operation, concurrency });
   }
@@ -180,7 +182,7 @@ class Validator {
   #limitLockWait({ key, lockVersion }: LockInfo): number {
     const { txn, ranges, counts, hasQueued } = this.#validation;
     const now = txn.session.settings.environment.clock.now();
-    const limitMs = lockVersion < txn.startTs ? MAX_LOCK_WAIT_MS : hasQueued ? YIELD_WAIT_MS : 0;
+    const limitMs = lockVersion < txn.startTs ? MAX_LOCK_WAIT_MS : hasQueued ? MAX_YOUNGER_TXN_WAIT_MS : 0;
     const remainingMs = (this.#blockedAt ??= now) + limitMs - now;
     if (remainingMs > 0) return Math.ceil(remainingMs);
     const hasKey = ({ range }: { readonly range: KeyRange }): boolean => contains(range, key);
@@ -191,4 +193,4 @@ class Validator {
 
 /** This wait blocks readers of the prewritten keys, so keep it short and retry the transaction instead. */
 export const MAX_LOCK_WAIT_MS = 1_000;
-const YIELD_WAIT_MS = 250;
+const MAX_YOUNGER_TXN_WAIT_MS = 250;

@@ -55,7 +55,7 @@ export class SafePoint {
   check(ts: Timestamp, operation: Operation): void | Promise<void> {
     // GC never removes the latest version.
     if (ts === MAX_TS) return;
-    return this.#check({ ts, maxAgeMs: Infinity, errorOf: readError }, operation);
+    return this.#check({ ts, maxAgeMs: Infinity, errorOf: readErrorMessage }, operation);
   }
 
   /**
@@ -71,7 +71,7 @@ export class SafePoint {
     // Skip the load: in practice the safe point is never this recent.
     if (isShort && !this.#isValid) return;
     const maxAgeMs = isShort ? Infinity : ageMs / 2;
-    return this.#check({ ts, maxAgeMs, errorOf: commitError }, operation);
+    return this.#check({ ts, maxAgeMs, errorOf: commitErrorMessage }, operation);
   }
 
   /**
@@ -197,11 +197,11 @@ function assertNotBelowSafePoint({ ts, errorOf }: SafePointCheck, safePoint: Tim
   throw new SnapshotTooOldError(errorOf(ts, detail), { ts, safePoint });
 }
 
-function readError(ts: Timestamp, detail: string): string {
+function readErrorMessage(ts: Timestamp, detail: string): string {
   return `Snapshot at ${ts} is too old: ${detail}`;
 }
 
-function commitError(ts: Timestamp, detail: string): string {
+function commitErrorMessage(ts: Timestamp, detail: string): string {
   return `Transaction reading at ${ts} is too old to commit: ${detail}, so conflicts may go undetected`;
 }
 

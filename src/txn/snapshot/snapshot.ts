@@ -35,7 +35,7 @@ import {
   checkReadTs,
   checkSnapshotOptions,
   ISOLATION_LEVELS,
-  SNAPSHOT_SCAN,
+  SNAPSHOT_SCAN_SCHEMA,
   type SnapshotOptions,
   type SnapshotScanOptions,
 } from "./snapshot_options.ts";
@@ -229,7 +229,7 @@ function toVersionedValue<T>(value: T, { commitTs }: Versioned): VersionedValue<
 /** Runs the reads of a snapshot as public calls, with the defaults of one view. */
 export class SnapshotViewSource implements ByteSource {
   readonly names: ReadNames = READ_NAMES;
-  readonly scanOptions: typeof SNAPSHOT_SCAN = SNAPSHOT_SCAN;
+  readonly scanOptions: typeof SNAPSHOT_SCAN_SCHEMA = SNAPSHOT_SCAN_SCHEMA;
   readonly reads: SnapshotReads;
   readonly defaults: CallOptions;
 

@@ -15,7 +15,7 @@ import { STALE, type Stale } from "../../region/stale.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import type { Timestamp } from "../../types.ts";
 import type { SnapshotContext } from "./snapshot_context.ts";
-import { LockedRead } from "./snapshot_locks.ts";
+import { ReadLockResolver } from "./snapshot_locks.ts";
 
 export interface RangeTotals {
   readonly checksum: bigint;
@@ -120,10 +120,10 @@ async function checksumRegion(
     startTs: snapshot.ts,
     ranges: [{ start: range.start, end }],
   };
-  let lockedRead: LockedRead | undefined;
+  let resolver: ReadLockResolver | undefined;
   try {
     for (;;) {
-      const hasMetLock = lockedRead !== undefined;
+      const hasMetLock = resolver !== undefined;
       const options = snapshot.requestOptions({ isFirst: !hasMetLock, keys: 1, hasMetLock });
       const request = sender.request(COMMANDS.Coprocessor, body, options);
       const reply = await snapshot.record<WithDetails<Response> | Stale>(
@@ -133,15 +133,15 @@ async function checksumRegion(
       );
       if (reply === STALE) return STALE;
       if (reply.locked !== undefined) {
-        lockedRead ??= new LockedRead(snapshot);
-        await lockedRead.resolve([reply.locked], operation);
+        resolver ??= new ReadLockResolver(snapshot);
+        await resolver.resolve([reply.locked], operation);
         continue;
       }
       if (reply.otherError === "") return reply.data;
       throw checksumError(reply.otherError);
     }
   } finally {
-    lockedRead?.done();
+    resolver?.done();
     snapshot.settings.details?.addWaits(operation);
   }
 }

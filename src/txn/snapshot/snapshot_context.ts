@@ -15,7 +15,7 @@ import type { ReadDetails } from "./read_details.ts";
 import type { RoutedRequest } from "./read_route.ts";
 import type { SafePoint } from "./safe_point.ts";
 import type { SnapshotSettings } from "./snapshot_options.ts";
-import type { StaleTime } from "./stale_read.ts";
+import type { StaleTsProvider } from "./stale_read.ts";
 import type { ContextFields } from "../../rpc/commands/context.ts";
 
 export interface SnapshotDependencies {
@@ -23,7 +23,7 @@ export interface SnapshotDependencies {
   readonly locks: LockResolver;
   readonly safePoint: SafePoint;
   readonly clock: Pick<LockClock, "assertPast" | "now">;
-  readonly staleTime: Pick<StaleTime, "ago" | "newest">;
+  readonly staleTime: Pick<StaleTsProvider, "ago" | "newest">;
   /** Set by reads that must not wait for every live lock. */
   readonly limitLockWait?: LockWaitLimit | undefined;
 }

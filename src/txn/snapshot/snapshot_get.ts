@@ -15,7 +15,7 @@ import type { BodyOf, ReplyOf } from "../../rpc/commands/table.ts";
 import { locksInError } from "../locks/key_error.ts";
 import type { ReadHints, SnapshotContext } from "./snapshot_context.ts";
 import type { Versioned } from "./snapshot_cache.ts";
-import { LockedRead } from "./snapshot_locks.ts";
+import { ReadLockResolver } from "./snapshot_locks.ts";
 
 export async function getFromStore(
   snapshot: SnapshotContext,
@@ -25,7 +25,7 @@ export async function getFromStore(
   const { sender } = snapshot.deps.session.routing;
   const body = { key, version: snapshot.ts, needCommitTs: needsCommitTs };
   const { resolved } = snapshot;
-  let locked: LockedRead | undefined;
+  let locked: ReadLockResolver | undefined;
   try {
     for (;;) {
       const hasMetLock = locked !== undefined;
@@ -42,7 +42,7 @@ export async function getFromStore(
       }
       const locks = locksInError(reply.error);
       if (locks.length === 0) throw snapshot.errorOf("KvGet", reply.error);
-      locked ??= new LockedRead(snapshot, { resolved, isLite: true, needsCleanUp: needsCommitTs });
+      locked ??= new ReadLockResolver(snapshot, { resolved, isLite: true, needsCleanUp: needsCommitTs });
       await locked.resolve(locks, operation);
     }
   } finally {
@@ -134,7 +134,7 @@ async function readBatch(
   const { sender } = snapshot.deps.session.routing;
   const { needsCommitTs = false, hasMetLock = false } = read;
   let pending: readonly Uint8Array[] = items;
-  let locked: LockedRead | undefined;
+  let locked: ReadLockResolver | undefined;
   try {
     for (;;) {
       const attempt = {
@@ -163,7 +163,7 @@ async function readBatch(
         const stillLocked = new KeySet(lockedKeys);
         pending = pending.filter((key) => stillLocked.has(key));
       }
-      locked ??= new LockedRead(snapshot, { needsCleanUp: needsCommitTs });
+      locked ??= new ReadLockResolver(snapshot, { needsCleanUp: needsCommitTs });
       await locked.resolve(locks, operation);
     }
   } finally {

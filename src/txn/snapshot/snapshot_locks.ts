@@ -7,7 +7,7 @@ import { TikvError } from "../../errors.ts";
 import type { ResolvedLockSet, SnapshotContext } from "./snapshot_context.ts";
 import { formatOwner, type LockWaitHandle } from "../locks/lock.ts";
 
-export interface LockedReadOptions {
+export interface ReadLockResolverOptions {
   /** The resolved locks that the read's requests carry. */
   readonly resolved: ResolvedLockSet;
   /** Resolves only the encountered keys, not all of the transaction's locks in the region. */
@@ -20,16 +20,17 @@ export interface LockedReadOptions {
 }
 
 /** The lock resolution state of one read across its retries. */
-export class LockedRead {
+export class ReadLockResolver {
   readonly #snapshot: SnapshotContext;
-  readonly #options: LockedReadOptions;
+  readonly #options: ReadLockResolverOptions;
   readonly #lockWait: LockWaitHandle;
   #firstLockTs: bigint | undefined;
   #retriesWithoutBackoff = 0;
 
   constructor(
     snapshot: SnapshotContext,
-    { resolved = snapshot.resolved, isLite = false, needsCleanUp = false }: Partial<LockedReadOptions> = {},
+    { resolved = snapshot.resolved, isLite = false, needsCleanUp = false }: Partial<ReadLockResolverOptions> =
+      {},
   ) {
     this.#snapshot = snapshot;
     this.#options = { resolved, isLite, needsCleanUp };
@@ -58,10 +59,10 @@ export class LockedRead {
     if (readThrough.length > 0) resolved.readThrough(readThrough);
     if (waitMs > 0) {
       this.#retriesWithoutBackoff = 0;
-      await operation.backoffs.wait("txnLockFast", this.#error(locks), { maxMs: waitMs });
+      await operation.backoffs.wait("txnLockFast", this.#lockError(locks), { maxMs: waitMs });
     } else if (++this.#retriesWithoutBackoff > MAX_RETRIES_WITHOUT_BACKOFF) {
       // Avoid a busy loop if the store keeps returning locks that were resolved.
-      await operation.backoffs.wait("txnLockFast", this.#error(locks));
+      await operation.backoffs.wait("txnLockFast", this.#lockError(locks));
     }
   }
 
@@ -79,7 +80,7 @@ export class LockedRead {
     return this.#snapshot.isLatest && locks.every(({ lockVersion }) => lockVersion !== first);
   }
 
-  #error(locks: readonly LockInfo[]): TikvError {
+  #lockError(locks: readonly LockInfo[]): TikvError {
     const { revealKeys } = this.#snapshot.deps.session.settings;
     const [first] = locks;
     if (first === undefined) return new TikvError("timeout", "The requested keys are locked");

@@ -9,9 +9,9 @@ import { type CallOptions, MAX_TS, type Timestamp } from "../../types.ts";
 import {
   type CheckedContext,
   commonFields,
-  CONTEXT,
+  CONTEXT_FIELDS,
   type ContextOptions,
-  usedFields,
+  omitIfDefault,
 } from "../context_options.ts";
 import type { ReadDetails } from "./read_details.ts";
 import type { ReadScanOptions } from "./reader.ts";
@@ -151,7 +151,7 @@ export function checkSnapshotOptions(
       'Cannot use "staleRead" for current data: expected a "ts", "staleMs" or "maxStaleMs"',
     );
   }
-  const context = usedFields({
+  const context = omitIfDefault({
     ...commonFields(checked),
     isolationLevel: isolation,
     notFillCache: !fillCache,
@@ -162,7 +162,7 @@ export function checkSnapshotOptions(
 }
 
 /** Returns a transaction's read settings, with only the context fields that apply to reads. */
-export function transactionReads(
+export function txnSnapshotSettings(
   context: ContextFields | undefined,
   routes: Routes | undefined,
 ): SnapshotSettings {
@@ -196,7 +196,7 @@ export const ISOLATION_LEVELS = {
 
 const DEFAULT_CACHE_BYTES = 16 * 1024 * 1024;
 
-export const SNAPSHOT_SCAN: schema.Of<SnapshotScanOptions<unknown>, ScanDefaults> = schema.object<
+export const SNAPSHOT_SCAN_SCHEMA: schema.Of<SnapshotScanOptions<unknown>, ScanDefaults> = schema.object<
   SnapshotScanOptions<unknown>,
   ScanDefaults
 >({
@@ -216,7 +216,7 @@ interface ConvertedSnapshotOptions extends schema.Call, CheckedRoute, CheckedCon
 const SNAPSHOT_OPTIONS_SCHEMA = schema.object<SnapshotOptions, ConvertedSnapshotOptions>({
   ...schema.CALL,
   ...ROUTE_FIELDS,
-  ...CONTEXT,
+  ...CONTEXT_FIELDS,
   ts: schema.custom((_, ts) => checkReadTs(ts)),
   staleMs: schema.integer(1),
   maxStaleMs: schema.integer(1),

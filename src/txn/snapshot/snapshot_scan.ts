@@ -21,7 +21,7 @@ import { locksInError } from "../locks/key_error.ts";
 import type { SnapshotContext } from "./snapshot_context.ts";
 import { batchGetFromStores } from "./snapshot_get.ts";
 import type { Versioned } from "./snapshot_cache.ts";
-import { LockedRead } from "./snapshot_locks.ts";
+import { ReadLockResolver } from "./snapshot_locks.ts";
 import type { SnapshotScanOptions } from "./snapshot_options.ts";
 
 export type SnapshotScan = ScanRequest & Pick<SnapshotScanOptions, "sampleStep">;
@@ -76,7 +76,7 @@ async function sendScan(
     reverse: scan.reverse,
     sampleStep: scan.sampleStep,
   };
-  let locked: LockedRead | undefined;
+  let locked: ReadLockResolver | undefined;
   try {
     for (;;) {
       const request = routing.sender.request(
@@ -96,7 +96,7 @@ async function sendScan(
       if (reply === STALE || reply.error === undefined) return reply;
       const locks = locksInError(reply.error);
       if (locks.length === 0) throw snapshot.errorOf("KvScan", reply.error);
-      locked ??= new LockedRead(snapshot);
+      locked ??= new ReadLockResolver(snapshot);
       await locked.resolve(locks, operation);
     }
   } finally {
@@ -137,7 +137,7 @@ async function readLocked(
   { locks, lockedKeys }: { readonly locks: readonly LockInfo[]; readonly lockedKeys: readonly Uint8Array[] },
   operation: Operation,
 ): Promise<KeyMap<Versioned>> {
-  const locked = new LockedRead(snapshot);
+  const locked = new ReadLockResolver(snapshot);
   try {
     await locked.resolve(locks, operation);
   } finally {

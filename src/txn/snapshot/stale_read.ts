@@ -10,7 +10,7 @@ import { physicalMsOf, type Timestamp, timestampOf } from "../../types.ts";
 import type { LockClock } from "../locks/lock_clock.ts";
 import { FIRST_RESERVED_TS } from "../../config/checks.ts";
 
-export interface StaleTimeOptions {
+export interface StaleTsProviderOptions {
   readonly clock: Pick<LockClock, "timestamp" | "last">;
   readonly safeTs: Pick<SafeTs, "minimum">;
   readonly background: Pick<Background, "start">;
@@ -22,11 +22,11 @@ export interface StaleTimeOptions {
  * Derives stale read timestamps from the last TSO timestamp plus the elapsed local time, without a round
  * trip. The result is capped at the last TSO timestamp, so clock drift cannot produce a future timestamp.
  */
-export class StaleTime {
-  readonly #options: StaleTimeOptions;
+export class StaleTsProvider {
+  readonly #options: StaleTsProviderOptions;
   #isPrefetching = false;
 
-  constructor(options: StaleTimeOptions) {
+  constructor(options: StaleTsProviderOptions) {
     this.#options = options;
   }
 
@@ -135,8 +135,8 @@ export class SafeTs {
         await operation.deadline.race(refreshPromise, "get safe timestamps from the stores");
       }
     }
-    const required = this.#samples.filter((sample) => matches(sample.labels, labels));
-    const timestamps = (required.length > 0 ? required : this.#samples).map(({ ts }) => ts);
+    const matching = this.#samples.filter((sample) => matches(sample.labels, labels));
+    const timestamps = (matching.length > 0 ? matching : this.#samples).map(({ ts }) => ts);
     return timestamps.reduce((min, ts) => min === 0n || ts < min ? ts : min, 0n);
   }
 
@@ -148,7 +148,7 @@ export class SafeTs {
       const isStarted = background.start(SAFE_TS_TASK, async (signal) => {
         const deadline = Deadline.after(environment.clock, REFRESH_TIMEOUT_MS, signal);
         try {
-          await this.#read(new Operation(SAFE_TS_TASK, { deadline, environment, observer: observe }));
+          await this.#fetchSafeTs(new Operation(SAFE_TS_TASK, { deadline, environment, observer: observe }));
         } catch (error) {
           if (signal.aborted) return;
           const message = "Failed to get safe timestamps from the stores; using cached values";
@@ -165,9 +165,9 @@ export class SafeTs {
     return refreshPromise;
   }
 
-  async #read(operation: Operation): Promise<void> {
+  async #fetchSafeTs(operation: Operation): Promise<void> {
     const { stores, load, environment } = this.#options;
-    const at = environment.clock.now();
+    const startedAt = environment.clock.now();
     const targets = await stores(operation);
     const samples = await Promise.all(targets.map(async (store): Promise<SafeTsSample[]> => {
       try {
@@ -189,7 +189,7 @@ export class SafeTs {
       }
     }));
     this.#samples = samples.flat();
-    this.#refreshedAt = at;
+    this.#refreshedAt = startedAt;
   }
 
   #emit({ id: storeId, address }: SafeTsStore, ts: bigint): void {
@@ -211,8 +211,8 @@ export class SafeTs {
   }
 }
 
-function matches(labels: ReadonlyMap<string, string>, required: ReadonlyMap<string, string>): boolean {
-  for (const [key, value] of required) if (labels.get(key) !== value) return false;
+function matches(labels: ReadonlyMap<string, string>, matching: ReadonlyMap<string, string>): boolean {
+  for (const [key, value] of matching) if (labels.get(key) !== value) return false;
   return true;
 }
 

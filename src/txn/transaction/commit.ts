@@ -7,7 +7,7 @@ import { YOUNG } from "../../bytes/young_array.ts";
 import { kindOf } from "../../errors.ts";
 import { noObserver } from "../../observe/events.ts";
 import { commitPipelined, commitTransaction } from "../commit/committer.ts";
-import { type CommitMutation, CommitRun, type CommitterOptions, type CommitWait } from "../commit/run.ts";
+import { type CommitMutation, CommitState, type CommitterOptions, type CommitWait } from "../commit/run.ts";
 import type { Pipeline } from "../pipelined/pipeline.ts";
 import type { KeepAliveOptions } from "../heartbeat.ts";
 import { planOf, type TxnCommitPlan, validatorOf } from "./plan.ts";
@@ -24,7 +24,7 @@ export interface CommitSource {
   /** Starts the TTL heartbeat of the primary lock. */
   readonly keepAlive: (primary: Uint8Array, options: KeepAliveOptions) => void;
   /** Called when the committer starts; from then on the committer is responsible for cleanup. */
-  readonly onRun: (run: CommitRun) => void;
+  readonly onRun: (run: CommitState) => void;
 }
 
 export async function commitWrites(source: CommitSource, operation: Operation): Promise<CommitResult> {
@@ -45,7 +45,7 @@ export async function commitWrites(source: CommitSource, operation: Operation): 
   }
   const { mutations } = plan;
   return await commitLatched(data, { ...YOUNG, mutations, operation }, async () => {
-    const run = new CommitRun(committerOptionsOf(source, plan, isContended));
+    const run = new CommitState(committerOptionsOf(source, plan, isContended));
     onRun(run);
     // The commit timestamp must exceed every read timestamp, even if the commit skips the TSO request.
     run.raiseMinCommitTs(reads.newestTs + 1n);
@@ -79,11 +79,11 @@ async function commitFlushed(
 ): Promise<CommitResult> {
   const { txn, settings, reads } = source.data;
   const onCommit = { name: "onCommit", callback: settings.onCommit };
-  let run: CommitRun | undefined;
+  let run: CommitState | undefined;
   try {
     const primary = await pipeline.finish(operation);
     if (primary === undefined) return { commitTs: undefined, path: "none" };
-    run = new CommitRun(committerOptionsOf(source, {
+    run = new CommitState(committerOptionsOf(source, {
       mutations: [primary],
       primary: primary.key,
       canUseAsyncCommit: false,
@@ -116,7 +116,7 @@ function sizeOf({ keyCount, sizeBytes }: Pipeline): { readonly keys: number; rea
 }
 
 function emitCommit(
-  run: CommitRun,
+  run: CommitState,
   operation: Operation,
   { error, keys, sizeBytes }: {
     readonly error: unknown;
@@ -187,7 +187,7 @@ function committerOptionsOf(
 }
 
 function commitInfoOf(
-  run: CommitRun,
+  run: CommitState,
   { commitTs, error }: Pick<CommitInfo, "commitTs" | "error">,
 ): CommitInfo {
   const { txn, canUseAsyncCommit, canUseOnePc } = run.options;

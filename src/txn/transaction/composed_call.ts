@@ -24,14 +24,14 @@ export interface ViewInternals {
   readonly prefix: Uint8Array;
 }
 
-export interface Composing {
+export interface ComposedCallHost {
   [COMPOSED]<T>(call: ComposedCall, work: () => Promise<T>): Promise<T>;
   [MAX_KEY_BYTES](): number;
 }
 
 /** Runs `work` as one tracked call if `target` is a transaction. */
 export function runComposed<T>(target: object, call: ComposedCall, work: () => Promise<T>): Promise<T> {
-  return COMPOSED in target ? (target as Composing)[COMPOSED](call, work) : work();
+  return COMPOSED in target ? (target as ComposedCallHost)[COMPOSED](call, work) : work();
 }
 
 /** Returns the core and the prefix of a transaction view. */
@@ -41,5 +41,5 @@ export function viewInternalsOf(txn: object): ViewInternals {
 
 /** Returns the length of the longest key that a transaction, or a view of one, accepts. */
 export function maxKeyBytesOf(target: object): number {
-  return MAX_KEY_BYTES in target ? (target as Composing)[MAX_KEY_BYTES]() : Infinity;
+  return MAX_KEY_BYTES in target ? (target as ComposedCallHost)[MAX_KEY_BYTES]() : Infinity;
 }

@@ -19,8 +19,8 @@ import type { CallOptions, Timestamp } from "../../types.ts";
 import type { TxnSettings } from "./options.ts";
 import { WriteBuffer } from "../buffer/buffer.ts";
 import { startInBackground } from "../background.ts";
-import type { CommitRun, CommitWait } from "../commit/run.ts";
-import { invokeCallback, type TxnIdentity } from "../identity.ts";
+import type { CommitState, CommitWait } from "../commit/run.ts";
+import { invokeCallback, type TxnContext } from "../identity.ts";
 import { Heartbeat } from "../heartbeat.ts";
 import type { FlagChange } from "../buffer/key_flags.ts";
 import { measured } from "./measured.ts";
@@ -40,7 +40,7 @@ import type { SnapshotSource } from "./source.ts";
 import { type WriteGuard, WriteGuards } from "./write_guards.ts";
 
 export interface TransactionCoreOptions {
-  readonly txn: TxnIdentity;
+  readonly txn: TxnContext;
   readonly settings: TxnSettings;
   /** The start timestamp, or an earlier one from the `startTs` option. */
   readonly readTs: Timestamp;
@@ -53,7 +53,7 @@ export interface TransactionCoreOptions {
 
 /** Owns a transaction's state machine (see `state.ts`) and releases its resources when it ends. */
 export class TransactionCore implements TransactionData {
-  readonly txn: TxnIdentity;
+  readonly txn: TxnContext;
   readonly settings: TxnSettings;
   readonly buffer: WriteBuffer;
   readonly locks: PessimisticLocks;
@@ -67,7 +67,7 @@ export class TransactionCore implements TransactionData {
   #ended: AbortController | undefined;
   readonly #calls = new TransactionCalls();
   #state: TransactionState = states.active();
-  #run: CommitRun | undefined;
+  #run: CommitState | undefined;
   #guards: WriteGuards | undefined;
   /** Unsubscribes from the client's `closing` signal. */
   #removeCloseListener: (() => void) | undefined;

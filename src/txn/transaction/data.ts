@@ -4,7 +4,7 @@ import type { Operation } from "../../async/operation/operation.ts";
 import type { Timestamp } from "../../types.ts";
 import type { WriteBuffer } from "../buffer/buffer.ts";
 import type { CommitPath } from "../commit/run.ts";
-import type { BackgroundTask, TxnIdentity } from "../identity.ts";
+import type { BackgroundTask, TxnContext } from "../identity.ts";
 import type { Pipeline } from "../pipelined/pipeline.ts";
 import type { PessimisticLocks } from "../pessimistic/pessimistic.ts";
 import type { ValidationSource } from "../serializable/validation.ts";
@@ -17,7 +17,7 @@ import type { WriteGuards } from "./write_guards.ts";
  * lifecycle state.
  */
 export interface TransactionData {
-  readonly txn: TxnIdentity;
+  readonly txn: TxnContext;
   readonly settings: TxnSettings;
   readonly buffer: WriteBuffer;
   readonly locks: PessimisticLocks;
@@ -33,7 +33,7 @@ export interface TransactionData {
   /** Whether the written keys are pessimistically locked before prewrite. */
   readonly commitsLocked: boolean;
   /** Throws `misuse` once commit or rollback has started. */
-  assertActive(what: string): void;
+  assertActive(action: string): void;
 }
 
 /** Hooks by which the retry loop observes each attempt. */

@@ -11,7 +11,7 @@ import { needsLock } from "../pessimistic/pessimistic.ts";
 import { hasFlag, KEY_FLAG } from "../buffer/key_flags.ts";
 import type { LockedKey, LockTarget } from "../pessimistic/pessimistic_request.ts";
 import type { TransactionData } from "./data.ts";
-import type { Validated } from "./reads.ts";
+import type { ValidationMode } from "./reads.ts";
 
 export interface LockRequest {
   readonly keys: readonly Uint8Array[];
@@ -50,7 +50,11 @@ async function lockOptimistic(
   const { keys, wants, onlyIfExists } = request;
   const storedValues = wants === "nothing" && !onlyIfExists
     ? new KeyMap<Uint8Array>()
-    : await data.reads.batchGet(keys, { operation, writes: data.buffer, validates: validatedOf(request) });
+    : await data.reads.batchGet(keys, {
+      operation,
+      writes: data.buffer,
+      validates: validationModeOf(request),
+    });
   data.assertActive("lock keys");
   const locked = new KeyMap<LockedValue>();
   for (const key of keys) {
@@ -69,7 +73,7 @@ async function lockPessimistic(
   const { keys, waitMs, isShared, wants, onlyIfExists } = request;
   const { buffer, locks, reads } = data;
   const { statement, log } = reads;
-  const validates = validatedOf(request);
+  const validates = validationModeOf(request);
   const targets: LockTarget[] = [];
   for (const key of keys) {
     if (!needsLock(locks.heldLock(key), isShared)) continue;
@@ -132,7 +136,7 @@ async function lockPessimistic(
   return result;
 }
 
-function validatedOf({ wants, isUnvalidated }: LockRequest): Validated {
+function validationModeOf({ wants, isUnvalidated }: LockRequest): ValidationMode {
   return isUnvalidated === true ? "nothing" : wants;
 }
 

@@ -11,11 +11,11 @@ import type { BackgroundTask } from "../identity.ts";
 import {
   type CheckedContext,
   commonFields,
-  CONTEXT,
+  CONTEXT_FIELDS,
   type ContextOptions,
-  usedFields,
+  omitIfDefault,
 } from "../context_options.ts";
-import type { QueueRole } from "../serializable/range_queue.ts";
+import type { RangeLockRole } from "../serializable/range_queue.ts";
 import type { TransactionDetails } from "./details.ts";
 import { checkPipelined, type PipelinedOptions, type PipelinedSettings } from "../pipelined/options.ts";
 import type { CommitLag, CommitPath, CommitWait } from "../commit/run.ts";
@@ -265,10 +265,10 @@ interface ConvertedBeginOptions extends schema.Call, CheckedRoute, CheckedContex
   maxEntryBytes: number | undefined;
 }
 
-type CheckedBegin = schema.Checked<BeginOptions, ConvertedBeginOptions>;
+type ValidatedBeginOptions = schema.Checked<BeginOptions, ConvertedBeginOptions>;
 
 /** Validated {@linkcode BeginOptions}, with defaults and derived settings. */
-export interface TxnSettings extends CheckedBegin {
+export interface TxnSettings extends ValidatedBeginOptions {
   readonly isPessimistic: boolean;
   readonly isSerializable: boolean;
   readonly isCausal: boolean;
@@ -276,7 +276,7 @@ export interface TxnSettings extends CheckedBegin {
   readonly assertionLevel: AssertionLevel;
   /** Fail the prewrite instead of waiting for a lock; see {@linkcode CommitterOptions.yieldsToLocks}. */
   readonly yieldsToLocks?: boolean | undefined;
-  readonly queueRole?: QueueRole | undefined;
+  readonly queueRole?: RangeLockRole | undefined;
   readonly context: ContextFields | undefined;
   /** Context fields of write requests, which add `diskFullOpt` and `txnSource`. */
   readonly writeContext: ContextFields | undefined;
@@ -302,7 +302,9 @@ export function checkCommitWait(wait: CommitWaitOptions): CommitWait {
   return COMMIT_WAIT_SCHEMA.check("commitWait", wait);
 }
 
-function withDerivedSettings<T extends Omit<CheckedBegin, "startTs"> & Pick<BeginOptions, "startTs">>(
+function withDerivedSettings<
+  T extends Omit<ValidatedBeginOptions, "startTs"> & Pick<BeginOptions, "startTs">,
+>(
   checked: T,
   client: ClientDefaults,
 ): T & TxnSettings {
@@ -321,8 +323,8 @@ function withDerivedSettings<T extends Omit<CheckedBegin, "startTs"> & Pick<Begi
     isCausal: checked.causalConsistency,
     failsOnLock: checked.onLock === "conflict",
     assertionLevel: checked.assertions,
-    context: usedFields(fields),
-    writeContext: usedFields({
+    context: omitIfDefault(fields),
+    writeContext: omitIfDefault({
       ...fields,
       diskFullOpt: checked.onFullDisk,
       txnSource: checked.txnSource,
@@ -369,10 +371,10 @@ const ASSERTION_LEVELS = {
 const DISK_FULL_OPTIONS = { "reject": 0, "refuse": 0, "write-almost-full": 1, "write-full": 2 };
 
 /** The schema fields shared by `begin()` and `transaction()`. */
-const COMMON_FIELDS: schema.Fields<Omit<BeginOptions, "startTs">, CheckedBegin> = {
+const COMMON_FIELDS: schema.Fields<Omit<BeginOptions, "startTs">, ValidatedBeginOptions> = {
   ...schema.CALL,
   ...ROUTE_FIELDS,
-  ...CONTEXT,
+  ...CONTEXT_FIELDS,
   mode: schema.oneOf("optimistic", "pessimistic").orNull(),
   isolation: schema.oneOf("snapshot", "serializable"),
   maxReadSetBytes: schema.number(1).default(100 * 1024 * 1024),

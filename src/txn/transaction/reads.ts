@@ -7,7 +7,7 @@ import type { KeyRange } from "../../bytes/key_range.ts";
 import { runShards } from "../../plan/shard.ts";
 import type { Timestamp } from "../../types.ts";
 import type { BufferView } from "../buffer/buffer_store.ts";
-import type { TxnIdentity } from "../identity.ts";
+import type { TxnContext } from "../identity.ts";
 import type { PessimisticLocks } from "../pessimistic/pessimistic.ts";
 import type { KeyRead, ReadLog, ReadSet } from "../serializable/read_set.ts";
 import type { SnapshotSource } from "./source.ts";
@@ -16,7 +16,7 @@ import { DeadlockError, TikvError, WriteConflictError } from "../../errors.ts";
 import type { LockedKey, LockTarget } from "../pessimistic/pessimistic_request.ts";
 
 export interface TransactionReadsOptions {
-  readonly txn: Pick<TxnIdentity, "startTs">;
+  readonly txn: Pick<TxnContext, "startTs">;
   readonly locks: Pick<PessimisticLocks, "size" | "forUpdateTs" | "heldLock">;
   /** The start timestamp, or an earlier one from the `startTs` option. */
   readonly readTs: Timestamp;
@@ -28,7 +28,7 @@ export interface TransactionReadsOptions {
 export interface TransactionRead {
   readonly operation: Operation;
   readonly writes: BufferView;
-  readonly validates: Validated;
+  readonly validates: ValidationMode;
 }
 
 export interface TransactionReadView extends Pick<TransactionRead, "writes"> {
@@ -37,7 +37,7 @@ export interface TransactionReadView extends Pick<TransactionRead, "writes"> {
 }
 
 /** The part of a read's result that a serializable commit validates. */
-export type Validated = "values" | "existence" | "nothing";
+export type ValidationMode = "values" | "existence" | "nothing";
 
 /** Selects the snapshot for each read and records the result in the read set. */
 export class TransactionReads {
@@ -193,7 +193,7 @@ interface SourceBatch {
 }
 
 export interface StatementRunOptions {
-  readonly txn: TxnIdentity;
+  readonly txn: TxnContext;
   readonly snapshotAt: (ts: Timestamp) => SnapshotSource;
   readonly log: ReadLog | undefined;
 }
@@ -211,7 +211,7 @@ export interface StatementConflict {
 export class StatementRun {
   /** Records the attempt's reads in a serializable transaction. */
   readonly log: ReadLog | undefined;
-  readonly #txn: TxnIdentity;
+  readonly #txn: TxnContext;
   readonly #snapshotAt: (ts: Timestamp) => SnapshotSource;
   readonly #ended = new AbortController();
   #readTs: Timestamp | undefined;

@@ -121,10 +121,10 @@ export function transition<S extends TransactionState>(from: TransactionState, t
 }
 
 /** The error for a call made after commit or rollback has started. */
-export function notActiveError(what: string, state: TransactionState): TikvError<"misuse"> {
+export function notActiveError(callName: string, state: TransactionState): TikvError<"misuse"> {
   const cause = "cause" in state ? state.cause : undefined;
   // A verb phrase, or the name of a call such as `txn.get` or `assertExists`.
-  const action = /^[a-z]+[.A-Z]/.test(what) ? `run ${what}` : what;
+  const action = /^[a-z]+[.A-Z]/.test(callName) ? `run ${callName}` : callName;
   return new TikvError("misuse", `Cannot ${action}: the transaction ${STATE_DESCRIPTIONS[state.name]}`, {
     cause,
   });

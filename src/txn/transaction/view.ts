@@ -50,7 +50,7 @@ import { StatementReader, TransactionSource } from "./reader.ts";
 import {
   COMPOSED,
   type ComposedCall,
-  type Composing,
+  type ComposedCallHost,
   CORE,
   MAX_KEY_BYTES,
   type ViewInternals,
@@ -78,7 +78,7 @@ export function putEmpty(txn: Transaction, key: Uint8Array): void {
 
 /** A transaction with a key prefix and codecs. Its methods are documented in `api.ts`. */
 class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends TypedReader<K, V>
-  implements Transaction<K, V>, Composing {
+  implements Transaction<K, V>, ComposedCallHost {
   readonly #core: TransactionCore;
   readonly #coding: Coding<K, V>;
   /** Shared by all views; see `createTransactionView()`. */
@@ -232,7 +232,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
       }
       assertNotPipelined(this.#core, "lock keys");
       const { after, reverse, signal, timeoutMs, waitMs, skipLocked } = options;
-      this.#checkSkipping(skipLocked);
+      this.#checkSkipLocked(skipLocked);
       const limit = checkNumber("limit", options.limit, {
         min: 1,
         max: Number.MAX_SAFE_INTEGER,
@@ -441,8 +441,8 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
   ): ReturnType<typeof lockKeys> {
     assertNotPipelined(this.#core, "lock keys");
     const { onlyIfExists = false, shared: _, skipLocked, waitMs = Infinity, ...call } = options;
-    const isSkipping = this.#checkSkipping(skipLocked);
-    if (isSkipping && options.waitMs !== undefined) {
+    const skipsLocked = this.#checkSkipLocked(skipLocked);
+    if (skipsLocked && options.waitMs !== undefined) {
       throw new TypeError('Cannot use "waitMs" with "skipLocked": locked keys are not waited for');
     }
     const request: LockRequest = {
@@ -461,7 +461,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
         core.measured(
           "lock",
           operation,
-          () => (isSkipping ? lockKeysSkipLocked : lockKeys)(core, request, operation),
+          () => (skipsLocked ? lockKeysSkipLocked : lockKeys)(core, request, operation),
         ),
     );
   }
@@ -473,9 +473,9 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
     this.#core.guard(coding.encodeKey(key), (stored, fullKey) => coding.assertNotNewer(stored, fullKey));
   }
 
-  #checkSkipping(skipLocked: boolean | undefined): boolean {
-    const isSkipping = checkBoolean("skipLocked", skipLocked ?? false);
-    if (!isSkipping || !this.#core.settings.isSerializable || this.#isUnvalidated) return isSkipping;
+  #checkSkipLocked(skipLocked: boolean | undefined): boolean {
+    const skipsLocked = checkBoolean("skipLocked", skipLocked ?? false);
+    if (!skipsLocked || !this.#core.settings.isSerializable || this.#isUnvalidated) return skipsLocked;
     throw new TikvError(
       "misuse",
       'Cannot use "skipLocked" in a serializable transaction: it hides existing keys; call it on txn.unvalidated()',

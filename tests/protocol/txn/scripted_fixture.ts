@@ -18,7 +18,7 @@ import { LockClock } from "../../../src/txn/locks/lock_clock.ts";
 import { LockResolver } from "../../../src/txn/locks/lock_resolver.ts";
 import { SafePoint } from "../../../src/txn/snapshot/safe_point.ts";
 import { openSnapshot, type Snapshot } from "../../../src/txn/snapshot/snapshot.ts";
-import { StaleTime } from "../../../src/txn/snapshot/stale_read.ts";
+import { StaleTsProvider } from "../../../src/txn/snapshot/stale_read.ts";
 import type { SnapshotOptions } from "../../../src/txn/snapshot/snapshot_options.ts";
 import type { SnapshotDependencies } from "../../../src/txn/snapshot/snapshot_context.ts";
 import type { TxnSession } from "../../../src/txn/session.ts";
@@ -113,7 +113,7 @@ export function scriptedFixture(
     background,
     safePoint,
   });
-  const staleTime = new StaleTime({
+  const staleTime = new StaleTsProvider({
     clock: lockClock,
     safeTs: { minimum: () => Promise.resolve(0n) },
     background,

@@ -6,7 +6,7 @@ import { AssertionLevel } from "../../../../gen/kvrpcpb_pb.ts";
 import { utf8Encode } from "../../../../src/bytes/utf8.ts";
 import { fault } from "../../../../src/playground/mod.ts";
 import { commitTransaction } from "../../../../src/txn/commit/committer.ts";
-import { type CommitMutation, CommitRun } from "../../../../src/txn/commit/run.ts";
+import { type CommitMutation, CommitState } from "../../../../src/txn/commit/run.ts";
 import { MinCommitTs } from "../../../../src/txn/commit/limits.ts";
 import { CommitFixture } from "../../../helpers/commit_fixture.ts";
 
@@ -22,7 +22,7 @@ test("[TXN-059] a commit frees its mutation values after the prewrite, before th
   }));
   const values: unknown[] = [];
   const commitWith = async (failsPrewrite: boolean): Promise<unknown> => {
-    const run = new CommitRun({
+    const run = new CommitState({
       txn: {
         session,
         locks,

@@ -10,7 +10,7 @@ import type { ClientEvent } from "../../../../src/observe/events.ts";
 import { ManualClock } from "../../../../src/testing/manual_clock.ts";
 import { SeededRandom } from "../../../../src/testing/seeded_random.ts";
 import { LockClock } from "../../../../src/txn/locks/lock_clock.ts";
-import { SafeTs, type SafeTsStore, StaleTime } from "../../../../src/txn/snapshot/stale_read.ts";
+import { SafeTs, type SafeTsStore, StaleTsProvider } from "../../../../src/txn/snapshot/stale_read.ts";
 import { logicalOf, physicalMsOf, type Timestamp, timestampOf } from "../../../../src/types.ts";
 import { hasKind } from "../../../helpers/error_kind.ts";
 
@@ -50,7 +50,7 @@ class Fixture {
     environment: this.environment,
     observe: this.observe,
   });
-  readonly time = new StaleTime({
+  readonly time = new StaleTsProvider({
     clock: this.lockClock,
     safeTs: this.safeTs,
     background: this.background,
