@@ -109,7 +109,7 @@ export interface ErrorContext {
   readonly steps?: StepTimes | undefined;
 }
 
-/** Options of a new {@linkcode TikvError}. */
+/** Options for a new {@linkcode TikvError}. */
 export interface TikvErrorOptions {
   /** The underlying error. */
   readonly cause?: unknown;
@@ -121,8 +121,8 @@ export interface TikvErrorOptions {
 const BRAND = Symbol.for("@tikv/client/TikvError");
 
 /**
- * The base class of every error that leaves the library, except for wrong arguments
- * (`TypeError`, `RangeError`) and the caller's own abort reason, which is rethrown untouched.
+ * The base class of every error that the library throws, except for invalid arguments (`TypeError`,
+ * `RangeError`) and the caller's own abort reason, which is rethrown untouched.
  *
  * `kind` classifies the failure, `retry` names what can be retried, and `context` has the diagnostics.
  */
@@ -150,8 +150,9 @@ export class TikvError<K extends ErrorKind = ErrorKind> extends Error {
   }
 
   /**
-   * Returns whether a value is an error from this library, including another installed copy of it. It also accepts
-   * the copy that an RPC call in Cloudflare Workers throws, which has the fields but no methods.
+   * Returns whether a value is an error from this library, including another installed copy of it. It also
+   * accepts an error that was cloned across a Cloudflare Workers RPC call, which keeps the fields but not the
+   * methods.
    */
   static is(value: unknown): value is AnyTikvError {
     if (typeof value !== "object" || value === null) return false;
@@ -194,7 +195,7 @@ export type WriteOutcome =
   | { readonly state: "rolled-back" }
   | { readonly state: "unknown" };
 
-/** Options of a new {@linkcode UndeterminedError}. */
+/** Options for a new {@linkcode UndeterminedError}. */
 export interface UndeterminedErrorOptions extends TikvErrorOptions {
   /** The transaction's start timestamp. */
   readonly startTs?: Timestamp | undefined;
@@ -205,7 +206,7 @@ export interface UndeterminedErrorOptions extends TikvErrorOptions {
 }
 
 /**
- * A write was sent but its response was lost: it may have been applied, or may still be.
+ * A write was sent but its response was lost: it may have been applied, or may be applied later.
  *
  * For a transaction, call {@linkcode UndeterminedError.resolve}; for raw data, read before writing again.
  * `cause` is the underlying error, or the signal's reason if the caller aborted.
@@ -240,7 +241,7 @@ export class UndeterminedError extends TikvError<"undetermined"> {
   }
 }
 
-/** Options of a new {@linkcode UnfinishedFlashbackError}. */
+/** Options for a new {@linkcode UnfinishedFlashbackError}. */
 export interface UnfinishedFlashbackErrorOptions extends TikvErrorOptions {
   /** The flashback's start timestamp. */
   readonly startTs: Timestamp;
@@ -253,7 +254,7 @@ export interface UnfinishedFlashbackErrorOptions extends TikvErrorOptions {
  * completes. Repeat the call with `cursor`.
  */
 export class UnfinishedFlashbackError extends UndeterminedError {
-  /** Pass this to the same call to resume with the same timestamps. */
+  /** Pass this as the `cursor` of a new flashback call to resume with the same timestamps. */
   readonly cursor: string;
 
   /** Creates the error. */
@@ -279,7 +280,7 @@ export type WriteConflictReason =
   | "local-latch"
   | "read-validation";
 
-/** Options of a new {@linkcode WriteConflictError}. */
+/** Options for a new {@linkcode WriteConflictError}. */
 export interface WriteConflictErrorOptions extends TikvErrorOptions {
   /** The conflicting key. */
   readonly key: Uint8Array;
@@ -295,7 +296,7 @@ export interface WriteConflictErrorOptions extends TikvErrorOptions {
   readonly reason: WriteConflictReason;
 }
 
-/** Another transaction has written, or is about to write, a key that this one read or writes. */
+/** A key that this transaction reads or writes was modified, or is being modified, by another transaction. */
 export class WriteConflictError extends TikvError<"write-conflict"> {
   /** The conflicting key. */
   declare readonly key: Uint8Array;
@@ -330,13 +331,13 @@ export interface DeadlockWait {
   readonly startTs: Timestamp;
   /** Start timestamp of the lock holder. */
   readonly waitsForTs: Timestamp;
-  /** The key that it waits for. */
+  /** The key whose lock the waiter needs. */
   readonly key: Uint8Array;
-  /** The resource group tag of the request that waits. */
+  /** The resource group tag of the waiting request. */
   readonly resourceGroupTag: Uint8Array;
 }
 
-/** Options of a new {@linkcode DeadlockError}. */
+/** Options for a new {@linkcode DeadlockError}. */
 export interface DeadlockErrorOptions extends TikvErrorOptions {
   /** The key that could not be locked. */
   readonly key: Uint8Array;
@@ -344,7 +345,7 @@ export interface DeadlockErrorOptions extends TikvErrorOptions {
   readonly lockTs: Timestamp;
   /** The key whose lock completes the cycle; empty if unknown. */
   readonly deadlockKey: Uint8Array;
-  /** Hash of that key as stores compute it. */
+  /** Hash of `deadlockKey`, as computed by TiKV. */
   readonly deadlockKeyHash: bigint;
   /** The wait-for chain, starting at the lock holder. */
   readonly waitChain: readonly DeadlockWait[];
@@ -358,7 +359,7 @@ export class DeadlockError extends TikvError<"deadlock"> {
   readonly lockTs: Timestamp;
   /** The key whose lock completes the cycle; empty if unknown. */
   declare readonly deadlockKey: Uint8Array;
-  /** Hash of that key as stores compute it. */
+  /** Hash of `deadlockKey`, as computed by TiKV. */
   readonly deadlockKeyHash: bigint;
   /** The wait-for chain, starting at the lock holder. */
   declare readonly waitChain: readonly DeadlockWait[];
@@ -375,7 +376,7 @@ export class DeadlockError extends TikvError<"deadlock"> {
   }
 }
 
-/** Options of a new {@linkcode KeyExistsError}. */
+/** Options for a new {@linkcode KeyExistsError}. */
 export interface KeyExistsErrorOptions extends TikvErrorOptions {
   /** The existing key. */
   readonly key: Uint8Array;
@@ -399,7 +400,7 @@ export class KeyExistsError extends TikvError<"key-exists"> {
   }
 }
 
-/** Options of a new {@linkcode LockWaitTimeoutError}. */
+/** Options for a new {@linkcode LockWaitTimeoutError}. */
 export interface LockWaitTimeoutErrorOptions extends TikvErrorOptions {
   /** The key that could not be locked. */
   readonly key: Uint8Array;
@@ -423,7 +424,7 @@ export class LockWaitTimeoutError extends TikvError<"lock-wait-timeout"> {
   }
 }
 
-/** Options of a new {@linkcode AssertionFailedError}. */
+/** Options for a new {@linkcode AssertionFailedError}. */
 export interface AssertionFailedErrorOptions extends TikvErrorOptions {
   /** The key whose assertion failed. */
   readonly key: Uint8Array;
@@ -462,7 +463,7 @@ export class AssertionFailedError extends TikvError<"assertion-failed"> {
   }
 }
 
-/** Options of a new {@linkcode TxnAbortedError}. */
+/** Options for a new {@linkcode TxnAbortedError}. */
 export interface TxnAbortedErrorOptions extends TikvErrorOptions {
   /** The transaction's start timestamp; undefined if the response omits it. */
   readonly startTs?: Timestamp | undefined;
@@ -481,7 +482,7 @@ export class TxnAbortedError extends TikvError<"txn-aborted"> {
   }
 }
 
-/** Options of a new {@linkcode SnapshotTooOldError}. */
+/** Options for a new {@linkcode SnapshotTooOldError}. */
 export interface SnapshotTooOldErrorOptions extends TikvErrorOptions {
   /** The read timestamp. */
   readonly ts: Timestamp;
@@ -517,7 +518,7 @@ interface ErrorClassByKind {
   "assertion-failed": AssertionFailedError;
 }
 
-/** Every error of the library, so that a `switch` over `kind` narrows to the data of that kind. */
+/** The union of all library errors. A `switch` on `kind` narrows it to the matching class. */
 export type AnyTikvError = {
   [K in ErrorKind]: K extends keyof ErrorClassByKind ? ErrorClassByKind[K] : TikvError<K>;
 }[ErrorKind];
@@ -533,7 +534,7 @@ export function copyOf<E>(error: E): E | TikvError {
   return error.constructor === TimeoutError ? new TimeoutError(message, { cause, context }) : error;
 }
 
-/** Adds context to an error in place. Existing fields win. */
+/** Adds context to an error in place. Existing fields take precedence. */
 export function withContext<E>(error: E, context: ErrorContext): E {
   if (!TikvError.is(error)) return error;
   const merged: Record<string, unknown> = { ...context };

@@ -37,7 +37,7 @@ export interface CallOptions {
   /**
    * Timeout for the whole call, including retries, in milliseconds.
    *
-   * @default {20000} the budget that client-go gives a raw call
+   * @default {20000} the retry budget of a raw call in client-go
    */
   readonly timeoutMs?: number | undefined;
 }

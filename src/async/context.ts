@@ -15,8 +15,8 @@ export function captureContext(): ContextRunner {
 const hooks = runtimeModule<AsyncHooks>("node:async_hooks")?.AsyncLocalStorage;
 
 /**
- * Runs work outside the current async context. For work that outlives the call that started it, which would
- * otherwise add spans to a finished trace and retain request-scoped state.
+ * Runs work outside the current async context. Use it for work that outlives the call that started it: such
+ * work would otherwise add spans to a finished trace and retain request-scoped state.
  *
  * In Cloudflare Workers a snapshot is valid only in the request that took it, and frameworks load modules
  * during a request. So in Workers this function clears only the values of {@linkcode contextVariable}.

@@ -9,15 +9,19 @@ export function runtimeModule<T>(name: string): Partial<T> | undefined {
   return runtime.process?.getBuiltinModule?.(name);
 }
 
-// In Cloudflare Workers, sockets and timers belong to the request that created them and stop when it ends. A call
-// from another request could be sent and then never see its response. A Durable Object is one such scope.
+// In Cloudflare Workers, sockets and timers belong to the request that created them and stop when it ends. An
+// RPC made from another request could be sent and never receive its response. A Durable Object counts as a
+// single request scope.
 
 const { WebSocketPair } = globalThis as { readonly WebSocketPair?: new () => { 0: { readyState: number } } };
 
 /** Whether the runtime confines I/O to the request that started it. */
 export const HAS_REQUEST_SCOPES: boolean = WebSocketPair !== undefined;
 
-/** Returns a test for "still in the request that called this function"; undefined in other runtimes. */
+/**
+ * Returns a function that checks whether it is called in the current Worker request; undefined in other
+ * runtimes.
+ */
 export function requestScope(): (() => boolean) | undefined {
   if (WebSocketPair === undefined) return undefined;
   // Workers have no API that identifies the current request, but an I/O object throws when another request
@@ -53,7 +57,7 @@ export function isPromise(value: unknown): value is Promise<unknown> {
 
 /**
  * Returns the runtime's default for a memory limit, converted from MiB to bytes. Cloudflare Workers need a
- * smaller one, because all requests of an isolate share 128 MB.
+ * lower limit, because all requests of an isolate share 128 MB.
  */
 export function memoryDefault(
   { usual, inWorkers }: { readonly usual: number; readonly inWorkers: number },

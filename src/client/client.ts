@@ -25,7 +25,7 @@ import type { SnapshotOptions } from "../txn/snapshot/snapshot_options.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
 import type { CallOptions, Timestamp } from "../types.ts";
 
-/** Options of {@linkcode Client.close}. */
+/** Options for {@linkcode Client.close}. */
 export interface CloseOptions {
   /**
    * Grace period for running calls; 0 cancels them immediately.
@@ -40,15 +40,15 @@ export interface CloseOptions {
  * declare it with `await using`.
  */
 export interface Client extends AsyncDisposable {
-  /** Raw data: no transactions, but one round trip for each call. */
+  /** The RawKV API: no transactions, and one round trip per call. */
   readonly raw: Raw;
   /**
    * The Placement Driver: timestamps, regions, stores and keyspaces. Keys are encoded for the client's
-   * `dataMode`, or for the kind of data it used first.
+   * `dataMode`, or for the first API (raw or transactional) that it used.
    */
   readonly pd: Pd;
   /**
-   * Transaction locks: waiters, scans and resolution. For tools.
+   * Lists lock waits, and scans and resolves transaction locks. Intended for tools.
    *
    * @experimental
    */
@@ -126,7 +126,7 @@ export interface Client extends AsyncDisposable {
    * Opens a consistent read-only view at one timestamp. `signal` and `timeoutMs` apply to this call and are
    * the defaults for its reads.
    *
-   * Costs one timestamp, or nothing when given one that this client has already seen.
+   * Costs one timestamp, or no request when given a timestamp that this client has already seen.
    *
    * @example Consistent reads from one snapshot
    * ```ts
@@ -160,7 +160,8 @@ export interface Client extends AsyncDisposable {
    * value, and resolved timestamps in between. The feed survives splits, leader changes and restarts.
    *
    * Resuming from a saved `cursor` gives at-least-once delivery, or exactly-once if the cursor is saved in
-   * the transaction that does the work. A cursor older than the GC safe point is a `snapshot-too-old` error.
+   * the transaction that applies the changes. A cursor older than the GC safe point is a `snapshot-too-old`
+   * error.
    *
    * Changes arrive a second or two after their commit. Requires TiKV 7.5 or later. In API V1, the cluster
    * must have no raw data and the range no keys that start with `r`.
@@ -262,9 +263,9 @@ export interface Client extends AsyncDisposable {
   keyHistory(key: KeyInput, options?: CallOptions): Promise<KeyHistory>;
 
   /**
-   * Runs MVCC garbage collection; to run it regularly, set the client option `gcSchedule`. PD grants the safe
-   * point, or an earlier one if a GC barrier blocks it. Transactions that started before it are aborted, even
-   * running ones, and the stores then remove old versions in the background.
+   * Runs MVCC garbage collection; to run it regularly, set the client option `gcSchedule`. PD advances the
+   * safe point to the target, or only as far as a GC barrier allows. Transactions that started before the
+   * safe point are aborted, even running ones, and the stores then remove old versions in the background.
    *
    * A timestamp in the future or before the current safe point is a `RangeError` and changes nothing; `{
    * keepMs }` is always valid. A failed call can be repeated. A run takes at least 100 seconds, so that all
@@ -291,8 +292,8 @@ export interface Client extends AsyncDisposable {
   plan<I, O>(command: Command<I, O>, body: Partial<I>): PlanStart<I, O>;
 
   /**
-   * Returns a view with other default call options for `raw`, transactions, snapshots, plans, `health` and
-   * `warmUp`; `pd` is unaffected. Closing either closes both.
+   * Returns a view with different default call options for `raw`, transactions, snapshots, plans, `health`
+   * and `warmUp`; `pd` is unaffected. Closing the view closes the client, and vice versa.
    */
   with(options: CallOptions): Client;
 

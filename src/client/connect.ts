@@ -12,8 +12,8 @@ export type { ConnectOptions, EmbeddedCluster };
 
 /**
  * Connects to a cluster and resolves once PD has responded. A wrong address, wrong cluster or unknown
- * keyspace fails immediately. A server that is unresponsive or still starting is awaited for
- * `connectTimeoutMs`; with `waitForPd`, so is one that is not listening yet.
+ * keyspace fails immediately. If PD is unresponsive or still starting, the call retries for
+ * `connectTimeoutMs`. With `waitForPd`, it also retries refused connections.
  *
  * @param pd addresses of PD: `host:port`, `http://host:port`, `https://host:port`, several of them in
  * an array or separated by commas, or `tikv://host:port,host:port?keyspaceName=name`; or a cluster in
@@ -40,7 +40,7 @@ export async function connect(
   return clientWithGc(await connectWith(pd, options, { resolve: resolveSettings, assemble }));
 }
 
-/** Creates the client, and starts the schedule of its `gcSchedule` option. */
+/** Creates the client, and starts periodic GC if `gcSchedule` is set. */
 function clientWithGc(layers: ClientLayers): Client {
   const { gcSchedule: gc, environment, observe } = layers.session.settings;
   if (gc === undefined) return new ConnectedClient(layers, {});

@@ -5,12 +5,13 @@ import { type ConnectOptions, connectWith, type EmbeddedCluster } from "./connec
 import { assembleCore } from "./core_layers.ts";
 import { ConnectedTxnClient, type TxnClient } from "./txn_client.ts";
 
-/** Options of {@linkcode connectTxn}. `transport` is required unless the cluster is in this process. */
+/** Options for {@linkcode connectTxn}. `transport` is required unless the cluster is in this process. */
 export type TxnConnectOptions = Omit<ConnectOptions, "meter" | "resourceControl" | "gcSchedule" | "gc">;
 
 /**
- * Like `connect()`, for a client that has only transactions and snapshots. A bundle with it omits raw data, change
- * feeds, pipelined transactions, administration, metrics and the `node:http2` transport.
+ * Like `connect()`, for a client that has only transactions and snapshots. A bundle that imports only this
+ * function omits raw data, change feeds, pipelined transactions, administration, metrics and the `node:http2`
+ * transport.
  *
  * @example Run a transaction
  * ```ts

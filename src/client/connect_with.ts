@@ -16,7 +16,7 @@ import type { ApiVersionInput } from "../types.ts";
 import type { AssembleOptions } from "./layers.ts";
 import { splitTikvUrl, uniqueKeyspace } from "./url.ts";
 
-/** Options of `connect()`. */
+/** Options for `connect()`. */
 export interface ConnectOptions extends ClientOptions {
   /** Cancels connecting; it has no effect afterwards. */
   readonly signal?: AbortSignal | undefined;
@@ -34,7 +34,7 @@ export interface ConnectOptions extends ClientOptions {
  *
  * Its clients have shorter default timeouts, below those of most test runners: 1 second per request
  * (`attemptTimeoutMs`, `pdTimeoutMs`) and for `close()`, and 4 seconds per call (`timeoutMs`). With a custom
- * clock, the usual defaults apply.
+ * clock, the standard defaults apply.
  */
 export interface EmbeddedCluster {
   /** Returns the options for connecting in-process. */

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Wires the layers that every client has. `layers.ts` adds the rest, so that a bundle with only
-// `connectTxn()` omits it.
+// Wires the layers that every client has. `layers.ts` adds the others, so that a bundle with only
+// `connectTxn()` omits them.
 
 import type { Deadline } from "../async/time/deadline.ts";
 import { Operation } from "../async/operation/operation.ts";
@@ -41,7 +41,6 @@ import { type DataMode, ModeGuard } from "./mode_guard.ts";
 import { Shutdown } from "./shutdown.ts";
 import { createTxnLayers, type SafeTsStores, type TxnCoreLayers } from "../admin/txn_layers.ts";
 
-/** The layers of every client. */
 export interface CoreLayers {
   /** The session for raw data. */
   readonly session: Session;
@@ -110,14 +109,17 @@ export async function assembleCore(options: CoreOptions, deadline: Deadline): Pr
 
 type SharedMetadata = SharedServiceMode & SharedStores & SharedRegions & SharedSafePoint;
 
-/** Returns the record that the transport's clients share for this cluster, or for one key encoding in it. */
+/**
+ * Returns the metadata cache entry that all clients of the transport share for this cluster. `scope` selects
+ * a separate entry per key encoding.
+ */
 function sharedOf(
   { metadataCache }: CachingTransport,
   { link, settings }: PdCore,
   scope = "",
 ): SharedMetadata {
-  // Clusters restored from one disk image have the same ID and URLs, and differ only in the dialed addresses. A
-  // callback's results cannot be compared.
+  // Clusters restored from one disk image have the same ID and URLs, so the cache key includes `addressMap`.
+  // A `resolveAddress` callback cannot be part of the key, so it disables sharing.
   if (metadataCache === undefined || settings.resolveAddress !== undefined) return {};
   const { clusterId, leader } = link.members.current;
   return metadataCache.get<SharedMetadata>(
@@ -192,7 +194,7 @@ function storeLayersOf(
     environment: idleness?.environment ?? environment,
     settings,
     observe,
-    // A store has failed or moved, so later clients must not start with the same routes.
+    // A store has failed or moved, so clear the shared metadata that new clients would start with.
     probe: (address, probeDeadline) => {
       transport.metadataCache?.clear();
       return client.probe(address, probeDeadline);
@@ -253,8 +255,8 @@ function layersOf(core: PdCore, options: ConnectedOptions): CoreLayers {
     needsPrefetch = false;
     runDetached(() => {
       stores.prefetch(sharedOf(transport, core));
-      // Prefetch regions only for transactions, which wait for a timestamp first. A raw call looks up its
-      // region immediately.
+      // Prefetch regions only for transactions, where the load overlaps with the wait for a start timestamp.
+      // A raw call looks up its region immediately.
       if (mode === "txn") txn?.routing.regions.prefetch(closing.signal, sharedOfTxn());
     });
   };
@@ -263,7 +265,7 @@ function layersOf(core: PdCore, options: ConnectedOptions): CoreLayers {
   const routingOf = (api: ApiCodec, meta: PdMeta): ModeLayers["routing"] => {
     const loader = new RegionLoader({ meta, stores, environment, settings, observe });
     const { regionCacheBytes, regionsRefreshMs } = settings;
-    // Cached regions must survive until the next refresh.
+    // The TTL must outlast the refresh interval, or regions would expire between refreshes.
     const regionCacheTtlMs = Math.max(settings.regionCacheTtlMs, 2 * regionsRefreshMs);
     const cacheSettings = { regionCacheBytes, regionCacheTtlMs };
     const regions = new RegionCache({

@@ -43,7 +43,7 @@ export interface Health {
   readonly cachedRegionBytes: number;
 }
 
-/** Options of `warmUp()`. */
+/** Options for `warmUp()`. */
 export interface WarmUpOptions extends CallOptions {
   /**
    * The key ranges to load.
@@ -55,9 +55,9 @@ export interface WarmUpOptions extends CallOptions {
 
 /** The result of `warmUp()`. */
 export interface WarmUp {
-  /** Regions in the ranges. */
+  /** Number of regions in the ranges. */
   readonly regions: number;
-  /** Leader stores that responded. */
+  /** Number of stores that lead those regions and responded to a probe. */
   readonly stores: number;
 }
 

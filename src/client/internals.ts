@@ -11,13 +11,18 @@ import type { CoreLayers } from "./core_layers.ts";
 
 export interface ClientInternals {
   readonly environment: Environment;
-  /** Runs transactions during a graceful `close()`, for writes that were accepted before it. */
+  /**
+   * Runs transactions during a graceful `close()`, to flush writes that were queued before the close began.
+   */
   readonly draining?: WriteQueueClient | undefined;
   /** The change feed of transactional data, for readers that can fall back to polling. */
   readonly feeds?: (() => Promise<FeedStart>) | undefined;
   /** Reports a background failure to the client's `logger` and `observe`. Never throws. */
   warn(message: string, cause?: unknown): void;
-  /** Estimates PD's clock from the last timestamp received, without a request; undefined before the first. */
+  /**
+   * Estimates PD's current time from the last timestamp received, without a request; undefined if none was
+   * received yet.
+   */
   clusterTimeMs(): number | undefined;
   /** Throws in a Worker request other than the one that created the client. */
   assertInScope?(): void;
@@ -47,8 +52,8 @@ export function createInternals(layers: CoreLayers, feeds: ClientInternals["feed
 }
 
 /**
- * Returns the internals of a client. For a user-defined wrapper, which has none, falls back to the system
- * clock and no logger.
+ * Returns the internals of a client. A user-defined wrapper has none, so it gets the system clock and no
+ * logger.
  */
 export function internalsOf(client: object): ClientInternals {
   return (client as { readonly [INTERNALS]?: ClientInternals })[INTERNALS] ?? FALLBACK_INTERNALS;

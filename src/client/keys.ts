@@ -26,7 +26,7 @@ export function keysOf(
   throw new TikvError("unsupported", 'Cannot use transactions: API version "v1ttl" supports raw data only');
 }
 
-/** Selects the key codec for store-level requests, which do not name a data mode. */
+/** Selects the key codec for store-level requests, which do not specify a data mode. */
 export function storeCodecSelector(
   raw: ApiCodec,
   keyspace: KeyspaceIdentity | undefined,

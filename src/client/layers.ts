@@ -145,8 +145,8 @@ function spaceOf(core: CoreLayers, state: PdGcState): GcSpace {
 }
 
 /**
- * Throws unless keys sent to PD can safely be encoded for `mode`: the client is configured for it or has used
- * only it, or the mode is unknown and the cluster has only raw data.
+ * Throws unless keys sent to PD can safely be encoded for `mode`. That is the case if the client is
+ * configured for `mode` or has used no other, or if its mode is unknown and the cluster has only raw data.
  */
 async function assertMode(core: CoreLayers, mode: DataMode, operation: Operation): Promise<void> {
   const { guard: { known, hasUsedBoth }, session: raw } = core;
@@ -166,7 +166,7 @@ async function assertMode(core: CoreLayers, mode: DataMode, operation: Operation
 
 async function hasOnlyRawData({ session: raw, txn }: CoreLayers, { deadline }: Operation): Promise<boolean> {
   const options = () => ({ timeoutMs: Math.max(1, deadline.remainingMs()), signal: deadline.signal });
-  // These probe reads must not fix the client's data mode.
+  // These probe reads must not determine the client's data mode.
   const probeSession = <S extends Session>(session: S): S => ({
     ...admittedSession(session),
     onUse: undefined,
@@ -183,7 +183,8 @@ async function hasOnlyRawData({ session: raw, txn }: CoreLayers, { deadline }: O
     // The cluster already has raw region boundaries.
     if (TikvError.is(error) && (error.kind === "mixed-mode" || error.kind === "codec")) return true;
     if (!TikvError.is(error) || error.kind !== "unsupported") throw error;
-    // Stores with `storage.enable-ttl` serve raw data only. With a wrong API version the raw scan fails too.
+    // Stores with `storage.enable-ttl` serve raw data only. If the cause is a wrong API version instead, the
+    // raw scan below throws.
     isTxnRejected = true;
   }
   const rawKeys = await createRaw(probeSession(raw), options()).scanKeys({}, { limit: 1 }).toArray();

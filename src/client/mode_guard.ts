@@ -5,8 +5,8 @@ import { TikvError } from "../errors.ts";
 export type DataMode = "raw" | "txn";
 
 /**
- * Keeps a client from mixing raw and transactional data in API V1, where they would overwrite each other's
- * keys and create region boundaries that the other cannot decode.
+ * Prevents a client from mixing raw and transactional data in API V1, where each mode would overwrite the
+ * other's keys and create region boundaries that the other cannot decode.
  */
 export class ModeGuard {
   readonly #configuredMode: DataMode | undefined;

@@ -12,8 +12,8 @@ export interface Task {
 }
 
 /**
- * Runs a step until it succeeds, with backoff, and logs every failure. Returns undefined if it fails after the signal
- * has aborted. Throws only errors that retrying cannot fix.
+ * Runs a step until it succeeds, with backoff, and logs each failure that it retries. Returns undefined if
+ * the signal aborts first. Throws only non-retryable errors.
  */
 export async function retrying<T>(
   { client, name, signal }: Task,

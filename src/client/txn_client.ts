@@ -15,12 +15,12 @@ import type { CoreLayers } from "./core_layers.ts";
 import { loadRegions, type WarmUp, type WarmUpOptions } from "./health.ts";
 import { type ClientInternals, createInternals, INTERNALS } from "./internals.ts";
 
-/** The part of a {@linkcode Client} that runs transactions and snapshots. Every `Client` is one. */
+/** The transaction and snapshot subset of {@linkcode Client}. Every `Client` is a `TxnClient`. */
 export interface TxnClient
   extends
     Pick<Client, "transaction" | "begin" | "snapshot" | "warmUp" | "clusterId" | "isClosed" | "close">,
     AsyncDisposable {
-  /** Returns a view with other default call options. It shares this client's connections. */
+  /** Returns a view with different default call options. It shares this client's connections. */
   with(options: CallOptions): TxnClient;
 }
 

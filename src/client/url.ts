@@ -42,7 +42,10 @@ export function splitTikvUrl(text: string): TikvUrl {
   return { endpoints: text.slice(0, queryStart), keyspace };
 }
 
-/** Returns the one keyspace named. Different names are an error, since data could end up in the wrong one. */
+/**
+ * Returns the keyspace name, if any. Conflicting names are an error, since data could be written to the wrong
+ * keyspace.
+ */
 export function uniqueKeyspace(names: readonly (string | undefined)[]): string | undefined {
   const [name, conflictingName] = new Set(names.filter((candidate) => candidate !== undefined));
   if (conflictingName === undefined) return name;

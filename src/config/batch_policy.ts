@@ -8,25 +8,26 @@ import * as schema from "./schema.ts";
  */
 export interface CustomBatchPolicy {
   /**
-   * The condition for waiting (`v`). `"interval"`: the average time between requests, in units of
-   * `maxBatchWaitMs`, is below `threshold`. `"probability"`: the fraction of requests that follow another
-   * within `maxBatchWaitMs` is above it.
+   * The condition under which a batch waits (client-go's `v`). `"interval"`: the average time between
+   * requests, in units of `maxBatchWaitMs`, is below `threshold`. `"probability"`: the fraction of requests
+   * that arrive within `maxBatchWaitMs` of the previous one is above `threshold`.
    */
   readonly strategy: "interval" | "probability";
   /**
-   * See `strategy` (`p`).
+   * The threshold that `strategy` compares against (client-go's `p`).
    *
    * @default 1 for `"interval"`, 0.5 for `"probability"`
    */
   readonly threshold?: number | undefined;
   /**
-   * The weight of the latest request in the moving average, from 0.001 to 1 (`w`).
+   * The weight of the latest request in the moving average, from 0.001 to 1 (client-go's `w`).
    *
    * @default {0.2}
    */
   readonly weight?: number | undefined;
   /**
-   * The cap on one interval, in units of `maxBatchWaitMs`, so that the average recovers after a pause (`n`).
+   * The cap on one sampled interval, in units of `maxBatchWaitMs`, so that the average recovers quickly after
+   * an idle period (client-go's `n`).
    *
    * @default {5}
    */

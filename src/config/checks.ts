@@ -8,7 +8,7 @@ import type { ApiVersionInput, CallOptions } from "../types.ts";
 /** The options that every call has. */
 export const CALL_NAMES: ReadonlySet<string> = new Set(["signal", "timeoutMs"]);
 
-// The most option names to list in an error message.
+// The maximum number of option names listed in an error message.
 const MAX_LISTED_NAMES = 8;
 
 export interface NumberRule {
@@ -18,7 +18,9 @@ export interface NumberRule {
   readonly isWhole?: boolean | undefined;
 }
 
-/** Returns the field names of an interface for {@linkcode checkNames}. Omitting one does not compile. */
+/**
+ * Returns the field names of an interface for {@linkcode checkNames}. Omitting a field is a compile error.
+ */
 export function namesOf<T extends object>(names: { readonly [N in keyof T]-?: true }): ReadonlySet<string> {
   return new Set(Object.keys(names));
 }
@@ -52,7 +54,7 @@ export function checkSignalAndTimeout({ signal, timeoutMs }: CallOptions): void 
   if (timeoutMs !== undefined) checkTimeout("timeoutMs", timeoutMs);
 }
 
-/** Looks up the value in the table; throws if it is not a key. */
+/** Returns `table[value]`; throws if there is no such key. */
 export function checkOneOf<T>(name: string, value: string, table: Readonly<Record<string, T>>): T {
   if (typeof value !== "string") {
     throw new TypeError(`Cannot use ${nameOf(value)} as "${name}": expected a string`);

@@ -35,7 +35,7 @@ export interface TlsMaterial {
 
 /** TLS and mTLS options. */
 export interface TlsOptions extends TlsMaterial {
-  /** Name that the servers' certificates must have, instead of the host that is dialled. */
+  /** The name to verify in server certificates, instead of the dialed host. */
   readonly serverName?: string | undefined;
   /**
    * Returns the TLS material for each new connection, replacing the fields above, so that rotated
@@ -46,11 +46,11 @@ export interface TlsOptions extends TlsMaterial {
 
 /** The endpoint to connect to for an advertised address. */
 export interface DialTarget {
-  /** Name or address, IPv6 without brackets. */
+  /** Host name or IP address; IPv6 without brackets. */
   readonly host: string;
   /** Port, from 1 to 65535. */
   readonly port: number;
-  /** Name that the server's certificate must have; default: `host`. */
+  /** The name to verify in the server's certificate; defaults to `host`. */
   readonly serverName?: string | undefined;
 }
 
@@ -60,39 +60,39 @@ export type ResolveAddress = (
   about: { readonly kind: "pd" | "store" },
 ) => string | DialTarget | undefined | Promise<string | DialTarget | undefined>;
 
-/** Options of {@linkcode ClientOptions.pdCircuitBreaker}. */
+/** Options for {@linkcode ClientOptions.pdCircuitBreaker}. */
 export interface PdCircuitBreakerOptions {
   /** Percentage of failed requests at which the breaker opens, from 1 to 100. */
   readonly errorPercent: number;
   /**
    * Window over which the error rate is measured.
    *
-   * @default {30000} as client-go
+   * @default {30000} as in client-go
    */
   readonly windowMs?: number | undefined;
   /**
    * Request rate below which the breaker stays closed.
    *
-   * @default {10} as client-go
+   * @default {10} as in client-go
    */
   readonly minCallsPerSecond?: number | undefined;
   /**
    * How long the breaker stays open.
    *
-   * @default {10000} as client-go
+   * @default {10000} as in client-go
    */
   readonly coolDownMs?: number | undefined;
   /**
    * Successful probes required after the cooldown to close the breaker.
    *
-   * @default {1} as client-go
+   * @default {1} as in client-go
    */
   readonly probes?: number | undefined;
 }
 
 /** Weights and scale factor for version 2 request units (RU). */
 export interface Version2Weights {
-  /** @default {2.1} which makes the totals comparable to version 1 */
+  /** Scale factor for the weighted sum. @default {2.1} which makes the totals comparable to version 1 */
   readonly scale: number;
   /** Per write request. @default {0.09642181} */
   readonly write: number;
@@ -112,11 +112,11 @@ export interface Version2Weights {
   readonly answerByte: number;
 }
 
-/** Options of {@linkcode ClientOptions.gcSchedule}. */
+/** Options for {@linkcode ClientOptions.gcSchedule}. */
 export interface GcScheduleOptions {
   /**
    * Milliseconds of MVCC history to keep. Older transactions are aborted. The safe point is shared, so the
-   * shortest value among a cluster's clients applies to all.
+   * smallest value among a cluster's clients applies to all of them.
    */
   readonly keepMs: number;
   /**
@@ -126,14 +126,14 @@ export interface GcScheduleOptions {
    */
   readonly everyMs?: number | undefined;
   /**
-   * As `waitMs` of `client.gc()`. Lower it only in tests.
+   * The `waitMs` option of `client.gc()`. Lower it only in tests.
    *
    * @default {100_000}
    */
   readonly waitMs?: number | undefined;
 }
 
-/** Options of {@linkcode ClientOptions.resourceControl}. */
+/** Options for {@linkcode ClientOptions.resourceControl}. */
 export interface ResourceControlOptions {
   /**
    * Overrides the weights of version 2 request units. PD records these units but does not throttle by them.
@@ -160,9 +160,9 @@ export interface ClientOptions {
   /**
    * The data mode. In API version 1, raw and transactional data share one key space: they overwrite each
    * other, and region boundaries created for one are unreadable to the other. The first API used therefore
-   * fixes the mode, and the other fails with `unsupported`. `"mixed"` allows both; you must keep their keys
-   * apart. The mode also determines how `client.pd` encodes keys: as raw keys under `"mixed"` and, for
-   * lookups, while the mode is still unknown.
+   * determines the mode, and the other fails with `unsupported`. `"mixed"` allows both; you must keep their
+   * key ranges disjoint. The mode also determines how `client.pd` encodes keys. It uses the raw encoding
+   * under `"mixed"`, and for lookups while the mode is still unknown.
    *
    * @default the first one used; both in API version 2
    */
@@ -179,7 +179,7 @@ export interface ClientOptions {
    * Timeout for one request to one store, after which another replica or connection is tried. Keep it well
    * below `timeoutMs`, so that a hung store leaves time for failover.
    *
-   * @default {5000} client-go waits 30 s (`ReadTimeoutShort`), longer than its whole budget
+   * @default {5000} client-go waits 30 s (`ReadTimeoutShort`), longer than its whole retry budget
    */
   readonly attemptTimeoutMs?: number | undefined;
   /**
@@ -197,7 +197,7 @@ export interface ClientOptions {
   /**
    * Default grace period that `close()` gives pending calls.
    *
-   * @default {5000} half of what `docker stop` gives a process
+   * @default {5000} half the grace period of `docker stop`
    */
   readonly closeTimeoutMs?: number | undefined;
   /**
@@ -219,7 +219,7 @@ export interface ClientOptions {
    * flight, but PD receives more and smaller batches. Always 1 with `tsoFollowerProxy` or
    * `tsoBatchWaitMs`.
    *
-   * @default {1} as client-go (`TSOClientRPCConcurrency`)
+   * @default {1} as in client-go (`TSOClientRPCConcurrency`)
    */
   readonly tsoConcurrency?: number | undefined;
   /** @deprecated Use `tsoConcurrency`. */
@@ -259,7 +259,8 @@ export interface ClientOptions {
   /** Maps addresses that are not in `addressMap`. */
   readonly resolveAddress?: ResolveAddress | undefined;
   /**
-   * Connection pool size per store. The next connection is used only when one is full, to keep batches large.
+   * Connection pool size per store. To keep batches large, another connection is used only when the previous
+   * ones are saturated.
    *
    * @default {4} `grpc-connection-count`
    */
@@ -274,7 +275,7 @@ export interface ClientOptions {
    * When a batch of fewer than `batchWaitSize` commands waits for more, trading latency for fewer messages.
    * `"overload"`: while the store's load is above `overloadThreshold`. `"adaptive"`: also while the store has
    * requests in flight and new ones arrive less than `maxBatchWaitMs` apart on average. A
-   * {@linkcode CustomBatchPolicy} is `"adaptive"` with other parameters. High-priority requests never wait.
+   * {@linkcode CustomBatchPolicy} is `"adaptive"` with custom parameters. High-priority requests never wait.
    *
    * @default {"none"} a batch holds the commands of one event loop callback
    */
@@ -298,9 +299,9 @@ export interface ClientOptions {
    */
   readonly overloadThreshold?: number | undefined;
   /**
-   * Compresses requests to stores of 1 KiB or more, synchronously, and accepts compressed responses. A store
-   * compresses them only if its `server.grpc-compression-type` is set. A compressed batch of responses may exceed
-   * `maxResponseBytes` by 256 MiB at most, or all its requests fail. Needs `node:zlib`.
+   * Compresses store requests of 1 KiB or more, synchronously, and accepts compressed responses. A store
+   * compresses responses only if its `server.grpc-compression-type` is set. If a compressed batch of
+   * responses exceeds `maxResponseBytes` by more than 256 MiB, all its requests fail. Requires `node:zlib`.
    *
    * @default {"none"} `grpc-compression-type`
    */
@@ -352,8 +353,8 @@ export interface ClientOptions {
    */
   readonly storesRefreshMs?: number | undefined;
   /**
-   * Keepalive interval: a connection with calls in flight is pinged after this much silence. PD is pinged at
-   * most every 5 s, because it closes connections that ping more often.
+   * Keepalive interval: a connection with calls in flight is pinged after receiving nothing for this long. PD
+   * is pinged at most every 5 s, because it closes connections that ping more often.
    *
    * @default {10000} `grpc-keepalive-time`
    */
@@ -401,16 +402,17 @@ export interface ClientOptions {
    */
   readonly maxEntryBytes?: number | undefined;
   /**
-   * Target size of a request that locks, writes or commits a transaction's keys, up to 1 MiB. One-phase
-   * commit needs all writes in one request, so a larger value extends it to larger transactions. Each lock
-   * repeats the primary key, so a request is also split where its locks would take half of `maxEntryBytes`.
+   * Target size of a request that locks, prewrites or commits a transaction's keys, up to 1 MiB. One-phase
+   * commit needs all writes in one request, so a larger value lets larger transactions use it. Each lock
+   * stores a copy of the primary key, so a request is also split if its locks would exceed half of
+   * `maxEntryBytes`.
    *
    * @default {16384} `TxnCommitBatchSize` of client-go
    */
   readonly commitBatchBytes?: number | undefined;
   /**
-   * Maximum number of keys of an async commit. The primary lock lists them all, and recovering an abandoned
-   * transaction checks each.
+   * Maximum number of keys in an async commit. The primary lock lists all keys, and resolving an abandoned
+   * transaction requires checking each of them.
    *
    * @default {256} `async-commit.keys-limit`
    */
@@ -422,32 +424,32 @@ export interface ClientOptions {
    */
   readonly asyncCommitMaxKeyBytes?: number | undefined;
   /**
-   * How far past the start of an async or one-phase commit a store may place its commit timestamp, up to a
-   * minute. A slower commit falls back to two phases. The locks of a pessimistic async commit live at least
-   * this long, so a larger value delays the recovery from a crashed client.
+   * How far the commit timestamp of an async or one-phase commit may be past the start of the commit, up to a
+   * minute. A slower commit falls back to two-phase commit. The locks of a pessimistic async commit have at
+   * least this TTL, so a larger value delays lock resolution after a client crash.
    *
    * @default {2000} `async-commit.safe-window`
    */
   readonly asyncCommitWindowMs?: number | undefined;
   /**
-   * Age up to which heartbeats keep a transaction's locks alive, at most a day. After that, other
-   * transactions can roll it back, and its next lock call fails with `txn-aborted`. For pipelined
-   * transactions the limit is always a day.
+   * Maximum transaction age up to which heartbeats extend its lock TTL, at most a day. An older transaction
+   * can be rolled back by others, and its next lock call fails with `txn-aborted`. For pipelined transactions
+   * the limit is always a day.
    *
    * @default {3600000} `MaxTxnTTL` of client-go
    */
   readonly maxTransactionTtlMs?: number | undefined;
   /**
-   * Base of the exponential backoff of a read that is blocked by a lock, and of a contended lock call, from 2 ms
-   * to the cap of 3 s. Raise it if transactions hold their locks for long.
+   * Base delay of the exponential backoff when a read or a lock call is blocked by a lock, from 2 ms to the
+   * cap of 3 s. Raise it if transactions hold locks for a long time.
    *
    * @default {10} `BackoffLockFast` of client-go
    */
   readonly lockBackoffMs?: number | undefined;
   /**
-   * Threshold for lite lock resolution, in keys per region. For an abandoned transaction of at least this
-   * size, all its locks in the region are resolved by a lock scan. For a smaller one, only the encountered
-   * locks are resolved.
+   * Threshold for lite lock resolution, in keys per region. If an abandoned transaction has at least this
+   * many keys, all its locks in the region are resolved by a lock scan. For a smaller one, only the
+   * encountered locks are resolved.
    *
    * @default {512} `resolve-lock-lite-threshold`
    */
@@ -481,9 +483,9 @@ export interface ClientOptions {
   readonly isolation?: TransactionIsolation | undefined;
   /**
    * Number of local latch slots. With latches, this client's optimistic transactions on the same keys commit
-   * in FIFO order, and a stale one fails with `write-conflict` before anything is sent. Useful for contention
-   * within one process; stores still detect all other conflicts. A slot tracks up to 16 keys for about two
-   * minutes.
+   * in FIFO order, and one that started before the latest commit of its keys fails with `write-conflict`
+   * before anything is sent. Useful for contention within one process; stores still detect all other
+   * conflicts. A slot tracks up to 16 keys for about two minutes.
    *
    * @default {0} none, as `txn-local-latches` of client-go
    */
@@ -499,14 +501,14 @@ export interface ClientOptions {
    * on the client, a view, a snapshot or a transaction. An unknown group fails with `misuse`; a call that
    * cannot get units before its timeout fails with `overloaded`.
    *
-   * @default {false} only busy stores enforce the group's share
+   * @default {false} the client does not throttle; only busy stores enforce the quota
    */
   readonly resourceControl?: boolean | ResourceControlOptions | undefined;
   /**
    * Runs MVCC garbage collection in the background until the client is closed. Any number of clients can set it.
    * It does nothing on a cluster that TiDB uses. Failures are reported as warnings.
    *
-   * @default {undefined} the client collects only when `client.gc()` is called
+   * @default {undefined} GC runs only when `client.gc()` is called
    */
   readonly gcSchedule?: GcScheduleOptions | undefined;
   /** @deprecated Use `gcSchedule`. */
@@ -674,7 +676,8 @@ export const CLIENT: schema.Of<CurrentOptions, ConvertedOptions> = schema.object
   addressMap: schema.custom(checkAddressMap).default(new Map()),
   resolveAddress: schema.callback(),
   connectionsPerStore: schema.integer(1, 256).default(4),
-  // The IDs of a batch stream are plain numbers, and its frames must stay far below 4 GiB.
+  // Bounded so that the frames of a batch stream stay far below 4 GiB, and its request IDs fit in a
+  // JavaScript number.
   maxBatchSize: schema.integer(0, 4096).default(128),
   batchPolicy: batchPolicy.default("none"),
   maxBatchWaitMs: schema.number(1, 1_000).default(1),

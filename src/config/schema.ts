@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// One schema per options type: a row per option gives its validation and its default, and the rows are the
-// allowed names. A missing row, an extra row, or a row of the wrong type does not compile.
+// One schema per options type: each field defines an option's validation and default, and other names are
+// rejected. A missing, extra or mistyped field is a compile error.
 //
 //   const RETRY = schema.object<RetryOptions>({ attempts: schema.integer(1).default(3) });
 //   const { attempts } = RETRY.read("the retry options", options);
@@ -57,7 +57,7 @@ export class Field<in In, out Out, out Absent = undefined> {
     this.isRequired = isRequired;
   }
 
-  /** Sets the result for an absent option. All reads share it, so it must be immutable. */
+  /** Sets the default value. Every `read()` returns the same instance, so it must be immutable. */
   default(value: Out): Field<In, Out, Out> {
     return new Field(this.check, value);
   }
@@ -135,7 +135,7 @@ export class Schema<O, S> {
     return Object.fromEntries(names.map((name) => [name, this.fields[name]])) as never;
   }
 
-  /** Returns this schema as an option of another one. */
+  /** Returns this schema as a field of another schema. */
   nested(): Field<O, S> {
     return custom((name, value) => this.read(`"${name}"`, value, `${name}.`));
   }
@@ -173,12 +173,11 @@ export function asGiven<T>(check: (name: string, value: T) => unknown): Field<T,
   });
 }
 
-/** An option that is not validated here, but where it is used. */
+/** An option that is validated where it is used, not by the schema. */
 export function any<T>(): Field<T, T> {
   return custom((_, value) => value);
 }
 
-/** A number from `min` to `max`. */
 export function number(min: number, max: number = Infinity): Field<number, number> {
   const rule = { min, max };
   return custom((name, value) => checkNumber(name, value, rule));
@@ -200,7 +199,6 @@ export function lookup<T extends Readonly<Record<string, unknown>>>(
   return custom((name, value) => checkOneOf(name, value, table) as T[keyof T]);
 }
 
-/** A function. */
 export function callback<T extends (...parameters: never) => unknown>(): Field<T, T> {
   return asGiven<T>(checkFunction);
 }
@@ -232,16 +230,13 @@ export const timestamp: Field<Timestamp, Timestamp> = asGiven((name, value) => {
   throw new TypeError(`Cannot use ${nameOf(value)} as "${name}": expected a timestamp`);
 });
 
-/** A boolean. */
 export const boolean: Field<boolean, boolean> = custom(checkBoolean);
 
-/** A string. */
 export const text: Field<string, string> = asGiven<string>(checkString);
 
 /** A positive, finite number of milliseconds. */
 export const duration: Field<number, number> = custom(checkTimeout);
 
-/** An `AbortSignal`. */
 export const signal: Field<AbortSignal, AbortSignal> = asGiven((_, value) => checkSignal(value));
 
 /** The validated form of the options common to all calls. */

@@ -6,7 +6,7 @@ import { metricsObserver } from "../observe/measures/measure.ts";
 import { checkNames, entriesOf, namesOf } from "../config/checks.ts";
 import { type FamilyOptions, formatLabel, HistogramFamily, NumberFamily, SummaryFamily } from "./families.ts";
 
-/** Options of {@linkcode createMetrics}. */
+/** Options for {@linkcode createMetrics}. */
 export interface MetricsOptions {
   /**
    * Prefix of metric names. TiDB dashboards expect `tidb_tikvclient_`.
@@ -81,7 +81,7 @@ export function createMetrics(options: MetricsOptions = {}): Metrics {
 class ClientFamilies {
   /** The label names in use. Prometheus rejects a scrape in which a sample has a label twice. */
   readonly labels: Set<string> = new Set(["le", "quantile"]);
-  /** By name, in creation order. */
+  /** Families by name, in creation order. */
   readonly #families = new Map<string, AnyFamily>();
   readonly #prefix: string;
   readonly #measure: Observer;
@@ -96,7 +96,7 @@ class ClientFamilies {
   record(event: ClientEvent): void {
     this.#measure(event);
     if (event.type !== "store") return;
-    // The address is unused now, so its series would never change again.
+    // The address is no longer in use, so its series would stay in the output with stale values.
     if (event.state === "removed") this.#deleteStoreSeries(event.address);
     if (event.state === "moved" && event.previousAddress !== undefined) {
       this.#deleteStoreSeries(event.previousAddress);
@@ -104,7 +104,7 @@ class ClientFamilies {
   }
 
   lines(commonLabels: readonly string[]): string[] {
-    // Requests that were still in flight may have recreated their series.
+    // Requests that were still in flight may have recreated the series of a removed store.
     for (const address of this.#removedAddresses) this.#deleteStoreSeries(address);
     this.#removedAddresses.clear();
     return [...this.#families.values()].flatMap((family) => family.lines(commonLabels));

@@ -5,10 +5,10 @@ import { runtimeModule } from "../async/runtime.ts";
 
 /** The message that subscribers receive. It never contains keys, values or the result. */
 export interface ChannelMessage {
-  /** Such as `raw.get`, or `dial` for a connection. */
+  /** The operation name, such as `raw.get`, or `dial` for a connection. */
   readonly operation: string;
   readonly keyspace?: string | undefined;
-  /** The server, for connections. */
+  /** The server address; set only for connections. */
   readonly serverAddress?: string | undefined;
   readonly serverPort?: number | undefined;
 }
@@ -72,7 +72,7 @@ interface RuntimeChannel {
 
 const RUNTIME = runtimeModule<DiagnosticsChannel>("node:diagnostics_channel");
 
-/** Process-wide, like their subscribers. */
+/** The channels are process-wide, not per client. */
 export const TRACING_CHANNELS: TracingChannels = {
   command: new TracingChannel(RUNTIME?.tracingChannel?.("tikv:command")),
   transaction: new TracingChannel(RUNTIME?.tracingChannel?.("tikv:transaction")),

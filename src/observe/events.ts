@@ -4,14 +4,14 @@ import type { StepTimes, StoreTimes } from "../async/operation/call_times.ts";
 import type { ErrorKind, RetryCause } from "../errors.ts";
 
 /**
- * An event emitted by the client. Events never contain keys. `JSON.stringify()` writes an event's 64-bit
- * integers as strings, but not those of a spread copy, so nest it: `{ at, event }`.
+ * An event emitted by the client. Events never contain keys. Their `toJSON()` writes 64-bit integers as
+ * strings. A spread copy loses that method, so nest the event instead: `{ at, event }`.
  */
 export type ClientEvent =
   | {
     /** An API call, a commit of `client.transaction()` or a scan page finished. */
     readonly type: "call";
-    /** Such as `raw.get`. */
+    /** The operation name, such as `raw.get`. */
     readonly operation: string;
     readonly durationMs: number;
     /** The error's `kind`; `other` for errors from outside this library. */
@@ -106,7 +106,10 @@ export type ClientEvent =
     readonly address: string;
   }
   | {
-    /** A region responded after a retry, or to a read that followers may serve. */
+    /**
+     * A region request received a response. Emitted only for retried requests, stale reads and prefer-leader
+     * reads.
+     */
     readonly type: "region-answer";
     readonly method: string;
     readonly regionId: bigint;
@@ -167,7 +170,7 @@ export type ClientEvent =
     /** A serializable transaction repeated its reads at its commit timestamp. */
     readonly type: "validation";
     readonly startTs: bigint;
-    /** Point reads, and scan pages or counts, that were repeated. */
+    /** Number of point reads that were repeated. `ranges` is the number of repeated scan pages and counts. */
     readonly keys: number;
     readonly ranges: number;
     /** Size of the read set; see `maxReadSetBytes`. */
@@ -183,8 +186,8 @@ export type ClientEvent =
     /** The number of keys locked with a conflict: written after the for-update timestamp. */
     readonly conflicts: number;
     /**
-     * Keys whose locks a retried statement reused from its previous attempt, without a request. Not included
-     * in `keys`.
+     * Number of keys whose locks a retried statement reused from its previous attempt, without a request. Not
+     * included in `keys`.
      */
     readonly reused?: number | undefined;
   }
@@ -255,7 +258,7 @@ export type ClientEvent =
     readonly type: "slow-call";
     readonly operation: string;
     readonly durationMs: number;
-    /** As in the `call` event; absent on success. */
+    /** The error's `kind`, as in the `call` event; absent on success. */
     readonly error?: ErrorKind | "other" | undefined;
     /** Request latency by store, longest first. */
     readonly requests: readonly StoreTimes[];
@@ -373,11 +376,11 @@ export type ClientEvent =
     readonly operation: string;
     /** Start timestamp of the lock holder. */
     readonly lockTs: bigint;
-    /** Number of its locks encountered. */
+    /** Number of that transaction's locks that were encountered. */
     readonly locks: number;
     /**
-     * The holder's status; `mismatch` if its primary key changed, `missing` if the primary has no record of
-     * it.
+     * The holder's status: `mismatch` if its primary key changed, `missing` if the primary key has no lock or
+     * write record for it.
      */
     readonly state: "alive" | "committed" | "rolled-back" | "released" | "mismatch" | "missing";
     /** The action taken on the locks. */
@@ -409,11 +412,11 @@ export type Observer = (event: ClientEvent) => void;
 
 /**
  * Marks an observer that only aggregates metrics. The `rpc` events it receives lack `toJSON()`, because
- * attaching it would cost more than the aggregation.
+ * attaching the method would cost more than the aggregation.
  */
 export const ONLY_COUNTS: unique symbol = Symbol.for("@tikv/client/onlyCounts");
 
-/** An observer that ignores everything; lets callers emit without a check. */
+/** A no-op observer, so that callers can emit without checking for one. */
 export const noObserver: Observer = () => {};
 
 export type EventOf<T extends ClientEvent["type"]> = Extract<ClientEvent, { type: T }>;

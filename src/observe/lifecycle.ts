@@ -37,10 +37,10 @@ export interface CallEnvironment {
 }
 
 export interface OperationStart {
-  /** Such as `"raw.get"`. */
+  /** The operation name, such as `"raw.get"`. */
   readonly name: string;
   readonly options: CallOptions | undefined;
-  /** The view's defaults. Both its signal and the call's apply. */
+  /** The view's default options. If both the view and the call have a signal, either aborts the call. */
   readonly defaults: CallOptions;
 }
 
@@ -75,7 +75,7 @@ async function run<T>(
   }
 }
 
-/** Converts the error inside the span, so that the span records what the caller gets. */
+/** Converts the error inside the span, so that the span records the error that the caller receives. */
 async function runTraced<T>(
   call: PublicCall,
   operation: Operation,
@@ -135,7 +135,10 @@ export class PublicCall {
     return client.spanFor === undefined ? spanFor(client, this.#name) : client.spanFor(this.#name);
   }
 
-  /** Records the failure and returns the error for the caller. Only the first call converts the error. */
+  /**
+   * Records the failure and returns the error for the caller. If invoked again, returns its argument
+   * unchanged.
+   */
   fail(error: unknown): unknown {
     if (this.#error !== undefined) return error;
     const failure = this.#operation === undefined ? error : this.#operation.fail(error);
@@ -202,7 +205,10 @@ export function begin(
   return new Operation(name, { deadline, environment, observer, closing, times, tracing, lockBackoffMs });
 }
 
-/** Runs a public call that consists of several operations. It is admitted once, and `close()` waits for all of it. */
+/**
+ * Runs a public call that consists of several operations. It is admitted once, and `close()` waits until it
+ * has finished.
+ */
 export async function runCompound<S extends CallEnvironment, T>(
   session: S,
   name: string,
@@ -279,7 +285,7 @@ export function spanOf(tracer: Tracing, name: string, keyspace: string | undefin
   return (work) => tracer.run(spanName, { isRoot: true, isClient: true, attributes, work });
 }
 
-/** Merges nested defaults: the inner timeout wins, and both signals apply. */
+/** Merges nested defaults: the inner timeout takes precedence, and either signal aborts the call. */
 export function narrowDefaults(outer: CallOptions, { timeoutMs, signal }: CallOptions): CallOptions {
   checkSignal(signal);
   return {

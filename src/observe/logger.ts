@@ -147,7 +147,10 @@ function formatOf(
     : (message, event) => [message, detailsOf(event)];
 }
 
-/** Returns the event as plain data, without `message`, which loggers would duplicate or use as their own. */
+/**
+ * Returns the event as plain data. Omits `message`, which loggers would print twice or use in place of the
+ * log message.
+ */
 function detailsOf(event: ClientEvent): Record<string, unknown> {
   const { message: _, ...details } = jsonFieldsOf(event);
   return details;

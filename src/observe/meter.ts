@@ -7,11 +7,11 @@ import type { Instrument, InstrumentSpec } from "./measures/instrument.ts";
 import { metricsObserver } from "./measures/measure.ts";
 import type { SpanValue } from "./tracer.ts";
 
-/** Options of an OpenTelemetry instrument. */
+/** Options for an OpenTelemetry instrument. */
 export interface InstrumentOptions {
   /** A description of the metric. */
   description?: string;
-  /** Such as `s` for seconds. */
+  /** The unit, such as `s` for seconds. */
   unit?: string;
   /** Aggregation hints for the SDK. */
   advice?: { explicitBucketBoundaries?: number[] };
@@ -34,8 +34,8 @@ export interface MeterLike {
 }
 
 /**
- * Returns an observer that records OpenTelemetry's database metrics, and the client's own under
- * `tikv.client.`.
+ * Returns an observer that records OpenTelemetry's standard database metrics, and client-specific metrics
+ * under `tikv.client.`.
  */
 export function meteringObserver(meter: MeterLike, namespace: string | undefined): Observer {
   const durationHistogram = (name: string, description: string): ReturnType<MeterLike["createHistogram"]> =>

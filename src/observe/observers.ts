@@ -31,7 +31,7 @@ export function observerOf(
   if (logger !== undefined) listeners.push({ name: "logger", emit: loggingObserver(logger) });
   if (meter !== undefined) listeners.push({ name: "meter", emit: meter });
   if (observe !== undefined) listeners.push({ name: "observe", emit: observe });
-  // Error contexts include connection times even without a sink.
+  // Record dial times even without a sink, because error contexts include them.
   if (listeners.length === 0) return dials === undefined ? noObserver : (event) => dials.record(event);
   const needsToJson = observe !== undefined && !(ONLY_COUNTS in observe);
   const reportedErrors = new Set<string>();
@@ -42,8 +42,8 @@ export function observerOf(
     const warning: ClientEvent = withJson({ type: "warning", message, cause });
     const otherListeners = listeners.filter((other) => other !== listener);
     for (const other of otherListeners.length > 0 ? otherListeners : listeners) {
-      // The warning failed too, so use the console as a last resort. This is the library's only direct
-      // output.
+      // If reporting the warning fails too, use the console as a last resort. This is the library's only
+      // direct output.
       // deno-lint-ignore style/no-runtime
       emitTo(other, warning, () => console.error(`tikv: ${message}`, cause));
     }

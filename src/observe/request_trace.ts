@@ -15,7 +15,7 @@ export interface RequestTrace {
   /**
    * The trace ID, as bytes or a hex string.
    *
-   * @default that of the span that is active, with a `tracer` of the client
+   * @default the trace ID of the active span, if the client has a `tracer`
    */
   readonly id?: string | Uint8Array | undefined;
   /**
@@ -36,7 +36,7 @@ export interface RequestTraceFields {
 /** Returns a request's trace fields, given the trace ID of the active span. */
 export type RequestTracer = (activeTraceId: string | undefined) => RequestTraceFields | undefined;
 
-/** Converts the option. A function is called for each request. */
+/** Converts the `requestTrace` option. If it is a function, it is called for each request. */
 export function requestTracerOf(
   option: RequestTrace | (() => RequestTrace | undefined) | undefined,
   observe: Observer,

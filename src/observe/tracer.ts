@@ -34,7 +34,7 @@ export interface SpanLike {
   spanContext?(): { readonly traceId: string };
 }
 
-/** Options of a new span. */
+/** Options for a new span. */
 export interface SpanStart {
   /** The OpenTelemetry span kind: 0 (internal) for a step, 2 (client) for a call. */
   kind?: number;
@@ -148,8 +148,8 @@ export class GuardedTracer implements Tracing {
 
   /**
    * Returns the start time of a span. All times derive from the monotonic clock, so that a child never starts
-   * before its parent. Wall time is truncated to milliseconds, so the largest wall-to-monotonic offset
-   * observed is the most accurate, unless the clock was set back.
+   * before its parent. Wall time is truncated to milliseconds, so each sample underestimates the
+   * wall-to-monotonic offset. The largest sample is therefore kept, unless the wall clock was set back.
    */
   #startTime(): number {
     const now = this.#clock.now();

@@ -47,11 +47,11 @@ import { PdStorage } from "./api/storage.ts";
 import type { PdStorageRevision } from "./api/storage_calls.ts";
 import { type StorageWatch, watchStorage } from "./api/storage_watch.ts";
 
-/** Options of {@linkcode Pd.region}. */
+/** Options for {@linkcode Pd.region}. */
 export interface PdRegionOptions extends CallOptions {
   /**
-   * Queries only these PD members, in order, until one responds. A follower may be stale. Addresses are as
-   * for {@linkcode Pd.connect}.
+   * Queries only these PD members, in order, until one responds. A follower may be stale. Addresses have the
+   * same format as in {@linkcode Pd.connect}.
    *
    * @default the leader
    */
@@ -64,7 +64,7 @@ export interface PdRegionOptions extends CallOptions {
   readonly withBuckets?: boolean | undefined;
 }
 
-/** Options of {@linkcode Pd.regions}. */
+/** Options for {@linkcode Pd.regions}. */
 export interface PdRegionsOptions extends CallOptions {
   /**
    * Regions per request.
@@ -80,7 +80,7 @@ export interface PdRegionsOptions extends CallOptions {
   readonly withBuckets?: boolean | undefined;
 }
 
-/** Options of {@linkcode Pd.stores}. */
+/** Options for {@linkcode Pd.stores}. */
 export interface PdStoresOptions extends CallOptions {
   /**
    * Includes removed stores, whose `state` is `"tombstone"`, until PD purges their records.
@@ -90,7 +90,7 @@ export interface PdStoresOptions extends CallOptions {
   readonly includeRemoved?: boolean | undefined;
 }
 
-/** Options of {@linkcode Pd.splitRegions}. */
+/** Options for {@linkcode Pd.splitRegions}. */
 export interface PdSplitOptions extends CallOptions {
   /**
    * Scatters the new regions across stores.
@@ -102,9 +102,9 @@ export interface PdSplitOptions extends CallOptions {
   readonly group?: string | undefined;
 }
 
-/** Options of {@linkcode Pd.http}. */
+/** Options for {@linkcode Pd.http}. */
 export interface PdHttpOptions extends CallOptions {
-  /** Sent as JSON; a bigint becomes a number with all of its digits. */
+  /** Sent as JSON; a bigint is written as a JSON number without loss of precision. */
   readonly body?: unknown;
 }
 
@@ -178,8 +178,9 @@ export class Pd {
    * Connects to one or more PD addresses: `http://host:port`, `https://host:port`, `host:port` or
    * `tikv://host:port,host:port`. The default port is 2379.
    *
-   * All addresses must belong to one cluster (`cluster-mismatch`). A starting cluster is awaited for
-   * `connectTimeoutMs`. A user name in an address is a `TypeError`: TiKV authenticates only by mTLS.
+   * All addresses must belong to one cluster (`cluster-mismatch`). While the cluster is starting, the call
+   * retries for `connectTimeoutMs`. A user name in an address is a `TypeError`: TiKV authenticates only by
+   * mTLS.
    *
    * @example Inspect a cluster with a standalone PD client
    * ```ts
@@ -225,7 +226,7 @@ export class Pd {
     return this.#core.link.scope.isClosed;
   }
 
-  /** Returns a view with another key encoding. Closing one closes both. */
+  /** Returns a view with a different key encoding. Closing the view closes the client, and vice versa. */
   with(view: { readonly keys: ApiKeyCodec }): Pd {
     return new Pd(new PdService(this.#core, VIEW_OPTIONS.read("the view", view).keys));
   }
@@ -252,7 +253,8 @@ export class Pd {
   }
 
   /**
-   * Whether a region, as a raw API V1 view returns it, holds transactional data; undefined if unknown.
+   * Whether a region holds transactional data; undefined if unknown. The region must come from a raw API V1
+   * view, which does not decode boundaries.
    *
    * @internal
    */
@@ -262,8 +264,8 @@ export class Pd {
   }
 
   /**
-   * Returns a TSO timestamp later than all this client has received and all commits completed before the
-   * call. Concurrent calls share one request.
+   * Returns a TSO timestamp that is later than every timestamp this client has received, and than every
+   * commit completed before the call. Concurrent calls share one request.
    *
    * @example
    * ```ts
@@ -344,8 +346,8 @@ export class Pd {
 
   /**
    * Lists the regions that overlap a range or any of several, in key order. The ranges may be unsorted and
-   * overlap; from PD 8.2 on, one request covers many. During splits and merges there may be gaps or repeats.
-   * `timeoutMs` applies per page.
+   * overlap; from PD 8.2 on, one request covers many ranges. During splits and merges the result may have
+   * gaps or duplicates. `timeoutMs` applies per page.
    *
    * @example
    * ```ts
@@ -390,7 +392,7 @@ export class Pd {
 
   /**
    * Splits regions so that one starts at each key. Keys may be in any order, and existing boundaries count as
-   * finished. With `scatter`, PD then moves the new regions apart in the background.
+   * finished. With `scatter`, PD then scatters the new regions across stores in the background.
    *
    * Raw and transactional boundaries are encoded differently, so this is a `misuse` error while the client's
    * `dataMode` is unknown. PD skips regions that lack a replica: `client.pd` then splits them through their stores,
@@ -499,7 +501,7 @@ export class Pd {
    * A rejection is a {@linkcode PdHttpError} with PD's status; its kind is `unsupported` for an unknown
    * route.
    *
-   * @param path with the query, both encoded
+   * @param path the URL-encoded path, including any query string
    *
    * @example
    * ```ts
@@ -535,7 +537,8 @@ export class Pd {
     return this.close();
   }
 
-  // Aliases of `PdService` members that were released on this class. The client itself does not use them.
+  // Aliases of `PdService` members, kept because earlier releases exposed them on this class. The client
+  // itself does not use them.
 
   /** @internal */
   meta(keys: ApiKeyCodec = this.#service.keys): PdMeta {
@@ -580,7 +583,8 @@ export class Pd {
     scan: { readonly limit: number; readonly needBuckets: boolean },
     options: CallOptions,
   ): AsyncGenerator<PdRegion, void> {
-    // Keep the ranges on a stack, so that each page costs time only for the ranges it covers.
+    // Keep the ranges on a stack, so that the work per page is proportional to the ranges it covers, not to
+    // all remaining ranges.
     const stack = ranges.toReversed();
     for (let first = stack.at(-1); first !== undefined; first = stack.at(-1)) {
       const [firstRange, batch] = [first, stack.slice(-MAX_RANGES).reverse()];
@@ -636,7 +640,7 @@ function checkId<T extends bigint>(name: string, value: T): T {
 const HTTP_METHODS = { GET: true, POST: true, PUT: true, PATCH: true, DELETE: true };
 /** The characters allowed in an HTTP request target. */
 const PATH_PATTERN = /^\/[!-~]*$/;
-/** Ranges per request, which keeps it below the 4 MiB that PD accepts even with the longest keys. */
+/** Ranges per request. Keeps a request below PD's 4 MiB message limit, even with the longest keys. */
 const MAX_RANGES = 200;
 const VIEW_OPTIONS = schema.object<Parameters<Pd["with"]>[0]>({
   keys: schema.methods<ApiKeyCodec>("encodeRegionKey", "decodeRegionRange").required(),

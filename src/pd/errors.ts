@@ -153,8 +153,8 @@ interface MessageRule {
  */
 const MESSAGE_RULES: Readonly<Record<PdMessageKind, MessageRule>> = {
   // Must be matched first, because the message includes the group name, which could match another pattern.
-  // The resource manager reports a keyspace without groups as nonexistent. The last pattern is from PD before
-  // 2025.
+  // The resource manager returns `ErrKeyspaceNotExists` for a keyspace that has no groups. The last pattern
+  // is from PD before 2025.
   "resource-group-not-found": {
     words: [
       ["[PD:resourcemanager:ErrGroupNotExists]"],
@@ -348,8 +348,8 @@ export function isUnimplemented(error: unknown): boolean {
 }
 
 /**
- * Backs off before a PD retry. The delay stays short, because callers with earlier deadlines may have joined
- * the same single-flight request.
+ * Backs off before a PD retry. The delay is kept short, because callers with earlier deadlines may have
+ * joined the same single-flight request.
  */
 export function waitBeforeRetry(operation: Operation, cause: unknown): Promise<void> {
   const { random } = operation.environment;
@@ -357,5 +357,5 @@ export function waitBeforeRetry(operation: Operation, cause: unknown): Promise<v
   return operation.backoffs.wait("pdRPC", cause, { maxMs });
 }
 
-/** Equals the first delay of client-go's `BoPDRPC`. Unlike there, it does not grow to 3 s. */
+/** The first delay of client-go's `BoPDRPC`. client-go grows the delay to 3 s; here it is constant. */
 const PD_RETRY_BACKOFF = { baseMs: 500, capMs: 500, jitter: "equal", exhausted: "connection" } as const;

@@ -28,7 +28,7 @@ export type {
 } from "./client.ts";
 export type { PdConnectionOptions, PdDynamicOptions, PdOptions } from "./options.ts";
 export type {
-  /** Options of `ClientOptions.pdCircuitBreaker`. */
+  /** Options for `ClientOptions.pdCircuitBreaker`. */
   PdCircuitBreakerOptions,
 } from "../config/client_options.ts";
 export type { ControlTransport } from "./connection/channel.ts";

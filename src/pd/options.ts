@@ -43,7 +43,7 @@ export type PdConnectionOptions = Pick<
   | "environment"
 >;
 
-/** Options of {@linkcode Pd.connect}. */
+/** Options for {@linkcode Pd.connect}. */
 export interface PdOptions extends PdConnectionOptions {
   /** Cancels connecting; it has no effect afterwards. */
   readonly signal?: AbortSignal | undefined;
@@ -71,8 +71,8 @@ export interface PdOptions extends PdConnectionOptions {
    */
   readonly controlTransport?: ControlTransport | undefined;
   /**
-   * A transport, or a factory that creates one from the client's options. Only a factory's transport is
-   * closed with the client.
+   * A transport, or a factory that creates one from the client's options. The client closes only a transport
+   * that the factory created.
    *
    * @default HTTP/2 of the runtime
    */

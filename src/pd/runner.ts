@@ -8,7 +8,10 @@ import type { PdOperationCall, PdRun } from "./connection/link.ts";
 import type { PdCore } from "./service.ts";
 import type { Operation } from "../async/operation/operation.ts";
 
-/** Returns the function that runs top-level PD calls. An `isInternal` call is a step of another, and emits no event. */
+/**
+ * Returns the function that runs top-level PD calls. An `isInternal` call is a step of another call, and
+ * emits no `call` event.
+ */
 export function runnerOf(
   { settings, link, running }: PdCore,
   { isInternal = false }: { readonly isInternal?: boolean } = {},
@@ -38,7 +41,7 @@ export function runnerOf(
 }
 
 /**
- * Runs one PD call of a long operation with its own timeout. The call must be idempotent: a lost response
+ * Runs one PD call of a long operation, with a separate timeout. The call must be idempotent: a lost response
  * leaves the operation undetermined only if no retry succeeds.
  */
 export async function pdStep<T>(

@@ -70,7 +70,7 @@ export async function openPdCore(options: PdCoreOptions, deadline: Deadline): Pr
     deadline.throwIfExpired("connect to PD");
     prefetch(link, options, deadline);
     link.members.start(await discover(link.members, operation, settings));
-    // The prefetched responses may predate this leader's election.
+    // If discovery was retried, the prefetched responses may predate the leader's election.
     if (operation.attempts > 1) link.prefetched.clear();
   } catch (error) {
     link.close();
@@ -113,10 +113,9 @@ export async function openPdCore(options: PdCoreOptions, deadline: Deadline): Pr
 }
 
 /**
- * Prefetches the keyspace and the service mode during member discovery, if the user has given the cluster ID,
- * which `LoadKeyspace` requires (`server/keyspace_service.go` of PD at a186e0cc). The HTTP lookup needs no
- * ID, but is unsuitable: it also returns keyspaces whose regions are not split yet, which PD hides from
- * clients.
+ * Prefetches the keyspace and the service mode during member discovery. This needs `expectClusterId`, because
+ * `LoadKeyspace` requires the cluster ID (`server/keyspace_service.go` of PD at a186e0cc). The HTTP API needs
+ * no ID, but it also returns keyspaces whose regions are not split yet, which the gRPC API hides.
  */
 function prefetch(link: PdLink, options: PdCoreOptions, deadline: Deadline): void {
   const { prefetchKeyspace: name, endpoints, settings: { expectClusterId, pdTimeoutMs } } = options;

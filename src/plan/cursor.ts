@@ -7,7 +7,7 @@ import type { KeyRange } from "../bytes/key_range.ts";
 import { nameOf } from "../bytes/utf8.ts";
 
 export interface CursorScope {
-  /** The full range of the scan, not the remainder. */
+  /** The full range of the scan, not its unread part. */
   readonly range: KeyRange;
   readonly isReverse: boolean;
 }

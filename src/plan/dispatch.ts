@@ -239,7 +239,7 @@ interface OpenBatch<T> {
   size: number;
 }
 
-/** Items per step, which takes a fraction of a millisecond. */
+/** Items grouped per step; one step takes a fraction of a millisecond. */
 const WINDOW_SIZE = 1_024;
-/** The number of regions in one PD response. */
+/** Keys sampled to warm the cache; equals the number of regions in one PD response. */
 const SAMPLE_SIZE = 128;

@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
 /**
- * Plans send RPCs that have no client method to the regions of a range, the regions of given keys, or all
- * stores, with the client's routing and retries. The client encodes and decodes keys for the API version.
+ * A plan sends a store RPC for which the client has no method, using the client's routing and retries. It
+ * targets the regions of a range, the regions of given keys, or all stores. The client encodes and decodes
+ * keys for the API version.
  *
  * @example Send a checksum request to each region of a range
  * ```ts
@@ -51,7 +52,7 @@ export type {
 export type {
   /** The progress of a range job. */
   RangeProgress,
-  /** Options of `Ranges.run`. */
+  /** Options for `Ranges.run`. */
   RangeRunOptions,
   /** The work done by a task, for `RangeTask.count`. */
   RangeStats,

@@ -53,7 +53,8 @@ export interface Plan<O, A> {
   merge<B>(initial: B, step: (result: B, reply: O) => B): Plan<O, B>;
   /**
    * Runs the plan and resolves with its result. The first failure, including an error string in a response,
-   * cancels the rest. Key errors such as locks are left to `merge`.
+   * cancels the remaining requests. Key errors such as locks are not failures; the caller must check the
+   * responses for them.
    */
   run(options?: CallOptions): Promise<A>;
 }

@@ -33,7 +33,9 @@ export interface RangeStats {
 export interface RangeTask {
   /** The task's key range; an empty `end` is unbounded. */
   readonly range: KeyRange;
-  /** Number of regions covered. With `byBuckets`, a region counts towards its last task. */
+  /**
+   * Number of regions covered. With `byBuckets`, a region is counted only in the task for its last bucket.
+   */
   readonly regions: number;
   /** Aborted when another task fails, the job times out or the caller cancels it. */
   readonly signal: AbortSignal;
@@ -64,7 +66,7 @@ export interface RangeProgress {
   readonly remainingMs: number | undefined;
 }
 
-/** Options of {@linkcode Ranges.run}. */
+/** Options for {@linkcode Ranges.run}. */
 export interface RangeRunOptions extends CallOptions {
   /**
    * Timeout for the whole job.
@@ -106,7 +108,7 @@ export interface RangeRunOptions extends CallOptions {
 export interface RangeRunContext {
   readonly session: Session;
   readonly defaults: CallOptions;
-  /** Identifies the cluster and keyspace, so that a foreign cursor is rejected. */
+  /** Identifies the cluster and keyspace, so that a cursor from a different one is rejected. */
   readonly scopeId: string;
   readonly countRegions: (range: KeyRange, operation: Operation) => Promise<number>;
 }

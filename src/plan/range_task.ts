@@ -17,7 +17,9 @@ import {
 /** A subrange aligned to region or bucket boundaries. */
 export interface Subrange {
   readonly range: KeyRange;
-  /** Number of regions at lookup time. A region split by bucket counts towards its last subrange. */
+  /**
+   * Number of regions at lookup time. A region that is split by bucket is counted only in its last subrange.
+   */
   readonly regions: number;
 }
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// `RequestSender` wrappers for resource groups. A client without one bypasses them.
+// `RequestSender` wrappers for resource groups. They are installed only if `resourceGroup` or
+// `resourceControl` is set.
 
 import { create, toBinary } from "@bufbuild/protobuf";
 import type { ExecDetailsV2 } from "../../gen/kvrpcpb_pb.ts";

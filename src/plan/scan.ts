@@ -128,7 +128,7 @@ async function* stopOnAbort<T>(
   }
 }
 
-/** Reads each page on demand. Not a generator, which would add a tenth to the CPU time of a short scan. */
+/** Reads each page on demand. Not a generator, which would add 10% to the CPU time of a short scan. */
 class PageReader<E extends PageEntry> implements Pages<E> {
   readonly #load: LoadPage<E>;
   readonly #calls: PageCalls;
@@ -176,7 +176,7 @@ class PageReader<E extends PageEntry> implements Pages<E> {
       let isClosedEarly = false;
       this.#isReading = true;
       try {
-        // Create the operation before admission, so that an admission error has it in its context.
+        // Create the operation before admission, so that an admission error includes the operation's context.
         const operation = call.begin();
         call.enter();
         const inSpan = call.span();
@@ -196,7 +196,7 @@ class PageReader<E extends PageEntry> implements Pages<E> {
     return { done: true, value: undefined };
   }
 
-  /** Loads the next page of `rest`, retrying until the deadline. */
+  /** Loads the next page of `remainingRange`, retrying until the deadline. */
   async #read(remainingRange: KeyRange, operation: Operation): Promise<readonly E[]> {
     const { regions } = this.#calls;
     for (;;) {
@@ -223,7 +223,7 @@ class PageReader<E extends PageEntry> implements Pages<E> {
     }
   }
 
-  /** Moves past a page that was read from `range`. */
+  /** Advances the scan position past a page that was read from `range`. */
   #advance({ entries, lastKey }: PartialPage<E>, range: KeyRange, remainingRange: KeyRange): readonly E[] {
     this.#remaining -= entries.length;
     if (this.#remaining <= 0) return entries;

@@ -9,7 +9,7 @@ import type { Codec, KeyCodec } from "../codec/codec.ts";
 import type { Coding, KeyIn, ViewRange } from "../codec/coding.ts";
 import { type CursorScope, decodeCursor } from "./cursor.ts";
 
-/** Options of a scan; `K` is the input type of keys. */
+/** Options for a scan; `K` is the input type of keys. */
 export interface ScanOptions<K = never> extends CallOptions {
   /**
    * Maximum number of entries.
@@ -26,14 +26,14 @@ export interface ScanOptions<K = never> extends CallOptions {
   /**
    * Starts after this key in the scan direction. The key need not exist.
    *
-   * @default {undefined} the edge of the range
+   * @default {undefined} the beginning of the scan
    */
   readonly after?: K | undefined;
   /**
    * A pagination cursor from {@linkcode ScanResult.toPage} for the same range and direction. It may be
    * untrusted input: an invalid cursor throws a `RangeError`, and no cursor can escape the range.
    *
-   * @default {undefined} the edge of the range, as with `null`
+   * @default {undefined} the beginning of the scan; `null` is equivalent
    */
   readonly cursor?: string | null | undefined;
   /**

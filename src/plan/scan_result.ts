@@ -2,7 +2,7 @@
 
 import { withCallerFrames } from "../async/operation/caller_frames.ts";
 
-/** One page of scan results, with the cursor of the next. */
+/** One page of scan results, with the cursor for the next page. */
 export interface ScanPage<T> {
   /** The entries in scan order; fewer than `limit` only at the end of the range. */
   readonly items: T[];
@@ -11,8 +11,8 @@ export interface ScanPage<T> {
 }
 
 /**
- * Whether the next page is prefetched or read on demand. On demand is cheaper, and as fast for a caller that
- * only collects the pages.
+ * Whether the next page is prefetched or read on demand. Reading on demand is cheaper, and just as fast if
+ * the caller only collects the pages.
  */
 export type PageTiming = "ahead" | "on-demand";
 
@@ -134,7 +134,7 @@ export async function collect<T, U>(
 
 /**
  * Maps pages and drops empty results. Declared at the top level: for a generator function created per call,
- * V8 allocates a map in the old generation, which retains the call's state until the next full GC.
+ * V8 allocates a hidden class in the old generation, which retains the call's state until the next full GC.
  */
 export async function* mapEach<T, U>(
   pages: AsyncIterable<readonly T[]>,
@@ -182,7 +182,10 @@ class PageIterator<T> implements AsyncGenerator<readonly T[], void, undefined> {
   }
 }
 
-/** Not a generator, so that a buffered entry costs only one resolved promise. */
+/**
+ * Iterates over the entries of pages. Not a generator, so that a buffered entry costs only one resolved
+ * promise.
+ */
 class EntryIterator<T> implements AsyncIterableIterator<T> {
   readonly #pages: AsyncGenerator<readonly T[], void, undefined>;
   #page: readonly T[] = [];

@@ -8,14 +8,15 @@ interface KnownError {
   readonly kind: ErrorKind;
   /** The remedy to show. */
   readonly hint: string;
-  /** The store's message contains a user key, which must not be logged. */
+  /** Whether the store's message contains a user key, which must not be logged. */
   readonly hasKey?: boolean | undefined;
 }
 
 /**
  * Raw responses report errors only as strings. These are the actionable ones (`src/storage/errors.rs` of
- * TiKV); all others have the kind `server`. Scans and batch gets put the `Debug` form into a pair. Transient
- * errors, and those that leave a write undetermined, are handled earlier, in `region/failure/reply_error.ts`.
+ * TiKV); all others have the kind `server`. Scans and batch gets return the `Debug` form as the error of a
+ * `KvPair`. Transient errors, and those that leave a write undetermined, are handled earlier, in
+ * `region/failure/reply_error.ts`.
  */
 const KNOWN_ERRORS: readonly KnownError[] = [
   {

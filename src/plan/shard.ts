@@ -12,11 +12,14 @@ export interface RegionSource {
   /** Returns the key's region if it is cached. */
   peek(key: Uint8Array): Region | undefined;
   locate(key: Uint8Array, operation: Operation): Promise<Region>;
-  /** Returns the region that contains an exclusive end key; empty means unbounded. */
+  /**
+   * Returns the region that contains the keys just before an exclusive end key; an empty key selects the last
+   * region.
+   */
   locateByEnd(key: Uint8Array, operation: Operation): Promise<Region>;
   /**
-   * The regions of a range, in order: all of them, or the first `limit`. Each contains the end key of the one
-   * before it. They overlap if some are stale.
+   * Returns the first `limit` regions of a range, in key order. Each region contains the end key of its
+   * predecessor, so there are no gaps, but stale regions may overlap.
    */
   locateRange(
     range: KeyRange,
@@ -138,8 +141,8 @@ export function batchByBytes<T>(
 }
 
 /**
- * Splits a batch in half after a `too-large` error. Rethrows other errors, and if the batch has a single
- * item.
+ * Splits a batch in half after a `too-large` error. Rethrows if the error is of another kind or the batch has
+ * a single item.
  */
 export function splitInHalf<T>({ region, items }: ItemsShard<T>, error: unknown): readonly ItemsShard<T>[] {
   if (items.length < 2 || !TikvError.is(error) || error.kind !== "too-large") throw error;
@@ -203,7 +206,6 @@ class ShardRun<P> {
   readonly #slicer: TimeSlicer;
   #running = 0;
   #isLoading = false;
-  /** Set while yielding to the event loop. */
   #isYielding = false;
   #failure: { readonly error: unknown } | undefined;
   #isUndetermined = false;
@@ -230,8 +232,8 @@ class ShardRun<P> {
     // Release the listeners on the shards' signals.
     this.#abortController.abort(DONE_REASON);
     if (this.#failure === undefined) return;
-    // On timeout or abort, any shard's write may have been applied. Otherwise the first failure decides the
-    // error, and shards that it canceled do not make it undetermined.
+    // On timeout or abort, any shard's write may have been applied. Otherwise the first failure is reported,
+    // and the shards canceled because of it do not make the call undetermined.
     if (this.#isUndetermined && this.#parent.deadline.isExpired()) this.#parent.markUndetermined("in-flight");
     throw this.#failure.error;
   }
@@ -319,5 +321,5 @@ const SHARD_STEPS = 64;
 // Preallocated: creating an error would cost more than the rest of a small call.
 const DONE_REASON = new DOMException("All parts are done", "AbortError");
 
-/** Regions per lookup: several rounds at the default concurrency. */
+/** Regions per lookup; several times the default concurrency. */
 const REGIONS_PER_LOOKUP = 256;

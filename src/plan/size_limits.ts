@@ -6,8 +6,8 @@ import { TikvError } from "../errors.ts";
 import type { Settings } from "../config/settings.ts";
 
 /**
- * Returns the key, unless it is too large for the stores. Pass `"txn"` only for a key that a transaction writes or
- * locks: stores do not limit the keys of reads.
+ * Returns the key; throws if it is too large for the stores. Pass `"txn"` only for a key that a transaction
+ * writes or locks: stores do not limit the key size of reads.
  */
 export function assertKeySize(settings: Settings, key: Uint8Array, mode: KeyMode = "raw"): Uint8Array {
   const limit = maxKeyLength(settings, mode);

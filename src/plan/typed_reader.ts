@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// The read methods of every view: raw, snapshot, transaction and expiry. Each supplies a source of bytes.
+// The read methods shared by all views: raw, snapshot, transaction and expiry. Each view supplies a
+// `ByteSource`.
 
 import type { Clock } from "../async/time/clock.ts";
 import { EMPTY } from "../bytes/concat.ts";
@@ -34,7 +35,7 @@ export interface Pages<E = Entry> {
   [Symbol.asyncIterator](): Pages<E>;
 }
 
-/** Starts one pass over the range of a scan, of at most `limit` entries. */
+/** Starts one pass over a scan's range, reading at most `limit` entries. */
 export type ScanPass = (limit: number, timing: PageTiming) => Pages;
 
 /**
@@ -47,8 +48,8 @@ export type ReadValue = Uint8Array | { readonly value: Uint8Array };
 export type ReadNames = Readonly<Record<"get" | "has" | "batchGet" | "scan" | "scanKeys" | "count", string>>;
 
 /**
- * Reads bytes for a {@linkcode TypedReader}. A source checks the options of its reads, so it can accept more than
- * the common ones. Its methods may throw synchronously.
+ * Reads bytes for a {@linkcode TypedReader}. Each source validates its read options, so it can accept
+ * additional ones. Its methods may throw synchronously.
  */
 export interface ByteSource {
   readonly names: ReadNames;
@@ -65,7 +66,7 @@ export interface ByteSource {
     encode: (key: T) => Uint8Array,
     options: CallOptions | undefined,
   ): Promise<KeyMap<ReadValue | undefined>>;
-  /** Called when the scan is created. Sends nothing. */
+  /** Prepares a scan without sending a request. Called when the `ScanResult` is created. */
   scan(request: ScanRequest): ScanPass;
   /** Resolves with `undefined` if the stores cannot count for this source; the reader then scans the keys. */
   count(range: KeyRange, options: CallOptions | undefined): Promise<number | undefined>;
@@ -73,7 +74,7 @@ export interface ByteSource {
   track?<T>(name: string, work: () => Promise<T>): Promise<T>;
 }
 
-/** Returns the names of a kind of view, such as `"raw.get"` for `"raw"`. */
+/** Returns the operation names for a kind of view, such as `"raw.get"` for `"raw"`. */
 export function readNamesOf(kind: string): ReadNames {
   return {
     get: `${kind}.get`,
@@ -85,7 +86,7 @@ export function readNamesOf(kind: string): ReadNames {
   };
 }
 
-// Registered globally, because after a hot reload the view belongs to another copy of this module.
+// A global symbol, because after a hot reload the view may come from another copy of this module.
 const PREFIX: unique symbol = Symbol.for("@tikv/client/prefix");
 
 /** Applies a view's prefix and codecs to a source. The public interfaces document the methods. */

@@ -22,7 +22,7 @@ export class Background {
     this.#onError = onError;
   }
 
-  /** Aborted when tasks must stop. */
+  /** Aborted to cancel the running tasks. */
   get signal(): AbortSignal {
     return this.#controller.signal;
   }
@@ -50,8 +50,8 @@ export class Background {
   }
 
   /**
-   * Rejects new tasks and drains the running ones. At the deadline it aborts them and keeps waiting, since
-   * tasks honor the signal. Idempotent.
+   * Rejects new tasks and drains the running ones. At the deadline it aborts them, and then waits for them to
+   * exit. Idempotent.
    */
   async close(deadline: Deadline): Promise<void> {
     this.#isClosed = true;

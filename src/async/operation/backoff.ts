@@ -93,9 +93,9 @@ interface BackoffStats {
 }
 
 /**
- * The backoff state of one operation, like client-go's `Backoffer`. Each reason grows independently, and the
- * total must fit the deadline and the budget. Unlike in client-go, where "server busy" may exceed any budget
- * by ten minutes, no reason is exempt.
+ * The backoff state of one operation, like client-go's `Backoffer`. The delay grows independently for each
+ * reason, and the total must fit the deadline and the budget. No reason is exempt, whereas client-go lets
+ * "server busy" exceed the budget by ten minutes.
  */
 export class Backoffer {
   readonly #options: BackofferOptions;
@@ -121,8 +121,8 @@ export class Backoffer {
 
   /**
    * Sleeps for the next delay of `name`, shortened near the deadline ({@linkcode clampBackoffMs}). If the
-   * deadline or budget is exhausted, rejects with the error of the reason that took longest. On abort,
-   * rejects with the signal's reason.
+   * deadline or budget is exhausted, rejects with the error of the reason with the most backoff time. On
+   * abort, rejects with the signal's reason.
    */
   async wait(name: BackoffName, cause: unknown, options: WaitOptions = {}): Promise<void> {
     const { deadline, random, onWait, lockBackoffMs } = this.#options;
@@ -152,7 +152,7 @@ export class Backoffer {
     this.#recordBackoff(name, waitMs, cause);
   }
 
-  /** The reason with the largest total, which explains a timeout better than the most recent one. */
+  /** The reason with the most backoff time, which explains a timeout better than the most recent reason. */
   get longest(): { readonly reason: BackoffName; readonly lastCause: unknown } | undefined {
     let longest: (BackoffStats & { readonly reason: BackoffName }) | undefined;
     for (const [reason, stats] of this.#stats) {
@@ -169,16 +169,16 @@ export class Backoffer {
   }
 
   /**
-   * Creates the backoffer of a child operation, with initial delays and the remaining budget. Its backoffs
-   * appear in `causes()` of both.
+   * Creates the backoffer of a child operation, with initial delays and the remaining budget. The child's
+   * backoffs also appear in the parent's `causes()`.
    */
   fork(deadline: Deadline = this.#options.deadline): Backoffer {
     return new Backoffer({ ...this.#options, deadline, budgetMs: this.#budgetMs - this.#totalWaitMs }, this);
   }
 
   /**
-   * Charges a fork's backoff time to this budget. Sequential forks add up; of concurrent ones, the longest
-   * counts. Idempotent.
+   * Charges a fork's backoff time to this budget. The times of sequential forks are summed; for concurrent
+   * forks only the longest is charged. Idempotent.
    */
   merge(fork: Backoffer): void {
     this.#totalWaitMs = Math.max(this.#totalWaitMs, fork.#parentWaitMs + fork.#totalWaitMs);
@@ -227,7 +227,7 @@ export function clampBackoffMs(waitMs: number, remainingMs: number): number | un
   return waitMs < remainingMs ? waitMs : undefined;
 }
 
-/** Time reserved for the last response. A write sent with less would likely end undetermined. */
+/** Time reserved for the last attempt. A write sent with less time left would likely be undetermined. */
 const LAST_ATTEMPT_MS = 50;
 
 /** Returns the next delay: exponential from the base to the cap, with jitter. */

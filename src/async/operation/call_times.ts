@@ -25,7 +25,7 @@ export interface RequestTimes {
   readonly isError?: boolean | undefined;
 }
 
-/** Total latency of the requests of one method to one store. */
+/** Latency totals for one RPC method and one store. */
 export interface StoreTimes {
   /** The RPC, such as `KvGet`. */
   readonly method: string;
@@ -96,7 +96,6 @@ export class CallTimes {
     this.#parent?.addRequest(request);
   }
 
-  /** Adds an operation's backoffs. */
   addWaits(causes: readonly BackoffTotal[]): void {
     for (const { reason, count, waitedMs } of causes) {
       const previous = this.#waits.get(reason);

@@ -21,8 +21,8 @@ export function markThrownByCaller(error: unknown): void {
 }
 
 /**
- * Gives the error the stack of the awaiting caller. For nested calls, such as those in a transaction
- * callback, the outer frames are appended to the inner ones.
+ * Replaces the error's stack with that of the awaiting caller. For nested calls, such as those in a
+ * transaction callback, the outer frames are appended to the inner ones.
  */
 export function withCallerFrames<E>(error: E): E {
   if (!TikvError.is(error)) return error;

@@ -22,7 +22,6 @@ export class InFlightCalls {
     return this.#size;
   }
 
-  /** Whether new calls are rejected. */
   get isClosed(): boolean {
     return this.#isClosed;
   }
@@ -92,8 +91,5 @@ async function yieldToEventLoop(clock: Clock): Promise<void> {
   for (let i = 0; i < MICROTASKS; i++) await undefined;
 }
 
-/**
- * Microtasks to wait on a fake clock. Exceeds the number that run between a response and the caller's next
- * call.
- */
+/** Microtasks to wait on a fake clock: more than run between a response and the caller's next call. */
 const MICROTASKS = 64;

@@ -34,7 +34,7 @@ export interface OperationOptions {
 }
 
 export interface ForkOptions {
-  /** An earlier deadline than the parent's, or one with an additional signal. */
+  /** Replaces the parent's deadline; it may expire earlier or have an additional signal. */
   readonly deadline?: Deadline | undefined;
   /** Keeps an undetermined write from propagating to the parent; the forking code must handle it. */
   readonly isolatesUndetermined?: boolean | undefined;
@@ -98,14 +98,14 @@ export class Operation {
     return this.#uncertainty !== undefined;
   }
 
-  /** Why the outcome is currently unknown, if it is. */
+  /** Why the write is currently undetermined; undefined if it is not. */
   get uncertainty(): Uncertainty | undefined {
     return this.#uncertainty;
   }
 
   /**
-   * The most severe uncertainty so far, even if it was cleared later. Needed where a successful retry does
-   * not determine the outcome, because the lost request may still be in flight.
+   * The most severe `uncertainty` so far, even if it was cleared later. A successful retry does not always
+   * determine the outcome, because the lost request may still be in flight.
    */
   get pastUncertainty(): Uncertainty | undefined {
     return this.#pastUncertainty;
@@ -119,8 +119,8 @@ export class Operation {
   }
 
   /**
-   * Clears the undetermined state after a response has settled the write. The parent stays undetermined,
-   * because its other children may be too.
+   * Clears the undetermined state after a response has determined the write's outcome. The parent stays
+   * undetermined, because another of its children may still be undetermined.
    */
   clearUndetermined(): void {
     this.#uncertainty = undefined;
@@ -184,7 +184,7 @@ export class Operation {
   /**
    * Returns the error for the caller: `error` with the operation's context, or an
    * {@linkcode UndeterminedError} if a write may have been applied. Errors from outside the library are
-   * returned unchanged, as is the abort reason if no write is undetermined.
+   * returned unchanged. So is the abort reason, unless a write is undetermined.
    */
   fail(error: unknown): unknown {
     if (this.deadline.isAbortReason(error)) {
@@ -202,7 +202,7 @@ export class Operation {
     return withContext(callerError, this.#context());
   }
 
-  /** Adds the error that caused the longest backoff to a timeout, since that is the root cause. */
+  /** If the error is a timeout, adds its root cause: the error behind the longest backoff. */
   #withBackoffCause(error: TikvError): TikvError {
     const wait = this.#backoffer?.longest;
     // An error with `waits` comes from the backoffer, and already includes the cause.
@@ -239,8 +239,8 @@ export class Operation {
   }
 }
 
-// Error kinds that the transaction layer has already reconciled with earlier attempts. After a lost response,
-// any other error leaves the write undetermined.
+// The transaction layer raises these error kinds only after it has accounted for earlier attempts, so they
+// are final. After a lost response, any other error leaves the write undetermined.
 const DEFINITIVE_KINDS: ReadonlySet<ErrorKind> = new Set<ErrorKind>([
   "undetermined",
   "write-conflict",

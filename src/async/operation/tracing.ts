@@ -16,7 +16,7 @@ export interface ActiveSpan {
   describe(attributes: SpanAttributes): void;
   /** Adds a span event at the current time. */
   mark(name: string): void;
-  /** Adds a finished child span. Valid only until this span's work ends. */
+  /** Adds a finished child span. Must be called before this span ends. */
   add(span: FinishedSpan): void;
 }
 

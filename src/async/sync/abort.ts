@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Multiplexes many calls onto one "abort" listener per signal, such as a service's or the client's.
+// Multiplexes the abort callbacks of many calls onto one "abort" listener per signal, such as a service's or
+// the client's.
 //
 // Node keeps listeners in a linked list, and a removed one still points to its successor. With a listener per
 // call, one dead listener in the old generation would retain all later calls until the next full GC.
@@ -84,12 +85,12 @@ export function onAborted(signal: AbortSignal, callback: () => void): () => void
 
 function noop(): void {}
 
-/** Maps each non-native signal to its native wrapper, so that it gets only one listener. */
+/** Caches the native wrapper of each non-native signal, so that only one listener is added to that signal. */
 const NATIVE_SIGNALS = new WeakMap<AbortSignal, AbortSignal>();
 
 /**
- * Returns the signal if it is native, or else a native one that follows it. `AbortSignal.any()` rejects
- * signals from polyfills and other realms, and old ones lack `reason`.
+ * Returns the signal if it is native, or else a native signal that aborts with it. `AbortSignal.any()`
+ * rejects signals from polyfills and other realms, and old polyfills lack `reason`.
  */
 export function nativeSignal(signal: AbortSignal | undefined): AbortSignal | undefined {
   if (signal === undefined || isNative(signal)) return signal;

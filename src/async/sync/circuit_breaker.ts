@@ -3,7 +3,7 @@
 import type { Clock } from "../time/clock.ts";
 
 export interface CircuitBreakerSettings {
-  /** The percentage of overloaded calls in a window that opens the breaker. */
+  /** The breaker opens if this percentage of the calls in a window fail with overload. */
   readonly errorPercent: number;
   readonly windowMs: number;
   /** A window with a lower call rate never opens the breaker. */

@@ -8,7 +8,7 @@ interface Flight<V> {
   readonly controller: AbortController;
   waiters: number;
   isSettled: boolean;
-  /** A waiter has received the error; the others get copies. */
+  /** Whether a waiter has received the original error. The other waiters get copies. */
   hasThrown: boolean;
 }
 

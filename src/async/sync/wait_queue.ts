@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/** An entry of a {@linkcode WaitQueue}. */
 export interface QueueEntry {
   /** Set when the wait has completed, timed out or been canceled. */
   readonly isDone: boolean;

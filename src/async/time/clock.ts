@@ -33,7 +33,10 @@ export interface Clock {
   onCollected?(object: object, callback: () => void): Timer;
   /** @deprecated Use `onCollected`. */
   afterLife?(object: object, callback: () => void): Timer;
-  /** Stops a virtual clock until real work, such as loading a module, has settled. Real clocks omit it. */
+  /**
+   * Pauses a virtual clock until real asynchronous work, such as loading a module, has settled. Real clocks
+   * omit it.
+   */
   pauseFor?<T>(work: Promise<T>): Promise<T>;
 }
 
@@ -54,12 +57,12 @@ export interface Environment {
 type Timers = Pick<typeof globalThis, "setTimeout" | "clearTimeout" | "setImmediate">;
 
 /**
- * Returns the native timer function. With a test runner's fake timers, a call would hang in its first
+ * Returns the native timer function. With a test runner's fake timers, a client call would hang in its first
  * backoff.
  */
 function realTimer<N extends keyof Timers>(name: N): Timers[N] {
   const timerFn = runtimeModule<Timers>("node:timers")?.[name] ?? globalThis[name];
-  // @sinonjs/fake-timers (Vitest) patches that module too, and keeps the original on its clock.
+  // @sinonjs/fake-timers (Vitest) also patches `node:timers`, and keeps the original function on its `clock`.
   const fakeTimer = timerFn as { readonly clock?: Record<string, unknown> } | undefined;
   return (fakeTimer?.clock?.[`_${name}`] ?? timerFn) as Timers[N];
 }
@@ -171,8 +174,8 @@ export function loadModule<T>(clock: Clock, loading: Promise<T>): Promise<T> {
 
 /**
  * A point in time whose age is never underestimated. The monotonic clock may stop while the machine is
- * suspended or frozen, so the wall clock is checked too. That clock can jump, so use the age only where an
- * overestimate is harmless, such as to refresh a cache.
+ * suspended or frozen, so the wall clock is checked too. The wall clock can jump, so use the age only where
+ * an overestimate is harmless, such as to refresh a cache.
  */
 export class Instant {
   readonly #clock: Clock;

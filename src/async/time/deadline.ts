@@ -59,8 +59,8 @@ export class Deadline {
   }
 
   /**
-   * Returns whether an error is the signal's abort reason. That can be any value, errors of this
-   * library included, and does not indicate the outcome of the work.
+   * Returns whether an error is the signal's abort reason. The reason can be any value, even a `TikvError`,
+   * so it does not indicate the outcome of the aborted work.
    */
   isAbortReason(error: unknown): boolean {
     return this.signal !== undefined && this.signal.aborted && error === this.signal.reason;
@@ -116,8 +116,8 @@ export class Deadline {
   }
 
   /**
-   * Calls back once with the reason on expiry or abort, synchronously if that has already happened. The
-   * returned function removes the listener and the timer.
+   * Invokes the callback once on expiry or abort, with the timeout error or abort reason; synchronously if
+   * already expired. The returned function removes the listener and the timer.
    */
   onExpired(action: string, callback: (reason: unknown) => void): () => void {
     const { signal } = this;

@@ -10,15 +10,14 @@ interface MaintenanceTimer {
 }
 
 /**
- * Detects that a client is unused, so that it can drop its timers and connections. Becoming idle never
- * interrupts work: it only postpones maintenance and ends streams without requests, which are reopened on
- * demand.
+ * Detects that a client is idle, so that it can release its timers and connections. Becoming idle never
+ * interrupts work: it only postpones maintenance and closes unused streams, which are reopened on demand.
  */
 export class IdleDetector {
   /**
    * The environment for maintenance, such as cache refreshes. Its background timers are suspended while the
-   * client is idle. Overdue timers fire when it becomes active again, without blocking the call that
-   * activated it.
+   * client is idle. Overdue timers fire when the next call arrives, and that call does not wait for their
+   * work.
    */
   readonly environment: Environment;
   readonly #clock: Clock;
@@ -66,8 +65,9 @@ export class IdleDetector {
   }
 
   /**
-   * Registers a callback that frees resources; callbacks run in reverse order. A callback that finds work in
-   * flight calls `touch()`, which defers the remaining ones to the next idle timeout.
+   * Registers a callback that frees resources when the client becomes idle. Callbacks run in reverse
+   * registration order. One that finds work in flight calls `touch()`, which defers the remaining callbacks
+   * to the next idle timeout.
    */
   onIdle(release: () => void): void {
     this.#idleCallbacks.unshift(release);
@@ -104,7 +104,7 @@ export class IdleDetector {
     this.#isIdle = false;
     const now = this.#clock.now();
     for (const entry of [...this.#maintenance]) {
-      // An earlier callback may have cancelled it.
+      // An earlier callback may have canceled this timer.
       if (!this.#maintenance.has(entry)) continue;
       if (entry.at > now) this.#start(entry, entry.at - now);
       else runDetached(() => this.#fire(entry));

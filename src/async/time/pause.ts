@@ -2,7 +2,7 @@
 
 import type { Clock } from "./clock.ts";
 
-/** The interruptible sleep of one loop. */
+/** An interruptible sleep for a single polling loop. */
 export class Pause {
   readonly #clock: Clock;
   readonly #background: boolean;
@@ -33,7 +33,7 @@ export class Pause {
     return isWoken;
   }
 
-  /** Ends the current wait, or the next one if the loop is busy. */
+  /** Ends the current wait. If there is none, the next wait returns immediately. */
   wake(): void {
     this.#isWoken = true;
     this.#interrupt?.();

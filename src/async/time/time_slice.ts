@@ -21,7 +21,7 @@ export class TimeSlicer {
 
   /**
    * Whether the slice has expired. Cheap enough to call after every small step: it reads the clock only every
-   * `STEPS` steps.
+   * `STEPS_PER_CLOCK_READ` steps.
    */
   isExpired(steps = 1): boolean {
     this.#steps += steps;
@@ -66,8 +66,8 @@ export function encodeAll<T, E>(items: Iterable<T>, encode: (item: T) => E, cloc
     return true;
   };
   if (encodeSlice()) return encoded;
-  // The caller may reuse its buffers as soon as the call returns, so encode all items with bytes
-  // synchronously.
+  // The caller may reuse its buffers as soon as the call returns, so encode synchronously up to the last item
+  // that contains a byte array.
   const lastBytesIndex = list.findLastIndex(containsBytes);
   while (encoded.length <= lastBytesIndex) encoded.push(encode(list[encoded.length] as T));
   const pendingResult = (async () => {
@@ -79,7 +79,7 @@ export function encodeAll<T, E>(items: Iterable<T>, encode: (item: T) => E, cloc
   return pendingResult;
 }
 
-/** Whether a key, a `[key, value]` pair or a `{ key, value }` entry is or has a byte array. */
+/** Whether the item is a byte array, or a `[key, value]` pair or `{ key, value }` entry that contains one. */
 function containsBytes(item: unknown): boolean {
   if (typeof item !== "object" || item === null) return false;
   if (Array.isArray(item)) return item.some(ArrayBuffer.isView);
@@ -118,13 +118,13 @@ export class BurstLimiter {
 }
 
 /**
- * Calls admitted per burst without delay. Few programs exceed it, and starting this many takes a few
- * milliseconds.
+ * Calls admitted per burst without delay. Few programs exceed this number, and starting that many calls takes
+ * a few milliseconds.
  */
 const MAX_BURST = 1_024;
 const ADMITTED_PER_TURN = 512;
 
 /** Short enough to keep the event loop responsive, and much longer than the cost of yielding. */
 const SLICE_MS = 4;
-/** Reading the clock costs as much as a few steps, so it is read only once per this many. */
+/** A clock read costs as much as a few steps, so it is amortized over this many. */
 const STEPS_PER_CLOCK_READ = 16;

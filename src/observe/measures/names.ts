@@ -17,7 +17,7 @@ export function commandType(method: string): string {
   return method.startsWith("Kv") || method.startsWith("KV") ? method.slice(2) : method;
 }
 
-/** The label of a failed request: the error kind, except for two that client-go names differently. */
+/** The label of a failed request: the error kind, or client-go's name for `other` and `closed`. */
 export function requestErrorType(error: string | undefined): string {
   if (error === "other") return "context-canceled";
   return error === "closed" ? "shutting-down" : error ?? "unknown";

@@ -127,7 +127,7 @@ function readSliMetrics(createInstrument: InstrumentFactory): (event: EventOf<"r
     name: "tikv_read_throughput",
     help: "Server-side bytes per second of larger transactional gets and batch gets.",
     labels: [],
-    // client-go's 13 bounds end at 4 MiB/s, below most reads.
+    // client-go's 13 buckets end at 4 MiB/s, below the throughput of most reads, so add more.
     bounds: powerOfTwoBuckets(1024, 23),
     otel: "tikv.client.read.throughput",
     unit: "By/s",

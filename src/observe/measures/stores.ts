@@ -55,7 +55,7 @@ export function storeMetrics(createInstrument: InstrumentFactory): (event: Clien
     otel: "tikv.client.store.lag",
     unit: "s",
   });
-  // No event reports a store as initially reachable, so use its first response.
+  // No event reports a store as initially reachable, so mark it reachable on its first response.
   const knownAddresses = new Set<string>();
   return (event) => {
     switch (event.type) {
@@ -188,7 +188,7 @@ export function connectionMetrics(createInstrument: InstrumentFactory): (event: 
     if (event.outageMs !== undefined) outages(event.outageMs / 1_000);
     if (connection === undefined) return;
     for (const [candidateState, name] of Object.entries(GRPC_STATES)) {
-      // Delete the series of past states, so that closed connections leave none.
+      // Delete the series of previous states, so that a closed connection leaves no series behind.
       states(candidateState === state && state !== "closed" ? 1 : NaN, String(connection), address, name);
     }
   };

@@ -50,7 +50,7 @@ export function tsoMetrics(createInstrument: InstrumentFactory): (event: ClientE
   };
 }
 
-/** The buckets of PD's Go client. */
+/** The histogram buckets of PD's Go client. */
 const TSO_BATCH_SIZE_BUCKETS: readonly number[] = [
   ...[1, 2, 4, 8, 10, 14, 18, 22, 26, 30, 35, 40, 45, 50, 60, 70, 80, 90, 100],
   ...[110, 120, 140, 160, 180, 200, 500, 1_000],

@@ -106,18 +106,18 @@ export class ClusterState {
   }
 }
 
-/** Options of {@linkcode PdConfig.load}. */
+/** Options for {@linkcode PdConfig.load}. */
 export interface PdConfigLoadOptions extends CallOptions {
   /** The entries to load; default: all under the path. */
   readonly names?: readonly string[] | undefined;
 }
 
-/** Options of {@linkcode PdConfig.watch}. */
+/** Options for {@linkcode PdConfig.watch}. */
 export interface PdConfigWatchOptions {
   /** Cancels the watch, which then rejects with the signal's reason. */
   readonly signal?: AbortSignal | undefined;
   /**
-   * Starts with the first change after this revision, such as that of {@linkcode PdConfig.load}.
+   * Starts with the first change after this revision, such as the one returned by {@linkcode PdConfig.load}.
    *
    * @default the latest revision when iteration starts
    */

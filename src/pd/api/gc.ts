@@ -98,7 +98,6 @@ export function gcStepsOf(link: PdLink, { keyspaceId }: GcScope): GcSteps {
   return { calls: new GcCalls(link), scope: { keyspaceId } };
 }
 
-/** The GC RPCs. */
 export class GcCalls {
   readonly #link: PdLink;
 
@@ -115,14 +114,16 @@ export class GcCalls {
   }
 
   /**
-   * Like {@linkcode GcCalls.state}, but omits barriers before PD 9, where PD reliably deletes expired ones.
+   * Like {@linkcode GcCalls.state}, but omits barriers before PD 9. A GC run needs them only to delete the
+   * expired ones, which those versions do automatically.
    */
   stateForGcRun({ keyspaceId }: GcScope, call: PdCall): Promise<PdGcState> {
     return this.#state({ keyspaceId, excludeGcBarriers: false }, call);
   }
 
   /**
-   * Returns the later of the keyspace-level and shared GC safe points; stores may have collected up to it.
+   * Returns the later of the keyspace-level and shared GC safe points. Stores may have run GC up to that
+   * timestamp.
    */
   async effectiveGcSafePoint({ keyspaceId }: GcScope, call: PdCall): Promise<Timestamp> {
     const keyspaceState = await this.#state({ keyspaceId }, call);
@@ -217,7 +218,8 @@ export class GcCalls {
           : error;
       }
     }, async () => {
-      // PD checks only against other service safe points, and not every GC worker registers one.
+      // PD compares the timestamp only with other service safe points, and not every GC worker registers one,
+      // so check the safe point here.
       const { txnSafePoint } = await this.#legacyState(call);
       if (txnSafePoint > ts) throw barrierTooOldError(name, { ts, safePoint: txnSafePoint });
       const minimum = await setServiceSafePoint(this.#link, request, call);
@@ -278,7 +280,8 @@ export class GcCalls {
         };
       } catch (error) {
         if (!isRejection(error)) throw error;
-        // Another GC worker may have just advanced it. PD has no error code for that, so check the state.
+        // Another GC worker may have just advanced the safe point. PD has no error code for that, so check
+        // the state.
         const { txnSafePoint } = await this.#state({ keyspaceId }, call);
         if (isAlreadyPast(txnSafePoint)) {
           return { before: txnSafePoint, now: txnSafePoint, blocker: undefined };
@@ -288,14 +291,14 @@ export class GcCalls {
     }, async () => {
       await this.#assertShared(keyspaceId, call);
       for (let before = (await this.#legacyState(call)).txnSafePoint;;) {
-        // PD does not validate the published safe point, so register it as `gc_worker` even if it is already
-        // past the target.
+        // PD does not check barriers against the published safe point. So if that safe point is already past
+        // the target, register it as the `gc_worker` service safe point instead of the target.
         const requestedTs = isAlreadyPast(before) ? before : target;
         const [grant] = await Promise.allSettled([advanceGcWorkerSafePoint(this.#link, requestedTs, call)]);
         if (grant.status === "rejected" && !isLegacyRejection(grant.reason)) throw grant.reason;
         const { txnSafePoint, gcSafePoint } = await this.#legacyState(call);
         if (txnSafePoint > requestedTs) {
-          // Another GC worker advanced it concurrently.
+          // Another GC worker advanced the safe point concurrently.
           before = txnSafePoint;
           continue;
         }
@@ -347,8 +350,8 @@ export class GcCalls {
   }
 
   /**
-   * Returns the scope that owns a keyspace's state. PD rejects an advance through a keyspace that uses the
-   * shared state (`redirectKeyspace`).
+   * Returns the scope that owns a keyspace's GC state. If the keyspace uses the shared state, PD rejects an
+   * advance requested with the keyspace's ID (`redirectKeyspace`).
    */
   async #ownerScopeOf(keyspaceId: number, call: PdCall): Promise<ReturnType<typeof scopeOf>> {
     const { keyspaceId: owner } = await this.#loadState({ keyspaceId }, call);
@@ -358,7 +361,7 @@ export class GcCalls {
 
   /**
    * Returns an error handler for an RPC without a fallback. On UNIMPLEMENTED it adds the required and actual
-   * PD versions.
+   * PD versions to the error.
    */
   #rethrowWithVersion(method: string, call: PdCall): (error: unknown) => Promise<never> {
     return async (error) => {
@@ -473,7 +476,10 @@ function readState(state: GCState): PdGcState {
   };
 }
 
-/** PD lists expired barriers until the next advance, but they block nothing (`gc_state_manager.go`). */
+/**
+ * Separates active and expired barriers. PD lists expired ones until the next advance, but they no longer
+ * block GC (`gc_state_manager.go`).
+ */
 function readBarriers(
   infos: readonly ServiceSafePoint[],
 ): Pick<PdGcState, "barriers" | "expiredBarriers"> {
@@ -494,7 +500,7 @@ function readBarrier({ barrierId, barrierTs, ttlSeconds }: ServiceSafePoint): Pd
 /** The GC state shared by all keyspaces without keyspace-level GC. */
 export const SHARED_SCOPE: GcScope = { keyspaceId: NULL_KEYSPACE_ID };
 
-/** Options of GC barrier calls. */
+/** Options for GC barrier calls. */
 export interface PdGcBarrierOptions extends CallOptions {
   /**
    * Applies the barrier to all keyspaces, including those with keyspace-level GC. `unsupported` before PD 9.
@@ -555,7 +561,8 @@ export class PdGc {
 
   /**
    * Advances the transaction safe point as far as barriers allow. For custom GC workers; `client.gc()`
-   * performs all steps. Unlike `gc()`, it accepts a future timestamp, and **all snapshots fail** until then.
+   * performs all steps. Unlike `gc()`, it accepts a future timestamp, and **all snapshots fail** until that
+   * time is reached.
    */
   advanceTxnSafePoint(target: Timestamp, options: CallOptions = {}): Promise<PdSafePointAdvance> {
     return this.#run(

@@ -65,7 +65,7 @@ export interface PdPlacementRule {
 export interface PdLabelRule {
   /** Unique within the cluster. */
   readonly id: string;
-  /** If several rules set the same label, the largest index wins; 0 when absent. */
+  /** If several rules set the same label, the largest index takes precedence; 0 when absent. */
   readonly index?: number | undefined;
   /** The labels, such as `schedule: "deny"`, which keeps PD from moving the regions. */
   readonly labels: ReadonlyMap<string, string>;
@@ -87,7 +87,7 @@ export interface PdLabelRuleInput extends Omit<PdLabelRule, "labels" | "ranges">
   readonly ranges: readonly RangeInput[];
 }
 
-/** The HTTP requests, for one key encoding. */
+/** Calls to PD's HTTP API, for one key encoding. */
 export class HttpCalls {
   readonly #link: PdLink;
   readonly #keys: ApiKeyCodec;
@@ -323,7 +323,7 @@ export class PdLabels {
   }
 
   /**
-   * Creates or replaces a rule. A `misuse` error while the client's `dataMode` is unknown.
+   * Creates or replaces a rule. Fails with `misuse` while the client's `dataMode` is unknown.
    *
    * @example Pause scheduling for a range
    * ```ts

@@ -166,7 +166,7 @@ export class PdKeyspaces {
     );
   }
 
-  /** Lists all keyspaces in order of their ids, a page at a time; `timeoutMs` applies per page. */
+  /** Lists all keyspaces in ID order, with one request per page; `timeoutMs` applies per page. */
   async *list(options: CallOptions = {}): AsyncGenerator<PdKeyspace, void> {
     for (let startId = 0; startId <= MAX_ID;) {
       const pageStartId = startId;

@@ -5,8 +5,8 @@ import type { Membership } from "../connection/members.ts";
 import type { PdCall, PdLink } from "../connection/link.ts";
 
 /**
- * Returns the members with the version of the leader. PD leaves it out of `GetMembers` and reports it only over
- * HTTP (`server/api/member.go`). It stays empty if the HTTP API is unavailable.
+ * Returns the membership with the leader's version filled in. PD omits the version from `GetMembers` and
+ * reports it only over HTTP (`server/api/member.go`). The version stays empty if the HTTP API is unavailable.
  */
 export async function withLeaderVersion(link: PdLink, { deadline }: PdCall): Promise<Membership> {
   const { current } = link.members;

@@ -136,7 +136,7 @@ export class ResourceGroupCalls {
     call: PdOperationCall,
   ): Promise<void> {
     if (settings.burst === "moderated") await this.#require(MODERATED_BURST, call);
-    // PD would replace the existing group, including its consumption.
+    // Check first, because PD would replace an existing group and reset its consumption.
     if (await this.#load(name, scope, call) !== undefined) {
       throw new TikvError("misuse", `Cannot add resource group "${name}": it exists`);
     }
@@ -161,11 +161,11 @@ export class ResourceGroupCalls {
     if (group === undefined) {
       throw new TikvError("misuse", `Resource group "${name}" does not exist`);
     }
-    // PD replaces all settings, so send the others back unchanged.
+    // PD replaces all settings, so resend the unchanged ones too.
     applySettings(group, settings);
     group.keyspaceId = create(compact.resource_manager_KeyspaceIDValue, keyspaceOf(scope));
     group.RUStats = undefined;
-    // PD would add these tokens to the group's balance (`GroupTokenBucket.patch()`).
+    // Clear the token count, or PD would add it to the group's balance (`GroupTokenBucket.patch()`).
     bucketOf(group).bucket.tokens = 0;
     await this.#link.call(compact.ResourceManager_ModifyResourceGroup, { group }, { ...call, isWrite: true });
   }
@@ -207,7 +207,7 @@ export class ResourceGroupCalls {
     throw new TikvError("misuse", `Resource group "${name}" does not exist`);
   }
 
-  /** Returns the RU version that PD accounts a keyspace in. */
+  /** Returns the RU version that PD uses to account for a keyspace's consumption. */
   async unitVersion({ keyspaceId }: GroupScope, call: PdOperationCall): Promise<number> {
     const config = await this.controllerConfig(call);
     return unitVersionOf(config === undefined ? undefined : JSON.parse(config), keyspaceId);
@@ -317,7 +317,7 @@ function bucketOf(
   return { bucket, limits };
 }
 
-/** Options of calls that read resource groups. */
+/** Options for calls that read resource groups. */
 export interface PdResourceGroupOptions extends CallOptions {
   /**
    * Includes each group's consumption.
@@ -364,7 +364,7 @@ export class PdResourceGroups {
   }
 
   /**
-   * Creates a group. An existing name is a `misuse` error; of concurrent creations, the last wins.
+   * Creates a group. An existing name is a `misuse` error; for concurrent creations, the last write wins.
    *
    * @example Limit a group to 500 request units per second
    * ```ts
@@ -391,8 +391,9 @@ export class PdResourceGroups {
   }
 
   /**
-   * Updates the given settings and keeps the rest, including TiDB's. A `burst` that equals `unitsPerSecond`
-   * is updated with it. An unknown group is a `misuse` error; of concurrent updates, the last wins.
+   * Updates the given settings and keeps the others, including those set by TiDB. If `burst` equals
+   * `unitsPerSecond`, changing the rate changes both. An unknown group is a `misuse` error; for concurrent
+   * updates, the last write wins.
    */
   change(
     name: string,
@@ -432,8 +433,8 @@ export class PdResourceGroups {
   }
 
   /**
-   * Returns the request unit version that PD accounts in. With 2, `consumption.version2Units` counts, but
-   * throttling still uses version 1.
+   * Returns the request unit version that PD uses for accounting. With version 2, PD accounts by
+   * `consumption.version2Units`, but throttling still uses version 1.
    */
   unitVersion(options: CallOptions = {}): Promise<number> {
     return this.#run(
@@ -482,8 +483,8 @@ function checkUnits(unitsPerSecond: number): void {
 }
 
 /**
- * Requests tokens from the resource manager microservice, if deployed, and from PD for the groups that it
- * omits. Before 2026, the microservice loads new groups only when it becomes primary.
+ * Requests tokens from the resource manager microservice, if deployed, and then from PD for any group missing
+ * from its response. Versions of the microservice before 2026 load new groups only when they become primary.
  */
 export async function acquireTokens(
   { link, managers }: { readonly link: PdLink; readonly managers: ServiceNodes },
@@ -507,8 +508,8 @@ export async function acquireTokens(
 /** `maxGroupNameLength` in PD's `keyspace_manager.go`. */
 const MAX_NAME_BYTES = 32;
 /**
- * PD treats a fill rate of 0 as 10,000 per second, and a burst of 0 as unlimited or none, depending on its
- * version.
+ * The minimum is 1, because PD treats a fill rate of 0 as 10,000 per second, and a burst of 0 as unlimited or
+ * none, depending on its version.
  */
 const UNITS_RANGE = { min: 1, max: Number.MAX_SAFE_INTEGER, isWhole: true };
 const SETTING_NAMES = namesOf<PdResourceGroupSettings>({

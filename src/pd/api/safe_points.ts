@@ -12,8 +12,8 @@ export interface SnapshotBound {
   /** The transaction safe point. */
   readonly ts: Timestamp;
   /**
-   * True before PD 9, which does not enforce the transaction safe point: GC may run although none was
-   * published.
+   * Whether GC may be running even if no safe point was published. True before PD 9, which does not enforce
+   * the transaction safe point.
    */
   readonly isCollecting: boolean;
 }
@@ -63,7 +63,7 @@ export interface SafePoints {
 
 /**
  * Loads both safe points. Some GC workers do not publish a transaction safe point, so the GC safe point is
- * its lower bound.
+ * used if it is later.
  */
 export async function loadSafePoints(link: PdLink, call: PdCall): Promise<SafePoints> {
   const { safePoint } = await link.call(compact.PD_GetGCSafePoint, { header: link.header }, call);
@@ -75,8 +75,8 @@ export async function loadSafePoints(link: PdLink, call: PdCall): Promise<SafePo
 }
 
 /**
- * Publishes a transaction safe point. PD has no conditional put, so if this overwrites a later value, that
- * value is written back.
+ * Publishes a transaction safe point. PD has no conditional put, so if the put overwrites a later safe point,
+ * the later one is restored.
  */
 export async function publishSafePoint(link: PdLink, ts: bigint, call: PdCall): Promise<void> {
   const request = { ...keyRequest(link), value: utf8Encode(String(ts)), prevKv: true };

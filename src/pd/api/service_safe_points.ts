@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Service safe points, which are the GC barriers of a PD before 9 (`pkg/gc/safepoint.go` of PD 8.5). PD
 // ignores an update below the minimum of all services, so that minimum never decreases. A GC worker registers
-// as the service `gc_worker`, and may collect up to the minimum.
+// as the service `gc_worker`, and may run GC up to the minimum.
 
 import * as compact from "../../../gen/compact.ts";
 import { utf8Encode } from "../../bytes/utf8.ts";
@@ -35,7 +35,7 @@ export async function deleteServiceSafePoint(link: PdLink, name: string, call: P
     update(link, { barrierId, barrierTs: 0n, ttlSeconds: 0n }, call);
   const id = escape(name);
   await remove(id);
-  // Another client may have stored the name unescaped. Delete that ID only if PD lists it, since its etcd
+  // Another client may have stored the name unescaped. Delete the unescaped ID only if PD lists it: its etcd
   // path could otherwise resolve to a different key.
   if (id !== name && (await list(link, call)).some(({ service_id }) => service_id === name)) {
     await remove(name);
@@ -70,11 +70,13 @@ export async function advanceGcWorkerSafePoint(
   const updateGcWorker = (barrierTs: bigint): ReturnType<typeof update> =>
     update(link, { barrierId: GC_WORKER, barrierTs, ttlSeconds: FOREVER_SECONDS }, call);
   let blocker: string | undefined;
-  // If `gc_worker` stayed at a blocked target, it would become the minimum once the blocker is removed, and
-  // PD would reject barriers for history that still exists. So move it back until it equals the minimum.
+  // If a barrier blocks the target and `gc_worker` stayed there, it would become the minimum once the barrier
+  // is removed. PD would then reject barriers for MVCC versions that still exist. So move `gc_worker` back
+  // until it equals the minimum.
   for (let ts = target;;) {
     const minimum = await updateGcWorker(ts);
-    // A minimum past the target was set by another GC worker, which may have been blocked there.
+    // Return the target even if the minimum is later: another GC worker set that value, and may itself have
+    // been blocked by a barrier.
     if (minimum.ts >= target) return { ts: target, blocker: undefined };
     if (minimum.id !== GC_WORKER) blocker = unescape(minimum.id);
     if (minimum.ts === ts) return { ts, blocker };
@@ -130,8 +132,8 @@ async function nowSeconds(link: PdLink, call: PdCall): Promise<bigint> {
 
 /**
  * Escapes a service ID. PD appends the ID to an etcd path and normalizes the result
- * (`GCSafePointServicePath`): "a/" would become "a", and ".." the key of the GC safe point. Names that
- * normalization preserves stay unescaped, so that other clients can find them.
+ * (`GCSafePointServicePath`): "a/" would become "a", and ".." would resolve to the key of the GC safe point.
+ * Names that normalization preserves stay unescaped, so that other clients can find them.
  */
 function escape(name: string): string {
   const isClean = name.split("/").every((segment) => !["", ".", ".."].includes(segment));

@@ -16,7 +16,7 @@ import {
 } from "./storage_calls.ts";
 import type { StorageWatch } from "./storage_watch.ts";
 
-/** Options of {@linkcode PdStorage.get}. */
+/** Options for {@linkcode PdStorage.get}. */
 export interface PdStorageGetOptions extends CallOptions {
   /**
    * Reads at an earlier revision. PD keeps revisions for an hour; a compacted one is a
@@ -27,7 +27,7 @@ export interface PdStorageGetOptions extends CallOptions {
   readonly revision?: bigint | undefined;
 }
 
-/** Options of {@linkcode PdStorage.list}. */
+/** Options for {@linkcode PdStorage.list}. */
 export interface PdStorageListOptions extends PdStorageGetOptions {
   /**
    * Maximum number of entries; the response is a single message.
@@ -37,7 +37,7 @@ export interface PdStorageListOptions extends PdStorageGetOptions {
   readonly limit?: number | undefined;
 }
 
-/** Options of {@linkcode PdStorage.delete}. */
+/** Options for {@linkcode PdStorage.delete}. */
 export interface PdStorageWriteOptions extends CallOptions {
   /**
    * Returns the previous value. If a response is lost, the call then fails with `undetermined`.
@@ -47,7 +47,7 @@ export interface PdStorageWriteOptions extends CallOptions {
   readonly withPrevious?: boolean | undefined;
 }
 
-/** Options of {@linkcode PdStorage.put}. */
+/** Options for {@linkcode PdStorage.put}. */
 export interface PdStoragePutOptions extends PdStorageWriteOptions {
   /**
    * Deletes the key when this lease expires. The lease must come from PD's embedded etcd; this service grants
@@ -58,7 +58,7 @@ export interface PdStoragePutOptions extends PdStorageWriteOptions {
   readonly leaseId?: bigint | undefined;
 }
 
-/** Options of {@linkcode PdStorage.watch}. */
+/** Options for {@linkcode PdStorage.watch}. */
 export interface PdStorageWatchOptions {
   /** Cancels the watch, which then rejects with the signal's reason. */
   readonly signal?: AbortSignal | undefined;
@@ -76,7 +76,7 @@ export interface PdStorageWatchOptions {
   readonly withPrevious?: boolean | undefined;
 }
 
-/** Starts a watch. Provided by the client, which first checks that it is open. */
+/** Starts a watch. Implemented by `Pd`, which first checks that the client is open. */
 export type StorageWatcher = (watch: StorageWatch) => AsyncIterable<PdStorageRevision>;
 
 /**

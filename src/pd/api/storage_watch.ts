@@ -90,11 +90,10 @@ interface WatchStreamOptions {
   readonly after: bigint;
 }
 
-/** A watch stream to the PD leader at the time of opening. */
+/** A watch stream to the member that was PD leader when the stream was opened. */
 class WatchStream {
   /** The last delivered revision. */
   lastRevision: bigint;
-  /** Whether the PD leader has changed. */
   leaderChanged = false;
   hasResponded = false;
   readonly #link: PdLink;
@@ -165,9 +164,9 @@ class WatchStream {
   }
 
   /**
-   * Periodically advances the resume revision of a watch without events, so that compaction does not pass it.
-   * A revision polled one interval ago is safe to resume from, because any earlier change would have arrived
-   * by now.
+   * Periodically advances the resume revision of an idle watch, so that it does not fall behind compaction. A
+   * revision polled one interval ago is safe to resume from, because any earlier change would have arrived by
+   * now.
    */
   #trackRevision(): () => void {
     const { clock } = this.#link.environment;
@@ -228,5 +227,8 @@ function* revisionsOf({ events }: WatchResponse, withPrevious: boolean): Generat
 }
 
 const ACTION = "watch the storage of PD";
-/** PD keeps revisions for an hour (`defaultAutoCompactionRetention` in `server/config/config.go` at a186e0cc). */
+/**
+ * Well below the hour for which PD keeps revisions (`defaultAutoCompactionRetention` in
+ * `server/config/config.go` at a186e0cc).
+ */
 const REVISION_POLL_MS = 600_000;

@@ -13,7 +13,8 @@ export interface PdAddresses {
  * Parses one or more of `http://host:port`, `https://host:port`, `host:port` or `tikv://host:port,host:port`.
  * The default port is 2379.
  *
- * Throws a `TypeError` for an invalid address, including one with credentials: TiKV and PD have no users.
+ * Throws a `TypeError` for an invalid address, including one with credentials: TiKV and PD have no user
+ * authentication.
  */
 export function parsePdAddresses(endpoints: string | readonly string[]): PdAddresses {
   const list: readonly unknown[] = typeof endpoints === "string" ? [endpoints] : endpoints;
@@ -65,7 +66,7 @@ export function serverAddress(url: string, isTls: boolean): string | undefined {
     const { addresses: [address], isTls: schemeIsTls = isTls } = parsePdAddresses(url);
     return schemeIsTls === isTls ? address : undefined;
   } catch {
-    // The URL came from the server, so it is not the caller's `TypeError`.
+    // The URL came from the server, so do not throw a `TypeError` at the caller.
     return undefined;
   }
 }

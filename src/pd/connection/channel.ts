@@ -171,7 +171,10 @@ export class PdChannel {
   }
 }
 
-/** A stream of one message; a generator, because transports call `throw()` on their input. */
+/**
+ * Returns a one-message request stream. It must be a generator, because transports call `throw()` on their
+ * input.
+ */
 export async function* singleMessage<T>(message: T): AsyncGenerator<T, void> {
   yield message;
 }
@@ -238,8 +241,9 @@ function withGeneratedMethods(transport: ConnectTransport): ConnectTransport {
 }
 
 /**
- * Reads that are sent to every seed in parallel with member discovery, which saves a round trip if one of them is
- * the leader. The next call of the same method uses the response, so it must have the same request.
+ * Sends reads to every seed in parallel with member discovery, which saves a round trip if one of the seeds
+ * is the leader. The next call of the same method consumes the response, so that call must have an identical
+ * request.
  */
 export class PrefetchedResponses {
   readonly #channel: PdChannel;
@@ -263,7 +267,8 @@ export class PrefetchedResponses {
         `call ${method.name} of PD`,
         (deadline) => this.#channel.unary(address, method, request, { deadline }),
       )
-        // Followers reject the request. The regular call repeats it and reports any persistent error.
+        // Ignore errors: followers reject the request. If the leader failed too, the regular call resends it
+        // and reports the error.
         .catch(() => undefined);
     this.#replies.set(method, new Map(seeds.map((address) => [address, sendTo(address)])));
   }

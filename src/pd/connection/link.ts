@@ -31,12 +31,12 @@ import {
 } from "../errors.ts";
 import { withRequiredVersion } from "./rpc_versions.ts";
 
-/** Options of one PD call, across all its attempts. */
+/** Options for one PD call, across all its attempts. */
 export interface PdCall {
   readonly deadline: Deadline;
   /** The operation to charge attempts and backoffs to. If absent, the call creates one. */
   readonly operation?: Operation | undefined;
-  /** A lost response makes the operation undetermined. */
+  /** Whether the call is a write. A lost response then makes the operation undetermined. */
   readonly isWrite?: boolean | undefined;
   /** Bypasses followers, which may be stale. */
   readonly leaderOnly?: boolean | undefined;
@@ -84,7 +84,7 @@ export interface PdRoute {
   readonly leader: string;
   readonly metadata?: Metadata | undefined;
   readonly isFollower: boolean;
-  /** The member was chosen at random, for `tsoFollowerProxy`. */
+  /** Whether the member was chosen at random, for `tsoFollowerProxy`. */
   readonly isRandom?: boolean | undefined;
 }
 
@@ -257,8 +257,9 @@ export class PdLink {
   }
 
   /**
-   * Returns the route of a TSO stream. With follower proxying it picks a random member for the life of the
-   * stream, which spreads clients and lets the member batch better than a choice per request would.
+   * Returns the route of a TSO stream. With follower proxying it picks one random member for the lifetime of
+   * the stream. This spreads clients across members, and yields larger batches than picking a member per
+   * request.
    */
   timestampRoute(): PdRoute {
     if (!this.options.tsoFollowerProxy || this.isForwarding) return this.leaderRoute();
@@ -364,7 +365,7 @@ export class PdLink {
       return true;
     } catch (error) {
       if (deadline.isAborted) throw error;
-      // The caller's backoff also covers this failure.
+      // Ignore the error: the caller backs off and retries.
       return false;
     }
   }

@@ -46,7 +46,7 @@ export interface SeedResult {
 
 /**
  * Tracks the PD members and leader. After {@linkcode Members.start}, it refreshes them every minute and
- * whenever a call suggests a leader change.
+ * whenever an error indicates a possible leader change.
  */
 export class Members {
   readonly #channel: PdChannel;
@@ -70,15 +70,16 @@ export class Members {
   }
 
   /**
-   * Queries all seeds in parallel. After the first complete response, the others get a short grace period.
+   * Queries all seeds in parallel. After the first response that includes a leader, the other seeds get a
+   * short grace period.
    */
   async querySeeds(deadline: Deadline): Promise<SeedResult[]> {
     const { endpoints: { addresses: seeds }, pdTimeoutMs, environment: { clock } } = this.#options;
     const results = new Map<string, SeedResult>();
     const cancel = new AbortController();
     let graceTimer: Timer | undefined;
-    // Extend the deadline slightly, so that attempts can report their own timeout errors. It still bounds a
-    // custom transport that ignores deadlines.
+    // Extend the deadline slightly, so that attempts can report their own timeout errors. The extended
+    // deadline still bounds a custom transport that ignores timeouts.
     const graceDeadline = new Deadline(
       clock,
       deadline.at + ERROR_GRACE_MS,
@@ -100,7 +101,7 @@ export class Members {
         "load the PD members",
       );
     } catch (error) {
-      // On timeout, return the results so far, which explain it. An abort propagates.
+      // On timeout, return the partial results, whose errors explain the timeout. An abort propagates.
       if (deadline.isAborted) throw error;
     } finally {
       graceTimer?.cancel();
@@ -332,7 +333,8 @@ function discoveryError(results: readonly SeedResult[], operation: Operation): T
   const kinds = new Set(results.map(({ error }) => TikvError.is(error) ? error.kind : "connection"));
   const [kind = "connection"] = kinds;
   if (kinds.size === 1 && PERMANENT_KINDS.has(kind)) return new TikvError(kind, message, { cause });
-  // The timer of the last request may fire a fraction of a millisecond early.
+  // Treat less than 1 ms remaining as a timeout: the last request's timer may fire a fraction of a
+  // millisecond early.
   if (operation.deadline.remainingMs() >= 1) return new TikvError("connection", message, { cause });
   return new TimeoutError(message, { cause, context: { waits: operation.backoffs.causes() } });
 }

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The minimum version of each PD RPC, and the errors that name it.
+// The minimum PD version of each RPC, and the errors that report it.
 
 import { TikvError } from "../../errors.ts";
 import * as needs from "../../rpc/capabilities.ts";
@@ -27,13 +27,16 @@ export const NEWER_PD_RPCS: Readonly<Record<string, Capability>> = {
   DeleteGlobalGCBarrier: needs.GC_STATES,
 };
 
-/** Replaces the message of an UNIMPLEMENTED status with the version that the RPC needs. Other errors pass. */
+/**
+ * Replaces the message of an UNIMPLEMENTED status with the PD version that the RPC needs. Other errors are
+ * returned unchanged.
+ */
 export function withRequiredVersion(error: unknown, method: string, membership: Membership): unknown {
   if (!(error instanceof RpcError) || !isUnimplemented(error)) return error;
   const capability = NEWER_PD_RPCS[method] ?? needs.PD_BASELINE;
   const leader = leaderOf(membership);
-  // Omit the actual version if it is recent enough: then a proxy rejected the call, or the build predates the
-  // RPC.
+  // Omit the actual version if it meets the requirement: in that case a proxy rejected the call, or a
+  // development build predates the RPC.
   const actualVersion = supports(leader.version, capability) ? undefined : leader;
   const namedCapability = capability === needs.PD_BASELINE ? { ...capability, name: "this RPC" } : capability;
   const { code, origin, isMaybeExecuted, context } = error;

@@ -14,7 +14,10 @@ import type { PdRegion } from "./region.ts";
 /** Rejects unless the view's key encoding is known to match the cluster's data mode. */
 export type KeyModeCheck = (call: PdOperationCall) => Promise<void>;
 
-/** For a PD client without `keys`, which defaults to raw: rejects if the cluster holds transactional data. */
+/**
+ * Rejects if the cluster holds transactional data. Used by a PD client without `keys`, which defaults to the
+ * raw encoding.
+ */
 export async function assertRawCluster(link: PdLink, meta: PdMeta, call: PdOperationCall): Promise<void> {
   if (!await isTransactional(link, meta, call)) return;
   throw new TikvError(
@@ -54,14 +57,17 @@ async function isTransactional(link: PdLink, meta: PdMeta, call: PdOperationCall
   }
 }
 
-/** PD splits at the default keyspace's prefix, "r" or "x" and a 3-byte id, even in API V1. */
+/**
+ * Whether a boundary is a keyspace prefix: "r" or "x" and a 3-byte ID. PD splits at the default keyspace's
+ * prefixes even in API V1.
+ */
 function isKeyspaceBoundary(key: Uint8Array): boolean {
   return (key[0] === 0x72 || key[0] === 0x78) && isEncodedBoundary(key) && decodeBytes(key).length === 4;
 }
 
 /**
- * Sends one `KvScan` to the leader of a region, whose boundaries must be undecoded. Returns undefined if the
- * leader cannot serve it.
+ * Probes a region for transactional keys with one `KvScan`. The region's boundaries must not have been
+ * decoded. Returns undefined if the leader cannot serve the scan.
  */
 export async function hasTransactionalKeys(
   { link, meta }: { readonly link: PdLink; readonly meta: PdMeta },

@@ -17,7 +17,7 @@ export interface PdMetaCall extends PdCall {
   readonly members?: readonly string[] | undefined;
 }
 
-/** The region RPCs that this PD is known to support, and its router microservice. */
+/** Which optional region RPCs this PD supports, and the client of its router microservice. */
 export interface PdSupport {
   /** Whether PD supports `BatchScanRegions`. */
   hasBatchScan: boolean;
@@ -26,7 +26,7 @@ export interface PdSupport {
   readonly routers: ServiceNodes;
 }
 
-/** Options of `BatchScanRegions`. */
+/** Options for `BatchScanRegions`. */
 export interface PdBatchScan {
   /** Maximum number of regions; 0 is unlimited. */
   readonly limit?: number | undefined;
@@ -43,14 +43,14 @@ export interface PdSplit {
   readonly regionIds: readonly bigint[];
 }
 
-/** Options of {@linkcode Pd.scatterRegions}. */
+/** Options for {@linkcode Pd.scatterRegions}. */
 export interface PdScatterOptions extends CallOptions {
   /** The scatter group, within which PD balances the leaders. */
   readonly group?: string | undefined;
   /**
    * Number of times PD retries failed moves, up to 30.
    *
-   * @default {5} as for splits
+   * @default {5} the same as for splits
    */
   readonly retryLimit?: number | undefined;
   /**
@@ -201,7 +201,9 @@ export class PdMeta {
     return await this.#scanEachRange(nonEmptyRanges, scan.limit ?? 0, call);
   }
 
-  /** Like {@linkcode PdMeta.batchScanRegions}, but loads buckets separately if PD's scans lack them. */
+  /**
+   * Like {@linkcode PdMeta.batchScanRegions}, but loads buckets per region if PD lacks `BatchScanRegions`.
+   */
   async listRegions(ranges: readonly KeyRange[], scan: PdBatchScan, call: PdMetaCall): Promise<PdRegion[]> {
     const regions = await this.batchScanRegions(ranges, scan, call);
     if (scan.needBuckets !== true || this.#support.hasBatchScan) return regions;
@@ -335,10 +337,11 @@ export class PdMeta {
     const regions: PdRegion[] = [];
     for (const range of ranges) {
       if (limit > 0 && regions.length >= limit) break;
-      // Request one extra region, because the first may be a duplicate and a short page would skip regions.
+      // Request one extra region: the first may duplicate the last one of the previous range, and a result
+      // short of `limit` would move on to the next range too early.
       const scanLimit = limit === 0 ? 0 : limit - regions.length + Math.min(regions.length, 1);
       for (const region of await this.scanRegions(range, scanLimit, call)) {
-        // A region that spans two ranges ends one response and starts the next.
+        // A region that spans two ranges is both the last of one response and the first of the next.
         if (regions.at(-1)?.id !== region.id) regions.push(region);
       }
     }

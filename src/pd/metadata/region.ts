@@ -20,7 +20,7 @@ export interface PdPeer {
 
 /** Region metadata from PD. */
 export interface PdRegion {
-  /** The region ID, which one half of a split keeps. */
+  /** The region ID. After a split, one of the resulting regions keeps it. */
   readonly id: bigint;
   /** The epoch's `conf_ver`, incremented by membership changes. */
   readonly confVer: bigint;
@@ -44,11 +44,11 @@ export interface PdRegion {
 
 /** Store metadata from PD. */
 export interface PdStore {
-  /** The store ID, which survives address changes. */
+  /** The store ID, which stays the same if the address changes. */
   readonly id: bigint;
   /** The advertised `host:port` for clients. */
   readonly address: string;
-  /** `"offline"`: its data is being moved away. `"tombstone"`: it was removed. */
+  /** `"offline"`: the store is being decommissioned. `"tombstone"`: it was removed. */
   readonly state: "up" | "offline" | "tombstone";
   /** Topology labels, such as `zone` and `host`. */
   readonly labels: ReadonlyMap<string, string>;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// `pd.splitRegions()`: enforces the preconditions that PD's `SplitRegions` has but does not check.
+// Implements `pd.splitRegions()`. PD's `SplitRegions` does not check its preconditions, so they are enforced
+// here.
 
 import type { Operation } from "../../async/operation/operation.ts";
 import { compareBytes, equalBytes } from "../../bytes/compare.ts";
@@ -26,7 +27,8 @@ export async function splitAtKeys(
   // Count the new regions, because PD rounds its percentage up.
   const unsplitCount = missing.length - split.regionIds.length;
   if (unsplitCount <= 0) return split;
-  // PD skips regions that lack a replica (`checkRegionValid` in `region_splitter.go`); stores do not.
+  // PD skips regions that lack a replica (`checkRegionValid` in `region_splitter.go`), so split those
+  // directly on their stores.
   if (splitOnStores !== undefined) {
     return { finishedPercentage: 100, regionIds: await splitOnStores(missing, call.operation) };
   }
@@ -34,7 +36,10 @@ export async function splitAtKeys(
   return { ...split, finishedPercentage: 100 - unfinishedPercentage };
 }
 
-/** Splits, then scatters the new regions. PD's single call for both fails when no region had to be split. */
+/**
+ * Splits, then scatters the new regions. `SplitAndScatterRegions` is not used, because it fails if no region
+ * needed splitting.
+ */
 export async function splitAndScatter(
   deps: Parameters<typeof splitAtKeys>[0],
   keys: readonly Uint8Array[],

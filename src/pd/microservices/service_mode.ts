@@ -17,7 +17,7 @@ export interface ServiceModeInfo {
   readonly tsoAddresses: readonly string[];
 }
 
-/** The last response, which the clients of one cluster may share. */
+/** The cached service mode, which the clients of one cluster may share. */
 export interface SharedServiceMode {
   mode?: ServiceModeInfo & { readonly loadedAt: number };
 }
@@ -36,7 +36,7 @@ export class ServiceModeCache {
     this.#link = link;
   }
 
-  /** Uses a record that other clients also update. Must precede the first refresh. */
+  /** Shares the cached mode with other clients. Must be called before the first refresh. */
   share(shared: SharedServiceMode): void {
     this.#shared = shared;
     this.#requestedAt = shared.mode?.loadedAt ?? -Infinity;

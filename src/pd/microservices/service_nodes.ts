@@ -43,8 +43,8 @@ export const RESOURCE_MANAGERS: MicroserviceKind = {
 };
 
 /**
- * The servers of one microservice, discovered from MetaStorage. Callers fall back to PD, so discovery runs in
- * the background, and only on use.
+ * The servers of one microservice, discovered from MetaStorage. Callers can fall back to PD, so discovery
+ * never blocks a call: it runs in the background, triggered by use.
  */
 export class ServiceNodes {
   readonly #link: PdLink;
@@ -82,7 +82,8 @@ export class ServiceNodes {
     const { channel, scope, options: { pdTimeoutMs } } = this.#link;
     const action = `call ${method.name} at ${address}`;
     if (operation !== undefined) operation.attempts++;
-    // This request probes the failed server; concurrent ones keep skipping it.
+    // Let this request probe the failed server, and renew the cooldown so that concurrent requests keep
+    // skipping it.
     if (this.#skipUntil.has(address)) this.#markFailed(address);
     try {
       const response = await scope.run(deadline, action, (scopedDeadline) => {

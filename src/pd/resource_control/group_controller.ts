@@ -65,7 +65,8 @@ export class GroupController {
   #sampledUnits = 0;
   #sampledAt: number;
   /**
-   * The total cost of completed requests and, by store, that total when the store was last sent a request.
+   * The total cost of completed requests. `#storeCounters` has the part of it that is already accounted for
+   * at each store.
    */
   readonly #completed = zeroConsumption();
   readonly #storeCounters = new Map<bigint, Consumption>();
@@ -123,7 +124,7 @@ export class GroupController {
   }
 
   /**
-   * Returns the group's consumption at other stores since the last request to this one. A store sees only
+   * Returns the group's consumption at other stores since the last request to this one. A store measures only
    * local usage, and uses this penalty to deprioritize heavy groups (`onRequestWaitImpl()` of PD's Go
    * client).
    */

@@ -28,7 +28,7 @@ export interface UnitWeights {
 export interface RequestSize {
   readonly isWrite: boolean;
   readonly writtenBytes: number;
-  /** Each replica is charged for the write. */
+  /** Number of replicas; the write is charged once for each. */
   readonly replicas: number;
   /** Whether both client and store have a zone, so that cross-zone traffic can be counted. */
   readonly hasZone: boolean;
@@ -129,7 +129,10 @@ export function sumOfCosts(a: Consumption, b: Consumption): Consumption {
 /** The MetaStorage key of the resource controller's configuration. */
 export const CONTROLLER_KEY = "resource_group/controller";
 
-/** Returns the RU version that PD accounts a keyspace in (`ru-version-policy` in its configuration). */
+/**
+ * Returns the RU version that PD uses to account for a keyspace's consumption (`ru-version-policy` in its
+ * configuration).
+ */
 export function unitVersionOf(config: unknown, keyspaceId: number): number {
   const policy = fieldOf(config, "ru-version-policy");
   const version = fieldOf(fieldOf(policy, "overrides"), `${keyspaceId}`) ?? fieldOf(policy, "default");

@@ -44,11 +44,11 @@ export class ResourceGroupsController {
   #isClosed = false;
   #timer: { readonly timer: Timer; readonly at: number } | undefined;
   #isTicking = false;
-  /** The last token request failed. */
+  /** Whether the last token request failed. */
   #isDegraded = false;
   #requestedAt = -Infinity;
   #settingsLoadedAt = -Infinity;
-  /** Group lookups are suspended until this time after a failure. */
+  /** After a failed group lookup, further lookups are suspended until this time. */
   #pausedUntil = -Infinity;
 
   constructor(options: ResourceGroupsControllerOptions) {

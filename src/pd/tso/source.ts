@@ -42,8 +42,8 @@ export class TsoSource {
   }
 
   /**
-   * Whether the route is known. PD proxies all requests to the default group, so for any other keyspace the
-   * service mode must be recent before PD is used.
+   * Whether the route is known. PD proxies every TSO request to the default keyspace group, so other
+   * keyspaces may use PD only after a recent check that it is not in microservice mode.
    */
   get isKnown(): boolean {
     if (this.#isDefaultGroup) return true;
@@ -88,8 +88,8 @@ export class TsoSource {
     if (route.service === undefined) this.#link.noteFailure(route, error);
     // Reconnect, so that the address is resolved again.
     else if (hasPdMessage(error, "wrong-server")) this.#link.options.transport.closeAddress(route.address);
-    // Mark the primary as failed now, so that the refresh counts this as its second failure instead of
-    // waiting for another timeout.
+    // Record the timeout as the primary's first failure, so that the refresh counts as the second and can
+    // switch to the PD proxy without waiting for another timeout.
     else if (TikvError.is(error) && error.kind === "timeout") this.#failedPrimary = route.address;
   }
 
@@ -107,7 +107,7 @@ export class TsoSource {
     return failedRoute === undefined || this.#link.members.current.leader.address !== failedRoute.leader;
   }
 
-  /** The group to send to; undefined means PD. */
+  /** The keyspace group that serves TSO requests; undefined if they go to PD. */
   #usableGroup(): TsoGroupWithPrimary | undefined {
     return this.#mode.current?.isSeparate === true ? this.#group : undefined;
   }
@@ -152,7 +152,8 @@ export class TsoSource {
   async #find(deadline: Deadline, failedAddress?: string): Promise<TsoGroupWithPrimary> {
     const servers = [...this.#group?.members ?? [], ...this.#mode.current?.tsoAddresses ?? []];
     const group = await this.#finder.find([...new Set(servers)], { deadline, failedAddress });
-    // Other servers report the primary even if this client cannot reach it, so query it directly.
+    // Other servers report the primary even if this client cannot reach it. So if it failed before, query it
+    // directly to check that it is reachable.
     const failedBefore = failedAddress === undefined && group.primary === this.#failedPrimary;
     if (failedBefore) await this.#finder.find([group.primary], { deadline, failedAddress });
     return this.#group = group;

@@ -36,7 +36,7 @@ export interface TsoStream {
   cancel(cause: unknown): void;
 }
 
-/** Opens a TSO stream. It has no deadline; each waiter has one. */
+/** Opens a TSO stream. The stream has no deadline; each waiter enforces its own. */
 export function openTsoStream(link: PdLink, route: TsoRoute, handlers: TsoHandlers): TsoStream {
   let isClosed = false;
   let isEnded = false;

@@ -4,7 +4,7 @@
 //
 // A waiter, one per `timestamp()` call, is in one of three states:
 //
-// - queued: in `#waiting`. `#send()` moves up to `MAX_BATCH` waiters into a batch, after a microtask or
+// - queued: in `#waiters`. `#send()` moves up to `MAX_BATCH` waiters into a batch, after a microtask or
 //   `tsoBatchWaitMs`. At most `tsoConcurrency` batches are in flight, so batches grow with load.
 // - sent: in one of `#batches`. The response carries the largest of `count` timestamps, which are assigned to the
 //   batch's waiters in order. If the stream is dropped, the waiters return to the front of the queue.
@@ -86,7 +86,8 @@ export class Tso {
   #regressions = 0;
   #lastTs = 0n;
   /**
-   * The allocator of the last response: PD or a keyspace group. After a switch, the new one may lag briefly.
+   * The allocator of the last response: PD or a keyspace group. After a switch, the new allocator's
+   * timestamps may briefly lag behind.
    */
   #lastAllocator = "";
   #isClosed = false;
@@ -170,7 +171,7 @@ export class Tso {
     this.#deadlines.close();
   }
 
-  /** Half-closes the stream where that is possible: PD logs a cancelled one as a failure. */
+  /** Half-closes the stream if the transport supports it, because PD logs a canceled stream as a failure. */
   #endStream(): void {
     const { transport, controlTransport } = this.#link.options;
     if (controlTransport === undefined && transport.waitsForEnds === true) this.#stream?.wire.end();
@@ -291,8 +292,8 @@ export class Tso {
 
   /**
    * Handles a timestamp that is not above the last one, which would break snapshot isolation. The member may
-   * have lost its leadership, so the batch is retried; client-go panics instead. After a switch of allocator
-   * the retries are unlimited, since the new one catches up.
+   * have lost its leadership, so the batch is retried; client-go panics instead. After a switch of allocator,
+   * retries are unlimited, because the new allocator eventually catches up.
    */
   #onRegression(batch: Batch, stream: OpenStream, error: TikvError): void {
     this.#link.observe({ type: "warning", message: error.message, cause: error });
@@ -421,7 +422,7 @@ export interface CompletedBatch {
   readonly address: string;
   readonly sentAt: number;
   readonly waiters: readonly { readonly startedAt: number; readonly operation: Operation | undefined }[];
-  /** The first batch of a stream includes the connection time. */
+  /** Whether this is the stream's first batch, whose latency includes the connection time. */
   readonly isFirst: boolean;
 }
 
