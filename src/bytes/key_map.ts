@@ -120,16 +120,16 @@ export class KeyMap<V> implements ReadonlyKeyMap<V> {
   }
 
   /** Returns a new map with the same keys, in the same order, and transformed values. */
-  mapValues<T>(valueOf: (value: V) => T): KeyMap<T> {
+  mapValues<T>(mapValue: (value: V) => T): KeyMap<T> {
     const mapped = new KeyMap<T>();
-    mapped.#entries = this.#entries.with((value) => valueOf(value));
+    mapped.#entries = this.#entries.with((value) => mapValue(value));
     return mapped;
   }
 
   /** Like `mapValues`, but omits keys mapped to undefined. */
-  mapDefined<T>(valueOf: (value: V) => T | undefined): KeyMap<T> {
+  mapDefined<T>(mapValue: (value: V) => T | undefined): KeyMap<T> {
     const mapped = new KeyMap<T>();
-    const entries = mapped.#entries = this.#entries.with(valueOf);
+    const entries = mapped.#entries = this.#entries.with(mapValue);
     entries.values.forEach((value, index) => value === undefined && entries.table.remove(index));
     return mapped;
   }
@@ -189,10 +189,10 @@ class Entries<V> {
     this.values = values;
   }
 
-  with<T>(valueOf: (value: V) => T | undefined): Entries<T> {
+  with<T>(mapValue: (value: V) => T | undefined): Entries<T> {
     const { keys } = this.table;
     const values = this.values.map((value, index) =>
-      keys[index] === undefined ? undefined : valueOf(value as V)
+      keys[index] === undefined ? undefined : mapValue(value as V)
     );
     return new Entries(new KeyTable(this.table), values);
   }

@@ -327,13 +327,13 @@ export class RegionCall<I, O> {
   async #onRegionError(target: ReplicaTarget, error: RegionError): Promise<RetryDecision> {
     const { region, operation } = this.#args;
     const name = classify(error, this.#errorContextOf(target, error));
-    const row = REGION_ERRORS[name];
+    const rule = REGION_ERRORS[name];
     this.#emitRegionError(target, fieldOf(error, name));
     const cause = this.#errorOf(name, target, error);
-    if (row.invalidates !== undefined) this.#options.regions.invalidate(region, row.invalidates);
-    if (row.effect === "leader-once") this.#mayUseInvalid = true;
+    if (rule.invalidates !== undefined) this.#options.regions.invalidate(region, rule.invalidates);
+    if (rule.effect === "leader-once") this.#mayUseInvalid = true;
     const { replica, proxy } = target;
-    await applyEffect(row.effect, this.#options, {
+    await applyEffect(rule.effect, this.#options, {
       region,
       operation,
       error,
@@ -342,31 +342,31 @@ export class RegionCall<I, O> {
       selector: this.#selector,
     });
     const { command } = this.#args.request;
-    const { mayBeCommitted } = row;
+    const { mayBeCommitted } = rule;
     if (mayBeCommitted !== undefined && command.isWrite) {
       const elapsedMs = this.#elapsedSinceSendMs();
       const context = this.#context(target);
       onLostProposal({ command, mayBeCommitted, elapsedMs, cause, context }, operation);
     }
-    if (row.next === "fatal") {
-      if (row.kind === "undetermined") operation.markUndetermined("in-flight");
+    if (rule.next === "fatal") {
+      if (rule.kind === "undetermined") operation.markUndetermined("in-flight");
       throw cause;
     }
     // A replica read tries another replica instead of waiting out a transient error on this one.
-    const switchesReplica = row.next === "same" && this.#selector.readsReplicas;
+    const switchesReplica = rule.next === "same" && this.#selector.readsReplicas;
     let hasWaited = false;
-    if (row.backoff !== undefined) {
-      if ((row.defers === true || switchesReplica) && this.#selector.hasAlternative()) {
-        replica.pending = { backoff: row.backoff, cause };
+    if (rule.backoff !== undefined) {
+      if ((rule.defers === true || switchesReplica) && this.#selector.hasAlternative()) {
+        replica.pending = { backoff: rule.backoff, cause };
       } else {
-        await this.#backOff(row.backoff, cause, target);
+        await this.#backOff(rule.backoff, cause, target);
         hasWaited = true;
       }
     }
     if (!hasWaited) this.#emitRetry(name, target);
-    const next = switchesReplica ? "next-replica" : row.next;
+    const next = switchesReplica ? "next-replica" : rule.next;
     // Skip the backoff only if the lookup can return a different region.
-    const hasRegions = row.hasRegions === true && !region.isValid &&
+    const hasRegions = rule.hasRegions === true && !region.isValid &&
       !this.#options.regions.noteStaleEpoch(region);
     return { reason: name, next, cause, hasWaited, hasRegions };
   }

@@ -102,13 +102,13 @@ function durationOf(parts: readonly StorePhase[]): number {
 /** Converts a phase to a span, omitting children with zero duration. */
 function spanOf(phase: StorePhase, startedAt: number): FinishedSpan {
   const parts: FinishedSpan[] = [];
-  let at = startedAt;
-  let latest = startedAt;
+  let startMs = startedAt;
+  let endMs = startedAt;
   for (const child of phase.parts ?? []) {
     const durationMs = phaseDurationMs(child);
-    if (durationMs > 0) parts.push(spanOf(child, at));
-    latest = Math.max(latest, at + durationMs);
-    if (child.overlaps !== true) at = latest;
+    if (durationMs > 0) parts.push(spanOf(child, startMs));
+    endMs = Math.max(endMs, startMs + durationMs);
+    if (child.overlaps !== true) startMs = endMs;
   }
   return { name: phase.name, startedAt, durationMs: phaseDurationMs(phase), parts };
 }

@@ -61,8 +61,8 @@ export function createConnectTransport(
       input: MessageInitShape<I>,
     ): Promise<UnaryResponse<I, O>> {
       const target = endpoint();
-      const wire = wireOptions(signal, timeoutMs, requestHeader);
-      const reply = await transport.unary(target, pathOf(method), encode(method.input, input), wire);
+      const callOptions = wireOptions(signal, timeoutMs, requestHeader);
+      const reply = await transport.unary(target, pathOf(method), encode(method.input, input), callOptions);
       let header: Headers | undefined;
       let trailer: Headers | undefined;
       return {
@@ -87,12 +87,12 @@ export function createConnectTransport(
       input: AsyncIterable<MessageInitShape<I>>,
     ): Promise<StreamResponse<I, O>> {
       const target = endpoint();
-      const wire = wireOptions(signal, timeoutMs, header);
+      const callOptions = wireOptions(signal, timeoutMs, header);
       const call = new StreamCall(
         transport,
         target,
         method,
-        wire,
+        callOptions,
         options.maxQueuedBytes ?? 64 * 1024 * 1024,
       );
       call.pump(input);
@@ -111,7 +111,7 @@ class StreamCall<I extends DescMessage, O extends DescMessage> {
   readonly #target: Endpoint;
   readonly #deadline: Deadline;
   readonly #maxQueuedBytes: number;
-  readonly #wire: WireStream;
+  readonly #stream: WireStream;
   readonly #trailer = new Headers();
   readonly #queue: Uint8Array[] = [];
   #queuedBytes = 0;
@@ -142,7 +142,7 @@ class StreamCall<I extends DescMessage, O extends DescMessage> {
         trailer: this.#trailer,
         message: { [Symbol.asyncIterator]: () => this.#iterator() },
       });
-    this.#wire = transport.stream(target, pathOf(method), {
+    this.#stream = transport.stream(target, pathOf(method), {
       onHeaders: open,
       onMessage: (message) => {
         open({});
@@ -171,8 +171,8 @@ class StreamCall<I extends DescMessage, O extends DescMessage> {
       for (;;) {
         const next = await iterator.next();
         if (this.#end !== undefined) return;
-        if (next.done === true) return this.#wire.end();
-        if (this.#wire.send(encode(this.#method.input, next.value))) continue;
+        if (next.done === true) return this.#stream.end();
+        if (this.#stream.send(encode(this.#method.input, next.value))) continue;
         await new Promise<void>((resolve) => {
           this.#onDrain = resolve;
         });
@@ -204,7 +204,7 @@ class StreamCall<I extends DescMessage, O extends DescMessage> {
 
   #fail(error: unknown): void {
     this.#close({ error });
-    this.#wire.cancel(error);
+    this.#stream.cancel(error);
   }
 
   #close(end: { readonly error?: unknown }): void {
@@ -239,7 +239,7 @@ class StreamCall<I extends DescMessage, O extends DescMessage> {
         const isOpen = this.#end === undefined;
         this.#close({});
         if (isOpen) {
-          this.#wire.cancel(new TikvError("connection", `The reader of ${this.#method.name} was closed`));
+          this.#stream.cancel(new TikvError("connection", `The reader of ${this.#method.name} was closed`));
         }
         return Promise.resolve(doneResult);
       },

@@ -26,7 +26,7 @@ export function loadGzip(): Gzip {
   return {
     compress(message): Uint8Array | undefined {
       if (message.length < MIN_BYTES) return undefined;
-      const compressed = gzipSync(message, { level: LEVEL });
+      const compressed = gzipSync(message, { level: GZIP_LEVEL });
       return compressed.length < message.length ? compressed : undefined;
     },
     decompress(message, maxBytes): Uint8Array {
@@ -50,7 +50,7 @@ export function loadGzip(): Gzip {
 const MIN_BYTES = 1024;
 
 /** TiKV's default `grpc-gzip-compression-level`. */
-const LEVEL = 2;
+const GZIP_LEVEL = 2;
 
 /** The largest `maxOutputLength` that the runtime accepts: 128 MiB in Cloudflare Workers. */
 const MAX_BUFFER_BYTES = HAS_REQUEST_SCOPES ? 2 ** 27 : 2 ** 31 - 1;

@@ -111,13 +111,13 @@ export async function listenRelay(options: RelayOptions): Promise<Relay> {
     await closed;
     timer.cancel();
   };
-  let closing: Promise<void> | undefined;
+  let closePromise: Promise<void> | undefined;
   return {
     address: addressOf(server.address() as AddressInfo),
     get connections(): number {
       return tunnels.size;
     },
-    close: (timeoutMs) => closing ??= drain(timeoutMs),
+    close: (timeoutMs) => closePromise ??= drain(timeoutMs),
   };
 }
 

@@ -81,16 +81,16 @@ export async function listenHttp2(service: Service, options: ListenOptions = {})
   const disconnectAll = (): void => {
     for (const socket of [...sockets]) socket.destroy();
   };
-  let closing: Promise<void> | undefined;
+  let closePromise: Promise<void> | undefined;
   return {
     address,
     disconnectAll,
     close(): Promise<void> {
-      closing ??= new Promise((resolve) => {
+      closePromise ??= new Promise((resolve) => {
         acceptor.close(() => resolve());
         disconnectAll();
       });
-      return closing;
+      return closePromise;
     },
   };
 }

@@ -183,10 +183,10 @@ function bufferedReader(fd: number, size: number): OffsetReader {
     if (offset + length > chunkOffset + chunk.length) {
       chunk = new Uint8Array(Math.min(Math.max(length, CHUNK_BYTES), size - offset));
       chunkOffset = offset;
-      for (let doneBytes = 0; doneBytes < chunk.length;) {
-        const count = readSync(fd, chunk, doneBytes, chunk.length - doneBytes, offset + doneBytes);
+      for (let progress = 0; progress < chunk.length;) {
+        const count = readSync(fd, chunk, progress, chunk.length - progress, offset + progress);
         if (count === 0) throw new Error("the log was truncated while it was being read");
-        doneBytes += count;
+        progress += count;
       }
     }
     return chunk.subarray(offset - chunkOffset, offset - chunkOffset + length);
@@ -238,8 +238,8 @@ function headerOf(snapshotEnd: number): Uint8Array {
 
 /** Loops on short writes, which a nearly full disk causes before it returns an error. */
 function writeFully(fd: number, bytes: Uint8Array, offset: number): void {
-  for (let doneBytes = 0; doneBytes < bytes.length;) {
-    doneBytes += writeSync(fd, bytes, doneBytes, bytes.length - doneBytes, offset + doneBytes);
+  for (let progress = 0; progress < bytes.length;) {
+    progress += writeSync(fd, bytes, progress, bytes.length - progress, offset + progress);
   }
 }
 

@@ -38,7 +38,7 @@ type AnyResponse = ServerResponse | Http2ServerResponse;
 export async function listenWeb(handler: WebHandler, options: WebListenOptions): Promise<WebListener> {
   const { host = "127.0.0.1", port = 0, tls, maxBodyBytes, reject, clock = systemClock } = options;
   const ending = new AbortController();
-  const running = new Set<Promise<void>>();
+  const inFlight = new Set<Promise<void>>();
   const sockets = new Set<Socket>();
   const sessions = new Map<ServerHttp2Session, Promise<void>>();
   const idle = new IdleSockets(clock);
@@ -46,8 +46,8 @@ export async function listenWeb(handler: WebHandler, options: WebListenOptions):
     const exchangeOptions = { handler, maxBodyBytes, reject, idle, ending: ending.signal };
     // After the response headers, an error can only be signalled by aborting the response.
     const handled = exchange(request, response, exchangeOptions).catch(() => void response.destroy())
-      .finally(() => running.delete(handled));
-    running.add(handled);
+      .finally(() => inFlight.delete(handled));
+    inFlight.add(handled);
   };
   const http1 = http.createServer(serve);
   const { server: http2, acceptor } = createMixedServer(
@@ -79,20 +79,20 @@ export async function listenWeb(handler: WebHandler, options: WebListenOptions):
     await Promise.race([Promise.all(work), timeout.promise]);
     timer.cancel();
   };
-  const finish = async (timeoutMs: number): Promise<void> => {
+  const shutDown = async (timeoutMs: number): Promise<void> => {
     const closed = new Promise<void>((resolve) => void acceptor.close(() => resolve()));
     ending.abort();
-    await waitForAll(running, timeoutMs);
+    await waitForAll(inFlight, timeoutMs);
     // A client that writes to a closed connection may lose its unread responses, so send GOAWAY first.
     for (const session of sessions.keys()) if (!session.destroyed) session.goaway(0, MAX_STREAM_ID);
     await waitForAll(sessions.values(), GOAWAY_GRACE_MS);
     for (const socket of [...sockets]) socket.destroy();
     await closed;
   };
-  let closing: Promise<void> | undefined;
+  let closePromise: Promise<void> | undefined;
   return {
     address: addressOf(acceptor.address() as AddressInfo),
-    close: (timeoutMs) => closing ??= finish(timeoutMs),
+    close: (timeoutMs) => closePromise ??= shutDown(timeoutMs),
   };
 }
 

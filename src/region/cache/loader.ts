@@ -214,13 +214,13 @@ async function lastRegion(source: MetaSource, options: MetaOptions): Promise<Reg
 
 /** Returns whether the sorted regions leave part of the sorted ranges uncovered. */
 export function hasGap(ranges: readonly KeyRange[], regions: readonly KeyRange[]): boolean {
-  let at = 0;
+  let index = 0;
   for (const range of ranges) {
     let cursor = range.start;
     for (;;) {
-      let region = regions[at];
+      let region = regions[index];
       while (region !== undefined && region.end.length > 0 && compareBytes(region.end, cursor) <= 0) {
-        region = regions[++at];
+        region = regions[++index];
       }
       if (region === undefined || compareBytes(region.start, cursor) > 0) return true;
       if (region.end.length === 0) break;

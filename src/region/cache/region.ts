@@ -168,12 +168,12 @@ export class PackedRange implements KeyRange {
       sharedOffset >= 0 && prefixLength < startBytes &&
       buffer[sharedOffset + prefixLength] === oldBuffer[from + prefixLength]
     ) prefixLength++;
-    const at = prefixLength === startBytes ? sharedOffset : usedBytes;
-    for (let i = 0; i < bytes; i++) buffer[at + i] = oldBuffer[from + i] as number;
+    const offset = prefixLength === startBytes ? sharedOffset : usedBytes;
+    for (let i = 0; i < bytes; i++) buffer[offset + i] = oldBuffer[from + i] as number;
     this.#buffer = buffer;
-    this.#startOffset = at;
-    this.#endOffset = at + startBytes;
-    this.#limitOffset = at + bytes;
+    this.#startOffset = offset;
+    this.#endOffset = offset + startBytes;
+    this.#limitOffset = offset + bytes;
     return this.#limitOffset;
   }
 

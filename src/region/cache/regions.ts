@@ -362,8 +362,8 @@ function samplePointRanges(keys: readonly Uint8Array[]): KeyRange[] {
   const sorted = [...keys].sort(compareBytes);
   const points: KeyRange[] = [];
   const step = Math.max(1, sorted.length / SCAN_LIMIT);
-  for (let at = 0; at < sorted.length; at += step) {
-    const start = sorted[Math.floor(at)] as Uint8Array;
+  for (let position = 0; position < sorted.length; position += step) {
+    const start = sorted[Math.floor(position)] as Uint8Array;
     const previous = points[points.length - 1];
     if (previous === undefined || compareBytes(previous.start, start) < 0) {
       points.push({ start, end: keyAfter(start) });

@@ -109,8 +109,8 @@ async function cacheCurrentRegions(
   { loader, regions }: Pick<SenderOptions, "loader" | "regions">,
   { region, error, storeId, operation }: EpochUpdate,
 ): Promise<void> {
-  const metas = (error.epochNotMatch?.currentRegions ?? []).flatMap((wire) =>
-    readRegion({ region: wire, downPeers: [], pendingPeers: [] }, IDENTITY_CODEC) ?? []
+  const metas = (error.epochNotMatch?.currentRegions ?? []).flatMap((proto) =>
+    readRegion({ region: proto, downPeers: [], pendingPeers: [] }, IDENTITY_CODEC) ?? []
   );
   if (!metas.some((meta) => region.isSameVersion(meta))) regions.invalidate(region, "epoch-not-match");
   for (const meta of metas) {

@@ -145,7 +145,7 @@ export function flashbackStartOf(error: unknown): bigint | undefined {
 
 /** Returns the first row of `REGION_ERRORS` that matches. */
 export function classify(error: RegionError, context: RegionErrorContext): RegionErrorName {
-  for (const name of NAMES) if (REGION_ERRORS[name].is(error, context)) return name;
+  for (const name of RULE_NAMES) if (REGION_ERRORS[name].is(error, context)) return name;
   return "unknown";
 }
 
@@ -424,4 +424,4 @@ function includes(text: string, substring: string): boolean {
   return text.includes(substring);
 }
 
-const NAMES = Object.keys(REGION_ERRORS) as RegionErrorName[];
+const RULE_NAMES = Object.keys(REGION_ERRORS) as RegionErrorName[];

@@ -338,7 +338,7 @@ export class ReplicaSelector {
       replica.peer.store.liveness !== "unreachable"
     );
     const voters = candidatePeers.filter((replica) => replica.peer.role !== "learner");
-    return pick(voters.length > 0 ? voters : candidatePeers, this.#options.random);
+    return pickRandom(voters.length > 0 ? voters : candidatePeers, this.#options.random);
   }
 
   // Prefers the proxy that last worked.
@@ -373,7 +373,7 @@ function chooseReplica(replicas: readonly Replica[], scoring: ScoringContext): R
   return replicas.find((replica) => scoreOf(replica, scoring) === bestScore && tiesToSkip-- === 0);
 }
 
-function pick<T>(list: readonly T[], random: Random): T | undefined {
+function pickRandom<T>(list: readonly T[], random: Random): T | undefined {
   return list.length < 2 ? list[0] : list[Math.floor(random.next() * list.length)];
 }
 

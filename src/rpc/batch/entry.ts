@@ -225,7 +225,7 @@ export class EntryTable {
     for (let index = (hole + 1) & mask;; index = (index + 1) & mask) {
       const entry = slots[index];
       if (entry === undefined) break;
-      if (((index - idealSlotOf(entry.id, mask)) & mask) < ((index - hole) & mask)) continue;
+      if (((index - homeSlotOf(entry.id, mask)) & mask) < ((index - hole) & mask)) continue;
       slots[hole] = entry;
       hole = index;
     }
@@ -247,7 +247,7 @@ export class EntryTable {
   #slotOf(id: number): number {
     const slots = this.#slots;
     const mask = slots.length - 1;
-    let index = idealSlotOf(id, mask);
+    let index = homeSlotOf(id, mask);
     for (let entry = slots[index]; entry !== undefined && entry.id !== id; entry = slots[index]) {
       index = (index + 1) & mask;
     }
@@ -267,7 +267,7 @@ export class EntryTable {
 }
 
 /** Fibonacci hashing. Sequential IDs would otherwise form one cluster, which every deletion would scan. */
-function idealSlotOf(id: number, mask: number): number {
+function homeSlotOf(id: number, mask: number): number {
   return Math.imul(id, 0x9e3779b9) >>> Math.clz32(mask);
 }
 
@@ -335,7 +335,7 @@ export class EntryQueue implements EntryHolder {
     this.#pendingCount--;
     this.#bytes -= entry.size;
     const waiting = this.#entries.length - this.#head;
-    if (waiting < MIN_COMPACT || waiting < 2 * this.#pendingCount) return;
+    if (waiting < MIN_COMPACTION_LENGTH || waiting < 2 * this.#pendingCount) return;
     this.#entries = this.#entries.slice(this.#head).filter((other) => !other.isSettled);
     this.#head = 0;
   }
@@ -362,7 +362,7 @@ export class EntryQueue implements EntryHolder {
 }
 
 // Shorter queues are not compacted.
-const MIN_COMPACT = 64;
+const MIN_COMPACTION_LENGTH = 64;
 
 /** Table sizes must be powers of two. */
 const MIN_SLOTS = 64;

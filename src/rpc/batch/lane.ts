@@ -252,7 +252,7 @@ export class BatchLanes implements EntryOwner, BatchStreamOwner {
    * few microtasks apart, so flushing after the first would make the batches smaller in every round.
    */
   async #gatherAndFlush(): Promise<void> {
-    for (let step = 0; step < GATHER_STEPS; step++) await undefined;
+    for (let step = 0; step < FLUSH_DELAY_MICROTASKS; step++) await undefined;
     this.#isFlushing = false;
     this.#flush();
   }
@@ -400,7 +400,7 @@ function isAmbiguousStatus({ origin, code }: WireStatus): boolean {
 export const URGENT = 10;
 
 /** Microtasks to wait for more commands: about 1 µs, within the same event loop turn. */
-const GATHER_STEPS = 16;
+const FLUSH_DELAY_MICROTASKS = 16;
 
 /** The next lane is used once a lane has this many commands in flight (eight full batches). */
 const LANE_CAPACITY = 1024;

@@ -57,7 +57,7 @@ export class BatchStream implements EntryHolder {
   readonly #clock: Clock;
   readonly #owner: BatchStreamOwner;
   readonly #maxResponseBytes: number;
-  readonly #wire: WireStream;
+  readonly #stream: WireStream;
   readonly #pending = new EntryTable();
   readonly #abandoned = new AbandonedCommands();
   readonly #responses = new BatchResponses();
@@ -78,7 +78,7 @@ export class BatchStream implements EntryHolder {
     this.#clock = target.clock;
     this.#owner = owner;
     this.#maxResponseBytes = target.maxMessageBytes;
-    this.#wire = target.transport.stream(target.endpoint, BATCH_COMMANDS_PATH, {
+    this.#stream = target.transport.stream(target.endpoint, BATCH_COMMANDS_PATH, {
       onMessage: (message) => this.#receive(message),
       allocate: (size) => this.#assemblyBuffer = takeBuffer(size),
       onLargeMessage: (size) => this.#receiveLarge(size),
@@ -135,7 +135,7 @@ export class BatchStream implements EntryHolder {
       entry.purpose?.onSent?.();
       this.#pending.add(entry);
     }
-    this.#isBlocked = !sendMessage(this.#wire, writeBatchRequest(writer, entries, this.#clock.wallNow()));
+    this.#isBlocked = !sendMessage(this.#stream, writeBatchRequest(writer, entries, this.#clock.wallNow()));
   }
 
   abandon(entry: BatchEntry): void {
@@ -153,12 +153,12 @@ export class BatchStream implements EntryHolder {
   /** Half-closes the stream. */
   retire(): void {
     this.#isClosed = true;
-    this.#wire.end();
+    this.#stream.end();
   }
 
   /** Cancels the stream; its commands fail with this cause. */
   cancel(cause: unknown): void {
-    this.#wire.cancel(cause);
+    this.#stream.cancel(cause);
   }
 
   /** Returns a sink for a message that exceeds the limit for one response. */
@@ -224,7 +224,7 @@ export class BatchStream implements EntryHolder {
     this.#corruption = TikvError.is(cause)
       ? cause
       : new TikvError("protocol", "Cannot read the batch", { cause });
-    this.#wire.cancel(this.#corruption);
+    this.#stream.cancel(this.#corruption);
   }
 
   #endIfDone(): void {
@@ -232,7 +232,7 @@ export class BatchStream implements EntryHolder {
     // Cancel the stream: an abandoned command may be blocked by flow control forever, and a half-close would
     // queue behind it.
     if (this.#abandoned.total > 0) {
-      this.#wire.cancel(new TikvError("connection", "The stream was replaced"));
+      this.#stream.cancel(new TikvError("connection", "The stream was replaced"));
     } else this.retire();
   }
 
@@ -257,10 +257,10 @@ export class BatchStream implements EntryHolder {
  * Sends a message, as separate chunks if the transport supports that. Returns false if the send buffer is
  * full.
  */
-export function sendMessage(wire: WireStream, message: EncodedMessage): boolean {
-  return message instanceof Chunks && wire.sendChunks !== undefined
-    ? wire.sendChunks(message.list)
-    : wire.send(flatten(message));
+export function sendMessage(stream: WireStream, message: EncodedMessage): boolean {
+  return message instanceof Chunks && stream.sendChunks !== undefined
+    ? stream.sendChunks(message.list)
+    : stream.send(flatten(message));
 }
 
 /** The position of an entry's response in a message. */
@@ -316,10 +316,10 @@ function deliver(entry: BatchEntry, reader: ProtoReader): void {
         entry.replyBytes = bytes.length;
         reply = entry.command.decode(bytes);
       } else {
-        const outer = reader.enter();
+        const outerEnd = reader.enter();
         entry.replyBytes = reader.end - reader.pos;
         reply = decodeFrom(reader);
-        reader.leave(outer);
+        reader.leave(outerEnd);
       }
       hasReply = true;
     }

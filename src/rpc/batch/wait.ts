@@ -71,7 +71,7 @@ export class BatchWait {
   }
 
   noteBatch(commands: number): void {
-    this.#avgBatchSize += WEIGHT * (commands - this.#avgBatchSize);
+    this.#avgBatchSize += EWMA_WEIGHT * (commands - this.#avgBatchSize);
   }
 
   cancel(): void {
@@ -98,9 +98,10 @@ interface Policy extends CustomBatchPolicy {
 }
 
 function policyOf(custom: CustomBatchPolicy): Policy {
-  const { threshold = custom.strategy === "interval" ? 1 : 0.5, weight = WEIGHT, maxInterval = 5 } = custom;
+  const { threshold = custom.strategy === "interval" ? 1 : 0.5, weight = EWMA_WEIGHT, maxInterval = 5 } =
+    custom;
   return { ...custom, threshold, weight, maxInterval };
 }
 
 /** The weight of the latest sample in a moving average, as in client-go. */
-const WEIGHT = 0.2;
+const EWMA_WEIGHT = 0.2;

@@ -101,15 +101,15 @@ export class BatchResponses {
     while (reader.pos < reader.end) {
       const tag = reader.tag();
       if (tag === RESPONSES) {
-        const outer = reader.enter();
+        const outerEnd = reader.enter();
         this.starts[responses] = reader.pos;
         this.ends[responses++] = reader.end;
-        reader.leave(outer);
+        reader.leave(outerEnd);
       } else if (tag === REQUEST_IDS) {
-        const outer = reader.enter();
+        const outerEnd = reader.enter();
         // The client never issues IDs above 2^53, so reject them instead of rounding.
         while (reader.pos < reader.end) this.ids[ids++] = reader.varintNumber();
-        reader.leave(outer);
+        reader.leave(outerEnd);
       } else if (tag === REQUEST_ID) this.ids[ids++] = reader.varintNumber();
       else if (tag === LOAD) this.transportLayerLoad = reader.varintNumber();
       else if (tag === HEALTH) this.health = reader.bytes();

@@ -132,7 +132,7 @@ export function encodeFields(fields: ContextFields): Uint8Array {
   writeString(writer, 24 << 3 | BYTES, fields.requestSource);
   writeUint64(writer, 25 << 3 | VARINT, fields.txnSource);
   writeUint32(writer, 27 << 3 | VARINT, fields.busyThresholdMs);
-  putResourceGroup(writer, fields);
+  writeResourceGroup(writer, fields);
   writeUint32(writer, 29 << 3 | VARINT, fields.requestOrigin);
   writeUint64(writer, 33 << 3 | VARINT, fields.bucketsVersion);
   writeBytes(writer, 36 << 3 | BYTES, fields.traceId);
@@ -140,7 +140,7 @@ export function encodeFields(fields: ContextFields): Uint8Array {
   return writer.length === 0 ? EMPTY : writer.finish();
 }
 
-function putResourceGroup(writer: ProtoWriter, fields: ContextFields): void {
+function writeResourceGroup(writer: ProtoWriter, fields: ContextFields): void {
   const { resourceGroup: name, resourceGroupPriority, resourceGroupPenalty } = fields;
   if (name === undefined) return;
   const mark = writer.tag(28, BYTES).fork();

@@ -125,7 +125,7 @@ export function writeMutations(writer: ProtoWriter, tag: number, mutations: read
  * to its caller.
  */
 export function readPair<S extends keyof PairShapes>(reader: ProtoReader, shape: S): PairShapes[S] {
-  const outer = reader.enter();
+  const outerEnd = reader.enter();
   let error: KeyError | undefined;
   let key = EMPTY;
   let value = EMPTY;
@@ -138,7 +138,7 @@ export function readPair<S extends keyof PairShapes>(reader: ProtoReader, shape:
     else if (tag === (1 << 3 | BYTES)) error = readKeyError(reader);
     else reader.skip(tag);
   }
-  reader.leave(outer);
+  reader.leave(outerEnd);
   if (shape === "pair") return { error, key, value, commitTs };
   return (error === undefined ? { key, value } : { key, value, error }) as PairShapes[S];
 }

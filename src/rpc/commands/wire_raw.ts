@@ -44,10 +44,10 @@ function writePut(writer: ProtoWriter, body: hot.RawPutBody): void {
 export function encodeLargePut(body: hot.RawPutBody): Chunks | undefined {
   const { value = EMPTY } = body;
   if (value.length < MIN_CHUNK_BYTES) return undefined;
-  return new Chunks([putHead.encode(body), value]);
+  return new Chunks([putPrefixCodec.encode(body), value]);
 }
 
-const putHead: MessageCodec<hot.RawPutBody, hot.RawReply> = manualCodec((writer, body) => {
+const putPrefixCodec: MessageCodec<hot.RawPutBody, hot.RawReply> = manualCodec((writer, body) => {
   writePut(writer, { ...body, value: EMPTY });
   writer.varint(3 << 3 | BYTES).varint(body.value?.length ?? 0);
 }, readRawReply);

@@ -211,7 +211,7 @@ function readPessimisticLock(reader: ProtoReader): PessimisticLockReply {
     const tag = reader.tag();
     if (tag === (8 << 3 | BYTES)) reply.results.push(readKeyResult(reader));
     else if (tag === (5 << 3 | BYTES)) reply.values.push(reader.ownBytes());
-    else if (tag === (6 << 3 | BYTES)) readFlags(reader, reply.notFounds);
+    else if (tag === (6 << 3 | BYTES)) readPackedBools(reader, reply.notFounds);
     else if (tag === (6 << 3 | VARINT)) reply.notFounds.push(reader.bool());
     else if (tag === (7 << 3 | BYTES)) reply.execDetailsV2Bytes = reader.ownBytes();
     else if (tag === (1 << 3 | BYTES)) reply.regionError = readRegionError(reader);
@@ -223,15 +223,15 @@ function readPessimisticLock(reader: ProtoReader): PessimisticLockReply {
   return reply;
 }
 
-function readFlags(reader: ProtoReader, flags: boolean[]): void {
-  const outer = reader.enter();
+function readPackedBools(reader: ProtoReader, flags: boolean[]): void {
+  const outerEnd = reader.enter();
   while (reader.pos < reader.end) flags.push(reader.bool());
-  reader.leave(outer);
+  reader.leave(outerEnd);
 }
 
 /** Fields: type = 1, value = 2, existence = 3, locked_with_conflict_ts = 4, skip_resolving_lock = 11. */
 function readKeyResult(reader: ProtoReader): PessimisticLockKeyResultReply {
-  const outer = reader.enter();
+  const outerEnd = reader.enter();
   let type: PessimisticLockKeyResultType = 0;
   let value = EMPTY;
   let existence = false;
@@ -246,6 +246,6 @@ function readKeyResult(reader: ProtoReader): PessimisticLockKeyResultReply {
     else if (tag === (11 << 3 | VARINT)) skipResolvingLock = reader.bool();
     else reader.skip(tag);
   }
-  reader.leave(outer);
+  reader.leave(outerEnd);
   return { type, value, existence, lockedWithConflictTs, skipResolvingLock };
 }

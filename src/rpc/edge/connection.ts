@@ -46,8 +46,8 @@ export class Connection implements Http2Peer, StreamHost {
   /** Streams that may have DATA to send, in round-robin order. */
   readonly #sending = new Set<Stream>();
   /** Frames that are not flow-controlled. They precede all queued DATA. */
-  #control: Uint8Array[] = [new TextEncoder().encode("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")];
-  #queuedReplies = 0;
+  #controlFrames: Uint8Array[] = [new TextEncoder().encode("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")];
+  #queuedAcks = 0;
   #block: PartialHeaderBlock | undefined;
   #hasSettings = false;
   #nextStreamId = 1;
@@ -81,11 +81,11 @@ export class Connection implements Http2Peer, StreamHost {
     if (this.destroyed || streamId > MAX_31_BITS) throw new Error("The connection accepts no more streams");
     this.#nextStreamId += 2;
     const block = encodeHeaders(headers);
-    for (let at = 0; at < block.length; at += MAX_PAYLOAD_BYTES) {
-      const end = at + MAX_PAYLOAD_BYTES;
-      const type = at === 0 ? FRAME.HEADERS : FRAME.CONTINUATION;
+    for (let offset = 0; offset < block.length; offset += MAX_PAYLOAD_BYTES) {
+      const end = offset + MAX_PAYLOAD_BYTES;
+      const type = offset === 0 ? FRAME.HEADERS : FRAME.CONTINUATION;
       const flags = end >= block.length ? FLAG.END_HEADERS : 0;
-      this.#send({ type, flags, streamId, payload: block.subarray(at, end) });
+      this.#send({ type, flags, streamId, payload: block.subarray(offset, end) });
     }
     const stream = new Stream(this, { id: streamId, sendWindow: this.remoteSettings.initialWindowSize });
     this.#streams.set(streamId, stream);
@@ -125,10 +125,10 @@ export class Connection implements Http2Peer, StreamHost {
 
   /** Returns the next bytes to write, if any. DATA stays queued in its stream until it is taken here. */
   takeOutput(): Uint8Array | undefined {
-    const out = this.#control;
-    this.#control = [];
-    this.#queuedReplies = 0;
-    let budget = WRITE_BYTES;
+    const out = this.#controlFrames;
+    this.#controlFrames = [];
+    this.#queuedAcks = 0;
+    let budget = MAX_WRITE_BYTES;
     // Re-adding a stream moves it to the end of this iteration.
     for (const stream of this.#sending) {
       if (budget <= 0) break;
@@ -146,12 +146,12 @@ export class Connection implements Http2Peer, StreamHost {
   receive(chunk: Uint8Array): void {
     for (const frame of this.#reader.read(chunk)) {
       if (this.destroyed) return;
-      this.#check(frame);
+      this.#validate(frame);
       this.#dispatch(frame);
     }
   }
 
-  #check({ type, flags, streamId, payload: { length } }: Frame): void {
+  #validate({ type, flags, streamId, payload: { length } }: Frame): void {
     if (!this.#hasSettings && (type !== FRAME.SETTINGS || (flags & FLAG.ACK) !== 0)) {
       throw new ProtocolViolation("its first frame is not SETTINGS");
     }
@@ -159,7 +159,7 @@ export class Connection implements Http2Peer, StreamHost {
       throw new ProtocolViolation("a header block is interleaved with other frames");
     }
     if (type === FRAME.PUSH_PROMISE) throw new ProtocolViolation("it pushed a stream");
-    const rule = RULES[type];
+    const rule = FRAME_RULES[type];
     // Frames of unknown types and PRIORITY are ignored.
     if (rule === undefined) return;
     const isOpened = streamId % 2 === 1 && streamId < this.#nextStreamId;
@@ -185,7 +185,7 @@ export class Connection implements Http2Peer, StreamHost {
       case FRAME.SETTINGS:
         return isAck ? undefined : this.#onSettings(payload);
       case FRAME.PING:
-        if (!isAck) return this.#reply({ ...frame, flags: FLAG.ACK, payload: payload.slice() });
+        if (!isAck) return this.#sendAck({ ...frame, flags: FLAG.ACK, payload: payload.slice() });
         return this.#onPong?.(null);
       case FRAME.GOAWAY:
         return this.#onGoaway(uint32At(payload, 4), uint31At(payload, 0));
@@ -215,7 +215,7 @@ export class Connection implements Http2Peer, StreamHost {
   }
 
   #sendWindowUpdate(streamId: number, bytes: number): void {
-    this.#reply({ type: FRAME.WINDOW_UPDATE, flags: 0, streamId, payload: uint32Bytes(bytes) });
+    this.#sendAck({ type: FRAME.WINDOW_UPDATE, flags: 0, streamId, payload: uint32Bytes(bytes) });
   }
 
   #onHeaders(frame: Frame): void {
@@ -241,20 +241,20 @@ export class Connection implements Http2Peer, StreamHost {
 
   #onSettings(payload: Uint8Array): void {
     const settings = this.remoteSettings;
-    let window = settings.initialWindowSize;
-    for (let at = 0; at < payload.length; at += 6) {
-      const id = uint32At(payload, at) >>> 16;
-      const value = uint32At(payload, at + 2);
+    let windowSize = settings.initialWindowSize;
+    for (let offset = 0; offset < payload.length; offset += 6) {
+      const id = uint32At(payload, offset) >>> 16;
+      const value = uint32At(payload, offset + 2);
       const [min = 0, max = Infinity] = SETTING_RANGES[id] ?? [];
       if (value < min || value > max) throw new ProtocolViolation(`its setting ${id} is ${value}`);
       if (id === MAX_CONCURRENT_STREAMS) settings.maxConcurrentStreams = value;
-      if (id === INITIAL_WINDOW_SIZE) window = value;
+      if (id === INITIAL_WINDOW_SIZE) windowSize = value;
     }
-    const delta = window - settings.initialWindowSize;
-    settings.initialWindowSize = window;
+    const delta = windowSize - settings.initialWindowSize;
+    settings.initialWindowSize = windowSize;
     if (delta !== 0) { for (const stream of this.#streams.values()) this.#adjustWindow(stream, delta); }
     this.#hasSettings = true;
-    this.#reply({ type: FRAME.SETTINGS, flags: FLAG.ACK, streamId: 0, payload: new Uint8Array(0) });
+    this.#sendAck({ type: FRAME.SETTINGS, flags: FLAG.ACK, streamId: 0, payload: new Uint8Array(0) });
     this.#listeners.remoteSettings?.();
   }
 
@@ -285,8 +285,8 @@ export class Connection implements Http2Peer, StreamHost {
    * Queues a SETTINGS ACK, PING ACK or WINDOW_UPDATE. The count is bounded, so that a peer that sends without
    * reading cannot exhaust memory.
    */
-  #reply(frame: Frame): void {
-    if (++this.#queuedReplies > MAX_QUEUED_REPLIES) {
+  #sendAck(frame: Frame): void {
+    if (++this.#queuedAcks > MAX_QUEUED_ACKS) {
       throw new ProtocolViolation(
         "it does not read the acknowledgements it requests",
         H2_ERROR.ENHANCE_YOUR_CALM,
@@ -296,7 +296,7 @@ export class Connection implements Http2Peer, StreamHost {
   }
 
   #send(frame: Frame): void {
-    this.#control.push(encodeFrameHeader(frame, frame.payload.length), frame.payload);
+    this.#controlFrames.push(encodeFrameHeader(frame, frame.payload.length), frame.payload);
     this.#onOutput();
   }
 }
@@ -312,7 +312,7 @@ interface FrameRule {
 }
 
 /** Where a frame of each type may occur, and its valid lengths. */
-const RULES: Readonly<Record<number, FrameRule>> = {
+const FRAME_RULES: Readonly<Record<number, FrameRule>> = {
   [FRAME.DATA]: { on: "stream" },
   [FRAME.HEADERS]: { on: "stream" },
   [FRAME.CONTINUATION]: { on: "stream" },
@@ -328,9 +328,9 @@ const RULES: Readonly<Record<number, FrameRule>> = {
 
 const MAX_31_BITS = 0x7fff_ffff;
 const INITIAL_WINDOW_BYTES = 65_535;
-const MAX_QUEUED_REPLIES = 10_000;
+const MAX_QUEUED_ACKS = 10_000;
 /** Maximum DATA bytes per write, well below the 1 MiB WebSocket message limit of edge platforms. */
-const WRITE_BYTES = 256 * 1024;
+const MAX_WRITE_BYTES = 256 * 1024;
 
 // Setting identifiers (RFC 9113, section 6.5.2).
 const ENABLE_PUSH = 2;

@@ -102,14 +102,14 @@ export function unpadded({ flags, payload }: Frame): Uint8Array {
   return payload.subarray(1, payload.length - padding);
 }
 
-export function uint32At(bytes: Uint8Array, at: number): number {
-  return ((bytes[at] ?? 0) << 24 | (bytes[at + 1] ?? 0) << 16 | (bytes[at + 2] ?? 0) << 8 |
-    (bytes[at + 3] ?? 0)) >>> 0;
+export function uint32At(bytes: Uint8Array, offset: number): number {
+  return ((bytes[offset] ?? 0) << 24 | (bytes[offset + 1] ?? 0) << 16 | (bytes[offset + 2] ?? 0) << 8 |
+    (bytes[offset + 3] ?? 0)) >>> 0;
 }
 
 /** Reads a stream ID or window increment, ignoring the reserved bit. */
-export function uint31At(bytes: Uint8Array, at: number): number {
-  return uint32At(bytes, at) & 0x7fff_ffff;
+export function uint31At(bytes: Uint8Array, offset: number): number {
+  return uint32At(bytes, offset) & 0x7fff_ffff;
 }
 
 export function uint32Bytes(value: number): Uint8Array {

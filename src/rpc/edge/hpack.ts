@@ -52,16 +52,16 @@ export class HpackDecoder {
   #tableBytes = 0;
   #maxTableBytes = TABLE_BYTES;
   #block: Uint8Array = new Uint8Array(0);
-  #at = 0;
+  #pos = 0;
 
   /** Throws a {@linkcode ProtocolViolation}, after which the decoder is unusable. */
   decode(block: Uint8Array): HeaderField[] {
     this.#block = block;
-    this.#at = 0;
+    this.#pos = 0;
     const fields: HeaderField[] = [];
     let listBytes = 0;
-    while (this.#at < block.length) {
-      const first = block[this.#at] ?? 0;
+    while (this.#pos < block.length) {
+      const first = block[this.#pos] ?? 0;
       if (first >> 5 === 1) {
         this.#maxTableBytes = this.#integer(5);
         if (fields.length > 0 || this.#maxTableBytes > TABLE_BYTES) {
@@ -101,9 +101,9 @@ export class HpackDecoder {
   }
 
   #string(): string {
-    const isHuffman = (this.#block[this.#at] ?? 0) >= 0x80;
+    const isHuffman = (this.#block[this.#pos] ?? 0) >= 0x80;
     const length = this.#integer(7);
-    const bytes = this.#block.subarray(this.#at, this.#at += length);
+    const bytes = this.#block.subarray(this.#pos, this.#pos += length);
     const text = isHuffman
       ? decodeHuffman(bytes)
       : bytes.reduce((decoded, byte) => decoded + String.fromCharCode(byte), "");
@@ -124,7 +124,7 @@ export class HpackDecoder {
   }
 
   #byte(): number {
-    const byte = this.#block[this.#at++];
+    const byte = this.#block[this.#pos++];
     if (byte === undefined) throw compressionError("end");
     return byte;
   }
@@ -197,24 +197,27 @@ function decodeHuffman(bytes: Uint8Array): string | undefined {
   return length < 8 && code === (1 << length) - 1 ? text : undefined;
 }
 
-interface HpackTable {
+interface HuffmanTable {
   /** The number of codes of each length. */
   readonly counts: readonly number[];
   /** The symbols, sorted by code. */
   readonly symbols: readonly number[];
 }
 
-function buildTable(): HpackTable {
+function buildTable(): HuffmanTable {
   const byLength: number[][] = Array.from({ length: 31 }, () => []);
-  for (let symbol = 0; symbol <= EOS; symbol++) byLength[parseInt(LENGTHS.charAt(symbol), 36)]?.push(symbol);
+  for (let symbol = 0; symbol <= EOS; symbol++) {
+    byLength[parseInt(CODE_LENGTHS.charAt(symbol), 36)]?.push(symbol);
+  }
   return { counts: byLength.map(({ length }) => length), symbols: byLength.flat() };
 }
 
-let table: HpackTable | undefined;
+let table: HuffmanTable | undefined;
 
 const EOS = 256;
 
 /** The code length of each symbol in RFC 7541 Appendix B, as a base-36 digit. */
-const LENGTHS = "dnsssssssoussussssssssusssssssss6aacd68baa8b8666555666666678f6cad677777777777777777777" +
+const CODE_LENGTHS =
+  "dnsssssssoussussssssssusssssssss6aacd68baa8b8666555666666678f6cad677777777777777777777" +
   "77878djde6f56565666577666567655677777fbedskmkkmmmnmnnnnnonoomnonnnnlmnmnnomlkmmnnlnmmo" +
   "lmnnllmlnmnnkmmmnmmnqqkjmnmpqqqrrqopjlqrrqrollqqsrrrkoklmllnmmppooqnqrqqrrrrrsrrrrrqu";

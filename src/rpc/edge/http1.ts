@@ -56,26 +56,26 @@ class ResponseReader {
     let head = "";
     for (let heads = 0; status < 200; heads++) {
       if (heads > MAX_INFORMATIONAL_RESPONSES) throw invalidResponseError();
-      status = Number(await this.#lineOf(/^HTTP\/1\.[01] (\d{3})\b/));
+      status = Number(await this.#matchLine(/^HTTP\/1\.[01] (\d{3})\b/));
       head = "";
-      for (let line; (line = await this.#line()) !== "";) {
+      for (let line; (line = await this.#readLine()) !== "";) {
         head += `${line}\n`;
         if (head.length > MAX_HEAD_BYTES) throw invalidResponseError();
       }
     }
     if (/^transfer-encoding:.*chunked/im.test(head)) {
-      for (let size; (size = parseInt(await this.#lineOf(/^([0-9a-f]+)/i), 16)) > 0;) {
-        await this.#take(size);
-        await this.#lineOf(/^()$/);
+      for (let size; (size = parseInt(await this.#matchLine(/^([0-9a-f]+)/i), 16)) > 0;) {
+        await this.#readBody(size);
+        await this.#matchLine(/^()$/);
       }
     } else if (status !== 204 && status !== 304) {
-      await this.#take(Number(/^content-length:\s*(\d+)/im.exec(head)?.[1] ?? Infinity));
+      await this.#readBody(Number(/^content-length:\s*(\d+)/im.exec(head)?.[1] ?? Infinity));
     }
     return { status, body: joinBytes(this.#body) };
   }
 
   /** Reads `size` bytes into the body. With `Infinity`, reads until the connection closes. */
-  async #take(size: number): Promise<void> {
+  async #readBody(size: number): Promise<void> {
     for (let remaining = size; remaining > 0;) {
       const chunk = this.#unread.length > 0 ? this.#unread : await this.#channel.read();
       if (chunk === undefined && size === Infinity) return;
@@ -89,13 +89,13 @@ class ResponseReader {
     }
   }
 
-  async #lineOf(pattern: RegExp): Promise<string> {
-    const capture = pattern.exec(await this.#line())?.[1];
+  async #matchLine(pattern: RegExp): Promise<string> {
+    const capture = pattern.exec(await this.#readLine())?.[1];
     if (capture === undefined) throw invalidResponseError();
     return capture;
   }
 
-  async #line(): Promise<string> {
+  async #readLine(): Promise<string> {
     let end: number;
     while ((end = this.#unread.indexOf(0x0a)) < 0) {
       if (this.#unread.length > MAX_HEAD_BYTES) throw invalidResponseError();

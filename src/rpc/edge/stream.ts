@@ -38,7 +38,7 @@ export class Stream implements Http2Stream {
   readonly #listeners: Partial<StreamListeners> = {};
   #queue: Uint8Array[] = [];
   #queueStart = 0;
-  #sending: "open" | "ending" | "ended" = "open";
+  #sendState: "open" | "ending" | "ended" = "open";
   #hasResponse = false;
   #isClosed = false;
 
@@ -55,7 +55,7 @@ export class Stream implements Http2Stream {
 
   /** Queues a chunk. Always returns false, and emits `drain` whenever the queue empties. */
   write(chunk: Uint8Array): boolean {
-    if (this.#isClosed || this.#sending !== "open") return false;
+    if (this.#isClosed || this.#sendState !== "open") return false;
     this.#queue.push(chunk);
     this.writableLength += chunk.length;
     this.#owner.wake(this);
@@ -64,8 +64,8 @@ export class Stream implements Http2Stream {
 
   end(chunk?: Uint8Array): void {
     if (chunk !== undefined) this.write(chunk);
-    if (this.#isClosed || this.#sending !== "open") return;
-    this.#sending = "ending";
+    if (this.#isClosed || this.#sendState !== "open") return;
+    this.#sendState = "ending";
     this.#owner.wake(this);
   }
 
@@ -88,7 +88,7 @@ export class Stream implements Http2Stream {
       0,
       Math.min(this.writableLength, this.sendWindow, connectionWindow, MAX_PAYLOAD_BYTES),
     );
-    const isLast = this.#sending === "ending" && size === this.writableLength;
+    const isLast = this.#sendState === "ending" && size === this.writableLength;
     if (size === 0 && !isLast) return undefined;
     out.push(
       encodeFrameHeader({ type: FRAME.DATA, flags: isLast ? END_STREAM : 0, streamId: this.id }, size),
@@ -106,7 +106,7 @@ export class Stream implements Http2Stream {
     }
     this.writableLength -= size;
     this.sendWindow -= size;
-    if (isLast) this.#sending = "ended";
+    if (isLast) this.#sendState = "ended";
     else if (this.writableLength === 0 && this.#listeners.drain) microtask(this.#listeners.drain);
     return size;
   }
@@ -142,7 +142,7 @@ export class Stream implements Http2Stream {
   #onPeerEnd(): void {
     if (this.#isClosed) return;
     this.#listeners.end?.();
-    this.#finish(H2_ERROR.NO_ERROR, this.#sending === "ended" ? undefined : H2_ERROR.CANCEL);
+    this.#finish(H2_ERROR.NO_ERROR, this.#sendState === "ended" ? undefined : H2_ERROR.CANCEL);
   }
 
   #finish(code: number, resetCode: number | undefined): void {

@@ -43,13 +43,13 @@ export function createStreamTransport(dial: Dialer, options: Http2TransportOptio
 class StreamDial implements PendingDial {
   readonly #config: DialConfig;
   readonly #listener: DialListener;
-  readonly #ending = new AbortController();
+  readonly #abort = new AbortController();
   readonly #connection: Connection;
   #stage: keyof typeof STAGE_TIMEOUT_MESSAGES = "preparing";
   #channel: Channel | undefined;
   #isFlushing = false;
   /** The first received bytes, to identify a peer that does not speak HTTP/2. */
-  #greeting: Uint8Array = new Uint8Array(0);
+  #firstBytes: Uint8Array = new Uint8Array(0);
 
   constructor(
     dial: Dialer,
@@ -58,7 +58,7 @@ class StreamDial implements PendingDial {
     this.#config = plan;
     this.#connection = new Connection(plan.limits.windowBytes, () => this.#flushSoon());
     this.#listener = listener;
-    this.#connection.on("remoteSettings", () => this.#connected());
+    this.#connection.on("remoteSettings", () => this.#onSettings());
     this.#run(dial).catch((error) => this.#fail(error));
   }
 
@@ -71,7 +71,7 @@ class StreamDial implements PendingDial {
   }
 
   async #run(dial: Dialer): Promise<void> {
-    const { signal } = this.#ending;
+    const { signal } = this.#abort;
     const target = await this.#config.target();
     const credentials = await this.#config.tls?.();
     if (signal.aborted) return;
@@ -84,14 +84,14 @@ class StreamDial implements PendingDial {
     this.#flushSoon();
     for (let chunk = await channel.read(); chunk !== undefined; chunk = await channel.read()) {
       if (signal.aborted) return;
-      const room = GREETING_BYTES - this.#greeting.length;
-      if (room > 0) this.#greeting = concatBytes(this.#greeting, chunk.subarray(0, room));
+      const room = SNIFF_BYTES - this.#firstBytes.length;
+      if (room > 0) this.#firstBytes = concatBytes(this.#firstBytes, chunk.subarray(0, room));
       this.#connection.receive(chunk);
     }
     throw peerClosedError();
   }
 
-  #connected(): void {
+  #onSettings(): void {
     if (this.#stage !== "settings") return;
     this.#stage = "connected";
     const h2 = this.#connection;
@@ -114,7 +114,7 @@ class StreamDial implements PendingDial {
   /** Keeps one write in flight. Unsent data stays in the streams, which propagates backpressure. */
   async #flush(channel: Channel): Promise<void> {
     try {
-      for (let bytes; !this.#ending.signal.aborted && (bytes = this.#connection.takeOutput());) {
+      for (let bytes; !this.#abort.signal.aborted && (bytes = this.#connection.takeOutput());) {
         await channel.write(bytes);
       }
       this.#isFlushing = false;
@@ -125,13 +125,13 @@ class StreamDial implements PendingDial {
 
   #fail(error: unknown): void {
     if (this.#stage === "over") return;
-    const isForeign = this.#stage === "settings" && this.#greeting.length > 0;
-    const finding = isForeign ? describePeer(this.#greeting) : undefined;
-    const loss = finding === undefined
+    const mayBeNonHttp2 = this.#stage === "settings" && this.#firstBytes.length > 0;
+    const diagnosis = mayBeNonHttp2 ? describePeer(this.#firstBytes) : undefined;
+    const lostError = diagnosis === undefined
       ? toConnectionLost(error)
-      : new ConnectionLost(finding, { cause: new TikvError("protocol", finding, { cause: error }) });
+      : new ConnectionLost(diagnosis, { cause: new TikvError("protocol", diagnosis, { cause: error }) });
     this.#end(error instanceof ProtocolViolation ? error.errorCode : H2_ERROR.NO_ERROR);
-    this.#listener.lost(loss);
+    this.#listener.lost(lostError);
   }
 
   #end(code: number): void {
@@ -143,8 +143,8 @@ class StreamDial implements PendingDial {
     const goaway = canSend ? this.#connection.takeOutput() : undefined;
     // Best effort: the connection closes whether or not the GOAWAY is delivered.
     if (goaway !== undefined) this.#channel?.write(goaway).catch(() => {});
-    this.#ending.abort();
+    this.#abort.abort();
   }
 }
 
-const GREETING_BYTES = 64;
+const SNIFF_BYTES = 64;

@@ -28,7 +28,7 @@ export interface WebSocketDialerOptions {
  * @param url the relay's `ws://` or `wss://` URL
  */
 export function webSocketDialer(url: string | URL, options: WebSocketDialerOptions): Dialer {
-  checkNames("the options of the dialer", options, NAMES);
+  checkNames("the options of the dialer", options, OPTION_NAMES);
   const { token } = options;
   if (!isRelayToken(token)) throw new TypeError(`Cannot use "token": expected ${RELAY_TOKEN_FORM}`);
   if (!/^wss?:\/\/[^#]+$/i.test(String(url)) || !URL.canParse(url)) {
@@ -112,7 +112,7 @@ function errorOfClose(
   });
 }
 
-const NAMES: ReadonlySet<string> = /* @__PURE__ */ namesOf<WebSocketDialerOptions>({ token: true });
+const OPTION_NAMES: ReadonlySet<string> = /* @__PURE__ */ namesOf<WebSocketDialerOptions>({ token: true });
 const OPEN = 1;
 const MAX_BUFFERED_BYTES = 1024 * 1024;
 const POLL_MS = 5;

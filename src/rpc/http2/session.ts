@@ -164,7 +164,7 @@ export class Http2ClientSession {
     }
     this.#calls.add(call);
     this.#wakeWithin(this.#config.limits.pingIntervalMs);
-    if (isPromise(stream)) this.#openSoon(call, stream);
+    if (isPromise(stream)) this.#awaitStream(call, stream);
     else call.opened(stream);
     return true;
   }
@@ -252,7 +252,7 @@ export class Http2ClientSession {
     return { t: "connecting", dialing, timer };
   }
 
-  #openSoon(call: SessionCall, opening: Promise<Http2Stream>): void {
+  #awaitStream(call: SessionCall, opening: Promise<Http2Stream>): void {
     opening.then((stream) => call.opened(stream), () => {
       // If the connection was lost, the call has already been notified.
       if (!this.#calls.has(call)) return;
@@ -297,10 +297,10 @@ export class Http2ClientSession {
    * fires, it checks the elapsed time and re-arms for the remainder.
    */
   #wakeWithin(ms: number): void {
-    const at = this.#clock.now() + ms;
-    if (this.#wakeAt <= at || this.#state.t === "closed") return;
+    const wakeAt = this.#clock.now() + ms;
+    if (this.#wakeAt <= wakeAt || this.#state.t === "closed") return;
     this.#wakeTimer?.cancel();
-    this.#wakeAt = at;
+    this.#wakeAt = wakeAt;
     this.#wakeTimer = this.#clock.timer(ms, () => this.#wake(), { background: true });
   }
 

@@ -156,7 +156,9 @@ export function describeTlsFailure(
   const code = codeOf(error);
   const text = error instanceof Error ? error.message : String(error);
   const name = credentials.serverName ?? target.serverName ?? target.host;
-  const explain = code === undefined ? undefined : FAILURES[code] ?? ALERTS[ALERT.exec(code)?.[1] ?? ""];
+  const explain = code === undefined
+    ? undefined
+    : EXPLAINERS_BY_CODE[code] ?? ALERTS[ALERT.exec(code)?.[1] ?? ""];
   // Prefer a known explanation; OpenSSL's message remains in the cause.
   const reason = explain === undefined ? text.trim() : explain(name, error, credentials);
   const detail = code === undefined || reason.includes(code) ? reason : `${reason} (${code})`;
@@ -191,11 +193,13 @@ export function describeValidity(credentials: PemMaterial, wallMs: number): stri
 
 function validityProblemOf(certificate: X509Certificate | undefined, wallMs: number): string | undefined {
   const [from, to] = [certificate?.validFromDate, certificate?.validToDate];
-  if (to !== undefined && to.getTime() < wallMs) return `has expired on ${dayOf(to)}`;
-  return from !== undefined && from.getTime() > wallMs ? `is not valid before ${dayOf(from)}` : undefined;
+  if (to !== undefined && to.getTime() < wallMs) return `has expired on ${formatDate(to)}`;
+  return from !== undefined && from.getTime() > wallMs
+    ? `is not valid before ${formatDate(from)}`
+    : undefined;
 }
 
-function dayOf(date: Date): string {
+function formatDate(date: Date): string {
   return date.toISOString().slice(0, 10);
 }
 
@@ -222,7 +226,7 @@ const CLIENT_REJECTED: ErrorExplainer = (_name, _error, credentials) =>
 const NOT_TLS: ErrorExplainer = () => "the server does not speak TLS on this port";
 
 /** Explanations by OpenSSL or runtime error code. */
-const FAILURES: Readonly<Record<string, ErrorExplainer>> = {
+const EXPLAINERS_BY_CODE: Readonly<Record<string, ErrorExplainer>> = {
   SELF_SIGNED_CERT_IN_CHAIN: UNTRUSTED,
   DEPTH_ZERO_SELF_SIGNED_CERT: UNTRUSTED,
   UNABLE_TO_VERIFY_LEAF_SIGNATURE: UNTRUSTED,

@@ -157,7 +157,7 @@ export class MemoryCall implements WireStream {
       else if (this.#handlers.onLargeMessage === undefined) return this.#failTooLarge(item.length, limit);
       else {
         const sink = this.#handlers.onLargeMessage(item.length);
-        for (let at = 0; at < item.length; at += CHUNK_BYTES) sink(item.subarray(at, at + CHUNK_BYTES));
+        for (let pos = 0; pos < item.length; pos += CHUNK_BYTES) sink(item.subarray(pos, pos + CHUNK_BYTES));
       }
       this.#server.drained();
       return;

@@ -237,8 +237,8 @@ export class StoreChannel implements LanesOwner {
   ): Promise<void> {
     const { clock } = this.#deps;
     const context = entries.find((entry) => entry.context.length > 0)?.context ?? NO_BYTES;
-    const at = Math.min(clock.now() + PROBE_TIMEOUT_MS, ...entries.map(({ deadline }) => deadline.at));
-    const deadline = new Deadline(clock, at);
+    const expiry = Math.min(clock.now() + PROBE_TIMEOUT_MS, ...entries.map(({ deadline }) => deadline.at));
+    const deadline = new Deadline(clock, expiry);
     const probe = { command: COMMANDS.RawGet, context, body: NO_BYTES, deadline, priority: 0, forwardedHost };
     let reason: unknown;
     try {

@@ -27,7 +27,9 @@ export async function probeStore(
 ): Promise<Liveness> {
   const deadline = Deadline.after(clock, timeoutMs, signal);
   try {
-    const reply = await transport.unary({ address, kind: "store" }, HEALTH_CHECK_PATH, REQUEST, { deadline });
+    const reply = await transport.unary({ address, kind: "store" }, HEALTH_CHECK_PATH, EMPTY_REQUEST, {
+      deadline,
+    });
     const { status } = fromBinary(compact.grpc_health_v1_HealthCheckResponse, reply.message);
     return LIVENESS_BY_STATUS[status] ?? "unreachable";
   } catch (error) {
@@ -42,7 +44,7 @@ export async function probeStore(
 const HEALTH_CHECK_PATH = "/grpc.health.v1.Health/Check";
 
 // An empty service name checks the server as a whole.
-const REQUEST = new Uint8Array(0);
+const EMPTY_REQUEST = new Uint8Array(0);
 
 const LIVENESS_BY_STATUS: Readonly<Record<number, Liveness>> = {
   [Serving.UNKNOWN]: "unknown",
