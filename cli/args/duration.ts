@@ -25,14 +25,14 @@ export function parseDuration(text: string): number | undefined {
 }
 
 /** Formats a duration in its largest unit: `2.5 h`. */
-export function showDuration(ms: number): string {
+export function formatDuration(ms: number): string {
   const [unit, unitMs] = UNITS.findLast(([, size]) => ms >= size) ?? ["ms", 1];
   const count = ms / unitMs;
   return `${count < 10 && unitMs > 1 ? Math.floor(count * 10) / 10 : Math.floor(count)} ${unit}`;
 }
 
 /** Formats the physical time of a timestamp in ISO 8601, or `-` if it is unset or out of range. */
-export function showTimestamp(ts: bigint): string {
+export function formatTime(ts: bigint): string {
   const ms = physicalMsOf(ts as Timestamp);
   return ms === 0 || ms > MAX_DATE_MS ? "-" : new Date(ms).toISOString();
 }

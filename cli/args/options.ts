@@ -13,7 +13,7 @@ import {
   type TransportTlsOptions,
 } from "../../src/rpc/http2/tls.ts";
 import type { OptionName } from "../commands.ts";
-import { parseBytes, showBytes, type TextEncoding } from "../formats/encoding.ts";
+import { formatBytes, parseBytes, type TextEncoding } from "../formats/encoding.ts";
 import { createConnectionLog, createWarningLog } from "../terminal/log.ts";
 import { UsageError } from "./arguments.ts";
 
@@ -106,8 +106,8 @@ function runsUntilStopped({ command, values }: CommandLine): boolean {
 }
 
 function parseAddressPair(text: string): [advertised: string, dialled: string] {
-  const at = text.indexOf("=");
-  if (at > 0 && at < text.length - 1) return [text.slice(0, at), text.slice(at + 1)];
+  const index = text.indexOf("=");
+  if (index > 0 && index < text.length - 1) return [text.slice(0, index), text.slice(index + 1)];
   throw new UsageError(
     `--address-map is "${text}", expected ADVERTISED=DIALLED, such as tikv-0:20160=127.0.0.1:20160`,
   );
@@ -150,8 +150,8 @@ export function rangeOf(args: CommandLine): RangeInput | undefined {
 }
 
 /** For example `prefix "order/"`. */
-export function showRange({ start, end }: KeyRange): string {
-  const [from, to] = [start, end].map((key) => `"${showBytes(key, "typed")}"`);
+export function formatRange({ start, end }: KeyRange): string {
+  const [from, to] = [start, end].map((key) => `"${formatBytes(key, "typed")}"`);
   if (equalBytes(prefixEnd(start), end)) return start.length === 0 ? "all keys" : `prefix ${from}`;
   return end.length === 0 ? `the keys from ${from}` : `the keys from ${from} to ${to}`;
 }

@@ -7,11 +7,11 @@ import { EMPTY } from "../../src/bytes/concat.ts";
 import { covers, isEmptyRange, isPrefixInput, toRange } from "../../src/bytes/key_range.ts";
 import { toBytes } from "../../src/bytes/utf8.ts";
 import { UsageError } from "../args/arguments.ts";
-import { durationOf, showDuration } from "../args/duration.ts";
-import { type CommandLine, rangeOf, showRange } from "../args/options.ts";
+import { durationOf, formatDuration } from "../args/duration.ts";
+import { type CommandLine, formatRange, rangeOf } from "../args/options.ts";
 import type { ClientWork } from "../client/connect.ts";
 import { assertTransactionalRange } from "../client/data_mode.ts";
-import { scopeOf, showScope } from "../formats/export_manifest.ts";
+import { formatScope, scopeOf } from "../formats/export_manifest.ts";
 import { InputError } from "../formats/input.ts";
 import { withShutdown } from "../terminal/interrupt.ts";
 import { warn } from "../terminal/log.ts";
@@ -23,7 +23,7 @@ import { DirectoryLock } from "./lock.ts";
 import type { Manifest } from "./manifest.ts";
 import { TAIL } from "./names.ts";
 import { Retention } from "./retention.ts";
-import { showWindows, windowsOf } from "./windows.ts";
+import { formatWindows, windowsOf } from "./windows.ts";
 
 /** Starts or resumes a backup, and runs until it is stopped or, with `--once`, has caught up. */
 export function backup(args: CommandLine): ClientWork {
@@ -90,7 +90,7 @@ function withLock(
     const timer = deadlineMs === undefined ? undefined : setTimeout(
       () =>
         deadline.abort(
-          new Error(`The backup has not caught up within its deadline of ${showDuration(deadlineMs)}`),
+          new Error(`The backup has not caught up within its deadline of ${formatDuration(deadlineMs)}`),
         ),
       deadlineMs,
     );
@@ -98,7 +98,7 @@ function withLock(
     try {
       lock = await DirectoryLock.acquire(directoryOf(args), signal);
       const windows = windowsOf((await work(lock, signal)).manifest);
-      await print(args.isJson ? json({ windows }) : `restorable: ${showWindows(windows)}`);
+      await print(args.isJson ? json({ windows }) : `restorable: ${formatWindows(windows)}`);
       return 0;
     } finally {
       clearTimeout(timer);
@@ -136,8 +136,8 @@ async function manifestFor(
     covers(existing.range, range) && covers(range, existing.range);
   if (isSameSource) return existing;
   throw new InputError(
-    `"${args.operands[0]}" is a backup of ${showRange(existing.range)} in ${showScope(existing)}, ` +
-      `not of ${showRange(range)} in ${showScope(scope)}: use another directory`,
+    `"${args.operands[0]}" is a backup of ${formatRange(existing.range)} in ${formatScope(existing)}, ` +
+      `not of ${formatRange(range)} in ${formatScope(scope)}: use another directory`,
   );
 }
 

@@ -8,7 +8,7 @@ import type { KeyRange } from "../../src/bytes/key_range.ts";
 import { OutOfOrderError } from "../../src/changes/feed_error.ts";
 import type { ChangeReader, ReaderOptions } from "../../src/changes/reader.ts";
 import { internalsOf } from "../../src/client/internals.ts";
-import { showDuration, showTimestamp } from "../args/duration.ts";
+import { formatDuration, formatTime } from "../args/duration.ts";
 import { InputError } from "../formats/input.ts";
 import { InterruptedError } from "../terminal/interrupt.ts";
 import { warn } from "../terminal/log.ts";
@@ -17,10 +17,10 @@ import { spillDirectory } from "../transfer/files.ts";
 import { BackupBarrier } from "./barrier.ts";
 import type { BackupDirectory } from "./directory.ts";
 import { checkFileSizes, verifyFiles } from "./files.ts";
-import { gapsAfter, mergeNotes } from "./gaps.ts";
+import { gapsAfter, mergeGapRecords } from "./gaps.ts";
 import { BackupLogWriter } from "./log_writer.ts";
 import type { Gap } from "./manifest.ts";
-import { findOmissions, showOmission } from "./omissions.ts";
+import { findOmissions, formatOmission } from "./omissions.ts";
 import { Retention } from "./retention.ts";
 import { withRetry } from "./retrying.ts";
 import { checkSnapshot, SnapshotWriter } from "./snapshot_writer.ts";
@@ -101,7 +101,7 @@ export class BackupRun {
       await this.#prepare();
       await this.#openLog();
       hasLog = true;
-      await this.#follow();
+      await this.#followFeed();
       await this.#checkOmissions();
       await this.#log.rotate();
       await this.#retention.apply(this.#signal);
@@ -154,9 +154,7 @@ export class BackupRun {
     }
     if (snapshots.length > 0 && !this.#settings.isSnapshotRequested) {
       throw new InputError(
-        `GC has passed the end of the log at ${
-          showTimestamp(fromTs)
-        }, so later changes cannot be backed up: ` +
+        `GC has passed the end of the log at ${formatTime(fromTs)}, so later changes cannot be backed up: ` +
           "pass --snapshot to continue after a gap",
       );
     }
@@ -179,12 +177,12 @@ export class BackupRun {
     }
   }
 
-  async #follow(): Promise<void> {
+  async #followFeed(): Promise<void> {
     const { omitted, range } = this.#backup.manifest;
-    for (const kind of omitted) warn(showOmission(kind, { range, what: "backed up" }));
+    for (const kind of omitted) warn(formatOmission(kind, { range, what: "backed up" }));
     if (this.#settings.isOnce) this.#targetTs = await this.#now();
     for (;;) {
-      await this.#schedule();
+      await this.#scheduleTask();
       const reader = await openFeed(this.#client, range, {
         since: this.#backup.manifest.checkpointTs,
         signal: this.#signal,
@@ -194,7 +192,7 @@ export class BackupRun {
         spillDirectory: spillDirectory() ?? this.#backup.directory,
       });
       try {
-        return await this.#read(reader);
+        return await this.#consumeFeed(reader);
       } catch (error) {
         if (!(error instanceof OutOfOrderError)) throw error;
         const detail = `commit timestamp ${error.commitTs}`;
@@ -206,7 +204,7 @@ export class BackupRun {
     }
   }
 
-  async #read(reader: ChangeReader): Promise<void> {
+  async #consumeFeed(reader: ChangeReader): Promise<void> {
     const backup = this.#backup;
     let [appendedTs, savedAt] = [0n, -Infinity];
     for (;;) {
@@ -225,7 +223,7 @@ export class BackupRun {
         await this.#checkpoint(completeTs);
         savedAt = performance.now();
         await this.#checkFiles();
-        await this.#schedule();
+        await this.#scheduleTask();
         if (await this.#isComplete()) return;
       }
       await this.#log.append(ts, rows);
@@ -234,7 +232,7 @@ export class BackupRun {
       // The background task reports its own progress.
       if (this.#task !== undefined) continue;
       this.#status.show(() =>
-        `logged: ${this.#changeCount} changes, up to ${showTimestamp(backup.manifest.checkpointTs)}`
+        `logged: ${this.#changeCount} changes, up to ${formatTime(backup.manifest.checkpointTs)}`
       );
     }
   }
@@ -269,7 +267,7 @@ export class BackupRun {
   #resetStall(): void {
     if (!this.#settings.isOnce) return;
     clearTimeout(this.#stallTimer);
-    const message = `The backup has made no progress for ${showDuration(STALL_TIMEOUT_MS)}`;
+    const message = `The backup has made no progress for ${formatDuration(STALL_TIMEOUT_MS)}`;
     this.#stallTimer = setTimeout(() => this.#abortController.abort(new Error(message)), STALL_TIMEOUT_MS);
   }
 
@@ -284,8 +282,10 @@ export class BackupRun {
     const { manifest } = this.#backup;
     const newOmissions = omissions.filter((kind) => !manifest.omitted.includes(kind));
     if (newOmissions.length === 0) return;
-    for (const kind of newOmissions) warn(showOmission(kind, { range, what: "backed up" }));
-    await this.#backup.save({ omitted: mergeNotes([manifest, { gaps: [], omitted: newOmissions }]).omitted });
+    for (const kind of newOmissions) warn(formatOmission(kind, { range, what: "backed up" }));
+    await this.#backup.save({
+      omitted: mergeGapRecords([manifest, { gaps: [], omitted: newOmissions }]).omitted,
+    });
   }
 
   /**
@@ -326,7 +326,7 @@ export class BackupRun {
    * Starts the next background task. The log must not advance during this call, because a log segment must
    * end at each snapshot timestamp.
    */
-  async #schedule(): Promise<void> {
+  async #scheduleTask(): Promise<void> {
     if (this.#task !== undefined) return;
     if (this.#retention.isDue) return this.#startTask(this.#retention.apply(this.#signal));
     if (this.#sourceMonitor.isDeleting || !(this.#needsSnapshot || this.#isSnapshotDue)) return;
@@ -383,7 +383,7 @@ export class BackupRun {
       await writer.writeParts();
     } catch (error) {
       if (!TikvError.is(error) || error.kind !== "snapshot-too-old") throw error;
-      warn(`GC has passed the snapshot of ${showTimestamp(ts)}: starting it again`);
+      warn(`GC has passed the snapshot of ${formatTime(ts)}: starting it again`);
       return await this.#discardSnapshot();
     }
     this.#isScanned = true;

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { type Client, TikvError, type Timestamp } from "../../mod.ts";
-import { showDuration } from "../args/duration.ts";
+import { formatDuration } from "../args/duration.ts";
 import { warn } from "../terminal/log.ts";
 
 /**
@@ -60,7 +60,7 @@ export class BackupBarrier {
       if (!TikvError.is(error)) throw error;
       return `${resumeHint}: the GC barrier could not be updated`;
     }
-    return `rerun the command to resume within ${showDuration(this.ttlMs)} of the last checkpoint; ` +
+    return `rerun the command to resume within ${formatDuration(this.ttlMs)} of the last checkpoint; ` +
       "GC is held back until then, or until a run with --hold-gc 0s";
   }
 

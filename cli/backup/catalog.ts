@@ -7,10 +7,10 @@ import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import type { Timestamp } from "../../mod.ts";
 import { UsageError } from "../args/arguments.ts";
-import { showTimestamp } from "../args/duration.ts";
+import { formatTime } from "../args/duration.ts";
 import type { CommandLine } from "../args/options.ts";
 import { InputError } from "../formats/input.ts";
-import { gapsAfter, mergeNotes } from "./gaps.ts";
+import { gapsAfter, mergeGapRecords } from "./gaps.ts";
 import {
   type Backup,
   type BackupSource,
@@ -172,7 +172,7 @@ class Listing {
     // Format 1 has no tail, and its checkpoint can be past the logs.
     const checkpointTs = stored?.tikvBackup === 1 ? reachedTs : endTs;
     if (checkpointTs < reachedTs && snapshotTs !== undefined) this.#reportShortLog({ endTs, reachedTs });
-    const notes = mergeNotes([
+    const notes = mergeGapRecords([
       ...index === undefined ? [] : [index],
       ...ownScans.flatMap((scan) => scan.notes),
     ]);
@@ -219,9 +219,7 @@ class Listing {
   }
 
   #reportShortLog({ endTs, reachedTs }: Record<"endTs" | "reachedTs", Timestamp>): void {
-    const description = `the log ends at ${showTimestamp(endTs)}, but had reached ${
-      showTimestamp(reachedTs)
-    }`;
+    const description = `the log ends at ${formatTime(endTs)}, but had reached ${formatTime(reachedTs)}`;
     if (!this.#options.isOriginal) return void this.warnings.push(`${description}: ${INCOMPLETE_COPY_HINT}`);
     if (this.faults.has(TAIL)) return;
     const { message } = new FileFault(join(this.#directory, TAIL), `is missing or truncated: ${description}`);

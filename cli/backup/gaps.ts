@@ -1,20 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
 // Merges and formats the gap records of a backup log.
 
-import { showTimestamp } from "../args/duration.ts";
-import { showRange } from "../args/options.ts";
+import { formatTime } from "../args/duration.ts";
+import { formatRange } from "../args/options.ts";
 import type { Gap, Manifest, Notes } from "./manifest.ts";
 
 /** Merges gap and omission records. If a gap was recorded twice, the record that ends later wins. */
-export function mergeNotes(records: readonly Notes[]): Notes {
+export function mergeGapRecords(records: readonly Notes[]): Notes {
   const gaps = new Map<string, Gap>();
-  for (const gap of records.flatMap((notes) => notes.gaps)) {
-    const key = `${gap.cause} ${gap.fromTs} ${gap.range && showRange(gap.range)}`;
+  for (const gap of records.flatMap((record) => record.gaps)) {
+    const key = `${gap.cause} ${gap.fromTs} ${gap.range && formatRange(gap.range)}`;
     if (gap.toTs > (gaps.get(key)?.toTs ?? 0n)) gaps.set(key, gap);
   }
   return {
     gaps: [...gaps.values()].sort((a, b) => Number(a.toTs - b.toTs)),
-    omitted: [...new Set(records.flatMap((notes) => notes.omitted))].sort(),
+    omitted: [...new Set(records.flatMap((record) => record.omitted))].sort(),
   };
 }
 
@@ -24,11 +24,11 @@ export function gapsAfter({ gaps }: Pick<Notes, "gaps">, snapshotTs: bigint): Ga
 }
 
 /** Formats the unrestorable interval of a gap and its cause. */
-export function showGap(gap: Gap, { snapshots }: Pick<Manifest, "snapshots">): string {
+export function formatGap(gap: Gap, { snapshots }: Pick<Manifest, "snapshots">): string {
   const nextSnapshot = snapshots.find(({ ts }) => ts >= gap.toTs);
-  const end = nextSnapshot === undefined ? "until the next snapshot" : `to ${showTimestamp(nextSnapshot.ts)}`;
-  const detail = gap.detail ?? (gap.range && showRange(gap.range));
-  return `The log has a gap from ${showTimestamp(gap.fromTs)} ${end}: ${CAUSES[gap.cause] ?? gap.cause}` +
+  const end = nextSnapshot === undefined ? "until the next snapshot" : `to ${formatTime(nextSnapshot.ts)}`;
+  const detail = gap.detail ?? (gap.range && formatRange(gap.range));
+  return `The log has a gap from ${formatTime(gap.fromTs)} ${end}: ${CAUSES[gap.cause] ?? gap.cause}` +
     (detail === undefined ? "" : ` (${detail})`);
 }
 

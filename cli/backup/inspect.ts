@@ -2,25 +2,25 @@
 // `tikv backup list`, `backup status` and `backup verify`. All are offline and read-only.
 
 import { physicalMsOf } from "../../mod.ts";
-import { durationOf, showTimestamp } from "../args/duration.ts";
-import { type CommandLine, showRange } from "../args/options.ts";
+import { durationOf, formatTime } from "../args/duration.ts";
+import { type CommandLine, formatRange } from "../args/options.ts";
 import { printable } from "../formats/encoding.ts";
-import { showScope } from "../formats/export_manifest.ts";
+import { formatScope } from "../formats/export_manifest.ts";
 import { warn } from "../terminal/log.ts";
 import { json, type Print, table } from "../terminal/output.ts";
 import { megabytes } from "../terminal/progress.ts";
 import { type Catalog, directoryOf, readBackup } from "./catalog.ts";
 import { checkFileSizes, verifyFiles } from "./files.ts";
-import { gapsAfter, showGap, UNVERIFIED_WARNING } from "./gaps.ts";
+import { formatGap, gapsAfter, UNVERIFIED_WARNING } from "./gaps.ts";
 import { type BackupFile, bytesOf, filesOf, type Manifest } from "./manifest.ts";
 import { TAIL } from "./names.ts";
-import { showOmission } from "./omissions.ts";
+import { formatOmission } from "./omissions.ts";
 import {
   chainTo,
   coverageGapsOf,
   filesOfChain,
+  formatWindows,
   latestTs,
-  showWindows,
   unverifiedWindows,
   type Window,
   windowsOf,
@@ -52,9 +52,9 @@ export async function listBackup(args: CommandLine, print: Print): Promise<numbe
     );
     return 0;
   }
-  await print(printable(`Backup of ${showRange(range)} in ${showScope(manifest)}`));
+  await print(printable(`Backup of ${formatRange(range)} in ${formatScope(manifest)}`));
   const size = (files: readonly BackupFile[]): string => megabytes(bytesOf(files));
-  const pending = pendingTs === undefined ? "" : `; incomplete snapshot: ${showTimestamp(pendingTs)}`;
+  const pending = pendingTs === undefined ? "" : `; incomplete snapshot: ${formatTime(pendingTs)}`;
   await print(
     `Snapshots: ${snapshots.length} (${size(filesOf({ snapshots, logs: [] }))}); ` +
       `logs: ${logs.length} (${size(logs)})${pending}`,
@@ -62,16 +62,16 @@ export async function listBackup(args: CommandLine, print: Print): Promise<numbe
   const lastVerified = snapshots.findLast(({ isChecked }) => isChecked);
   await print(
     `Last snapshot that matched the log: ${
-      lastVerified === undefined ? "none" : showTimestamp(lastVerified.ts)
+      lastVerified === undefined ? "none" : formatTime(lastVerified.ts)
     }\n`,
   );
-  const rows = windows.map(({ fromTs, toTs }) => [showTimestamp(fromTs), showTimestamp(toTs), fromTs, toTs]);
+  const rows = windows.map(({ fromTs, toTs }) => [formatTime(fromTs), formatTime(toTs), fromTs, toTs]);
   await print(
     rows.length === 0
       ? NOTHING_RESTORABLE_MESSAGE
       : table(["restorable from", "until", "first timestamp", "last timestamp"], rows),
   );
-  if (unverified.length > 0) await print(showUnverified(unverified));
+  if (unverified.length > 0) await print(formatUnverified(unverified));
   for (const note of notesOf(manifest)) await print(printable(note));
   return 0;
 }
@@ -97,14 +97,14 @@ export async function backupStatus(args: CommandLine, print: Print): Promise<num
       : [],
   ];
   const lagSeconds = lagMs === undefined ? null : Math.round(lagMs / 100) / 10;
-  const gaps = showOpenGaps(manifest);
+  const gaps = formatOpenGaps(manifest);
   if (args.isJson) {
-    const time = toTs === undefined ? null : showTimestamp(toTs);
+    const time = toTs === undefined ? null : formatTime(toTs);
     await print(
       json({ isHealthy: problems.length === 0, lagSeconds, time, timestamp: toTs ?? null, problems, gaps }),
     );
   } else {
-    if (toTs !== undefined) await print(`lag: ${lagSeconds} s; restorable until ${showTimestamp(toTs)}`);
+    if (toTs !== undefined) await print(`lag: ${lagSeconds} s; restorable until ${formatTime(toTs)}`);
     for (const problem of [...problems, ...gaps]) await print(printable(problem));
   }
   return problems.length === 0 ? 0 : 1;
@@ -122,12 +122,12 @@ export async function verifyBackup(args: CommandLine, print: Print): Promise<num
   const faults = [...faultsByFile.values()].map(({ message }) => message);
   const windows = windowsOf(withoutCorruptFiles(manifest, new Map([...readFaults, ...faultsByFile])));
   const unverified = unverifiedWindows(manifest, windows);
-  for (const hole of coverageGapsOf(manifest)) {
-    if (manifest.gaps.some(({ fromTs, toTs }) => fromTs <= hole.fromTs && hole.fromTs < toTs)) continue;
-    faults.push(`The log has a gap from ${showWindows([hole])}: files are missing`);
+  for (const gap of coverageGapsOf(manifest)) {
+    if (manifest.gaps.some(({ fromTs, toTs }) => fromTs <= gap.fromTs && gap.fromTs < toTs)) continue;
+    faults.push(`The log has a gap from ${formatWindows([gap])}: files are missing`);
   }
   // A recorded gap fails verification only until a later snapshot exists.
-  faults.push(...showOpenGaps(manifest));
+  faults.push(...formatOpenGaps(manifest));
   const isValid = faults.length === 0 && windows.length > 0;
   if (args.isJson) {
     const [gaps, { omitted }] = [gapsToJson(manifest), manifest];
@@ -147,8 +147,8 @@ export async function verifyBackup(args: CommandLine, print: Print): Promise<num
     for (const text of new Set([...faults, ...notesOf(manifest)])) await print(printable(text));
     const intactFiles = files.filter(({ name }) => !readFaults.has(name) && !faultsByFile.has(name));
     await print(`${intactFiles.length} of ${files.length} files verified, ${megabytes(bytesOf(files))}`);
-    if (unverified.length > 0) await print(showUnverified(unverified));
-    await print(windows.length === 0 ? NOTHING_RESTORABLE_MESSAGE : `restorable: ${showWindows(windows)}`);
+    if (unverified.length > 0) await print(formatUnverified(unverified));
+    await print(windows.length === 0 ? NOTHING_RESTORABLE_MESSAGE : `restorable: ${formatWindows(windows)}`);
   }
   return isValid ? 0 : 1;
 }
@@ -159,26 +159,26 @@ async function openCatalog(args: CommandLine): Promise<Catalog> {
   return catalog;
 }
 
-function showOpenGaps(manifest: Manifest): string[] {
-  return gapsAfter(manifest, manifest.snapshots.at(-1)?.ts ?? 0n).map((gap) => showGap(gap, manifest));
+function formatOpenGaps(manifest: Manifest): string[] {
+  return gapsAfter(manifest, manifest.snapshots.at(-1)?.ts ?? 0n).map((gap) => formatGap(gap, manifest));
 }
 
 function gapsToJson(manifest: Manifest): object[] {
   return manifest.gaps.map((gap) => {
     const { cause, fromTs, toTs } = gap;
-    return { cause, fromTs, toTs, message: showGap(gap, manifest) };
+    return { cause, fromTs, toTs, message: formatGap(gap, manifest) };
   });
 }
 
-function showUnverified(windows: readonly Window[]): string {
-  return `Not confirmed by a later snapshot: ${showWindows(windows)} (${UNVERIFIED_WARNING})`;
+function formatUnverified(windows: readonly Window[]): string {
+  return `Not confirmed by a later snapshot: ${formatWindows(windows)} (${UNVERIFIED_WARNING})`;
 }
 
 function notesOf(manifest: Manifest): string[] {
   const { gaps, omitted, range } = manifest;
   return [
-    ...gaps.map((gap) => showGap(gap, manifest)),
-    ...omitted.map((kind) => `Note: ${showOmission(kind, { range, what: "backed up" })}`),
+    ...gaps.map((gap) => formatGap(gap, manifest)),
+    ...omitted.map((kind) => `Note: ${formatOmission(kind, { range, what: "backed up" })}`),
   ];
 }
 

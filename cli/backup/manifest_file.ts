@@ -98,7 +98,7 @@ function fromFormat1(
     prefix: parseHex(prefixHex),
     // Format 1 has no gap records, so derive the gaps from the log coverage. Its manifest lists every file,
     // and GC is the only possible cause.
-    gaps: coverageGapsOf({ ...stored, ...files }).map((hole): Gap => ({ ...hole, cause: "gc" })),
+    gaps: coverageGapsOf({ ...stored, ...files }).map((gap): Gap => ({ ...gap, cause: "gc" })),
     omitted: [],
   };
 }

@@ -5,7 +5,7 @@
 import type { CallOptions, Client } from "../../mod.ts";
 import { covers, type KeyRange, underPrefix } from "../../src/bytes/key_range.ts";
 import { toBytes } from "../../src/bytes/utf8.ts";
-import { showRange } from "../args/options.ts";
+import { formatRange } from "../args/options.ts";
 import type { Omission } from "./manifest.ts";
 
 /**
@@ -33,12 +33,12 @@ export async function findOmissions(
 }
 
 /** For example `the collection indexes under prefix "index/a/" are not backed up: …`. */
-export function showOmission(
+export function formatOmission(
   kind: Omission,
   { range, what }: { readonly range: KeyRange; readonly what: "backed up" | "restored" },
 ): string {
   const { name, effect } = KINDS[kind];
-  return `the ${name} under ${showRange(auxiliaryRangeOf(kind, range))} are not ${what}: ${effect}`;
+  return `the ${name} under ${formatRange(auxiliaryRangeOf(kind, range))} are not ${what}: ${effect}`;
 }
 
 function auxiliaryRangeOf(kind: Omission, range: KeyRange): KeyRange {

@@ -94,27 +94,27 @@ export function decodeEntries(payload: Uint8Array): Entry[] {
   // `subarray()` is much slower on a `Buffer` than on a plain `Uint8Array`.
   const block = new Uint8Array(inflated.buffer, inflated.byteOffset, inflated.length);
   const entries: Entry[] = [];
-  let [at, slabOffset] = [0, 0];
+  let [pos, slabOffset] = [0, 0];
   let [key, keySlab] = [EMPTY, EMPTY];
   const varint = (): number => {
     for (let number = 0, scale = 1;; scale *= 0x80) {
-      const byte = block[at++] ?? 0;
+      const byte = block[pos++] ?? 0;
       number += (byte & 0x7f) * scale;
       if (byte < 0x80) return number;
     }
   };
-  while (at < block.length) {
+  while (pos < block.length) {
     const sharedPrefixLength = varint();
     const length = sharedPrefixLength + varint();
     if (slabOffset + length > keySlab.length) {
       [keySlab, slabOffset] = [new Uint8Array(Math.max(length, KEY_SLAB_BYTES)), 0];
     }
     for (let index = 0; index < length; index++) {
-      keySlab[slabOffset + index] = (index < sharedPrefixLength ? key[index] : block[at++]) ?? 0;
+      keySlab[slabOffset + index] = (index < sharedPrefixLength ? key[index] : block[pos++]) ?? 0;
     }
     key = keySlab.subarray(slabOffset, slabOffset += length);
     const valueBytes = varint();
-    entries.push({ key, value: block.subarray(at, at += valueBytes) });
+    entries.push({ key, value: block.subarray(pos, pos += valueBytes) });
   }
   return entries;
 }
@@ -129,8 +129,8 @@ export const BLOCK_BYTES: number = 1 << 18;
 /** Encodes a log value: the 8-byte commit timestamp, then 1 and the value for a put, or 0 for a delete. */
 export function logRecord(commitTs: bigint, value: Uint8Array | undefined): Uint8Array {
   const record = new Uint8Array(RECORD_HEADER_BYTES + (value?.length ?? 0));
-  for (let at = 7, remainingBits = commitTs; at >= 0; at--, remainingBits >>= 8n) {
-    record[at] = Number(remainingBits & 0xffn);
+  for (let pos = 7, remainingBits = commitTs; pos >= 0; pos--, remainingBits >>= 8n) {
+    record[pos] = Number(remainingBits & 0xffn);
   }
   if (value === undefined) return record;
   record[8] = 1;

@@ -17,23 +17,23 @@ import {
 } from "../../src/bytes/key_range.ts";
 import { toBytes } from "../../src/bytes/utf8.ts";
 import { UsageError } from "../args/arguments.ts";
-import { showTimestamp } from "../args/duration.ts";
-import { type CommandLine, connectOptionsOf, rangeOf, showRange, textOf } from "../args/options.ts";
+import { formatTime } from "../args/duration.ts";
+import { type CommandLine, connectOptionsOf, formatRange, rangeOf, textOf } from "../args/options.ts";
 import type { ClientWork } from "../client/connect.ts";
 import { limitsOf, sizeErrorOf } from "../client/limits.ts";
-import { parseBytes, printable, showBytes } from "../formats/encoding.ts";
+import { formatBytes, parseBytes, printable } from "../formats/encoding.ts";
 import { InputError } from "../formats/input.ts";
 import { InterruptedError, withShutdown } from "../terminal/interrupt.ts";
 import { warn } from "../terminal/log.ts";
 import { json } from "../terminal/output.ts";
 import { StatusLine } from "../terminal/progress.ts";
-import { compareEntries, joinEntries, showDifferences, type SortedPages } from "../transfer/compare.ts";
+import { compareEntries, formatDifferences, joinEntries, type SortedPages } from "../transfer/compare.ts";
 import { scanWithGcBarrier } from "../transfer/held_scan.ts";
 import { commitPages, type KeyWrite } from "../transfer/txn_write.ts";
 import { directoryOf, readBackup } from "./catalog.ts";
 import { UNVERIFIED_WARNING } from "./gaps.ts";
 import type { Backup, Manifest, Omission } from "./manifest.ts";
-import { auxiliaryRangesOf, findOmissions, showOmission } from "./omissions.ts";
+import { auxiliaryRangesOf, findOmissions, formatOmission } from "./omissions.ts";
 import { parseUntil, restorePoint, verifyChain } from "./restore_point.ts";
 import { RestoredState } from "./restored_state.ts";
 import { type Chain, unverifiedWindows } from "./windows.ts";
@@ -61,7 +61,7 @@ export async function restore(args: CommandLine): Promise<ClientWork> {
   const point = restorePoint(catalog, until, { ignoresGaps: args.values["ignore-gaps"] === true });
   const job = { args, backup: point.backup, ...mappingOf(args, catalog.manifest) };
   const [skipsDamaged, isDryRun] = [args.values["skip-damaged"] === true, args.values["dry-run"] === true];
-  const time = `${showTimestamp(point.ts)} (${point.ts})`;
+  const time = `${formatTime(point.ts)} (${point.ts})`;
   const isConfirmed =
     unverifiedWindows(catalog.manifest, [{ fromTs: point.ts, toTs: point.ts }]).length === 0;
   return (client, print) =>
@@ -122,7 +122,9 @@ function mappingOf(args: CommandLine, manifest: Manifest): RestoreKeyMapping {
   const input = rangeOf(args);
   const source = toRange(input ?? manifest.range);
   if (isEmptyRange(source) || !covers(manifest.range, source)) {
-    throw new InputError(`Cannot restore ${showRange(source)}: the backup has ${showRange(manifest.range)}`);
+    throw new InputError(
+      `Cannot restore ${formatRange(source)}: the backup has ${formatRange(manifest.range)}`,
+    );
   }
   const text = textOf(args, "to-prefix");
   if (text === undefined) return { source, target: source, rename: (key) => key };
@@ -149,7 +151,7 @@ async function assertEmpty({ client, args, target, signal }: Omit<RunOptions, "c
   for await (const key of (await client.snapshot()).scanKeys(target, { limit: 1, signal })) {
     throw new InputError(
       `Nothing is written: the target range has data, such as ${
-        showBytes(key, args.keys)
+        formatBytes(key, args.keys)
       }; pass --to-prefix to ` +
         "restore elsewhere, --replace to overwrite and delete it, or --resume after an interrupted restore",
     );
@@ -187,9 +189,9 @@ class RestoreRun {
     const hasNewPrefix = !equalBytes(source.start, target.start);
     // Indexes that exist in the target will be stale after the restore.
     const staleKinds = await findOmissions(client, target, { signal });
-    for (const kind of staleKinds) warn(showOmission(kind, { range: target, what: "restored" }));
+    for (const kind of staleKinds) warn(formatOmission(kind, { range: target, what: "restored" }));
     for (const kind of this.#omitted) {
-      const text = showOmission(kind, { range: source, what: "restored" });
+      const text = formatOmission(kind, { range: source, what: "restored" });
       // Informational only: index keys are not valid under a different prefix.
       if (hasNewPrefix) console.error(`(${printable(text)})`);
       else if (!staleKinds.includes(kind)) warn(text);
@@ -245,7 +247,7 @@ class RestoreRun {
       for (const { key } of page) {
         const fault = key.length === 0 ? "a key would be empty" : sizeErrorOf([key, EMPTY], limits);
         if (fault === undefined) continue;
-        throw new InputError(`Nothing is written: ${fault}: "${showBytes(key.subarray(0, 60), "typed")}"`);
+        throw new InputError(`Nothing is written: ${fault}: "${formatBytes(key.subarray(0, 60), "typed")}"`);
       }
       entries += page.length;
     }
@@ -259,7 +261,7 @@ class RestoreRun {
     if (differences.size === 0) return;
     throw new InputError(
       `Nothing is written: the target is not a partial restore of this timestamp: ${
-        showDifferences(differences)
+        formatDifferences(differences)
       }; ` +
         "pass the --until of the interrupted restore, or --replace to overwrite and delete",
     );
@@ -271,7 +273,7 @@ class RestoreRun {
     if (args.values.resume === true) await this.#assertPartial();
     const resume = `resume with --until ${toTs} ${args.values.replace === true ? "--replace" : "--resume"}`;
     console.error(
-      `(restoring ${this.#entryCount} entries of ${showTimestamp(toTs)}; if interrupted, ${resume})`,
+      `(restoring ${this.#entryCount} entries of ${formatTime(toTs)}; if interrupted, ${resume})`,
     );
     let writes = 0;
     try {
@@ -279,7 +281,7 @@ class RestoreRun {
       const differences = await compareEntries(this.#expectedPages("compared"), this.#actualPages());
       if (differences.size === 0) return writes;
       throw new Error(
-        `The target differs from the backup: ${showDifferences(differences)}; ${CONCURRENT_WRITE_MESSAGE}`,
+        `The target differs from the backup: ${formatDifferences(differences)}; ${CONCURRENT_WRITE_MESSAGE}`,
       );
     } catch (error) {
       const state = `the target is partly restored; ${resume}`;
@@ -301,7 +303,9 @@ class RestoreRun {
           return [];
         }
         if (actual !== undefined && args.values.replace !== true) {
-          throw new Error(`The target has ${showBytes(actual.key, args.keys)}: ${CONCURRENT_WRITE_MESSAGE}`);
+          throw new Error(
+            `The target has ${formatBytes(actual.key, args.keys)}: ${CONCURRENT_WRITE_MESSAGE}`,
+          );
         }
         if (expected === undefined) return [{ key: copyBytes(actual.key), value: undefined }];
         return [{ key: copyBytes(expected.key), value: copyBytes(expected.value) }];

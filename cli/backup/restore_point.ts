@@ -3,20 +3,20 @@
 
 import { physicalMsOf, type Timestamp, timestampOf } from "../../mod.ts";
 import { UsageError } from "../args/arguments.ts";
-import { parseDuration, showTimestamp } from "../args/duration.ts";
+import { formatTime, parseDuration } from "../args/duration.ts";
 import { InputError } from "../formats/input.ts";
 import { warn } from "../terminal/log.ts";
 import type { Catalog } from "./catalog.ts";
 import { findIntactChain } from "./files.ts";
-import { gapsAfter, showGap } from "./gaps.ts";
+import { formatGap, gapsAfter } from "./gaps.ts";
 import type { Backup, Manifest } from "./manifest.ts";
 import { MANIFEST, TAIL } from "./names.ts";
 import {
   type Chain,
   chainTo,
   type CorruptionsByFile,
+  formatWindows,
   latestTs,
-  showWindows,
   windowsOf,
   withoutCorruptFiles,
 } from "./windows.ts";
@@ -43,15 +43,15 @@ export function restorePoint(
     );
   }
   const ts = timestampFor(until, manifest);
-  const fallbackHint = showFallback(catalog, { ts, faults });
+  const fallbackHint = fallbackHintOf(catalog, { ts, faults });
   // If the tail is damaged, "latest" would silently restore an older state.
   if (until === "latest" && faults.has(TAIL)) throw new InputError([...messages, fallbackHint].join("\n"));
 
   const manifestWithoutGaps = { ...manifest, gaps: [] };
   const gaps = gapsAfter(manifest, manifest.snapshots.findLast((file) => file.ts <= ts)?.ts ?? ts);
-  const causes = gaps.filter(({ fromTs }) => fromTs < ts).map((gap) => showGap(gap, manifest));
+  const causes = gaps.filter(({ fromTs }) => fromTs < ts).map((gap) => formatGap(gap, manifest));
   if (chainTo(manifest, ts) !== undefined) {
-    for (const gap of until === "latest" ? gaps : []) warn(showGap(gap, manifest));
+    for (const gap of until === "latest" ? gaps : []) warn(formatGap(gap, manifest));
     return { backup: catalog, ts };
   }
   const hasFiles = chainTo(manifestWithoutGaps, ts) !== undefined;
@@ -61,8 +61,8 @@ export function restorePoint(
   }
   const isWithinBackup = ts >= (manifest.snapshots[0]?.ts ?? ts) && ts <= latestTs(manifest);
   throw new InputError([
-    `${showTimestamp(ts)} is ${isWithinBackup ? "in a gap of" : "outside"} the backup, which covers ${
-      showWindows(windowsOf(withoutCorruptFiles(manifest, faults)))
+    `${formatTime(ts)} is ${isWithinBackup ? "in a gap of" : "outside"} the backup, which covers ${
+      formatWindows(windowsOf(withoutCorruptFiles(manifest, faults)))
     }`,
     ...isWithinBackup && causes.length === 0 && messages.length === 0 ? ["Files of the log are missing"] : [],
     ...isWithinBackup ? causes : [],
@@ -84,7 +84,7 @@ export async function verifyChain(
   const { chain, faults } = await findIntactChain(backup, ts, { signal });
   const messages = [...faults.values()].map(({ message }) => message);
   if (chain === undefined) {
-    throw new InputError([...messages, showFallback(backup, { ts, faults })].join("\n"));
+    throw new InputError([...messages, fallbackHintOf(backup, { ts, faults })].join("\n"));
   }
   if (chain.fromTs === chainTo(backup.manifest, ts)?.fromTs) return chain;
   if (!skipsDamaged) {
@@ -92,18 +92,18 @@ export async function verifyChain(
     throw new InputError([...messages, advice].join("\n"));
   }
   for (const message of messages) warn(message);
-  console.error(`(starting from the older snapshot of ${showTimestamp(chain.fromTs)})`);
+  console.error(`(starting from the older snapshot of ${formatTime(chain.fromTs)})`);
   return chain;
 }
 
 /** Formats a hint with the last restorable timestamp before `ts`, given the corruptions and gaps. */
-function showFallback(
+function fallbackHintOf(
   { manifest }: Backup,
   { ts, faults }: { readonly ts: Timestamp; readonly faults: CorruptionsByFile },
 ): string {
   const toTs = windowsOf(withoutCorruptFiles(manifest, faults)).findLast(({ fromTs }) => fromTs <= ts)?.toTs;
   if (toTs === undefined) return "Nothing is written";
-  return `Nothing is written; pass --until ${toTs} to restore ${showTimestamp(toTs)}`;
+  return `Nothing is written; pass --until ${toTs} to restore ${formatTime(toTs)}`;
 }
 
 /** An exact timestamp, Unix milliseconds, or the end of the backup. */

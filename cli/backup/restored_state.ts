@@ -171,13 +171,13 @@ async function* mergeSorted(streams: readonly SortedPages[]): SortedPages {
 async function* pagesOf(buffer: KeyMap<Uint8Array>): SortedPages {
   const entries = Array.from(buffer, ([key, value]) => ({ key, value }));
   entries.sort((a, b) => compareBytes(a.key, b.key));
-  for (let at = 0; at < entries.length; at += PAGE_ENTRIES) yield entries.slice(at, at + PAGE_ENTRIES);
+  for (let pos = 0; pos < entries.length; pos += PAGE_ENTRIES) yield entries.slice(pos, pos + PAGE_ENTRIES);
 }
 
 function readRun({ file }: SortedRun): SortedPages {
   return decodeBinary(async function* (): AsyncGenerator<Uint8Array, void, undefined> {
-    for (let at = 0; at < file.size; at += CHUNK_BYTES) {
-      yield file.read(at, Math.min(CHUNK_BYTES, file.size - at));
+    for (let pos = 0; pos < file.size; pos += CHUNK_BYTES) {
+      yield file.read(pos, Math.min(CHUNK_BYTES, file.size - pos));
     }
   }());
 }

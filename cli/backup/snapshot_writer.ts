@@ -9,7 +9,7 @@ import { contains, keyAfter } from "../../src/bytes/key_range.ts";
 import { InterruptedError } from "../terminal/interrupt.ts";
 import { warn } from "../terminal/log.ts";
 import { megabytes, StatusLine } from "../terminal/progress.ts";
-import { compareEntries, showDifferences, type SortedPages } from "../transfer/compare.ts";
+import { compareEntries, formatDifferences, type SortedPages } from "../transfer/compare.ts";
 import { chunksOf } from "../transfer/txn_write.ts";
 import type { BackupDirectory } from "./directory.ts";
 import { findIntactChain, readEntries } from "./files.ts";
@@ -221,7 +221,7 @@ export async function checkSnapshot(
       filterComparable(readEntries(backup, parts, { signal })),
     );
     if (differences.size === 0) return { isChecked: excludedRanges.length === 0 };
-    const detail = `in the snapshot: ${showDifferences(differences)}`.slice(0, MAX_DETAIL_LENGTH);
+    const detail = `in the snapshot: ${formatDifferences(differences)}`.slice(0, MAX_DETAIL_LENGTH);
     return { isChecked: false, mismatch: { fromTs: chain.fromTs, detail } };
   } finally {
     state.close();

@@ -5,7 +5,7 @@ import { type Client, type Timestamp, timestampOf } from "../../mod.ts";
 import { type BackupRegistration, BackupRegistry, type Deletion } from "../../src/admin/backup_registry.ts";
 import { warn } from "../terminal/log.ts";
 import type { BackupDirectory } from "./directory.ts";
-import { mergeNotes, showGap } from "./gaps.ts";
+import { formatGap, mergeGapRecords } from "./gaps.ts";
 import { filesOf, type Gap } from "./manifest.ts";
 import { isFormat1 } from "./names.ts";
 import { withRetry } from "./retrying.ts";
@@ -146,12 +146,12 @@ export class SourceMonitor {
 
   async #saveGaps(current: readonly Gap[]): Promise<void> {
     const { manifest } = this.#backup;
-    const { gaps } = mergeNotes([manifest, { gaps: current, omitted: [] }]);
+    const { gaps } = mergeGapRecords([manifest, { gaps: current, omitted: [] }]);
     const newGaps = gaps.filter((gap) => current.includes(gap));
     if (newGaps.length === 0) return;
     for (const gap of newGaps) {
       if (manifest.gaps.some(({ cause, fromTs }) => cause === gap.cause && fromTs === gap.fromTs)) continue;
-      warn(showGap(gap, manifest));
+      warn(formatGap(gap, manifest));
     }
     await this.#backup.save({ gaps });
   }

@@ -2,7 +2,7 @@
 // Computes the restorable windows of a backup and the files that each needs.
 
 import type { Timestamp } from "../../mod.ts";
-import { showTimestamp } from "../args/duration.ts";
+import { formatTime } from "../args/duration.ts";
 import { gapsAfter } from "./gaps.ts";
 import {
   type BackupFile,
@@ -33,10 +33,10 @@ export interface Corruption {
 
 export type CorruptionsByFile = ReadonlyMap<string, Corruption>;
 
-type Files = Pick<Manifest, "snapshots" | "logs" | "gaps">;
+type BackupFiles = Pick<Manifest, "snapshots" | "logs" | "gaps">;
 
 /** The restorable windows, oldest first. */
-export function windowsOf(files: Files): Window[] {
+export function windowsOf(files: BackupFiles): Window[] {
   const windows: Window[] = [];
   for (const snapshot of files.snapshots) {
     if (snapshot.ts <= (windows.at(-1)?.toTs ?? 0n)) continue;
@@ -48,22 +48,22 @@ export function windowsOf(files: Files): Window[] {
 
 /** Returns the gaps in log coverage between the first snapshot and the checkpoint. */
 export function coverageGapsOf(
-  { snapshots, logs, checkpointTs }: Omit<Files, "gaps"> & Pick<Manifest, "checkpointTs">,
+  { snapshots, logs, checkpointTs }: Omit<BackupFiles, "gaps"> & Pick<Manifest, "checkpointTs">,
 ): Window[] {
   const windows = windowsOf({ snapshots, logs, gaps: [] });
   // A new snapshot can be later than the checkpoint until the log catches up; that is not a gap.
-  return windows.flatMap(({ toTs: fromTs }, at) =>
-    fromTs >= checkpointTs ? [] : [{ fromTs, toTs: windows[at + 1]?.fromTs ?? checkpointTs }]
+  return windows.flatMap(({ toTs: fromTs }, index) =>
+    fromTs >= checkpointTs ? [] : [{ fromTs, toTs: windows[index + 1]?.fromTs ?? checkpointTs }]
   );
 }
 
 /** Returns the intervals not yet verified against a snapshot. They may lack writes that bypassed the log. */
 export function unverifiedWindows(
-  { snapshots, gaps }: Omit<Files, "logs">,
+  { snapshots, gaps }: Omit<BackupFiles, "logs">,
   windows: readonly Window[],
 ): Window[] {
-  const verified = snapshots.flatMap(({ ts: toTs, isChecked }, at): Window[] => {
-    const previousTs = snapshots[at - 1]?.ts ?? toTs;
+  const verified = snapshots.flatMap(({ ts: toTs, isChecked }, index): Window[] => {
+    const previousTs = snapshots[index - 1]?.ts ?? toTs;
     // If there is a gap since the previous listed snapshot, this one was verified against a snapshot that is
     // missing from the directory. Only its own timestamp then counts as verified.
     const hasGap = gapsAfter({ gaps }, previousTs).some(({ fromTs }) => fromTs < toTs);
@@ -87,7 +87,7 @@ export function latestTs({ snapshots, checkpointTs }: Manifest): Timestamp {
 }
 
 /** Returns the files needed to restore to `ts`, or undefined if `ts` is not restorable. */
-export function chainTo(files: Files, ts: Timestamp): Chain | undefined {
+export function chainTo(files: BackupFiles, ts: Timestamp): Chain | undefined {
   const snapshot = files.snapshots.findLast((file) => file.ts <= ts);
   const logs = snapshot?.ts === ts ? [] : files.logs.filter(({ fromTs }) => fromTs < ts);
   const chain = snapshot && chainOf(snapshot, { ...files, logs });
@@ -107,7 +107,7 @@ export function allFilesOfChain({ snapshot, logs }: Chain): BackupFile[] {
 }
 
 /** Drops corrupt snapshots and truncates each corrupt log at its last intact checkpoint. */
-export function withoutCorruptFiles<T extends Files>(files: T, corruptions: CorruptionsByFile): T {
+export function withoutCorruptFiles<T extends BackupFiles>(files: T, corruptions: CorruptionsByFile): T {
   return {
     ...files,
     snapshots: files.snapshots.filter((file) =>
@@ -121,13 +121,13 @@ export function withoutCorruptFiles<T extends Files>(files: T, corruptions: Corr
 }
 
 /** For example `2026-01-01T00:00:00.000Z to 2026-01-02T00:00:00.000Z`. */
-export function showWindows(windows: readonly Window[]): string {
-  const texts = windows.map(({ fromTs, toTs }) => `${showTimestamp(fromTs)} to ${showTimestamp(toTs)}`);
+export function formatWindows(windows: readonly Window[]): string {
+  const texts = windows.map(({ fromTs, toTs }) => `${formatTime(fromTs)} to ${formatTime(toTs)}`);
   return texts.join(", and ") || "nothing";
 }
 
 /** The longest chain from a snapshot. `toTs` is before `fromTs` if the snapshot itself is in a gap. */
-function chainOf(snapshot: SnapshotFile, files: Files): Chain {
+function chainOf(snapshot: SnapshotFile, files: BackupFiles): Chain {
   const logs: LogFile[] = [];
   let toTs = snapshot.ts;
   for (const log of files.logs) {

@@ -16,7 +16,7 @@ import {
   pdAddressesOf,
   textOf,
 } from "../args/options.ts";
-import { quoted, showBytes } from "../formats/encoding.ts";
+import { formatBytes, quoted } from "../formats/encoding.ts";
 import { InputError } from "../formats/input.ts";
 import { warn } from "../terminal/log.ts";
 import { DataProbe, isMvccKey, QUICK_SAMPLE, THOROUGH_SAMPLE, TIMESTAMP_BYTES } from "./data_probe.ts";
@@ -47,7 +47,7 @@ export async function checkDataMode(args: CommandLine, access: DataAccess): Prom
     : Math.min(numberOf(args, "timeout-ms") ?? Infinity, PROBE_TIMEOUT_MS);
   const client = await connect(pdAddressesOf(args), { ...options, dataMode: "raw", timeoutMs });
   try {
-    await check(client, args, access);
+    await checkAccess(client, args, access);
   } catch (error) {
     // The stores have another API version; the command's own request will report that.
     if (isModeUnsupported(error)) return;
@@ -109,7 +109,7 @@ export async function assertTransactionalRange(
   );
 }
 
-async function check(client: Client, args: CommandLine, access: DataAccess): Promise<void> {
+async function checkAccess(client: Client, args: CommandLine, access: DataAccess): Promise<void> {
   const probe = new DataProbe(client);
   switch (access.action) {
     case "subscribe":
@@ -117,7 +117,9 @@ async function check(client: Client, args: CommandLine, access: DataAccess): Pro
       const sampleSize = access.action === "subscribe" ? THOROUGH_SAMPLE : QUICK_SAMPLE;
       const key = await probe.rawKey({ ...sampleSize, start: toRange(access.range ?? {}).start });
       if (key === undefined) return;
-      const evidence = `this API V1 cluster has raw data, such as the key ${quoted(showBytes(key, "typed"))}`;
+      const evidence = `this API V1 cluster has raw data, such as the key ${
+        quoted(formatBytes(key, "typed"))
+      }`;
       if (access.action === "txn-write") {
         return warn(`${evidence}, and ${args.command} is transactional; ${MIXED_MODE_WARNING}`);
       }
@@ -201,7 +203,7 @@ function hazardOf(
   if (keys.some((key) => isMvccKey(key))) return "the raw key may hold the value of a transaction";
   const shortKey = isPut ? keys.find(isHazardousKey) : undefined;
   return shortKey &&
-    `a raw key shorter than ${TIMESTAMP_BYTES} bytes, such as ${quoted(showBytes(shortKey, "typed"))}, ` +
+    `a raw key shorter than ${TIMESTAMP_BYTES} bytes, such as ${quoted(formatBytes(shortKey, "typed"))}, ` +
       "crashes a store that serves a change feed";
 }
 

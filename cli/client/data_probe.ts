@@ -58,9 +58,9 @@ export class DataProbe {
       // A transactional read can panic on a raw value that it parses as a lock or a write record.
       if (await this.#rawKeyInTxnCfs(range) !== undefined) continue;
       const result = await Promise.allSettled(
-        regions.map((item) => this.#client.pd.hasTransactionalKeys(item)),
+        regions.map((entry) => this.#client.pd.hasTransactionalKeys(entry)),
       );
-      if (result.some((item) => item.status === "fulfilled" && item.value === true)) return true;
+      if (result.some((entry) => entry.status === "fulfilled" && entry.value === true)) return true;
     }
     return false;
   }

@@ -6,7 +6,7 @@ import { intersect, toRange } from "../../src/bytes/key_range.ts";
 import type { Pd, PdHotRegion, PdRegion } from "../../src/pd/mod.ts";
 import { logicalOf, physicalMsOf } from "../../src/types.ts";
 import { type CommandLine, numberOf, rangeOf } from "../args/options.ts";
-import { showBytes } from "../formats/encoding.ts";
+import { formatBytes } from "../formats/encoding.ts";
 import { json, type Print, table } from "../terminal/output.ts";
 
 const REGION_LIMIT = 100;
@@ -22,15 +22,19 @@ export async function regions(pd: Pd, args: CommandLine, print: Print): Promise<
   if (args.isJson) {
     for (const region of results) {
       await print(
-        json({ ...region, start: showBytes(region.start, args.keys), end: showBytes(region.end, args.keys) }),
+        json({
+          ...region,
+          start: formatBytes(region.start, args.keys),
+          end: formatBytes(region.end, args.keys),
+        }),
       );
     }
     return;
   }
   const rows = results.map((region) => [
     region.id,
-    showBytes(region.start, args.keys),
-    region.end.length === 0 ? "(end)" : showBytes(region.end, args.keys),
+    formatBytes(region.start, args.keys),
+    region.end.length === 0 ? "(end)" : formatBytes(region.end, args.keys),
     `${region.confVer}.${region.version}`,
     region.leader === undefined ? "none" : `store ${region.leader.storeId}`,
     region.peers.map((peer) => `${peer.storeId}${peer.role === "voter" ? "" : `(${peer.role})`}`).join(" "),
@@ -82,7 +86,9 @@ export async function hotRegions(pd: Pd, args: CommandLine, print: Print): Promi
   }
   if (args.isJson) {
     for (const { region: { start, end }, traffic } of results) {
-      await print(json({ ...traffic, start: showBytes(start, args.keys), end: showBytes(end, args.keys) }));
+      await print(
+        json({ ...traffic, start: formatBytes(start, args.keys), end: formatBytes(end, args.keys) }),
+      );
     }
     return;
   }
@@ -91,8 +97,8 @@ export async function hotRegions(pd: Pd, args: CommandLine, print: Print): Promi
   }
   const rows = results.map(({ region: { id, start, end }, traffic }) => [
     id,
-    showBytes(start, args.keys),
-    end.length === 0 ? "(end)" : showBytes(end, args.keys),
+    formatBytes(start, args.keys),
+    end.length === 0 ? "(end)" : formatBytes(end, args.keys),
     `store ${traffic.storeId}`,
     `${kilobytes(traffic.readBytesPerSecond)} kB/s`,
     `${kilobytes(traffic.writtenBytesPerSecond)} kB/s`,

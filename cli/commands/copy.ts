@@ -18,17 +18,17 @@ import { utf8Encode } from "../../src/bytes/utf8.ts";
 import { splitTikvUrl } from "../../src/client/url.ts";
 import { NULL_KEYSPACE_ID } from "../../src/codec/keyspace.ts";
 import { UsageError } from "../args/arguments.ts";
-import { durationOf, showDuration, showTimestamp } from "../args/duration.ts";
+import { durationOf, formatDuration, formatTime } from "../args/duration.ts";
 import { type CommandLine, connectOptionsOf, rangeOf, textOf } from "../args/options.ts";
 import type { ClientWork } from "../client/connect.ts";
 import { assertTransactionalRange, checkDataMode } from "../client/data_mode.ts";
-import { showBytes } from "../formats/encoding.ts";
+import { formatBytes } from "../formats/encoding.ts";
 import { addToChecksum } from "../formats/export_manifest.ts";
 import { InputError } from "../formats/input.ts";
 import { InterruptedError, withShutdown } from "../terminal/interrupt.ts";
 import { json, type Print } from "../terminal/output.ts";
 import { StatusLine } from "../terminal/progress.ts";
-import { compareEntries, showDifferences, type SortedPages } from "../transfer/compare.ts";
+import { compareEntries, formatDifferences, type SortedPages } from "../transfer/compare.ts";
 import { readIfExists, replaceFile, spillDirectory } from "../transfer/files.ts";
 import { scanWithGcBarrier } from "../transfer/held_scan.ts";
 import { chunksOf, commitWrites } from "../transfer/txn_write.ts";
@@ -45,7 +45,7 @@ export function copy(args: CommandLine): ClientWork {
     const target = await connect(to, { ...await targetOptionsOf(args, to), dataMode: "txn" });
     try {
       const range = toRange(rangeOf(args) ?? {});
-      const bounds = [range.start, range.end].map((key) => showBytes(key, "escaped")).join('" to "');
+      const bounds = [range.start, range.end].map((key) => formatBytes(key, "escaped")).join('" to "');
       const [sourceLabel, targetLabel] = [clusterLabelOf(source), clusterLabelOf(target)];
       if (sourceLabel === targetLabel) {
         throw new InputError(
@@ -148,7 +148,7 @@ class CopyJob {
     return await this.#gcBarrier.detach().then(
       () =>
         `rerun the command to resume within ${
-          showDuration(keepMs)
+          formatDuration(keepMs)
         }; GC is held back until then, or until a run with --keep 0s`,
       () => `${resumeHint}: the GC barrier could not be renewed`,
     );
@@ -177,7 +177,7 @@ class CopyJob {
     await this.#save(true);
     const signal = AbortSignal.any([interrupt, this.#gcBarrier.signal]);
     if (this.#state.next !== undefined) await this.#copySnapshot(signal);
-    return await this.#follow(signal);
+    return await this.#replicate(signal);
   }
 
   /** Opens a probe feed, so that an unsupported range or TiKV version fails before any write. */
@@ -203,7 +203,7 @@ class CopyJob {
     });
     for await (const keys of snapshot.scanKeys(range, { signal }).pages()) {
       if (args.values.replace !== true) {
-        const exampleKey = showBytes(keys[0] ?? new Uint8Array(), "typed");
+        const exampleKey = formatBytes(keys[0] ?? new Uint8Array(), "typed");
         throw new InputError(
           `the target range contains keys, such as ${exampleKey}: pass --replace to delete them`,
         );
@@ -234,7 +234,7 @@ class CopyJob {
   }
 
   /** Applies batches of source transactions in commit order, and compares both sides once caught up. */
-  async #follow(signal: AbortSignal): Promise<number> {
+  async #replicate(signal: AbortSignal): Promise<number> {
     const { source, target, range, args } = this.#options;
     const state = this.#state;
     if (state === undefined) return 0;
@@ -261,7 +261,7 @@ class CopyJob {
       pendingWrites = new KeyMap();
       bytes = 0;
       await this.#save(false);
-      this.#status.show(`follows: ${count} transactions, up to ${showTimestamp(event.ts)}`);
+      this.#status.show(`follows: ${count} transactions, up to ${formatTime(event.ts)}`);
       if (isCompared || event.kind !== "resolved" || event.ts < catchUpTs) continue;
       isCompared = true;
       const isEqual = await this.#compare(event.ts, signal);
@@ -287,11 +287,11 @@ class CopyJob {
       await print(json({ isEqual, timestamp: ts, source: sourceTotals, target: targetTotals }));
     } else if (isEqual) {
       await print(
-        `equal at ${showTimestamp(ts)}: ${targetTotals.entries} entries, checksum ${targetTotals.checksum}`,
+        `equal at ${formatTime(ts)}: ${targetTotals.entries} entries, checksum ${targetTotals.checksum}`,
       );
     } else {
       await print(
-        `different at ${showTimestamp(ts)}: entries in the target: ${showDifferences(differences)}`,
+        `different at ${formatTime(ts)}: entries in the target: ${formatDifferences(differences)}`,
       );
     }
     return isEqual;

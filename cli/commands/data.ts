@@ -11,10 +11,10 @@ import { assertSafeValue, checkDataMode, otherModeHint, writeAccessOf } from "..
 import { rawOf, storeOf } from "../client/data_store.ts";
 import { limitsOf } from "../client/limits.ts";
 import {
+  formatBytes,
+  formatInline,
   parseBytes,
   printable,
-  showBytes,
-  showInLine,
   type TextEncoding,
   tryDecodeUtf8,
 } from "../formats/encoding.ts";
@@ -55,7 +55,7 @@ function valueToJson(
   encoding: TextEncoding,
 ): { readonly text: string | null; readonly encoding?: "escaped" } {
   if (value === undefined) return { text: null };
-  const text = showBytes(value, encoding);
+  const text = formatBytes(value, encoding);
   return encoding === "text" && tryDecodeUtf8(value) === undefined ? { text, encoding: "escaped" } : { text };
 }
 
@@ -63,14 +63,14 @@ function valueToJson(
  * Formats a single value. Text is printed verbatim, including line breaks, unless it has other control
  * characters.
  */
-function showValue(value: Uint8Array, encoding: TextEncoding): string {
+function formatValue(value: Uint8Array, encoding: TextEncoding): string {
   // With `--values utf8`, escape only for a terminal; piped output is unchanged.
   const shouldEscape = encoding === "text" || (encoding === "utf8" && process.stdout.isTTY === true);
-  if (!shouldEscape) return showBytes(value, encoding);
+  if (!shouldEscape) return formatBytes(value, encoding);
   const text = tryDecodeUtf8(value);
   if (text !== undefined && !/[^\P{Cc}\t\n\r]|\r(?!\n)/u.test(text)) return text;
   console.error("(not plain text: \\xNN stands for a byte; see --values)");
-  return showInLine(value, "text");
+  return formatInline(value, "text");
 }
 
 export async function get(client: Client, args: CommandLine, print: Print): Promise<ExitCode> {
@@ -80,13 +80,13 @@ export async function get(client: Client, args: CommandLine, print: Print): Prom
     const value = values.get(key);
     if (args.isJson) {
       const { text, encoding } = valueToJson(value, args.valuesAs);
-      await print(json({ key: showBytes(key, args.keys), value: text, valueEncoding: encoding }));
+      await print(json({ key: formatBytes(key, args.keys), value: text, valueEncoding: encoding }));
     } else if (keys.length === 1) {
       if (value === undefined) console.error("not found");
-      else await print(showValue(value, args.valuesAs));
+      else await print(formatValue(value, args.valuesAs));
     } else {
-      const formatted = value === undefined ? "(not found)" : showInLine(value, args.valuesAs);
-      await print(`${printable(showBytes(key, args.keys))}\t${printable(formatted)}`);
+      const formatted = value === undefined ? "(not found)" : formatInline(value, args.valuesAs);
+      await print(`${printable(formatBytes(key, args.keys))}\t${printable(formatted)}`);
     }
   }
   const missingKey = keys.find((key) => values.get(key) === undefined);
@@ -132,11 +132,11 @@ export async function scan(client: Client, args: CommandLine, print: Print): Pro
   const rows: [key: string, value: Uint8Array | undefined][] = [];
   if (isKeysOnly) {
     for await (const key of await store.scanKeys(range, options)) {
-      rows.push([showBytes(key, args.keys), undefined]);
+      rows.push([formatBytes(key, args.keys), undefined]);
     }
   } else {
     for await (const { key, value } of await store.scan(range, options)) {
-      rows.push([showBytes(key, args.keys), value]);
+      rows.push([formatBytes(key, args.keys), value]);
     }
   }
   if (args.isJson) {
@@ -149,7 +149,7 @@ export async function scan(client: Client, args: CommandLine, print: Print): Pro
   } else if (isKeysOnly) {
     if (rows.length > 0) await print(rows.map(([key]) => printable(key)).join("\n"));
   } else {
-    const formatted = rows.map(([key, value]) => [key, value && showInLine(value, args.valuesAs)]);
+    const formatted = rows.map(([key, value]) => [key, value && formatInline(value, args.valuesAs)]);
     await print(table(["key", "value"], formatted));
   }
   if (rows.length === 0) await hintOtherMode(args, range);
@@ -204,7 +204,7 @@ export async function cas(client: Client, args: CommandLine, print: Print): Prom
     const { text, encoding } = valueToJson(previous, args.valuesAs);
     await print(json({ swapped, previous: text, previousEncoding: encoding }));
   } else {
-    const formatted = previous === undefined ? "(no value)" : showInLine(previous, args.valuesAs);
+    const formatted = previous === undefined ? "(no value)" : formatInline(previous, args.valuesAs);
     await print(`${swapped ? "swapped" : "not swapped"}, before: ${printable(formatted)}`);
   }
   return swapped ? 0 : 1;

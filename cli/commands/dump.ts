@@ -59,10 +59,10 @@ async function ttlClientOf(client: Client, args: CommandLine): Promise<Client | 
 /** RawScan returns no TTL, so this sends RawGetKeyTTL per key. Keys deleted since the scan are omitted. */
 async function linesWithTtl(raw: Raw, page: readonly Entry[], encodings: Encodings): Promise<DumpLine[]> {
   const lines: DumpLine[] = [];
-  for (let at = 0; at < page.length; at += TTL_READ_CONCURRENCY) {
+  for (let i = 0; i < page.length; i += TTL_READ_CONCURRENCY) {
     const now = Date.now();
     const batchLines = await Promise.all(
-      page.slice(at, at + TTL_READ_CONCURRENCY).map(async (entry) => {
+      page.slice(i, i + TTL_READ_CONCURRENCY).map(async (entry) => {
         const ttl = await raw.ttl(entry.key);
         if (ttl === undefined) return [];
         const ttlExpiresAt = ttl === Infinity

@@ -10,7 +10,7 @@ import { type Client, type HeldHistory, keyAfter, SnapshotTooOldError } from "..
 import { hex } from "../../src/bytes/hex.ts";
 import { type KeyRange, toRange } from "../../src/bytes/key_range.ts";
 import { UsageError } from "../args/arguments.ts";
-import { showTimestamp } from "../args/duration.ts";
+import { formatTime } from "../args/duration.ts";
 import { type CommandLine, rangeOf } from "../args/options.ts";
 import type { ClientWork } from "../client/connect.ts";
 import { hasRawData } from "../client/data_mode.ts";
@@ -20,10 +20,10 @@ import {
   addToChecksum,
   type ClusterScope,
   type ExportManifest,
+  formatScope,
   manifestPathOf,
   readExportManifest,
   scopeOf,
-  showScope,
   writeExportManifest,
 } from "../formats/export_manifest.ts";
 import { InputError } from "../formats/input.ts";
@@ -86,8 +86,8 @@ async function resume(client: Client, job: ExportJob, print: Print): Promise<0> 
   const { clusterId, keyspace } = await scopeOf(client, job.args);
   if (clusterId !== info.clusterId || keyspace !== info.keyspace) {
     throw new InputError(
-      `Cannot resume "${path}": it was exported from ${showScope(info)}, and this is ${
-        showScope({ clusterId, keyspace })
+      `Cannot resume "${path}": it was exported from ${formatScope(info)}, and this is ${
+        formatScope({ clusterId, keyspace })
       }`,
     );
   }
@@ -195,7 +195,7 @@ async function report({ args, path, info }: ExportJob, print: Print): Promise<vo
   await print(
     args.isJson
       ? json({ entries, checksum, timestamp: ts, fileBytes })
-      : `${entries} entries of ${showTimestamp(ts)} exported to "${path}", checksum ${checksum}`,
+      : `${entries} entries of ${formatTime(ts)} exported to "${path}", checksum ${checksum}`,
   );
 }
 

@@ -13,12 +13,12 @@ import { type GcSchedule, runGcSchedule } from "../../src/admin/gc/schedule.ts";
 import { systemEnvironment } from "../../src/async/time/clock.ts";
 import type { PdGcBarrier } from "../../src/pd/mod.ts";
 import { UsageError } from "../args/arguments.ts";
-import { durationOf, showDuration, showTimestamp } from "../args/duration.ts";
+import { durationOf, formatDuration, formatTime } from "../args/duration.ts";
 import { type CommandLine, numberOf, textOf } from "../args/options.ts";
 import type { ClientWork } from "../client/connect.ts";
 import { timestampOf } from "../client/data_store.ts";
 import type { OptionName } from "../commands.ts";
-import { printable, showInLine } from "../formats/encoding.ts";
+import { formatInline, printable } from "../formats/encoding.ts";
 import { withInterrupt, withShutdown } from "../terminal/interrupt.ts";
 import { warn } from "../terminal/log.ts";
 import { json, type Print, table } from "../terminal/output.ts";
@@ -39,7 +39,7 @@ export function gc(args: CommandLine): ClientWork {
   }
   const upTo = ts ?? (keepMs === undefined ? undefined : { keepMs });
   return async (client, print) => {
-    await (upTo === undefined ? showGcState(client, args, print) : runGc(client, { args, upTo }, print));
+    await (upTo === undefined ? printGcState(client, args, print) : runGc(client, { args, upTo }, print));
     return 0;
   };
 }
@@ -109,7 +109,7 @@ async function runGc(
 
 function resultLines({ safePoint, locks, regions, blocker }: GcResult): string[] {
   return [
-    `collected up to ${safePoint} (${showTimestamp(safePoint)})`,
+    `collected up to ${safePoint} (${formatTime(safePoint)})`,
     `${regions} regions searched, ${locks} locks of older transactions ended`,
     ...blocker === undefined ? [] : [`it could not go further: ${printable(blocker)}`],
   ];
@@ -120,14 +120,14 @@ function progressText({ step, regions, locks }: GcProgress): string {
   return `resolving locks: ${regions} regions, ${locks} locks`;
 }
 
-async function showGcState(client: Client, args: CommandLine, print: Print): Promise<void> {
+async function printGcState(client: Client, args: CommandLine, print: Print): Promise<void> {
   const state = await client.pd.safePoints.state();
   const globalBarriers = await globalBarriersOf(client);
   if (args.isJson) return await print(json({ ...state, globalBarriers }));
   const { txnSafePoint, gcSafePoint, barriers, expiredBarriers = [] } = state;
   await print(table(["safe point", "timestamp", "time"], [
-    ["snapshots may begin from", txnSafePoint, showTimestamp(txnSafePoint)],
-    ["old versions are removed up to", gcSafePoint, showTimestamp(gcSafePoint)],
+    ["snapshots may begin from", txnSafePoint, formatTime(txnSafePoint)],
+    ["old versions are removed up to", gcSafePoint, formatTime(gcSafePoint)],
   ]));
   const allBarriers = [
     ...barriers,
@@ -136,10 +136,10 @@ async function showGcState(client: Client, args: CommandLine, print: Print): Pro
   ];
   if (allBarriers.length === 0) return;
   const rows = allBarriers.map(({ name, ts, ttlMs }) => [
-    showInLine(new TextEncoder().encode(name), "text"),
+    formatInline(new TextEncoder().encode(name), "text"),
     ts,
-    showTimestamp(ts),
-    ttlMs === Infinity ? "until it is deleted" : ttlMs === 0 ? "expired" : showDuration(ttlMs),
+    formatTime(ts),
+    ttlMs === Infinity ? "until it is deleted" : ttlMs === 0 ? "expired" : formatDuration(ttlMs),
   ]);
   await print(`\n${table(["held back by", "timestamp", "time", "for"], rows)}`);
 }

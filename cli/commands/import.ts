@@ -9,7 +9,7 @@ import { keyAfter } from "../../src/bytes/key_range.ts";
 import { type CommandLine, numberOf, pdAddressesOf } from "../args/options.ts";
 import type { ClientWork } from "../client/connect.ts";
 import { limitsOf, sizeErrorOf } from "../client/limits.ts";
-import { showBytes } from "../formats/encoding.ts";
+import { formatBytes } from "../formats/encoding.ts";
 import { entriesOf, exportPathOf } from "../formats/export_format.ts";
 import {
   addToChecksum,
@@ -21,7 +21,7 @@ import { InputError, type InputSource, sourceOf } from "../formats/input.ts";
 import { InterruptedError, withShutdown } from "../terminal/interrupt.ts";
 import { json } from "../terminal/output.ts";
 import { Progress } from "../terminal/progress.ts";
-import { compareEntries, showDifferences } from "../transfer/compare.ts";
+import { compareEntries, formatDifferences } from "../transfer/compare.ts";
 import { scanWithGcBarrier } from "../transfer/held_scan.ts";
 import { commitPages } from "../transfer/txn_write.ts";
 
@@ -62,7 +62,7 @@ export async function importFrom(args: CommandLine): Promise<ClientWork> {
     console.error(`(older export without a SHA-256: its checksum does not detect every edit to "${path}")`);
   }
   return async (client, print) => {
-    if (range !== undefined) await write(client, file, range);
+    if (range !== undefined) await writeEntries(client, file, range);
     if (args.isJson) await print(json({ entries: info.entries, checksum: info.checksum }));
     else await print(`${info.entries} entries imported, and compared: checksum ${info.checksum}`);
     return 0;
@@ -106,7 +106,9 @@ async function validateFile({ args, source, info }: ImportFile): Promise<RangeIn
     for await (const page of entriesOf(progress.track(source), info.format)) {
       for (const { key, value } of page) {
         const fault = sizeErrorOf([key, value], limits);
-        if (fault !== undefined) throw new InputError(`${fault}: ${showBytes(key.subarray(0, 60), "typed")}`);
+        if (fault !== undefined) {
+          throw new InputError(`${fault}: ${formatBytes(key.subarray(0, 60), "typed")}`);
+        }
         if (lastKey !== undefined && compareBytes(lastKey, key) >= 0) {
           throw new InputError("its keys are out of order: it was changed since the export");
         }
@@ -131,7 +133,7 @@ async function validateFile({ args, source, info }: ImportFile): Promise<RangeIn
     : { start: firstKey, end: keyAfter(lastKey) };
 }
 
-async function write(client: Client, file: ImportFile, range: RangeInput): Promise<void> {
+async function writeEntries(client: Client, file: ImportFile, range: RangeInput): Promise<void> {
   const { args, path, source, info } = file;
   const skipped = numberOf(args, "skip-rows") ?? 0;
   const isReplace = args.values.replace === true;
@@ -159,14 +161,14 @@ async function write(client: Client, file: ImportFile, range: RangeInput): Promi
   } finally {
     progress.end();
   }
-  await compare(client, file, range);
+  await verifyImport(client, file, range);
 }
 
 async function assertEmpty(client: Client, args: CommandLine, range: RangeInput): Promise<void> {
   const snapshot = await client.snapshot();
   for await (const key of snapshot.scanKeys(range, { limit: 1 })) {
     throw new InputError(
-      `Nothing is written: there is data in the target range, such as ${showBytes(key, args.keys)}; pass ` +
+      `Nothing is written: there is data in the target range, such as ${formatBytes(key, args.keys)}; pass ` +
         "--replace to overwrite matching keys, or --skip-rows after an import " +
         "that has stopped",
     );
@@ -174,7 +176,11 @@ async function assertEmpty(client: Client, args: CommandLine, range: RangeInput)
 }
 
 /** Reads the range back and compares it with the file. */
-async function compare(client: Client, { args, source, info }: ImportFile, range: RangeInput): Promise<void> {
+async function verifyImport(
+  client: Client,
+  { args, source, info }: ImportFile,
+  range: RangeInput,
+): Promise<void> {
   const differences = await compareEntries(entriesOf(source, info.format), scanWithGcBarrier(client, range))
     .catch(
       (error) => {
@@ -189,7 +195,7 @@ async function compare(client: Client, { args, source, info }: ImportFile, range
   }
   if (differences.size === 0) return;
   throw new Error(
-    `All entries are written, but the cluster differs from the file: ${showDifferences(differences)}; ` +
+    `All entries are written, but the cluster differs from the file: ${formatDifferences(differences)}; ` +
       "another client wrote to the range, or --skip-rows was too high",
   );
 }

@@ -185,9 +185,9 @@ function eachField(reader: ProtoReader, read: (field: number) => boolean): void 
 }
 
 function readNestedMessage(reader: ProtoReader, read: (field: number) => boolean): void {
-  const outer = reader.enter();
+  const outerLimit = reader.enter();
   eachField(reader, read);
-  reader.leave(outer);
+  reader.leave(outerLimit);
 }
 
 const PAGE_ENTRIES = 500;

@@ -4,10 +4,10 @@
 import { type LockInfo, Op } from "../../gen/kvrpcpb_pb.ts";
 import { type Client, keyAfter, physicalMsOf, type RangeInput, type Timestamp } from "../../mod.ts";
 import { UsageError } from "../args/arguments.ts";
-import { showDuration, showTimestamp } from "../args/duration.ts";
+import { formatDuration, formatTime } from "../args/duration.ts";
 import { type CommandLine, numberOf, rangeOf } from "../args/options.ts";
 import type { ClientWork } from "../client/connect.ts";
-import { parseBytes, showBytes, showInLine } from "../formats/encoding.ts";
+import { formatBytes, formatInline, parseBytes } from "../formats/encoding.ts";
 import { json, type Print, table } from "../terminal/output.ts";
 
 const LOCK_LIMIT = 100;
@@ -55,19 +55,19 @@ async function list(client: Client, args: CommandLine, print: Print): Promise<0>
     const ageMs = ageOf(lock, now);
     if (args.isJson) {
       await print(json({
-        key: showBytes(lock.key, args.keys),
+        key: formatBytes(lock.key, args.keys),
         kind,
         startTs: lock.lockVersion,
         ageMs,
-        primary: showBytes(lock.primaryLock, args.keys),
+        primary: formatBytes(lock.primaryLock, args.keys),
       }));
     }
     rows.push([
-      showBytes(lock.key, args.keys),
+      formatBytes(lock.key, args.keys),
       kind,
       String(lock.lockVersion),
-      showDuration(ageMs),
-      showBytes(lock.primaryLock, args.keys),
+      formatDuration(ageMs),
+      formatBytes(lock.primaryLock, args.keys),
     ]);
   }
   if (args.isJson) return 0;
@@ -99,21 +99,21 @@ async function explain(
     const name = kind?.name ?? `type ${lock.lockType}`;
     const ageMs = ageOf(lock, await client.pd.timestamp());
     if (args.isJson) {
-      const primary = showBytes(lock.primaryLock, args.keys);
-      await print(json({ key: showBytes(key, args.keys), kind: name, startTs, ageMs, primary, state }));
+      const primary = formatBytes(lock.primaryLock, args.keys);
+      await print(json({ key: formatBytes(key, args.keys), kind: name, startTs, ageMs, primary, state }));
       continue;
     }
     await print([
-      `key          ${showBytes(key, args.keys)}`,
+      `key          ${formatBytes(key, args.keys)}`,
       `lock         ${name}${kind === undefined ? "" : `: ${kind.description}`}`,
-      `transaction  ${startTs}, began ${showTimestamp(startTs)}, ${showDuration(ageMs)} ago`,
-      `primary key  ${showBytes(lock.primaryLock, args.keys)}`,
+      `transaction  ${startTs}, began ${formatTime(startTs)}, ${formatDuration(ageMs)} ago`,
+      `primary key  ${formatBytes(lock.primaryLock, args.keys)}`,
       `state        ${description}`,
     ].join("\n"));
   }
   if (isLocked) return true;
-  if (args.isJson) await print(json({ key: showBytes(key, args.keys), state: "no lock" }));
-  else console.error(`${showInLine(key, args.keys)}: no lock`);
+  if (args.isJson) await print(json({ key: formatBytes(key, args.keys), state: "no lock" }));
+  else console.error(`${formatInline(key, args.keys)}: no lock`);
   return false;
 }
 
@@ -154,7 +154,7 @@ async function stateOf(client: Client, lock: LockInfo): Promise<LockState> {
     ? {
       state: "lives",
       description: `lives: the lock TTL expires in ${
-        showDuration(remainingTtlMs)
+        formatDuration(remainingTtlMs)
       } unless a heartbeat extends it`,
     }
     : {

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { Client } from "../../mod.ts";
-import { showTimestamp } from "../args/duration.ts";
+import { formatTime } from "../args/duration.ts";
 import type { CommandLine } from "../args/options.ts";
-import { parseBytes, showBytes, showInLine } from "../formats/encoding.ts";
+import { formatBytes, formatInline, parseBytes } from "../formats/encoding.ts";
 import { json, type Print, table } from "../terminal/output.ts";
 
 /** `tikv mvcc`: prints the lock and the MVCC versions of each key, newest first. */
@@ -16,22 +16,24 @@ export async function mvcc(client: Client, args: CommandLine, print: Print): Pro
     if (args.isJson) {
       const withText = <T extends { readonly value: Uint8Array | undefined }>(record: T): object => ({
         ...record,
-        value: record.value && showInLine(record.value, args.valuesAs),
+        value: record.value && formatInline(record.value, args.valuesAs),
       });
-      const lockJson = lock && { ...withText(lock), primary: showBytes(lock.primary, args.keys) };
-      await print(json({ key: showBytes(key, args.keys), versions: versions.map(withText), lock: lockJson }));
+      const lockJson = lock && { ...withText(lock), primary: formatBytes(lock.primary, args.keys) };
+      await print(
+        json({ key: formatBytes(key, args.keys), versions: versions.map(withText), lock: lockJson }),
+      );
       continue;
     }
-    if (args.operands.length > 1) await print(showBytes(key, args.keys));
+    if (args.operands.length > 1) await print(formatBytes(key, args.keys));
     const rows = versions.map(({ kind, startTs, commitTs, value }) => [
-      commitTs === undefined ? "-" : showTimestamp(commitTs),
+      commitTs === undefined ? "-" : formatTime(commitTs),
       kind,
       startTs,
       commitTs,
-      value && showInLine(value, args.valuesAs),
+      value && formatInline(value, args.valuesAs),
     ]);
     if (lock !== undefined) {
-      const value = lock.value && showInLine(lock.value, args.valuesAs);
+      const value = lock.value && formatInline(lock.value, args.valuesAs);
       rows.unshift(["(not committed)", `${lock.kind} (lock)`, lock.startTs, undefined, value]);
     }
     if (rows.length === 0) console.error("not found");

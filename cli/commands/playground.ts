@@ -99,7 +99,7 @@ async function optionsOf(values: PlaygroundValues): Promise<PlaygroundOptions> {
   };
 }
 
-function describe(cluster: Playground, { dataDir, ports }: PlaygroundOptions): string {
+function formatBanner(cluster: Playground, { dataDir, ports }: PlaygroundOptions): string {
   const isTls = ports?.tls !== undefined;
   const pd = cluster.pdAddresses;
   const [first = ""] = pd;
@@ -177,7 +177,7 @@ export async function playground(args: CommandLine): Promise<number> {
     }
     return 1;
   }
-  console.log(describe(cluster, options));
+  console.log(formatBanner(cluster, options));
   const signal = await Promise.race([stopSignalPromise, failure.promise]);
   if (signal !== undefined) console.log(`${signal}: stopping`);
   try {

@@ -7,7 +7,7 @@ import { UsageError } from "../args/arguments.ts";
 import { type CommandLine, numberOf, rangeOf } from "../args/options.ts";
 import type { ClientWork } from "../client/connect.ts";
 import { checkDataMode } from "../client/data_mode.ts";
-import { parseBytes, showBytes } from "../formats/encoding.ts";
+import { formatBytes, parseBytes } from "../formats/encoding.ts";
 import { json, type Print } from "../terminal/output.ts";
 
 /** The number of regions per ScatterRegion request. */
@@ -50,12 +50,12 @@ async function splitAt(client: Client, args: CommandLine, print: Print): Promise
   for (let attempt = 0; attempt < SPLIT_ATTEMPTS && pendingKeys.length > 0; attempt++) {
     await client.pd.splitRegions(pendingKeys);
     const locatedRegions = await Promise.all(pendingKeys.map((key) => client.pd.region(key)));
-    pendingKeys = pendingKeys.filter((key, at) =>
-      compareBytes(locatedRegions[at]?.start ?? new Uint8Array(0), key) !== 0
+    pendingKeys = pendingKeys.filter((key, i) =>
+      compareBytes(locatedRegions[i]?.start ?? new Uint8Array(0), key) !== 0
     );
   }
   if (pendingKeys.length > 0) {
-    const formattedKeys = pendingKeys.slice(0, 3).map((key) => showBytes(key, args.keys)).join(", ");
+    const formattedKeys = pendingKeys.slice(0, 3).map((key) => formatBytes(key, args.keys)).join(", ");
     throw new Error(
       `PD has not split regions at ${pendingKeys.length} of ${keys.length} keys, such as ${formattedKeys}: retry later`,
     );
@@ -65,7 +65,7 @@ async function splitAt(client: Client, args: CommandLine, print: Print): Promise
 }
 
 async function report(args: CommandLine, boundaries: readonly Uint8Array[], print: Print): Promise<void> {
-  const formattedKeys = boundaries.map((key) => showBytes(key, args.keys));
+  const formattedKeys = boundaries.map((key) => formatBytes(key, args.keys));
   if (args.isJson) await print(json({ borders: formattedKeys }));
   else await print([`regions begin at ${formattedKeys.length} keys:`, ...formattedKeys].join("\n"));
 }

@@ -6,9 +6,9 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { physicalMsOf, TikvError } from "../../mod.ts";
 import { utf8Encode } from "../../src/bytes/utf8.ts";
 import type { Pd, PdStore, PdStoreReport } from "../../src/pd/mod.ts";
-import { showDuration } from "../args/duration.ts";
+import { formatDuration } from "../args/duration.ts";
 import type { CommandLine } from "../args/options.ts";
-import { showInLine } from "../formats/encoding.ts";
+import { formatInline } from "../formats/encoding.ts";
 import { InterruptedError, withInterrupt } from "../terminal/interrupt.ts";
 import { json, type Print, table } from "../terminal/output.ts";
 import { megabytes } from "../terminal/progress.ts";
@@ -22,7 +22,7 @@ const HEARTBEAT_TIMEOUT_MS = 35_000;
 export async function top(pd: Pd, args: CommandLine, print: Print): Promise<void> {
   if (process.stdout.isTTY !== true || args.isJson) {
     const sample = await sampleCluster(pd);
-    return await print(args.isJson ? json(sample) : frameOf(sample, {}));
+    return await print(args.isJson ? json(sample) : renderFrame(sample, {}));
   }
   try {
     await withInterrupt(async (signal) => {
@@ -30,7 +30,7 @@ export async function top(pd: Pd, args: CommandLine, print: Print): Promise<void
         try {
           // Some terminals report a size of 0.
           const { rows, columns } = process.stdout;
-          const frame = frameOf(await sampleCluster(pd), {
+          const frame = renderFrame(await sampleCluster(pd), {
             rows: rows || undefined,
             columns: columns || undefined,
           });
@@ -38,7 +38,7 @@ export async function top(pd: Pd, args: CommandLine, print: Print): Promise<void
         } catch (error) {
           // Keep running through a PD outage, and show the error.
           if (!TikvError.is(error)) throw error;
-          await print(`${HOME}${showInLine(utf8Encode(error.message), "text")}${END_OF_LINE}`);
+          await print(`${HOME}${formatInline(utf8Encode(error.message), "text")}${END_OF_LINE}`);
         }
         await sleep(REDRAW_MS, undefined, { signal }).catch(() => {});
         signal.throwIfAborted();
@@ -86,14 +86,14 @@ async function sampleCluster(pd: Pd): Promise<ClusterSample> {
 }
 
 /** Renders one screen, with the busiest stores first. */
-export function frameOf(
+export function renderFrame(
   { clusterId, time, pdLeader, pdMembers, historyMs, stores }: ClusterSample,
   { rows = Infinity, columns = Infinity }: {
     readonly rows?: number | undefined;
     readonly columns?: number | undefined;
   },
 ): string {
-  const history = historyMs === undefined ? "" : `   history of ${showDuration(historyMs)}`;
+  const history = historyMs === undefined ? "" : `   history of ${formatDuration(historyMs)}`;
   const head = `cluster ${clusterId}   ${time.toISOString()}   ` +
     `PD leader ${pdLeader === undefined ? "unknown" : escapeText(pdLeader)}, ${pdMembers} in all${history}`;
   const sorted = [...stores].sort((a, b) => queriesOf(b) - queriesOf(a) || Number(a.id - b.id));
@@ -126,7 +126,7 @@ export function frameOf(
 }
 
 function stateOf({ state, silentMs, report }: ClusterSample["stores"][number]): string {
-  if (silentMs !== undefined) return `silent for ${showDuration(silentMs)}`;
+  if (silentMs !== undefined) return `silent for ${formatDuration(silentMs)}`;
   if (state === "offline") return "moves its data away";
   return report?.isBusy === true ? "busy" : state;
 }
@@ -149,7 +149,7 @@ function diskOf(report: PdStoreReport | undefined): string | undefined {
 
 /** Escapes terminal control characters in names that come from the cluster. */
 function escapeText(text: string): string {
-  return showInLine(utf8Encode(text), "text");
+  return formatInline(utf8Encode(text), "text");
 }
 
 const HOME = "\x1b[H";

@@ -58,45 +58,49 @@ export function rowAt(
   const separator = dialect.separator.charCodeAt(0);
   const { length } = text;
   const cells: string[] = [];
-  let at = dialect.skipsBom === true && text.charCodeAt(start) === BOM ? start + 1 : start;
+  let pos = dialect.skipsBom === true && text.charCodeAt(start) === BOM ? start + 1 : start;
   for (;;) {
     if (cells.length === MAX_COLUMNS) {
       throw new ParseError(start, `the row has more than ${MAX_COLUMNS} cells`);
     }
-    if (dialect.skipInitialSpace === true && cells.length > 0 && text.charCodeAt(at) === SPACE) at++;
-    if (text.charCodeAt(at) === QUOTE && dialect.isUnquoted !== true) {
-      const closeOffset = closingQuote(text, at);
+    if (dialect.skipInitialSpace === true && cells.length > 0 && text.charCodeAt(pos) === SPACE) pos++;
+    if (text.charCodeAt(pos) === QUOTE && dialect.isUnquoted !== true) {
+      const closeOffset = closingQuote(text, pos);
       if (!isLast && (closeOffset === undefined || closeOffset === length - 1)) return undefined;
       if (closeOffset === undefined) {
-        throw new ParseError(at, 'this quote is never closed, expected another " after the text');
+        throw new ParseError(pos, 'this quote is never closed, expected another " after the text');
       }
-      if (closeOffset - at > MAX_STRING_BYTES) throw new ParseError(at, "the cell is too long to be stored");
-      const cell = text.slice(at + 1, closeOffset);
+      if (closeOffset - pos > MAX_STRING_BYTES) {
+        throw new ParseError(pos, "the cell is too long to be stored");
+      }
+      const cell = text.slice(pos + 1, closeOffset);
       cells.push(cell.includes('"') ? unescapeQuotes(cell) : cell);
-      at = closeOffset + 1;
-      if (at < length && !isEndOfCell(text.charCodeAt(at), separator)) throw errorAfterQuote(text, at, cell);
+      pos = closeOffset + 1;
+      if (pos < length && !isEndOfCell(text.charCodeAt(pos), separator)) {
+        throw errorAfterQuote(text, pos, cell);
+      }
     } else {
-      const from = at;
-      for (; at < length; at++) {
-        const code = text.charCodeAt(at);
+      const from = pos;
+      for (; pos < length; pos++) {
+        const code = text.charCodeAt(pos);
         if (isEndOfCell(code, separator)) break;
         if (code === QUOTE && dialect.isUnquoted !== true) {
           throw new ParseError(
-            at,
+            pos,
             "found a quote within a string that does not begin with one, expected the whole text in quotes and this " +
               "one twice; where quotes have no meaning, pass --no-quotes",
           );
         }
       }
-      cells.push(text.slice(from, at));
+      cells.push(text.slice(from, pos));
     }
-    if (at >= length || text.charCodeAt(at) !== separator) break;
-    at++;
+    if (pos >= length || text.charCodeAt(pos) !== separator) break;
+    pos++;
   }
-  const isCr = text.charCodeAt(at) === CR;
+  const isCr = text.charCodeAt(pos) === CR;
   // The next chunk may continue the row, or complete a CRLF.
-  if (!isLast && (at >= length || (isCr && at === length - 1))) return undefined;
-  return { cells, next: Math.min(length, at + (isCr && text.charCodeAt(at + 1) === LF ? 2 : 1)) };
+  if (!isLast && (pos >= length || (isCr && pos === length - 1))) return undefined;
+  return { cells, next: Math.min(length, pos + (isCr && text.charCodeAt(pos + 1) === LF ? 2 : 1)) };
 }
 
 /** Unescapes doubled quotes. On a long cell, `replaceAll()` would allocate for millions of matches. */
@@ -104,8 +108,8 @@ function unescapeQuotes(cell: string): string {
   if (cell.length < 1 << 16) return cell.replaceAll('""', '"');
   const bytes = Buffer.from(cell);
   let length = 0;
-  for (let at = 0; at < bytes.length; at++) {
-    if ((bytes[length++] = bytes[at] as number) === QUOTE) at++;
+  for (let pos = 0; pos < bytes.length; pos++) {
+    if ((bytes[length++] = bytes[pos] as number) === QUOTE) pos++;
   }
   return bytes.toString("utf8", 0, length);
 }
@@ -116,20 +120,20 @@ function isEndOfCell(code: number, separator: number): boolean {
 
 /** Returns the offset of the quote that closes the one at `openOffset`; undefined if it is not in `text`. */
 function closingQuote(text: string, openOffset: number): number | undefined {
-  for (let at = text.indexOf('"', openOffset + 1); at >= 0; at = text.indexOf('"', at + 2)) {
-    if (text.charCodeAt(at + 1) !== QUOTE) return at;
+  for (let pos = text.indexOf('"', openOffset + 1); pos >= 0; pos = text.indexOf('"', pos + 2)) {
+    if (text.charCodeAt(pos + 1) !== QUOTE) return pos;
   }
   return undefined;
 }
 
-function errorAfterQuote(text: string, at: number, cell: string): ParseError {
+function errorAfterQuote(text: string, pos: number, cell: string): ParseError {
   const lines = positionIn(cell, cell.length).line - 1;
   const multilineHint = lines === 0
     ? ""
     : ` of a string that began ${lines} lines above, and may lack its end there`;
-  const message = `found "${text.charAt(at)}" after the closing quote${multilineHint}`;
+  const message = `found "${text.charAt(pos)}" after the closing quote${multilineHint}`;
   return new ParseError(
-    at,
+    pos,
     `${message}; expected a separator or the end of the line, and quotes within a string twice`,
   );
 }

@@ -31,14 +31,14 @@ export function parseBytes(text: string, encoding: TextEncoding): Uint8Array {
   }
 }
 
-export function showBytes(bytes: Uint8Array, encoding: TextEncoding): string {
+export function formatBytes(bytes: Uint8Array, encoding: TextEncoding): string {
   switch (encoding) {
     case "hex":
       return hex(bytes);
     case "escaped":
       return escapeBytes(bytes);
     case "typed":
-      return showTyped(bytes);
+      return formatTyped(bytes);
     case "text":
       return tryDecodeUtf8(bytes) ?? escapeBytes(bytes);
     default:
@@ -47,8 +47,8 @@ export function showBytes(bytes: Uint8Array, encoding: TextEncoding): string {
 }
 
 /** Like {@linkcode formatBytes}, but escapes line breaks and control characters in the `text` encoding. */
-export function showInLine(bytes: Uint8Array, encoding: TextEncoding): string {
-  return showBytes(bytes, encoding === "text" ? "typed" : encoding);
+export function formatInline(bytes: Uint8Array, encoding: TextEncoding): string {
+  return formatBytes(bytes, encoding === "text" ? "typed" : encoding);
 }
 
 /** Decodes UTF-8; undefined if the bytes are invalid. */
@@ -76,15 +76,17 @@ function unescapeBytes(text: string, encoding: "escaped" | "typed"): Uint8Array 
   const bytes = utf8Encode(text);
   if (!text.includes("\\")) return bytes;
   let length = 0;
-  for (let at = 0; at < bytes.length; at++) {
-    let byte = bytes[at] as number;
+  for (let pos = 0; pos < bytes.length; pos++) {
+    let byte = bytes[pos] as number;
     if (byte === BACKSLASH) {
-      const escaped = bytes[at + 1] === 0x78 ? 16 * hexDigit(bytes[at + 2]) + hexDigit(bytes[at + 3]) : NaN;
+      const escaped = bytes[pos + 1] === 0x78
+        ? 16 * hexDigit(bytes[pos + 2]) + hexDigit(bytes[pos + 3])
+        : NaN;
       if (!Number.isNaN(escaped)) {
         byte = escaped;
-        at += 3;
-      } else if (encoding === "escaped" && bytes[++at] !== BACKSLASH) {
-        throw new TypeError(`Invalid escape at byte ${at - 1} of ${quoted(text)}: expected \\\\ or \\xNN`);
+        pos += 3;
+      } else if (encoding === "escaped" && bytes[++pos] !== BACKSLASH) {
+        throw new TypeError(`Invalid escape at byte ${pos - 1} of ${quoted(text)}: expected \\\\ or \\xNN`);
       }
     }
     bytes[length++] = byte;
@@ -100,20 +102,20 @@ export function hexDigit(code: number = 0): number {
 }
 
 /** The inverse of {@linkcode unescapeBytes} for the `typed` encoding. */
-function showTyped(bytes: Uint8Array): string {
+function formatTyped(bytes: Uint8Array): string {
   const text = tryDecodeUtf8(bytes);
   if (text !== undefined) {
     return printable(text.replace(ESCAPE_LOOKALIKE, "\\x5c"));
   }
   let result = "";
-  bytes.forEach((byte, at) => {
-    const isPlainBackslash = byte === BACKSLASH && !isLikeAnEscape(bytes.subarray(at, at + 4));
+  bytes.forEach((byte, pos) => {
+    const isPlainBackslash = byte === BACKSLASH && !isHexEscape(bytes.subarray(pos, pos + 4));
     result += isPlainBackslash ? "\\" : byte === BACKSLASH ? "\\x5c" : escapeBytes(Uint8Array.of(byte));
   });
   return result;
 }
 
-function isLikeAnEscape(bytes: Uint8Array): boolean {
+function isHexEscape(bytes: Uint8Array): boolean {
   return /^\\x[0-9a-fA-F]{2}$/.test(String.fromCharCode(...bytes));
 }
 

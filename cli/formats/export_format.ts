@@ -8,7 +8,7 @@ import { ProtoWriter } from "../../src/bytes/writer.ts";
 import { UsageError } from "../args/arguments.ts";
 import { type CommandLine, textOf } from "../args/options.ts";
 import { json } from "../terminal/output.ts";
-import { type NamedEncoding, parseBytes, showBytes, type TextEncoding, tryDecodeUtf8 } from "./encoding.ts";
+import { formatBytes, type NamedEncoding, parseBytes, type TextEncoding, tryDecodeUtf8 } from "./encoding.ts";
 import { InputError, type InputSource } from "./input.ts";
 import { type FileRow, rowsOf } from "./rows.ts";
 
@@ -48,7 +48,7 @@ export function encodeField(
   const encoding = requested === "hex" || (requested === "utf8" && tryDecodeUtf8(bytes) !== undefined)
     ? requested
     : "escaped";
-  const text = showBytes(bytes, encoding);
+  const text = formatBytes(bytes, encoding);
   return encoding === "hex" || text.includes("\\") ? [text, encoding] : [text];
 }
 
@@ -121,7 +121,7 @@ function entryOf(row: FileRow): Entry {
 
 /** Escapes a leading formula character, which a spreadsheet would evaluate (CSV injection). */
 function cellOf(bytes: Uint8Array): string {
-  const text = showBytes(bytes, "typed").replace(
+  const text = formatBytes(bytes, "typed").replace(
     FORMULA,
     (character) => `\\x${character.charCodeAt(0).toString(16)}`,
   );
@@ -180,9 +180,9 @@ function parseEntries(
   const entries: Entry[] = [];
   let previousKey = initialKey;
   let next = 0;
-  for (let at: number | undefined = 0; at !== undefined;) {
-    next = at;
-    const sharedPrefix = varintAt(bytes, at);
+  for (let pos: number | undefined = 0; pos !== undefined;) {
+    next = pos;
+    const sharedPrefix = varintAt(bytes, pos);
     const remainder = sharedPrefix && bytesAt(bytes, sharedPrefix.next);
     const value = remainder && bytesAt(bytes, remainder.next);
     if (value !== undefined && remainder !== undefined && sharedPrefix !== undefined) {
@@ -193,16 +193,16 @@ function parseEntries(
       entries.push({ key, value: value.slice });
       previousKey = key;
     }
-    at = value?.next;
+    pos = value?.next;
   }
   return { entries, next };
 }
 
 function bytesAt(
   bytes: Uint8Array,
-  at: number,
+  pos: number,
 ): { readonly slice: Uint8Array; readonly next: number } | undefined {
-  const length = varintAt(bytes, at);
+  const length = varintAt(bytes, pos);
   if (length === undefined || length.next + length.number > bytes.length) return undefined;
   const next = length.next + length.number;
   return { slice: bytes.subarray(length.next, next), next };
@@ -213,11 +213,11 @@ function varintAt(
   start: number,
 ): { readonly number: number; readonly next: number } | undefined {
   let number = 0;
-  for (let at = start; at < bytes.length; at++) {
-    const byte = bytes[at] as number;
-    number += (byte & 0x7f) * 2 ** (7 * (at - start));
+  for (let pos = start; pos < bytes.length; pos++) {
+    const byte = bytes[pos] as number;
+    number += (byte & 0x7f) * 2 ** (7 * (pos - start));
     if (number > MAX_LENGTH) throw new InputError("the file is corrupt: invalid entry length");
-    if (byte < 0x80) return { number, next: at + 1 };
+    if (byte < 0x80) return { number, next: pos + 1 };
   }
   return undefined;
 }

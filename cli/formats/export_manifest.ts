@@ -6,7 +6,7 @@ import type { Client, Entry, Timestamp } from "../../mod.ts";
 import { crc64 } from "../../src/bytes/crc64.ts";
 import { hex, parseHex } from "../../src/bytes/hex.ts";
 import type { KeyRange } from "../../src/bytes/key_range.ts";
-import { showTimestamp } from "../args/duration.ts";
+import { formatTime } from "../args/duration.ts";
 import { type CommandLine, connectOptionsOf, keyspaceOf } from "../args/options.ts";
 import { readIfExists, replaceFile } from "../transfer/files.ts";
 import type { ExportFormat } from "./export_format.ts";
@@ -39,7 +39,7 @@ export async function scopeOf({ clusterId }: Client, args: CommandLine): Promise
 }
 
 /** For example `cluster 7, keyspace "shop"`. */
-export function showScope({ clusterId, keyspace }: ClusterScope): string {
+export function formatScope({ clusterId, keyspace }: ClusterScope): string {
   return `cluster ${clusterId}${keyspace === undefined ? "" : `, keyspace "${keyspace}"`}`;
 }
 
@@ -48,18 +48,18 @@ export function manifestPathOf(path: string): string {
 }
 
 /** Replaces the manifest atomically. */
-export async function writeExportManifest(path: string, info: ExportManifest): Promise<void> {
-  const { format, clusterId, keyspace, range, ts, barrier, entries, checksum, fileBytes, next } = info;
+export async function writeExportManifest(path: string, manifest: ExportManifest): Promise<void> {
+  const { format, clusterId, keyspace, range, ts, barrier, entries, checksum, fileBytes, next } = manifest;
   const fields = {
     tikvExport: VERSION,
     isWhole: next === undefined,
     format,
     entries,
     checksum: String(checksum),
-    sha256: info.sha256,
+    sha256: manifest.sha256,
     fileBytes,
     timestamp: String(ts),
-    time: showTimestamp(ts),
+    time: formatTime(ts),
     cluster: String(clusterId),
     keyspace: keyspace ?? null,
     startHex: hex(range.start),

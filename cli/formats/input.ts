@@ -29,10 +29,10 @@ export class InputError extends Error {
 
   /** Formats the message with the input's name and the position. */
   describe(name: string): string {
-    const at = this.position === undefined
+    const pos = this.position === undefined
       ? ""
       : `, line ${this.position.line}, column ${this.position.column}`;
-    return `Cannot load ${name}${at}: ${this.message}`;
+    return `Cannot load ${name}${pos}: ${this.message}`;
   }
 }
 
@@ -151,7 +151,7 @@ function encodingOf(
   requested: string | undefined,
 ): { encoding: string; bomBytes: number } {
   const hasSignature = (signature: readonly number[]): boolean =>
-    signature.every((byte, at) => start[at] === byte);
+    signature.every((byte, pos) => start[pos] === byte);
   const binaryFormat = OTHER_FORMATS.find(({ signature }) => hasSignature(signature));
   if (binaryFormat !== undefined) throw new InputError(`it is ${binaryFormat.description}`);
   const bom = BOMS.find(({ bytes }) => hasSignature(bytes));
@@ -165,8 +165,8 @@ function encodingOf(
  */
 function detectUtf16(start: Uint8Array): string | undefined {
   const zeros = [0, 0];
-  start.forEach((byte, at) => {
-    if (byte === 0) (zeros[at % 2] as number)++;
+  start.forEach((byte, pos) => {
+    if (byte === 0) (zeros[pos % 2] as number)++;
   });
   const [even = 0, odd = 0] = zeros;
   if (Math.max(even, odd) < start.length / 8 || even + odd < MIN_ZERO_BYTES) return undefined;
@@ -196,16 +196,16 @@ function completePrefixLength(bytes: Uint8Array, encoding: string): number {
   }
   if (encoding === "utf-8") {
     // The sequence after the last lead byte may be incomplete.
-    for (let at = length - 1; at >= Math.max(0, length - 4); at--) {
-      const byte = bytes[at] as number;
-      if (byte < 0x80) return at + 1;
-      if (byte >= 0xc0) return at;
+    for (let pos = length - 1; pos >= Math.max(0, length - 4); pos--) {
+      const byte = bytes[pos] as number;
+      if (byte < 0x80) return pos + 1;
+      if (byte >= 0xc0) return pos;
     }
     return length;
   }
   if (!MULTI_BYTE_ENCODINGS.test(encoding)) return length;
   // In these encodings, a byte below 0x30 is never part of a multi-byte character.
-  for (let at = length - 1; at >= 0; at--) if ((bytes[at] as number) < 0x30) return at + 1;
+  for (let pos = length - 1; pos >= 0; pos--) if ((bytes[pos] as number) < 0x30) return pos + 1;
   return 0;
 }
 

@@ -20,33 +20,33 @@ export function jsonParser(): RecordParser<JsonObject> {
     let end = 0;
     for (;;) {
       if (isBatchFull(records, end)) return end;
-      let at = end;
+      let pos = end;
       // Concatenated files can each have a BOM.
-      while (isSpace(text.charCodeAt(at)) || text.charCodeAt(at) === BOM) at++;
-      if (at === text.length) {
+      while (isSpace(text.charCodeAt(pos)) || text.charCodeAt(pos) === BOM) pos++;
+      if (pos === text.length) {
         if (isLast && state !== "anything" && state !== "object" && state !== "nothing") {
-          throw new ParseError(at, 'found the end, expected "]": the file is truncated');
+          throw new ParseError(pos, 'found the end, expected "]": the file is truncated');
         }
         // Leave a trailing CR unconsumed: the next chunk may start with its LF.
-        return !isLast && text.endsWith("\r") ? at - 1 : at;
+        return !isLast && text.endsWith("\r") ? pos - 1 : pos;
       }
-      const character = text.charAt(at);
+      const character = text.charAt(pos);
       const next = TRANSITIONS[state][character];
       if (next !== undefined) {
         state = next;
-        end = at + 1;
+        end = pos + 1;
         continue;
       }
       if (character !== "{" || state === "comma or end" || state === "nothing") {
-        throw new ParseError(at, `found ${describeTokenAt(text, at)}, expected ${EXPECTED[state]}`);
+        throw new ParseError(pos, `found ${describeTokenAt(text, pos)}, expected ${EXPECTED[state]}`);
       }
-      const objectEnd = endOfObject(text, at);
+      const objectEnd = endOfObject(text, pos);
       if (objectEnd === undefined && !isLast) return end;
-      const source = text.slice(at, objectEnd);
+      const source = text.slice(pos, objectEnd);
       const isItem: boolean = state !== "anything" && state !== "object";
-      records.push({ offset: at, record: { source, members: parse(source, at), isItem } });
+      records.push({ offset: pos, record: { source, members: parse(source, pos), isItem } });
       state = isItem ? "comma or end" : "object";
-      end = at + source.length;
+      end = pos + source.length;
     }
   };
 }
@@ -82,20 +82,20 @@ export function sourceOfMember({ source }: JsonObject, memberName: string): stri
 }
 
 /** Validates a long row without building its tree, which can take 20 times the memory of its text. */
-function parseLazily(source: string, at: number): Readonly<Record<string, unknown>> {
+function parseLazily(source: string, pos: number): Readonly<Record<string, unknown>> {
   const members = {};
   let count = 0;
-  const fault = findJsonError(source, (name, value) => {
-    if (++count > MAX_COLUMNS) throw new ParseError(at, `the row has more than ${MAX_COLUMNS} members`);
+  const syntaxError = findJsonError(source, (name, value) => {
+    if (++count > MAX_COLUMNS) throw new ParseError(pos, `the row has more than ${MAX_COLUMNS} members`);
     if (
       name.length > LAZY_PARSE_THRESHOLD || (value.startsWith('"') && heapBytesOf(value) > MAX_STRING_BYTES)
     ) {
-      throw new ParseError(at, "a string in the row is too long to be stored");
+      throw new ParseError(pos, "a string in the row is too long to be stored");
     }
     const get = (): unknown => value.startsWith("[") ? [] : value.startsWith("{") ? {} : JSON.parse(value);
     Object.defineProperty(members, JSON.parse(name), { get, enumerable: true, configurable: true });
   });
-  if (fault !== undefined) throw new ParseError(at + fault.offset, fault.message);
+  if (syntaxError !== undefined) throw new ParseError(pos + syntaxError.offset, syntaxError.message);
   return members;
 }
 
@@ -105,26 +105,26 @@ function parseLazily(source: string, at: number): Readonly<Record<string, unknow
  */
 function heapBytesOf(source: string): number {
   let [length, width] = [0, 1];
-  for (let at = 0; at < source.length; at++, length++) {
-    const code = source.charCodeAt(at);
+  for (let pos = 0; pos < source.length; pos++, length++) {
+    const code = source.charCodeAt(pos);
     if (code > 0xff) width = 2;
-    else if (code === BACKSLASH && source[++at] === "u") {
-      if (!source.startsWith("00", at + 1)) width = 2;
-      at += 4;
+    else if (code === BACKSLASH && source[++pos] === "u") {
+      if (!source.startsWith("00", pos + 1)) width = 2;
+      pos += 4;
     }
   }
   return length * width;
 }
 
-function parse(source: string, at: number): Readonly<Record<string, unknown>> {
-  if (source.length > LAZY_PARSE_THRESHOLD) return parseLazily(source, at);
+function parse(source: string, pos: number): Readonly<Record<string, unknown>> {
+  if (source.length > LAZY_PARSE_THRESHOLD) return parseLazily(source, pos);
   try {
     return JSON.parse(source);
   } catch (error) {
-    const fault = findJsonError(source);
+    const syntaxError = findJsonError(source);
     // Valid JSON can still fail, for example if it is nested too deeply for the runtime.
-    if (fault === undefined) throw new ParseError(at, (error as Error).message);
-    throw new ParseError(at + fault.offset, fault.message);
+    if (syntaxError === undefined) throw new ParseError(pos, (error as Error).message);
+    throw new ParseError(pos + syntaxError.offset, syntaxError.message);
   }
 }
 
@@ -137,20 +137,20 @@ function endOfObject(text: string, open: number): number | undefined {
   const { length } = text;
   let depth = 0;
   let preceding = 0;
-  for (let at = open; at < length; at++) {
-    const code = text.charCodeAt(at);
+  for (let pos = open; pos < length; pos++) {
+    const code = text.charCodeAt(pos);
     if (code === QUOTE) {
-      for (at++; at < length; at++) {
-        const current = text.charCodeAt(at);
+      for (pos++; pos < length; pos++) {
+        const current = text.charCodeAt(pos);
         if (current === QUOTE) break;
-        if (current === BACKSLASH) at++;
-        else if (current === LF || current === CR) return at + 1;
+        if (current === BACKSLASH) pos++;
+        else if (current === LF || current === CR) return pos + 1;
       }
     } else if (code === OPEN || code === OPEN_LIST) {
-      if (depth > 0 && preceding !== COLON && preceding !== COMMA && preceding !== OPEN_LIST) return at + 1;
+      if (depth > 0 && preceding !== COLON && preceding !== COMMA && preceding !== OPEN_LIST) return pos + 1;
       depth++;
     } else if (code === CLOSE || code === CLOSE_LIST) {
-      if (--depth === 0) return at + 1;
+      if (--depth === 0) return pos + 1;
     }
     if (!isSpace(code)) preceding = code;
   }
@@ -168,66 +168,66 @@ export function findJsonError(
   onMember?: (name: string, value: string) => void,
 ): ParseError | undefined {
   let name = "";
-  let valueAt = 0;
+  let valuePos = 0;
   /** The stack of unclosed `{` and `[`. */
   const open: string[] = [];
-  let at = skipWhitespace(text, 0);
+  let pos = skipWhitespace(text, 0);
   let expecting: "value" | "value or ]" | "name" | "name or }" | "next" = "value";
   for (;;) {
-    const token = text.charAt(at);
+    const token = text.charAt(pos);
     if (expecting === "next") {
       const current = open.at(-1);
       if (current === undefined) {
-        return at === text.length ? undefined : unexpectedToken(text, at, "nothing after the value");
+        return pos === text.length ? undefined : unexpectedToken(text, pos, "nothing after the value");
       }
-      if (open.length === 1 && current === "{") onMember?.(name, text.slice(valueAt, at).trimEnd());
+      if (open.length === 1 && current === "{") onMember?.(name, text.slice(valuePos, pos).trimEnd());
       const closing = current === "{" ? "}" : "]";
       if (token === closing) open.pop();
       else if (token === ",") expecting = current === "{" ? "name" : "value";
-      else return unexpectedToken(text, at, `a comma or "${closing}"`);
-      at = skipWhitespace(text, at + 1);
+      else return unexpectedToken(text, pos, `a comma or "${closing}"`);
+      pos = skipWhitespace(text, pos + 1);
     } else if (expecting === "name" || expecting === "name or }") {
       if (token === "}" && expecting === "name or }") {
         open.pop();
         expecting = "next";
-        at = skipWhitespace(text, at + 1);
+        pos = skipWhitespace(text, pos + 1);
         continue;
       }
-      if (token !== '"') return unexpectedToken(text, at, 'a name in double quotes, as in "key"');
-      const end = endOfString(text, at);
+      if (token !== '"') return unexpectedToken(text, pos, 'a name in double quotes, as in "key"');
+      const end = endOfString(text, pos);
       if (end instanceof ParseError) return end;
-      if (open.length === 1) name = text.slice(at, end);
-      at = skipWhitespace(text, end);
-      if (text.charAt(at) !== ":") return unexpectedToken(text, at, "a colon");
-      at = skipWhitespace(text, at + 1);
-      if (open.length === 1) valueAt = at;
+      if (open.length === 1) name = text.slice(pos, end);
+      pos = skipWhitespace(text, end);
+      if (text.charAt(pos) !== ":") return unexpectedToken(text, pos, "a colon");
+      pos = skipWhitespace(text, pos + 1);
+      if (open.length === 1) valuePos = pos;
       expecting = "value";
     } else if (token === "]" && expecting === "value or ]") {
       open.pop();
       expecting = "next";
-      at = skipWhitespace(text, at + 1);
+      pos = skipWhitespace(text, pos + 1);
     } else if (token === "{" || token === "[") {
       if (open.length === MAX_DEPTH) {
-        return new ParseError(at, `JSON is nested more than ${MAX_DEPTH} levels deep`);
+        return new ParseError(pos, `JSON is nested more than ${MAX_DEPTH} levels deep`);
       }
       open.push(token);
       expecting = token === "{" ? "name or }" : "value or ]";
-      at = skipWhitespace(text, at + 1);
+      pos = skipWhitespace(text, pos + 1);
     } else {
-      const end = token === '"' ? endOfString(text, at) : endOfWord(text, at);
+      const end = token === '"' ? endOfString(text, pos) : endOfWord(text, pos);
       if (end instanceof ParseError) return end;
-      at = skipWhitespace(text, end);
+      pos = skipWhitespace(text, end);
       expecting = "next";
     }
   }
 }
 
 /** Describes the token at an offset for an error message. */
-export function describeTokenAt(text: string, at: number): string {
-  if (at >= text.length) return "the end";
-  const lookahead = text.slice(at, at + 40);
+export function describeTokenAt(text: string, pos: number): string {
+  if (pos >= text.length) return "the end";
+  const lookahead = text.slice(pos, pos + 40);
   const mistake = COMMON_MISTAKES.find(({ pattern }) => pattern.test(lookahead));
-  if (mistake !== undefined) return mistake.what;
+  if (mistake !== undefined) return mistake.description;
   const word = /^[\p{L}\p{N}_$.+-]+/u.exec(lookahead)?.[0];
   if (word !== undefined) return `"${word}"`;
   const code = lookahead.codePointAt(0) ?? 0;
@@ -238,20 +238,20 @@ export function describeTokenAt(text: string, at: number): string {
     : `"${character}"`;
 }
 
-function unexpectedToken(text: string, at: number, expected: string): ParseError {
-  const token = describeTokenAt(text, at);
-  const preceding = text.slice(0, at).trimEnd();
-  const isTrailing = preceding.endsWith(",") && /^[}\]]/.test(text.slice(at, at + 1));
+function unexpectedToken(text: string, pos: number, expected: string): ParseError {
+  const token = describeTokenAt(text, pos);
+  const preceding = text.slice(0, pos).trimEnd();
+  const isTrailing = preceding.endsWith(",") && /^[}\]]/.test(text.slice(pos, pos + 1));
   return new ParseError(
-    at,
+    pos,
     `found ${token}${isTrailing ? " after a trailing comma" : ""}, expected ${expected}`,
   );
 }
 
 function skipWhitespace(text: string, from: number): number {
-  let at = from;
-  while (isSpace(text.charCodeAt(at))) at++;
-  return at;
+  let pos = from;
+  while (isSpace(text.charCodeAt(pos))) pos++;
+  return pos;
 }
 
 function isSpace(code: number): boolean {
@@ -259,47 +259,47 @@ function isSpace(code: number): boolean {
 }
 
 function endOfString(text: string, open: number): number | ParseError {
-  for (let at = open + 1; at < text.length; at++) {
-    const code = text.charCodeAt(at);
-    if (code === 0x22) return at + 1;
+  for (let pos = open + 1; pos < text.length; pos++) {
+    const code = text.charCodeAt(pos);
+    if (code === 0x22) return pos + 1;
     if (code < 0x20) {
-      const what = code === 0x0a || code === 0x0d ? "the end of the line" : "a control character";
-      const escaped = code === 0x0a || code === 0x0d ? "\\n" : JSON.stringify(text.charAt(at)).slice(1, -1);
+      const description = code === 0x0a || code === 0x0d ? "the end of the line" : "a control character";
+      const escaped = code === 0x0a || code === 0x0d ? "\\n" : JSON.stringify(text.charAt(pos)).slice(1, -1);
       return new ParseError(
-        at,
-        `found ${what} within a string, expected a closing quote, or ${escaped} in its place`,
+        pos,
+        `found ${description} within a string, expected a closing quote, or ${escaped} in its place`,
       );
     }
     if (code !== 0x5c) continue;
-    const escape = /^\\(?:["\\/bfnrt]|u[0-9a-fA-F]{4})/.exec(text.slice(at, at + 6));
+    const escape = /^\\(?:["\\/bfnrt]|u[0-9a-fA-F]{4})/.exec(text.slice(pos, pos + 6));
     if (escape === null) {
-      return new ParseError(at, `found "${text.slice(at, at + 2)}", expected "\\\\" for a backslash`);
+      return new ParseError(pos, `found "${text.slice(pos, pos + 2)}", expected "\\\\" for a backslash`);
     }
-    at += escape[0].length - 1;
+    pos += escape[0].length - 1;
   }
   return new ParseError(open, "found a string without a closing quote");
 }
 
-function endOfWord(text: string, at: number): number | ParseError {
-  WORD.lastIndex = at;
+function endOfWord(text: string, pos: number): number | ParseError {
+  WORD.lastIndex = pos;
   const word = WORD.exec(text)?.[0];
-  return word === undefined ? unexpectedToken(text, at, "a value") : at + word.length;
+  return word === undefined ? unexpectedToken(text, pos, "a value") : pos + word.length;
 }
 
 const MAX_DEPTH = 1_000_000;
 const WORD = /(?:true|false|null|-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?)/y;
 
 /** Common non-JSON content, with a description for the error message. */
-const COMMON_MISTAKES: readonly { readonly pattern: RegExp; readonly what: string }[] = [
-  { pattern: /^(?:```|~~~)/, what: "the fence of a code block, copied with it" },
-  { pattern: /^(?:\/\/|\/\*|#|--)/, what: "a comment, which JSON does not allow" },
+const COMMON_MISTAKES: readonly { readonly pattern: RegExp; readonly description: string }[] = [
+  { pattern: /^(?:```|~~~)/, description: "the fence of a code block, copied with it" },
+  { pattern: /^(?:\/\/|\/\*|#|--)/, description: "a comment, which JSON does not allow" },
   {
     pattern: /^<(?:!doctype|html|\?xml|[a-z]+>)/i,
-    what: "HTML or XML, perhaps the error page of a download",
+    description: "HTML or XML, perhaps the error page of a download",
   },
-  { pattern: /^['\u2018\u2019\u201c\u201d\u00ab]/u, what: "a single or typographic quote" },
-  { pattern: /^\ufeff/, what: "a byte order mark within the text, as in concatenated files" },
-  { pattern: /^\0/, what: "a zero byte" },
+  { pattern: /^['\u2018\u2019\u201c\u201d\u00ab]/u, description: "a single or typographic quote" },
+  { pattern: /^\ufeff/, description: "a byte order mark within the text, as in concatenated files" },
+  { pattern: /^\0/, description: "a zero byte" },
 ];
 
 const LAZY_PARSE_THRESHOLD = 1 << 17;

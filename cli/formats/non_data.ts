@@ -12,7 +12,7 @@ export interface LineNote {
   readonly line: number;
   readonly isSkipped: boolean;
   /** A description such as `a repeated header`. */
-  readonly what: string;
+  readonly label: string;
   readonly text: string;
 }
 
@@ -42,7 +42,7 @@ export class NonDataFilter {
   }
 
   /** Returns whether to store a row. Throws if the row shows that later rows would be misparsed. */
-  keeps(position: TextPosition, cells: readonly string[]): boolean {
+  accept(position: TextPosition, cells: readonly string[]): boolean {
     const isAfterGap = position.line > this.#nextLine;
     this.#nextLine = position.line + 1;
     // A row with a long cell is always data, so skip normalizing it.
@@ -51,11 +51,11 @@ export class NonDataFilter {
     const skipReason = normalizedCells && this.#skipReason(normalizedCells, cells, position);
     if (skipReason !== undefined || isAfterGap) this.end();
     this.#pendingNote = undefined;
-    const note = (what: string): LineNote => (
+    const note = (label: string): LineNote => (
       {
         line: position.line,
         isSkipped: skipReason !== undefined,
-        what,
+        label,
         text: cells.join(this.#layout.separator),
       }
     );
@@ -66,8 +66,8 @@ export class NonDataFilter {
     // The next row's line is unknown after a cell with line breaks.
     if (!isShort || cells.some((cell) => cell.includes("\n"))) this.#nextLine = Infinity;
     const warning = normalizedCells && this.#warningReason(normalizedCells, isAfterGap);
-    if (warning?.isOnlyIfLast === true) this.#pendingNote = note(warning.what);
-    else if (warning !== undefined) this.#onNote(note(warning.what));
+    if (warning?.isOnlyIfLast === true) this.#pendingNote = note(warning.label);
+    else if (warning !== undefined) this.#onNote(note(warning.label));
     if (warning === undefined || warning.isOnlyIfLast === true) {
       this.#rows++;
       this.#isNumeric &&= NUMBER.test(normalizedCells?.[0] ?? "");
@@ -93,7 +93,7 @@ export class NonDataFilter {
     const isDistinct = names.length > 2 || (this.#rows > 0 && this.#isNumeric) ||
       rawCells.every((cell) => cell === "" || this.#layout.names.includes(cell.trim()));
     if (isDistinct && names.length > 1 && cells.length === names.length && names.includes(cells[0] ?? "")) {
-      if (cells.every((cell, at) => cell === names[at])) return "a repeated header";
+      if (cells.every((cell, i) => cell === names[i])) return "a repeated header";
       if (cells.toSorted().join("\n") === names.toSorted().join("\n")) {
         throw new InputError(
           "the header is repeated with its columns in another order: load the parts of the file separately, " +
@@ -116,16 +116,16 @@ export class NonDataFilter {
       );
     }
     if (isTooNarrow && STATUS.test(text)) return "a status line";
-    return TOOL_LINES.find(({ pattern }) => pattern.test(text))?.what;
+    return TOOL_LINES.find(({ pattern }) => pattern.test(text))?.label;
   }
 
   /** Whether a row of punctuation is a horizontal rule that underlines the header or spans all columns. */
   #isFullRule(cells: readonly string[]): boolean {
     const names = this.#names;
-    const ruleCells = cells.filter((cell, at) => cell !== "" || names[at] !== "");
+    const ruleCells = cells.filter((cell, i) => cell !== "" || names[i] !== "");
     if (cells.length < normalizeCells(this.#layout.names).length) return false;
-    const underlines = (cell: string, at: number): boolean =>
-      /^(?::-+:?|-+:|[-=]{3,}|)$/.test(cell) || cell === "-".repeat(names[at]?.length ?? 0);
+    const underlines = (cell: string, i: number): boolean =>
+      /^(?::-+:?|-+:|[-=]{3,}|)$/.test(cell) || cell === "-".repeat(names[i]?.length ?? 0);
     if (this.#rows === 0 && names.length > 0 && cells.every(underlines)) return true;
     return ruleCells.length > 1 &&
       ruleCells.every((cell) => LONG_RULE.test(cell) && cell[0] === ruleCells[0]?.[0]);
@@ -134,24 +134,26 @@ export class NonDataFilter {
   #warningReason(
     cells: readonly string[],
     isAfterGap: boolean,
-  ): { readonly what: string; readonly isOnlyIfLast?: boolean } | undefined {
+  ): { readonly label: string; readonly isOnlyIfLast?: boolean } | undefined {
     const names = this.#names;
     const [first = ""] = cells;
     const isTextInNumbers = this.#rows > 0 && this.#isNumeric && /\p{L}/u.test(first);
-    const matches = cells.reduce((sum, cell, at) => sum + (cell !== "" && cell === names[at] ? 1 : 0), 0);
+    const matches = cells.reduce((sum, cell, i) => sum + (cell !== "" && cell === names[i] ? 1 : 0), 0);
     const isRenamed = first === names[0] &&
       (isTextInNumbers || (names.length > 2 && cells.every((cell) => /^\D+$/.test(cell))));
     const isReordered = names.length > 1 && names.every((name) => cells.includes(name));
-    if (2 * matches > names.length || isRenamed || isReordered) return { what: "a header" };
-    if (cells.length === 1 && STATUS.test(first)) return { what: "a status line" };
-    if (isRule(cells)) return { what: "a separator line" };
-    if (/^(?:#+|\/\/|--) /.test(first)) return { what: "a comment" };
+    if (2 * matches > names.length || isRenamed || isReordered) return { label: "a header" };
+    if (cells.length === 1 && STATUS.test(first)) return { label: "a status line" };
+    if (isRule(cells)) return { label: "a separator line" };
+    if (/^(?:#+|\/\/|--) /.test(first)) return { label: "a comment" };
     const label = cells.find((cell) => cell !== "") ?? "";
-    if (TOTAL.test(label)) return { what: "a total", isOnlyIfLast: !isTextInNumbers && !label.includes(" ") };
+    if (TOTAL.test(label)) {
+      return { label: "a total", isOnlyIfLast: !isTextInNumbers && !label.includes(" ") };
+    }
     const isProse = this.#rows > 0 && this.#isUnspaced && first.includes(" ");
     const isSparse = cells.length === 1 && this.#layout.names.length > 1;
     if (!isProse && !(isTextInNumbers && !/\d/.test(first))) return undefined;
-    return { what: "a title or footer", isOnlyIfLast: !isSparse && !isAfterGap };
+    return { label: "a title or footer", isOnlyIfLast: !isSparse && !isAfterGap };
   }
 }
 
@@ -170,11 +172,11 @@ export class LineNotes {
 
   /** Prints the notes to standard error. */
   report(): void {
-    for (const { line, isSkipped, what, text } of this.#shownNotes) {
+    for (const { line, isSkipped, label, text } of this.#shownNotes) {
       console.error(
         isSkipped
-          ? `(line ${line} is skipped: ${quoted(text)} is ${what}; --all-rows stores it)`
-          : `tikv: warning: line ${line} is treated as data, but ${quoted(text)} looks like ${what}`,
+          ? `(line ${line} is skipped: ${quoted(text)} is ${label}; --all-rows stores it)`
+          : `tikv: warning: line ${line} is treated as data, but ${quoted(text)} looks like ${label}`,
       );
     }
     if (this.#skipped > SHOWN_NOTES) console.error(`(${this.#skipped} lines are skipped in total)`);
@@ -206,24 +208,24 @@ const TOTAL =
 /** Footers of SQL*Plus, Db2 and psql that could also be ordinary data. */
 const STATUS = /^(?:(?:\d+|no) (?:rows?|record\(s\)) (?:in set|selected|returned)(?:$|[.,]| \()|copy \d+$)/;
 
-const TOOL_LINES: readonly { readonly pattern: RegExp; readonly what: string }[] = [
-  { pattern: /^sep=.?$/, what: "a separator directive" },
+const TOOL_LINES: readonly { readonly pattern: RegExp; readonly label: string }[] = [
+  { pattern: /^sep=.?$/, label: "a separator directive" },
   {
     // psql and sqlcmd.
     pattern:
       /^\(\d+ ?(?:rows?|row\(s\)|zeilen?|lignes?|filas?|righe|riga|linhas?|registros?|rad(?:er)?|строк[аи]?|行记录|行)(?: affected| betroffen)?\)$/,
-    what: "a row count",
+    label: "a row count",
   },
   {
     // mysql and ClickHouse.
     pattern: /^(?:\d+ rows? in set|empty set|query ok,).*(?:\(|elapsed: )[\d.]+ sec(?:\)$|\.)/,
-    what: "a row count",
+    label: "a row count",
   },
   {
     pattern: /^(?:time: [\d.,]+ ms(?: \(.*\))?|elapsed: [\d:.]+|completion time: \d{4}-\S+)$/,
-    what: "a timing",
+    label: "a timing",
   },
-  { pattern: /^==> .+ <==$/, what: "a file name" },
+  { pattern: /^==> .+ <==$/, label: "a file name" },
   // deno-lint-ignore no-control-regex
-  { pattern: /^(?:\\\.|\x1a)$/, what: "an end-of-file marker" },
+  { pattern: /^(?:\\\.|\x1a)$/, label: "an end-of-file marker" },
 ];

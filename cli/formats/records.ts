@@ -72,16 +72,16 @@ export async function* recordsOf<T>(
     for (let isFull = true; isFull;) {
       const records: ParsedRecord<T>[] = [];
       let end = 0;
-      let fault: ParseError | undefined;
+      let parseError: ParseError | undefined;
       try {
         end = parse(text, isLast, records);
       } catch (error) {
         if (!(error instanceof ParseError)) throw error;
-        fault = error;
+        parseError = error;
       }
       const lines = new LineCounter(text, start);
       yield records.map(({ offset, record }) => ({ position: lines.positionOf(offset), record }));
-      if (fault !== undefined) throw locateError(text, fault, start);
+      if (parseError !== undefined) throw locateError(text, parseError, start);
       start = lines.positionOf(end);
       text = text.slice(end);
       isFull = isBatchFull(records, end);
@@ -121,10 +121,10 @@ export function positionIn(text: string, offset: number): TextPosition {
 /** Adds the position to a syntax error. `start` is the position of the first character of `text`. */
 export function locateError(
   text: string,
-  fault: ParseError,
+  parseError: ParseError,
   start: TextPosition = { line: 1, column: 1 },
 ): InputError {
-  return new InputError(fault.message, new LineCounter(text, start).positionOf(fault.offset));
+  return new InputError(parseError.message, new LineCounter(text, start).positionOf(parseError.offset));
 }
 
 /** Positions a decoding error at the end of the text decoded so far. Other errors are returned unchanged. */

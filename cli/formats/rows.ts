@@ -56,14 +56,14 @@ export async function* rowsOf(
       const layout = detectLayout(start, isWhole, hints);
       hints.onTable?.(layout);
       const table = new RowTable(layout);
-      const text = prependText(start.slice(layout.dataAt), chunks);
+      const text = prependText(start.slice(layout.dataOffset), chunks);
       const filter = hints.onNote && new NonDataFilter(layout, hints.onNote);
       const parser = csvParser({ ...layout, skipsBom: filter !== undefined });
-      for await (const records of recordsOf(text, parser, positionIn(start, layout.dataAt))) {
+      for await (const records of recordsOf(text, parser, positionIn(start, layout.dataOffset))) {
         // Spreadsheets export cleared rows as lines with only separators.
         yield records.filter(({ position, record }) =>
           (hints.keepsEmptyRows === true || record.some((cell) => cell !== "")) &&
-          (filter?.keeps(position, record) ?? true)
+          (filter?.accept(position, record) ?? true)
         )
           .map(({ position, record }) => new TableRow(position, table.fitToHeader(position, record), table));
       }
@@ -104,8 +104,8 @@ async function* prependText(
  * otherwise.
  */
 function detectFormat(start: string): FileFormat {
-  const at = start.search(/\S/);
-  return at < 0 || /[{[]/.test(start.charAt(at)) || !/^"/.test(describeTokenAt(start, at)) ? "json" : "csv";
+  const i = start.search(/\S/);
+  return i < 0 || /[{[]/.test(start.charAt(i)) || !/^"/.test(describeTokenAt(start, i)) ? "json" : "csv";
 }
 
 const FORMATS: Readonly<Record<string, FileFormat>> = {
@@ -260,7 +260,7 @@ class RowTable {
     if (this.#jsonKeys.length !== this.#distinctNames) {
       throw new InputError("duplicate column names: rename one, or pass --value-column");
     }
-    return `{${cells.map((cell, at) => `${this.#jsonKeys[at]}${JSON.stringify(cell)}`).join(",")}}`;
+    return `{${cells.map((cell, i) => `${this.#jsonKeys[i]}${JSON.stringify(cell)}`).join(",")}}`;
   }
 }
 
@@ -303,8 +303,8 @@ class TableRow implements FileRow {
 /** A lower bound on the length of a cell in JSON, which escapes most control characters as `\u00NN`. */
 function minJsonLength(cell: string): number {
   let { length } = cell;
-  for (let at = 0; at < cell.length; at++) {
-    const code = cell.charCodeAt(at);
+  for (let i = 0; i < cell.length; i++) {
+    const code = cell.charCodeAt(i);
     if (code < 0x08 || code === 0x0b || (code > 0x0d && code < 0x20)) length += 5;
   }
   return length;

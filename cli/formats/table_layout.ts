@@ -27,7 +27,7 @@ export interface TableLayout extends CsvDialect {
   /** A later line could also be the header, but is more likely data. */
   readonly isHeaderUncertain?: boolean | undefined;
   /** The offset of the first data row. */
-  readonly dataAt: number;
+  readonly dataOffset: number;
 }
 
 /**
@@ -58,7 +58,7 @@ export function detectLayout(start: string, isWhole: boolean, hints: TableHints)
     );
   }
   if (hints.isHeadless === true) {
-    return { ...detectHeaderlessLayout(candidates, hints), headerLine: undefined, dataAt: from };
+    return { ...detectHeaderlessLayout(candidates, hints), headerLine: undefined, dataOffset: from };
   }
   const { columns } = hints;
   const widest = widestOf(candidates);
@@ -124,7 +124,7 @@ export function detectLayout(start: string, isWhole: boolean, hints: TableHints)
     titles: header.above.map((row) => row.cells).filter(([first = ""]) => /\p{L}/u.test(first)),
     isPadded: cells.some((name) => name.endsWith(" ")),
     isHeaderUncertain: mayBeLabel && headerLike.length > 0,
-    dataAt: next,
+    dataOffset: next,
   };
 }
 
@@ -161,19 +161,19 @@ function offsetOfLine(text: string, requested: number): number {
 
 function firstRows(text: string, from: number, options: RowOptions): Candidate["rows"] {
   const rows: Candidate["rows"][number][] = [];
-  for (let at = from; at < text.length && rows.length < HEADER_ROWS;) {
-    const row = looseRowAt(text, at, options);
+  for (let pos = from; pos < text.length && rows.length < HEADER_ROWS;) {
+    const row = looseRowAt(text, pos, options);
     if (row === undefined) break;
-    if (!isBlank(row.cells)) rows.push({ ...row, line: positionIn(text, at).line });
-    at = row.next;
+    if (!isBlank(row.cells)) rows.push({ ...row, line: positionIn(text, pos).line });
+    pos = row.next;
   }
   return rows;
 }
 
-function looseRowAt(text: string, at: number, { dialect, isLast }: RowOptions): LooseRow | undefined {
+function looseRowAt(text: string, pos: number, { dialect, isLast }: RowOptions): LooseRow | undefined {
   const attempt = (change: Partial<CsvDialect>): CsvRow | ParseError | undefined => {
     try {
-      return rowAt(text, at, { dialect: { ...dialect, ...change }, isLast });
+      return rowAt(text, pos, { dialect: { ...dialect, ...change }, isLast });
     } catch (error) {
       if (error instanceof ParseError) return error;
       throw error;
@@ -216,7 +216,7 @@ function detectHeaderlessLayout(
       position,
     );
   }
-  return { ...best.dialect, names: Array.from({ length: count }, (_, at) => String(at + 1)) };
+  return { ...best.dialect, names: Array.from({ length: count }, (_, pos) => String(pos + 1)) };
 }
 
 function widestOf(candidates: readonly Candidate[]): Candidate {

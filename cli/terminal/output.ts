@@ -34,17 +34,17 @@ export type Cell = string | number | bigint | undefined;
 /** Formats a table with aligned columns; numbers are right-aligned. */
 export function table(head: readonly string[], rows: readonly (readonly Cell[])[]): string {
   const cells = rows.map((row) => row.map((cell) => (cell === undefined ? "-" : printable(String(cell)))));
-  const widths = head.map((title, at) =>
-    cells.reduce((width, row) => Math.max(width, row[at]?.length ?? 0), title.length)
+  const widths = head.map((title, i) =>
+    cells.reduce((width, row) => Math.max(width, row[i]?.length ?? 0), title.length)
   );
-  const isNumber = head.map((_, at) =>
-    rows.some((row) => typeof row[at] === "number" || typeof row[at] === "bigint")
+  const isNumber = head.map((_, i) =>
+    rows.some((row) => typeof row[i] === "number" || typeof row[i] === "bigint")
   );
   const formatRow = (row: readonly string[]): string =>
     row.map((
       cell,
-      at,
-    ) => (isNumber[at] === true ? cell.padStart(widths[at] ?? 0) : cell.padEnd(widths[at] ?? 0)))
+      i,
+    ) => (isNumber[i] === true ? cell.padStart(widths[i] ?? 0) : cell.padEnd(widths[i] ?? 0)))
       .join("  ").trimEnd();
   return [formatRow(head), formatRow(widths.map((width) => "─".repeat(width))), ...cells.map(formatRow)].join(
     "\n",

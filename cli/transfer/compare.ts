@@ -5,7 +5,7 @@
 import type { Entry } from "../../mod.ts";
 import { compareBytes, equalBytes } from "../../src/bytes/compare.ts";
 import { copyBytes } from "../../src/bytes/concat.ts";
-import { showBytes } from "../formats/encoding.ts";
+import { formatBytes } from "../formats/encoding.ts";
 
 /** How the actual entries differ from the expected ones; empty if they are equal. */
 export type Differences = Map<
@@ -54,8 +54,8 @@ export async function* joinEntries(
         if (a !== undefined && order <= 0) pairs.push([a, order === 0 ? b : undefined]);
         else if (b !== undefined) pairs.push([undefined, b]);
         else break;
-        if (order <= 0) leftCursor.at++;
-        if (order >= 0) rightCursor.at++;
+        if (order <= 0) leftCursor.index++;
+        if (order >= 0) rightCursor.index++;
       }
       if (pairs.length === 0) return;
       yield pairs;
@@ -66,10 +66,10 @@ export async function* joinEntries(
 }
 
 /** For example `2 changed (first: job/1), 1 extra (first: job/9)`. */
-export function showDifferences(differences: Differences): string {
+export function formatDifferences(differences: Differences): string {
   return Array.from(
     differences,
-    ([kind, { count, firstKey }]) => `${count} ${kind} (first: ${showBytes(firstKey, "typed")})`,
+    ([kind, { count, firstKey }]) => `${count} ${kind} (first: ${formatBytes(firstKey, "typed")})`,
   )
     .join(", ");
 }
@@ -78,24 +78,24 @@ class PageCursor {
   readonly #pages: AsyncIterator<readonly Entry[]>;
   #page: readonly Entry[] = [];
   #isDone = false;
-  at = 0;
+  index = 0;
 
   constructor(pages: SortedPages) {
     this.#pages = pages[Symbol.asyncIterator]();
   }
 
   get entry(): Entry | undefined {
-    return this.#page[this.at];
+    return this.#page[this.index];
   }
 
   get needsPage(): boolean {
-    return !this.#isDone && this.at >= this.#page.length;
+    return !this.#isDone && this.index >= this.#page.length;
   }
 
   async fill(): Promise<void> {
     while (this.needsPage) {
       const { done = false, value } = await this.#pages.next();
-      [this.#isDone, this.#page, this.at] = [done, done ? [] : value, 0];
+      [this.#isDone, this.#page, this.index] = [done, done ? [] : value, 0];
     }
   }
 

@@ -27,8 +27,8 @@ export function readIfExists(path: string): Promise<string | undefined> {
 
 /** Writes all bytes at a file offset, continuing after short writes. */
 export async function writeAt(handle: FileHandle, bytes: Uint8Array, offset: number): Promise<void> {
-  for (let at = 0; at < bytes.length;) {
-    at += (await handle.write(bytes, at, bytes.length - at, offset + at)).bytesWritten;
+  for (let pos = 0; pos < bytes.length;) {
+    pos += (await handle.write(bytes, pos, bytes.length - pos, offset + pos)).bytesWritten;
   }
 }
 

@@ -50,11 +50,11 @@ export async function* commitPages(
 /** Splits a page into chunks. A chunk ends as soon as its size reaches `maxBytes`. */
 export function* chunksOf(page: readonly Entry[], maxBytes: number): Generator<readonly Entry[], void> {
   let [start, bytes] = [0, 0];
-  for (const [at, { key, value }] of page.entries()) {
+  for (const [i, { key, value }] of page.entries()) {
     bytes += key.length + value.length;
-    if (bytes < maxBytes && at < page.length - 1) continue;
-    yield page.slice(start, at + 1);
-    [start, bytes] = [at + 1, 0];
+    if (bytes < maxBytes && i < page.length - 1) continue;
+    yield page.slice(start, i + 1);
+    [start, bytes] = [i + 1, 0];
   }
 }
 

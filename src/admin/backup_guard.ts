@@ -21,7 +21,7 @@ export interface BackupAccess {
 }
 
 /** A range deletion that is about to start. */
-export interface RangeRemoval {
+export interface RangeDeletion {
   readonly session: TxnSession;
   readonly backups: BackupAccess;
   readonly range: KeyRange;
@@ -30,7 +30,7 @@ export interface RangeRemoval {
 }
 
 /** Runs `remove`, unless it would erase commits that a backup still has to log. */
-export async function guardBackups<T>(removal: RangeRemoval, remove: () => Promise<T>): Promise<T> {
+export async function guardBackups<T>(removal: RangeDeletion, remove: () => Promise<T>): Promise<T> {
   const guard = new BackupGuard(removal);
   const { environment: { clock }, observe } = removal.session.settings;
   const warn = (cause: unknown): void =>
@@ -53,13 +53,13 @@ export async function guardBackups<T>(removal: RangeRemoval, remove: () => Promi
 }
 
 class BackupGuard {
-  readonly #removal: RangeRemoval;
+  readonly #removal: RangeDeletion;
   readonly #registry: BackupRegistry;
   /** Keyed by backup name. */
   readonly #deletions = new Map<string, Omit<Deletion, "untilTs">>();
   #startTs = 0n as Timestamp;
 
-  constructor(removal: RangeRemoval) {
+  constructor(removal: RangeDeletion) {
     this.#removal = removal;
     this.#registry = removal.backups.registry();
   }

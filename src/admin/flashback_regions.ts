@@ -140,12 +140,13 @@ export async function restoreRegions(
     }
     // The region was either restored earlier or had its flashback cancelled; compare the data to find out.
     const readOptions = { signal: operation.deadline.signal, timeoutMs: REGION_TIMEOUT_MS };
-    const isRestored = await hasSameEntries(regions, { range, at: [to, commitTs] }, readOptions).catch(
-      (error) => {
-        if (isRegionError(error, "FlashbackInProgress")) return false;
-        throw error;
-      },
-    );
+    const isRestored = await hasSameEntries(regions, { range, timestamps: [to, commitTs] }, readOptions)
+      .catch(
+        (error) => {
+          if (isRegionError(error, "FlashbackInProgress")) return false;
+          throw error;
+        },
+      );
     if (isRestored) return undefined;
     throw new FlashbackCancelledError(
       "server",
@@ -311,7 +312,7 @@ async function sendWithRetry<I, O extends { readonly error: string }>(
  */
 async function hasSameEntries(
   context: RangeContext,
-  { range, at }: { readonly range: KeyRange; readonly at: readonly [Timestamp, Timestamp] },
+  { range, timestamps }: { readonly range: KeyRange; readonly timestamps: readonly [Timestamp, Timestamp] },
   defaults: CallOptions,
 ): Promise<boolean> {
   const session = admittedSession(context.session);
@@ -322,7 +323,7 @@ async function hasSameEntries(
     });
     return snapshot.scan(range)[Symbol.asyncIterator]();
   };
-  const [left, right] = [await scanAt(at[0]), await scanAt(at[1])];
+  const [left, right] = [await scanAt(timestamps[0]), await scanAt(timestamps[1])];
   try {
     for (;;) {
       const [a, b] = [await left.next(), await right.next()];

@@ -65,7 +65,7 @@ export async function splitRange(
   into: SplitTarget,
   options: SplitRangeOptions = {},
 ): Promise<SplitRange> {
-  const { scatter: isScattered } = SPLIT_OPTIONS_SCHEMA.ofCall(options);
+  const { scatter: shouldScatter } = SPLIT_OPTIONS_SCHEMA.ofCall(options);
   const range = toRange(input);
   const target = checkTarget(into);
   const { session, defaults } = context;
@@ -81,11 +81,11 @@ export async function splitRange(
     const innerKeys = splitKeys.filter((key) => compareBytes(key, range.start) > 0);
     const boundaries = [range.start, ...innerKeys, range.end].filter((key) => key.length > 0);
     const ids = await splitAt(context, boundaries, operation);
-    const failedRegionIds = isScattered ? await scatterRegions(context, ids, operation) : [];
+    const failedRegionIds = shouldScatter ? await scatterRegions(context, ids, operation) : [];
     return withJsonWithin({
       boundaries,
       borders: boundaries,
-      regions: isScattered ? ids.length : 0,
+      regions: shouldScatter ? ids.length : 0,
       failedRegionIds,
     });
   });
@@ -156,7 +156,7 @@ async function sampleRange(
       samples.push({ start: subrange.range.start, segments });
       segmentCount += segments.length;
       while (segmentCount > MAX_TOTAL_SEGMENTS && segmentCount > 2 * samples.length) {
-        samples = samples.map(({ start, segments }) => ({ start, segments: joinPairs(segments) }));
+        samples = samples.map(({ start, segments }) => ({ start, segments: mergePairs(segments) }));
         segmentCount = samples.reduce((sum, { segments }) => sum + segments.length, 0);
       }
     },
@@ -255,7 +255,7 @@ async function sampleEntries(
       }
     }
     segments = [...segments, ...samples];
-    while (segments.length > MAX_SEGMENTS) segments = joinPairs(segments);
+    while (segments.length > MAX_SEGMENTS) segments = mergePairs(segments);
     const last = samples.at(-1);
     if (last === undefined || samples.length < SAMPLES_PER_SCAN) return segments;
     remainingRange = { start: keyAfter(last.key), end: remainingRange.end };
@@ -263,7 +263,7 @@ async function sampleEntries(
 }
 
 /** Halves the number of segments by merging adjacent pairs. */
-function joinPairs(segments: readonly Segment[]): Segment[] {
+function mergePairs(segments: readonly Segment[]): Segment[] {
   const joined: Segment[] = [];
   for (let offset = 0; offset < segments.length; offset += 2) {
     const [first, second] = [segments[offset], segments[offset + 1]];

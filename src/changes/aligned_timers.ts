@@ -20,11 +20,11 @@ export class AlignedTimers {
    * Returns the next multiple of `stepMs`, shifted by the client's phase offset, that is more than `minMs`
    * from now.
    */
-  next(stepMs: number, minMs: number = stepMs / 2): number {
+  nextTick(stepMs: number, minMs: number = stepMs / 2): number {
     return (Math.floor((this.#clock.now() + minMs + this.#phase) / stepMs) + 1) * stepMs - this.#phase;
   }
 
-  at(time: number, callback: () => void): Timer {
+  scheduleAt(time: number, callback: () => void): Timer {
     const bucket = this.#buckets.get(time) ?? {
       callbacks: new Set<() => void>(),
       timer: this.#clock.timer(Math.max(0, time - this.#clock.now()), (): void => {

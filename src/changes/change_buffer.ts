@@ -47,14 +47,14 @@ export class ChangeBuffer {
   }
 
   /** The fraction of `maxBytes` in use; always 0 if spilling is enabled. */
-  get pressure(): number {
+  get usageRatio(): number {
     return this.#spilled === undefined
       ? (this.#pending.bytes + this.#readyBytes) / this.#options.maxBytes
       : 0;
   }
 
   /** Whether the reader is the bottleneck, so that fetching more would only fill the disk. */
-  get isBackedUp(): boolean {
+  get hasBacklog(): boolean {
     return this.#spilled !== undefined &&
       (this.#readyBytes > this.#options.maxBytes / 4 || this.#ready.some(({ isSpilled }) => isSpilled));
   }

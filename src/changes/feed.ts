@@ -168,7 +168,7 @@ export class ChangeFeed {
     if (this.#failure !== undefined) return;
     this.#retryTimer?.cancel();
     this.#retryTimer = undefined;
-    const limit = this.#buffer.pressure > 1 / 2 ? 1 : MAX_SCANS;
+    const limit = this.#buffer.usageRatio > 1 / 2 ? 1 : MAX_SCANS;
     let nextAt = Infinity;
     for (const span of this.#frontier.all()) {
       if (span.state !== "idle") continue;
@@ -176,7 +176,7 @@ export class ChangeFeed {
       else if (this.#scanning.size < limit) void this.#subscribe(span);
     }
     if (nextAt === Infinity) return;
-    this.#retryTimer = this.#hub.timers.at(
+    this.#retryTimer = this.#hub.timers.scheduleAt(
       nextAt,
       () => this.#subscribeIdleSpans(Math.max(nextAt, this.#now)),
     );
@@ -287,7 +287,7 @@ export class ChangeFeed {
     span.state = "idle";
     span.lastError = cause;
     span.failures++;
-    span.notBefore = this.#hub.timers.next(stepMs, Math.max(stepMs, minWaitMs));
+    span.notBefore = this.#hub.timers.nextTick(stepMs, Math.max(stepMs, minWaitMs));
     this.#subscribeIdleSpans();
   }
 
@@ -351,7 +351,7 @@ export class ChangeFeed {
   #resolveUpTo(minTs: bigint): void {
     if (minTs <= this.#resolvedTs) return;
     this.#resolvedTs = minTs;
-    if (this.#state === "running" && this.#buffer.isBackedUp) this.#suspend("paused");
+    if (this.#state === "running" && this.#buffer.hasBacklog) this.#suspend("paused");
     try {
       this.#buffer.resolve(minTs);
     } catch (error) {
@@ -366,7 +366,7 @@ export class ChangeFeed {
    * stream would instead exhaust the store's CDC memory quota, which all feeds share.
    */
   #shedIfFull(): void {
-    if (this.#buffer.pressure <= 1) return;
+    if (this.#buffer.usageRatio <= 1) return;
     const horizon = this.#buffer.shed(this.#resolvedTs);
     const message =
       `Change feed backlog exceeds "maxBufferedBytes" (${this.#options.maxBytes}): the excess is ` +
@@ -394,7 +394,7 @@ export class ChangeFeed {
     const isHorizonReached = this.#horizon !== undefined && this.#resolvedTs >= this.#horizon;
     const hasRoom = this.#state === "paused"
       ? !this.#buffer.hasReady
-      : isHorizonReached && this.#buffer.pressure <= 1 / 4;
+      : isHorizonReached && this.#buffer.usageRatio <= 1 / 4;
     if (hasRoom && !this.isAbandoned) this.#resume();
   }
 
@@ -415,7 +415,7 @@ export class ChangeFeed {
 
   #scheduleProgressCheck(): void {
     const { timers } = this.#hub;
-    this.#progressTimer = timers.at(timers.next(PROGRESS_CHECK_MS), () => {
+    this.#progressTimer = timers.scheduleAt(timers.nextTick(PROGRESS_CHECK_MS), () => {
       this.#scheduleProgressCheck();
       this.#scheduleAdvance();
       this.#checkProgress();

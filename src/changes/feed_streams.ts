@@ -41,7 +41,7 @@ export interface FeedListener {
   onResolved(ts: bigint): void;
   onError(error: FeedError): void;
   /** The stream has ended. */
-  onLost(status: WireStatus): void;
+  onStreamClosed(status: WireStatus): void;
 }
 
 export class FeedStreams {
@@ -86,7 +86,7 @@ interface StreamRegistration {
 
 class FeedStream {
   readonly #options: FeedStreamsOptions;
-  readonly #wire: WireStream;
+  readonly #stream: WireStream;
   readonly #onEnd: () => void;
   /** Keyed by request ID and region ID. */
   readonly #registrations = new Map<string, StreamRegistration>();
@@ -97,7 +97,7 @@ class FeedStream {
     this.#options = options;
     this.#onEnd = onEnd;
     const { name, parent } = compact.ChangeData_EventFeedV2;
-    this.#wire = transport.stream({ address, kind: "store", lane }, `/${parent.typeName}/${name}`, {
+    this.#stream = transport.stream({ address, kind: "store", lane }, `/${parent.typeName}/${name}`, {
       onMessage: (message) => this.#onMessage(message),
       onClose: (status) => this.#onClose(status),
     }, {
@@ -146,7 +146,7 @@ class FeedStream {
     // `components/cdc`).
     const header = { clusterId: this.#options.clusterId, ticdcVersion: TICDC_VERSION };
     const request = create(compact.cdcpb_ChangeDataRequest, { ...fields, header } as typeof fields);
-    this.#wire.send(toBinary(compact.cdcpb_ChangeDataRequest, request));
+    this.#stream.send(toBinary(compact.cdcpb_ChangeDataRequest, request));
   }
 
   #onMessage(message: Uint8Array): void {
@@ -173,7 +173,7 @@ class FeedStream {
     for (const registration of registrations) {
       const { listener } = registration;
       registration.listener = undefined;
-      listener?.onLost(status);
+      listener?.onStreamClosed(status);
     }
   }
 
@@ -187,7 +187,7 @@ class FeedStream {
     for (const { listener } of this.#registrations.values()) if (listener !== undefined) return;
     this.#idleTimer ??= this.#options.clock.timer(IDLE_MS, () => {
       this.#onEnd();
-      this.#wire.cancel(undefined);
+      this.#stream.cancel(undefined);
     }, { background: true });
   }
 }

@@ -213,7 +213,7 @@ export class RegionFeed {
         if (isLive && matcher.isInitialized) this.#resolve(ts);
       },
       onError: (error) => this.#fail(members, failureOf(error)),
-      onLost: (status) => {
+      onStreamClosed: (status) => {
         // Trigger a health check of the store, so that its regions are reloaded if it is down.
         stores.onSendFailure(this.#store, feedOperation(this.#deps, session.closing).deadline).catch(
           () => {},
@@ -324,7 +324,7 @@ export class RegionFeed {
    */
   #scheduleTimeoutCheck(): void {
     const { timers } = this.#options;
-    this.#timer = timers.at(timers.next(CHECK_INTERVAL_MS), () => {
+    this.#timer = timers.scheduleAt(timers.nextTick(CHECK_INTERVAL_MS), () => {
       this.#scheduleTimeoutCheck();
       for (const registration of [this.#live, ...this.#backfills]) {
         if (registration === undefined) continue;

@@ -77,7 +77,7 @@ export class RowMatcher {
       return "ok";
     }
     const previous = this.#bytes;
-    const outcome = this.#take(row);
+    const outcome = this.#process(row);
     if (this.#bytes > previous && this.#quota.freeBytes < 0) this.#drop(row.startTs);
     return outcome;
   }
@@ -87,7 +87,7 @@ export class RowMatcher {
     this.#charge(-this.#bytes);
   }
 
-  #take(row: Event_Row): RowOutcome {
+  #process(row: Event_Row): RowOutcome {
     switch (row.type) {
       case Event_LogType.PREWRITE:
         this.#prewrite(row);

@@ -58,7 +58,7 @@ export function createWatch<V extends Codec<unknown> = ByteValues>(
   checkNames("the options of the watch", options, OPTION_NAMES);
   checkSignal(options.signal);
   checkMethods("value", options.value, ["encode", "decode"]);
-  const watched = toWatchTarget(target);
+  const watchTarget = toWatchTarget(target);
   const { value, signal } = options;
   const coding = subCoding<ByteKeys, V>(ROOT_CODING, "", { value });
   const decode = (bytes: Uint8Array, key: Uint8Array): ValueOut<V> => coding.decodeValue(bytes, key);
@@ -71,8 +71,12 @@ export function createWatch<V extends Codec<unknown> = ByteValues>(
           let watch: Watch<ValueOut<V>> | undefined = undefined;
           // `watch` is assigned before the first row arrives, which happens in a later event loop task.
           const onCommit = (row: RowChange): void => watch?.hint(row);
-          const reader = await startReader(watched.ranges, { signal, canPoll: true, onCommit }, startSignal);
-          return watch = new Watch({ reader, watched, decode, context, signal });
+          const reader = await startReader(
+            watchTarget.ranges,
+            { signal, canPoll: true, onCommit },
+            startSignal,
+          );
+          return watch = new Watch({ reader, watchTarget, decode, context, signal });
         },
         (state) => state,
       ),
@@ -106,7 +110,7 @@ function toWatchTarget(target: Iterable<KeyInput> | PrefixInput): WatchTarget {
 
 interface WatchDependencies<V> {
   readonly reader: ChangeReader;
-  readonly watched: WatchTarget;
+  readonly watchTarget: WatchTarget;
   readonly decode: (bytes: Uint8Array, key: Uint8Array) => V;
   readonly context: WatchContext;
   readonly signal: AbortSignal | undefined;
@@ -176,7 +180,7 @@ class Watch<V> implements ItemSource<WatchedState<V>> {
 
   /** Replaces the state with a snapshot. The state is unchanged if the read fails. */
   async #read(kind: SnapshotReason): Promise<Timestamp> {
-    const { reader, watched: { keys, ranges }, context, signal } = this.#options;
+    const { reader, watchTarget: { keys, ranges }, context, signal } = this.#options;
     const ts = kind === "first" ? reader.startTs : undefined;
     const snapshot = await context.snapshot({ ts, signal: anySignal(signal, this.#closed.signal) });
     const values = new KeyMap<Uint8Array>();

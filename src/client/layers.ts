@@ -132,7 +132,7 @@ function spaceOf(core: CoreLayers, state: PdGcState): GcSpace {
   const { pd: { core: { link, support } }, routing } = core.ofMode("txn");
   return gcSpaceOf({
     hasKeyspace: core.keyspace !== undefined,
-    own: { routing, locks },
+    clientSpace: { routing, locks },
     open: (keys) => {
       const keyspaceRouting = core.routingOf(keys, new PdMeta(link, keys, support));
       return {

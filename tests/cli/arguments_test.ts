@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
 import { type Arguments, parseArguments, UsageError } from "../../cli/args/arguments.ts";
-import { parseBytes, showBytes, type TextEncoding } from "../../cli/formats/encoding.ts";
+import { formatBytes, parseBytes, type TextEncoding } from "../../cli/formats/encoding.ts";
 import { parseCommandLine } from "../../cli/args/parse.ts";
 
 const TYPES = { expect: "text", yes: "flag", map: "list" } as const;
@@ -66,9 +66,12 @@ test("showBytes() and parseBytes() round-trip arbitrary keys in every encoding",
   const key = fc.oneof(bytes, text.map((input) => new TextEncoder().encode(input)));
   for (const encoding of ["typed", "escaped", "hex"] as const satisfies readonly TextEncoding[]) {
     fc.assert(
-      fc.property(key, (input) => assert.deepEqual(parseBytes(showBytes(input, encoding), encoding), input)),
+      fc.property(
+        key,
+        (input) => assert.deepEqual(parseBytes(formatBytes(input, encoding), encoding), input),
+      ),
       { seed: 3, numRuns: 500 },
     );
   }
-  assert.equal(showBytes(new TextEncoder().encode("C:\\né\\x41\n"), "typed"), "C:\\né\\x5cx41\\x0a");
+  assert.equal(formatBytes(new TextEncoder().encode("C:\\né\\x41\n"), "typed"), "C:\\né\\x5cx41\\x0a");
 });

@@ -12,7 +12,7 @@ import {
 import { parsePdAddresses } from "../../../src/pd/connection/address.ts";
 import { isEncodedBoundary } from "../../../src/pd/metadata/key_mode.ts";
 import { Pd, type PdStore } from "../../../src/pd/mod.ts";
-import { showDuration, showTimestamp } from "../../args/duration.ts";
+import { formatDuration, formatTime } from "../../args/duration.ts";
 import {
   type CliConnectOptions,
   type CommandLine,
@@ -22,7 +22,7 @@ import {
 } from "../../args/options.ts";
 import { isModeUnsupported } from "../../client/data_mode.ts";
 import { DataProbe, THOROUGH_SAMPLE } from "../../client/data_probe.ts";
-import { printable, quoted, showBytes } from "../../formats/encoding.ts";
+import { formatBytes, printable, quoted } from "../../formats/encoding.ts";
 import { json, type Print, table } from "../../terminal/output.ts";
 import { globalBarriersOf } from "../gc.ts";
 import { adviceOf, type CheckContext } from "./advice.ts";
@@ -74,28 +74,28 @@ class Diagnosis {
       if (pd === undefined) return;
       const clusters = new Set(members.map(({ clusterId }) => clusterId));
       if (clusters.size > 1) {
-        this.#add({
+        this.#report({
           what: "clusters",
           says: [...clusters].join(", "),
           advice: "the addresses of --pd belong to different clusters: give those of one",
         });
         return;
       }
-      this.#add({ what: "cluster id", says: String(pd.clusterId), isGood: true });
+      this.#report({ what: "cluster id", says: String(pd.clusterId), isGood: true });
       await this.#checkCluster(pd);
-      if (this.#reachableStores.length > 0) await this.#read(seeds);
+      if (this.#reachableStores.length > 0) await this.#checkRead(seeds);
       if (this.findings.every(({ isGood }) => isGood)) {
-        await this.#step(BOUNDARIES, () => this.#checkBoundaries(pd));
-        await this.#step(DATA_MODE, () => this.#checkDataMode(seeds));
-        await this.#step("GC safe point", () => this.#checkGc(seeds));
+        await this.#runCheck(BOUNDARIES, () => this.#checkBoundaries(pd));
+        await this.#runCheck(DATA_MODE, () => this.#checkDataMode(seeds));
+        await this.#runCheck("GC safe point", () => this.#checkGc(seeds));
       }
-      await this.#step("store health", () => this.#checkHealth(pd));
+      await this.#runCheck("store health", () => this.#checkHealth(pd));
     } finally {
       await Promise.all(members.map((pd) => pd.close()));
     }
   }
 
-  #add(finding: Partial<Finding> & Pick<Finding, "what">): void {
+  #report(finding: Partial<Finding> & Pick<Finding, "what">): void {
     const isGood = finding.isGood === true;
     this.findings.push({ says: "", dialled: "", answer: isGood ? "ok" : "", isGood, ...finding });
   }
@@ -106,43 +106,43 @@ class Diagnosis {
     const what = "PD as given";
     const failedCheck = await this.#checkReachable(what, says);
     if (failedCheck !== undefined) {
-      this.#add(failedCheck);
+      this.#report(failedCheck);
       return undefined;
     }
     const { tls, addressMap, timeoutMs, connectTimeoutMs } = this.#options;
     const dialled = this.#mapAddress(says);
     try {
       const pd = await Pd.connect([seed], { tls, addressMap, timeoutMs, connectTimeoutMs });
-      this.#add({ what, says, dialled, answer: "serves PD", isGood: true });
+      this.#report({ what, says, dialled, answer: "serves PD", isGood: true });
       return pd;
     } catch (error) {
       // Other errors indicate an invalid option, not a server problem.
       if (!TikvError.is(error)) throw error;
       const context = { step: "pd", speaksTls: await speaksTls(hostPortOf(dialled)) } as const;
-      this.#add({ what, says, dialled, ...this.#describeError(error, context) });
+      this.#report({ what, says, dialled, ...this.#describeError(error, context) });
       return undefined;
     }
   }
 
   async #checkCluster(pd: Pd): Promise<void> {
-    await this.#step("members of PD", async () => {
+    await this.#runCheck("members of PD", async () => {
       for (const { name, isLeader, clientUrls } of await pd.members()) {
         for (const url of clientUrls) {
           await this.#probe(`PD ${name}${isLeader ? " (leader)" : ""}`, addressOf(url));
         }
       }
     });
-    await this.#step("services of PD", async () => {
+    await this.#runCheck("services of PD", async () => {
       for (const url of (await pd.clusterInfo()).tsoUrls) {
         await this.#probe("server of timestamps", addressOf(url));
       }
     });
-    await this.#step("timestamp", async () => {
-      this.#add({ what: "timestamp", says: String(await pd.timestamp()), isGood: true });
+    await this.#runCheck("timestamp", async () => {
+      this.#report({ what: "timestamp", says: String(await pd.timestamp()), isGood: true });
     });
-    await this.#step("stores", async () => {
+    await this.#runCheck("stores", async () => {
       const stores = (await pd.stores()).filter(({ state }) => state !== "tombstone");
-      if (stores.length === 0) this.#add({ what: "stores", says: "none", advice: "start a store" });
+      if (stores.length === 0) this.#report({ what: "stores", says: "none", advice: "start a store" });
       for (const store of stores) await this.#probeStore(store);
     });
   }
@@ -155,7 +155,7 @@ class Diagnosis {
       if (
         this.#isTxn || await pd.hasTransactionalKeys(left) || (right && await pd.hasTransactionalKeys(right))
       ) {
-        this.#add({
+        this.#report({
           what: BOUNDARIES,
           says: `region ${left.id} ends at a raw key`,
           answer: "unreadable for transactions",
@@ -175,12 +175,12 @@ class Diagnosis {
       const [rawKey, isTxn] = [await probe.rawKey(sample), await probe.hasTransactions(sample)];
       if (rawKey === undefined || !isTxn) {
         const says = isTxn ? "transactional" : rawKey === undefined ? "no data found" : "raw";
-        return this.#add({ what: DATA_MODE, says, isGood: true });
+        return this.#report({ what: DATA_MODE, says, isGood: true });
       }
-      this.#add({
+      this.#report({
         what: DATA_MODE,
         says: "mixed",
-        answer: `transactional data, and raw keys such as ${quoted(showBytes(rawKey, "typed"))}`,
+        answer: `transactional data, and raw keys such as ${quoted(formatBytes(rawKey, "typed"))}`,
         advice:
           "on API V1 the modes can corrupt each other, and a raw write can crash a store that serves a " +
           "change feed: delete the data of one mode, or use API V2",
@@ -198,7 +198,7 @@ class Diagnosis {
     const client = await connect([...seeds], this.#options);
     try {
       for (const finding of await gcFindings(client, { isTxn: this.#isTxn })) {
-        this.#add({ ...finding, isGood: true });
+        this.#report({ ...finding, isGood: true });
       }
     } finally {
       await client.close();
@@ -223,14 +223,14 @@ class Diagnosis {
       ]);
       return storeFindings(store, { stateName, reserveBytes });
     }));
-    for (const finding of rows.flat()) this.#add(finding);
+    for (const finding of rows.flat()) this.#report(finding);
   }
 
-  async #step(what: string, work: () => Promise<void>): Promise<void> {
+  async #runCheck(what: string, work: () => Promise<void>): Promise<void> {
     try {
       await work();
     } catch (error) {
-      this.#add({ what, ...this.#describeError(error, { step: "cluster" }) });
+      this.#report({ what, ...this.#describeError(error, { step: "cluster" }) });
     }
   }
 
@@ -238,7 +238,7 @@ class Diagnosis {
   async #probe(what: string, says: string): Promise<boolean> {
     const failedCheck = await this.#checkReachable(what, says);
     const dialled = this.#mapAddress(says);
-    this.#add(failedCheck ?? { what, says, dialled, answer: "accepts connections", isGood: true });
+    this.#report(failedCheck ?? { what, says, dialled, answer: "accepts connections", isGood: true });
     return failedCheck === undefined;
   }
 
@@ -267,17 +267,17 @@ class Diagnosis {
   }
 
   /** An end-to-end read, which exercises the region cache, the store connection and the API version. */
-  async #read(seeds: readonly string[]): Promise<void> {
+  async #checkRead(seeds: readonly string[]): Promise<void> {
     const { apiVersion = this.#options.keyspace === undefined ? 1 : 2 } = this.#options;
     const what = `read (API version ${apiVersion}${this.#isTxn ? ", transactions" : ""})`;
     const error = await this.#readError(seeds, apiVersion);
     if (error === undefined) {
-      this.#add({ what, isGood: true });
+      this.#report({ what, isGood: true });
       return;
     }
     const result = this.#describeError(error, { step: "read" });
     const advice = await this.#suggestApiVersion(seeds, apiVersion, error);
-    this.#add({ what, ...result, advice: advice ?? result.advice });
+    this.#report({ what, ...result, advice: advice ?? result.advice });
   }
 
   /** Retries the read with the other API version, and suggests that version if it succeeds. */
@@ -374,17 +374,17 @@ async function gcFindings(
   return [
     {
       what: "GC safe point",
-      says: showTimestamp(gcSafePoint),
-      answer: hasRun ? `${showDuration(ageOf(gcSafePoint))} old` : "GC has never run",
+      says: formatTime(gcSafePoint),
+      answer: hasRun ? `${formatDuration(ageOf(gcSafePoint))} old` : "GC has never run",
       advice: isGcOverdue
         ? "old versions accumulate: schedule GC, such as tikv gc --keep 24h --every 10m"
         : undefined,
     },
     ...blockingBarriers.map(({ name, ts, ttlMs }) => ({
       what: `GC barrier ${name}`,
-      says: showTimestamp(ts),
-      answer: `${ts <= txnSafePoint ? "blocks GC" : "holds history"}, ${showDuration(ageOf(ts))} old, ${
-        ttlMs === Infinity ? "never expires" : `expires in ${showDuration(ttlMs)}`
+      says: formatTime(ts),
+      answer: `${ts <= txnSafePoint ? "blocks GC" : "holds history"}, ${formatDuration(ageOf(ts))} old, ${
+        ttlMs === Infinity ? "never expires" : `expires in ${formatDuration(ttlMs)}`
       }`,
       advice:
         "GC cannot pass it: resume the job that set it, or delete it with pd.safePoints.deleteBarrier()",

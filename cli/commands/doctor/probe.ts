@@ -15,8 +15,8 @@ export interface HostPort {
 
 /** Splits `host:port` or `[::1]:2379`. */
 export function hostPortOf(address: string): HostPort {
-  const at = address.lastIndexOf(":");
-  return { host: address.slice(0, at).replace(/^\[|\]$/g, ""), port: Number(address.slice(at + 1)) };
+  const colon = address.lastIndexOf(":");
+  return { host: address.slice(0, colon).replace(/^\[|\]$/g, ""), port: Number(address.slice(colon + 1)) };
 }
 
 export async function canResolve({ host }: HostPort): Promise<boolean> {

@@ -337,14 +337,14 @@ export async function mappingOf(args: CommandLine, maxEntryBytes: number): Promi
 
 /** Returns "export" if the file has an export manifest. */
 async function originOf({ operands: [path = ""] }: CommandLine): Promise<"export" | undefined> {
-  const info = await readExportManifest(path).catch((error) => {
+  const manifest = await readExportManifest(path).catch((error) => {
     // FILE.info may belong to another program.
     if (!(error instanceof InputError)) throw error;
   });
-  if (info?.format === "binary") {
+  if (manifest?.format === "binary") {
     throw new InputError(`"${path}" is a binary export: restore it with tikv txn import`);
   }
-  return info === undefined ? undefined : "export";
+  return manifest === undefined ? undefined : "export";
 }
 
 function hintsOf(args: CommandLine, { origin }: RowMapping): Omit<FileHints, "columns"> {

@@ -36,7 +36,7 @@ export class RowMapper {
     }
     this.#keyParts = mapping.keyTemplate === undefined
       ? [mapping.keyColumn ?? "key"]
-      : partsOf(mapping.keyTemplate);
+      : parseTemplate(mapping.keyTemplate);
     this.#valueColumn = mapping.valueColumn ?? (this.isPlain ? "value" : undefined);
     const columns = [...this.#keyParts, this.#valueColumn].filter((part) => typeof part === "string");
     this.columns = [...new Set(columns)];
@@ -108,16 +108,16 @@ export class RowMapper {
 }
 
 /** Splits a template into literal bytes and column names (strings). */
-function partsOf(template: string): (string | Uint8Array)[] {
+function parseTemplate(template: string): (string | Uint8Array)[] {
   const parts = template.split(/\{([^{}]*)\}/);
   const isInvalid = parts.length === 1 ||
-    parts.some((part, at) => (at % 2 === 0 ? /[{}]/.test(part) : part === ""));
+    parts.some((part, i) => (i % 2 === 0 ? /[{}]/.test(part) : part === ""));
   if (isInvalid) {
     throw new UsageError(
       `--key-template is "${template}", expected a string with columns in it, such as user/{id}`,
     );
   }
-  return parts.map((part, at) => (at % 2 === 0 ? parseBytes(part, "typed") : part))
+  return parts.map((part, i) => (i % 2 === 0 ? parseBytes(part, "typed") : part))
     .filter((part) => part.length > 0);
 }
 
@@ -163,14 +163,14 @@ export class EscapeDetector {
     this.#looksLikeDump &&= row.hasDumpColumns() && (!row.isObject || isPrintableAscii(text));
     if (this.#options[`${column}s`] === "hex") this.#firstHexText ??= row.position;
     let [hasByteEscape, hasOtherEscape] = [false, false];
-    for (let at = text.indexOf("\\"); at >= 0; at = text.indexOf("\\", at + 1)) {
-      const byte = text[at + 1] === "x"
-        ? 16 * hexDigit(text.charCodeAt(at + 2)) + hexDigit(text.charCodeAt(at + 3))
+    for (let i = text.indexOf("\\"); i >= 0; i = text.indexOf("\\", i + 1)) {
+      const byte = text[i + 1] === "x"
+        ? 16 * hexDigit(text.charCodeAt(i + 2)) + hexDigit(text.charCodeAt(i + 3))
         : NaN;
       if (byte < 0x20 || byte > 0x7e) hasByteEscape = true;
       else if (!row.isObject) {
-        hasByteEscape ||= (at === 0 ? "\\=@+-" : "\\").includes(String.fromCharCode(byte));
-      } else if (!Number.isNaN(byte) || text[++at] === "\\") hasOtherEscape = true;
+        hasByteEscape ||= (i === 0 ? "\\=@+-" : "\\").includes(String.fromCharCode(byte));
+      } else if (!Number.isNaN(byte) || text[++i] === "\\") hasOtherEscape = true;
       else return void (this.#firstLiteralBackslash ??= row.position);
     }
     if (hasByteEscape) this.#firstByteEscape ??= row.position;

@@ -3,7 +3,7 @@
 import type { CommandLine } from "../../args/options.ts";
 import { isHazardousKey, valueHazardOf } from "../../client/data_mode.ts";
 import { sizeErrorOf, type SizeLimits } from "../../client/limits.ts";
-import { showInLine } from "../../formats/encoding.ts";
+import { formatInline } from "../../formats/encoding.ts";
 import { InputError, type TextPosition } from "../../formats/input.ts";
 import type { FileRow } from "../../formats/rows.ts";
 import { table } from "../../terminal/output.ts";
@@ -12,8 +12,8 @@ import type { EscapeDetector, RowMapper } from "./row_mapper.ts";
 const MAX_TRACKED_KEYS = 5_000_000;
 /** A lower limit for dumps, where a duplicate key is only a warning. */
 const MAX_TRACKED_DUMP_KEYS = 100_000;
-const SHOWN_ROWS = 5;
-const SHOWN_CHARACTERS = 60;
+const PREVIEW_ROWS = 5;
+const PREVIEW_CHARS = 60;
 
 /** Validates rows before they are written, without retaining them. */
 export class RowValidator {
@@ -96,7 +96,7 @@ export class Preview {
   readonly #cells: string[][] = [];
 
   get isFull(): boolean {
-    return this.#cells.length === SHOWN_ROWS;
+    return this.#cells.length === PREVIEW_ROWS;
   }
 
   add(entry: readonly Uint8Array[]): void {
@@ -109,11 +109,11 @@ export class Preview {
 }
 
 function truncateForDisplay(bytes: Uint8Array): string {
-  let end = 4 * SHOWN_CHARACTERS + 4;
+  let end = 4 * PREVIEW_CHARS + 4;
   // Cut between UTF-8 characters, or the text would be shown as binary.
   for (let remaining = 3; remaining > 0 && ((bytes[end] ?? 0) & 0xc0) === 0x80; remaining--) end++;
-  const text = showInLine(bytes.subarray(0, end), "typed");
-  return text.length <= SHOWN_CHARACTERS ? text : `${text.slice(0, SHOWN_CHARACTERS)}…`;
+  const text = formatInline(bytes.subarray(0, end), "typed");
+  return text.length <= PREVIEW_CHARS ? text : `${text.slice(0, PREVIEW_CHARS)}…`;
 }
 
 /**
@@ -149,29 +149,31 @@ export class SeenKeys {
       low = mix(low ^ byte) + high | 0;
       high = mix(high + low + 1);
     }
-    const at = this.#find(low, high);
-    if (this.#slots[at + 2] !== 0) return this.#slots[at + 2];
+    const slot = this.#find(low, high);
+    if (this.#slots[slot + 2] !== 0) return this.#slots[slot + 2];
     if (this.isFull) return undefined;
-    this.#slots.set([low, high, line], at);
+    this.#slots.set([low, high, line], slot);
     if (++this.#count * 4 > this.#slots.length) this.#grow();
     return undefined;
   }
 
   #find(low: number, high: number): number {
     const slots = this.#slots;
-    let at = 3 * (high & (slots.length / 3 - 1));
-    while (slots[at + 2] !== 0 && (slots[at] !== low || slots[at + 1] !== high)) at = (at + 3) % slots.length;
-    return at;
+    let slot = 3 * (high & (slots.length / 3 - 1));
+    while (slots[slot + 2] !== 0 && (slots[slot] !== low || slots[slot + 1] !== high)) {
+      slot = (slot + 3) % slots.length;
+    }
+    return slot;
   }
 
   #grow(): void {
     const oldSlots = this.#slots;
     this.#slots = new Int32Array(2 * oldSlots.length);
-    for (let at = 0; at < oldSlots.length; at += 3) {
-      if (oldSlots[at + 2] === 0) continue;
+    for (let slot = 0; slot < oldSlots.length; slot += 3) {
+      if (oldSlots[slot + 2] === 0) continue;
       this.#slots.set(
-        oldSlots.subarray(at, at + 3),
-        this.#find(oldSlots[at] as number, oldSlots[at + 1] as number),
+        oldSlots.subarray(slot, slot + 3),
+        this.#find(oldSlots[slot] as number, oldSlots[slot + 1] as number),
       );
     }
   }

@@ -61,9 +61,9 @@ export async function trace(
 
 /** Keeps only the median of the later reads. */
 function withMedianRead(spans: readonly RecordedSpan[]): RecordedSpan[] {
-  const tookMs = (span: RecordedSpan): number => endOf(span) - span.startedAt;
+  const durationMs = (span: RecordedSpan): number => endOf(span) - span.startedAt;
   const laterReads = spans.filter(({ name }) => name === LATER_READ_SPAN).sort((a, b) =>
-    tookMs(a) - tookMs(b)
+    durationMs(a) - durationMs(b)
   );
   return [
     ...spans.filter(({ name }) => name !== LATER_READ_SPAN),

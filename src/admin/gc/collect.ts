@@ -251,14 +251,14 @@ async function clearExpiredBarriers(
 export interface GcSpaceOptions {
   readonly hasKeyspace: boolean;
   /** The client's keyspace, or all keys on API V1. */
-  readonly own: LockScanDependencies;
+  readonly clientSpace: LockScanDependencies;
   /** Opens routing and lock resolution for another key encoding. */
   readonly open: (keys: ApiKeyCodec) => LockScanDependencies & { close(): void };
 }
 
-export function gcSpaceOf({ hasKeyspace, own, open }: GcSpaceOptions, state: PdGcState): GcSpace {
+export function gcSpaceOf({ hasKeyspace, clientSpace, open }: GcSpaceOptions, state: PdGcState): GcSpace {
   if (!hasKeyspace || state.keyspaceId !== undefined) {
-    return { routing: own.routing, locks: own.locks, ranges: [ALL_KEYS], close: () => {} };
+    return { routing: clientSpace.routing, locks: clientSpace.locks, ranges: [ALL_KEYS], close: () => {} };
   }
   // The shared safe point covers all keyspaces. Use API V1 keys, which V2 stores accept for ScanLock and
   // ResolveLock (`scan_lock` and `sched_txn_command` in TiKV's `src/storage/mod.rs`). Keyspaces with

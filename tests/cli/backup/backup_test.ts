@@ -11,7 +11,7 @@ import { filesOf } from "../../../cli/backup/manifest.ts";
 import { partName } from "../../../cli/backup/names.ts";
 import { scanSegment } from "../../../cli/backup/segment_scan.ts";
 import { parseUntil } from "../../../cli/backup/restore_point.ts";
-import { showTimestamp } from "../../../cli/args/duration.ts";
+import { formatTime } from "../../../cli/args/duration.ts";
 import { codec, connect } from "../../../mod.ts";
 import { utf8Decode, utf8Encode } from "../../../src/bytes/utf8.ts";
 import { defineCollection } from "../../../src/collection/mod.ts";
@@ -182,7 +182,7 @@ test("a backup directory rejects another key range or a second process, and rete
   assert.ok(logs.every(({ toTs }) => toTs > ts));
   assertExit(await fx.restore(ts, "--to-prefix", "b/"), 2, /outside the backup/);
   assertExit(
-    await fx.restore(showTimestamp(checkpointTs - (1_000n << 18n)), "--to-prefix", "b/"),
+    await fx.restore(formatTime(checkpointTs - (1_000n << 18n)), "--to-prefix", "b/"),
     0,
     /^1 entries/,
   );

@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { cp, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
-import { showTimestamp } from "../../../cli/args/duration.ts";
+import { formatTime } from "../../../cli/args/duration.ts";
 import { connect, type Timestamp } from "../../../mod.ts";
 import { fault, Playground } from "../../../src/playground/mod.ts";
 import { GRPC } from "../../../src/rpc/grpc_status.ts";
@@ -100,7 +100,7 @@ test("a snapshot that differs from the replayed log creates a gap, even without 
   assertExit(
     await tikv("backup", "list", fx.directory),
     0,
-    RegExp(`matched the log: ${showTimestamp(checkedTs)}`),
+    RegExp(`matched the log: ${formatTime(checkedTs)}`),
   );
 });
 

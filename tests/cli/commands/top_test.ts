@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type ClusterSample, frameOf } from "../../../cli/commands/top.ts";
+import { type ClusterSample, renderFrame } from "../../../cli/commands/top.ts";
 import { connect } from "../../../mod.ts";
 import { Playground } from "../../../src/playground/mod.ts";
 import { tikv } from "../../helpers/command_line.ts";
@@ -89,7 +89,7 @@ function sampleOf(...stores: readonly Partial<ClusterSample["stores"][number]>[]
 }
 
 test("top sorts stores by load and marks a store without recent heartbeats", () => {
-  const frame = frameOf(
+  const frame = renderFrame(
     sampleOf({ silentMs: 90_000 }, {}, { report: { ...REPORT, queries: 9_000, isBusy: true } }, {
       report: undefined,
       state: "offline",
@@ -111,7 +111,7 @@ test("top sorts stores by load and marks a store without recent heartbeats", () 
 });
 
 test("top truncates its output to the terminal size", () => {
-  const frame = frameOf(sampleOf({}, {}, {}, {}, {}, {}), { rows: 9, columns: 30 }).split("\n");
+  const frame = renderFrame(sampleOf({}, {}, {}, {}, {}, {}), { rows: 9, columns: 30 }).split("\n");
   assert.equal(frame.length, 8);
   assert.ok(frame.every((line) => line.length <= 30));
   assert.equal(frame.at(-1), "… 3 more stores");
