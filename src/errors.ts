@@ -140,7 +140,7 @@ export class TikvError<K extends ErrorKind = ErrorKind> extends Error {
     this.name = "TikvError";
     this.kind = kind;
     this.retry = RETRY_ADVICE[kind];
-    this.context = withAlias(options.context ?? {});
+    this.context = withCausesAlias(options.context ?? {});
     Object.defineProperty(this, BRAND, { value: true });
   }
 
@@ -539,11 +539,15 @@ export function withContext<E>(error: E, context: ErrorContext): E {
   if (!TikvError.is(error)) return error;
   const merged: Record<string, unknown> = { ...context };
   for (const [key, value] of Object.entries(error.context)) if (value !== undefined) merged[key] = value;
-  Object.defineProperty(error, "context", { value: withAlias(merged), enumerable: true, configurable: true });
+  Object.defineProperty(error, "context", {
+    value: withCausesAlias(merged),
+    enumerable: true,
+    configurable: true,
+  });
   return error;
 }
 
-function withAlias(context: ErrorContext): ErrorContext {
+function withCausesAlias(context: ErrorContext): ErrorContext {
   return context.waits === undefined ? context : { ...context, causes: context.waits };
 }
 

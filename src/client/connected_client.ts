@@ -5,7 +5,7 @@ import type { KeyInput } from "../bytes/utf8.ts";
 import type { Codec } from "../codec/codec.ts";
 import type { ByteValues, ValueOut } from "../codec/coding.ts";
 import type { ClientLayers } from "./layers.ts";
-import { checkHealth, type Health, isServing } from "./health.ts";
+import { checkHealth, checkReadiness, type Health } from "./health.ts";
 import type { Pd } from "../pd/client.ts";
 import { createPlan, type PlanStart } from "../plan/plan.ts";
 import type { Session } from "../plan/dispatch.ts";
@@ -101,7 +101,7 @@ export class ConnectedClient extends ConnectedTxnClient implements Client {
   }
 
   isHealthy(options?: CallOptions): Promise<boolean> {
-    return isServing(this.#layers, { options, defaults: this.#defaults });
+    return checkReadiness(this.#layers, { options, defaults: this.#defaults });
   }
 
   #adminContext(): AdminContext {

@@ -96,7 +96,7 @@ export async function assembleCore(options: CoreOptions, deadline: Deadline): Pr
   const pdOptions = { endpoints, running, settings, transport, prefetchKeyspace, onClose: close };
   const pd = await openPdCore(pdOptions, deadline);
   try {
-    pd.mode.share(sharedOf(transport, pd));
+    pd.mode.share(sharedCacheOf(transport, pd));
     // Prefetch the service mode, which the keyspace's first timestamp needs.
     if (prefetchKeyspace !== undefined) pd.mode.keepFresh(0);
     const keyspace = await lookUpKeyspace(settings, pd, deadline);
@@ -113,7 +113,7 @@ type SharedMetadata = SharedServiceMode & SharedStores & SharedRegions & SharedS
  * Returns the metadata cache entry that all clients of the transport share for this cluster. `scope` selects
  * a separate entry per key encoding.
  */
-function sharedOf(
+function sharedCacheOf(
   { metadataCache }: CachingTransport,
   { link, settings }: PdCore,
   scope = "",
@@ -246,18 +246,18 @@ function layersOf(core: PdCore, options: ConnectedOptions): CoreLayers {
   const limiter = new BurstLimiter(settings.environment.clock);
   const sessionBase = { settings, closing: closing.signal, running, limiter };
 
-  const sharedOfTxn = (): SharedMetadata =>
-    sharedOf(transport, core, `${settings.apiVersion} ${keyspace?.id}`);
+  const txnSharedCache = (): SharedMetadata =>
+    sharedCacheOf(transport, core, `${settings.apiVersion} ${keyspace?.id}`);
   let needsPrefetch = prefetches;
-  const use = (mode: DataMode): void => {
+  const useMode = (mode: DataMode): void => {
     guard.use(mode);
     if (!needsPrefetch) return;
     needsPrefetch = false;
     runDetached(() => {
-      stores.prefetch(sharedOf(transport, core));
+      stores.prefetch(sharedCacheOf(transport, core));
       // Prefetch regions only for transactions, where the load overlaps with the wait for a start timestamp.
       // A raw call looks up its region immediately.
-      if (mode === "txn") txn?.routing.regions.prefetch(closing.signal, sharedOfTxn());
+      if (mode === "txn") txn?.routing.regions.prefetch(closing.signal, txnSharedCache());
     });
   };
 
@@ -284,7 +284,7 @@ function layersOf(core: PdCore, options: ConnectedOptions): CoreLayers {
   };
 
   const rawLayers: ModeLayers = { pd, routing: routingOf(api, pd.meta) };
-  const session: Session = { routing: rawLayers.routing, ...sessionBase, onUse: () => use("raw") };
+  const session: Session = { routing: rawLayers.routing, ...sessionBase, onUse: () => useMode("raw") };
 
   let txn: ModeLayers & { readonly layers: TxnCoreLayers } | undefined;
   const openTxn = (): NonNullable<typeof txn> => {
@@ -298,8 +298,8 @@ function layersOf(core: PdCore, options: ConnectedOptions): CoreLayers {
       routing,
       stores: safeTsStoresOf(pd, storeTargets),
       targets: storeTargets,
-      onUse: () => use("txn"),
-      shared: sharedOfTxn(),
+      onUse: () => useMode("txn"),
+      shared: txnSharedCache(),
     });
     return { layers, routing, pd: txnPd };
   };

@@ -108,7 +108,7 @@ export async function checkHealth(
 }
 
 /** Implements {@linkcode Client.isHealthy}. Rejects only on abort or invalid options. */
-export async function isServing(
+export async function checkReadiness(
   layers: ClientLayers,
   { options, defaults }: HealthCall<CallOptions>,
 ): Promise<boolean> {

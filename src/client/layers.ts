@@ -68,7 +68,7 @@ export async function assemble(options: AssembleOptions, deadline: Deadline): Pr
     backups: () => internalRegistry(core.ofMode("txn").pd.core),
     feeds: feedsOf(core),
     txnKeyPrefix: () => keysOf(settings, core.keyspace, "txn").encodeKey(EMPTY),
-    gcSpace: (state) => spaceOf(core, state),
+    gcSpace: (state) => createGcSpace(core, state),
   };
 }
 
@@ -127,7 +127,7 @@ function feedsOf(core: CoreLayers): ClientLayers["feeds"] {
   };
 }
 
-function spaceOf(core: CoreLayers, state: PdGcState): GcSpace {
+function createGcSpace(core: CoreLayers, state: PdGcState): GcSpace {
   const { locks, locksOf } = core.txn();
   const { pd: { core: { link, support } }, routing } = core.ofMode("txn");
   return gcSpaceOf({

@@ -107,9 +107,9 @@ export class Schema<O, S> {
     const input = options as Record<string, unknown>;
     checkNames(description, input, this.names);
     // Fast path: visit only the object's own properties, unless it may inherit options or some are required.
-    const isSparse = !this.#hasRequired && Object.getPrototypeOf(input) === Object.prototype;
+    const useOwnKeys = !this.#hasRequired && Object.getPrototypeOf(input) === Object.prototype;
     const checked = { ...this.#defaults };
-    for (const name of isSparse ? Object.getOwnPropertyNames(input) : this.names) {
+    for (const name of useOwnKeys ? Object.getOwnPropertyNames(input) : this.names) {
       const field = this.#fieldsByName.get(name);
       const value = input[name];
       if (field !== undefined) {

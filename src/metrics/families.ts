@@ -34,7 +34,7 @@ abstract class Family<S> {
   deleteByLabel(label: string, value: string): void {
     const at = this.#options.labels.indexOf(label);
     if (at < 0) return;
-    for (const end of this.#leaves) if (end.series?.values[at] === value) this.#prune(end);
+    for (const leaf of this.#leaves) if (leaf.series?.values[at] === value) this.#prune(leaf);
   }
 
   /** Renders the family; empty if it has no series. */
@@ -51,18 +51,18 @@ abstract class Family<S> {
   }
 
   protected series(values: readonly string[]): S {
-    const end = this.#nodeOf(values);
-    if (end.series !== undefined) return end.series.state;
-    end.series = { values, state: this.initialState() };
-    this.#leaves.add(end);
-    return end.series.state;
+    const leaf = this.#ensureNode(values);
+    if (leaf.series !== undefined) return leaf.series.state;
+    leaf.series = { values, state: this.initialState() };
+    this.#leaves.add(leaf);
+    return leaf.series.state;
   }
 
   protected deleteSeries(values: readonly string[]): void {
-    this.#prune(this.#nodeOf(values));
+    this.#prune(this.#ensureNode(values));
   }
 
-  #nodeOf(values: readonly string[]): TrieNode<S> {
+  #ensureNode(values: readonly string[]): TrieNode<S> {
     let at = this.#root;
     for (const value of values) {
       let next = at.children.get(value);
@@ -78,10 +78,10 @@ abstract class Family<S> {
   }
 
   /** Deletes a series and prunes its empty ancestors. */
-  #prune(end: TrieNode<S>): void {
-    end.series = undefined;
-    this.#leaves.delete(end);
-    for (let at = end; at.parentEdge !== undefined && at.series === undefined && at.children.size === 0;) {
+  #prune(leaf: TrieNode<S>): void {
+    leaf.series = undefined;
+    this.#leaves.delete(leaf);
+    for (let at = leaf; at.parentEdge !== undefined && at.series === undefined && at.children.size === 0;) {
       const { parent, value } = at.parentEdge;
       parent.children.delete(value);
       at = parent;

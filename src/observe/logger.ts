@@ -67,13 +67,13 @@ const LOG_LEVELS = {
 } satisfies Record<ClientEvent["type"], Level | undefined>;
 
 export function loggingObserver(logger: LoggerLike): Observer {
-  const argumentsOf = formatOf(logger as LoggerLike & Record<string, unknown>);
+  const formatArgs = formatterFor(logger as LoggerLike & Record<string, unknown>);
   return (event) => {
     const level: Level | undefined = LOG_LEVELS[event.type];
     if (level === undefined) return;
     const message = `tikv: ${messageOf(event)}`;
     // pino and bunyan take the details first, despite the declared type.
-    return logger[level](...argumentsOf(message, event) as [string]);
+    return logger[level](...formatArgs(message, event) as [string]);
   };
 }
 
@@ -129,7 +129,7 @@ const STORE_STATES = {
 
 type LogFormatter = (message: string, event: ClientEvent) => readonly unknown[];
 
-function formatOf(
+function formatterFor(
   { child, bindings, fields, handlers, setup, getChild }: Record<string, unknown>,
 ): LogFormatter {
   if (typeof getChild === "function") {

@@ -42,13 +42,13 @@ export function requestTracerOf(
   observe: Observer,
 ): RequestTracer {
   if (typeof option !== "function") {
-    const staticFields = option === undefined ? undefined : fieldsOf(option);
+    const staticFields = option === undefined ? undefined : parseTrace(option);
     return (activeTraceId) => withActiveTraceId(staticFields, activeTraceId);
   }
   return (activeTraceId) => {
     try {
       const trace = option();
-      return withActiveTraceId(trace === undefined ? undefined : fieldsOf(trace), activeTraceId);
+      return withActiveTraceId(trace === undefined ? undefined : parseTrace(trace), activeTraceId);
     } catch (cause) {
       // Tracing must not fail the request.
       observe({ type: "warning", message: 'Ignored an error from "requestTrace"', cause });
@@ -66,7 +66,7 @@ function withActiveTraceId(
   return { traceId: parseHex(activeTraceId), traceControlFlags };
 }
 
-function fieldsOf(trace: RequestTrace): RequestTraceFields {
+function parseTrace(trace: RequestTrace): RequestTraceFields {
   if (typeof trace !== "object" || trace === null) {
     throw new TypeError(`Cannot use ${nameOf(trace)} as "requestTrace": expected an object`);
   }
@@ -76,10 +76,10 @@ function fieldsOf(trace: RequestTrace): RequestTraceFields {
     throw new TypeError(`Cannot use ${nameOf(log)} as "requestTrace.log": expected an array`);
   }
   const bits = log.map((category) => checkOneOf("requestTrace.log", category, LOG_BITS));
-  return { traceId: idOf(id), traceControlFlags: bits.reduce((flags, bit) => flags | bit, 0n) };
+  return { traceId: parseTraceId(id), traceControlFlags: bits.reduce((flags, bit) => flags | bit, 0n) };
 }
 
-function idOf(id: unknown): Uint8Array | undefined {
+function parseTraceId(id: unknown): Uint8Array | undefined {
   if (id === undefined) return undefined;
   if (typeof id === "string") return parseHex(id);
   const bytes = asBytes(id);
@@ -93,4 +93,4 @@ const LOG_BITS = { immediately: 1n, requests: 2n, writes: 4n, reads: 8n } as con
   bigint
 >;
 const NAMES: ReadonlySet<string> = namesOf<RequestTrace>({ id: true, log: true });
-const DEFAULT_FIELDS = fieldsOf({});
+const DEFAULT_FIELDS = parseTrace({});

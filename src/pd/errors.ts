@@ -49,7 +49,7 @@ export class PdHttpError extends TikvError {
   /** The HTTP status, such as 404. */
   readonly status: number;
 
-  constructor(status: number, message: string, kind: ErrorKind = KIND_OF_STATUS[status] ?? "server") {
+  constructor(status: number, message: string, kind: ErrorKind = KIND_BY_STATUS[status] ?? "server") {
     super(kind, message);
     this.name = "PdHttpError";
     this.status = status;
@@ -68,7 +68,7 @@ export class PdCompactedError extends TikvError<"server"> {
   }
 }
 
-const KIND_OF_STATUS: Readonly<Record<number, ErrorKind>> = {
+const KIND_BY_STATUS: Readonly<Record<number, ErrorKind>> = {
   400: "misuse",
   405: "unsupported",
   429: "server-busy",
@@ -76,7 +76,7 @@ const KIND_OF_STATUS: Readonly<Record<number, ErrorKind>> = {
 };
 
 /** The retryable HTTP statuses. */
-const ACTION_OF_STATUS: Readonly<Record<number, PdAction>> = {
+const ACTION_BY_STATUS: Readonly<Record<number, PdAction>> = {
   // PD's rate limiter.
   429: "wait",
   // A follower proxied the request to an unavailable leader.
@@ -112,7 +112,7 @@ const HEADER_ERROR_RULES: Readonly<Record<PdErrorCode, HeaderErrorRule>> = {
 };
 
 /** The retryable gRPC codes. Applies only to statuses sent by PD, not those synthesized by the transport. */
-const ACTION_OF_CODE: Readonly<Record<number, PdAction>> = {
+const ACTION_BY_CODE: Readonly<Record<number, PdAction>> = {
   [GRPC.CANCELLED]: "follow",
   [GRPC.DEADLINE_EXCEEDED]: "follow",
   // The TSO or scheduling microservice has no primary. PD has no other use for this code
@@ -237,7 +237,7 @@ const AMBIGUOUS_CODES: ReadonlySet<number> = new Set<number>([
   GRPC.FAILED_PRECONDITION,
 ]);
 
-const CODE_OF_TYPE: ReadonlyMap<number, PdErrorCode> = new Map(
+const CODE_BY_TYPE: ReadonlyMap<number, PdErrorCode> = new Map(
   (Object.keys(HEADER_ERROR_RULES) as PdErrorCode[]).map((code) => [ErrorType[code], code]),
 );
 
@@ -248,7 +248,7 @@ export function errorOfHeader(
 ): PdError | undefined {
   if (error === undefined || error.type === ErrorType.OK) return undefined;
   // Treat an unrecognized type as UNKNOWN.
-  const code = CODE_OF_TYPE.get(error.type) ?? "UNKNOWN";
+  const code = CODE_BY_TYPE.get(error.type) ?? "UNKNOWN";
   const detail = error.message === "" ? code : `${code}: ${error.message}`;
   return new PdError(code, `RPC error (${context.method} to ${context.address}): PD returned ${detail}`);
 }
@@ -287,9 +287,9 @@ export function actionOf(error: unknown): PdAction {
   const text = messageRuleOf(error);
   if (text !== undefined) return text.action;
   if (error instanceof PdError) return error.action;
-  if (error instanceof PdHttpError) return ACTION_OF_STATUS[error.status] ?? "fail";
+  if (error instanceof PdHttpError) return ACTION_BY_STATUS[error.status] ?? "fail";
   if (error instanceof RpcError) {
-    if (error.origin === "peer") return ACTION_OF_CODE[error.code] ?? "fail";
+    if (error.origin === "peer") return ACTION_BY_CODE[error.code] ?? "fail";
     return error.kind === "connection" || error.kind === "timeout" ? "follow" : "fail";
   }
   // A member without a leader also yields a "connection" error.
@@ -321,7 +321,7 @@ export function mayHaveApplied(error: unknown): boolean {
   if (error instanceof PdHttpError) return error.status === 502 || error.status === 504;
   if (!(error instanceof RpcError)) return false;
   if (error.origin !== "peer") return error.isMaybeExecuted;
-  return error.code in ACTION_OF_CODE && !NOT_EXECUTED_CODES.has(error.code);
+  return error.code in ACTION_BY_CODE && !NOT_EXECUTED_CODES.has(error.code);
 }
 
 /** PD returns these codes before it processes the request. */

@@ -33,8 +33,8 @@ export function decodeCursor(scope: CursorScope, cursor: unknown): Uint8Array {
   if (typeof cursor !== "string") {
     throw new TypeError(`Cannot use ${nameOf(cursor)} as "cursor": expected the string returned with a page`);
   }
-  const bytes = bytesOf(cursor);
-  const end = bytes.length - CHECK_BYTES;
+  const bytes = decodeBase64Url(cursor);
+  const end = bytes.length - CHECKSUM_BYTES;
   const body = bytes.subarray(0, Math.max(0, end));
   const isIntact = body.length > FINGERPRINT_BYTES && isEqual(checksumOf(body), bytes.subarray(end));
   if (!isIntact || body[0] !== VERSION[0]) {
@@ -55,12 +55,12 @@ function fingerprintOf({ range, isReverse }: CursorScope): Uint8Array {
 }
 
 function checksumOf(bytes: Uint8Array): Uint8Array {
-  const checksum = new Uint8Array(CHECK_BYTES);
+  const checksum = new Uint8Array(CHECKSUM_BYTES);
   new DataView(checksum.buffer).setUint32(0, Number(crc64(bytes) & 0xffff_ffffn));
   return checksum;
 }
 
-function bytesOf(cursor: string): Uint8Array {
+function decodeBase64Url(cursor: string): Uint8Array {
   // `atob()` ignores whitespace and padding, so reject them here.
   if (!/^[\w-]+$/.test(cursor)) return new Uint8Array(0);
   try {
@@ -79,4 +79,4 @@ function isEqual(a: Uint8Array, b: Uint8Array): boolean {
 
 const VERSION = Uint8Array.of(1);
 const FINGERPRINT_BYTES = 4;
-const CHECK_BYTES = 4;
+const CHECKSUM_BYTES = 4;

@@ -50,8 +50,8 @@ export async function sendToKey<I, O>(
 ): Promise<O> {
   for (;;) {
     const region = regions.peek(key) ?? await regions.locate(key, operation);
-    const reply = await sender.send(region, request, operation);
-    if (reply !== STALE) return reply;
+    const response = await sender.send(region, request, operation);
+    if (response !== STALE) return response;
   }
 }
 
@@ -82,7 +82,7 @@ export interface ItemsRequest<T, I, O> {
   readonly isReverse?: boolean | undefined;
   readonly request: (items: readonly T[]) => RegionRequest<I, O>;
   /** Handles the response for these items. An exception fails the operation. */
-  readonly take: (reply: O, items: readonly T[]) => void;
+  readonly take: (response: O, items: readonly T[]) => void;
 }
 
 /**
@@ -96,15 +96,15 @@ export async function sendItems<T, I, O>(
   const { keyOf, maxSize, sizeOf = unitSize, request, take } = work;
   const cut = (items: readonly T[]) => batchByBytes(items, sizeOf, maxSize);
   await runShards(new ItemsSource({ ...work, regions, sizeOf }), async ({ region, items }, child) => {
-    let reply: O | typeof STALE;
+    let response: O | typeof STALE;
     try {
-      reply = await sender.send(region, request(items), child);
+      response = await sender.send(region, request(items), child);
     } catch (error) {
       if (child.deadline.isAbortReason(error)) throw error;
       return splitInHalf({ region, items }, error);
     }
-    if (reply === STALE) return await shardItems(items, { regions, operation: child, keyOf, cut });
-    take(reply, items);
+    if (response === STALE) return await shardItems(items, { regions, operation: child, keyOf, cut });
+    take(response, items);
     return undefined;
   }, { operation, concurrency });
 }
@@ -120,7 +120,7 @@ export interface RangeRequest<I, O> {
   readonly isByBucket?: boolean | undefined;
   readonly request: (range: KeyRange) => RegionRequest<I, O>;
   /** Handles the response for one subrange. An exception fails the operation. */
-  readonly take: (reply: O) => void;
+  readonly take: (response: O) => void;
 }
 
 /** Sends a request to each region of a range concurrently, clipped to that region. */
@@ -131,15 +131,15 @@ export async function sendRange<I, O>(
 ): Promise<void> {
   const initialShard: RangeShard = { region: undefined, range };
   await runShards([initialShard], async (shard, child) => {
-    const reply = shard.region === undefined
+    const response = shard.region === undefined
       ? STALE
       : await sender.send(shard.region, request(shard.range), child);
     // Reshard only this subrange; the others are in flight or done.
-    if (reply === STALE) {
+    if (response === STALE) {
       const shards = await shardRange(shard.range, regions, child);
       return isByBucket ? shards.flatMap(splitAtBuckets) : shards;
     }
-    take(reply);
+    take(response);
     return undefined;
   }, { operation, concurrency });
 }

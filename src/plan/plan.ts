@@ -50,7 +50,7 @@ export interface Plan<O, A> {
    */
   concurrency(parts: number): Plan<O, A>;
   /** Folds the responses in arrival order instead of collecting them. `step` must not mutate `initial`. */
-  merge<B>(initial: B, step: (result: B, reply: O) => B): Plan<O, B>;
+  merge<B>(initial: B, step: (result: B, response: O) => B): Plan<O, B>;
   /**
    * Runs the plan and resolves with its result. The first failure, including an error string in a response,
    * cancels the remaining requests. Key errors such as locks are not failures; the caller must check the
@@ -173,7 +173,7 @@ class PlanBuilder<O, A> implements Plan<O, A> {
     return new PlanBuilder(this.#context, this.#request, { ...this.#options, parts });
   }
 
-  merge<B>(initial: B, step: (result: B, reply: O) => B): Plan<O, B> {
+  merge<B>(initial: B, step: (result: B, response: O) => B): Plan<O, B> {
     if (typeof step !== "function") {
       throw new TypeError(`Cannot merge with ${nameOf(step)}: expected a function`);
     }
@@ -191,15 +191,15 @@ class PlanBuilder<O, A> implements Plan<O, A> {
     await runOperation(session, { name: `plan.${command.name}`, options, defaults }, async (operation) => {
       await runShards(await target(operation), async (shard, child) => {
         if (shard.send === undefined) return await shard.reshard(child);
-        const reply = await shard.send(child).catch((error: unknown) => {
+        const response = await shard.send(child).catch((error: unknown) => {
           throw child.deadline.isAbortReason(error) ? error : withHint(command, error);
         });
-        if (reply !== STALE) {
-          const errorText = textErrorOf(reply);
+        if (response !== STALE) {
+          const errorText = textErrorOf(response);
           if (errorText !== undefined) throw serverError(command.name, errorText);
-          const replyCopy = copyTree(reply);
-          withJson(replyCopy as object);
-          result = merge.step(result, replyCopy);
+          const responseCopy = copyTree(response);
+          withJson(responseCopy as object);
+          result = merge.step(result, responseCopy);
           return undefined;
         }
         if (isRetried) return await shard.reshard(child);
@@ -279,23 +279,23 @@ function storesTarget<I, O>({ stores }: PlanContext, request: PlanStoreRequest<I
 /** A reducer that folds responses into one result. */
 export interface Merge<A, O> {
   readonly initial: () => A;
-  readonly step: (result: A, reply: O) => A;
+  readonly step: (result: A, response: O) => A;
 }
 
 /** Collects the responses in arrival order. */
 export function collect<O>(): Merge<O[], O> {
   return {
     initial: () => [],
-    step: (replies, reply) => {
-      replies.push(reply);
-      return replies;
+    step: (responses, response) => {
+      responses.push(response);
+      return responses;
     },
   };
 }
 
 /** Sums one field of each response. */
-export function sum<O>(pick: (reply: O) => bigint): Merge<bigint, O> {
-  return { initial: () => 0n, step: (total, reply) => total + pick(reply) };
+export function sum<O>(pick: (response: O) => bigint): Merge<bigint, O> {
+  return { initial: () => 0n, step: (total, response) => total + pick(response) };
 }
 
 /** The name of a request in {@linkcode Rpc}: the RPC name with a lowercase first letter. */

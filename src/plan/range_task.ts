@@ -110,8 +110,8 @@ class SubrangeSource implements ShardSource<Subrange> {
       const isLast = compareEnds(groupEnd, end) >= 0;
       const fullShard = { region: group[0], range: { start: this.#nextKey, end: isLast ? end : groupEnd } };
       const shards = isByBucket && group.length === 1 ? splitAtBuckets(fullShard) : [fullShard];
-      for (const [at, { range }] of shards.entries()) {
-        const subrange = { range, regions: at === shards.length - 1 ? group.length : 0 };
+      for (const [shardIndex, { range }] of shards.entries()) {
+        const subrange = { range, regions: shardIndex === shards.length - 1 ? group.length : 0 };
         subranges.push(subrange);
         this.#pending.set(subrange, false);
       }

@@ -7,12 +7,12 @@ import type { ExecDetailsV2 } from "../../gen/kvrpcpb_pb.ts";
 import * as compact from "../../gen/compact.ts";
 import {
   type Consumption,
-  costOfRequest,
   costOfResponse,
+  requestCost,
   type RequestSize,
   type ResponseSize,
   ruV2Of,
-  sumOfCosts,
+  sumCosts,
   wireConsumption,
 } from "../pd/resource_control/request_units.ts";
 import type { ResourceGroupsController } from "../pd/resource_control/resource_groups_controller.ts";
@@ -69,7 +69,7 @@ export function withResourceControl(
       }
       const { weights } = groupControllers;
       const size = sizeOfRequest(region, request, zone);
-      const cost = costOfRequest(weights, size);
+      const cost = requestCost(weights, size);
       const { clock } = operation.environment;
       const startedAt = clock.now();
       const waitForTokens = async (wait: Promise<void> | undefined): Promise<void> => {
@@ -95,23 +95,23 @@ export function withResourceControl(
       );
       const records = request.records ??= [];
       const firstRecordIndex = records.length;
-      const reply = await sender.send(region, request, operation);
-      if (reply === STALE) {
+      const response = await sender.send(region, request, operation);
+      if (response === STALE) {
         groupController.refund(cost);
         request.units = undefined;
-        return reply;
+        return response;
       }
       const traffic = trafficOf(records.slice(firstRecordIndex));
-      const details = execDetailsOf(measuredOf(reply as MeasuredReply, records));
+      const details = execDetailsOf(measuredOf(response as MeasuredReply, records));
       const responseCost: Consumption = costOfResponse(weights, size, {
-        ...sizeOfResponse(reply as ResponseData, { details, weights: ruV2Weights, isWrite: size.isWrite }),
+        ...sizeOfResponse(response as ResponseData, { details, weights: ruV2Weights, isWrite: size.isWrite }),
         otherZoneBytes: traffic.otherZoneSentBytes + traffic.otherZoneReceivedBytes,
       });
       groupController.charge(responseCost);
-      groupController.onResponse(storeId, sumOfCosts(cost, responseCost));
+      groupController.onResponse(storeId, sumCosts(cost, responseCost));
       request.units = { ...units, read: units.read + responseCost.rRU, version2: responseCost.tikvRUV2 };
       observe({ type: "units", group: name, source: requestSource, ...request.units });
-      return reply;
+      return response;
     },
   };
 }
@@ -159,7 +159,7 @@ interface ResponseData {
 }
 
 function sizeOfResponse(
-  reply: ResponseData,
+  response: ResponseData,
   { details, weights, isWrite }: {
     readonly details: ExecDetailsV2 | undefined;
     readonly weights: Version2Weights;
@@ -167,8 +167,8 @@ function sizeOfResponse(
   },
 ): Omit<ResponseSize, "otherZoneBytes"> {
   const { scanDetailV2, timeDetailV2, timeDetail } = details ?? {};
-  const data = sizeOf(reply.value) + sizeOf(reply.previousValue) + sizeOf(reply.data) +
-    sizeOfPairs(reply.pairs) + sizeOfPairs(reply.kvs);
+  const data = sizeOf(response.value) + sizeOf(response.previousValue) + sizeOf(response.data) +
+    sizeOfPairs(response.pairs) + sizeOfPairs(response.kvs);
   return {
     readBytes: scanDetailV2 === undefined ? data : Number(scanDetailV2.processedVersionsSize),
     processMs: timeDetailV2 === undefined

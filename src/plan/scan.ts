@@ -133,7 +133,7 @@ class PageReader<E extends PageEntry> implements Pages<E> {
   readonly #load: LoadPage<E>;
   readonly #calls: PageCalls;
   readonly #isReverse: boolean;
-  readonly #size: PageSize;
+  readonly #pageSize: PageSize;
   /** Undefined during a read, and after the last page or an error. */
   #remainingRange: KeyRange | undefined;
   #remaining: number;
@@ -145,7 +145,7 @@ class PageReader<E extends PageEntry> implements Pages<E> {
     this.#load = load;
     this.#calls = calls;
     this.#isReverse = scan.reverse;
-    this.#size = new PageSize(scan.batchSize, calls.pageBytes);
+    this.#pageSize = new PageSize(scan.batchSize, calls.pageBytes);
     this.#remainingRange = scan.limit > 0 ? scan.range : undefined;
     this.#remaining = scan.limit;
   }
@@ -211,14 +211,14 @@ class PageReader<E extends PageEntry> implements Pages<E> {
           `Cannot scan: the lookup returned region ${region.id}, which does not cover the range`,
         );
       }
-      const limit = Math.min(this.#size.next(), this.#remaining);
+      const limit = Math.min(this.#pageSize.next(), this.#remaining);
       try {
         const page = await this.#load({ ...YOUNG, region, range, limit }, operation);
         if (page === STALE) continue;
         return this.#advance(isEntryList(page) ? pageOf(page, limit) : page, range, remainingRange);
       } catch (error) {
         // Retry with a smaller page.
-        if (!TikvError.is(error) || error.kind !== "too-large" || !this.#size.shrink(limit)) throw error;
+        if (!TikvError.is(error) || error.kind !== "too-large" || !this.#pageSize.shrink(limit)) throw error;
       }
     }
   }
@@ -227,7 +227,7 @@ class PageReader<E extends PageEntry> implements Pages<E> {
   #advance({ entries, lastKey }: PartialPage<E>, range: KeyRange, remainingRange: KeyRange): readonly E[] {
     this.#remaining -= entries.length;
     if (this.#remaining <= 0) return entries;
-    this.#size.record(entries);
+    this.#pageSize.record(entries);
     const isReverse = this.#isReverse;
     this.#remainingRange = lastKey === undefined
       ? rangeAfterRegion(range, remainingRange, isReverse)

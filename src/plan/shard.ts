@@ -110,7 +110,9 @@ export function splitAtBuckets({ region, range }: RangeShard): RangeShard[] {
 export function batchByCount<T>(items: readonly T[], limit: number): readonly (readonly T[])[] {
   if (items.length <= limit) return [items];
   const batches: T[][] = [];
-  for (let at = 0; at < items.length; at += limit) batches.push(items.slice(at, at + limit));
+  for (let offset = 0; offset < items.length; offset += limit) {
+    batches.push(items.slice(offset, offset + limit));
+  }
   return batches;
 }
 

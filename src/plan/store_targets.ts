@@ -71,8 +71,8 @@ export function createStoreTargets(options: StoreTargetsOptions): StoreTargets {
         return tracer.run(command.name, { isClient: true, attributes, work: call });
       };
       try {
-        const reply = await (tracing === undefined ? call() : callWithSpan(tracing));
-        return api.decodeReply(command, reply);
+        const response = await (tracing === undefined ? call() : callWithSpan(tracing));
+        return api.decodeReply(command, response);
       } catch (error) {
         const isUndetermined = operation.deadline.isAbortReason(error) || mayHaveApplied(error);
         if (command.isWrite && isUndetermined) operation.markUndetermined("in-flight");

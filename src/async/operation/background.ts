@@ -15,10 +15,10 @@ export class Background {
 
   /**
    * @param onError receives failures, except those caused by `close()`
-   * @param idleness keeps the client from becoming idle while a task runs
+   * @param idleDetector keeps the client from becoming idle while a task runs
    */
-  constructor(onError: (name: string, error: unknown) => void, idleness?: IdleDetector) {
-    this.#idleDetector = idleness;
+  constructor(onError: (name: string, error: unknown) => void, idleDetector?: IdleDetector) {
+    this.#idleDetector = idleDetector;
     this.#onError = onError;
   }
 

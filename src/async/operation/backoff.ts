@@ -204,9 +204,9 @@ export class Backoffer {
       cause: reason === name ? cause : lastCause ?? cause,
       context: { elapsedMs: Math.round(this.#options.deadline.elapsedMs()), waits: causes },
     };
-    const waits = causes.reduce((sum, { count }) => sum + count, 0);
+    const retryCount = causes.reduce((sum, { count }) => sum + count, 0);
     const { operation = "The operation" } = this.#options;
-    const retries = waits === 1 ? "1 retry" : `${waits} retries`;
+    const retries = retryCount === 1 ? "1 retry" : `${retryCount} retries`;
     const detail = options.cause instanceof Error ? `: ${options.cause.message}` : "";
     const message = `${operation} timed out after ${retries}${detail} [backoff: ${reason}]`;
     const { exhausted } = BACKOFF_KINDS[reason];
@@ -245,8 +245,8 @@ export function nextWaitMs(
     case "full":
       return Math.floor(state.random.next() * exponentialMs);
     case "decorrelated": {
-      const spread = Math.max(1, Math.max(state.lastMs, base) * 3 - base);
-      return Math.min(kind.capMs, base + Math.floor(state.random.next() * spread));
+      const jitterRange = Math.max(1, Math.max(state.lastMs, base) * 3 - base);
+      return Math.min(kind.capMs, base + Math.floor(state.random.next() * jitterRange));
     }
   }
 }

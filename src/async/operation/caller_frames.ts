@@ -40,14 +40,14 @@ function appendFrames(error: Error): void {
   capture(outer);
   const descriptor = Object.getOwnPropertyDescriptor(error, "stack");
   // Format lazily, as runtimes do: formatting costs more than the call itself.
-  const read = (): string => {
+  const formatStack = (): string => {
     const inner = String(descriptor?.get === undefined ? descriptor?.value : descriptor.get.call(error));
     const frames = outer.stack.split("\n").filter((line) => /^\s+at /.test(line) && !inner.includes(line));
     return [inner, ...frames].join("\n");
   };
   Object.defineProperty(error, "stack", {
     configurable: true,
-    get: read,
+    get: formatStack,
     set: (value: unknown) =>
       Object.defineProperty(error, "stack", { value, configurable: true, writable: true }),
   });

@@ -57,14 +57,14 @@ export async function* prefetch<T>(
   stop?: () => void,
 ): AsyncGenerator<T, void, undefined> {
   const iterator = source[Symbol.asyncIterator]();
-  let nextResult = read(iterator);
+  let nextResult = startRead(iterator);
   // True only while suspended at `yield`. A source that ended or failed needs no cleanup.
   let isYielding = false;
   try {
     for (;;) {
       const result = await nextResult;
       if (result.done === true) return;
-      nextResult = read(iterator);
+      nextResult = startRead(iterator);
       isYielding = true;
       yield result.value;
       isYielding = false;
@@ -77,7 +77,7 @@ export async function* prefetch<T>(
   }
 }
 
-function read<T>(iterator: AsyncIterator<T>): Promise<IteratorResult<T>> {
+function startRead<T>(iterator: AsyncIterator<T>): Promise<IteratorResult<T>> {
   const next = iterator.next();
   // Avoid an unhandled rejection; the error is thrown when the caller reaches this item.
   next.catch(() => {});

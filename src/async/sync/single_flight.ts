@@ -48,7 +48,7 @@ export class SingleFlight<K, V> {
       flight.waiters--;
       if (flight.waiters === 0 && !flight.isSettled) {
         // A later caller must start a new task instead of joining the canceled one.
-        this.#forget(key, flight);
+        this.#remove(key, flight);
         flight.controller.abort();
       }
     }
@@ -59,15 +59,15 @@ export class SingleFlight<K, V> {
     const result = startTask(task, controller.signal);
     const flight: Flight<V> = { result, controller, waiters: 0, isSettled: false, hasThrown: false };
     this.#flights.set(key, flight);
-    const done = (): void => {
+    const onSettled = (): void => {
       flight.isSettled = true;
-      this.#forget(key, flight);
+      this.#remove(key, flight);
     };
-    result.then(done, done);
+    result.then(onSettled, onSettled);
     return flight;
   }
 
-  #forget(key: K, flight: Flight<V>): void {
+  #remove(key: K, flight: Flight<V>): void {
     if (this.#flights.get(key) === flight) this.#flights.delete(key);
   }
 }

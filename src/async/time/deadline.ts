@@ -125,8 +125,8 @@ export class Deadline {
       callback(signal.reason);
       return noop;
     }
-    const remaining = this.at - this.clock.now();
-    if (remaining <= 0) {
+    const timeLeftMs = this.at - this.clock.now();
+    if (timeLeftMs <= 0) {
       callback(this.timeoutError(action));
       return noop;
     }
@@ -134,7 +134,7 @@ export class Deadline {
       timer?.cancel();
       stopListening?.();
     };
-    const timer = remaining === Infinity ? undefined : this.clock.timer(remaining, () => {
+    const timer = timeLeftMs === Infinity ? undefined : this.clock.timer(timeLeftMs, () => {
       stop();
       callback(this.timeoutError(action));
     });

@@ -50,7 +50,7 @@ export class IdleDetector {
   /** Marks the client active until the matching {@linkcode IdleDetector.release}. */
   hold(): void {
     this.#activeCount++;
-    if (this.#isIdle) this.#wake();
+    if (this.#isIdle) this.#resume();
   }
 
   release(): void {
@@ -60,7 +60,7 @@ export class IdleDetector {
   /** Marks the client active and restarts the idle timeout. */
   touch(): void {
     this.#lastUsedAt = this.#clock.now();
-    if (this.#isIdle) this.#wake();
+    if (this.#isIdle) this.#resume();
     if (this.#checkTimer === undefined) this.#scheduleCheck(this.#idleTimeoutMs);
   }
 
@@ -100,7 +100,7 @@ export class IdleDetector {
     for (const release of this.#idleCallbacks) if (this.#isIdle) release();
   }
 
-  #wake(): void {
+  #resume(): void {
     this.#isIdle = false;
     const now = this.#clock.now();
     for (const entry of [...this.#maintenance]) {

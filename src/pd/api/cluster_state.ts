@@ -60,8 +60,12 @@ export class ClusterState {
 
   /** Returns the timestamp set by an external coordinator, or 0. */
   async externalTimestamp(call: PdCall): Promise<Timestamp> {
-    const reply = await this.#link.call(compact.PD_GetExternalTimestamp, { header: this.#link.header }, call);
-    return reply.timestamp as Timestamp;
+    const response = await this.#link.call(
+      compact.PD_GetExternalTimestamp,
+      { header: this.#link.header },
+      call,
+    );
+    return response.timestamp as Timestamp;
   }
 
   /** PD rejects a value below the current external timestamp or ahead of its TSO. */
@@ -77,10 +81,10 @@ export class ClusterState {
     call: PdCall,
   ): Promise<{ items: PdConfigItem[]; revision: bigint }> {
     const request = { names: [...names ?? []], configPath: path };
-    const reply = await this.#link.call(compact.PD_LoadGlobalConfig, request, call);
+    const response = await this.#link.call(compact.PD_LoadGlobalConfig, request, call);
     const prefix = `${path.replace(/\/+$/, "")}/`;
     const items: PdConfigItem[] = [];
-    for (const item of reply.items) {
+    for (const item of response.items) {
       const error = errorOfHeader(item.error, { method: "LoadGlobalConfig", address: "PD" });
       if (error?.code === "GLOBAL_CONFIG_NOT_FOUND") continue;
       if (error !== undefined) throw error;
@@ -91,7 +95,7 @@ export class ClusterState {
         value: item.payload.length > 0 ? item.payload.slice() : new TextEncoder().encode(item.value),
       });
     }
-    return { items, revision: reply.revision };
+    return { items, revision: response.revision };
   }
 
   /** Applies the changes atomically. */

@@ -159,12 +159,12 @@ export class GcCalls {
 
   async #loadStates(call: PdCall): Promise<PdGcStates> {
     const { header } = this.#link;
-    const reply = await this.#link.call(compact.PD_GetAllKeyspacesGCStates, { header }, call);
+    const response = await this.#link.call(compact.PD_GetAllKeyspacesGCStates, { header }, call);
     return {
       // PD also lists keyspaces that use the shared state, with empty entries.
-      states: reply.gcStates.filter((state) => state.isKeyspaceLevelGc || keyspaceOf(state) === undefined)
+      states: response.gcStates.filter((state) => state.isKeyspaceLevelGc || keyspaceOf(state) === undefined)
         .map(readState),
-      ...readBarriers(reply.globalGcBarriers),
+      ...readBarriers(response.globalGcBarriers),
     };
   }
 
@@ -238,10 +238,10 @@ export class GcCalls {
     const writeCall = { ...call, isWrite: true };
     const request = { header, barrierId: name };
     if (isGlobal) {
-      const reply = await this.#link.call(compact.PD_DeleteGlobalGCBarrier, request, writeCall).catch(
+      const response = await this.#link.call(compact.PD_DeleteGlobalGCBarrier, request, writeCall).catch(
         this.#rethrowWithVersion("DeleteGlobalGCBarrier", call),
       );
-      return reply.deletedBarrierInfo === undefined ? undefined : readBarrier(reply.deletedBarrierInfo);
+      return response.deletedBarrierInfo === undefined ? undefined : readBarrier(response.deletedBarrierInfo);
     }
     return await withFallback(async () => {
       const scopedRequest = { ...request, keyspaceScope: scopeOf(keyspaceId) };
@@ -272,11 +272,11 @@ export class GcCalls {
     return await withFallback(async () => {
       const request = { header, keyspaceScope: await this.#ownerScopeOf(keyspaceId, call), target };
       try {
-        const reply = await this.#link.call(compact.PD_AdvanceTxnSafePoint, request, writeCall);
+        const response = await this.#link.call(compact.PD_AdvanceTxnSafePoint, request, writeCall);
         return {
-          before: reply.oldTxnSafePoint as Timestamp,
-          now: reply.newTxnSafePoint as Timestamp,
-          blocker: reply.newTxnSafePoint === target ? undefined : reply.blockerDescription,
+          before: response.oldTxnSafePoint as Timestamp,
+          now: response.newTxnSafePoint as Timestamp,
+          blocker: response.newTxnSafePoint === target ? undefined : response.blockerDescription,
         };
       } catch (error) {
         if (!isRejection(error)) throw error;

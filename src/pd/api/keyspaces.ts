@@ -58,8 +58,8 @@ export class KeyspaceCalls {
   async page(startId: number, limit: number, call: PdCall): Promise<PdKeyspace[]> {
     const startKeyspace = { case: "startId", value: startId } as const;
     const request = { header: this.link.header, startKeyspace, limit };
-    const reply = await this.link.call(compact.Keyspace_GetAllKeyspaces, request, call);
-    return reply.keyspaces.map(readKeyspace);
+    const response = await this.link.call(compact.Keyspace_GetAllKeyspaces, request, call);
+    return response.keyspaces.map(readKeyspace);
   }
 
   async update(id: number, state: PdKeyspaceState, call: PdCall): Promise<PdKeyspace> {

@@ -118,7 +118,7 @@ export class ResourceGroupCalls {
 
   async list(scope: GroupScope, call: PdOperationCall): Promise<PdResourceGroup[]> {
     const { withRuStats = false } = scope;
-    if (withRuStats) await this.#require(GROUP_CONSUMPTION, call);
+    if (withRuStats) await this.#assertSupports(GROUP_CONSUMPTION, call);
     const request = { keyspaceId: keyspaceOf(scope), withRuStats };
     const { groups } = await this.#link.call(compact.ResourceManager_ListResourceGroups, request, call);
     return groups.map((group) => readGroup(group, withRuStats));
@@ -135,7 +135,7 @@ export class ResourceGroupCalls {
     { settings, scope }: { readonly settings: PdResourceGroupSettings; readonly scope: GroupScope },
     call: PdOperationCall,
   ): Promise<void> {
-    if (settings.burst === "moderated") await this.#require(MODERATED_BURST, call);
+    if (settings.burst === "moderated") await this.#assertSupports(MODERATED_BURST, call);
     // Check first, because PD would replace an existing group and reset its consumption.
     if (await this.#load(name, scope, call) !== undefined) {
       throw new TikvError("misuse", `Cannot add resource group "${name}": it exists`);
@@ -156,7 +156,7 @@ export class ResourceGroupCalls {
     { settings, scope }: { readonly settings: Partial<PdResourceGroupSettings>; readonly scope: GroupScope },
     call: PdOperationCall,
   ): Promise<void> {
-    if (settings.burst === "moderated") await this.#require(MODERATED_BURST, call);
+    if (settings.burst === "moderated") await this.#assertSupports(MODERATED_BURST, call);
     const group = await this.#load(name, scope, call);
     if (group === undefined) {
       throw new TikvError("misuse", `Resource group "${name}" does not exist`);
@@ -197,7 +197,7 @@ export class ResourceGroupCalls {
         keyspaceId: keyspaceOf(scope),
         // Report only; request no tokens.
         request: { case: "ruItems", value: { requestRU: [] } },
-        consumptionSinceLastRequest: writeConsumption(used),
+        consumptionSinceLastRequest: encodeConsumption(used),
       }],
       targetRequestPeriodMs: BigInt(PERIOD_MS),
       clientUniqueId: 0n,
@@ -220,7 +220,7 @@ export class ResourceGroupCalls {
     return entry && new TextDecoder().decode(entry.value);
   }
 
-  async #require(capability: Capability, call: PdOperationCall): Promise<void> {
+  async #assertSupports(capability: Capability, call: PdOperationCall): Promise<void> {
     assertPdSupports(await withLeaderVersion(this.#link, call), capability);
   }
 
@@ -230,7 +230,7 @@ export class ResourceGroupCalls {
     call: PdOperationCall,
   ): Promise<ResourceGroup | undefined> {
     const { withRuStats = false } = scope;
-    if (withRuStats) await this.#require(GROUP_CONSUMPTION, call);
+    if (withRuStats) await this.#assertSupports(GROUP_CONSUMPTION, call);
     const request = { resourceGroupName: name, keyspaceId: keyspaceOf(scope), withRuStats };
     try {
       const { group } = await this.#link.call(compact.ResourceManager_GetResourceGroup, request, call);
@@ -281,7 +281,7 @@ function readConsumption(stats: Consumption | undefined): PdConsumption {
   };
 }
 
-function writeConsumption(used: Partial<PdConsumption>): MessageInitShape<typeof ConsumptionSchema> {
+function encodeConsumption(used: Partial<PdConsumption>): MessageInitShape<typeof ConsumptionSchema> {
   const { readUnits, writeUnits, readBytes, writeBytes, cpuMs, reads, writes } = used;
   return {
     ...{ rRU: readUnits ?? 0, wRU: writeUnits ?? 0, readBytes: readBytes ?? 0, writeBytes: writeBytes ?? 0 },

@@ -81,14 +81,14 @@ export async function loadSafePoints(link: PdLink, call: PdCall): Promise<SafePo
 export async function publishSafePoint(link: PdLink, ts: bigint, call: PdCall): Promise<void> {
   const request = { ...keyRequest(link), value: utf8Encode(String(ts)), prevKv: true };
   const { prevKv } = await link.call(compact.MetaStorage_Put, request, { ...call, isWrite: true });
-  const previous = parse(prevKv?.value);
+  const previous = parseSafePoint(prevKv?.value);
   if (previous > ts) await publishSafePoint(link, previous, call);
 }
 
 async function loadPublished(link: PdLink, call: PdCall): Promise<bigint> {
   try {
     const { kvs } = await link.call(compact.MetaStorage_Get, keyRequest(link), call);
-    return parse(kvs[0]?.value);
+    return parseSafePoint(kvs[0]?.value);
   } catch (error) {
     // Without the MetaStorage service, readers fall back to the GC safe point.
     if (isUnimplemented(error)) return 0n;
@@ -103,7 +103,7 @@ function keyRequest(
 }
 
 /** The value is a decimal timestamp; anything else counts as 0. */
-function parse(value: Uint8Array | undefined): bigint {
+function parseSafePoint(value: Uint8Array | undefined): bigint {
   const text = new TextDecoder().decode(value);
   return /^\d{1,19}$/.test(text) ? BigInt(text) : 0n;
 }

@@ -26,14 +26,14 @@ export async function setServiceSafePoint(
   point: ServiceSafePoint,
   call: PdCall,
 ): Promise<Timestamp> {
-  return (await update(link, { ...point, barrierId: escape(point.barrierId) }, call)).ts;
+  return (await update(link, { ...point, barrierId: escapeId(point.barrierId) }, call)).ts;
 }
 
 /** Deletes a service safe point, if it exists. */
 export async function deleteServiceSafePoint(link: PdLink, name: string, call: PdCall): Promise<void> {
   const remove = (barrierId: string): Promise<unknown> =>
     update(link, { barrierId, barrierTs: 0n, ttlSeconds: 0n }, call);
-  const id = escape(name);
+  const id = escapeId(name);
   await remove(id);
   // Another client may have stored the name unescaped. Delete the unescaped ID only if PD lists it: its etcd
   // path could otherwise resolve to a different key.
@@ -53,7 +53,7 @@ export async function listServiceSafePoints(link: PdLink, call: PdCall): Promise
       now ??= await nowSeconds(link, call);
       ttlSeconds = ttlSeconds > now ? ttlSeconds - now : 0n;
     }
-    safePoints.push({ barrierId: unescape(service_id), barrierTs: BigInt(safe_point), ttlSeconds });
+    safePoints.push({ barrierId: unescapeId(service_id), barrierTs: BigInt(safe_point), ttlSeconds });
   }
   return safePoints;
 }
@@ -78,7 +78,7 @@ export async function advanceGcWorkerSafePoint(
     // Return the target even if the minimum is later: another GC worker set that value, and may itself have
     // been blocked by a barrier.
     if (minimum.ts >= target) return { ts: target, blocker: undefined };
-    if (minimum.id !== GC_WORKER) blocker = unescape(minimum.id);
+    if (minimum.id !== GC_WORKER) blocker = unescapeId(minimum.id);
     if (minimum.ts === ts) return { ts, blocker };
     ts = minimum.ts;
   }
@@ -135,13 +135,13 @@ async function nowSeconds(link: PdLink, call: PdCall): Promise<bigint> {
  * (`GCSafePointServicePath`): "a/" would become "a", and ".." would resolve to the key of the GC safe point.
  * Names that normalization preserves stay unescaped, so that other clients can find them.
  */
-function escape(name: string): string {
+function escapeId(name: string): string {
   const isClean = name.split("/").every((segment) => !["", ".", ".."].includes(segment));
   if (isClean && !name.startsWith(ESCAPE_PREFIX)) return name;
   return ESCAPE_PREFIX + name.replaceAll("%", "%25").replaceAll("/", "%2F");
 }
 
-function unescape(id: string): string {
+function unescapeId(id: string): string {
   return id.startsWith(ESCAPE_PREFIX)
     ? id.slice(ESCAPE_PREFIX.length).replaceAll("%2F", "/").replaceAll("%25", "%")
     : id;

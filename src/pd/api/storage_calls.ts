@@ -67,11 +67,11 @@ export class StorageCalls {
   ): Promise<PdStorageEntries> {
     const request = { header: this.#header(), ...range, limit: BigInt(limit), revision };
     try {
-      const reply = await this.#link.call(compact.MetaStorage_Get, request, call);
+      const response = await this.#link.call(compact.MetaStorage_Get, request, call);
       return {
-        entries: reply.kvs.map(({ key, value }) => copyTree({ key, value })),
-        hasMore: reply.more,
-        revision: reply.header?.revision ?? 0n,
+        entries: response.kvs.map(({ key, value }) => copyTree({ key, value })),
+        hasMore: response.more,
+        revision: response.header?.revision ?? 0n,
       };
     } catch (error) {
       if (!hasPdMessage(error, "storage-compacted")) throw error;
@@ -91,14 +91,14 @@ export class StorageCalls {
   ): Promise<PdStorageWrite> {
     const { value, leaseId: lease, withPrevious: prevKv } = write;
     const request = { header: this.#header(), key, value, lease, prevKv };
-    const reply = await this.#link.call(compact.MetaStorage_Put, request, { ...call, isWrite: true });
-    return toWriteResult(reply.header?.revision, prevKv ? [reply.prevKv] : undefined, call);
+    const response = await this.#link.call(compact.MetaStorage_Put, request, { ...call, isWrite: true });
+    return toWriteResult(response.header?.revision, prevKv ? [response.prevKv] : undefined, call);
   }
 
   async delete(key: Uint8Array, withPrevious: boolean, call: PdOperationCall): Promise<PdStorageWrite> {
     const request = { header: this.#header(), key, prevKv: withPrevious };
-    const reply = await this.#link.call(compact.MetaStorage_Delete, request, { ...call, isWrite: true });
-    return toWriteResult(reply.header?.revision, withPrevious ? reply.prevKvs : undefined, call);
+    const response = await this.#link.call(compact.MetaStorage_Delete, request, { ...call, isWrite: true });
+    return toWriteResult(response.header?.revision, withPrevious ? response.prevKvs : undefined, call);
   }
 
   #header(): { readonly clusterId: bigint; readonly source: string } {

@@ -9,7 +9,7 @@ import { Deadline } from "../../async/time/deadline.ts";
 import type { Operation } from "../../async/operation/operation.ts";
 import { copyTree } from "../../bytes/ownership.ts";
 import { TikvError } from "../../errors.ts";
-import { errorOfConnect, singleMessage } from "../connection/channel.ts";
+import { fromConnectError, singleMessage } from "../connection/channel.ts";
 import { actionOf, hasGenericCode, PdCompactedError, waitBeforeRetry } from "../errors.ts";
 import type { PdLink } from "../connection/link.ts";
 import type { PdStorageChange, PdStorageRevision, StorageCalls, StorageRange } from "./storage_calls.ts";
@@ -45,11 +45,11 @@ export async function* watchStorage(
       const stream = new WatchStream(link, calls, { watch, deadline, after: after ?? currentRevision });
       try {
         for (;;) {
-          const reply = await next(stream, operation);
-          if (reply === undefined) break;
-          yield* revisionsOf(reply, watch.withPrevious);
+          const response = await next(stream, operation);
+          if (response === undefined) break;
+          yield* revisionsOf(response, watch.withPrevious);
           // Advance only after the caller has consumed the revisions.
-          stream.lastRevision = reply.events.at(-1)?.kv?.modRevision ?? stream.lastRevision;
+          stream.lastRevision = response.events.at(-1)?.kv?.modRevision ?? stream.lastRevision;
         }
       } finally {
         stream.close();
@@ -102,7 +102,7 @@ class WatchStream {
   readonly #deadline: Deadline;
   readonly #controller = new AbortController();
   readonly #cleanups: (() => void)[];
-  readonly #replies: AsyncIterator<WatchResponse>;
+  readonly #responses: AsyncIterator<WatchResponse>;
 
   constructor(link: PdLink, calls: StorageCalls, { watch, deadline, after }: WatchStreamOptions) {
     this.lastRevision = after;
@@ -120,20 +120,20 @@ class WatchStream {
         );
       }),
     ];
-    this.#replies = this.#open(watch);
+    this.#responses = this.#open(watch);
   }
 
   /** Waits for the next response, without a timeout. */
   async next(): Promise<WatchResponse> {
-    const reply = this.#deadline.race(this.#replies.next(), ACTION);
+    const response = this.#deadline.race(this.#responses.next(), ACTION);
     const stopTracking = this.#trackRevision();
     try {
-      const { done, value } = await reply;
+      const { done, value } = await response;
       if (done === true) throw this.#connectionError("PD ended the stream");
       this.hasResponded = true;
       return this.#checkResponse(value);
     } catch (error) {
-      throw errorOfConnect(error, compact.MetaStorage_Watch, this.#address);
+      throw fromConnectError(error, compact.MetaStorage_Watch, this.#address);
     } finally {
       stopTracking();
     }
@@ -188,11 +188,11 @@ class WatchStream {
     return () => timer.cancel();
   }
 
-  #checkResponse(reply: WatchResponse): WatchResponse {
-    const error = reply.header?.error;
-    if (error === undefined || error.type === ErrorType.OK) return reply;
+  #checkResponse(response: WatchResponse): WatchResponse {
+    const error = response.header?.error;
+    if (error === undefined || error.type === ErrorType.OK) return response;
     if (error.type === ErrorType.DATA_COMPACTED) {
-      const { compactRevision: oldest } = reply;
+      const { compactRevision: oldest } = response;
       const detail =
         `history before revision ${oldest} was compacted, but the watch needs everything after ${this.lastRevision}`;
       throw new PdCompactedError(`Cannot ${ACTION} at ${this.#address}: ${detail}`, oldest);

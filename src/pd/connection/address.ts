@@ -86,13 +86,13 @@ export function schemeError(
 }
 
 function splitScheme(endpoint: string): { scheme: string; hosts: string } {
-  const at = endpoint.indexOf("://");
-  if (at < 0) return { scheme: "", hosts: endpoint };
-  const scheme = endpoint.slice(0, at).toLowerCase();
+  const index = endpoint.indexOf("://");
+  if (index < 0) return { scheme: "", hosts: endpoint };
+  const scheme = endpoint.slice(0, index).toLowerCase();
   if (!(scheme in TLS_BY_SCHEME)) {
     throw addressError(endpoint, `its scheme is "${scheme}", expected http, https or tikv`);
   }
-  return { scheme, hosts: endpoint.slice(at + 3).replace(/\/$/, "") };
+  return { scheme, hosts: endpoint.slice(index + 3).replace(/\/$/, "") };
 }
 
 function parseHost(host: string, endpoint: string): string {

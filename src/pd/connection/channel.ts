@@ -83,8 +83,8 @@ export class PdChannel {
   ): Promise<MessageShape<O>> {
     return this.#grpc(address, method, options, async ({ signal, timeoutMs, metadata }) => {
       const connect = this.connect(address);
-      const replies = await connect.stream(method, signal, timeoutMs, metadata, singleMessage(request));
-      for await (const message of replies.message) return message;
+      const stream = await connect.stream(method, signal, timeoutMs, metadata, singleMessage(request));
+      for await (const message of stream.message) return message;
       throw new TikvError("connection", `RPC error (${method.name} to ${address}): PD ended the stream`);
     });
   }
@@ -122,7 +122,7 @@ export class PdChannel {
         return message;
       } catch (error) {
         if (deadline.isAborted) throw deadline.signal?.reason;
-        throw withPdKind(errorOfConnect(error, method, address));
+        throw withPdKind(fromConnectError(error, method, address));
       }
     });
   }
@@ -192,7 +192,11 @@ export function httpMethodLabel({ method, target }: HttpRequest): string {
 }
 
 /** Converts a custom Connect transport's error to a `TikvError`. */
-export function errorOfConnect(error: unknown, method: { readonly name: string }, address: string): unknown {
+export function fromConnectError(
+  error: unknown,
+  method: { readonly name: string },
+  address: string,
+): unknown {
   if (TikvError.is(error) || !(error instanceof ConnectError)) return error;
   // Transports report a lost connection with any of these codes.
   const isConnectionLost = error.code === Code.Canceled || error.code === Code.Aborted ||
@@ -248,7 +252,7 @@ function withGeneratedMethods(transport: ConnectTransport): ConnectTransport {
 export class PrefetchedResponses {
   readonly #channel: PdChannel;
   readonly #scope: CallScope;
-  readonly #replies = new Map<DescMethodUnary, ReadonlyMap<string, Promise<unknown>>>();
+  readonly #responses = new Map<DescMethodUnary, ReadonlyMap<string, Promise<unknown>>>();
 
   constructor(channel: PdChannel, scope: CallScope) {
     this.#channel = channel;
@@ -270,7 +274,7 @@ export class PrefetchedResponses {
         // Ignore errors: followers reject the request. If the leader failed too, the regular call resends it
         // and reports the error.
         .catch(() => undefined);
-    this.#replies.set(method, new Map(seeds.map((address) => [address, sendTo(address)])));
+    this.#responses.set(method, new Map(seeds.map((address) => [address, sendTo(address)])));
   }
 
   /**
@@ -281,12 +285,12 @@ export class PrefetchedResponses {
     method: DescMethodUnary<I, O>,
     leader: string,
   ): Promise<MessageShape<O> | undefined> | undefined {
-    const reply = this.#replies.get(method)?.get(leader);
-    this.#replies.delete(method);
+    const reply = this.#responses.get(method)?.get(leader);
+    this.#responses.delete(method);
     return reply as Promise<MessageShape<O> | undefined> | undefined;
   }
 
   clear(): void {
-    this.#replies.clear();
+    this.#responses.clear();
   }
 }

@@ -150,7 +150,7 @@ export class PdLink {
       operation: `pd.${method.localName}`,
       send: ({ address, metadata }, deadline) => {
         const send = () => this.channel.unary(address, method, request, { deadline, metadata });
-        return this.prefetched.take(method, address)?.then((reply) => reply ?? send()) ?? send();
+        return this.prefetched.take(method, address)?.then((response) => response ?? send()) ?? send();
       },
     }, call);
   }

@@ -145,9 +145,9 @@ export class Members {
   async #querySeed(address: string, deadline: Deadline): Promise<SeedResult> {
     let clusterId: bigint | undefined;
     try {
-      const reply = await this.#getMembers(address, deadline);
-      clusterId = reply.header?.clusterId;
-      return { address, clusterId, membership: this.#membershipOf(reply, address) };
+      const response = await this.#getMembers(address, deadline);
+      clusterId = response.header?.clusterId;
+      return { address, clusterId, membership: this.#membershipOf(response, address) };
     } catch (error) {
       return { address, clusterId, error };
     }
@@ -183,10 +183,10 @@ export class Members {
     return this.#channel.unary(address, compact.PD_GetMembers, {}, { deadline });
   }
 
-  #membershipOf(reply: GetMembersResponse, address: string): Membership {
+  #membershipOf(response: GetMembersResponse, address: string): Membership {
     const { isTls } = this.#options;
-    const clusterId = reply.header?.clusterId ?? 0n;
-    const { leader } = reply;
+    const clusterId = response.header?.clusterId ?? 0n;
+    const { leader } = response;
     const url = leader === undefined ? undefined : memberUrl(leader, isTls);
     if (leader !== undefined && url === undefined && leader.clientUrls.length > 0) {
       throw schemeError(leader, isTls);
@@ -196,11 +196,11 @@ export class Members {
       const detail = clusterId === 0n ? "it has no cluster id yet" : "it has no leader yet";
       throw new TikvError("connection", `Cannot use PD at ${address}: ${detail}`);
     }
-    const followers = reply.members
+    const followers = response.members
       .filter(({ memberId }) => memberId !== leader.memberId)
       .map((member) => memberUrl(member, isTls))
       .filter((follower) => follower !== undefined);
-    const members = reply.members.map((member) => ({
+    const members = response.members.map((member) => ({
       id: member.memberId,
       name: member.name,
       clientUrls: member.clientUrls,

@@ -123,8 +123,8 @@ export class PdMeta {
     if (clock.now() < this.#support.queryRegionAt || this.#link.isForwarding) return [];
     try {
       const options = { ...call, allowFollower: true, breaker: this.#link.regionBreaker, isOnce: true };
-      const reply = await this.#link.exchange(compact.PD_QueryRegion, request, options);
-      return this.#regionsOf(Object.values(reply.regionsById));
+      const response = await this.#link.exchange(compact.PD_QueryRegion, request, options);
+      return this.#regionsOf(Object.values(response.regionsById));
     } catch (error) {
       this.#support.queryRegionAt = isUnimplemented(error)
         ? Infinity
@@ -160,13 +160,13 @@ export class PdMeta {
   async scanRegions(range: KeyRange, limit: number, call: PdMetaCall): Promise<PdRegion[]> {
     if (isEmptyRange(range)) return [];
     const { start, end } = this.#keys.encodeRegionRange(range);
-    const reply = await this.#queryRegions(compact.PD_ScanRegions, {
+    const response = await this.#queryRegions(compact.PD_ScanRegions, {
       header: this.#link.header,
       startKey: start,
       endKey: end,
       limit: Math.min(limit, MAX_INT32),
     }, call);
-    return this.#regionsOf(reply.regions);
+    return this.#regionsOf(response.regions);
   }
 
   /**
@@ -182,7 +182,7 @@ export class PdMeta {
     if (nonEmptyRanges.length === 0) return [];
     if (this.#support.hasBatchScan) {
       try {
-        const reply = await this.#queryRegions(compact.PD_BatchScanRegions, {
+        const response = await this.#queryRegions(compact.PD_BatchScanRegions, {
           header: this.#link.header,
           ranges: nonEmptyRanges.map((range) => {
             const { start, end } = this.#keys.encodeRegionRange(range);
@@ -192,7 +192,7 @@ export class PdMeta {
           needBuckets: scan.needBuckets === true,
           containAllKeyRange: scan.containAllKeyRange === true,
         }, call);
-        return this.#regionsOf(reply.regions);
+        return this.#regionsOf(response.regions);
       } catch (error) {
         if (!isUnimplemented(error)) throw error;
         this.#support.hasBatchScan = false;
@@ -220,10 +220,10 @@ export class PdMeta {
   async store(id: bigint, call: PdMetaCall): Promise<PdStore | undefined> {
     try {
       const request = { header: this.#link.header, storeId: id };
-      const reply = await this.#link.call(compact.PD_GetStore, request, call);
-      if (reply.store === undefined) return undefined;
-      const store = readStore(reply.store);
-      return store.state === "tombstone" ? undefined : withStoreStats(store, reply.stats);
+      const response = await this.#link.call(compact.PD_GetStore, request, call);
+      if (response.store === undefined) return undefined;
+      const store = readStore(response.store);
+      return store.state === "tombstone" ? undefined : withStoreStats(store, response.stats);
     } catch (error) {
       if (isStoreRemoved(error)) return undefined;
       throw error;
@@ -234,8 +234,8 @@ export class PdMeta {
   async stores(call: PdMetaCall & { readonly includeRemoved?: boolean }): Promise<PdStore[]> {
     const { includeRemoved = false } = call;
     const request = { header: this.#link.header, excludeTombstoneStores: !includeRemoved };
-    const reply = await this.#link.call(compact.PD_GetAllStores, request, call);
-    return reply.stores.map(readStore).filter(({ state }) => includeRemoved || state !== "tombstone");
+    const response = await this.#link.call(compact.PD_GetAllStores, request, call);
+    return response.stores.map(readStore).filter(({ state }) => includeRemoved || state !== "tombstone");
   }
 
   /** Splits regions at the keys, and scatters the new regions if `scatter` is set. */
@@ -249,7 +249,7 @@ export class PdMeta {
     const splitCall = { ...call, attemptTimeoutMs: call.attemptTimeoutMs ?? SPLIT_TIMEOUT_MS };
     const header = this.#link.header;
     const group = call.group ?? "";
-    const reply = call.scatter === true
+    const response = call.scatter === true
       ? await this.#link.call(compact.PD_SplitAndScatterRegions, {
         header,
         splitKeys,
@@ -261,10 +261,10 @@ export class PdMeta {
         { header, splitKeys, retryLimit: PD_RETRIES },
         splitCall,
       );
-    const percentage = "splitFinishedPercentage" in reply
-      ? reply.splitFinishedPercentage
-      : reply.finishedPercentage;
-    return { finishedPercentage: Number(percentage), regionIds: reply.regionsId };
+    const percentage = "splitFinishedPercentage" in response
+      ? response.splitFinishedPercentage
+      : response.finishedPercentage;
+    return { finishedPercentage: Number(percentage), regionIds: response.regionsId };
   }
 
   /** Scatters regions, so that the group's leaders are balanced across stores. */
@@ -274,29 +274,32 @@ export class PdMeta {
   ): Promise<PdScatter> {
     const { group = "", retryLimit = Number(PD_RETRIES), skipStoreLimit = false } = call;
     if (ids.length === 0) return { finishedPercentage: 100, failedRegionIds: [] };
-    const reply = await this.#link.call(compact.PD_ScatterRegion, {
+    const response = await this.#link.call(compact.PD_ScatterRegion, {
       header: this.#link.header,
       regionsId: [...ids],
       group,
       retryLimit: BigInt(retryLimit),
       skipStoreLimit,
     }, { ...call, attemptTimeoutMs: call.attemptTimeoutMs ?? SPLIT_TIMEOUT_MS });
-    return { finishedPercentage: Number(reply.finishedPercentage), failedRegionIds: reply.failedRegionsId };
+    return {
+      finishedPercentage: Number(response.finishedPercentage),
+      failedRegionIds: response.failedRegionsId,
+    };
   }
 
   /** Returns the region's current or most recent operator, if any. */
   async operator(regionId: bigint, call: PdMetaCall): Promise<PdOperator | undefined> {
     try {
-      const reply = await this.#link.call(
+      const response = await this.#link.call(
         compact.PD_GetOperator,
         { header: this.#link.header, regionId },
         call,
       );
       return {
         regionId,
-        description: new TextDecoder().decode(reply.desc),
-        kind: new TextDecoder().decode(reply.kind),
-        status: OPERATOR_STATUSES[reply.status] ?? "running",
+        description: new TextDecoder().decode(response.desc),
+        kind: new TextDecoder().decode(response.kind),
+        status: OPERATOR_STATUSES[response.status] ?? "running",
       };
     } catch (error) {
       if (error instanceof PdError && error.code === "REGION_NOT_FOUND") return undefined;
@@ -323,8 +326,8 @@ export class PdMeta {
     });
   }
 
-  #regionOf(reply: GetRegionResponse): PdRegion | undefined {
-    return readRegion(reply, this.#keys);
+  #regionOf(response: GetRegionResponse): PdRegion | undefined {
+    return readRegion(response, this.#keys);
   }
 
   #regionsOf(wireRegions: Parameters<typeof readRegion>[0][]): PdRegion[] {

@@ -20,19 +20,19 @@ export async function splitAtKeys(
   // Sort and deduplicate: TiKV drops keys that are not ascending (`split_observer.rs`), and PD then waits a
   // minute for those splits.
   const sorted = [...keys].sort(compareBytes)
-    .filter((key, at, all) => at === 0 || !equalBytes(key, all[at - 1] ?? key));
-  const missing = await excludeExistingBoundaries(meta, sorted, call);
-  if (missing.length === 0) return { finishedPercentage: 100, regionIds: [] };
-  const split = await meta.splitRegions(missing, { ...call, isWrite: true });
+    .filter((key, index, all) => index === 0 || !equalBytes(key, all[index - 1] ?? key));
+  const newKeys = await excludeExistingBoundaries(meta, sorted, call);
+  if (newKeys.length === 0) return { finishedPercentage: 100, regionIds: [] };
+  const split = await meta.splitRegions(newKeys, { ...call, isWrite: true });
   // Count the new regions, because PD rounds its percentage up.
-  const unsplitCount = missing.length - split.regionIds.length;
+  const unsplitCount = newKeys.length - split.regionIds.length;
   if (unsplitCount <= 0) return split;
   // PD skips regions that lack a replica (`checkRegionValid` in `region_splitter.go`), so split those
   // directly on their stores.
   if (splitOnStores !== undefined) {
-    return { finishedPercentage: 100, regionIds: await splitOnStores(missing, call.operation) };
+    return { finishedPercentage: 100, regionIds: await splitOnStores(newKeys, call.operation) };
   }
-  const unfinishedPercentage = Math.ceil((100 - split.finishedPercentage) * missing.length / sorted.length);
+  const unfinishedPercentage = Math.ceil((100 - split.finishedPercentage) * newKeys.length / sorted.length);
   return { ...split, finishedPercentage: 100 - unfinishedPercentage };
 }
 
@@ -61,13 +61,13 @@ async function excludeExistingBoundaries(
   sorted: readonly Uint8Array[],
   call: PdOperationCall,
 ): Promise<Uint8Array[]> {
-  const missing: Uint8Array[] = [];
+  const newKeys: Uint8Array[] = [];
   let region: PdRegion | undefined;
   for (const key of sorted) {
     if (region === undefined || (region.end.length > 0 && compareBytes(key, region.end) >= 0)) {
       region = await meta.regionByKey(key, call);
     }
-    if (region === undefined || !equalBytes(region.start, key)) missing.push(key);
+    if (region === undefined || !equalBytes(region.start, key)) newKeys.push(key);
   }
-  return missing;
+  return newKeys;
 }

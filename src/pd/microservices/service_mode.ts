@@ -91,10 +91,10 @@ export interface PdClusterInfo {
 /** Calls `GetClusterInfo`. A PD that lacks the RPC has no microservices. */
 export async function loadClusterInfo(link: PdLink, call: PdCall): Promise<PdClusterInfo> {
   try {
-    const reply = await link.call(compact.PD_GetClusterInfo, {}, call);
+    const response = await link.call(compact.PD_GetClusterInfo, {}, call);
     return {
-      serviceModes: reply.serviceModes.map((mode) => MODES[mode] ?? "unknown"),
-      tsoUrls: reply.tsoUrls,
+      serviceModes: response.serviceModes.map((mode) => MODES[mode] ?? "unknown"),
+      tsoUrls: response.tsoUrls,
     };
   } catch (error) {
     if (!isUnimplemented(error)) throw error;

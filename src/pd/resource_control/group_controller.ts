@@ -24,7 +24,7 @@ export interface TokenRequest {
   readonly used: Consumption;
 }
 
-interface BudgetWaiter {
+interface TokenWaiter {
   readonly units: number;
   readonly admit: () => void;
   readonly cancel: (error: unknown) => void;
@@ -50,7 +50,7 @@ export class GroupController {
   #lowThreshold: number;
   /** The end of the current trickle; 0 if there is none. */
   #trickleUntil = 0;
-  readonly #waiters: BudgetWaiter[] = [];
+  readonly #waiters: TokenWaiter[] = [];
   #timer: Timer | undefined;
   readonly #consumption = zeroConsumption();
   #reported = zeroConsumption();
@@ -237,7 +237,7 @@ export class GroupController {
         reject(reason);
       };
       const stop = deadline.onExpired(action, cancel);
-      const waiter: BudgetWaiter = {
+      const waiter: TokenWaiter = {
         units,
         admit: () => {
           stop();

@@ -82,7 +82,7 @@ export function zeroConsumption(): Consumption {
   };
 }
 
-export function costOfRequest(
+export function requestCost(
   weights: UnitWeights,
   { isWrite, writtenBytes, replicas, hasZone }: RequestSize,
 ): Consumption {
@@ -120,7 +120,7 @@ export function costOfResponse(
   return cost;
 }
 
-export function sumOfCosts(a: Consumption, b: Consumption): Consumption {
+export function sumCosts(a: Consumption, b: Consumption): Consumption {
   const sum = { ...a };
   for (const name of Object.keys(sum) as (keyof Consumption)[]) sum[name] += b[name];
   return sum;

@@ -229,12 +229,12 @@ export class TsoGroupFinder {
     const { channel, header: { clusterId }, options: { isTls } } = this.#link;
     const keyspace = { case: "keyspaceId", value: this.#keyspaceId } as const;
     const modRevision = this.#revision;
-    const reply = await channel.unary(address, compact.TSO_FindGroupByKeyspaceID, {
+    const response = await channel.unary(address, compact.TSO_FindGroupByKeyspaceID, {
       header: { clusterId, keyspace, calleeId: address },
       keyspace,
       modRevision,
     }, { deadline });
-    const { keyspaceGroup: group, modRevision: revision } = reply;
+    const { keyspaceGroup: group, modRevision: revision } = response;
     if (group === undefined || revision < modRevision) {
       throw noPrimaryError(this.#keyspaceId, `${address} is behind`);
     }

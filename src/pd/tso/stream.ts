@@ -14,7 +14,7 @@ import { Deadline } from "../../async/time/deadline.ts";
 import { Queue } from "../../async/sync/queue.ts";
 import { TikvError } from "../../errors.ts";
 import { errorOfStatus, GRPC } from "../../rpc/grpc_status.ts";
-import { errorOfConnect } from "../connection/channel.ts";
+import { fromConnectError } from "../connection/channel.ts";
 import { errorOfHeader, type PdHeaderError, withPdKind } from "../errors.ts";
 import type { PdHeader, PdLink } from "../connection/link.ts";
 import type { TsoRoute } from "./source.ts";
@@ -23,7 +23,7 @@ import { ProtoWriter } from "../../bytes/writer.ts";
 
 /** Stream callbacks. None is called after `onClose` or `cancel()`. */
 export interface TsoHandlers {
-  onReply(reply: TsoReply): void;
+  onReply(reply: DecodedTso): void;
   /** Called when the stream ends, even with an OK status. */
   onClose(error: unknown): void;
 }
@@ -73,13 +73,13 @@ export function openTsoStream(link: PdLink, route: TsoRoute, handlers: TsoHandle
 function openNativeStream(link: PdLink, route: TsoRoute, handlers: TsoHandlers): TsoStream {
   const { address, metadata, service } = route;
   const path = service === undefined ? PATH : SERVICE_PATH;
-  const wire = link.options.transport.stream({ address, kind: "pd" }, path, {
+  const grpcStream = link.options.transport.stream({ address, kind: "pd" }, path, {
     onMessage: (message) => {
-      let reply: TsoReply;
+      let reply: DecodedTso;
       try {
         reply = decodeTsoResponse(message);
       } catch (error) {
-        wire.cancel(error);
+        grpcStream.cancel(error);
         return handlers.onClose(error);
       }
       handlers.onReply(reply);
@@ -91,14 +91,14 @@ function openNativeStream(link: PdLink, route: TsoRoute, handlers: TsoHandlers):
     // Only a few small messages are in flight, so no flow control is needed.
     request: (count) => {
       const { header } = link;
-      wire.send(
+      grpcStream.send(
         service === undefined
           ? encodeTsoRequest(header, count)
           : encodeServiceTsoRequest({ clusterId: header.clusterId, ...service, address, count }),
       );
     },
-    end: () => wire.end(),
-    cancel: (cause) => wire.cancel(cause),
+    end: () => grpcStream.end(),
+    cancel: (cause) => grpcStream.cancel(cause),
   };
 }
 
@@ -132,7 +132,7 @@ function openConnectStream(link: PdLink, route: TsoRoute, handlers: TsoHandlers)
 interface TsoProtocol<I extends DescMessage, O extends DescMessage> extends TsoHandlers {
   readonly method: DescMethodBiDiStreaming<I, O>;
   readonly request: (count: number) => MessageInitShape<I>;
-  readonly replyOf: (reply: MessageShape<O>) => TsoReply;
+  readonly replyOf: (reply: MessageShape<O>) => DecodedTso;
 }
 
 function runConnectStream<I extends DescMessage, O extends DescMessage>(
@@ -155,7 +155,7 @@ function runConnectStream<I extends DescMessage, O extends DescMessage>(
   };
   read().catch((error) => {
     counts.close();
-    protocol.onClose(errorOfConnect(error, method, address));
+    protocol.onClose(fromConnectError(error, method, address));
   });
   return {
     request: (count) => void counts.push(count),
@@ -167,7 +167,7 @@ function runConnectStream<I extends DescMessage, O extends DescMessage>(
   };
 }
 
-function replyOf({ header, count, timestamp }: TsoResponse | ServiceTsoResponse): TsoReply {
+function replyOf({ header, count, timestamp }: TsoResponse | ServiceTsoResponse): DecodedTso {
   return {
     clusterId: header?.clusterId ?? 0n,
     groupId: header !== undefined && "keyspaceGroupId" in header ? header.keyspaceGroupId : 0,
@@ -194,7 +194,7 @@ export interface ServiceTsoRequest {
   readonly count: number;
 }
 
-export interface TsoReply {
+export interface DecodedTso {
   readonly clusterId: bigint;
   /** The keyspace group; 0 from PD. */
   readonly groupId: number;
@@ -235,7 +235,7 @@ export function encodeServiceTsoRequest(request: ServiceTsoRequest): Uint8Array 
  * Decodes `pdpb.TsoResponse`, or `tsopb.TsoResponse`, which adds the group ID. Malformed input is a
  * `protocol` error.
  */
-export function decodeTsoResponse(bytes: Uint8Array): TsoReply {
+export function decodeTsoResponse(bytes: Uint8Array): DecodedTso {
   const reader = new ProtoReader(bytes);
   const reply = {
     clusterId: 0n,
@@ -249,27 +249,27 @@ export function decodeTsoResponse(bytes: Uint8Array): TsoReply {
   while (reader.pos < reader.end) {
     const tag = reader.tag();
     if (tag === HEADER) {
-      const outer = reader.enter();
+      const outerLimit = reader.enter();
       while (reader.pos < reader.end) {
-        const inner = reader.tag();
-        if (inner === (1 << 3 | VARINT)) reply.clusterId = reader.varint64();
-        else if (inner === (2 << 3 | LENGTH_DELIMITED)) reply.error = readHeaderError(reader);
-        else if (inner === (4 << 3 | VARINT)) reply.groupId = reader.varint32() >>> 0;
-        else reader.skip(inner);
+        const innerTag = reader.tag();
+        if (innerTag === (1 << 3 | VARINT)) reply.clusterId = reader.varint64();
+        else if (innerTag === (2 << 3 | LENGTH_DELIMITED)) reply.error = readHeaderError(reader);
+        else if (innerTag === (4 << 3 | VARINT)) reply.groupId = reader.varint32() >>> 0;
+        else reader.skip(innerTag);
       }
-      reader.leave(outer);
+      reader.leave(outerLimit);
     } else if (tag === COUNT) {
       reply.count = reader.varint32();
     } else if (tag === TIMESTAMP) {
-      const outer = reader.enter();
+      const outerLimit = reader.enter();
       while (reader.pos < reader.end) {
-        const inner = reader.tag();
-        if (inner === (1 << 3 | VARINT)) reply.physicalMs = reader.int64();
-        else if (inner === (2 << 3 | VARINT)) reply.logical = reader.int64();
-        else if (inner === (3 << 3 | VARINT)) reply.suffixBits = reader.varint32();
-        else reader.skip(inner);
+        const innerTag = reader.tag();
+        if (innerTag === (1 << 3 | VARINT)) reply.physicalMs = reader.int64();
+        else if (innerTag === (2 << 3 | VARINT)) reply.logical = reader.int64();
+        else if (innerTag === (3 << 3 | VARINT)) reply.suffixBits = reader.varint32();
+        else reader.skip(innerTag);
       }
-      reader.leave(outer);
+      reader.leave(outerLimit);
     } else {
       reader.skip(tag);
     }
@@ -278,7 +278,7 @@ export function decodeTsoResponse(bytes: Uint8Array): TsoReply {
 }
 
 function readHeaderError(reader: ProtoReader): PdHeaderError {
-  const outer = reader.enter();
+  const outerLimit = reader.enter();
   let type = 0;
   let message = "";
   while (reader.pos < reader.end) {
@@ -287,7 +287,7 @@ function readHeaderError(reader: ProtoReader): PdHeaderError {
     else if (tag === (2 << 3 | LENGTH_DELIMITED)) message = reader.string();
     else reader.skip(tag);
   }
-  reader.leave(outer);
+  reader.leave(outerLimit);
   return { type, message };
 }
 

@@ -39,7 +39,7 @@ import { type Timestamp, timestampOf } from "../../types.ts";
 import { actionOf, hasGenericCode } from "../errors.ts";
 import type { PdLink } from "../connection/link.ts";
 import type { TsoRoute, TsoSource } from "./source.ts";
-import { openTsoStream, type TsoReply, type TsoStream } from "./stream.ts";
+import { type DecodedTso, openTsoStream, type TsoStream } from "./stream.ts";
 import { noObserver, type Observer } from "../../observe/events.ts";
 
 interface TsoWaiter extends QueueEntry {
@@ -249,7 +249,7 @@ export class Tso {
     return stream;
   }
 
-  #receive(reply: TsoReply, stream: OpenStream): void {
+  #receive(reply: DecodedTso, stream: OpenStream): void {
     const [batch] = this.#batches;
     if (batch === undefined) {
       return this.#onStreamError(protocolError(stream, "it sent an unsolicited response"));
