@@ -34,7 +34,7 @@ export interface FeedRequest {
   readonly isRaw: boolean;
 }
 
-/** Receives the events of one registration. No callback follows `onError` or `onLost`. */
+/** Receives the events of one registration. No callback follows `onError` or `onStreamClosed`. */
 export interface FeedListener {
   /** The rows may be views of a shared buffer: copy any bytes that are retained. */
   onRows(rows: readonly Event_Row[]): void;

@@ -60,7 +60,7 @@ test("parseCommandLine() rejects missing or extra arguments and unsupported opti
   assert.deepEqual(parseCommandLine(["get", "a", "--limit", "5"]).ignored, ["limit"]);
 });
 
-test("showBytes() and parseBytes() round-trip arbitrary keys in every encoding", () => {
+test("formatBytes() and parseBytes() round-trip arbitrary keys in every encoding", () => {
   const bytes = fc.uint8Array({ maxLength: 12 });
   const text = fc.string({ unit: fc.constantFrom("\\", "x", "0", "a", "é", "\0", "\n", "👩‍🔧") });
   const key = fc.oneof(bytes, text.map((input) => new TextEncoder().encode(input)));
