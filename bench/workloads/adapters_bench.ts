@@ -2,6 +2,8 @@
 // Operations per second of Deno KV, Keyv, unstorage, Level, express-session and rate-limiter-flexible on
 // TiKV's protocol, next to Redis, SQLite or LevelDB behind the same interface. The playground runs in a
 // process of its own, as Redis does.
+//
+//   DENO_KV_ACCESS_TOKEN=a-long-secret deno run -A --unstable-kv bench/workloads/adapters_bench.ts --redis PATH
 
 import { type ChildProcess, spawn } from "node:child_process";
 import { mkdtemp, rm } from "node:fs/promises";

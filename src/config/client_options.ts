@@ -322,7 +322,8 @@ export interface ClientOptions {
   /** @deprecated Use `regionConcurrency`. */
   readonly maxConcurrentParts?: number | undefined;
   /**
-   * Memory limit of the region cache (LRU). In Cloudflare Workers the default is 8 MiB.
+   * Memory limit of the region cache (LRU), in which a region takes about 350 bytes. In Cloudflare Workers the
+   * default is 8 MiB.
    *
    * @default {67108864} 64 MiB
    */

@@ -327,7 +327,7 @@ export const OWN: readonly KnownBug[] = [
     patches: [{
       file: "src/changes/feed.ts",
       text: "this.#needsGcCheck = true;\n        this.#subscribeIdleSpans();",
-      replacement: "this.#subscribeAll();",
+      replacement: "this.#subscribeIdleSpans();",
     }],
     caughtBy: {
       file: "tests/protocol/changes/changes_test.ts",
@@ -357,7 +357,7 @@ export const OWN: readonly KnownBug[] = [
     patches: [{
       file: "cli/commands/copy.ts",
       text: "if (sourceLabel === targetLabel) {",
-      replacement: 'if (from === into && !from.includes("keyspace")) {',
+      replacement: 'if (sourceLabel === targetLabel && !sourceLabel.includes("keyspace")) {',
     }],
     caughtBy: {
       file: "tests/cli/commands/changes_test.ts",
