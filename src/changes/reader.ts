@@ -317,7 +317,7 @@ function assertSupported(
     );
   }
   if (ranges.some((range) => intersect(range, RAW_KEYS) !== undefined)) {
-    const reason = "TiKV loses their changes in API version 1";
+    const reason = 'TiKV loses their changes in API version 1; use two ranges, up to "r" and from "s"';
     throw new TikvError(
       "unsupported",
       `The change feed's range includes keys that begin with "r": ${reason}`,

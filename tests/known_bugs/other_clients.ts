@@ -174,7 +174,7 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
     patches: [{
       file: "src/pd/tso/tso.ts",
       text: 'if (!isRetryable && actionOf(error) === "fail" && !hasGenericCode(error)) {',
-      replacement: "if (!isRepeatable) {",
+      replacement: "if (!isRetryable) {",
     }],
     caughtBy: {
       file: "tests/protocol/pd/tso_test.ts",

@@ -140,9 +140,8 @@ export const OWN: readonly KnownBug[] = [
     from: "1c36272",
     patches: [{
       file: "src/async/time/clock.ts",
-      text:
-        "return Math.max(this.#clock.now() - this.#at, this.#clock.wallNow() - this.#wallAt - WALL_CLOCK_TOLERANCE_MS);",
-      replacement: "return this.#clock.now() - this.#at;",
+      text: "this.#clock.wallNow() - this.#wallAt - WALL_CLOCK_TOLERANCE_MS,",
+      replacement: "0,",
     }],
     caughtBy: {
       file: "tests/unit/txn/snapshot/safe_point_test.ts",
@@ -229,7 +228,7 @@ export const OWN: readonly KnownBug[] = [
       file: "src/rpc/batch/large_batch.ts",
       text: "this.#keepsField = tag !== RESPONSES || length <= this.#maxResponseBytes;",
       replacement:
-        'if (tag === RESPONSES && length > this.#maxResponseBytes) throw unreadable("it is too large");',
+        'if (tag === RESPONSES && length > this.#maxResponseBytes) throw malformedError("it is too large");',
     }],
     caughtBy: {
       file: "tests/protocol/rpc/batch_failure_test.ts",
