@@ -34,7 +34,6 @@ import type { TransportMaker } from "../rpc/http2/transport.ts";
 import type { CachingTransport } from "../rpc/metadata_cache.ts";
 import type { Transport } from "../rpc/transport.ts";
 import type { SharedServiceMode } from "../pd/microservices/service_mode.ts";
-import type { SharedSafePoint } from "../txn/snapshot/safe_point.ts";
 import type { Settings } from "../config/settings.ts";
 import { keysOf, type KeyspaceIdentity, storeCodecSelector } from "./keys.ts";
 import { type DataMode, ModeGuard } from "./mode_guard.ts";
@@ -107,7 +106,7 @@ export async function assembleCore(options: CoreOptions, deadline: Deadline): Pr
   }
 }
 
-type SharedMetadata = SharedServiceMode & SharedStores & SharedRegions & SharedSafePoint;
+type SharedMetadata = SharedServiceMode & SharedStores & SharedRegions;
 
 /**
  * Returns the metadata cache entry that all clients of the transport share for this cluster. `scope` selects
@@ -299,7 +298,6 @@ function layersOf(core: PdCore, options: ConnectedOptions): CoreLayers {
       stores: safeTsStoresOf(pd, storeTargets),
       targets: storeTargets,
       onUse: () => useMode("txn"),
-      shared: txnSharedCache(),
     });
     return { layers, routing, pd: txnPd };
   };

@@ -53,9 +53,9 @@ const COLD = {
   value: "1",
   methods: ["BatchScanRegions", "GetAllStores", "GetClusterInfo", "GetGCState", "GetMembers"],
 };
-const WARM = { value: "1", methods: ["GetMembers"] };
+const WARM = { value: "1", methods: ["GetGCState", "GetMembers"] };
 
-test("later clients of a shared transport fetch only the PD members until the cached metadata is 10 seconds old", async () => {
+test("later clients of a shared transport fetch only the PD members and the safe point until the cached metadata is 10 seconds old", async () => {
   await using cluster = await Playground.start(TXN);
   await put(cluster, "1");
   const { read, skip } = sharedTransport();
@@ -121,8 +121,8 @@ test("a different cluster at the same PD address does not reuse the cached metad
 });
 
 for (const option of ["addressMap", "resolveAddress"] as const) {
-  test(`cloned clusters that differ only in "${option}" do not share a cached safe point`, async () => {
-    const { read, open } = sharedTransport();
+  test(`cloned clusters that differ only in "${option}" do not share metadata`, async () => {
+    const { read } = sharedTransport();
     await using original = await Playground.start(TXN);
     await put(original, "1");
     const { pdAddresses } = original;
@@ -135,13 +135,8 @@ for (const option of ["addressMap", "resolveAddress"] as const) {
     await original.close();
     // The clone has the same cluster ID and advertises the same URL.
     await using clone = await Playground.start({ ...TXN, ports: { pdPort } });
-    await using admin = await connect(clone);
-    const ts = await admin.pd.timestamp();
-    await admin.gc(await admin.pd.timestamp(), { waitMs: 0 });
-    await using client = await open(["clone:2379"], routeOf("clone:2379"));
-    await assert.rejects(async () => await (await client.snapshot({ ts })).get("key"), {
-      kind: "snapshot-too-old",
-    });
+    await put(clone, "1");
+    assert.deepEqual(await read(["clone:2379"], routeOf("clone:2379")), COLD);
   });
 }
 
@@ -168,34 +163,32 @@ test("keyspaces share cached stores but not regions, and a disabled keyspace is 
     await put(cluster, keyspace, keyspace);
   }
   await read(cluster.pdAddresses, { keyspace: "a" });
-  const uncachedMethods = ["GetClusterInfo", "GetMembers", "LoadKeyspace"];
+  const uncachedMethods = ["GetClusterInfo", "GetGCState", "GetMembers", "LoadKeyspace"];
   assert.deepEqual(await read(cluster.pdAddresses, { keyspace: "a" }), {
     value: "a",
     methods: uncachedMethods,
   });
   assert.deepEqual(await read(cluster.pdAddresses, { keyspace: "b" }), {
     value: "b",
-    methods: ["BatchScanRegions", "GetGCState", ...uncachedMethods].sort(),
+    methods: ["BatchScanRegions", ...uncachedMethods].sort(),
   });
   await using admin = await open(cluster.pdAddresses, { keyspace: "b" });
   await admin.pd.keyspaces.setState((await admin.pd.keyspaces.getEnabled("a")).id, "disabled");
   await assert.rejects(read(cluster.pdAddresses, { keyspace: "a" }), { kind: "keyspace-not-found" });
 });
 
-test("a client rejects a snapshot below the safe point that another client loaded", async () => {
+test("a new client sees a safe point that advanced after an earlier client of the transport loaded it", async () => {
   await using cluster = await Playground.start(TXN);
   await put(cluster, "1");
   await using admin = await connect(cluster);
   const ts = await admin.pd.timestamp();
-  await admin.gc(await admin.pd.timestamp(), { waitMs: 0 });
   const { read, open } = sharedTransport();
   await read(cluster.pdAddresses);
-  cluster.calls.clear();
+  await admin.gc(await admin.pd.timestamp(), { waitMs: 0 });
   await using client = await open(cluster.pdAddresses);
   await assert.rejects(async () => await (await client.snapshot({ ts })).get("key"), {
     kind: "snapshot-too-old",
   });
-  assert.equal(cluster.calls.get("GetGCState"), 0);
 });
 
 test("MetadataCache keeps the latest 32 records and does not share a record between clocks", () => {

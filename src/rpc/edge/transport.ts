@@ -18,7 +18,7 @@ import { ProtocolViolation } from "./frames.ts";
 /**
  * Returns a value for the `transport` option of `connect()` that speaks HTTP/2 on the dialer's streams. It
  * holds no connections, so it can be created at module scope and used for any number of clients. Those
- * clients share store, region and GC safe point metadata for up to 10 seconds, which saves a new client most
+ * clients share store and region metadata for up to 10 seconds, which saves a new client most
  * of its PD requests.
  *
  * Timeouts, keepalive, errors and undetermined writes behave as with the default transport. TLS is the dialer's

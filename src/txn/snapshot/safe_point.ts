@@ -16,12 +16,6 @@ export interface SafePointOptions {
   readonly background: Pick<Background, "start" | "signal">;
   readonly environment: Environment;
   readonly observe: Observer;
-  readonly shared?: SharedSafePoint | undefined;
-}
-
-/** The cached value, which the clients of one cluster and keyspace may share. */
-export interface SharedSafePoint {
-  safePoint?: SnapshotBound & { readonly at: Instant };
 }
 
 /**
@@ -36,14 +30,13 @@ export interface SharedSafePoint {
  */
 export class SafePoint {
   readonly #options: SafePointOptions;
-  readonly #shared: SharedSafePoint;
+  #cached: (SnapshotBound & { readonly at: Instant }) | undefined;
   #loading: Promise<void> | undefined;
   /** The earliest time to retry after a failed load. */
   #retryAt = -Infinity;
 
   constructor(options: SafePointOptions) {
     this.#options = options;
-    this.#shared = options.shared ?? {};
   }
 
   /** Starts a load if the cache has expired, so that `check()` need not wait. */
@@ -127,10 +120,6 @@ export class SafePoint {
     if (this.#cached !== undefined) assertNotBelowSafePoint(check, this.#cached.ts);
   }
 
-  get #cached(): SharedSafePoint["safePoint"] {
-    return this.#shared.safePoint;
-  }
-
   get #age(): number {
     return this.#cached === undefined ? Infinity : this.#cached.at.ageMs;
   }
@@ -169,7 +158,7 @@ export class SafePoint {
           const bound = await load(new Operation(TASK_NAME, { deadline, environment, observer: observe }));
           // Keep it monotonic: a new PD leader may return an older value.
           const cached = this.#cached?.ts ?? bound.ts;
-          this.#shared.safePoint = { ...bound, ts: cached > bound.ts ? cached : bound.ts, at };
+          this.#cached = { ...bound, ts: cached > bound.ts ? cached : bound.ts, at };
           resolve();
         } catch (error) {
           reject(error);
