@@ -49,11 +49,12 @@ export function advanceStoreSafeTs(cluster: Cluster, storeId: bigint): void {
   }
 }
 
-/** The minimum safe timestamp of a store's regions that overlap the range; 0 if there are none. */
+/** The minimum safe timestamp of a store's regions in the range. As in TiKV, regions at 0 are ignored. */
 export function storeSafeTs(cluster: Cluster, storeId: bigint, range: KeyRange): bigint {
   const safeTimestamps = cluster.regions.regionsOnStore(storeId)
     .filter((region) => overlaps(region, range))
-    .map((region) => safeTsOf(cluster, region, storeId));
+    .map((region) => safeTsOf(cluster, region, storeId))
+    .filter((ts) => ts !== 0n);
   return safeTimestamps.reduce((min, ts) => min === 0n || ts < min ? ts : min, 0n);
 }
 
@@ -107,9 +108,7 @@ async function waitUntilReady(
         serverIsBusy: { reason: "deadline is exceeded" },
       });
     }
-    await new Promise<void>((advanceSafeTs) =>
-      cluster.after(Math.min(remainingMs, READ_INDEX_RETRY_MS), advanceSafeTs)
-    );
+    await new Promise<void>((resolve) => cluster.after(Math.min(remainingMs, READ_INDEX_RETRY_MS), resolve));
     assertLeader(cluster.regions.byId(read.region.id) ?? read.region);
   }
 }

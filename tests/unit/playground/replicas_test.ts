@@ -236,6 +236,18 @@ test("[TXN-151] a later async commit gets a minCommitTs above the followers' saf
   assert.ok(minCommitTs > safeTs);
 });
 
+test("a store's safe-ts ignores a region that has none yet", async () => {
+  await using group = await RaftGroup.start();
+  const { cluster } = group.txn;
+  const follower = first(group.followers);
+  await cluster.stopStore(group.leader.storeId, { electsLeaders: false });
+  for (const key of ["f", "m"]) await cluster.split(key);
+  // The second region stays without a running leader.
+  await cluster.moveLeader("a", follower.storeId);
+  const range = { startKey: bytes(""), endKey: cluster.regionOf("g").end };
+  assert.ok(await group.storeSafeTs(follower, range) > 0n);
+});
+
 test("[TXN-151] a follower's safe-ts trails by its replication lag", async () => {
   await using group = await RaftGroup.start();
   const { clock, cluster } = group.txn;
