@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The command line for a TiKV cluster, in Deno, Bun and Node. `program.ts` runs it.
+// The executable entry point of the CLI, for Deno, Bun and Node. See `program.ts`.
 
 import { TikvError } from "../mod.ts";
 import { VERSION } from "../src/version.ts";

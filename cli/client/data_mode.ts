@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The check that keeps raw and transactional data apart on API V1, for every command that writes or subscribes.
+// Prevents mixing raw and transactional data on API V1. Used by every command that writes or subscribes.
 //
 // A store parses each write to a subscribed region as transactional. It panics on a raw key that is shorter than a
 // timestamp, and on raw data in the lock and write column families (`sink_txn_put` in TiKV's

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // `tikv txn export`: writes a snapshot to a file. An interrupted export can resume, because a GC barrier
-// holds its timestamp and `FILE.info` records its progress.
+// protects its snapshot and `FILE.info` records its progress.
 
 import { createHash, type Hash } from "node:crypto";
 import { createReadStream } from "node:fs";

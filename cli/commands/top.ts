@@ -18,7 +18,7 @@ const REDRAW_MS = 2_000;
 /** Three missed store heartbeats. */
 const HEARTBEAT_TIMEOUT_MS = 35_000;
 
-/** Redraws until Ctrl-C in a terminal; otherwise prints once. */
+/** Redraws until Ctrl-C. Prints once with `--json`, or if stdout is not a terminal. */
 export async function top(pd: Pd, args: CommandLine, print: Print): Promise<void> {
   if (process.stdout.isTTY !== true || args.isJson) {
     const sample = await sampleCluster(pd);

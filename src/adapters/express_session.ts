@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 /**
- * A session store for express-session. {@linkcode defineSessionStore} derives its class from your copy of the
- * package.
+ * A TiKV session store for express-session. {@linkcode defineSessionStore} subclasses `Store` from the module
+ * that you pass in.
  *
  * @example Store Express sessions
  * ```ts ignore

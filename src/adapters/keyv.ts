@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 /**
- * A storage adapter for Keyv, and so for `cacheable`, `cache-manager` and the cache of NestJS.
- * {@linkcode createKeyvStore} creates one.
+ * A Keyv storage adapter, also usable with `cacheable`, `cache-manager` and NestJS caching. See
+ * {@linkcode createKeyvStore}.
  *
  * @example Share a cache between processes
  * ```ts ignore

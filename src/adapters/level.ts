@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 /**
- * A database of the Level family: ordered keys, snapshots, atomic batches,
- * sublevels. {@linkcode defineLevel} derives its class from your copy of `abstract-level`.
+ * An `abstract-level` implementation backed by TiKV, with ordered keys, snapshots, atomic batches and
+ * sublevels. {@linkcode defineLevel} subclasses `AbstractLevel` from the module that you pass in.
  *
  * @example Open a Level database
  * ```ts ignore
@@ -49,7 +49,7 @@ export interface AbstractLevelPackage {
   readonly AbstractSnapshot: abstract new (...args: any[]) => object;
 }
 
-/** Options of a database. */
+/** Constructor options of the Level database. */
 export interface LevelOptions {
   /**
    * The key prefix in TiKV. Earlier releases ignored it, so the first `open()` copies the entries that they stored

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 /**
- * A store for rate-limiter-flexible: limits that all servers
- * share, counted in transactions. {@linkcode defineRateLimiter} derives its class from your copy of the package.
+ * A TiKV store for rate-limiter-flexible: distributed rate limits with transactional counters.
+ * {@linkcode defineRateLimiter} subclasses the base limiter from the module that you pass in.
  *
  * @example Limit logins to five per minute
  * ```ts ignore
@@ -42,7 +42,7 @@ export interface RateLimiterPackage {
   readonly RateLimiterRedis?: object | undefined;
 }
 
-/** Options of a limiter. All others are passed to rate-limiter-flexible. */
+/** Constructor options of the rate limiter. Other options are passed through to rate-limiter-flexible. */
 export interface RateLimiterTikvOptions {
   /** The client. Closing the limiter leaves it open. */
   readonly storeClient: Client;

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 /**
- * A driver for unstorage, and so for the storage and the cache of Nitro, Nuxt and h3.
- * {@linkcode createUnstorageDriver} creates one.
+ * An unstorage driver, usable for Nitro, Nuxt and h3 storage and caching. See
+ * {@linkcode createUnstorageDriver}.
  *
  * @example Share storage between servers
  * ```ts ignore
@@ -155,7 +155,10 @@ function toTtlMs(ttlSeconds: number | undefined): number | undefined {
   return ttlSeconds ? checkNumber("ttl", Number(ttlSeconds), { min: 0, max: Infinity }) * 1_000 : undefined;
 }
 
-/** Raw bytes are read as text, as in the file and Redis drivers. unstorage passes other raw objects through. */
+/**
+ * Decodes bytes as UTF-8, like the file and Redis drivers. Other objects are returned unchanged, since
+ * unstorage parses only strings.
+ */
 function toText(value: unknown): string | null {
   if (value === undefined) return null;
   if (value instanceof Uint8Array) return new TextDecoder().decode(value);

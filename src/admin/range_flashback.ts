@@ -33,15 +33,15 @@ import type { RangeContext } from "./context.ts";
 /** Options of {@linkcode Ranges.reopen}. */
 export interface ReopenRangeOptions extends CallOptions {
   /**
-   * Overall timeout. Regions already in progress are awaited.
+   * Overall timeout. In-flight regions are allowed to finish.
    *
-   * @default {Infinity} a range may be large
+   * @default {Infinity} no timeout
    */
   readonly timeoutMs?: number | undefined;
   /**
    * Regions processed in parallel.
    *
-   * @default {regionConcurrency} of the client
+   * @default {regionConcurrency} the client's setting
    */
   readonly concurrency?: number | undefined;
 }

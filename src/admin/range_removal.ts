@@ -30,7 +30,7 @@ export interface DestroyRangeOptions extends CallOptions {
   /**
    * The number of stores or regions processed in parallel.
    *
-   * @default {regionConcurrency} of the client
+   * @default {regionConcurrency} the client's setting
    */
   readonly concurrency?: number | undefined;
   /**

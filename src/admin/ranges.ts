@@ -198,7 +198,7 @@ export interface Ranges {
 
   /**
    * Cancels an unfinished flashback: takes its regions out of the flashback state and deletes its GC barrier.
-   * No data changes, so the range may be partly restored.
+   * It does not modify data, so the range may be left partially restored.
    *
    * Never call it while that flashback is running.
    */

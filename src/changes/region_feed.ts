@@ -100,9 +100,7 @@ export class RegionFeed {
   #initialMember: Member | undefined;
   #timer: Timer | undefined;
   #resolvedTs = 0n;
-  /**
-   * The earliest commitTs that a registration has missed because the transaction exceeded the memory quota.
-   */
+  /** The lowest commitTs of any transaction that a registration dropped for exceeding the memory quota. */
   #missedTs: bigint = MAX_TS;
   #advancedAt = Infinity;
   #nextLockScanAt = -Infinity;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Non-public client features for the layers above it (expiry, KV, adapters).
+// Internal client APIs for the expiry, KV and adapter modules.
 
 import { type Environment, systemEnvironment } from "../async/time/clock.ts";
 import { admittedSession } from "../observe/lifecycle.ts";

@@ -40,7 +40,7 @@ export interface ClientLayers extends CoreLayers {
   readonly txn: () => TxnLayers;
   /** The state shared by change feeds, created on first use. */
   readonly feeds: (mode: "raw" | "txn") => Promise<FeedDependencies>;
-  /** Returns the key ranges that a GC state governs. */
+  /** Returns the key ranges to which a GC state applies. */
   readonly gcSpace: (state: PdGcState) => GcSpace;
   /** The keyspace prefix of stored transactional keys. */
   readonly txnKeyPrefix: () => Uint8Array;

@@ -30,7 +30,10 @@ export class ModeGuard {
     return this.#configuredMode ?? this.#firstMode ?? "raw";
   }
 
-  /** The only mode in use; undefined before the first use, and if both are used. */
+  /**
+   * The configured mode, or else the first mode used. Undefined if there is neither, or if both modes have
+   * been used.
+   */
   get known(): DataMode | undefined {
     return this.#hasUsedBoth ? undefined : this.#configuredMode ?? this.#firstMode;
   }

@@ -38,7 +38,7 @@ export interface SchemaCodec<I, O> extends Codec<O> {
 /** The schema codec internals that collections use to derive old index entries. */
 export interface Versioning {
   readonly version: number;
-  /** Yields a value as stored, then after each upgrade. An upgrade may modify the previous form. */
+  /** Yields the stored value, then each upgraded version. An upgrade may mutate its input. */
   formsOf(encoded: Uint8Array): Iterable<unknown>;
 }
 
@@ -124,7 +124,7 @@ export function isVersioned(codec: Codec<unknown>): boolean {
     VERSIONING in codec.decode;
 }
 
-/** Returns the decoding error of a value that a later release wrote. The codec may wrap a schema codec. */
+/** Returns the decode error if the value has a newer schema version. `codec` may wrap a schema codec. */
 export function newerVersionError(codec: Codec<unknown>, encoded: Uint8Array): unknown {
   const versioning = versioningOf(codec);
   if (versioning !== undefined && versionOf(encoded) <= versioning.version) return undefined;

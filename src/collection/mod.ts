@@ -6,13 +6,13 @@
  *
  * The storage format is stable:
  *
- * - A record has the key `prefix` + the bytes of the key codec, and the bytes of the value codec as its
- *   value: the same as a view `sub(prefix, codecs)`, so existing data of such a view can become a collection.
- * - Index keys start with `indexPrefix`, by default `index/` + `prefix`. A tuple follows, in the bytes of
- *   `codec.tuple()`: the name of the index, and the result of its function, item by item.
- * - In an index of `indexes` the last item of the tuple is the record's encoded key, without `prefix`. The
+ * - A record maps `prefix` + the encoded key to the encoded value. This matches the layout of a `sub(prefix,
+ *   codecs)` view, so such a view's data can become a collection.
+ * - Index keys start with `indexPrefix`, by default `index/` + `prefix`. A `codec.tuple()` encoding follows:
+ *   the index name, then each item that the index function returns.
+ * - In a non-unique index, the last item of the tuple is the record's encoded key, without `prefix`. The
  *   value is one byte, 1.
- * - In an index of `unique` the value is the byte 1 followed by the record's encoded key, without `prefix`.
+ * - In a unique index, the value is the byte 1 followed by the record's encoded key, without `prefix`.
  * - A schema codec starts a value of version 2 or later with `v`, the version in decimal and `:`.
  *
  * @example Query a composite and a unique index

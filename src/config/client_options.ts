@@ -90,9 +90,9 @@ export interface PdCircuitBreakerOptions {
   readonly probes?: number | undefined;
 }
 
-/** Weights and scale factor for version 2 request units (RU). */
+/** Weights and scale factor for RU v2 (request units). */
 export interface Version2Weights {
-  /** Scale factor for the weighted sum. @default {2.1} which makes the totals comparable to version 1 */
+  /** Scale factor for the weighted sum. @default {2.1} makes the totals comparable to RU v1 */
   readonly scale: number;
   /** Per write request. @default {0.09642181} */
   readonly write: number;
@@ -115,8 +115,8 @@ export interface Version2Weights {
 /** Options for {@linkcode ClientOptions.gcSchedule}. */
 export interface GcScheduleOptions {
   /**
-   * Milliseconds of MVCC history to keep. Older transactions are aborted. The safe point is shared, so the
-   * smallest value among a cluster's clients applies to all of them.
+   * Milliseconds of MVCC history to keep. Older transactions are aborted. The safe point is not per client,
+   * so the smallest value among a cluster's clients applies to all of them.
    */
   readonly keepMs: number;
   /**
@@ -136,7 +136,7 @@ export interface GcScheduleOptions {
 /** Options for {@linkcode ClientOptions.resourceControl}. */
 export interface ResourceControlOptions {
   /**
-   * Overrides the weights of version 2 request units. PD records these units but does not throttle by them.
+   * Overrides the weights of RU v2. PD records these units but does not throttle by them.
    *
    * @default those of client-go (`ru-v2`)
    */
@@ -488,7 +488,7 @@ export interface ClientOptions {
    * before anything is sent. Useful for contention within one process; stores still detect all other
    * conflicts. A slot tracks up to 16 keys for about two minutes.
    *
-   * @default {0} none, as `txn-local-latches` of client-go
+   * @default {0} disabled, like client-go's `txn-local-latches`
    */
   readonly localLatches?: number | undefined;
   /**
@@ -500,7 +500,7 @@ export interface ClientOptions {
   /**
    * Throttles requests whose resource group has run out of request units. Applies when `resourceGroup` is set
    * on the client, a view, a snapshot or a transaction. An unknown group fails with `misuse`; a call that
-   * cannot get units before its timeout fails with `overloaded`.
+   * times out waiting for RU tokens fails with `overloaded`.
    *
    * @default {false} the client does not throttle; only busy stores enforce the quota
    */
@@ -589,7 +589,7 @@ interface ConvertedOptions {
   gcSchedule: schema.Checked<GcScheduleOptions, { waitMs: number | undefined }> | undefined;
   addressMap: ReadonlyMap<string, string>;
   labels: ReadonlyMap<string, string>;
-  /** The weights of version 2 request units, if resource control is enabled. */
+  /** The weights of RU v2, if resource control is enabled. */
   resourceControl: false | Version2Weights;
   interceptors: readonly Interceptor[];
   environment: Environment;

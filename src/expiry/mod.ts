@@ -2,16 +2,15 @@
 
 /**
  * TTLs for transactional data. {@linkcode defineExpiring} declares expiring entries with a prefix, codecs, an
- * index by time, and a sweeper that deletes expired entries.
+ * expiry index, and a sweeper that deletes expired entries.
  *
  * The storage format is stable:
  *
- * - An entry has the key `prefix` + the bytes of the key codec. Its value begins with a byte 0 when it does not
- *   expire, or with a byte 1 and the milliseconds since 1970 in 8 bytes, big endian. The bytes of the value codec
- *   follow.
- * - The index has a key for each entry that expires: `indexPrefix`, a byte from 0 to 15, the time in 8 bytes
- *   as above, rounded up to 30 seconds, and the entry's key without `prefix`. Its value is one byte, 1. The
- *   shard byte is the sum of the bytes of that key, modulo 16, which avoids a write hotspot.
+ * - An entry's key is `prefix` + the encoded key. Its value begins with a byte 0 when it does not expire, or
+ *   with a byte 1 and the expiry time in Unix milliseconds in 8 bytes, big endian. The encoded value follows.
+ * - The index has a key for each entry that expires: `indexPrefix`, a shard byte (0 to 15), the time in 8
+ *   bytes as above, rounded up to 30 seconds, and the entry's key without `prefix`. Its value is one byte, 1.
+ *   The shard byte is the sum of the bytes of that key, modulo 16, which avoids a write hotspot.
  * - An index key may be stale, so a sweeper checks the entry's expiry time before deleting it.
  *
  * @example Sessions that expire after half an hour

@@ -108,7 +108,7 @@ export interface SweepClient {
  * sweep.
  */
 export interface SweepOptions extends CallOptions {
-  /** The prefix of the view that holds the entries, if any. @default "" */
+  /** The prefix passed to `sub()`, if the entries were written through a sub-view. @default "" */
   readonly within?: KeyInput | undefined;
 }
 

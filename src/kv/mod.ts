@@ -1,17 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 
 /**
- * The interface of `Deno.Kv` on a TiKV cluster, for every runtime. {@linkcode openKv} opens a database.
+ * The `Deno.Kv` API backed by TiKV, for every runtime. {@linkcode openKv} opens a database.
  *
  * The storage format is stable, so other programs can read and write it:
  *
- * - Entries are those of `@tikv/client/expiry`, with the prefix `kv/` unless another one is given. The key has the
- *   bytes of `codec.tuple()`, as in the KV Connect protocol.
- * - The value is an encoding byte, an 8-byte versionstamp and the data. Encoding 1 is the serialization of
- *   V8, 2 an integer in 8 bytes, little endian, and 3 raw bytes.
+ * - Entries use the `@tikv/client/expiry` format, with the default prefix `kv/`. Keys are encoded with
+ *   `codec.tuple()`, as in the KV Connect protocol.
+ * - The value is an encoding byte, an 8-byte versionstamp and the data. Encoding 1 is V8 serialization, 2 an
+ *   integer in 8 bytes, little endian, and 3 raw bytes.
  * - A versionstamp is a PD timestamp taken during the transaction, followed by two zero bytes. A write that starts
  *   after another has finished has the greater one. Concurrent writes to different keys may have either order.
- * - Messages have the prefix `queue/` before that of the database.
+ * - Queue messages are stored under `queue/` + the database's prefix.
  *
  * @example Write, list and check
  * ```ts

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 /**
- * Serves a KV database on TiKV to `Deno.openKv("http://…")` and to `@deno/kv` in Node, by the KV Connect protocol.
+ * A KV Connect server backed by TiKV, for `Deno.openKv("http://…")` and for `@deno/kv` in Node.
  * {@linkcode serveKv} starts a server. `@tikv/client/kv` uses the same data in process.
  *
  * @example Run a KV Connect server

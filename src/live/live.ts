@@ -25,11 +25,12 @@ export interface LiveOptions {
 }
 
 /**
- * Yields the result of a read-only callback, and reruns it whenever a commit changes what it has read: a key, an absent
- * key, the part of a range that a scan has read, or a count.
+ * Yields the result of a read-only callback, and reruns it whenever a commit changes its read set: a key, an
+ * absent key, the part of a range that a scan has read, or a count.
  *
- * Each result is that of a snapshot at its `ts`, and timestamps increase. A slow consumer skips to the latest result.
- * Concurrent iterations share one query and its result objects; the query runs only while it has one.
+ * Each result reflects a snapshot at its `ts`, and timestamps increase. A slow consumer skips to the latest
+ * result. Concurrent iterations share one query and its result objects; the query runs only while an iterator
+ * is active.
  *
  * The callback may read only within `range`, which can be a list; any other read is a `RangeError`. An error from the
  * callback ends all iterations. Outages are retried, and reported to the client's logger. The requirements of

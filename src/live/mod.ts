@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 /**
- * Live queries: {@linkcode live} yields the result of a read-only callback, and a new one whenever something that the
- * callback has read changes.
+ * Live queries: {@linkcode live} reruns a read-only callback whenever its read set changes, and yields each
+ * result.
  *
  * @example Follow the number of open tickets
  * ```ts

@@ -1,14 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 
 /**
- * An ordered log without a hot key. Transactions append entries atomically with their other writes, and readers
- * resume from a position that outlives garbage collection. {@linkcode defineLog} declares one.
+ * An ordered, append-only log with no single contended key. Transactions append entries atomically with their
+ * other writes, and readers resume from a position that stays valid after GC. {@linkcode defineLog} declares
+ * one.
  *
  * The storage format, with big-endian integers:
  *
  * - `prefix` + byte 0 is the header: a byte 1, and `windowMs` in 4 bytes.
  * - `prefix` + byte 1, if present, holds the position of the last trimmed entry.
- * - `prefix` + byte 2 + a position is an entry: a byte 1, and the bytes of the value codec.
+ * - `prefix` + byte 2 + a position is an entry: a byte 1, and the encoded value.
  * - A position has 12 bytes: the maximum commit timestamp of the entry's transaction (8 bytes), and the index
  *   of the append within that transaction (4 bytes). The API returns positions in lowercase hex.
  *

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// An entry's key starts with the maximum commit timestamp of its transaction (see `stampWrites()`). No entry
-// with a position up to a snapshot's timestamp can therefore commit after that snapshot.
+// An entry's key starts with the maximum commit timestamp of its transaction (see `versionstampWrites()`). No
+// entry with a position up to a snapshot's timestamp can therefore commit after that snapshot.
 
 import { Pause } from "../async/time/pause.ts";
 import { concatBytes } from "../bytes/concat.ts";

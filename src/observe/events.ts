@@ -21,7 +21,7 @@ export type ClientEvent =
     /** A request will be retried. */
     readonly type: "retry";
     readonly operation: string;
-    /** Name of the backoff kind, or of the region error when there was no wait. */
+    /** Name of the backoff kind, or of the region error when there was no backoff. */
     readonly reason: string;
     readonly attempt: number;
     readonly waitMs: number;
@@ -231,11 +231,11 @@ export type ClientEvent =
     readonly read: number;
     /** Write request units. */
     readonly write: number;
-    /** Total in version 2 units, where stores report them. */
+    /** Total request units (RU v2), if reported by the store. */
     readonly version2?: number | undefined;
     /** Time spent throttled. */
     readonly waitMs: number;
-    /** Whether the request could not get units before its timeout. */
+    /** Whether the request timed out waiting for RU tokens. */
     readonly isRefused?: boolean | undefined;
   }
   | {
@@ -306,7 +306,7 @@ export type ClientEvent =
   | {
     /** A store returned a region error; a `retry` usually follows. */
     readonly type: "region-error";
-    /** The field of `errorpb.Error` that the response had, such as `notLeader`. */
+    /** The `errorpb.Error` field set in the response, such as `notLeader`. */
     readonly reason: string;
     readonly regionId: bigint;
     readonly storeId: bigint;
@@ -389,7 +389,7 @@ export type ClientEvent =
     readonly waitMs: number;
   }
   | {
-    /** A transaction with more than 10,000 keys or 4 MiB is about to be committed. */
+    /** A pipelined transaction, or one with more than 10,000 keys or 4 MiB, is about to be committed. */
     readonly type: "large-commit";
     /** The transaction's start timestamp. */
     readonly startTs: bigint;

@@ -69,7 +69,7 @@ export interface PdRegionsOptions extends CallOptions {
   /**
    * Regions per request.
    *
-   * @default {256} about 50 kB
+   * @default {256} a response is then about 50 kB
    */
   readonly pageSize?: number | undefined;
   /**
@@ -317,7 +317,7 @@ export class Pd {
     );
   }
 
-  /** Returns how PD's services are deployed. */
+  /** Returns the cluster info, including PD's service mode. */
   clusterInfo(options: CallOptions = {}): Promise<PdClusterInfo> {
     return this.#run("pd.clusterInfo", options, (call) => loadClusterInfo(this.#core.link, call));
   }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 /**
- * A plan sends a store RPC for which the client has no method, using the client's routing and retries. It
+ * Low-level access to store RPCs that have no client method, with the client's routing and retries. A plan
  * targets the regions of a range, the regions of given keys, or all stores. The client encodes and decodes
  * keys for the API version.
  *

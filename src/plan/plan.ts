@@ -74,7 +74,7 @@ export interface PlanStore {
 export interface PlanStoreRequest<I, O> {
   readonly command: Descriptor<I, O>;
   readonly body: I;
-  /** @default {longAttemptTimeoutMs} of the client */
+  /** @default {longAttemptTimeoutMs} the client's setting */
   readonly attemptTimeoutMs?: number | undefined;
 }
 

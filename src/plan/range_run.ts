@@ -77,7 +77,7 @@ export interface RangeRunOptions extends CallOptions {
   /**
    * Maximum concurrent tasks.
    *
-   * @default {regionConcurrency} of the client
+   * @default {regionConcurrency} the client's setting
    */
   readonly concurrency?: number | undefined;
   /**

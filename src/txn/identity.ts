@@ -29,8 +29,8 @@ export interface TxnContext {
   /** Throws if GC may have removed versions that conflict detection needs. */
   readonly checkSafePoint?: ((operation: Operation) => void | Promise<void>) | undefined;
   /**
-   * Runs a separate transaction of the same client. `txn` is a `Transaction`, typed as `object` to avoid an
-   * import cycle.
+   * Runs an independent transaction on the same client. `txn` is a `Transaction`, typed as `object` to avoid
+   * an import cycle.
    */
   readonly runSeparately?: ((body: (txn: object) => Promise<void>) => Promise<void>) | undefined;
   /** Implements `UndeterminedError.resolve()`: runs `forceOutcome()` as a public call. */
@@ -61,9 +61,12 @@ export function elapsedMsOf({ session, beganAt }: Pick<TxnContext, "session" | "
   return Math.max(0, Math.ceil(session.settings.environment.clock.now() - beganAt));
 }
 
-/** Work of a transaction that continues after the call that started it. */
+/** A transaction's background task, such as committing secondaries. */
 export interface BackgroundTask {
-  /** `commit` commits the remaining keys; `clean-up` and `release` remove locks. */
+  /**
+   * `commit` commits secondaries; `clean-up` rolls back prewrites or resolves an undetermined commit;
+   * `release` rolls back pessimistic locks.
+   */
   readonly kind: "commit" | "clean-up" | "release";
   /** Resolves when the task ends, even on failure. Other transactions resolve any remaining locks. */
   readonly done: Promise<void>;

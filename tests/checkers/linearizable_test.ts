@@ -13,7 +13,7 @@ const options = program.state === "absent" ? { skip: program.reason } : {};
 const path = program.state === "absent" ? "" : program.path;
 if (program.state === "absent") console.error(`SKIPPED, NOT PASSED: Porcupine checks: ${program.reason}`);
 
-test("Porcupine finds raw get, put and compare-and-swap linearizable under faults", options, async () => {
+test("raw get, put and compare-and-swap are linearizable under faults (Porcupine)", options, async () => {
   await using checker = new Porcupine(path);
   let checkedCount = 0;
   let undeterminedCount = 0;

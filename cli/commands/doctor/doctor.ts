@@ -354,7 +354,7 @@ async function printFindings(findings: readonly Finding[], args: CommandLine, pr
   }
 }
 
-/** Reports the age of the GC safe point, and barriers that block GC or hold old history. */
+/** Reports the age of the GC safe point, and barriers that block GC or retain old MVCC versions. */
 async function gcFindings(
   client: Client,
   { isTxn }: { readonly isTxn: boolean },

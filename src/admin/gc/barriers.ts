@@ -219,8 +219,8 @@ export class GcBarriers {
   }
 
   /**
-   * Returns the PD records of a barrier. TiKV applies the shared safe point to every keyspace, so with
-   * keyspace-level GC the barrier is set in both the shared and the keyspace scope.
+   * Returns the PD records of a barrier. TiKV applies the unified GC safe point to every keyspace, so with
+   * keyspace-level GC the barrier is set in both the unified and the keyspace scope.
    */
   #copiesOf({ name }: Barrier): { readonly name: string; readonly scope: GcScope }[] {
     const { gc: { scope }, hasOwnGc } = this.#options;

@@ -12,7 +12,7 @@
 // 1. Advance the transaction safe point to the target. PD caps it at the oldest barrier's timestamp.
 // 2. Wait `waitMs`, until clients have refreshed their cached safe point and reject older reads.
 // 3. Resolve all locks with an earlier startTs, regardless of TTL, in every range that the safe point covers.
-// 4. Advance the GC safe point to the granted timestamp.
+// 4. Advance the GC safe point to the transaction safe point from step 1.
 //
 // Invariants:
 // - GC safe point <= transaction safe point <= every live barrier. Before PD 9, a concurrent run can overwrite
@@ -21,8 +21,8 @@
 //   still locked, and lock resolution would roll back part of a committed transaction.
 // - The target is never ahead of the TSO.
 // - Every step is idempotent, so concurrent runs are safe, and the next run completes an interrupted one.
-// - TiKV applies the shared safe point to all keyspaces. A run for it therefore resolves locks in all of them,
-//   and respects the barriers of those with keyspace-level GC.
+// - TiKV applies the unified GC safe point to all keyspaces. A unified GC run therefore resolves locks in all
+//   of them, and respects the barriers of those with keyspace-level GC.
 
 import { withJsonWithin } from "../../bytes/json_form.ts";
 import { ALL_KEYS, type KeyRange } from "../../bytes/key_range.ts";
@@ -63,7 +63,7 @@ export interface GcOptions extends CallOptions {
   /**
    * Regions scanned for locks in parallel.
    *
-   * @default {regionConcurrency} of the client
+   * @default {regionConcurrency} the client's setting
    */
   readonly concurrency?: number | undefined;
   /** Called at each step and after each region. Throwing stops the call. */
@@ -180,8 +180,8 @@ export async function collectGarbage(
 }
 
 /**
- * Caps the shared safe point at the barriers of keyspaces with keyspace-level GC. PD ignores those barriers,
- * but TiKV applies the shared safe point to these keyspaces too.
+ * Caps the unified GC safe point at the barriers of keyspaces with keyspace-level GC. PD ignores those
+ * barriers, but TiKV applies the unified GC safe point to these keyspaces too.
  */
 function limitByKeyspaces(
   target: Timestamp,
@@ -260,9 +260,10 @@ export function gcSpaceOf({ hasKeyspace, clientSpace, open }: GcSpaceOptions, st
   if (!hasKeyspace || state.keyspaceId !== undefined) {
     return { routing: clientSpace.routing, locks: clientSpace.locks, ranges: [ALL_KEYS], close: () => {} };
   }
-  // The shared safe point covers all keyspaces. Use API V1 keys, which V2 stores accept for ScanLock and
+  // The unified GC safe point covers all keyspaces. Use API V1 keys, which V2 stores accept for ScanLock and
   // ResolveLock (`scan_lock` and `sched_txn_command` in TiKV's `src/storage/mod.rs`). Keyspaces with
-  // keyspace-level GC are included, because stores without that feature apply the shared safe point to them.
+  // keyspace-level GC are included, because stores without that feature apply the unified GC safe point to
+  // them.
   const { routing, locks, close } = open(v1Codec("txn"));
   return { routing, locks, ranges: SHARED_RANGES, close };
 }

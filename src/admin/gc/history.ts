@@ -23,7 +23,8 @@ export interface HoldHistoryOptions extends CallOptions {
    * The name of the GC barrier in PD. Another client that uses the same name takes over the barrier, so use a
    * unique name per job and reuse it when the job restarts.
    *
-   * @default {undefined} one barrier shared by all unnamed holds, feeds and watches of this client
+   * @default {undefined} one barrier shared by all unnamed `holdHistory()` calls, feeds and watches of this
+   * client
    */
   readonly name?: string | undefined;
   /**

@@ -77,8 +77,8 @@ export async function runGcSchedule(client: GcClient, schedule: GcSchedule): Pro
 }
 
 /**
- * Whether a TiDB depends on the safe point of a keyspace, or on the shared one. TiDB keeps its schema version
- * in PD's etcd without a lease, so a stopped TiDB is detected too.
+ * Whether a TiDB depends on a keyspace's safe point, or on the unified GC safe point. TiDB keeps its schema
+ * version in PD's etcd without a lease, so a stopped TiDB is detected too.
  */
 export async function isManagedByTidb(
   pd: Pd,
@@ -87,7 +87,7 @@ export async function isManagedByTidb(
   const key = keyspaceId === undefined ? SCHEMA_VERSION : `${KEYSPACES}${keyspaceId}${SCHEMA_VERSION}`;
   if (await pd.storage.get(key, { signal }) !== undefined) return true;
   if (keyspaceId !== undefined) return false;
-  // TiKV applies the shared safe point to every keyspace.
+  // TiKV applies the unified GC safe point to every keyspace.
   for (let { start, end } = toRange({ prefix: KEYSPACES });;) {
     const { entries, hasMore } = await pd.storage.list({ start, end }, { limit: PAGE_ENTRIES, signal });
     if (entries.some((entry) => utf8Decode(entry.key).endsWith(SCHEMA_VERSION))) return true;

@@ -40,7 +40,7 @@ export interface PdGcBarrier {
 
 /** The safe points and barriers of one GC scope. */
 export interface PdGcState {
-  /** The keyspace that owns this state; undefined for the shared state. */
+  /** The owning keyspace; undefined for unified GC (the null keyspace). */
   readonly keyspaceId: number | undefined;
   /** The transaction safe point: reads before it are not allowed. */
   readonly txnSafePoint: Timestamp;
@@ -54,7 +54,7 @@ export interface PdGcState {
 
 /** The GC states of all keyspaces. */
 export interface PdGcStates {
-  /** The shared state, and those of keyspaces with keyspace-level GC. */
+  /** The unified GC state and all keyspace-level GC states. */
   readonly states: readonly PdGcState[];
   /** Active global barriers. */
   readonly barriers: readonly PdGcBarrier[];
@@ -105,7 +105,7 @@ export class GcCalls {
     this.#link = link;
   }
 
-  /** Returns the state that governs a keyspace: keyspace-level or shared. */
+  /** Returns a keyspace's effective GC state: keyspace-level or unified. */
   state({ keyspaceId }: GcScope, call: PdCall): Promise<PdGcState> {
     return withFallback(() => this.#loadState({ keyspaceId, excludeGcBarriers: false }, call), async () => ({
       ...await this.#legacyState(call),
@@ -122,7 +122,7 @@ export class GcCalls {
   }
 
   /**
-   * Returns the later of the keyspace-level and shared GC safe points. Stores may have run GC up to that
+   * Returns the greater of the keyspace-level and unified GC safe points. Stores may have run GC up to that
    * timestamp.
    */
   async effectiveGcSafePoint({ keyspaceId }: GcScope, call: PdCall): Promise<Timestamp> {
@@ -152,7 +152,7 @@ export class GcCalls {
     return { keyspaceId: undefined, ...await loadSafePoints(this.#link, call), barriers: [] };
   }
 
-  /** Returns the shared state and all keyspace-level states. */
+  /** Returns the unified GC state and all keyspace-level states. */
   states(call: PdCall): Promise<PdGcStates> {
     return this.#loadStates(call).catch(this.#rethrowWithVersion("GetAllKeyspacesGCStates", call));
   }
@@ -161,7 +161,7 @@ export class GcCalls {
     const { header } = this.#link;
     const response = await this.#link.call(compact.PD_GetAllKeyspacesGCStates, { header }, call);
     return {
-      // PD also lists keyspaces that use the shared state, with empty entries.
+      // PD also returns empty entries for keyspaces that use unified GC.
       states: response.gcStates.filter((state) => state.isKeyspaceLevelGc || keyspaceOf(state) === undefined)
         .map(readState),
       ...readBarriers(response.globalGcBarriers),
@@ -350,8 +350,8 @@ export class GcCalls {
   }
 
   /**
-   * Returns the scope that owns a keyspace's GC state. If the keyspace uses the shared state, PD rejects an
-   * advance requested with the keyspace's ID (`redirectKeyspace`).
+   * Returns the scope that owns a keyspace's GC state. If the keyspace uses unified GC, PD rejects an advance
+   * requested with the keyspace's ID (`redirectKeyspace`).
    */
   async #ownerScopeOf(keyspaceId: number, call: PdCall): Promise<ReturnType<typeof scopeOf>> {
     const { keyspaceId: owner } = await this.#loadState({ keyspaceId }, call);
@@ -370,7 +370,7 @@ export class GcCalls {
     };
   }
 
-  /** A keyspace configured for keyspace-level GC must not advance the shared safe point. */
+  /** A keyspace configured for keyspace-level GC must not advance the unified GC safe point. */
   async #assertShared(keyspaceId: number, call: PdCall): Promise<void> {
     if (keyspaceId === NULL_KEYSPACE_ID) return;
     const keyspace = await new KeyspaceCalls(this.#link).byId(keyspaceId, call);
@@ -497,7 +497,7 @@ function readBarrier({ barrierId, barrierTs, ttlSeconds }: ServiceSafePoint): Pd
   };
 }
 
-/** The GC state shared by all keyspaces without keyspace-level GC. */
+/** The unified GC state, used by all keyspaces without keyspace-level GC. */
 export const SHARED_SCOPE: GcScope = { keyspaceId: NULL_KEYSPACE_ID };
 
 /** Options for GC barrier calls. */
@@ -510,7 +510,7 @@ export interface PdGcBarrierOptions extends CallOptions {
   readonly isGlobal?: boolean | undefined;
 }
 
-/** The GC state of the client's keyspace: keyspace-level, or shared by the cluster. */
+/** The GC state of the client's keyspace: keyspace-level or unified. */
 export class PdGc {
   readonly #calls: GcCalls;
   readonly #run: PdRun;

@@ -70,7 +70,7 @@ export interface PdConsumption {
   readonly writes: number;
   /** Cross-zone traffic, counted only by clients with a `zone`. */
   readonly otherZoneBytes: number;
-  /** Total in version 2 units, where stores report them. */
+  /** Total request units (RU v2), if reported by the store. */
   readonly version2Units: number;
 }
 

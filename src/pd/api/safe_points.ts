@@ -40,7 +40,7 @@ export class SafePointLoader {
         const { gcState } = await this.#link.call(compact.PD_GetGCState, request, call);
         const keyspaceBound = { ts: (gcState?.txnSafePoint ?? 0n) as Timestamp, isCollecting: false };
         if (!gcState?.isKeyspaceLevelGc || keyspaceId === NULL_KEYSPACE_ID) return keyspaceBound;
-        // TiKV applies the shared safe point to every keyspace.
+        // TiKV applies the unified GC safe point to every keyspace.
         const shared = await this.txnSafePoint(NULL_KEYSPACE_ID, call);
         return shared.ts > keyspaceBound.ts ? shared : keyspaceBound;
       } catch (error) {

@@ -48,7 +48,7 @@ export interface PdScatterOptions extends CallOptions {
   /** The scatter group, within which PD balances the leaders. */
   readonly group?: string | undefined;
   /**
-   * Number of times PD retries failed moves, up to 30.
+   * Number of times PD retries regions that failed to scatter, up to 30.
    *
    * @default {5} the same as for splits
    */

@@ -175,8 +175,8 @@ export const DEFAULT_WEIGHTS: UnitWeights = {
 };
 
 /**
- * Returns a request's cost in version 2 RUs, weighted from the store's counters (`config/ruv2.go` of
- * client-go); 0 without counters. PD records them, but throttling uses version 1.
+ * Returns a request's cost in RU v2, weighted from the store's counters (`config/ruv2.go` of client-go); 0
+ * without counters. PD records this cost, but throttling uses RU v1.
  */
 export function ruV2Of(
   { ruV2: counters }: Pick<ExecDetailsV2, "ruV2">,

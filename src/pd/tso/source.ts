@@ -88,8 +88,8 @@ export class TsoSource {
     if (route.service === undefined) this.#link.noteFailure(route, error);
     // Reconnect, so that the address is resolved again.
     else if (hasPdMessage(error, "wrong-server")) this.#link.options.transport.closeAddress(route.address);
-    // Record the timeout as the primary's first failure, so that the refresh counts as the second and can
-    // switch to the PD proxy without waiting for another timeout.
+    // Mark the primary as failed now, so that `refresh()` can fall back to the PD proxy after one timeout
+    // instead of two.
     else if (TikvError.is(error) && error.kind === "timeout") this.#failedPrimary = route.address;
   }
 
@@ -171,8 +171,8 @@ export class TsoSource {
   }
 
   /**
-   * Whether the keyspace is in the default group, the only one that PD proxies (`forwardTSORequest` in
-   * `server/forward.go` at a186e0cc).
+   * Whether this is the null or DEFAULT keyspace. Both are always in the default keyspace group, the only
+   * group that PD proxies (`forwardTSORequest` in `server/forward.go` at a186e0cc).
    */
   get #isDefaultGroup(): boolean {
     return this.#keyspaceId === NULL_KEYSPACE_ID || this.#keyspaceId === DEFAULT_KEYSPACE_ID;

@@ -432,7 +432,7 @@ export class Cluster {
     }
   }
 
-  /** Moves a leader to the given store, or to the next running store that has a voter. */
+  /** Transfers a region's leader to the given store, or to the next running store that has a voter. */
   moveLeader(regionId: bigint, storeId?: bigint): void {
     const region = this.regions.byId(regionId);
     if (region === undefined) throw new RangeError(`Cannot find region ${regionId}`);
@@ -445,7 +445,7 @@ export class Cluster {
     this.electMissingLeaders();
   }
 
-  /** Moves all leaders off a store. A region without another running voter is left leaderless. */
+  /** Evicts all leaders from a store. A region without another running voter is left leaderless. */
   evictLeaders(storeId: bigint): void {
     for (const region of this.regions.all()) {
       if (region.leader?.storeId === storeId) this.regions.setLeader(region.id, this.#nextVoter(region));

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // GC state with the semantics of PD 8.5 (`pkg/gc/safepoint.go`, `pkg/storage/endpoint/gc_safe_point.go`). It
-// is kept in the shared `GcState`, so a data directory opens under either version: each service safe point is
-// stored as a GC barrier, except that of `gc_worker`, which is stored as the transaction safe point.
+// is kept in the `GcState` of unified GC, so a data directory opens under either version: each service safe
+// point is stored as a GC barrier, except that of `gc_worker`, which is stored as the transaction safe point.
 
 import { utf8Encode } from "../../bytes/utf8.ts";
 import type { Cluster } from "./cluster.ts";

@@ -10,7 +10,8 @@ export interface BufferCheckpoint {
 }
 
 /**
- * Restores an entry from an undo record. Returns false if persistent flags keep it from matching the record.
+ * Restores an entry from an undo record. Returns false if the restore is partial, because the entry retains
+ * key flags that survive rollback.
  */
 export type RestoreEntry = (entry: number, states: EntryStates, record: number) => boolean;
 

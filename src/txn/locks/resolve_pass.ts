@@ -31,10 +31,10 @@ export interface ResolveOptions {
   readonly releasesRegion?: boolean | undefined;
   readonly context?: ContextFields | undefined;
   /**
-   * The caller retries its request after a wait, so a missing primary is polled at most `MAX_POLLS` times.
+   * The caller retries its request after a backoff, so a missing primary is polled at most `MAX_POLLS` times.
    */
   readonly isRepeated?: boolean | undefined;
-  /** Limits how long a read waits. If set, a missing primary results in a wait instead of polling. */
+  /** Limits how long a read waits. If set, a missing primary results in a backoff instead of polling. */
   readonly limitWait?: LockWaitLimit | undefined;
 }
 

@@ -87,7 +87,7 @@ export interface UnitStats {
   readonly read: number;
   /** Write request units. */
   readonly write: number;
-  /** Total in version 2 units, which do not throttle; 0 if stores do not report them. */
+  /** Total request units (RU v2), not used for throttling; 0 if stores do not report them. */
   readonly version2: number;
   /** Time spent throttled. */
   readonly waitMs: number;

@@ -134,7 +134,7 @@ export class TransactionDetails {
     return this.#writes.locks;
   }
 
-  /** Time spent resolving those locks, excluding waits. */
+  /** Time spent resolving those locks, excluding backoff. */
   get resolveMs(): number {
     return this.#writes.lockMs;
   }

@@ -74,7 +74,8 @@ test("[CFG-008] a custom batch policy delays batches according to its parameters
   assert.deepEqual(await sizes({ strategy: "interval", threshold: 0.05 }, 1), SINGLE_COMMAND_BATCHES);
   assert.deepEqual(await sizes({ strategy: "probability" }, 1), afterSingles(3, [8, 8, 8, 8, 5]));
   assert.deepEqual(await sizes({ strategy: "probability" }, 11), SINGLE_COMMAND_BATCHES);
-  // Two batches of one command, the put and the first get, lower the average from 8 to 5.48.
+  // Two single-command batches (the put and the first get) lower the moving average batch size from its
+  // initial 8 to 5.48.
   const intervalPolicy = { strategy: "interval", weight: 1 } as const;
   assert.equal((await sizes({ ...intervalPolicy, roundSizeUpAt: 0.8 }, 1))[1], 5);
   assert.equal((await sizes({ ...intervalPolicy, roundSizeUpAt: 0.4 }, 1))[1], 6);

@@ -104,7 +104,7 @@ describe("ReplicaSelector", () => {
     ]);
   });
 
-  it("[REG-070] after a leader timeout, only a read with a timeout falls back to a replica read", () => {
+  it("[REG-070] after the leader times out, only reads with a per-attempt timeout fall back to replica read", () => {
     for (const isTimedRead of [true, false]) {
       const { selector } = setup({ isTimedRead });
       next(selector).replica.isTimedOut = true;

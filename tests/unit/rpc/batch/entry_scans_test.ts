@@ -25,7 +25,7 @@ function bytesOf(schema: DescMessage, reply: Message, unknownBytes: Uint8Array):
   return concatBytes(toBinary(schema, reply), unknownBytes);
 }
 
-test("[RPC-033] RawScan entries equal the decoded pairs without unset fields", () => {
+test("[RPC-033] the RawScan entry decoder matches the full decoder, omitting unset fields", () => {
   const replies = arbitraryMessage(kvrpc.RawScanResponseSchema);
   fc.assert(fc.property(replies, unknownFields, (reply, unknownBytes) => {
     const bytes = bytesOf(kvrpc.RawScanResponseSchema, reply, unknownBytes);
@@ -34,7 +34,7 @@ test("[RPC-033] RawScan entries equal the decoded pairs without unset fields", (
   }));
 });
 
-test("[RPC-033] KvScan entries equal the decoded pairs without unset fields", () => {
+test("[RPC-033] the KvScan entry decoder matches the full decoder, omitting unset fields", () => {
   const replies = arbitraryMessage(kvrpc.ScanResponseSchema);
   fc.assert(fc.property(replies, unknownFields, (reply, unknownBytes) => {
     const bytes = bytesOf(kvrpc.ScanResponseSchema, reply, unknownBytes);
