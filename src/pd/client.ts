@@ -537,8 +537,8 @@ export class Pd {
     return this.close();
   }
 
-  // Aliases of `PdService` members, kept because earlier releases exposed them on this class. The client
-  // itself does not use them.
+  // Aliases of `PdService` members, kept because earlier releases exposed them on this class. Only the CLI
+  // still uses any of them.
 
   /** @internal */
   meta(keys: ApiKeyCodec = this.#service.keys): PdMeta {
