@@ -65,7 +65,7 @@ function commandOf([first = "", second]: readonly string[]): [name: string, comm
 function ignoredOptions(
   name: string,
   { options, isWrite, ignores = [] }: CliCommand,
-  provided: readonly string[],
+  operandValues: readonly string[],
 ): string[] {
   // Wrapper scripts pass --txn, --yes and --cf to every command, so these are never an error.
   const acceptedNames = [
@@ -73,7 +73,7 @@ function ignoredOptions(
     "yes",
     ...parseOptionSpecs({ ...GLOBAL_OPTIONS, ...options }).map((option) => option.name),
   ];
-  const ignored = provided.filter((option) => !acceptedNames.includes(option));
+  const ignored = operandValues.filter((option) => !acceptedNames.includes(option));
   const rejected = isWrite && ignored.find((option) => option !== "cf" && !ignores.includes(option));
   if (rejected === undefined) return ignored;
   throw new UsageError(
@@ -82,22 +82,22 @@ function ignoredOptions(
 }
 
 function assertOperands(
-  { command, operands: provided }: CommandLine,
+  { command, operands: operandValues }: CommandLine,
   { operands, options }: CliCommand,
 ): void {
-  const declared = operands?.split(" ") ?? [];
-  if (provided.length < declared.filter((word) => !word.startsWith("[")).length) {
+  const operandNames = operands?.split(" ") ?? [];
+  if (operandValues.length < operandNames.filter((word) => !word.startsWith("[")).length) {
     throw new UsageError(`${command} needs ${operands}`);
   }
-  if (provided.length <= declared.length || operands?.includes("…")) return;
-  const advice = declared.includes("VALUE")
+  if (operandValues.length <= operandNames.length || operands?.includes("…")) return;
+  const advice = operandNames.includes("VALUE")
     ? ": quote a value that contains spaces"
     : "start KEY" in options
     ? ": a range is given with --prefix, or --start and --end"
     : "";
   throw new UsageError(
     `${command} takes ${operands ?? "no arguments"}, got ${
-      provided.slice(0, 4).map(quoted).join(" ")
+      operandValues.slice(0, 4).map(quoted).join(" ")
     }${advice}`,
   );
 }

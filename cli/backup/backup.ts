@@ -33,11 +33,11 @@ export function backup(args: CommandLine): ClientWork {
     isOnce: args.values.once === true,
     isSnapshotRequested: args.values.snapshot === true,
     retainMs: durationOf(args, "retain") ?? Infinity,
-    snapshotEveryMs: durationOf(args, "snapshot-every") ?? DAY_MS,
+    snapshotIntervalMs: durationOf(args, "snapshot-every") ?? DAY_MS,
     barrierTtlMs: durationOf(args, "hold-gc") ?? DAY_MS,
   };
   const deadlineMs = durationOf(args, "deadline");
-  if (settings.snapshotEveryMs < 1_000) throw new UsageError("--snapshot-every must be at least 1s");
+  if (settings.snapshotIntervalMs < 1_000) throw new UsageError("--snapshot-every must be at least 1s");
   if (settings.barrierTtlMs > 24 * DAY_MS) throw new UsageError("--hold-gc is limited to 24d");
   if (deadlineMs !== undefined && !settings.isOnce) throw new UsageError("--deadline needs --once");
   if ((deadlineMs ?? 0) > 24 * DAY_MS) throw new UsageError("--deadline is limited to 24d");

@@ -31,7 +31,7 @@ export interface RunSettings {
   readonly isOnce: boolean;
   readonly isSnapshotRequested: boolean;
   readonly retainMs: number;
-  readonly snapshotEveryMs: number;
+  readonly snapshotIntervalMs: number;
   /** The TTL of the GC barrier; below a second, the barrier is released on exit. */
   readonly barrierTtlMs: number;
 }
@@ -64,7 +64,7 @@ export class BackupRun {
   #task: Promise<void> | undefined;
   #isSnapshotRequested: boolean;
   /** The scan of the pending snapshot is complete, so its timestamp no longer needs GC protection. */
-  #isScanned = false;
+  #isSnapshotScanned = false;
   /** With `--once`: the run is complete when the log reaches this timestamp and no snapshot is needed. */
   #targetTs: Timestamp | undefined;
   #barrierTs = 0n;
@@ -158,7 +158,7 @@ export class BackupRun {
           "pass --snapshot to continue after a gap",
       );
     }
-    const ts = await this.#now();
+    const ts = await this.#currentTs();
     await this.#barrier.advance(this.#barrierTs = ts);
     await this.#sourceMonitor.sync(ts, signal);
     if (snapshots.length > 0) await this.#sourceMonitor.record({ cause: "gc", fromTs, toTs: ts }, signal);
@@ -179,8 +179,8 @@ export class BackupRun {
 
   async #followFeed(): Promise<void> {
     const { omitted, range } = this.#backup.manifest;
-    for (const kind of omitted) warn(formatOmission(kind, { range, what: "backed up" }));
-    if (this.#settings.isOnce) this.#targetTs = await this.#now();
+    for (const kind of omitted) warn(formatOmission(kind, { range, action: "backed up" }));
+    if (this.#settings.isOnce) this.#targetTs = await this.#currentTs();
     for (;;) {
       await this.#scheduleTask();
       const reader = await openFeed(this.#client, range, {
@@ -256,7 +256,7 @@ export class BackupRun {
 
   get #oldestNeededTs(): Timestamp {
     const { checkpointTs, pendingTs = checkpointTs } = this.#backup.manifest;
-    return pendingTs < checkpointTs && !this.#isScanned ? pendingTs : checkpointTs;
+    return pendingTs < checkpointTs && !this.#isSnapshotScanned ? pendingTs : checkpointTs;
   }
 
   #recordProgress(): Promise<void> {
@@ -282,7 +282,7 @@ export class BackupRun {
     const { manifest } = this.#backup;
     const newOmissions = omissions.filter((kind) => !manifest.omitted.includes(kind));
     if (newOmissions.length === 0) return;
-    for (const kind of newOmissions) warn(formatOmission(kind, { range, what: "backed up" }));
+    for (const kind of newOmissions) warn(formatOmission(kind, { range, action: "backed up" }));
     await this.#backup.save({
       omitted: mergeGapRecords([manifest, { gaps: [], omitted: newOmissions }]).omitted,
     });
@@ -319,7 +319,7 @@ export class BackupRun {
     const ts = snapshots.at(-1)?.ts ?? checkpointTs;
     // With --once, take at most one periodic snapshot.
     if (this.#targetTs !== undefined && ts >= this.#targetTs) return false;
-    return physicalMsOf(checkpointTs) - physicalMsOf(ts) >= this.#settings.snapshotEveryMs;
+    return physicalMsOf(checkpointTs) - physicalMsOf(ts) >= this.#settings.snapshotIntervalMs;
   }
 
   /**
@@ -331,8 +331,8 @@ export class BackupRun {
     if (this.#retention.isDue) return this.#startTask(this.#retention.apply(this.#signal));
     if (this.#sourceMonitor.isDeleting || !(this.#needsSnapshot || this.#isSnapshotDue)) return;
     // Never snapshot a past timestamp: a range deletion may have erased its history.
-    const ts = this.#backup.manifest.pendingTs ?? await this.#now();
-    this.#isScanned = false;
+    const ts = this.#backup.manifest.pendingTs ?? await this.#currentTs();
+    this.#isSnapshotScanned = false;
     await this.#backup.save({ pendingTs: ts });
     this.#startTask(this.#snapshot(ts));
   }
@@ -386,7 +386,7 @@ export class BackupRun {
       warn(`GC has passed the snapshot of ${formatTime(ts)}: starting it again`);
       return await this.#discardSnapshot();
     }
-    this.#isScanned = true;
+    this.#isSnapshotScanned = true;
     await this.#checkOmissions();
     await this.#sourceMonitor.sync(ts, signal);
     if (isInGap()) return await this.#discardSnapshot();
@@ -419,9 +419,9 @@ export class BackupRun {
     await this.#sourceMonitor.record({ ...gap, toTs }, this.#signal);
   }
 
-  #now(): Promise<Timestamp> {
+  #currentTs(): Promise<Timestamp> {
     const signal = this.#signal;
-    return withRetry(() => this.#client.pd.timestamp({ signal }), { what: "the backup", signal });
+    return withRetry(() => this.#client.pd.timestamp({ signal }), { subject: "the backup", signal });
   }
 
   async #shutDown(hasLog: boolean): Promise<string> {

@@ -178,7 +178,7 @@ function notesOf(manifest: Manifest): string[] {
   const { gaps, omitted, range } = manifest;
   return [
     ...gaps.map((gap) => formatGap(gap, manifest)),
-    ...omitted.map((kind) => `Note: ${formatOmission(kind, { range, what: "backed up" })}`),
+    ...omitted.map((kind) => `Note: ${formatOmission(kind, { range, action: "backed up" })}`),
   ];
 }
 

@@ -35,10 +35,10 @@ export async function findOmissions(
 /** For example `the collection indexes under prefix "index/a/" are not backed up: …`. */
 export function formatOmission(
   kind: Omission,
-  { range, what }: { readonly range: KeyRange; readonly what: "backed up" | "restored" },
+  { range, action }: { readonly range: KeyRange; readonly action: "backed up" | "restored" },
 ): string {
   const { name, effect } = KINDS[kind];
-  return `the ${name} under ${formatRange(auxiliaryRangeOf(kind, range))} are not ${what}: ${effect}`;
+  return `the ${name} under ${formatRange(auxiliaryRangeOf(kind, range))} are not ${action}: ${effect}`;
 }
 
 function auxiliaryRangeOf(kind: Omission, range: KeyRange): KeyRange {

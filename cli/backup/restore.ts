@@ -41,7 +41,7 @@ import { type Chain, unverifiedWindows } from "./windows.ts";
 /** Selects the backup files for `--until`, and returns a function that runs the restore. */
 export async function restore(args: CommandLine): Promise<ClientWork> {
   const directory = directoryOf(args);
-  const until = parseUntil(textOf(args, "until"));
+  const restoreTarget = parseUntil(textOf(args, "until"));
   const [isReplace, isResume] = [args.values.replace === true, args.values.resume === true];
   if (isResume && isReplace) {
     throw new UsageError("--resume cannot be combined with --replace, which resumes by itself");
@@ -58,7 +58,7 @@ export async function restore(args: CommandLine): Promise<ClientWork> {
   }
   const catalog = await readBackup(directory);
   await assertKeyspaceChosen(args, catalog.manifest);
-  const point = restorePoint(catalog, until, { ignoresGaps: args.values["ignore-gaps"] === true });
+  const point = restorePoint(catalog, restoreTarget, { ignoresGaps: args.values["ignore-gaps"] === true });
   const job = { args, backup: point.backup, ...mappingOf(args, catalog.manifest) };
   const [skipsDamaged, isDryRun] = [args.values["skip-damaged"] === true, args.values["dry-run"] === true];
   const time = `${formatTime(point.ts)} (${point.ts})`;
@@ -189,9 +189,9 @@ class RestoreRun {
     const hasNewPrefix = !equalBytes(source.start, target.start);
     // Indexes that exist in the target will be stale after the restore.
     const staleKinds = await findOmissions(client, target, { signal });
-    for (const kind of staleKinds) warn(formatOmission(kind, { range: target, what: "restored" }));
+    for (const kind of staleKinds) warn(formatOmission(kind, { range: target, action: "restored" }));
     for (const kind of this.#omitted) {
-      const text = formatOmission(kind, { range: source, what: "restored" });
+      const text = formatOmission(kind, { range: source, action: "restored" });
       // Informational only: index keys are not valid under a different prefix.
       if (hasNewPrefix) console.error(`(${printable(text)})`);
       else if (!staleKinds.includes(kind)) warn(text);

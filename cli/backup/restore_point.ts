@@ -30,7 +30,7 @@ export interface RestorePoint {
 /** Throws unless the backup covers `until`. With `ignoresGaps`, an incomplete log is only a warning. */
 export function restorePoint(
   catalog: Catalog,
-  until: RestoreTarget,
+  target: RestoreTarget,
   { ignoresGaps }: { readonly ignoresGaps: boolean },
 ): RestorePoint {
   const { directory, manifest, faults } = catalog;
@@ -42,16 +42,16 @@ export function restorePoint(
       [...messages, `"${directory}" has no complete snapshot yet: rerun tikv backup`].join("\n"),
     );
   }
-  const ts = timestampFor(until, manifest);
+  const ts = timestampFor(target, manifest);
   const fallbackHint = fallbackHintOf(catalog, { ts, faults });
   // If the tail is damaged, "latest" would silently restore an older state.
-  if (until === "latest" && faults.has(TAIL)) throw new InputError([...messages, fallbackHint].join("\n"));
+  if (target === "latest" && faults.has(TAIL)) throw new InputError([...messages, fallbackHint].join("\n"));
 
   const manifestWithoutGaps = { ...manifest, gaps: [] };
   const gaps = gapsAfter(manifest, manifest.snapshots.findLast((file) => file.ts <= ts)?.ts ?? ts);
   const causes = gaps.filter(({ fromTs }) => fromTs < ts).map((gap) => formatGap(gap, manifest));
   if (chainTo(manifest, ts) !== undefined) {
-    for (const gap of until === "latest" ? gaps : []) warn(formatGap(gap, manifest));
+    for (const gap of target === "latest" ? gaps : []) warn(formatGap(gap, manifest));
     return { backup: catalog, ts };
   }
   const hasFiles = chainTo(manifestWithoutGaps, ts) !== undefined;
@@ -129,13 +129,13 @@ export function parseUntil(text: string | undefined): RestoreTarget {
  * Resolves `--until`. A wall-clock time maps to the last timestamp of its millisecond, or to the end of a
  * restorable window that ends in that millisecond.
  */
-function timestampFor(until: RestoreTarget, manifest: Manifest): Timestamp {
-  if (typeof until === "bigint") return until;
+function timestampFor(target: RestoreTarget, manifest: Manifest): Timestamp {
+  if (typeof target === "bigint") return target;
   // Do not fall back to the end of an earlier window: that would hide a gap.
-  if (until === "latest") return latestTs(manifest);
+  if (target === "latest") return latestTs(manifest);
   const windowEnds = windowsOf(manifest).map(({ toTs }) => toTs);
-  return windowEnds.findLast((ts) => physicalMsOf(ts) === until) ??
-    timestampOf(BigInt(Math.max(0, until)), MAX_LOGICAL);
+  return windowEnds.findLast((ts) => physicalMsOf(ts) === target) ??
+    timestampOf(BigInt(Math.max(0, target)), MAX_LOGICAL);
 }
 
 const UNTIL_FORMATS =

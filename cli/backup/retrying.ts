@@ -7,7 +7,7 @@ import { warn } from "../terminal/log.ts";
 /** Retries an idempotent operation during cluster outages, as the change feed does. */
 export async function withRetry<T>(
   work: () => Promise<T>,
-  { what, signal }: { readonly what: string; readonly signal: AbortSignal },
+  { subject, signal }: { readonly subject: string; readonly signal: AbortSignal },
 ): Promise<T> {
   for (;;) {
     try {
@@ -15,7 +15,7 @@ export async function withRetry<T>(
     } catch (error) {
       signal.throwIfAborted();
       if (!TikvError.is(error) || (error.retry !== "call" && error.kind !== "undetermined")) throw error;
-      warn(`${what} is stalled, retrying: ${error.message}`);
+      warn(`${subject} is stalled, retrying: ${error.message}`);
       await delay(RETRY_MS);
     }
   }

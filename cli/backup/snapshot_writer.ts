@@ -57,7 +57,7 @@ export class SnapshotWriter {
     const { signal } = this.#options;
     await this.#resume();
     try {
-      await withRetry(() => this.#scan(), { what: "the snapshot", signal });
+      await withRetry(() => this.#scan(), { subject: "the snapshot", signal });
     } catch (error) {
       // If this fails too, the next run resumes after the previous part.
       if (signal.reason instanceof InterruptedError && this.#part) await this.#finishPart().catch(() => {});

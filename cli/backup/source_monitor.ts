@@ -46,7 +46,7 @@ export class SourceMonitor {
    */
   sync(readTs: Timestamp, signal: AbortSignal): Promise<void> {
     const syncPromise = this.#pendingSync.then(() =>
-      withRetry(() => this.#sync(readTs, signal), { what: "the backup", signal })
+      withRetry(() => this.#sync(readTs, signal), { subject: "the backup", signal })
     );
     // The caller receives the error through the returned promise.
     this.#pendingSync = syncPromise.catch(() => {});

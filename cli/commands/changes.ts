@@ -13,13 +13,15 @@ import { spillDirectory } from "../transfer/files.ts";
 
 /** Prints the transactions of a range until Ctrl-C or `--limit`. */
 export function changes(args: CommandLine): ClientWork {
-  const since = sinceOf(args);
+  const startPosition = sinceOf(args);
   const limit = numberOf(args, "limit") ?? Infinity;
   return async (client, print) => {
     await withInterrupt(async (signal) => {
       const options = {
         signal,
-        since: typeof since === "number" ? await timestampBefore(client, since) : since,
+        since: typeof startPosition === "number"
+          ? await timestampBefore(client, startPosition)
+          : startPosition,
         spillDirectory: spillDirectory(),
       };
       let count = 0;
@@ -47,8 +49,8 @@ function sinceOf(args: CommandLine): string | Timestamp | number | undefined {
 }
 
 async function timestampBefore(client: Client, ms: number): Promise<Timestamp> {
-  const now = await client.pd.timestamp();
-  return timestampOf((now >> 18n) - BigInt(Math.ceil(ms)), 0n);
+  const currentTs = await client.pd.timestamp();
+  return timestampOf((currentTs >> 18n) - BigInt(Math.ceil(ms)), 0n);
 }
 
 interface ChangeJson {

@@ -37,9 +37,9 @@ export function gc(args: CommandLine): ClientWork {
         throw signal.reason;
       });
   }
-  const upTo = ts ?? (keepMs === undefined ? undefined : { keepMs });
+  const target = ts ?? (keepMs === undefined ? undefined : { keepMs });
   return async (client, print) => {
-    await (upTo === undefined ? printGcState(client, args, print) : runGc(client, { args, upTo }, print));
+    await (target === undefined ? printGcState(client, args, print) : runGc(client, { args, target }, print));
     return 0;
   };
 }
@@ -51,14 +51,14 @@ export function gcScheduleOf(
   keepOption: OptionName,
   intervalOption: OptionName,
 ): CliGcSchedule {
-  const [keepMs, everyMs = 600_000] = [durationOf(args, keepOption), durationOf(args, intervalOption)];
+  const [keepMs, intervalMs = 600_000] = [durationOf(args, keepOption), durationOf(args, intervalOption)];
   if (keepMs === undefined) {
     throw new UsageError(`--${intervalOption} needs --${keepOption}, the history to keep`);
   }
-  if (everyMs < 1_000 || everyMs > 20 * 86_400_000) {
+  if (intervalMs < 1_000 || intervalMs > 20 * 86_400_000) {
     throw new UsageError(`--${intervalOption} must be from 1s to 20d`);
   }
-  return { keepMs, everyMs, waitMs: numberOf(args, "wait-ms") };
+  return { keepMs, everyMs: intervalMs, waitMs: numberOf(args, "wait-ms") };
 }
 
 /** Runs GC periodically until the signal is aborted, and prints a line per run. */
@@ -85,7 +85,7 @@ export async function runScheduledGc(
 
 async function runGc(
   client: Client,
-  { args, upTo }: { readonly args: CommandLine; readonly upTo: Timestamp | GcKeep },
+  { args, target }: { readonly args: CommandLine; readonly target: Timestamp | GcKeep },
   print: Print,
 ): Promise<void> {
   const waitMs = numberOf(args, "wait-ms");
@@ -93,7 +93,7 @@ async function runGc(
   const result = await withInterrupt(
     async (signal) => {
       try {
-        return await client.gc(upTo, {
+        return await client.gc(target, {
           signal,
           ...(waitMs === undefined ? {} : { waitMs }),
           onProgress: (progress) => status.show(progressText(progress)),

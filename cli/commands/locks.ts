@@ -44,7 +44,7 @@ async function* scanLocks(
 
 async function list(client: Client, args: CommandLine, print: Print): Promise<0> {
   const limit = numberOf(args, "limit") ?? LOCK_LIMIT;
-  const now = await client.pd.timestamp();
+  const currentTs = await client.pd.timestamp();
   const rows: string[][] = [];
   for await (const lock of scanLocks(client, rangeOf(args) ?? {})) {
     if (rows.length >= limit) {
@@ -52,7 +52,7 @@ async function list(client: Client, args: CommandLine, print: Print): Promise<0>
       break;
     }
     const kind = KINDS.get(lock.lockType)?.name ?? `type ${lock.lockType}`;
-    const ageMs = ageOf(lock, now);
+    const ageMs = ageOf(lock, currentTs);
     if (args.isJson) {
       await print(json({
         key: formatBytes(lock.key, args.keys),
@@ -76,8 +76,8 @@ async function list(client: Client, args: CommandLine, print: Print): Promise<0>
   return 0;
 }
 
-function ageOf({ lockVersion }: LockInfo, now: Timestamp): number {
-  return Math.max(0, physicalMsOf(now) - physicalMsOf(lockVersion as Timestamp));
+function ageOf({ lockVersion }: LockInfo, currentTs: Timestamp): number {
+  return Math.max(0, physicalMsOf(currentTs) - physicalMsOf(lockVersion as Timestamp));
 }
 
 /**

@@ -93,9 +93,11 @@ export function renderFrame(
     readonly columns?: number | undefined;
   },
 ): string {
-  const history = historyMs === undefined ? "" : `   history of ${formatDuration(historyMs)}`;
+  const safePointLabel = historyMs === undefined ? "" : `   history of ${formatDuration(historyMs)}`;
   const head = `cluster ${clusterId}   ${time.toISOString()}   ` +
-    `PD leader ${pdLeader === undefined ? "unknown" : escapeText(pdLeader)}, ${pdMembers} in all${history}`;
+    `PD leader ${
+      pdLeader === undefined ? "unknown" : escapeText(pdLeader)
+    }, ${pdMembers} in all${safePointLabel}`;
   const sorted = [...stores].sort((a, b) => queriesOf(b) - queriesOf(a) || Number(a.id - b.id));
   const body = table(
     ["store", "address", "state", "regions", "disk", "read", "written", "queries", "slowness"],

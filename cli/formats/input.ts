@@ -168,9 +168,9 @@ function detectUtf16(start: Uint8Array): string | undefined {
   start.forEach((byte, pos) => {
     if (byte === 0) (zeros[pos % 2] as number)++;
   });
-  const [even = 0, odd = 0] = zeros;
-  if (Math.max(even, odd) < start.length / 8 || even + odd < MIN_ZERO_BYTES) return undefined;
-  return even === 0 ? "utf-16le" : odd === 0 ? "utf-16be" : undefined;
+  const [even = 0, oddZeros = 0] = zeros;
+  if (Math.max(even, oddZeros) < start.length / 8 || even + oddZeros < MIN_ZERO_BYTES) return undefined;
+  return even === 0 ? "utf-16le" : oddZeros === 0 ? "utf-16be" : undefined;
 }
 
 function decoderOf(encoding: string): TextDecoder {

@@ -159,29 +159,31 @@ export class NonDataFilter {
 
 /** Collects the notes from both passes over a file, deduplicated by line. */
 export class LineNotes {
-  readonly #shownNotes: LineNote[] = [];
+  readonly #reportedNotes: LineNote[] = [];
   #lastLine = 0;
   #skipped = 0;
-  #kept = 0;
+  #keptCount = 0;
 
   add(note: LineNote): void {
     if (note.line <= this.#lastLine) return;
     this.#lastLine = note.line;
-    if ((note.isSkipped ? ++this.#skipped : ++this.#kept) <= SHOWN_NOTES) this.#shownNotes.push(note);
+    if ((note.isSkipped ? ++this.#skipped : ++this.#keptCount) <= MAX_REPORTED_NOTES) {
+      this.#reportedNotes.push(note);
+    }
   }
 
   /** Prints the notes to standard error. */
   report(): void {
-    for (const { line, isSkipped, label, text } of this.#shownNotes) {
+    for (const { line, isSkipped, label, text } of this.#reportedNotes) {
       console.error(
         isSkipped
           ? `(line ${line} is skipped: ${quoted(text)} is ${label}; --all-rows stores it)`
           : `tikv: warning: line ${line} is treated as data, but ${quoted(text)} looks like ${label}`,
       );
     }
-    if (this.#skipped > SHOWN_NOTES) console.error(`(${this.#skipped} lines are skipped in total)`);
-    if (this.#kept > SHOWN_NOTES) {
-      console.error(`tikv: warning: ${this.#kept} lines in total may not be data`);
+    if (this.#skipped > MAX_REPORTED_NOTES) console.error(`(${this.#skipped} lines are skipped in total)`);
+    if (this.#keptCount > MAX_REPORTED_NOTES) {
+      console.error(`tikv: warning: ${this.#keptCount} lines in total may not be data`);
     }
   }
 }
@@ -198,7 +200,7 @@ function isRule(cells: readonly string[]): boolean {
 }
 
 const MAX_CELL = 1_000;
-const SHOWN_NOTES = 5;
+const MAX_REPORTED_NOTES = 5;
 const NUMBER = /^[-+]?\d[\d.]*$/;
 const RULE_CELL = /^[-=_*~+|: \u2500-\u257f]*$/;
 const LONG_RULE = /([-=_*~─━═])\1\1/;

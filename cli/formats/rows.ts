@@ -47,13 +47,13 @@ export async function* rowsOf(
 ): AsyncGenerator<readonly FileRow[], void, undefined> {
   const chunks = decodeText(source.read(), hints.encoding);
   try {
-    const { start, isWhole } = await readHead(chunks);
+    const { start, isWholeFile } = await readHead(chunks);
     if ((hints.format ?? FORMATS[source.extension] ?? detectFormat(start)) === "json") {
       for await (const objects of recordsOf(prependText(start, chunks), jsonParser())) {
         yield objects.map(({ position, record }) => new ObjectRow(position, record));
       }
-    } else if (start.trim() !== "" || !isWhole) {
-      const layout = detectLayout(start, isWhole, hints);
+    } else if (start.trim() !== "" || !isWholeFile) {
+      const layout = detectLayout(start, isWholeFile, hints);
       hints.onTable?.(layout);
       const table = new RowTable(layout);
       const text = prependText(start.slice(layout.dataOffset), chunks);
@@ -77,15 +77,15 @@ export async function* rowsOf(
 /** Reads enough text to detect the header. */
 async function readHead(
   chunks: AsyncIterator<string, void>,
-): Promise<{ readonly start: string; readonly isWhole: boolean }> {
+): Promise<{ readonly start: string; readonly isWholeFile: boolean }> {
   let start = "";
   try {
     while (start.length < START_CHARACTERS || (start.length < HEADER_CHARACTERS && !/[\r\n]./s.test(start))) {
       const { done, value } = await chunks.next();
-      if (done === true) return { start, isWhole: true };
+      if (done === true) return { start, isWholeFile: true };
       start += value;
     }
-    return { start, isWhole: false };
+    return { start, isWholeFile: false };
   } catch (error) {
     throw locateAtEnd(start, error);
   }

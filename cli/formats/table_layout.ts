@@ -37,7 +37,7 @@ export interface TableLayout extends CsvDialect {
  * instead of guessing by frequency. Throws if another line is equally likely to be the header. `isWhole`
  * means that `start` is the entire file.
  */
-export function detectLayout(start: string, isWhole: boolean, hints: TableHints): TableLayout {
+export function detectLayout(start: string, isWholeFile: boolean, hints: TableHints): TableLayout {
   // Excel's `sep=` directive, which declares the separator.
   const [directive = "", declaredSeparator] = /^"?sep=([^"\r\n])"?(?:\r\n?|\n)/i.exec(start) ?? [];
   const from = hints.headerLine === undefined ? directive.length : offsetOfLine(start, hints.headerLine);
@@ -45,11 +45,11 @@ export function detectLayout(start: string, isWhole: boolean, hints: TableHints)
     hints.separator ?? declaredSeparator ?? SEPARATORS,
     (separator): Candidate => {
       const dialect = { separator, isUnquoted: hints.isUnquoted };
-      const rows = firstRows(start, from, { dialect, isLast: isWhole });
+      const rows = firstRows(start, from, { dialect, isLast: isWholeFile });
       return { dialect, rows: hints.headerLine === undefined ? rows : rows.slice(0, 1) };
     },
   );
-  if (!isWhole && hints.isHeadless !== true && candidates.every(({ rows }) => rows.length === 0)) {
+  if (!isWholeFile && hints.isHeadless !== true && candidates.every(({ rows }) => rows.length === 0)) {
     throw new InputError(
       `the first row is longer than ${
         start.length - from

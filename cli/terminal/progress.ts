@@ -10,13 +10,13 @@ const LOG_MS = 10_000;
 /** A status line on standard error: redrawn in a terminal, appended periodically otherwise. */
 export class StatusLine {
   readonly #isTerminal = process.stderr.isTTY === true;
-  #shownAt = performance.now();
+  #renderedAt = performance.now();
 
   /** Shows the text, rate-limited. If `text` is a function, it is called only when the line is drawn. */
   show(text: string | (() => string)): void {
     const now = performance.now();
-    if (now - this.#shownAt < (this.#isTerminal ? REDRAW_MS : LOG_MS)) return;
-    this.#shownAt = now;
+    if (now - this.#renderedAt < (this.#isTerminal ? REDRAW_MS : LOG_MS)) return;
+    this.#renderedAt = now;
     const message = typeof text === "string" ? text : text();
     process.stderr.write(this.#isTerminal ? `\r\x1b[2K${message}` : `${message}\n`);
   }

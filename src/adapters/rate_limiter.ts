@@ -71,7 +71,7 @@ type Counter = ExpiringValue<MarkedValue<number>>;
 interface CounterState {
   readonly points: number;
   /** The remaining TTL in milliseconds; -1 without expiry. */
-  readonly leftMs: number;
+  readonly remainingMs: number;
   /** Whether the call started a new window. */
   readonly isFirst: boolean;
 }
@@ -102,9 +102,9 @@ export function defineRateLimiter<P extends RateLimiterPackage>(
     _getRateLimiterRes(
       _key: string,
       _changedPoints: number,
-      { points, leftMs, isFirst }: CounterState,
+      { points, remainingMs, isFirst }: CounterState,
     ): object {
-      return new RateLimiterRes(Math.max(this.points - points, 0), leftMs, points, isFirst);
+      return new RateLimiterRes(Math.max(this.points - points, 0), remainingMs, points, isFirst);
     }
 
     // With an empty `keyPrefix`, the package passes numeric keys unconverted.
@@ -115,7 +115,7 @@ export function defineRateLimiter<P extends RateLimiterPackage>(
       if (counter === undefined) return null;
       return {
         points: counter.value.value,
-        leftMs: remainingMsOf(counter.expiresAtMs, counters.nowMs),
+        remainingMs: remainingMsOf(counter.expiresAtMs, counters.nowMs),
         isFirst: false,
       };
     }
@@ -154,7 +154,7 @@ export function defineRateLimiter<P extends RateLimiterPackage>(
         } else await counters.replace(key, counter, { expiresAtMs });
         return {
           points: sum,
-          leftMs: remainingMsOf(expiresAtMs, counters.nowMs),
+          remainingMs: remainingMsOf(expiresAtMs, counters.nowMs),
           isFirst: previous === undefined,
         };
       });

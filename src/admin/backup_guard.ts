@@ -67,7 +67,7 @@ class BackupGuard {
   async prepare(): Promise<void> {
     const { range } = this.#removal;
     const backups = await this.#listBackups();
-    const nowTs = this.#startTs = await this.#now();
+    const nowTs = this.#startTs = await this.#currentTs();
     if (backups.length === 0) return;
     const id = `${nowTs}`;
     await Promise.all(
@@ -92,7 +92,7 @@ class BackupGuard {
       // accumulate.
       const deletion = this.#deletions.get(name) ?? { id: "any", range: ALL_KEYS, fromTs };
       this.#deletions.set(name, deletion);
-      const untilTs = await this.#now() + timestampOf(leaseMs) as Timestamp;
+      const untilTs = await this.#currentTs() + timestampOf(leaseMs) as Timestamp;
       await this.#registry.announce(name, { ...deletion, untilTs }, this.#callOptions());
     }
   }
@@ -172,7 +172,7 @@ class BackupGuard {
     return unchangedTs;
   }
 
-  #now(): Promise<Timestamp> {
+  #currentTs(): Promise<Timestamp> {
     const { session: { oracle, settings }, operation } = this.#removal;
     return oracle.timestamp(operation.fork({ deadline: operation.deadline.within(settings.timeoutMs) }));
   }

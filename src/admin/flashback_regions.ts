@@ -239,8 +239,8 @@ async function rollBackFlashbackLocks(
 ): Promise<void> {
   const withKeyPrefix = (key: Uint8Array): Uint8Array => Uint8Array.from([...keyPrefix, ...key]);
   const maxTs = await oracle.timestamp(operation);
-  for (let rest: KeyRange | undefined = range; rest !== undefined;) {
-    const result = await scanLocks({ routing, locks }, { range: rest, maxTs }, operation);
+  for (let remaining: KeyRange | undefined = range; remaining !== undefined;) {
+    const result = await scanLocks({ routing, locks }, { range: remaining, maxTs }, operation);
     for (const { key, primaryLock, lockTtl, lockVersion } of result.locks) {
       if (lockTtl !== 0n || !equalBytes(withKeyPrefix(primaryLock), encodeBytes(withKeyPrefix(key)))) {
         continue;
@@ -252,7 +252,7 @@ async function rollBackFlashbackLocks(
       const { error } = await sendToKey(routing, key, { request, operation });
       if (error !== undefined) throw serverError("KvBatchRollback", error.abort || error.retryable);
     }
-    rest = result.rest;
+    remaining = result.rest;
   }
 }
 

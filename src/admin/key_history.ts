@@ -2,7 +2,7 @@
 // Reads the MVCC versions and the lock of one key.
 
 import { type MvccInfo, Op } from "../../gen/kvrpcpb_pb.ts";
-import { withJsonWithin } from "../bytes/json_form.ts";
+import { withNestedJson } from "../bytes/json_form.ts";
 import { copyTree, toOwnBytes } from "../bytes/ownership.ts";
 import { type KeyInput } from "../bytes/utf8.ts";
 import { TikvError } from "../errors.ts";
@@ -74,7 +74,7 @@ export async function readKeyHistory(
     if (info === undefined) {
       throw new TikvError("protocol", "Cannot read the history: the response has no MVCC info");
     }
-    return withJsonWithin(copyTree(historyOf(info)));
+    return withNestedJson(copyTree(historyOf(info)));
   });
 }
 

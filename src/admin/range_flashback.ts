@@ -5,7 +5,7 @@
 import { Deadline } from "../async/time/deadline.ts";
 import { Operation } from "../async/operation/operation.ts";
 import { crc64 } from "../bytes/crc64.ts";
-import { withJsonWithin } from "../bytes/json_form.ts";
+import { withNestedJson } from "../bytes/json_form.ts";
 import { isEmptyRange, type KeyRange, type RangeInput, toRange } from "../bytes/key_range.ts";
 import { utf8Encode } from "../bytes/utf8.ts";
 import { TikvError, TimeoutError, UnfinishedFlashbackError } from "../errors.ts";
@@ -120,13 +120,13 @@ export async function flashbackRange(
     // whole range.
     const operation = parent.fork({ isolatesUndetermined: true });
     await clock.assertPast(to, operation, "flash a range back to");
-    if (isEmptyRange(range)) return withJsonWithin({ regions: 0, beforeTs: to });
+    if (isEmptyRange(range)) return withNestedJson({ regions: 0, beforeTs: to });
     const run: FlashbackRun = { ...context, range, concurrency, to, onProgress };
     const prepared = checkpoint === undefined
       ? await prepare(run, operation)
       : { ...checkpoint, gcBarrier: await acquireResumeBarrier(run, checkpoint.id, operation) };
     const regions = await restore(run, prepared, operation);
-    return withJsonWithin({ regions, beforeTs: prepared.commitTs - 1n as Timestamp });
+    return withNestedJson({ regions, beforeTs: prepared.commitTs - 1n as Timestamp });
   });
 }
 
@@ -217,16 +217,16 @@ async function prepareWithoutLocks(run: FlashbackRun, operation: Operation): Pro
       let preparedCount = 0;
       const report = (regions: number): void => {
         preparedCount += regions;
-        run.onProgress?.(withJsonWithin({ step: "close", regions: preparedCount, cursor: undefined }));
+        run.onProgress?.(withNestedJson({ step: "close", regions: preparedCount, cursor: undefined }));
       };
       report(0);
       await enterFlashbackState(run, await oracle.timestamp(operation), operation);
       // The lock check must see every existing lock, but as a read it skips locks whose min_commit_ts exceeds
       // its timestamp. min_commit_ts can be the latest TSO timestamp plus 1, so discard one timestamp first.
       await oracle.timestamp(operation);
-      const now = await oracle.timestamp(operation);
-      await enterFlashbackState(run, now, operation);
-      if (!await hasWriteLocks({ ...run, onDone: report }, now - 1n as Timestamp, operation)) {
+      const currentTs = await oracle.timestamp(operation);
+      await enterFlashbackState(run, currentTs, operation);
+      if (!await hasWriteLocks({ ...run, onDone: report }, currentTs - 1n as Timestamp, operation)) {
         return await prewrite(run, operation);
       }
     } catch (error) {
@@ -329,7 +329,7 @@ async function restore(
   let regions = 0;
   const report = (delta: number): void => {
     regions += delta;
-    run.onProgress?.(withJsonWithin({ step: "restore", regions, cursor }));
+    run.onProgress?.(withNestedJson({ step: "restore", regions, cursor }));
   };
   try {
     report(0);

@@ -2,7 +2,7 @@
 // Physically deletes unused ranges, including all MVCC versions and locks.
 
 import type { Operation, Uncertainty } from "../async/operation/operation.ts";
-import { withJsonWithin } from "../bytes/json_form.ts";
+import { withNestedJson } from "../bytes/json_form.ts";
 import { isEmptyRange, type KeyRange, type RangeInput, toRange } from "../bytes/key_range.ts";
 import { TikvError } from "../errors.ts";
 import * as schema from "../config/schema.ts";
@@ -79,7 +79,7 @@ export async function deleteRange(
     const remove = (): Promise<number> =>
       deleteInRegions(session, { range, notifyOnly, concurrency }, operation);
     const removal = { session, backups, range, ignoreBackups, operation };
-    return withJsonWithin({ regions: await (notifyOnly ? remove() : guardBackups(removal, remove)) });
+    return withNestedJson({ regions: await (notifyOnly ? remove() : guardBackups(removal, remove)) });
   });
 }
 
@@ -93,13 +93,13 @@ export async function destroyRange(
   const range = boundedRange(input, "destroy");
   const start = startOfLongCall(session, { name: "ranges.destroy", options, defaults });
   return await runOperation(session, start, async (operation) => {
-    if (isEmptyRange(range)) return withJsonWithin({ stores: 0, regions: 0 });
+    if (isEmptyRange(range)) return withNestedJson({ stores: 0, regions: 0 });
     const count = await guardBackups(
       { session, backups, range, ignoreBackups, operation },
       () => destroyOnAllStores({ session, stores }, { range, concurrency }, operation),
     );
     const regions = await deleteInRegions(session, { range, notifyOnly: true, concurrency }, operation);
-    return withJsonWithin({ stores: count, regions });
+    return withNestedJson({ stores: count, regions });
   });
 }
 

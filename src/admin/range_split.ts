@@ -2,7 +2,7 @@
 // Splits a range according to its data distribution, and scatters its regions.
 
 import type { Operation } from "../async/operation/operation.ts";
-import { withJsonWithin } from "../bytes/json_form.ts";
+import { withNestedJson } from "../bytes/json_form.ts";
 import { isEmptyRange, keyAfter, type KeyRange, type RangeInput, toRange } from "../bytes/key_range.ts";
 import { compareBytes } from "../bytes/compare.ts";
 import { checkNames, checkNumber, namesOf } from "../config/checks.ts";
@@ -62,17 +62,17 @@ export interface SplitRange extends ScatteredRange {
 export async function splitRange(
   context: AdminContext,
   input: RangeInput,
-  into: SplitTarget,
+  splitTarget: SplitTarget,
   options: SplitRangeOptions = {},
 ): Promise<SplitRange> {
   const { scatter: shouldScatter } = SPLIT_OPTIONS_SCHEMA.ofCall(options);
   const range = toRange(input);
-  const target = checkTarget(into);
+  const target = checkTarget(splitTarget);
   const { session, defaults } = context;
   const start = startOfLongCall(session, { name: "ranges.split", options, defaults });
   return await runOperation(session, start, async (operation) => {
     if (isEmptyRange(range)) {
-      return withJsonWithin({ boundaries: [], borders: [], regions: 0, failedRegionIds: [] });
+      return withNestedJson({ boundaries: [], borders: [], regions: 0, failedRegionIds: [] });
     }
     const segments = await sampleRange(context, { range, isBySize: target.regions === undefined }, operation);
     const splitKeys = target.regions === undefined
@@ -82,7 +82,7 @@ export async function splitRange(
     const boundaries = [range.start, ...innerKeys, range.end].filter((key) => key.length > 0);
     const ids = await splitAt(context, boundaries, operation);
     const failedRegionIds = shouldScatter ? await scatterRegions(context, ids, operation) : [];
-    return withJsonWithin({
+    return withNestedJson({
       boundaries,
       borders: boundaries,
       regions: shouldScatter ? ids.length : 0,
@@ -119,7 +119,7 @@ export async function scatterRange(
         ? undefined
         : { start: end, end: range.end };
     }
-    return withJsonWithin({ regions, failedRegionIds });
+    return withNestedJson({ regions, failedRegionIds });
   });
 }
 
@@ -210,9 +210,9 @@ function splitKeysBySize(segments: readonly Segment[], regionBytes: number): Uin
   );
 }
 
-function checkTarget(into: SplitTarget): SplitTarget {
-  checkNames("what the range is split into", into, TARGET_NAMES);
-  const { regions, regionBytes } = into;
+function checkTarget(splitTarget: SplitTarget): SplitTarget {
+  checkNames("what the range is split into", splitTarget, TARGET_NAMES);
+  const { regions, regionBytes } = splitTarget;
   if ((regions === undefined) === (regionBytes === undefined)) {
     throw new TypeError('Cannot split the range: expected either "regions" or "regionBytes"');
   }

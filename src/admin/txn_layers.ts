@@ -69,7 +69,7 @@ export function createTxnLayers(
       message: `Background task "${name}" failed; other clients will resolve its locks`,
       cause,
     });
-  }, running.idleness);
+  }, running.idleDetector);
   const safePoint = new SafePoint({
     load: (operation) => pd.txnSafePoint(operation),
     background,

@@ -60,7 +60,7 @@ export function isPromise(value: unknown): value is Promise<unknown> {
  * lower limit, because all requests of an isolate share 128 MB.
  */
 export function memoryDefault(
-  { usual, inWorkers }: { readonly usual: number; readonly inWorkers: number },
+  { standardMib, workersMib }: { readonly standardMib: number; readonly workersMib: number },
 ): number {
-  return (HAS_REQUEST_SCOPES ? inWorkers : usual) * 1024 * 1024;
+  return (HAS_REQUEST_SCOPES ? workersMib : standardMib) * 1024 * 1024;
 }

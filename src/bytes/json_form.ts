@@ -32,11 +32,11 @@ export function withJson<T extends object>(result: T): T {
 /**
  * Applies {@linkcode withJson} recursively where needed, so that nested objects can be serialized separately.
  */
-export function withJsonWithin<T>(result: T): T {
+export function withNestedJson<T>(result: T): T {
   if (typeof result !== "object" || result === null) return result;
   if (!Array.isArray(result) && Object.getPrototypeOf(result) !== Object.prototype) return result;
   const children = Object.values(result);
-  for (const child of children) withJsonWithin(child);
+  for (const child of children) withNestedJson(child);
   return children.some(needsJsonConversion) ? withJson(result) : result;
 }
 

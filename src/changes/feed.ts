@@ -227,7 +227,7 @@ export class ChangeFeed {
       // Double the timeout only after a timeout; other errors do not indicate a slow scan.
       timeoutScale: 2 ** Math.min(span.timeouts, MAX_TIMEOUT_DOUBLINGS),
       onChanges: (changes) => this.#onChanges(changes, region),
-      onScanned: () => {
+      onInitialized: () => {
         this.#scanning.delete(span);
         this.#needsGcCheck = true;
         this.#subscribeIdleSpans();

@@ -74,7 +74,7 @@ export class FeedHub {
     const { routing, settings: { revealKeys } } = this.#deps.session;
     await this.#apiChecks.run(region.id, {
       deadline: feedOperation(this.#deps, signal).deadline,
-      what: "check the API version",
+      action: "check the API version",
       run: async (flightSignal) => {
         const key = start.length === 0 ? FIRST_KEY : start;
         const request = routing.sender.request(COMMANDS.KvGet, { key, version: ts });
@@ -119,5 +119,5 @@ const MAX_LOCK_SCANS = 8;
 /**
  * The memory quota for uncommitted prewrites. A transaction that exceeds it is rescanned after its commit.
  */
-const MATCHER_QUOTA_BYTES = memoryDefault({ usual: 32, inWorkers: 8 });
+const MATCHER_QUOTA_BYTES = memoryDefault({ standardMib: 32, workersMib: 8 });
 const WARNING_INTERVAL_MS = 60_000;

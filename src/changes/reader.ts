@@ -333,4 +333,4 @@ const HISTORY_TTL_MS = 300_000;
 const RAW_TIMESTAMP_AGE = timestampOf(10_000);
 /** How long `close()` waits for PD. */
 const RELEASE_TIMEOUT_MS = 1_000;
-const DEFAULT_BUFFER_BYTES = memoryDefault({ usual: 64, inWorkers: 16 });
+const DEFAULT_BUFFER_BYTES = memoryDefault({ standardMib: 64, workersMib: 16 });

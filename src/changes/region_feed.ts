@@ -42,7 +42,7 @@ export interface Subscriber {
   readonly timeoutScale: number;
   onChanges(changes: readonly RowChange[]): void;
   /** The incremental scan has finished. Precedes `onResolved`. */
-  onScanned(): void;
+  onInitialized(): void;
   onResolved(ts: bigint): void;
   onFailure(failure: FeedFailure): void;
 }
@@ -70,7 +70,7 @@ export interface RegionFeedOptions {
 /** A subscriber, with its range in encoded keys. */
 interface Member extends KeyRange {
   readonly subscriber: Subscriber;
-  isScanned: boolean;
+  isInitialized: boolean;
 }
 
 interface Registration {
@@ -92,7 +92,7 @@ export class RegionFeed {
   readonly #waiting = new Set<Member>();
   readonly #backfills = new Set<Registration>();
   readonly #ended = new AbortController();
-  #live: Registration | undefined;
+  #liveRegistration: Registration | undefined;
   /**
    * The first subscriber, if its range covers the region. It needs no backfill, because the live registration
    * scans from its checkpoint.
@@ -105,7 +105,7 @@ export class RegionFeed {
   #advancedAt = Infinity;
   #nextLockScanAt = -Infinity;
   /** The result of the last lock scan; cleared when the resolved timestamp advances. */
-  #blocker: string | undefined;
+  #stallReason: string | undefined;
 
   constructor(deps: FeedDependencies, options: RegionFeedOptions) {
     this.#deps = deps;
@@ -115,10 +115,10 @@ export class RegionFeed {
 
   subscribe(subscriber: Subscriber): RegionSubscription {
     const { start, end } = this.#deps.keys.encodeRange(subscriber.range);
-    const member: Member = { start, end, subscriber, isScanned: false };
+    const member: Member = { start, end, subscriber, isInitialized: false };
     this.#members.add(member);
     this.#index.add(member);
-    if (this.#live === undefined) this.#start(member);
+    if (this.#liveRegistration === undefined) this.#start(member);
     if (member !== this.#initialMember) this.#waiting.add(member);
     this.#startBackfills();
     return {
@@ -139,7 +139,7 @@ export class RegionFeed {
     const request = member === this.#initialMember
       ? subscriber
       : { range: region, checkpointTs: LOCKS_ONLY_CHECKPOINT, timeoutScale: subscriber.timeoutScale };
-    this.#live = this.#register(this.#members, request);
+    this.#liveRegistration = this.#register(this.#members, request);
     this.#scheduleTimeoutCheck();
   }
 
@@ -208,7 +208,7 @@ export class RegionFeed {
       },
       onResolved: (ts) => {
         registration.receivedAt = this.#now;
-        if (isLive && matcher.isInitialized) this.#resolve(ts);
+        if (isLive && matcher.isInitialized) this.#onResolvedTs(ts);
       },
       onError: (error) => this.#fail(members, failureOf(error)),
       onStreamClosed: (status) => {
@@ -259,28 +259,30 @@ export class RegionFeed {
    * to the later snapshot.
    */
   #finishScans(): void {
-    if (this.#live?.matcher.isInitialized !== true) return;
+    if (this.#liveRegistration?.matcher.isInitialized !== true) return;
     const finishedBackfills = [...this.#backfills].filter(({ matcher }) => matcher.isInitialized);
     for (const backfill of finishedBackfills) this.#endBackfill(backfill);
-    const scannedMembers = finishedBackfills.flatMap(({ members }) => [...members]);
-    if (this.#initialMember !== undefined) scannedMembers.push(this.#initialMember);
+    const initializedMembers = finishedBackfills.flatMap(({ members }) => [...members]);
+    if (this.#initialMember !== undefined) initializedMembers.push(this.#initialMember);
     this.#initialMember = undefined;
-    for (const member of scannedMembers) {
-      member.isScanned = true;
-      if (this.#members.has(member)) member.subscriber.onScanned();
+    for (const member of initializedMembers) {
+      member.isInitialized = true;
+      if (this.#members.has(member)) member.subscriber.onInitialized();
     }
     this.#startBackfills();
   }
 
-  #resolve(ts: bigint): void {
+  #onResolvedTs(ts: bigint): void {
     // A store sends the minimum resolved timestamp of a batch of regions, so a region's value can regress.
     if (ts > this.#resolvedTs) {
       this.#resolvedTs = ts;
       this.#advancedAt = this.#now;
-      this.#blocker = undefined;
+      this.#stallReason = undefined;
     }
     const completeTs = ts < this.#missedTs ? ts : this.#missedTs - 1n;
-    for (const { isScanned, subscriber } of this.#members) if (isScanned) subscriber.onResolved(completeTs);
+    for (const { isInitialized, subscriber } of this.#members) {
+      if (isInitialized) subscriber.onResolved(completeTs);
+    }
     // The resolved timestamp has passed the missed transaction, so its locks are gone. Resubscribe: the new
     // scan returns it as committed rows, which need no matching.
     if (completeTs < ts) {
@@ -305,7 +307,7 @@ export class RegionFeed {
       }
     }
     if (this.#members.size > 0) return this.#startBackfills();
-    this.#live?.cancel();
+    this.#liveRegistration?.cancel();
     this.#timer?.cancel();
     this.#ended.abort();
     this.#options.onEnd();
@@ -324,12 +326,12 @@ export class RegionFeed {
     const { timers } = this.#options;
     this.#timer = timers.scheduleAt(timers.nextTick(CHECK_INTERVAL_MS), () => {
       this.#scheduleTimeoutCheck();
-      for (const registration of [this.#live, ...this.#backfills]) {
+      for (const registration of [this.#liveRegistration, ...this.#backfills]) {
         if (registration === undefined) continue;
         const { members, receivedAt, timeoutScale } = registration;
-        const isStalled = registration === this.#live &&
-          this.#blocker === undefined && this.#now - this.#advancedAt > STALL_TIMEOUT_MS * timeoutScale;
-        if (isStalled || this.#now - receivedAt > SILENCE_TIMEOUT_MS * timeoutScale) {
+        const isStalled = registration === this.#liveRegistration &&
+          this.#stallReason === undefined && this.#now - this.#advancedAt > STALL_TIMEOUT_MS * timeoutScale;
+        if (isStalled || this.#now - receivedAt > IDLE_TIMEOUT_MS * timeoutScale) {
           this.#fail(members, { kind: "timeout", cause: "the subscription timed out without progress" });
         }
       }
@@ -337,7 +339,7 @@ export class RegionFeed {
   }
 
   async #resolveBlockingLocks(): Promise<void> {
-    const matcher = this.#live?.matcher;
+    const matcher = this.#liveRegistration?.matcher;
     if (matcher === undefined || this.#deps.keys.mode === "raw" || this.#now < this.#nextLockScanAt) return;
     this.#nextLockScanAt = Infinity;
     const { region, lockScans } = this.#options;
@@ -351,23 +353,23 @@ export class RegionFeed {
         { range: region, prewrites: matcher.pending() },
         operation,
       );
-      this.#blocker = oldestLockTs <= this.#resolvedTs
+      this.#stallReason = oldestLockTs <= this.#resolvedTs
         ? `transaction ${oldestLockTs} holds a lock in the region`
         : undefined;
     } catch (error) {
-      this.#blocker = `resolving its locks failed: ${messageOf(error)}`;
+      this.#stallReason = `resolving its locks failed: ${messageOf(error)}`;
     } finally {
       permit?.release();
       this.#nextLockScanAt = this.#now + LOCK_SCAN_INTERVAL_MS;
     }
   }
 
-  #diagnose({ isScanned }: Member): ReturnType<RegionSubscription["diagnose"]> {
-    const isSilent = this.#resolvedTs === 0n ||
-      this.#now - (this.#live?.receivedAt ?? 0) > 2 * CHECK_INTERVAL_MS;
-    if (!isScanned) return { cause: "the incremental scan has not finished", isTentative: false };
-    if (isSilent) return { cause: "the store sends no resolved timestamps", isTentative: false };
-    return { cause: this.#blocker ?? STALE_LOCK_MESSAGE, isTentative: this.#blocker === undefined };
+  #diagnose({ isInitialized }: Member): ReturnType<RegionSubscription["diagnose"]> {
+    const isUnresponsive = this.#resolvedTs === 0n ||
+      this.#now - (this.#liveRegistration?.receivedAt ?? 0) > 2 * CHECK_INTERVAL_MS;
+    if (!isInitialized) return { cause: "the incremental scan has not finished", isTentative: false };
+    if (isUnresponsive) return { cause: "the store sends no resolved timestamps", isTentative: false };
+    return { cause: this.#stallReason ?? STALE_LOCK_MESSAGE, isTentative: this.#stallReason === undefined };
   }
 }
 
@@ -452,5 +454,5 @@ const MAX_CHECKPOINT_DISTANCE = timestampOf(10_000);
 const CHECK_INTERVAL_MS = 2_000;
 const LOCK_SCAN_INTERVAL_MS = 4_000;
 /** Stores send resolved timestamps every second, but a scan may queue for longer. */
-const SILENCE_TIMEOUT_MS = 15_000;
+const IDLE_TIMEOUT_MS = 15_000;
 const STALL_TIMEOUT_MS = 30_000;

@@ -58,7 +58,7 @@ export interface CoreLayers {
   readonly guard: ModeGuard;
   readonly transport: Transport;
   readonly stores: StoreCache;
-  readonly ofMode: (mode: DataMode) => ModeLayers;
+  readonly layersFor: (mode: DataMode) => ModeLayers;
   /** Creates a region cache and a sender for keys outside the client's keyspace. */
   readonly routingOf: (keys: ApiKeyCodec, meta: PdMeta) => ModeLayers["routing"];
   /** Checks the liveness of the store at an address. */
@@ -89,15 +89,15 @@ export async function assembleCore(options: CoreOptions, deadline: Deadline): Pr
   const { settings, prefetches } = options;
   const endpoints = parsePdAddresses(options.endpoints);
   const isTls = endpoints.isTls ?? settings.tls !== undefined;
-  const { transport, idleness, close } = await openTransport(settings, isTls, options.transport);
-  const running = new InFlightCalls(idleness);
+  const { transport, idleDetector, close } = await openTransport(settings, isTls, options.transport);
+  const running = new InFlightCalls(idleDetector);
   const prefetchKeyspace = prefetches ? settings.keyspace : undefined;
   const pdOptions = { endpoints, running, settings, transport, prefetchKeyspace, onClose: close };
   const pd = await openPdCore(pdOptions, deadline);
   try {
     pd.mode.share(sharedCacheOf(transport, pd));
     // Prefetch the service mode, which the keyspace's first timestamp needs.
-    if (prefetchKeyspace !== undefined) pd.mode.keepFresh(0);
+    if (prefetchKeyspace !== undefined) pd.mode.refreshIfStale(0);
     const keyspace = await lookUpKeyspace(settings, pd, deadline);
     return layersOf(pd, { ...options, running, transport, keyspace });
   } catch (error) {
@@ -164,13 +164,13 @@ interface ConnectedOptions extends CoreOptions {
 }
 
 function storeLayersOf(
-  { settings, transport, running: { idleness } }: ConnectedOptions,
+  { settings, transport, running: { idleDetector } }: ConnectedOptions,
   { pd, apiOf }: { readonly pd: PdService; readonly apiOf: ApiOf },
 ): StoreLayers {
   const { environment, observe } = settings;
   const { meta } = pd;
   const client = new StoreClient({
-    idleness,
+    idleDetector,
     transport,
     environment,
     settings,
@@ -190,7 +190,7 @@ function storeLayersOf(
   });
   const stores: StoreCache = new StoreCache({
     meta,
-    environment: idleness?.environment ?? environment,
+    environment: idleDetector?.environment ?? environment,
     settings,
     observe,
     // A store has failed or moved, so clear the shared metadata that new clients would start with.
@@ -233,7 +233,7 @@ function layersOf(core: PdCore, options: ConnectedOptions): CoreLayers {
   const api = createApiCodec(keys, keyspace?.name);
   const pd = new PdService(core, keys);
   const throttle = throttleOf?.(pd, settings);
-  const { idleness } = running;
+  const { idleDetector } = running;
   const { clusterId } = pd;
   const guard = new ModeGuard(settings.dataMode, keyspace !== undefined);
   const { client, stores, targets: storeTargets } = storeLayersOf(options, {
@@ -269,7 +269,7 @@ function layersOf(core: PdCore, options: ConnectedOptions): CoreLayers {
     const cacheSettings = { regionCacheBytes, regionCacheTtlMs };
     const regions = new RegionCache({
       loader,
-      environment: idleness?.environment ?? environment,
+      environment: idleDetector?.environment ?? environment,
       settings: cacheSettings,
       observe,
     });
@@ -301,10 +301,11 @@ function layersOf(core: PdCore, options: ConnectedOptions): CoreLayers {
     });
     return { layers, routing, pd: txnPd };
   };
-  const ofMode = (mode: DataMode | undefined): ModeLayers => mode === "txn" ? txn ??= openTxn() : rawLayers;
+  const layersFor = (mode: DataMode | undefined): ModeLayers =>
+    mode === "txn" ? txn ??= openTxn() : rawLayers;
 
   // Disable idle suspension, which would stop the timers of the region refresh and the GC schedule.
-  if (settings.regionsRefreshMs > 0 || settings.gcSchedule !== undefined) idleness?.hold();
+  if (settings.regionsRefreshMs > 0 || settings.gcSchedule !== undefined) idleDetector?.hold();
   if (settings.regionsRefreshMs > 0) {
     const { regionsRefreshMs: intervalMs } = settings;
     const caches = () => [rawLayers, txn].flatMap((modeLayers) => modeLayers?.routing.regions ?? []);
@@ -329,9 +330,9 @@ function layersOf(core: PdCore, options: ConnectedOptions): CoreLayers {
   });
   return {
     session,
-    anySession: () => ({ routing: ofMode(guard.mode).routing, ...sessionBase }),
+    anySession: () => ({ routing: layersFor(guard.mode).routing, ...sessionBase }),
     clusterId,
-    regions: () => ofMode(guard.mode).routing.regions,
+    regions: () => layersFor(guard.mode).routing.regions,
     probe: (address, probeDeadline) => client.probe(address, probeDeadline),
     txn: () => (txn ??= openTxn()).layers,
     storeTargets,
@@ -339,7 +340,7 @@ function layersOf(core: PdCore, options: ConnectedOptions): CoreLayers {
     guard,
     transport,
     stores,
-    ofMode,
+    layersFor,
     routingOf: (keyCodec, meta) => routingOf(createApiCodec(keyCodec), meta),
     running,
     close: (timeoutMs = settings.closeTimeoutMs) => shutdown.close(timeoutMs),

@@ -36,7 +36,7 @@ export function storeCodecSelector(
     const destroyRangeCodec: ApiCodec = {
       ...raw,
       encodeRequest: (command, body) => {
-        if (guard.known === "raw") assertShortRawBounds(body as BodyOf<"UnsafeDestroyRange">);
+        if (guard.exclusiveMode === "raw") assertShortRawBounds(body as BodyOf<"UnsafeDestroyRange">);
         return raw.encodeRequest(command, body);
       },
     };
@@ -46,7 +46,7 @@ export function storeCodecSelector(
   const txn = createApiCodec(v2Codec("txn", keyspace.id), keyspace.name);
   return ({ name, quirks }) => {
     if (!quirks.destroysRange) return txn;
-    if (guard.known !== undefined) return guard.known === "txn" ? txn : raw;
+    if (guard.exclusiveMode !== undefined) return guard.exclusiveMode === "txn" ? txn : raw;
     const usedModes = guard.hasUsedBoth ? "raw data and transactions" : "neither raw data nor transactions";
     throw new TikvError(
       "misuse",

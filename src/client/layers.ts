@@ -65,7 +65,7 @@ export async function assemble(options: AssembleOptions, deadline: Deadline): Pr
       const mode = core.guard.mode === "txn" ? "txn" : "raw";
       return pdClients[mode] ??= pdOf(core, mode);
     },
-    backups: () => internalRegistry(core.ofMode("txn").pd.core),
+    backups: () => internalRegistry(core.layersFor("txn").pd.core),
     feeds: feedsOf(core),
     txnKeyPrefix: () => keysOf(settings, core.keyspace, "txn").encodeKey(EMPTY),
     gcSpace: (state) => createGcSpace(core, state),
@@ -90,7 +90,7 @@ function throttleOf(pd: PdService, settings: CoreOptions["settings"]): Throttle 
 function withGc(core: CoreLayers): TxnLayers {
   const layers = core.txn();
   const { closing, background, settings: { environment, observe } } = layers.session;
-  const { pd } = core.ofMode("txn");
+  const { pd } = core.layersFor("txn");
   const gc = gcStepsOf(pd.core.link, pd.keys);
   const hasOwnGc = core.keyspace?.hasOwnGc ?? false;
   const options = { gc, hasOwnGc, closing, background, environment, observe };
@@ -98,7 +98,7 @@ function withGc(core: CoreLayers): TxnLayers {
 }
 
 function pdOf(core: CoreLayers, mode: DataMode): Pd {
-  const { pd, routing } = core.ofMode(mode);
+  const { pd, routing } = core.layersFor(mode);
   return createPd(pd, {
     checkMode: ({ operation }) => assertMode(core, mode, operation),
     splitOnStores: (splitKeys, operation) =>
@@ -119,7 +119,7 @@ function feedsOf(core: CoreLayers): ClientLayers["feeds"] {
     return {
       session: mode === "raw" ? { ...session, onUse: () => guard.use("raw") } : session,
       locks,
-      regions: core.ofMode(mode).routing.regions,
+      regions: core.layersFor(mode).routing.regions,
       stores,
       streams: await (streams ??= openStreams()),
       keys: keysOf(settings, keyspace, mode),
@@ -129,7 +129,7 @@ function feedsOf(core: CoreLayers): ClientLayers["feeds"] {
 
 function createGcSpace(core: CoreLayers, state: PdGcState): GcSpace {
   const { locks, locksOf } = core.txn();
-  const { pd: { core: { link, support } }, routing } = core.ofMode("txn");
+  const { pd: { core: { link, support } }, routing } = core.layersFor("txn");
   return gcSpaceOf({
     hasKeyspace: core.keyspace !== undefined,
     clientSpace: { routing, locks },
@@ -149,12 +149,12 @@ function createGcSpace(core: CoreLayers, state: PdGcState): GcSpace {
  * configured for `mode` or has used no other, or if its mode is unknown and the cluster has only raw data.
  */
 async function assertMode(core: CoreLayers, mode: DataMode, operation: Operation): Promise<void> {
-  const { guard: { known, hasUsedBoth }, session: raw } = core;
-  if (known === mode || raw.settings.apiVersion === "v1ttl") return;
-  if (known === undefined && !hasUsedBoth && await hasOnlyRawData(core, operation)) return;
+  const { guard: { exclusiveMode, hasUsedBoth }, session: raw } = core;
+  if (exclusiveMode === mode || raw.settings.apiVersion === "v1ttl") return;
+  if (exclusiveMode === undefined && !hasUsedBoth && await hasOnlyRawData(core, operation)) return;
   const cause = hasUsedBoth
     ? "this client has used both"
-    : known === undefined
+    : exclusiveMode === undefined
     ? "this client has used neither"
     : "this client.pd was obtained before the first transaction";
   throw new TikvError(

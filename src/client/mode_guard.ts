@@ -34,7 +34,7 @@ export class ModeGuard {
    * The configured mode, or else the first mode used. Undefined if there is neither, or if both modes have
    * been used.
    */
-  get known(): DataMode | undefined {
+  get exclusiveMode(): DataMode | undefined {
     return this.#hasUsedBoth ? undefined : this.#configuredMode ?? this.#firstMode;
   }
 

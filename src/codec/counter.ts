@@ -16,9 +16,11 @@ export type CountOf<V> = Extract<ValueOf<V>, bigint | number>;
  *
  * @param encode the codec's encoder, which throws for an unsupported type
  */
-export function resolveStep(by: unknown, encode: (value: never) => unknown): bigint | number {
-  if (typeof by === "bigint" || (typeof by === "number" && Number.isFinite(by))) return by;
-  if (by !== undefined) throw new TypeError(`Cannot increment by ${nameOf(by)}: expected a finite number`);
+export function resolveStep(delta: unknown, encode: (value: never) => unknown): bigint | number {
+  if (typeof delta === "bigint" || (typeof delta === "number" && Number.isFinite(delta))) return delta;
+  if (delta !== undefined) {
+    throw new TypeError(`Cannot increment by ${nameOf(delta)}: expected a finite number`);
+  }
   const [step, secondStep] = [1n, 1].filter((candidate) => canEncode(candidate, encode));
   if (step === undefined) {
     throw new TypeError(
@@ -35,13 +37,13 @@ export function resolveStep(by: unknown, encode: (value: never) => unknown): big
 }
 
 /** Adds `by` to a counter. A missing counter starts at zero. */
-export function addToCounter(value: unknown, by: bigint | number): bigint | number {
-  if (value === undefined) return by;
-  if (typeof value === "bigint" && typeof by === "bigint") return value + by;
-  if (typeof value !== "number" || typeof by !== "number") {
-    throw new TypeError(`Cannot add a ${typeof by} to ${nameOf(value)}: expected the same kind of number`);
+export function addToCounter(value: unknown, delta: bigint | number): bigint | number {
+  if (value === undefined) return delta;
+  if (typeof value === "bigint" && typeof delta === "bigint") return value + delta;
+  if (typeof value !== "number" || typeof delta !== "number") {
+    throw new TypeError(`Cannot add a ${typeof delta} to ${nameOf(value)}: expected the same kind of number`);
   }
-  const sum = value + by;
+  const sum = value + delta;
   // Above 2^53, adding 1 can leave a number unchanged, and increments would be lost silently.
   if (Number.isInteger(sum) && !Number.isSafeInteger(sum)) {
     throw new RangeError(`Cannot increment to ${sum}: numbers are only exact up to 2^53, expected a bigint`);

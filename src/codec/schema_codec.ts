@@ -39,7 +39,7 @@ export interface SchemaCodec<I, O> extends Codec<O> {
 export interface Versioning {
   readonly version: number;
   /** Yields the stored value, then each upgraded version. An upgrade may mutate its input. */
-  formsOf(encoded: Uint8Array): Iterable<unknown>;
+  decodeVersions(encoded: Uint8Array): Iterable<unknown>;
 }
 
 /** Adds validation and versions to a plain format. */
@@ -52,7 +52,7 @@ export function schemaCodec<I, O>(
   const [upgrades, downgrade] = [[...options.upgrades ?? []], options.downgrade];
   const version = upgrades.length + 1;
 
-  function* formsOf(encoded: Uint8Array): Iterable<unknown> {
+  function* decodeVersions(encoded: Uint8Array): Iterable<unknown> {
     const stored = versionOf(encoded);
     if (stored > version) {
       const message = `Cannot decode version ${stored}: this release reads up to ${version}`;
@@ -67,7 +67,7 @@ export function schemaCodec<I, O>(
 
   function decode(encoded: Uint8Array): O {
     try {
-      return validate(schema, [...formsOf(encoded)].at(-1));
+      return validate(schema, [...decodeVersions(encoded)].at(-1));
     } catch (cause) {
       if (TikvError.is(cause)) throw cause;
       const message = `Cannot decode a value of version ${versionOf(encoded)}`;
@@ -109,7 +109,7 @@ export function schemaCodec<I, O>(
   }
 
   // Attached to the function, so that a wrapper that replaces `decode` does not inherit it.
-  Object.defineProperty(decode, VERSIONING, { value: { version, formsOf } satisfies Versioning });
+  Object.defineProperty(decode, VERSIONING, { value: { version, decodeVersions } satisfies Versioning });
   return { schema, encode, decode };
 }
 

@@ -72,7 +72,9 @@ export class ReadCache {
     const name = "txn.scan";
     const options = { signal: this.#options?.signal, timeoutMs: this.#options?.timeoutMs };
     const range = toRange({ prefix: concatBytes(viewPrefix, prefix) });
-    const source = locks.size > 0 && locks.forUpdateTs > reads.ts ? reads.atLocks() : reads.snapshot;
+    const source = locks.size > 0 && locks.forUpdateTs > reads.ts
+      ? reads.forUpdateSnapshot()
+      : reads.snapshot;
     const scan = { ...checkScanOptions(options), name, range, limit, isKeysOnly: false };
     const calls = pageCallsOf(txn.session, { name, options, defaults });
     for await (const page of source.scanPages(scan, calls)) {

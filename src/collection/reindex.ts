@@ -86,7 +86,7 @@ async function* repair(
   client: TransactionRunner,
   job: Omit<MigrateOptions, "onProgress"> & { readonly rewrites?: boolean },
 ): AsyncGenerator<{ readonly page: PageResult; readonly totals: Totals; readonly cursor: string }> {
-  const { within = "", signal, timeoutMs, dryRun = false, rewrites = false } = job;
+  const { within: viewPrefix = "", signal, timeoutMs, dryRun = false, rewrites = false } = job;
   const call = { signal, timeoutMs };
   const onFull = (): void =>
     internalsOf(client).warn(
@@ -94,7 +94,7 @@ async function* repair(
     );
   const reservations = dryRun ? new Reservations(onFull) : undefined;
   // `isReverse` only tags the cursor, so that a real run rejects the cursor of a dry run.
-  const range = toRange({ prefix: concatBytes(toBytes(within), layout.prefix) });
+  const range = toRange({ prefix: concatBytes(toBytes(viewPrefix), layout.prefix) });
   const scope = { range, isReverse: dryRun };
   const start = job.cursor === undefined ? undefined : decodeCursor(scope, job.cursor);
   const passes = [[layout.prefix, repairRecords], [layout.indexPrefix, removeStale]] as const;
@@ -102,7 +102,7 @@ async function* repair(
 
   const runBatch = (repairStep: typeof repairRecords, keys: readonly Uint8Array[]): Promise<PageResult> =>
     client.transaction(async (root) => {
-      const txn = root.sub(within, BYTES);
+      const txn = root.sub(viewPrefix, BYTES);
       const savepoint = dryRun ? txn.savepoint() : undefined;
       const page = await repairStep({ layout: new Layout(layout, txn), txn, rewrites, reservations }, keys);
       if (savepoint !== undefined) txn.rollbackTo(savepoint);
@@ -118,12 +118,13 @@ async function* repair(
 
   for (const [pass, [prefix, repairStep]] of passes.entries()) {
     if (pass < (start?.[0] ?? 0)) continue;
-    let after = pass === start?.[0] ? start.subarray(1) : undefined;
+    let lastKey = pass === start?.[0] ? start.subarray(1) : undefined;
     do {
       // Each page has its own snapshot, because the job may outlast the GC life time.
-      const view = (await client.snapshot(call)).sub(within, BYTES);
-      const pageKeys = await view.scanKeys({ prefix }, { ...call, limit: PAGE_KEYS, after }).toArray();
-      after = pageKeys.length < PAGE_KEYS ? undefined : pageKeys.at(-1);
+      const view = (await client.snapshot(call)).sub(viewPrefix, BYTES);
+      const pageKeys = await view.scanKeys({ prefix }, { ...call, limit: PAGE_KEYS, after: lastKey })
+        .toArray();
+      lastKey = pageKeys.length < PAGE_KEYS ? undefined : pageKeys.at(-1);
       const pendingBatches = [pageKeys];
       for (let keys = pendingBatches.pop(); keys?.[0] !== undefined; keys = pendingBatches.pop()) {
         let page = new PageResult();
@@ -153,7 +154,7 @@ async function* repair(
         const cursor = encodeCursor(scope, concatBytes(Uint8Array.of(pass), keys.at(-1) ?? keys[0]));
         yield { page, totals, cursor };
       }
-    } while (after !== undefined);
+    } while (lastKey !== undefined);
   }
 }
 

@@ -178,10 +178,10 @@ function reencode(
     const next = coding.encodeValue(value);
     // Re-encoding with a plain codec gains nothing, and could round numbers written by another language.
     if (isPlain || equalBytes(next, encoded)) return {};
-    const decodedAgain = decode(next);
+    const roundTripped = decode(next);
     // A randomized encoding, such as encryption, never reproduces its bytes, so the values are compared.
-    const isStable = equalBytes(coding.encodeValue(decodedAgain), next) ||
-      equalBytes(writeCbor(decodedAgain), writeCbor(value));
+    const isStable = equalBytes(coding.encodeValue(roundTripped), next) ||
+      equalBytes(writeCbor(roundTripped), writeCbor(value));
     return isStable ? { next } : { error: "The codec changes the value on each rewrite" };
   } catch (error) {
     return { error: formatError(error) };

@@ -31,8 +31,8 @@ export class StoredRecord {
     this.isDecodable = this.derived.failures.every(({ spec }) => spec !== undefined);
     if (encoded !== undefined && layout.specs.length > 0 && !(layout.isPlain && this.isDecodable)) {
       try {
-        for (const form of layout.versioning?.formsOf(encoded) ?? [json().decode(encoded)]) {
-          (this.#unvalidatedEntries ??= []).push(...layout.deriveFromValue(id, form).entries);
+        for (const version of layout.versioning?.decodeVersions(encoded) ?? [json().decode(encoded)]) {
+          (this.#unvalidatedEntries ??= []).push(...layout.deriveFromValue(id, version).entries);
         }
       } catch {
         // The bytes are not JSON, or an upgrade failed. Keep the candidates found so far.

@@ -687,7 +687,7 @@ export const CLIENT: schema.Of<CurrentOptions, ConvertedOptions> = schema.object
   compression: schema.oneOf("none", "gzip").default("none"),
   maxInFlightRequests: schema.integer(1).default(16_384),
   regionConcurrency: schema.integer(1).default(32),
-  regionCacheBytes: schema.integer(1).default(memoryDefault({ usual: 64, inWorkers: 8 })),
+  regionCacheBytes: schema.integer(1).default(memoryDefault({ standardMib: 64, workersMib: 8 })),
   regionCacheTtlMs: schema.duration.default(600_000),
   storeLivenessTimeoutMs: schema.duration.default(1_000),
   regionsRefreshMs: schema.duration.default(0),
@@ -697,7 +697,9 @@ export const CLIENT: schema.Of<CurrentOptions, ConvertedOptions> = schema.object
   idleCloseMs: schema.duration.default(HAS_REQUEST_SCOPES ? 10_000 : 180_000),
   windowBytes: schema.integer(65_535, 2 ** 31 - 1).default(4 * 1024 * 1024),
   // The length prefix of a gRPC frame has 32 bits.
-  maxResponseBytes: schema.integer(1, 0xffff_ffff).default(memoryDefault({ usual: 64, inWorkers: 16 })),
+  maxResponseBytes: schema.integer(1, 0xffff_ffff).default(
+    memoryDefault({ standardMib: 64, workersMib: 16 }),
+  ),
   maxKeyBytes: schema.integer(1).default(8 * 1024),
   maxEntryBytes: schema.integer(1).default(8 * 1024 * 1024),
   commitBatchBytes: schema.integer(1, 1024 * 1024).default(16 * 1024),

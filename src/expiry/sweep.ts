@@ -55,11 +55,11 @@ export class IndexSweep {
   constructor(
     layout: AnyExpiringLayout,
     client: SweepClient,
-    { within = "", signal, timeoutMs }: SweepOptions,
+    { within: viewPrefix = "", signal, timeoutMs }: SweepOptions,
   ) {
     this.#layout = layout;
     this.#client = client;
-    this.#viewPrefix = within;
+    this.#viewPrefix = viewPrefix;
     this.#callOptions = { signal, timeoutMs };
     checkSignalAndTimeout(this.#callOptions);
   }
@@ -194,7 +194,7 @@ export function startSweeper(
   const parsedOptions = SWEEPER_SCHEMA.read("the options of the sweeper", options);
   checkMethods("client", client, ["transaction"]);
   const { warn, environment: clientEnvironment } = internalsOf(client);
-  const { everyMs, onError, environment = clientEnvironment, ...callOptions } = parsedOptions;
+  const { everyMs: intervalMs, onError, environment = clientEnvironment, ...callOptions } = parsedOptions;
   const { clock, random } = environment;
   const end = new AbortController();
   const signal = callOptions.signal === undefined
@@ -223,7 +223,7 @@ export function startSweeper(
   };
   const scheduleNext = (): void => {
     if (signal.aborted) return;
-    const ms = everyMs * (0.5 + random.next());
+    const ms = intervalMs * (0.5 + random.next());
     timer = clock.timer(ms, () => void (currentSweep = run()), { background: true });
   };
   const close = async (): Promise<void> => {

@@ -47,11 +47,11 @@ export function checkWatch(keys: readonly Uint8Array[]): void {
 
 /** Rejects a delay or backoff schedule that is out of range. */
 export function checkSchedule(delayMs: number, backoffMs: readonly number[] = []): void {
-  const isWithin = (ms: number, max: number): boolean => typeof ms === "number" && ms >= 0 && ms <= max;
-  if (!isWithin(delayMs, MAX_DELAY_MS)) {
+  const isInRange = (ms: number, max: number): boolean => typeof ms === "number" && ms >= 0 && ms <= max;
+  if (!isInRange(delayMs, MAX_DELAY_MS)) {
     throw new TypeError(`Delay must be between 0 ms and 30 days: received ${delayMs}`);
   }
-  if (backoffMs.length > MAX_BACKOFFS || !backoffMs.every((ms) => isWithin(ms, MAX_BACKOFF_MS))) {
+  if (backoffMs.length > MAX_BACKOFFS || !backoffMs.every((ms) => isInRange(ms, MAX_BACKOFF_MS))) {
     throw new TypeError(
       `Invalid backoffSchedule: expected at most ${MAX_BACKOFFS} intervals, each between 0 ms and 1 hour`,
     );

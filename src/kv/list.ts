@@ -97,8 +97,8 @@ export class EntryList<T> implements KvListIterator<T> {
   async #load(): Promise<void> {
     this.#assertOpen();
     const [selection, reverse, cursor] = [this.#selection(), this.#isReverse, this.#firstCursor];
-    const after = this.#lastKey ?? (cursor === undefined ? undefined : keyOfCursor(selection, cursor));
-    const { start, end } = after === undefined ? selection : remainderOf(selection, after, { reverse });
+    const lastKey = this.#lastKey ?? (cursor === undefined ? undefined : keyOfCursor(selection, cursor));
+    const { start, end } = lastKey === undefined ? selection : remainderOf(selection, lastKey, { reverse });
     checkRead([{ start, end, limit: this.#batchSize }]);
     const limit = Math.min(this.#remaining, this.#batchSize);
     this.#batch = await this.#read({ start, end, limit, reverse });

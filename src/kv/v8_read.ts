@@ -29,19 +29,19 @@ export function decodeV8(bytes: Uint8Array): unknown {
 
 class V8Reader {
   readonly #bytes: Uint8Array;
-  readonly #in: ProtoReader;
+  readonly #reader: ProtoReader;
   readonly #objects: unknown[] = [];
   #version = 0;
 
   constructor(bytes: Uint8Array) {
     // Use a plain `Uint8Array`, because `Buffer.slice()` does not copy.
     this.#bytes = new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length);
-    this.#in = new ProtoReader(bytes);
+    this.#reader = new ProtoReader(bytes);
   }
 
   value(): unknown {
     if (this.#byte() !== TAG.version) throw decodeError("it has no header");
-    this.#version = this.#in.varint32();
+    this.#version = this.#reader.varint32();
     if (this.#version < OLDEST_V8_VERSION || this.#version > NEWEST_V8_VERSION) {
       throw decodeError(
         `it has version ${this.#version} of the format, expected ${OLDEST_V8_VERSION} to ${NEWEST_V8_VERSION}`,
@@ -66,23 +66,23 @@ class V8Reader {
       case TAG.false:
         return false;
       case TAG.int32: {
-        const bits = this.#in.varint32();
+        const bits = this.#reader.varint32();
         return (bits >>> 1) ^ -(bits & 1);
       }
       case TAG.uint32:
-        return this.#in.varint32();
+        return this.#reader.varint32();
       case TAG.double:
-        return this.#in.double();
+        return this.#reader.double();
       case TAG.bigInt:
         return this.#bigInt();
       case TAG.utf8String:
-        return utf8Decode(this.#in.bytes());
+        return utf8Decode(this.#reader.bytes());
       case TAG.oneByteString:
-        return fromCharCodes(this.#in.bytes());
+        return fromCharCodes(this.#reader.bytes());
       case TAG.twoByteString:
         return this.#twoByteString();
       case TAG.reference: {
-        const referenced = this.#objects[this.#in.varint32()];
+        const referenced = this.#objects[this.#reader.varint32()];
         if (referenced === undefined) throw decodeError("it refers to an unknown object");
         return referenced instanceof ArrayBuffer ? this.#viewOf(referenced) : referenced;
       }
@@ -96,7 +96,7 @@ class V8Reader {
       case TAG.object: {
         const object = this.#registerObject({});
         this.#properties(object, TAG.endObject);
-        this.#in.varint32();
+        this.#reader.varint32();
         return object;
       }
       case TAG.denseArray: {
@@ -116,29 +116,29 @@ class V8Reader {
           const key = this.#readTagged(next);
           map.set(key, this.#read());
         }
-        this.#in.varint32();
+        this.#reader.varint32();
         return map;
       }
       case TAG.set: {
         const set = this.#registerObject(new Set<unknown>());
         for (let next = this.#tag(); next !== TAG.endSet; next = this.#tag()) set.add(this.#readTagged(next));
-        this.#in.varint32();
+        this.#reader.varint32();
         return set;
       }
       case TAG.date:
-        return this.#registerObject(new Date(this.#in.double()));
+        return this.#registerObject(new Date(this.#reader.double()));
       case TAG.trueObject:
       case TAG.falseObject:
         return this.#registerObject(Object(tag === TAG.trueObject));
       case TAG.numberObject:
-        return this.#registerObject(Object(this.#in.double()));
+        return this.#registerObject(Object(this.#reader.double()));
       case TAG.bigIntObject:
         return this.#registerObject(Object(this.#bigInt()));
       case TAG.stringObject:
         return this.#registerObject(Object(this.#read()));
       case TAG.regExp: {
         const source = String(this.#read());
-        const bits = this.#in.varint32();
+        const bits = this.#reader.varint32();
         return this.#registerObject(
           new RegExp(source, REG_EXP_FLAGS.filter((_, bit) => (bits >> bit & 1) === 1).join("")),
         );
@@ -146,10 +146,10 @@ class V8Reader {
       case TAG.error:
         return this.#error();
       case TAG.arrayBuffer:
-        return this.#buffer(this.#in.varint32());
+        return this.#buffer(this.#reader.varint32());
       case TAG.resizableArrayBuffer: {
-        const length = this.#in.varint32();
-        const maxByteLength = this.#in.varint32();
+        const length = this.#reader.varint32();
+        const maxByteLength = this.#reader.varint32();
         const contents = this.#take(length);
         const buffer = new ArrayBuffer(length, { maxByteLength });
         new Uint8Array(buffer).set(contents);
@@ -169,9 +169,9 @@ class V8Reader {
   }
 
   #byte(): number {
-    const byte = this.#bytes[this.#in.pos];
+    const byte = this.#bytes[this.#reader.pos];
     if (byte === undefined) throw decodeError("it ends too early");
-    this.#in.pos++;
+    this.#reader.pos++;
     return byte;
   }
 
@@ -182,21 +182,21 @@ class V8Reader {
   }
 
   #take(length: number): Uint8Array {
-    const index = this.#in.pos;
+    const index = this.#reader.pos;
     if (length > this.#bytes.length - index) throw decodeError("it ends too early");
-    this.#in.pos = index + length;
+    this.#reader.pos = index + length;
     return this.#bytes.subarray(index, index + length);
   }
 
   #bigInt(): bigint {
-    const bits = this.#in.varint32();
+    const bits = this.#reader.varint32();
     // Parse hex: assembling the largest bigint with shifts takes almost a second.
     const value = BigInt(`0x0${hex(this.#take(bits >>> 1).slice().reverse())}`);
     return bits % 2 === 1 ? -value : value;
   }
 
   #twoByteString(): string {
-    const bytes = this.#in.bytes();
+    const bytes = this.#reader.bytes();
     const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
     return fromCharCodes(
       Uint16Array.from({ length: bytes.length >> 1 }, (_, i) => view.getUint16(i * 2, true)),
@@ -204,7 +204,7 @@ class V8Reader {
   }
 
   #array(): unknown[] {
-    const length = this.#in.varint32();
+    const length = this.#reader.varint32();
     // Keep the array sparse, so that a corrupt length cannot exhaust memory.
     const array: unknown[] = [];
     array.length = length;
@@ -213,8 +213,8 @@ class V8Reader {
 
   #endArray(array: unknown[], end: number): unknown[] {
     this.#properties(array, end);
-    this.#in.varint32();
-    this.#in.varint32();
+    this.#reader.varint32();
+    this.#reader.varint32();
     return array;
   }
 
@@ -234,13 +234,13 @@ class V8Reader {
 
   /** Reads the view that may follow an `ArrayBuffer`. */
   #viewOf(buffer: ArrayBuffer): unknown {
-    if (this.#bytes[this.#in.pos] !== TAG.arrayBufferView) return buffer;
-    this.#in.pos++;
+    if (this.#bytes[this.#reader.pos] !== TAG.arrayBufferView) return buffer;
+    this.#reader.pos++;
     const kind = VIEW_KINDS.get(this.#byte());
     if (kind === undefined) throw decodeError("it has an array of an unknown kind");
-    const offset = this.#in.varint32();
-    const length = this.#in.varint32();
-    const flags = this.#version >= VIEW_FLAGS_VERSION ? this.#in.varint32() : 0;
+    const offset = this.#reader.varint32();
+    const length = this.#reader.varint32();
+    const flags = this.#version >= VIEW_FLAGS_VERSION ? this.#reader.varint32() : 0;
     const tracksLength = buffer.resizable && (flags & VIEW_FLAG.tracksLength) !== 0;
     return this.#registerObject(
       new kind.make(buffer, offset, tracksLength ? undefined : length / kind.elementBytes),
@@ -248,12 +248,14 @@ class V8Reader {
   }
 
   #hostObject(): unknown {
-    const at = this.#objects.push(undefined) - 1;
-    const index = this.#in.varint32();
-    if (index === DENO_HOST_OBJECT) return this.#objects[at] = fromHostRecord(this.#read() as HostRecord);
+    const objectId = this.#objects.push(undefined) - 1;
+    const index = this.#reader.varint32();
+    if (index === DENO_HOST_OBJECT) {
+      return this.#objects[objectId] = fromHostRecord(this.#read() as HostRecord);
+    }
     const kind = VIEW_KINDS.get(NODE_VIEWS.charCodeAt(index));
     if (kind === undefined) throw decodeError("it has a host object of an unknown kind");
-    return this.#objects[at] = new kind.make(this.#take(this.#in.varint32()).slice().buffer, 0);
+    return this.#objects[objectId] = new kind.make(this.#take(this.#reader.varint32()).slice().buffer, 0);
   }
 
   #error(): Error {

@@ -25,15 +25,15 @@ export function encodeV8(value: unknown, blobReads?: Promise<void>[]): Uint8Arra
 }
 
 class V8Writer {
-  readonly #out = new ProtoWriter(INITIAL_BUFFER_BYTES);
+  readonly #writer = new ProtoWriter(INITIAL_BUFFER_BYTES);
   readonly #ids = new Map<object, number>();
   /** Maps each placeholder buffer to its blob and its offset in the output. */
   readonly #blobs = new Map<ArrayBuffer, { readonly blob: Blob; at: number }>();
 
   finish(value: unknown, blobReads: Promise<void>[] | undefined): Uint8Array {
-    this.#out.raw(HEADER);
+    this.#writer.raw(HEADER);
     this.#write(value);
-    const bytes = this.#out.finish();
+    const bytes = this.#writer.finish();
     for (const [{ byteLength }, { blob, at }] of this.#blobs) {
       if (blobReads === undefined) throwUnserializable(blob);
       const read = blob.arrayBuffer().then((contents) => {
@@ -69,18 +69,18 @@ class V8Writer {
   }
 
   #tag(tag: number): void {
-    this.#out.varint(tag);
+    this.#writer.varint(tag);
   }
 
   #number(value: number): void {
     if (!Object.is(value | 0, value)) return this.#double(TAG.double, value);
     this.#tag(TAG.int32);
-    this.#out.varint(((value << 1) ^ (value >> 31)) >>> 0);
+    this.#writer.varint(((value << 1) ^ (value >> 31)) >>> 0);
   }
 
   #double(tag: number, value: number): void {
     this.#tag(tag);
-    this.#out.double(value);
+    this.#writer.double(value);
   }
 
   #bigInt(tag: number, value: bigint): void {
@@ -91,8 +91,8 @@ class V8Writer {
       words.push(BigInt(`0x${digits.slice(Math.max(end - 16, 0), end)}`));
     }
     this.#tag(tag);
-    this.#out.varint(words.length * 16 + (value < 0n ? 1 : 0));
-    for (const word of words) this.#out.fixed64(word);
+    this.#writer.varint(words.length * 16 + (value < 0n ? 1 : 0));
+    for (const word of words) this.#writer.fixed64(word);
   }
 
   #string(value: string): void {
@@ -100,23 +100,23 @@ class V8Writer {
       const bytes = new Uint8Array(value.length);
       for (let i = 0; i < bytes.length; i++) bytes[i] = value.charCodeAt(i);
       this.#tag(TAG.oneByteString);
-      this.#out.bytes(bytes);
+      this.#writer.bytes(bytes);
       return;
     }
     const units = new DataView(new ArrayBuffer(value.length * 2));
     for (let i = 0; i < value.length; i++) units.setUint16(i * 2, value.charCodeAt(i), true);
     // V8 reads two-byte strings in place, so they must be aligned.
     const lengthBytes = Math.ceil((32 - Math.clz32(units.byteLength)) / 7);
-    if ((this.#out.length + 1 + lengthBytes) % 2 === 1) this.#tag(TAG.padding);
+    if ((this.#writer.length + 1 + lengthBytes) % 2 === 1) this.#tag(TAG.padding);
     this.#tag(TAG.twoByteString);
-    this.#out.bytes(new Uint8Array(units.buffer));
+    this.#writer.bytes(new Uint8Array(units.buffer));
   }
 
   #object(value: object): void {
     const objectId = this.#ids.get(value);
     if (objectId !== undefined) {
       this.#tag(TAG.reference);
-      this.#out.varint(objectId);
+      this.#writer.varint(objectId);
       return;
     }
     if (ArrayBuffer.isView(value)) return this.#view(value);
@@ -131,7 +131,7 @@ class V8Writer {
     });
     if (host === undefined) return this.#instance(value);
     this.#tag(host.type === "InlineBlob" ? TAG.inlineBlob : TAG.hostObject);
-    this.#out.varint(DENO_HOST_OBJECT);
+    this.#writer.varint(DENO_HOST_OBJECT);
     this.#object(host);
   }
 
@@ -157,17 +157,17 @@ class V8Writer {
     this.#tag(TAG.object);
     const count = this.#properties(value, Object.keys(value));
     this.#tag(TAG.endObject);
-    this.#out.varint(count);
+    this.#writer.varint(count);
   }
 
   #buffer(value: ArrayBuffer): void {
     const contents = new Uint8Array(value);
     this.#tag(value.resizable ? TAG.resizableArrayBuffer : TAG.arrayBuffer);
-    this.#out.varint(contents.length);
-    if (value.resizable) this.#out.varint(value.maxByteLength);
+    this.#writer.varint(contents.length);
+    if (value.resizable) this.#writer.varint(value.maxByteLength);
     const blobSlot = this.#blobs.get(value);
-    if (blobSlot !== undefined) blobSlot.at = this.#out.length;
-    this.#out.raw(contents);
+    if (blobSlot !== undefined) blobSlot.at = this.#writer.length;
+    this.#writer.raw(contents);
   }
 
   #array(value: readonly unknown[]): void {
@@ -176,11 +176,11 @@ class V8Writer {
     const isDense = keys.length >= value.length &&
       (value.length === 0 || keys[value.length - 1] === `${value.length - 1}`);
     this.#tag(isDense ? TAG.denseArray : TAG.sparseArray);
-    this.#out.varint(value.length);
+    this.#writer.varint(value.length);
     if (isDense) { for (const item of value) this.#write(item); }
     const count = this.#properties(value, isDense ? keys.slice(value.length) : keys);
     this.#tag(isDense ? TAG.endDenseArray : TAG.endSparseArray);
-    this.#out.varint(count).varint(value.length);
+    this.#writer.varint(count).varint(value.length);
   }
 
   #properties(value: object, keys: readonly string[]): number {
@@ -197,7 +197,7 @@ class V8Writer {
     this.#tag(tag);
     for (const member of members) this.#write(member);
     this.#tag(end);
-    this.#out.varint(members.length);
+    this.#writer.varint(members.length);
   }
 
   #view(value: ArrayBufferView): void {
@@ -212,7 +212,7 @@ class V8Writer {
     this.#ids.set(value, this.#ids.size);
     this.#tag(TAG.arrayBufferView);
     const flags = "resizable" in buffer && buffer.resizable ? VIEW_FLAG.isResizable : 0;
-    this.#out.varint(typeTag).varint(byteOffset).varint(byteLength).varint(flags);
+    this.#writer.varint(typeTag).varint(byteOffset).varint(byteLength).varint(flags);
   }
 
   #regExp(value: RegExp): void {
@@ -220,7 +220,7 @@ class V8Writer {
     this.#string(value.source);
     let bits = 0;
     for (const flag of value.flags) bits |= 1 << REG_EXP_FLAGS.indexOf(flag);
-    this.#out.varint(bits);
+    this.#writer.varint(bits);
   }
 
   #error(value: Error): void {

@@ -57,7 +57,7 @@ export async function revalidate(
   try {
     return await inTransaction(call, async (core) => {
       const { txn, validationSource: sourceAt } = core;
-      const validation = { ...reads, txn, sourceAt, sizeBytes: 0, yieldsTo: [], hasQueued: false };
+      const validation = { ...reads, txn, sourceAt, sizeBytes: 0, sentinelRanges: [], holdsSentinels: false };
       await core.run("live", undefined, (operation) => validate(validation, txn.startTs, operation));
       return txn.startTs;
     });

@@ -52,7 +52,7 @@ export class LogWriters<V extends Codec<unknown>> {
     return {
       append: (value) => {
         core.assertActive("append to a log");
-        core.buffer.putStamped({ prefix, value: encodeEntry(this.#layout, value), windowMs, prepare });
+        core.buffer.putVersionstamped({ prefix, value: encodeEntry(this.#layout, value), windowMs, prepare });
       },
     };
   }
@@ -71,10 +71,10 @@ export class LogWriters<V extends Codec<unknown>> {
     return check;
   }
 
-  async #check({ runSeparately, startTs }: TxnContext, logPrefix: Uint8Array): Promise<void> {
+  async #check({ runInNewTxn, startTs }: TxnContext, logPrefix: Uint8Array): Promise<void> {
     const open = (txn: object): Promise<void> =>
       openLog((txn as Transaction).sub(logPrefix), this.#layout.windowMs);
-    await runSeparately?.(open).catch((cause: unknown) => {
+    await runInNewTxn?.(open).catch((cause: unknown) => {
       if (kindOf(cause) !== "undetermined") throw cause;
       // Only the header write is undetermined. The appending transaction has not prewritten, so it is safe to
       // retry.

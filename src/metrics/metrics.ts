@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { type ClientEvent, type Observer, ONLY_COUNTS } from "../observe/events.ts";
+import { type ClientEvent, METRICS_ONLY, type Observer } from "../observe/events.ts";
 import type { Instrument, InstrumentSpec } from "../observe/measures/instrument.ts";
 import { metricsObserver } from "../observe/measures/measure.ts";
 import { checkNames, entriesOf, namesOf } from "../config/checks.ts";
@@ -71,7 +71,7 @@ export function createMetrics(options: MetricsOptions = {}): Metrics {
     return formatLabel(name, String(value));
   });
   return {
-    observe: Object.assign((event: ClientEvent) => families.record(event), { [ONLY_COUNTS]: true }),
+    observe: Object.assign((event: ClientEvent) => families.record(event), { [METRICS_ONLY]: true }),
     contentType: "text/plain; version=0.0.4; charset=utf-8",
     text: () => families.lines(commonLabels).join("\n") + "\n",
   };

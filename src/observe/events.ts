@@ -414,9 +414,9 @@ export type Observer = (event: ClientEvent) => void;
  * Marks an observer that only aggregates metrics. The `rpc` events it receives lack `toJSON()`, because
  * attaching the method would cost more than the aggregation.
  */
-export const ONLY_COUNTS: unique symbol = Symbol.for("@tikv/client/onlyCounts");
+export const METRICS_ONLY: unique symbol = Symbol.for("@tikv/client/onlyCounts");
 
 /** A no-op observer, so that callers can emit without checking for one. */
-export const noObserver: Observer = () => {};
+export const noopObserver: Observer = () => {};
 
 export type EventOf<T extends ClientEvent["type"]> = Extract<ClientEvent, { type: T }>;

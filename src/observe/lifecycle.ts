@@ -15,7 +15,7 @@ import type { Settings } from "../config/settings.ts";
 import { type ErrorKind, kindOf, TikvError } from "../errors.ts";
 import type { CallOptions } from "../types.ts";
 import { TRACING_CHANNELS } from "./channels.ts";
-import { noObserver } from "./events.ts";
+import { noopObserver } from "./events.ts";
 
 /** The client state that every public call needs. */
 export interface CallEnvironment {
@@ -111,7 +111,7 @@ export class PublicCall {
     this.#options = options;
     this.#defaults = defaults;
     const { observe, slowCallMs, environment } = client.settings;
-    if (observe === noObserver || client.isInternal === true) return;
+    if (observe === noopObserver || client.isInternal === true) return;
     this.#startedAt = environment.clock.now();
     if (slowCallMs !== Infinity) this.#times = new CallTimes(client.times);
   }
@@ -159,10 +159,10 @@ export class PublicCall {
     const error = this.#error;
     observe({ type: "call", operation, durationMs, error });
     if (this.#times === undefined) return;
-    this.#times.addWaits(this.#operation?.causes ?? []);
+    this.#times.addBackoffs(this.#operation?.causes ?? []);
     if (durationMs <= slowCallMs) return;
-    const { requests, waits, steps } = this.#times;
-    observe({ type: "slow-call", operation, durationMs, error, requests, waits, steps });
+    const { requests, backoffs, steps } = this.#times;
+    observe({ type: "slow-call", operation, durationMs, error, requests, waits: backoffs, steps });
   }
 
   #elapsedMs(): number {

@@ -4,7 +4,7 @@
 import { isPromise } from "../async/runtime.ts";
 import { withJson } from "../bytes/json_form.ts";
 import type { DialTimes } from "./dial_times.ts";
-import { type ClientEvent, noObserver, type Observer, ONLY_COUNTS } from "./events.ts";
+import { type ClientEvent, METRICS_ONLY, noopObserver, type Observer } from "./events.ts";
 import { type LoggerLike, loggingObserver } from "./logger.ts";
 
 export interface EventSinks {
@@ -32,8 +32,8 @@ export function observerOf(
   if (meter !== undefined) listeners.push({ name: "meter", emit: meter });
   if (observe !== undefined) listeners.push({ name: "observe", emit: observe });
   // Record dial times even without a sink, because error contexts include them.
-  if (listeners.length === 0) return dials === undefined ? noObserver : (event) => dials.record(event);
-  const needsToJson = observe !== undefined && !(ONLY_COUNTS in observe);
+  if (listeners.length === 0) return dials === undefined ? noopObserver : (event) => dials.record(event);
+  const needsToJson = observe !== undefined && !(METRICS_ONLY in observe);
   const reportedErrors = new Set<string>();
   const onError = (listener: ObserverEntry, event: ClientEvent, cause: unknown): void => {
     const message = `Ignored an error from "${listener.name}" on an event of type "${event.type}"`;

@@ -198,7 +198,7 @@ export class Pd {
     const parsed = parsePdAddresses(endpoints);
     const deadline = Deadline.after(settings.environment.clock, settings.connectTimeoutMs, options.signal);
     const transportOrFactory = options.transport ?? createHttp2Transport;
-    const { transport, idleness, close } = await openTransport(
+    const { transport, idleDetector, close } = await openTransport(
       settings,
       parsed.isTls === true,
       transportOrFactory,
@@ -207,7 +207,7 @@ export class Pd {
       endpoints: parsed,
       settings,
       transport,
-      running: new InFlightCalls(idleness),
+      running: new InFlightCalls(idleDetector),
       onClose: close,
     };
     const core = await openPdCore(coreOptions, deadline);

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { withJsonWithin } from "../bytes/json_form.ts";
+import { withNestedJson } from "../bytes/json_form.ts";
 import * as schema from "../config/schema.ts";
 import { type CallEnvironment, runOperation, spanOf } from "../observe/lifecycle.ts";
 import type { CallOptions } from "../types.ts";
@@ -36,7 +36,7 @@ export function runnerOf(
       link.scope.throwIfClosed();
       return work({ deadline: operation.deadline, operation }, checked);
     });
-    return withJsonWithin(result);
+    return withNestedJson(result);
   };
 }
 

@@ -55,14 +55,14 @@ export async function openPdCore(options: PdCoreOptions, deadline: Deadline): Pr
     await options.onClose?.();
     throw new TypeError('Cannot use "tls" with http:// addresses of PD: expected https:// or no scheme');
   }
-  const idleness = options.running?.idleness;
+  const idleDetector = options.running?.idleDetector;
   const link = new PdLink({
     ...settings,
     endpoints,
     isTls,
     transport,
-    idleness,
-    environment: idleness?.environment ?? settings.environment,
+    idleDetector,
+    environment: idleDetector?.environment ?? settings.environment,
     tracing: settings.tracer?.nested,
   });
   const operation = link.operation("connect", deadline);
@@ -77,7 +77,7 @@ export async function openPdCore(options: PdCoreOptions, deadline: Deadline): Pr
     await options.onClose?.();
     throw withCallerFrames(operation.fail(error));
   }
-  idleness?.touch();
+  idleDetector?.touch();
   const mode = new ServiceModeCache(link);
   const storage = new StorageCalls(link);
   const resourceManagers = new ServiceNodes(link, { mode, storage, kind: RESOURCE_MANAGERS });

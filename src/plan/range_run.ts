@@ -4,7 +4,7 @@
 import type { Operation } from "../async/operation/operation.ts";
 import { concatBytes } from "../bytes/concat.ts";
 import { crc64 } from "../bytes/crc64.ts";
-import { withJsonWithin } from "../bytes/json_form.ts";
+import { withNestedJson } from "../bytes/json_form.ts";
 import {
   contains,
   copyRange,
@@ -151,7 +151,7 @@ export async function runOnRange(
     const progressAt = (nextCursor: string | undefined): RangeProgress => {
       const remainingRegions = totalRegions === undefined ? undefined : Math.max(0, totalRegions - regions);
       const workMs = clock.now() - startedAt;
-      return withJsonWithin({
+      return withNestedJson({
         regions,
         tasks,
         keys,
@@ -194,10 +194,10 @@ export async function runOnRange(
         keys += taskStats.keys;
         bytes += taskStats.bytes;
       },
-      onDone: (subrange, upTo) => {
+      onDone: (subrange, doneKey) => {
         regions += subrange.regions;
         tasks++;
-        onProgress?.(progressAt(upTo === undefined ? undefined : cursorAt(upTo)));
+        onProgress?.(progressAt(doneKey === undefined ? undefined : cursorAt(doneKey)));
       },
     }, operation);
     return progressAt(undefined);

@@ -36,7 +36,7 @@ export interface SubrangeWork {
    * Called after each subrange with the key below which all work is done; undefined when the range is
    * complete.
    */
-  readonly onDone?: ((subrange: Subrange, upTo: Uint8Array | undefined) => void) | undefined;
+  readonly onDone?: ((subrange: Subrange, doneKey: Uint8Array | undefined) => void) | undefined;
 }
 
 /**
@@ -51,8 +51,8 @@ export async function runSubranges(
   const source = new SubrangeSource(regions, { ...sourceOptions, concurrency });
   await runShards(source, async (subrange, child) => {
     await work(subrange, child);
-    const upTo = source.finish(subrange);
-    onDone?.(subrange, upTo);
+    const doneKey = source.finish(subrange);
+    onDone?.(subrange, doneKey);
     return undefined;
   }, { operation, concurrency });
 }
@@ -82,14 +82,14 @@ class SubrangeSource implements ShardSource<Subrange> {
   /** Whether each subrange is done, in key order, starting at the first unfinished one. */
   readonly #pending = new Map<Subrange, boolean>();
   #nextKey: Uint8Array;
-  #doneUpTo: Uint8Array;
+  #doneKey: Uint8Array;
   #isDone: boolean;
 
   constructor(regions: Pick<RegionSource, "locateRange">, options: Omit<SubrangeWork, "work" | "onDone">) {
     this.#regions = regions;
     this.#options = options;
     this.#nextKey = options.range.start;
-    this.#doneUpTo = options.range.start;
+    this.#doneKey = options.range.start;
     this.#isDone = isEmptyRange(options.range);
   }
 
@@ -126,10 +126,10 @@ class SubrangeSource implements ShardSource<Subrange> {
     this.#pending.set(subrange, true);
     for (const [first, isDone] of this.#pending) {
       if (!isDone) break;
-      this.#doneUpTo = first.range.end;
+      this.#doneKey = first.range.end;
       this.#pending.delete(first);
     }
-    return this.#isDone && this.#pending.size === 0 ? undefined : this.#doneUpTo;
+    return this.#isDone && this.#pending.size === 0 ? undefined : this.#doneKey;
   }
 }
 

@@ -17,7 +17,7 @@ import {
 } from "../pd/resource_control/request_units.ts";
 import type { ResourceGroupsController } from "../pd/resource_control/resource_groups_controller.ts";
 import type { Version2Weights } from "../config/client_options.ts";
-import { noObserver, type Observer } from "../observe/events.ts";
+import { noopObserver, type Observer } from "../observe/events.ts";
 import type { Region } from "../region/cache/region.ts";
 import { type RegionRequest, STALE } from "../region/send.ts";
 import { trafficOf, ZONE_LABEL } from "../region/traffic.ts";
@@ -48,7 +48,7 @@ export interface ControlledSenderOptions {
 export function withResourceControl(
   sender: RequestSender,
   groupControllers: ResourceGroupsController,
-  { observe = noObserver, zone, ruV2Weights }: ControlledSenderOptions,
+  { observe = noopObserver, zone, ruV2Weights }: ControlledSenderOptions,
 ): RequestSender {
   return {
     request: (command, body, options) => {

@@ -72,7 +72,7 @@ export function pageCallsOf(
 }
 
 /** Loads all pages within one operation. */
-export function pageCallsWithin({ routing, settings }: Session, operation: Operation): PageCalls {
+export function pageCallsInOperation({ routing, settings }: Session, operation: Operation): PageCalls {
   return {
     regions: routing.regions,
     pageBytes: settings.scanPageBytes,

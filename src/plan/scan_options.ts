@@ -97,28 +97,28 @@ export function remainingRange<K extends KeyCodec<unknown>>(
   coding: Coding<K, Codec<unknown>>,
   range: ViewRange<K>,
   { after, cursor, reverse }: Partial<Pick<CheckedScan, "after" | "cursor">> & Pick<CheckedScan, "reverse">,
-): { readonly rest: KeyRange; readonly scope: CursorScope } {
+): { readonly remaining: KeyRange; readonly scope: CursorScope } {
   const scope = { ...YOUNG, range: coding.encodeRange(range), isReverse: reverse };
   const hasCursor = cursor !== undefined && cursor !== null;
   if (after !== undefined) {
     if (hasCursor) throw new TypeError('Cannot use "after" and "cursor" together: expected one of them');
-    return { rest: rangeAfter(coding.encodeKey(after as KeyIn<K>), scope), scope };
+    return { remaining: rangeAfter(coding.encodeKey(after as KeyIn<K>), scope), scope };
   }
-  if (!hasCursor) return { rest: scope.range, scope };
+  if (!hasCursor) return { remaining: scope.range, scope };
   const key = coding.addPrefix(decodeCursor(scope, cursor));
   // A forged cursor must not escape the range.
   if (!contains(scope.range, key)) {
     throw new RangeError('Cannot use "cursor": its key is outside of the range');
   }
-  return { rest: rangeAfter(key, scope), scope };
+  return { remaining: rangeAfter(key, scope), scope };
 }
 
 /** Returns the remaining range after a key, in the scan direction. */
 function rangeAfter(key: Uint8Array, { range, isReverse }: CursorScope): KeyRange {
   // Nothing precedes the empty key, and an empty end would mean unbounded.
   if (isReverse && key.length === 0) return EMPTY_RANGE;
-  const rest = isReverse ? { start: EMPTY, end: key } : { start: keyAfter(key), end: EMPTY };
-  return intersect(range, rest) ?? EMPTY_RANGE;
+  const remaining = isReverse ? { start: EMPTY, end: key } : { start: keyAfter(key), end: EMPTY };
+  return intersect(range, remaining) ?? EMPTY_RANGE;
 }
 
 const EMPTY_RANGE: KeyRange = { start: Uint8Array.of(0), end: Uint8Array.of(0) };

@@ -172,8 +172,8 @@ export class TypedReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
     const source = this.#source;
     const name = isKeysOnly ? source.names.scanKeys : source.names.scan;
     const scanOptions = checkScanOptions(options, source.scanOptions);
-    const { rest, scope } = remainingRange(this.#coding, range, scanOptions);
-    const pass = source.scan({ ...scanOptions, name, range: rest, isKeysOnly });
+    const { remaining, scope } = remainingRange(this.#coding, range, scanOptions);
+    const pass = source.scan({ ...scanOptions, name, range: remaining, isKeysOnly });
     const { limit } = scanOptions;
     return new ScanResult((timing) => mapEach(pass(limit, timing), decode), {
       run: (work) => this.#call(name, work),

@@ -37,7 +37,7 @@ export class Nodes {
     const node: Node = new Node(
       this.#environment,
       pdService({ cluster: this.#cluster, member, disconnect: () => node.disconnect() }),
-      { takesHttp1: true },
+      { allowHttp1: true },
     );
     this.#members.push(node);
     await node.start(`${name}.playground:2379`, nthPort(this.#environment.ports?.pdPort, members.length));
@@ -173,7 +173,7 @@ export interface NodeOptions {
   /** The handler of the status server, which has a separate port. */
   readonly statusHandler?: ((path: string) => unknown) | undefined;
   /** The service also accepts HTTP/1.1 on its gRPC port. */
-  readonly takesHttp1?: boolean | undefined;
+  readonly allowHttp1?: boolean | undefined;
 }
 
 /** An emulated PD or store process. It listens in memory, and optionally on a TCP port. */
@@ -219,7 +219,7 @@ export class Node {
       const options: ListenOptions = {
         host: ports.host ?? "127.0.0.1",
         clock,
-        takesHttp1: this.#options.takesHttp1,
+        allowHttp1: this.#options.allowHttp1,
         ...(ports.tls === undefined ? {} : {
           tls: {
             cert: ports.tls.cert,
@@ -257,8 +257,8 @@ export class Node {
   async #listen(port: number, listen: (port: number) => Promise<Listener>): Promise<Listener> {
     let listener: Listener;
     if (port === 0) {
-      const { listenAndHold } = await import("../server/held_ports.ts");
-      const reservation = await listenAndHold(listen);
+      const { listenAndReserve } = await import("../server/held_ports.ts");
+      const reservation = await listenAndReserve(listen);
       listener = reservation.listener;
       this.#environment.portReleases.push(reservation.release);
     } else {

@@ -7,7 +7,7 @@ import { withCallerFrames } from "../async/operation/caller_frames.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
 import type { Coding, KeyIn, ValueOut } from "../codec/coding.ts";
 import { checkCallOptions } from "../config/checks.ts";
-import { noObserver } from "../observe/events.ts";
+import { noopObserver } from "../observe/events.ts";
 import { sendToKey, type Session } from "../plan/dispatch.ts";
 import { assertKeySize } from "../plan/size_limits.ts";
 import { admit, begin, spanFor } from "../observe/lifecycle.ts";
@@ -21,7 +21,7 @@ const NAME = "raw.get";
 
 /** Whether no observer, tracer or resource group wraps the call. */
 export function canGetDirectly(session: Session): boolean {
-  return session.settings.observe === noObserver && session.routing.sender instanceof RegionSender &&
+  return session.settings.observe === noopObserver && session.routing.sender instanceof RegionSender &&
     spanFor(session, NAME) === undefined;
 }
 

@@ -11,8 +11,8 @@ import { runShards } from "../plan/shard.ts";
 import {
   entriesOf,
   type LoadPage,
+  pageCallsInOperation,
   pageCallsOf,
-  pageCallsWithin,
   requestBounds,
   scanPages,
 } from "../plan/scan.ts";
@@ -96,7 +96,7 @@ export async function scanRanges(
 ): Promise<Entry[][]> {
   const shards = scans.map((scan) => ({ scan, entries: [] as Entry[] }));
   await runShards(shards, async ({ scan, entries }, rangeOperation) => {
-    const calls = pageCallsWithin(scope.session, rangeOperation);
+    const calls = pageCallsInOperation(scope.session, rangeOperation);
     for await (const page of scanPages(scan, pageLoader(scope, scan), calls)) entries.push(...page);
     return undefined;
   }, { operation, concurrency: scope.session.routing.concurrency });

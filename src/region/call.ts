@@ -97,7 +97,7 @@ export class RegionCall<I, O> {
     const isRead = args.request.command.mayReadReplica === true;
     this.#selector = new ReplicaSelector(args.region, {
       random,
-      isTimedRead: isRead,
+      hasReadTimeout: isRead,
       allowForwarding: settings.allowForwarding === true,
       route: isRead ? args.request.options.route : undefined,
       isSlow: (store) => stores.isSlow(store),
@@ -375,7 +375,7 @@ export class RegionCall<I, O> {
     const { region, request } = this.#args;
     return {
       isWrite: request.command.isWrite,
-      isTimedRead: request.command.mayReadReplica === true,
+      hasReadTimeout: request.command.mayReadReplica === true,
       isFollower: target.replica !== this.#selector.leader,
       hasBusyThreshold: target.busyThresholdMs > 0,
       isLeaderUntried: this.#selector.leader.attempts === 0,

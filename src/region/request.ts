@@ -199,7 +199,7 @@ export function attempt<I, O>(
   if (lateHandler === undefined) return response;
   return raceDeadline(response, {
     deadline: attemptDeadline,
-    what: `call ${command.name} at ${address}`,
+    action: `call ${command.name} at ${address}`,
     lateHandler,
   });
 }
@@ -211,9 +211,9 @@ function encodeBody<I, O>({ command, body }: RegionRequest<I, O>): EncodedMessag
 /** Waits for the response until the deadline. On failure, passes the pending response to `lateHandler`. */
 function raceDeadline<O>(
   response: Promise<O>,
-  { deadline, what, lateHandler }: {
+  { deadline, action, lateHandler }: {
     readonly deadline: Deadline;
-    readonly what: string;
+    readonly action: string;
     readonly lateHandler: LateResponseHandler;
   },
 ): Promise<O> {
@@ -225,7 +225,7 @@ function raceDeadline<O>(
       lateHandler.onResponse(response);
       reject(reason);
     };
-    const stop = deadline.onExpired(what, abandon);
+    const stop = deadline.onExpired(action, abandon);
     response.then((reply) => {
       stop();
       resolve(reply);

@@ -54,7 +54,7 @@ export class FrameDecoder {
   #bodyBytes = 0;
   // The sink and remaining length of an oversized message.
   #largeSink: ((chunk: Uint8Array) => void) | undefined;
-  #largeBytesLeft = 0;
+  #largeBytesRemaining = 0;
 
   /**
    * @param onMessage receives a view into the chunk, or a buffer from `allocate` if the message spans chunks
@@ -103,7 +103,7 @@ export class FrameDecoder {
       }
       if (length > this.#maxMessageBytes && !this.#isCompressed) {
         this.#largeSink = this.#onLarge?.(length);
-        this.#largeBytesLeft = length;
+        this.#largeBytesRemaining = length;
       } else if (end - offset >= length) {
         this.#deliver(chunk.subarray(offset, offset + length));
         offset += length;
@@ -119,7 +119,7 @@ export class FrameDecoder {
     if (this.#largeSink !== undefined) {
       throw new TikvError(
         "protocol",
-        `Cannot read the message: the stream ended with ${this.#largeBytesLeft} bytes to come`,
+        `Cannot read the message: the stream ended with ${this.#largeBytesRemaining} bytes to come`,
       );
     }
     if (this.#body !== undefined) {
@@ -153,9 +153,9 @@ export class FrameDecoder {
   }
 
   #forwardToSink(sink: (chunk: Uint8Array) => void, chunk: Uint8Array, offset: number): number {
-    const count = Math.min(this.#largeBytesLeft, chunk.byteLength - offset);
-    this.#largeBytesLeft -= count;
-    if (this.#largeBytesLeft === 0) this.#largeSink = undefined;
+    const count = Math.min(this.#largeBytesRemaining, chunk.byteLength - offset);
+    this.#largeBytesRemaining -= count;
+    if (this.#largeBytesRemaining === 0) this.#largeSink = undefined;
     sink(chunk.subarray(offset, offset + count));
     return offset + count;
   }

@@ -19,7 +19,7 @@ export interface PortReservation<Value> {
  *
  * @param listen must reject a port in use in the same way as {@linkcode bind}
  */
-export async function listenAndHold<Value>(
+export async function listenAndReserve<Value>(
   listen: (port: number) => Promise<Value>,
 ): Promise<PortReservation<Value>> {
   for (let attempt = 0;; attempt++) {

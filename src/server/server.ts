@@ -47,7 +47,7 @@ export interface ListenOptions {
    *
    * @default {false}
    */
-  readonly takesHttp1?: boolean | undefined;
+  readonly allowHttp1?: boolean | undefined;
 }
 
 /** Serves gRPC over HTTP/2; resolves when the port is bound. */
@@ -55,7 +55,7 @@ export async function listenHttp2(service: Service, options: ListenOptions = {})
   const host = options.host ?? "127.0.0.1";
   const port = options.port ?? 0;
   const sockets: Set<Socket> = new Set();
-  const { server, acceptor } = options.takesHttp1 === true
+  const { server, acceptor } = options.allowHttp1 === true
     ? createMixedServer(options, http1Acceptor(() => config))
     : createServer(options);
   const trackSocket = (socket: Socket): void => {
@@ -75,7 +75,7 @@ export async function listenHttp2(service: Service, options: ListenOptions = {})
     localAddress: address,
     clock: options.clock ?? systemClock,
     maxMessageBytes: options.maxMessageBytes ?? 256 * 1024 * 1024,
-    servePlain: options.takesHttp1 === true ? servePlainStream : undefined,
+    servePlain: options.allowHttp1 === true ? servePlainStream : undefined,
   };
   server.on("stream", (stream, headers) => serveStream(config, stream, headers));
   const disconnectAll = (): void => {

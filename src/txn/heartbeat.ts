@@ -113,7 +113,7 @@ class HeartbeatLoop {
   #timer: Timer | undefined;
   #renewedAt: number;
   readonly #startedAt: number;
-  #isTooOld = false;
+  #isLifetimeExceeded = false;
 
   constructor(
     txn: TxnContext,
@@ -141,7 +141,11 @@ class HeartbeatLoop {
   stop(): void {
     if (!this.#controller.signal.aborted) {
       const durationMs = this.#now() - this.#startedAt;
-      this.#txn.session.settings.observe({ type: "heartbeat-end", durationMs, isTooOld: this.#isTooOld });
+      this.#txn.session.settings.observe({
+        type: "heartbeat-end",
+        durationMs,
+        isTooOld: this.#isLifetimeExceeded,
+      });
     }
     this.#timer?.cancel();
     this.#stopListening?.();
@@ -188,15 +192,15 @@ class HeartbeatLoop {
     const { environment, observe: observer } = session.settings;
     const deadline = Deadline.after(environment.clock, this.#ttlMs * TIMEOUT_RATIO, this.#controller.signal);
     const operation = new Operation("txn.heartbeat", { deadline, environment, observer });
-    const now = await session.oracle.timestamp(operation);
+    const currentTs = await session.oracle.timestamp(operation);
     // Use TSO time, as lock resolvers do.
-    const uptimeMs = physicalMsOf(now) - physicalMsOf(startTs);
+    const uptimeMs = physicalMsOf(currentTs) - physicalMsOf(startTs);
     if (uptimeMs > this.#maxAgeMs) {
-      this.#isTooOld = true;
+      this.#isLifetimeExceeded = true;
       return this.#lost(`the transaction is ${uptimeMs} ms old, the limit is ${this.#maxAgeMs} ms`);
     }
     const { minCommitTs } = this.#txn;
-    if (this.#onRenewed !== undefined) minCommitTs.raise(now, "heartbeat");
+    if (this.#onRenewed !== undefined) minCommitTs.raise(currentTs, "heartbeat");
     const advisedMinCommitTs = this.#onRenewed === undefined ? 0n : minCommitTs.value;
     const request = session.routing.sender.request(COMMANDS.KvTxnHeartBeat, {
       primaryLock: this.primary,

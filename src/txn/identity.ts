@@ -32,7 +32,7 @@ export interface TxnContext {
    * Runs an independent transaction on the same client. `txn` is a `Transaction`, typed as `object` to avoid
    * an import cycle.
    */
-  readonly runSeparately?: ((body: (txn: object) => Promise<void>) => Promise<void>) | undefined;
+  readonly runInNewTxn?: ((body: (txn: object) => Promise<void>) => Promise<void>) | undefined;
   /** Implements `UndeterminedError.resolve()`: runs `forceOutcome()` as a public call. */
   readonly resolveOutcome: (primary: Uint8Array, options?: CallOptions) => Promise<WriteOutcome>;
   /**
@@ -44,7 +44,7 @@ export interface TxnContext {
 
 /** The part of the lock resolver that writers use. */
 export interface WriteLockResolver {
-  readonly waits: Pick<LockRegistry, "watch">;
+  readonly lockWaits: Pick<LockRegistry, "watch">;
   /**
    * Resolves the locks of finished or expired transactions.
    * @returns milliseconds until the first live lock expires; 0 to retry immediately

@@ -17,7 +17,7 @@ export interface Attempt<H> {
    * Whether the attempt is rolled back, so that a retry cannot apply it twice. Not a getter: V8 would create
    * a hidden class per object literal, and that class would retain the attempt until the next major GC.
    */
-  readonly isUndone: () => boolean;
+  readonly isRolledBack: () => boolean;
   /** Describes the pending work of a callback that timed out. */
   describeUnfinished(): string;
   /** Runs before the callback. */
@@ -75,7 +75,7 @@ export async function runTransaction<H, T>(
     if ("value" in result) return result.value;
     const { error } = result;
     if (operation.deadline.isAbortReason(error)) throw error;
-    const reason = result.isUndone ? retryReasonOf(error) : undefined;
+    const reason = result.isRolledBack ? retryReasonOf(error) : undefined;
     if (reason === undefined) throw withContext(error, { transactionAttempts: number });
     if (number >= options.maxAttempts) throw withContext(error, { transactionAttempts: number });
     const keys = conflictKeysOf(reason);
@@ -86,7 +86,7 @@ export async function runTransaction<H, T>(
   }
 }
 
-type AttemptResult<T> = { readonly value: T } | { readonly error: unknown; readonly isUndone: boolean };
+type AttemptResult<T> = { readonly value: T } | { readonly error: unknown; readonly isRolledBack: boolean };
 
 async function runAttempt<H, T>(
   body: (handle: H) => Promise<T> | T,
@@ -112,7 +112,7 @@ async function runAttempt<H, T>(
       return { value };
     } catch (error) {
       await attempt.abandon(error, attemptOperation);
-      return { error, isUndone: attempt.isUndone() };
+      return { error, isRolledBack: attempt.isRolledBack() };
     }
   } finally {
     options.onEnd?.();

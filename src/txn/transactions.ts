@@ -115,20 +115,24 @@ export class Transactions {
             // therefore fails instead, and the retry waits with pessimistic locks.
             const yieldsToLocks = !isPessimistic && canQueue;
             const canYield = number < maxAttempts && canQueue;
-            const queueRole = contention?.hasPreLocks === true ? "holds" : canYield ? "yields" : undefined;
+            const rangeLockRole = contention?.hasPreLocks === true
+              ? "holds"
+              : canYield
+              ? "yields"
+              : undefined;
             const core = await this.#open(
-              { ...settings, isPessimistic, yieldsToLocks, queueRole },
+              { ...settings, isPessimistic, yieldsToLocks, rangeLockRole },
               attemptOperation,
               contention,
             );
             return {
               ...YOUNG,
               handle: createTransactionView(core),
-              isUndone: () => core.isUndone,
+              isRolledBack: () => core.isRolledBack,
               describeUnfinished: () =>
                 describeUnfinished({
                   startTs: core.txn.startTs,
-                  waits: this.#dependencies.locks.waits.list(),
+                  lockWaits: this.#dependencies.locks.lockWaits.list(),
                   calls: core.callNames,
                   revealKeys: session.settings.revealKeys,
                 }),
@@ -209,7 +213,7 @@ export class Transactions {
         const ageMs = startedAt.ageMs + physicalMsOf(startTs) - physicalMsOf(readTs);
         return safePoint.checkCommit(readTs, ageMs, commitOperation);
       },
-      runSeparately: (body) => this.#runSeparately(body),
+      runInNewTxn: (body) => this.#runInNewTxn(body),
       resolveOutcome: (primary, options) => this.#resolveOutcome({ startTs, primary }, options),
       forceOutcome: (primary, operation) => this.#forceOutcome({ startTs, primary }, operation),
     };
@@ -231,7 +235,7 @@ export class Transactions {
     });
   }
 
-  #runSeparately(body: (txn: Transaction) => Promise<void>): Promise<void> {
+  #runInNewTxn(body: (txn: Transaction) => Promise<void>): Promise<void> {
     // This runs on behalf of a transaction that has already begun, so it is allowed during a graceful close.
     // It does not inherit that transaction's signal, because other transactions may await its result too.
     const { timeoutMs } = this.#defaults;

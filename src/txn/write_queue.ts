@@ -123,12 +123,12 @@ export class WriteQueue<W, R> {
   #batchFrom(first: PendingWrite<W, R>): PendingWrite<W, R>[] {
     const { bytesOf = () => 0 } = this.#options;
     const batch = [first];
-    const blockersLeft = new Map<PendingWrite<W, R>, number>();
+    const blockerCounts = new Map<PendingWrite<W, R>, number>();
     let bytes = bytesOf(first.write);
     for (const member of batch) {
       for (const next of member.successors) {
-        const remainingBlockers = (blockersLeft.get(next) ?? next.blockers) - 1;
-        blockersLeft.set(next, remainingBlockers);
+        const remainingBlockers = (blockerCounts.get(next) ?? next.blockers) - 1;
+        blockerCounts.set(next, remainingBlockers);
         if (remainingBlockers > 0 || batch.length >= MAX_BATCH_WRITES || bytes >= MAX_BATCH_BYTES) continue;
         batch.push(next);
         bytes += bytesOf(next.write);

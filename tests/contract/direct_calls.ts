@@ -16,7 +16,7 @@ import { PD } from "../../gen/pdpb_pb.ts";
 import { Tikv } from "../../gen/tikvpb_pb.ts";
 import { systemEnvironment } from "../../src/async/time/clock.ts";
 import { Deadline } from "../../src/async/time/deadline.ts";
-import { noObserver } from "../../src/observe/events.ts";
+import { noopObserver } from "../../src/observe/events.ts";
 import { errorOfStatus } from "../../src/rpc/grpc_status.ts";
 import { createHttp2Transport } from "../../src/rpc/http2/transport.ts";
 import type { Transport } from "../../src/rpc/transport.ts";
@@ -61,7 +61,7 @@ export async function directCalls(cluster: OpenCluster): Promise<DirectCalls> {
   const isEmbedded = typeof target === "object" && "connectOptions" in target;
   const transport: Transport = isEmbedded
     ? target.connectOptions().transport
-    : createHttp2Transport({ environment: systemEnvironment, observer: noObserver, tls: options.tls });
+    : createHttp2Transport({ environment: systemEnvironment, observer: noopObserver, tls: options.tls });
   const seeds = isEmbedded ? target.connectOptions().pd : typeof target === "string" ? [target] : target;
   const seed = (seeds[0] ?? assert.fail("no PD address")).replace(/^https?:\/\//, "");
   const deadline = (): Deadline => Deadline.after(systemEnvironment.clock, LIMIT_MS);

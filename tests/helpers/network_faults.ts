@@ -4,7 +4,7 @@ import net from "node:net";
 import { once } from "node:events";
 import tls from "node:tls";
 import { createAuthority } from "./certificates.ts";
-import { listenAndHold } from "../../src/server/held_ports.ts";
+import { listenAndReserve } from "../../src/server/held_ports.ts";
 
 /** A TCP proxy that injects network faults. */
 export interface TcpProxy {
@@ -132,6 +132,6 @@ export async function startBrokenTlsServer(): Promise<BrokenTlsServer> {
 
 /** Returns a port with no listener, reserved for the lifetime of this process. */
 export async function deadPort(): Promise<number> {
-  const { listener } = await listenAndHold((port) => Promise.resolve(port));
+  const { listener } = await listenAndReserve((port) => Promise.resolve(port));
   return listener;
 }

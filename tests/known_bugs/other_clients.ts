@@ -25,7 +25,7 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
     from: "pingcap/tidb#24384, tikv/client-c#73",
     patches: [{
       file: "src/txn/locks/resolve_pass.ts",
-      text: "currentTs: isUnconditional ? MAX_TS : now,",
+      text: "currentTs: isUnconditional ? MAX_TS : currentTs,",
       replacement: "currentTs: 0n,",
     }],
     caughtBy: {

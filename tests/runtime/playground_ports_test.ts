@@ -5,10 +5,10 @@ import assert from "node:assert/strict";
 import { createServer } from "node:net";
 import { test } from "node:test";
 import { Playground } from "../../src/playground/mod.ts";
-import { listenAndHold, type PortReservation } from "../../src/server/held_ports.ts";
+import { listenAndReserve, type PortReservation } from "../../src/server/held_ports.ts";
 import { bind } from "../../src/server/server.ts";
 
-const reservePort = (): Promise<PortReservation<number>> => listenAndHold((port) => Promise.resolve(port));
+const reservePort = (): Promise<PortReservation<number>> => listenAndReserve((port) => Promise.resolve(port));
 const portOf = (address: string | undefined): number => Number(address?.split(":")[1]);
 
 test("the ports of a stopped store and of its former address stay reserved", async () => {
@@ -51,7 +51,7 @@ test("listenAndHold() skips a port in use and propagates other errors", async ()
   await bind(otherServer, "127.0.0.1", first + 1);
   try {
     const triedPorts: number[] = [];
-    const reservation = await listenAndHold(async (port) => {
+    const reservation = await listenAndReserve(async (port) => {
       triedPorts.push(port);
       const server = createServer();
       await bind(server, "127.0.0.1", triedPorts.length === 1 ? first + 1 : port);
@@ -60,7 +60,7 @@ test("listenAndHold() skips a port in use and propagates other errors", async ()
     });
     assert.deepEqual([triedPorts.length, reservation.listener], [2, triedPorts[1]]);
     reservation.release();
-    await assert.rejects(listenAndHold(() => Promise.reject(new Error("no such host"))), /no such host/);
+    await assert.rejects(listenAndReserve(() => Promise.reject(new Error("no such host"))), /no such host/);
   } finally {
     release();
     otherServer.close();

@@ -38,7 +38,7 @@ export function adviceOf(error: unknown, context: CheckContext): string | undefi
     isUnknownService: hasCause(error, isUnimplemented),
     backoffReasons: TikvError.is(error) ? (error.context.waits ?? []).map(({ reason }) => reason) : [],
   };
-  return ADVICE.find(({ when }) => when(facts))?.advice;
+  return ADVICE.find(({ matches }) => matches(facts))?.advice;
 }
 
 function hasCause(error: unknown, matches: (error: unknown) => boolean): boolean {
@@ -49,35 +49,36 @@ function hasCause(error: unknown, matches: (error: unknown) => boolean): boolean
 const PD_PORT = "--pd takes the client address of PD, port 2379 by default";
 
 /** The first match wins. */
-const ADVICE: readonly { readonly when: (facts: ErrorFacts) => boolean; readonly advice: string }[] = [
+const ADVICE: readonly { readonly matches: (facts: ErrorFacts) => boolean; readonly advice: string }[] = [
   {
-    when: ({ step, isUnknownService }) => step === "pd" && isUnknownService,
+    matches: ({ step, isUnknownService }) => step === "pd" && isUnknownService,
     advice: `this is not PD, but perhaps a store (port 20160): ${PD_PORT}`,
   },
   {
-    when: ({ step, isUnknownService }) => step === "read" && isUnknownService,
+    matches: ({ step, isUnknownService }) => step === "read" && isUnknownService,
     advice:
       "the dialled address is not a store: look at --address-map, and at the addresses in the rows above",
   },
   {
-    when: ({ hasTls, speaksTls }) => !hasTls && speaksTls === true,
+    matches: ({ hasTls, speaksTls }) => !hasTls && speaksTls === true,
     advice: "the servers use TLS: pass --tls-ca, and --tls-cert and --tls-key if clients need a certificate",
   },
   {
-    when: ({ hasTls, speaksTls }) => hasTls && speaksTls === false,
+    matches: ({ hasTls, speaksTls }) => hasTls && speaksTls === false,
     advice: "there is no TLS on this port: omit --tls-ca, --tls-cert, --tls-key and --server-name",
   },
   {
-    when: ({ code }) => code === "ERR_TLS_CERT_ALTNAME_INVALID" || code === "HOSTNAME_MISMATCH",
+    matches: ({ code }) => code === "ERR_TLS_CERT_ALTNAME_INVALID" || code === "HOSTNAME_MISMATCH",
     advice:
       "compare the name in the certificate with the address that is dialled; --server-name overrides it",
   },
   {
-    when: ({ kind, code, hasCertificate }) => kind === "tls" && code.includes("_ALERT_") && !hasCertificate,
+    matches: ({ kind, code, hasCertificate }) =>
+      kind === "tls" && code.includes("_ALERT_") && !hasCertificate,
     advice: "the servers require a client certificate: pass --tls-cert and --tls-key",
   },
   {
-    when: ({ kind, code, speaksTls, hasCertificate }) =>
+    matches: ({ kind, code, speaksTls, hasCertificate }) =>
       hasCertificate &&
       (kind === "tls" ? code.includes("_ALERT_") : kind === "connection" && speaksTls === true),
     advice:
@@ -85,50 +86,50 @@ const ADVICE: readonly { readonly when: (facts: ErrorFacts) => boolean; readonly
       "authority in security.ca-path of the servers",
   },
   {
-    when: ({ kind }) => kind === "tls",
+    matches: ({ kind }) => kind === "tls",
     advice:
       "--tls-ca has to be the authority that issued the server's certificate, and that certificate has to be " +
       "valid today",
   },
   {
-    when: ({ step, kind }) => step === "pd" && kind === "protocol",
+    matches: ({ step, kind }) => step === "pd" && kind === "protocol",
     advice: `another program listens there: ${PD_PORT}`,
   },
   {
-    when: ({ step, kind }) => step === "pd" && (kind === "connection" || kind === "timeout"),
+    matches: ({ step, kind }) => step === "pd" && (kind === "connection" || kind === "timeout"),
     advice: `the port accepts connections but does not respond as PD: ${PD_PORT}`,
   },
   {
-    when: ({ kind }) => kind === "mixed-mode",
+    matches: ({ kind }) => kind === "mixed-mode",
     advice:
       "regions were split at raw keys, which transactions cannot read: omit --txn, or use API version 2",
   },
   {
-    when: ({ kind }) => kind === "cluster-mismatch",
+    matches: ({ kind }) => kind === "cluster-mismatch",
     advice: "the addresses of --pd belong to different clusters",
   },
   {
-    when: ({ kind }) => kind === "keyspace-not-found",
+    matches: ({ kind }) => kind === "keyspace-not-found",
     advice: "create the keyspace in PD, or give the name of another with --keyspace",
   },
   {
-    when: ({ kind }) => kind === "unsupported",
+    matches: ({ kind }) => kind === "unsupported",
     advice: "does --api-version fit storage.api-version of the stores (v1, v1ttl, v2)?",
   },
   {
-    when: ({ kind, hasEarlierFailures }) => hasEarlierFailures && UNAVAILABLE_KINDS.has(kind),
+    matches: ({ kind, hasEarlierFailures }) => hasEarlierFailures && UNAVAILABLE_KINDS.has(kind),
     advice: "probably caused by the failures above",
   },
   {
-    when: ({ backoffReasons, hasAddressMap }) => hasAddressMap && backoffReasons.includes("regionMiss"),
+    matches: ({ backoffReasons, hasAddressMap }) => hasAddressMap && backoffReasons.includes("regionMiss"),
     advice: "store IDs do not match: does --address-map lead each address to its own store?",
   },
   {
-    when: ({ backoffReasons }) => backoffReasons.includes("regionScheduling"),
+    matches: ({ backoffReasons }) => backoffReasons.includes("regionScheduling"),
     advice: "a region has no leader: is a majority of its replicas running? tikv regions lists them",
   },
   {
-    when: ({ kind }) => UNAVAILABLE_KINDS.has(kind),
+    matches: ({ kind }) => UNAVAILABLE_KINDS.has(kind),
     advice: "the request timed out: raise --timeout-ms, and look at the logs of the stores",
   },
 ];

@@ -237,8 +237,8 @@ async function eachRow(
 
 /** Reports the detected header line. An unambiguous header on line 1 is reported only to a terminal. */
 function reportHeader({ headerLine, names, isHeaderUncertain }: TableLayout): void {
-  const isOrdinary = headerLine === 1 && isHeaderUncertain !== true;
-  if (headerLine === undefined || (isOrdinary && process.stderr.isTTY !== true)) return;
+  const isFirstLineHeader = headerLine === 1 && isHeaderUncertain !== true;
+  if (headerLine === undefined || (isFirstLineHeader && process.stderr.isTTY !== true)) return;
   console.error(`(using line ${headerLine} as the header: ${quoted(names.join(", "))})`);
 }
 

@@ -53,14 +53,14 @@ function barOf(
     readonly barWidth: number;
   },
 ): string {
-  const cellsUntil = (at: number): number =>
+  const cellOffset = (at: number): number =>
     totalMs === 0 ? 0 : Math.max(0, (at - startedAt) / totalMs * barWidth);
-  const first = Math.min(barWidth - 1, Math.floor(cellsUntil(span.startedAt)));
-  const end = Math.min(barWidth, Math.max(first + 1, Math.ceil(cellsUntil(endOf(span)))));
+  const first = Math.min(barWidth - 1, Math.floor(cellOffset(span.startedAt)));
+  const end = Math.min(barWidth, Math.max(first + 1, Math.ceil(cellOffset(endOf(span)))));
   // Time in the send queue is drawn lighter.
   const sentColumn = Math.min(
     end - 1,
-    Math.max(first, Math.floor(cellsUntil(sentAtOf(span) ?? span.startedAt))),
+    Math.max(first, Math.floor(cellOffset(sentAtOf(span) ?? span.startedAt))),
   );
   return " ".repeat(first) + "░".repeat(sentColumn - first) + "█".repeat(end - sentColumn);
 }
@@ -103,15 +103,15 @@ export function latencyBreakdown(root: RecordedSpan): [use: LatencyCategory, ms:
   const edgesInRoot = boundaries.filter((at) => at >= root.startedAt && at <= endOf(root));
   const times = [...new Set(edgesInRoot)].sort((a, b) => a - b);
   const totals = new Map<LatencyCategory, number>();
-  times.slice(1).forEach((until, index) => {
-    const from = times[index] ?? until;
+  times.slice(1).forEach((endTime, index) => {
+    const from = times[index] ?? endTime;
     // Attribute each interval to the innermost active span.
-    const activeSpans = spans.filter(({ span }) => span.startedAt <= from && endOf(span) >= until);
+    const activeSpans = spans.filter(({ span }) => span.startedAt <= from && endOf(span) >= endTime);
     const { span } = activeSpans.reduce((best, candidate) =>
       candidate.depth >= best.depth ? candidate : best
     );
     const category = categoryOf(span, from);
-    totals.set(category, (totals.get(category) ?? 0) + until - from);
+    totals.set(category, (totals.get(category) ?? 0) + endTime - from);
   });
   return [...totals].sort(([, a], [, b]) => b - a);
 }

@@ -10,7 +10,7 @@ import { runDetached } from "../../async/context.ts";
 import { Semaphore } from "../../async/sync/semaphore.ts";
 import { SnapshotTooOldError } from "../../errors.ts";
 import type { Observer } from "../../observe/events.ts";
-import { type GcScope, type GcSteps, SHARED_SCOPE } from "../../pd/api/gc.ts";
+import { type GcScope, type GcSteps, UNIFIED_GC_SCOPE } from "../../pd/api/gc.ts";
 import { MAX_TS, type Timestamp } from "../../types.ts";
 
 export interface GcBarriersOptions {
@@ -226,7 +226,7 @@ export class GcBarriers {
     const { gc: { scope }, hasOwnGc } = this.#options;
     const keyspaceCopy = { name, scope };
     return hasOwnGc
-      ? [{ name: `${name}@keyspace-${scope.keyspaceId}`, scope: SHARED_SCOPE }, keyspaceCopy]
+      ? [{ name: `${name}@keyspace-${scope.keyspaceId}`, scope: UNIFIED_GC_SCOPE }, keyspaceCopy]
       : [keyspaceCopy];
   }
 

@@ -24,7 +24,7 @@
 // - TiKV applies the unified GC safe point to all keyspaces. A unified GC run therefore resolves locks in all
 //   of them, and respects the barriers of those with keyspace-level GC.
 
-import { withJsonWithin } from "../../bytes/json_form.ts";
+import { withNestedJson } from "../../bytes/json_form.ts";
 import { ALL_KEYS, type KeyRange } from "../../bytes/key_range.ts";
 import { nameOf, utf8Encode } from "../../bytes/utf8.ts";
 import { assertValidTs } from "../../config/checks.ts";
@@ -107,23 +107,24 @@ export async function collectGarbage(
     /** Opens the key ranges that a GC state's safe point covers. */
     readonly spaceOf: (state: PdGcState) => GcSpace;
   },
-  upTo: Timestamp | GcKeep,
+  gcTarget: Timestamp | GcKeep,
   options: GcOptions = {},
 ): Promise<GcResult> {
   const { waitMs, concurrency = session.routing.concurrency, onProgress } = GC_OPTIONS_SCHEMA.ofCall(options);
   const { calls, scope } = gc;
-  checkGcTarget(upTo);
+  checkGcTarget(gcTarget);
   const start = startOfLongCall(session, { name: "gc", options, defaults });
   return await runOperation(session, start, async (operation) => {
     const { deadline } = operation;
     const callPd = <T>(work: (call: PdOperationCall) => Promise<T>): Promise<T> =>
       pdStep(operation, session.settings.timeoutMs, work);
     // PD does not validate the target, and a future safe point would invalidate new transactions.
-    if (typeof upTo === "bigint") await clock.assertPast(upTo, operation, ACTION);
+    if (typeof gcTarget === "bigint") await clock.assertPast(gcTarget, operation, ACTION);
     const state = await callPd((call) => calls.stateForGcRun(scope, call));
-    const target = typeof upTo === "bigint"
-      ? upTo
-      : maxTimestamp(subtractMs(await session.oracle.timestamp(operation), upTo.keepMs), state.txnSafePoint);
+    const target = typeof gcTarget === "bigint" ? gcTarget : maxTimestamp(
+      subtractMs(await session.oracle.timestamp(operation), gcTarget.keepMs),
+      state.txnSafePoint,
+    );
     assertNotBehind(target, state.txnSafePoint);
     await callPd((call) => barriers.flush(call.operation));
     const clusterState = await callPd((call) => calls.statesOrEmpty(call));
@@ -134,13 +135,13 @@ export async function collectGarbage(
     );
     const limit = limitByKeyspaces(target, state.keyspaceId === undefined ? clusterState.states : []);
     // A concurrent run may have advanced further; with `keepMs`, adopt its safe point.
-    const advanceScope = { ...scope, ignoresIfBehind: typeof upTo !== "bigint" || limit.ts < target };
+    const advanceScope = { ...scope, allowsStaleTarget: typeof gcTarget !== "bigint" || limit.ts < target };
     const { now: safePoint, blocker = limit.blocker } = await callPd((call) =>
       calls.advanceTxnSafePoint(limit.ts, advanceScope, call)
     );
     let locks = 0, regions = 0;
     const report = (step: GcProgress["step"]): void =>
-      onProgress?.(withJsonWithin({ step, safePoint, locks, regions }));
+      onProgress?.(withNestedJson({ step, safePoint, locks, regions }));
     if (safePoint > state.gcSafePoint) {
       report("wait");
       do await deadline.sleep(waitMs, ACTION); while (
@@ -175,7 +176,7 @@ export async function collectGarbage(
       await callPd((call) => calls.advanceGcSafePoint(safePoint, scope, call));
     }
     report("done");
-    return withJsonWithin({ safePoint, blocker, locks, regions });
+    return withNestedJson({ safePoint, blocker, locks, regions });
   });
 }
 
@@ -197,16 +198,18 @@ function limitByKeyspaces(
   return limit;
 }
 
-function checkGcTarget(upTo: Timestamp | GcKeep): void {
-  if (typeof upTo === "bigint") return assertValidTs("safePoint", upTo);
-  if (typeof upTo !== "object" || upTo === null) {
-    throw new TypeError(`Cannot use ${nameOf(upTo)} as the safe point: expected a timestamp or { keepMs }`);
+function checkGcTarget(gcTarget: Timestamp | GcKeep): void {
+  if (typeof gcTarget === "bigint") return assertValidTs("safePoint", gcTarget);
+  if (typeof gcTarget !== "object" || gcTarget === null) {
+    throw new TypeError(
+      `Cannot use ${nameOf(gcTarget)} as the safe point: expected a timestamp or { keepMs }`,
+    );
   }
-  KEEP_SCHEMA.read("the safe point", upTo);
+  KEEP_SCHEMA.read("the safe point", gcTarget);
 }
 
-function subtractMs(now: Timestamp, ms: number): Timestamp {
-  return timestampOf(BigInt(Math.max(1, Math.floor(physicalMsOf(now) - ms))), 0n);
+function subtractMs(currentTs: Timestamp, ms: number): Timestamp {
+  return timestampOf(BigInt(Math.max(1, Math.floor(physicalMsOf(currentTs) - ms))), 0n);
 }
 
 function maxTimestamp(a: Timestamp, b: Timestamp): Timestamp {

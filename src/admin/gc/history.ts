@@ -83,10 +83,10 @@ export async function holdHistory(
     const ref = await barriers.acquire({ name, ts, ttlMs }, operation);
     // Keep the client from becoming idle: it would stop refreshing the PD members, and renewals could miss a
     // leader change.
-    const idleness = session.running?.idleness;
-    if (idleness !== undefined && !ref.ended.signal.aborted) {
-      idleness.hold();
-      ref.ended.signal.addEventListener("abort", () => idleness.release());
+    const idleDetector = session.running?.idleDetector;
+    if (idleDetector !== undefined && !ref.ended.signal.aborted) {
+      idleDetector.hold();
+      ref.ended.signal.addEventListener("abort", () => idleDetector.release());
     }
     return new HistoryHandle(context, ref, { isNamed: name !== undefined });
   });

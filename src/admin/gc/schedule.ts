@@ -12,7 +12,7 @@ import type { GcKeep, GcOptions, GcResult } from "./collect.ts";
 
 export interface GcClient {
   readonly pd: Pd;
-  gc(upTo: GcKeep, options: GcOptions): Promise<GcResult>;
+  gc(target: GcKeep, options: GcOptions): Promise<GcResult>;
 }
 
 /** Options of {@linkcode runGcSchedule}. */

@@ -54,7 +54,7 @@ type RequestTotals = { -readonly [F in keyof StoreTimes]: StoreTimes[F] } & { lo
 export class CallTimes {
   readonly #parent: CallTimes | undefined;
   readonly #steps: { [S in CallStep]?: number } = {};
-  readonly #waits = new Map<string, BackoffTotal>();
+  readonly #backoffs = new Map<string, BackoffTotal>();
   readonly #requests = new Map<string, RequestTotals>();
 
   /** @param parent the timings of the enclosing call, which also receive everything added here */
@@ -96,21 +96,21 @@ export class CallTimes {
     this.#parent?.addRequest(request);
   }
 
-  addWaits(causes: readonly BackoffTotal[]): void {
+  addBackoffs(causes: readonly BackoffTotal[]): void {
     for (const { reason, count, waitedMs } of causes) {
-      const previous = this.#waits.get(reason);
-      this.#waits.set(reason, {
+      const previous = this.#backoffs.get(reason);
+      this.#backoffs.set(reason, {
         reason,
         count: (previous?.count ?? 0) + count,
         waitedMs: (previous?.waitedMs ?? 0) + waitedMs,
       });
     }
-    this.#parent?.addWaits(causes);
+    this.#parent?.addBackoffs(causes);
   }
 
   /** Backoffs, longest first. */
-  get waits(): BackoffTotal[] {
-    return [...this.#waits.values()]
+  get backoffs(): BackoffTotal[] {
+    return [...this.#backoffs.values()]
       .sort((a, b) => b.waitedMs - a.waitedMs)
       .map((wait) => ({ ...wait, waitedMs: roundMs(wait.waitedMs) }));
   }

@@ -8,14 +8,14 @@ import { requestScope } from "../runtime.ts";
 /** Counts a client's in-flight public calls, and rejects new ones during shutdown. */
 export class InFlightCalls {
   /** Each in-flight call keeps the client from becoming idle. */
-  readonly idleness: IdleDetector | undefined;
+  readonly idleDetector: IdleDetector | undefined;
   readonly #isInScope = requestScope();
   #size = 0;
   #isClosed = false;
   #onDrained: (() => void) | undefined;
 
-  constructor(idleness?: IdleDetector) {
-    this.idleness = idleness;
+  constructor(idleDetector?: IdleDetector) {
+    this.idleDetector = idleDetector;
   }
 
   get size(): number {
@@ -42,11 +42,11 @@ export class InFlightCalls {
   enter(): void {
     this.assertInScope();
     this.#size++;
-    this.idleness?.hold();
+    this.idleDetector?.hold();
   }
 
   leave(): void {
-    this.idleness?.release();
+    this.idleDetector?.release();
     if (--this.#size === 0) this.#onDrained?.();
   }
 

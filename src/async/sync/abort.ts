@@ -26,7 +26,7 @@ class AbortListeners {
   }
 
   onListenerDone(): void {
-    this.#queue.noteDone();
+    this.#queue.recordDone();
     if (this.#queue.size === 0) this.#signal.removeEventListener("abort", this);
   }
 

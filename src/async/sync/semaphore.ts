@@ -51,7 +51,7 @@ export class Semaphore {
       this.#waiters.add(waiter);
       waiter.stop = deadline.onExpired(action, (reason) => {
         waiter.isDone = true;
-        this.#waiters.noteDone();
+        this.#waiters.recordDone();
         reject(reason);
       });
     });

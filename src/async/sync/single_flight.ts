@@ -16,7 +16,7 @@ interface Flight<V> {
 export interface FlightTask<V> {
   readonly deadline: Deadline;
   /** The action named in timeout errors, such as `"load the region"`. */
-  readonly what: string;
+  readonly action: string;
   /** The signal is aborted when the last waiter leaves. */
   run(signal: AbortSignal): Promise<V>;
 }
@@ -34,11 +34,11 @@ export class SingleFlight<K, V> {
 
   /** Joins the key's task in flight, or starts one. */
   async run(key: K, task: FlightTask<V>): Promise<V> {
-    task.deadline.throwIfExpired(task.what);
+    task.deadline.throwIfExpired(task.action);
     const flight = this.#flights.get(key) ?? this.#start(key, task);
     flight.waiters++;
     try {
-      return await task.deadline.race(flight.result, task.what);
+      return await task.deadline.race(flight.result, task.action);
     } catch (error) {
       if (task.deadline.isAbortReason(error)) throw error;
       if (flight.hasThrown) throw copyOf(error);

@@ -24,7 +24,7 @@ export class WaitQueue<Waiter extends QueueEntry> {
   }
 
   /** Must be called after a queued waiter sets `isDone`. */
-  noteDone(): void {
+  recordDone(): void {
     if (++this.#doneCount * 2 > this.#waiters.length) this.#compact();
   }
 
@@ -32,13 +32,13 @@ export class WaitQueue<Waiter extends QueueEntry> {
   take(limit: number): Waiter[] {
     if (this.#doneCount > 0) this.#compact();
     if (this.#waiters.length > limit) return this.#waiters.splice(0, limit);
-    const taken = this.#waiters;
+    const waiters = this.#waiters;
     this.#waiters = [];
-    return taken;
+    return waiters;
   }
 
   /** Returns taken waiters to the front of the queue. */
-  putBack(waiters: readonly Waiter[]): void {
+  requeue(waiters: readonly Waiter[]): void {
     this.#waiters = [...waiters, ...this.#waiters];
     this.#compact();
   }

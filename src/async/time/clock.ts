@@ -179,19 +179,19 @@ export function loadModule<T>(clock: Clock, loading: Promise<T>): Promise<T> {
  */
 export class Instant {
   readonly #clock: Clock;
-  readonly #at: number;
+  readonly #startedAt: number;
   readonly #wallAt: number;
 
   /** Captures the current time. */
   constructor(clock: Clock) {
     this.#clock = clock;
-    this.#at = clock.now();
+    this.#startedAt = clock.now();
     this.#wallAt = clock.wallNow();
   }
 
   get ageMs(): number {
     return Math.max(
-      this.#clock.now() - this.#at,
+      this.#clock.now() - this.#startedAt,
       this.#clock.wallNow() - this.#wallAt - WALL_CLOCK_TOLERANCE_MS,
     );
   }

@@ -125,8 +125,8 @@ export class Deadline {
       callback(signal.reason);
       return noop;
     }
-    const timeLeftMs = this.at - this.clock.now();
-    if (timeLeftMs <= 0) {
+    const remainingMs = this.at - this.clock.now();
+    if (remainingMs <= 0) {
       callback(this.timeoutError(action));
       return noop;
     }
@@ -134,7 +134,7 @@ export class Deadline {
       timer?.cancel();
       stopListening?.();
     };
-    const timer = timeLeftMs === Infinity ? undefined : this.clock.timer(timeLeftMs, () => {
+    const timer = remainingMs === Infinity ? undefined : this.clock.timer(remainingMs, () => {
       stop();
       callback(this.timeoutError(action));
     });

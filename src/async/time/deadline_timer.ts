@@ -23,13 +23,13 @@ export class DeadlineTimer {
   }
 
   /** Ensures that the timer fires no later than `at`. */
-  arm(at: number): void {
+  arm(dueAt: number): void {
     if (this.#isPaused) this.#timer?.keepAlive?.(true);
     this.#isPaused = false;
-    if (at >= this.#firesAt) return;
+    if (dueAt >= this.#firesAt) return;
     this.#timer?.cancel();
-    this.#firesAt = at;
-    this.#timer = this.#clock.timer(at - this.#clock.now(), this.#fire);
+    this.#firesAt = dueAt;
+    this.#timer = this.#clock.timer(dueAt - this.#clock.now(), this.#fire);
   }
 
   /**
@@ -80,7 +80,7 @@ export class SharedDeadlines {
       if (waiter.isDone) return;
       waiter.isDone = true;
       stopListening?.();
-      this.#waiters.noteDone();
+      this.#waiters.recordDone();
       if (this.#waiters.size === 0) this.#deadlineTimer.pause();
     };
     const end = (reason: unknown): void => {

@@ -10,8 +10,8 @@ export function throttleMessages(
   const reportedAt = new Map<string, number>();
   return (message) => {
     const now = clock.now();
-    for (const [oldMessage, at] of reportedAt) {
-      if (now - at < intervalMs) break;
+    for (const [oldMessage, time] of reportedAt) {
+      if (now - time < intervalMs) break;
       reportedAt.delete(oldMessage);
     }
     if (reportedAt.has(message) || reportedAt.size >= MAX_MESSAGES) return;

@@ -81,7 +81,7 @@ export interface GcScope {
 
 export interface AdvanceScope extends GcScope {
   /** Succeeds instead of throwing if the safe point is already past the target. */
-  readonly ignoresIfBehind?: boolean | undefined;
+  readonly allowsStaleTarget?: boolean | undefined;
 }
 
 interface StateScope extends GcScope {
@@ -128,7 +128,7 @@ export class GcCalls {
   async effectiveGcSafePoint({ keyspaceId }: GcScope, call: PdCall): Promise<Timestamp> {
     const keyspaceState = await this.#state({ keyspaceId }, call);
     if (keyspaceState.keyspaceId === undefined) return keyspaceState.gcSafePoint;
-    const { gcSafePoint } = await this.#state(SHARED_SCOPE, call);
+    const { gcSafePoint } = await this.#state(UNIFIED_GC_SCOPE, call);
     return gcSafePoint > keyspaceState.gcSafePoint ? gcSafePoint : keyspaceState.gcSafePoint;
   }
 
@@ -260,12 +260,12 @@ export class GcCalls {
   /** Advances the transaction safe point as far as barriers allow. */
   async advanceTxnSafePoint(
     target: Timestamp,
-    { keyspaceId, ignoresIfBehind = false }: AdvanceScope,
+    { keyspaceId, allowsStaleTarget = false }: AdvanceScope,
     call: PdCall,
   ): Promise<PdSafePointAdvance> {
     const { header } = this.#link;
     const isAlreadyPast = (current: Timestamp): boolean => {
-      if (!ignoresIfBehind) assertNotBehind(target, current);
+      if (!allowsStaleTarget) assertNotBehind(target, current);
       return current > target;
     };
     const writeCall = { ...call, isWrite: true };
@@ -289,21 +289,25 @@ export class GcCalls {
         throw error;
       }
     }, async () => {
-      await this.#assertShared(keyspaceId, call);
+      await this.#assertUnifiedGc(keyspaceId, call);
       for (let before = (await this.#legacyState(call)).txnSafePoint;;) {
         // PD does not check barriers against the published safe point. So if that safe point is already past
         // the target, register it as the `gc_worker` service safe point instead of the target.
         const requestedTs = isAlreadyPast(before) ? before : target;
-        const [grant] = await Promise.allSettled([advanceGcWorkerSafePoint(this.#link, requestedTs, call)]);
-        if (grant.status === "rejected" && !isLegacyRejection(grant.reason)) throw grant.reason;
+        const [advanceResult] = await Promise.allSettled([
+          advanceGcWorkerSafePoint(this.#link, requestedTs, call),
+        ]);
+        if (advanceResult.status === "rejected" && !isLegacyRejection(advanceResult.reason)) {
+          throw advanceResult.reason;
+        }
         const { txnSafePoint, gcSafePoint } = await this.#legacyState(call);
         if (txnSafePoint > requestedTs) {
           // Another GC worker advanced the safe point concurrently.
           before = txnSafePoint;
           continue;
         }
-        if (grant.status === "rejected") throw grant.reason;
-        const { ts, blocker } = grant.value;
+        if (advanceResult.status === "rejected") throw advanceResult.reason;
+        const { ts, blocker } = advanceResult.value;
         if (ts > txnSafePoint) await publishSafePoint(this.#link, ts, call);
         return { before, now: ts > gcSafePoint ? ts : gcSafePoint, blocker };
       }
@@ -314,9 +318,9 @@ export class GcCalls {
    * Republishes a transaction safe point if another GC worker has overwritten it with an earlier one, which
    * is possible only before PD 9. Returns whether it was republished.
    */
-  async restoreTxnSafePoint(granted: Timestamp, { keyspaceId }: GcScope, call: PdCall): Promise<boolean> {
-    if ((await this.#state({ keyspaceId }, call)).txnSafePoint >= granted) return false;
-    await publishSafePoint(this.#link, granted, call);
+  async restoreTxnSafePoint(safePoint: Timestamp, { keyspaceId }: GcScope, call: PdCall): Promise<boolean> {
+    if ((await this.#state({ keyspaceId }, call)).txnSafePoint >= safePoint) return false;
+    await publishSafePoint(this.#link, safePoint, call);
     return true;
   }
 
@@ -340,7 +344,7 @@ export class GcCalls {
         throw error;
       }
     }, async () => {
-      await this.#assertShared(keyspaceId, call);
+      await this.#assertUnifiedGc(keyspaceId, call);
       // Before version 9, PD accepts any value, even one past a barrier.
       assertWithinTxnSafePoint(target, (await this.#legacyState(call)).txnSafePoint);
       const request = { header, safePoint: target };
@@ -355,7 +359,7 @@ export class GcCalls {
    */
   async #ownerScopeOf(keyspaceId: number, call: PdCall): Promise<ReturnType<typeof scopeOf>> {
     const { keyspaceId: owner } = await this.#loadState({ keyspaceId }, call);
-    if (owner === undefined) await this.#assertShared(keyspaceId, call);
+    if (owner === undefined) await this.#assertUnifiedGc(keyspaceId, call);
     return scopeOf(owner ?? NULL_KEYSPACE_ID);
   }
 
@@ -371,7 +375,7 @@ export class GcCalls {
   }
 
   /** A keyspace configured for keyspace-level GC must not advance the unified GC safe point. */
-  async #assertShared(keyspaceId: number, call: PdCall): Promise<void> {
+  async #assertUnifiedGc(keyspaceId: number, call: PdCall): Promise<void> {
     if (keyspaceId === NULL_KEYSPACE_ID) return;
     const keyspace = await new KeyspaceCalls(this.#link).byId(keyspaceId, call);
     if (keyspace?.hasOwnGc !== true) return;
@@ -498,7 +502,7 @@ function readBarrier({ barrierId, barrierTs, ttlSeconds }: ServiceSafePoint): Pd
 }
 
 /** The unified GC state, used by all keyspaces without keyspace-level GC. */
-export const SHARED_SCOPE: GcScope = { keyspaceId: NULL_KEYSPACE_ID };
+export const UNIFIED_GC_SCOPE: GcScope = { keyspaceId: NULL_KEYSPACE_ID };
 
 /** Options for GC barrier calls. */
 export interface PdGcBarrierOptions extends CallOptions {

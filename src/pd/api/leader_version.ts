@@ -13,7 +13,9 @@ export async function withLeaderVersion(link: PdLink, { deadline }: PdCall): Pro
   if (current.members.some(({ isLeader, version }) => isLeader && version !== "")) return current;
   try {
     const request = { method: "GET", target: "/pd/api/v1/version" };
-    const { version = "" } = await link.http(request, { deadline, isOnce: true }) as { version?: string };
+    const { version = "" } = await link.http(request, { deadline, isSingleAttempt: true }) as {
+      version?: string;
+    };
     return {
       ...current,
       members: current.members.map((member) => member.isLeader ? { ...member, version } : member),

@@ -45,13 +45,13 @@ export async function deleteServiceSafePoint(link: PdLink, name: string, call: P
 /** Lists the service safe points other than `gc_worker`, including expired ones. */
 export async function listServiceSafePoints(link: PdLink, call: PdCall): Promise<ServiceSafePoint[]> {
   const points = (await list(link, call)).filter(({ service_id }) => service_id !== GC_WORKER);
-  let now: bigint | undefined;
+  let currentSeconds: bigint | undefined;
   const safePoints: ServiceSafePoint[] = [];
   for (const { service_id, safe_point, expired_at } of points) {
     let ttlSeconds = BigInt(expired_at);
     if (ttlSeconds < FOREVER_SECONDS) {
-      now ??= await nowSeconds(link, call);
-      ttlSeconds = ttlSeconds > now ? ttlSeconds - now : 0n;
+      currentSeconds ??= await nowSeconds(link, call);
+      ttlSeconds = ttlSeconds > currentSeconds ? ttlSeconds - currentSeconds : 0n;
     }
     safePoints.push({ barrierId: unescapeId(service_id), barrierTs: BigInt(safe_point), ttlSeconds });
   }

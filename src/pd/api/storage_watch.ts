@@ -32,7 +32,7 @@ export async function* watchStorage(
   const { clock } = link.environment;
   const parent = link.operation(watch.name, new Deadline(clock, Infinity, watch.signal));
   let cancelScope: ReturnType<typeof link.scope.track> | undefined;
-  link.options.idleness?.hold();
+  link.options.idleDetector?.hold();
   try {
     cancelScope = link.scope.track(parent.deadline.signal);
     const deadline = new Deadline(clock, Infinity, cancelScope.signal);
@@ -60,7 +60,7 @@ export async function* watchStorage(
     throw withCallerFrames(parent.fail(error));
   } finally {
     cancelScope?.release();
-    link.options.idleness?.release();
+    link.options.idleDetector?.release();
   }
 }
 

@@ -32,7 +32,7 @@ export interface PdLinkOptions extends Settings {
   readonly isTls: boolean;
   /** Carries gRPC calls unless `controlTransport` is set, and all HTTP requests. */
   readonly transport: Transport;
-  readonly idleness: IdleDetector | undefined;
+  readonly idleDetector: IdleDetector | undefined;
   readonly tracing: Tracing | undefined;
   /** Lets followers serve region lookups. */
   readonly allowFollowers?: boolean | undefined;

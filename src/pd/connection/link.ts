@@ -45,7 +45,7 @@ export interface PdCall {
   /** A circuit breaker, checked before each attempt. */
   readonly breaker?: CircuitBreaker | undefined;
   /** Disables retries. */
-  readonly isOnce?: boolean | undefined;
+  readonly isSingleAttempt?: boolean | undefined;
 }
 
 /**
@@ -273,7 +273,7 @@ export class PdLink {
   }
 
   /** Records a failed attempt, so that the next one can take another route. */
-  noteFailure(route: PdRoute, error: unknown): void {
+  recordFailure(route: PdRoute, error: unknown): void {
     if (route.isFollower) {
       // The follower is healthy; the client's view of the leader is stale.
       if (hasPdMessage(error, "leader-changed")) return;
@@ -310,7 +310,7 @@ export class PdLink {
       const reportToBreaker = call.breaker?.enter();
       if (call.breaker !== undefined && reportToBreaker === undefined) {
         const error = new TikvError("server-busy", `Cannot ${description}: the circuit breaker is open`);
-        if (call.isOnce === true) throw error;
+        if (call.isSingleAttempt === true) throw error;
         await waitBeforeRetry(operation, error);
         continue;
       }
@@ -338,9 +338,9 @@ export class PdLink {
       if (deadline.isAborted) throw deadline.signal?.reason;
       call.attempt.isOpen = false;
       if (call.isWrite === true && mayHaveApplied(error)) operation.markUndetermined("in-flight");
-      this.noteFailure(route, error);
+      this.recordFailure(route, error);
       if (deadline.isExpired()) throw deadline.timeoutError(description, error);
-      if (call.isOnce === true) throw error;
+      if (call.isSingleAttempt === true) throw error;
       if (route.isFollower && mayUseFollower) {
         // After any follower error, retry on the leader without backoff.
         mayUseFollower = false;

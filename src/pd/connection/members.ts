@@ -125,7 +125,7 @@ export class Members {
   async refresh(deadline: Deadline, failedAddress?: string): Promise<Membership> {
     return await this.#flights.run("members", {
       deadline,
-      what: "load the PD members",
+      action: "load the PD members",
       run: (signal) => this.#queryAll(signal, failedAddress),
     });
   }

@@ -122,7 +122,12 @@ export class PdMeta {
     // Followers do not forward this RPC.
     if (clock.now() < this.#support.queryRegionAt || this.#link.isForwarding) return [];
     try {
-      const options = { ...call, allowFollower: true, breaker: this.#link.regionBreaker, isOnce: true };
+      const options = {
+        ...call,
+        allowFollower: true,
+        breaker: this.#link.regionBreaker,
+        isSingleAttempt: true,
+      };
       const response = await this.#link.exchange(compact.PD_QueryRegion, request, options);
       return this.#regionsOf(Object.values(response.regionsById));
     } catch (error) {

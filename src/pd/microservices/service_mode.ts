@@ -12,7 +12,7 @@ import { isUnimplemented } from "../errors.ts";
 /** PD's deployment mode. */
 export interface ServiceModeInfo {
   /** Whether the TSO, and possibly other services, run as microservices. */
-  readonly isSeparate: boolean;
+  readonly isMicroservice: boolean;
   /** The addresses of the TSO microservice. */
   readonly tsoAddresses: readonly string[];
 }
@@ -53,7 +53,7 @@ export class ServiceModeCache {
   }
 
   /** Refreshes in the background if the last request is older than `maxAgeMs`. */
-  keepFresh(maxAgeMs: number): void {
+  refreshIfStale(maxAgeMs: number): void {
     const { scope, environment: { clock }, options } = this.#link;
     if (clock.now() - this.#requestedAt < maxAgeMs || scope.isClosed) return;
     runDetached(() => this.refresh(Deadline.after(clock, options.pdTimeoutMs))).catch(() => {
@@ -66,7 +66,7 @@ export class ServiceModeCache {
     this.#requestedAt = clock.now();
     return this.#flights.run("mode", {
       deadline,
-      what: "discover the PD services",
+      action: "discover the PD services",
       run: (signal) => this.#load(Deadline.after(clock, options.pdTimeoutMs, signal)),
     });
   }
@@ -75,7 +75,7 @@ export class ServiceModeCache {
     const { serviceModes: [mode], tsoUrls } = await loadClusterInfo(this.#link, { deadline });
     const loadedAt = this.#link.environment.clock.now();
     const tsoAddresses = tsoUrls.flatMap((url) => serverAddress(url, this.#link.options.isTls) ?? []);
-    this.#shared.mode = { isSeparate: mode === "api", tsoAddresses, loadedAt };
+    this.#shared.mode = { isMicroservice: mode === "api", tsoAddresses, loadedAt };
     return this.#shared.mode;
   }
 }

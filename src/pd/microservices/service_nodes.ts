@@ -114,8 +114,8 @@ export class ServiceNodes {
   /** Picks a server round-robin, skipping those that failed recently. */
   #pickAddress(): string | undefined {
     const now = this.#link.environment.clock.now();
-    this.#mode.keepFresh(REFRESH_MS);
-    if (this.#mode.current?.isSeparate !== true) return undefined;
+    this.#mode.refreshIfStale(REFRESH_MS);
+    if (this.#mode.current?.isMicroservice !== true) return undefined;
     if (now - this.#refreshedAt >= REFRESH_MS) this.#refresh();
     const usable = this.#addresses.filter((address) => (this.#skipUntil.get(address) ?? -Infinity) <= now);
     return usable[this.#nextIndex++ % usable.length];

@@ -45,17 +45,17 @@ export class TsoSource {
    * Whether the route is known. PD proxies every TSO request to the default keyspace group, so other
    * keyspaces may use PD only after a recent check that it is not in microservice mode.
    */
-  get isKnown(): boolean {
+  get isRouteKnown(): boolean {
     if (this.#isDefaultGroup) return true;
     const { current, ageMs } = this.#mode;
-    return current?.isSeparate === true ? this.#group !== undefined : ageMs < 2 * KEYSPACE_REFRESH_MS;
+    return current?.isMicroservice === true ? this.#group !== undefined : ageMs < 2 * KEYSPACE_REFRESH_MS;
   }
 
   /** Refreshes the service mode and the group in the background, if they are stale. */
-  keepFresh(): void {
-    this.#mode.keepFresh(this.#isDefaultGroup ? REFRESH_MS : KEYSPACE_REFRESH_MS);
+  refreshIfStale(): void {
+    this.#mode.refreshIfStale(this.#isDefaultGroup ? REFRESH_MS : KEYSPACE_REFRESH_MS);
     const isProxied = this.#link.environment.clock.now() < this.#proxyUntil;
-    if (this.#mode.current?.isSeparate === true && this.#group === undefined && !isProxied) {
+    if (this.#mode.current?.isMicroservice === true && this.#group === undefined && !isProxied) {
       this.#discover();
     }
   }
@@ -84,8 +84,8 @@ export class TsoSource {
     if (this.#group !== undefined && groupId !== this.#group.id) this.#discover();
   }
 
-  noteFailure(route: TsoRoute, error: unknown): void {
-    if (route.service === undefined) this.#link.noteFailure(route, error);
+  recordFailure(route: TsoRoute, error: unknown): void {
+    if (route.service === undefined) this.#link.recordFailure(route, error);
     // Reconnect, so that the address is resolved again.
     else if (hasPdMessage(error, "wrong-server")) this.#link.options.transport.closeAddress(route.address);
     // Mark the primary as failed now, so that `refresh()` can fall back to the PD proxy after one timeout
@@ -101,15 +101,15 @@ export class TsoSource {
     if (failedRoute !== undefined) await this.#link.members.refresh(deadline, failedRoute.leader);
     // For the default group, PD finds the new primary when it proxies the request.
     if (!this.#isDefaultGroup) {
-      const { isSeparate } = await this.#mode.refresh(deadline);
-      if (isSeparate) await this.#find(deadline);
+      const { isMicroservice } = await this.#mode.refresh(deadline);
+      if (isMicroservice) await this.#find(deadline);
     }
     return failedRoute === undefined || this.#link.members.current.leader.address !== failedRoute.leader;
   }
 
   /** The keyspace group that serves TSO requests; undefined if they go to PD. */
   #usableGroup(): TsoGroupWithPrimary | undefined {
-    return this.#mode.current?.isSeparate === true ? this.#group : undefined;
+    return this.#mode.current?.isMicroservice === true ? this.#group : undefined;
   }
 
   async #rediscoverPrimary(deadline: Deadline, failedAddress: string): Promise<boolean> {
@@ -121,7 +121,10 @@ export class TsoSource {
     // Avoid an unhandled rejection: the result is unused if PD has left microservice mode.
     find.catch(() => {});
     try {
-      return await Promise.race([find, mode.then(({ isSeparate }) => isSeparate ? find : true, () => find)]);
+      return await Promise.race([
+        find,
+        mode.then(({ isMicroservice }) => isMicroservice ? find : true, () => find),
+      ]);
     } catch (error) {
       if (this.#proxyThroughPd()) return true;
       throw error;
@@ -154,8 +157,8 @@ export class TsoSource {
     const group = await this.#finder.find([...new Set(servers)], { deadline, failedAddress });
     // Other servers report the primary even if this client cannot reach it. So if it failed before, query it
     // directly to check that it is reachable.
-    const failedBefore = failedAddress === undefined && group.primary === this.#failedPrimary;
-    if (failedBefore) await this.#finder.find([group.primary], { deadline, failedAddress });
+    const hasPrimaryFailed = failedAddress === undefined && group.primary === this.#failedPrimary;
+    if (hasPrimaryFailed) await this.#finder.find([group.primary], { deadline, failedAddress });
     return this.#group = group;
   }
 

@@ -40,7 +40,7 @@ import { actionOf, hasGenericCode } from "../errors.ts";
 import type { PdLink } from "../connection/link.ts";
 import type { TsoRoute, TsoSource } from "./source.ts";
 import { type DecodedTso, openTsoStream, type TsoStream } from "./stream.ts";
-import { noObserver, type Observer } from "../../observe/events.ts";
+import { noopObserver, type Observer } from "../../observe/events.ts";
 
 interface TsoWaiter extends QueueEntry {
   readonly resolve: (timestamp: Timestamp) => void;
@@ -98,7 +98,7 @@ export class Tso {
     this.#latency = new TsoLatencyRecorder(link.observe, link.environment.clock);
     this.#deadlines = new SharedDeadlines(link.environment.clock, ACTION);
     this.#stopListening = link.members.onLeader((leader) => this.#onLeaderChange(leader.address));
-    link.options.idleness?.onIdle(() => this.#suspend());
+    link.options.idleDetector?.onIdle(() => this.#suspend());
   }
 
   /** The largest timestamp returned so far; 0 before the first. */
@@ -139,7 +139,7 @@ export class Tso {
       };
       waiter.stop = this.#deadlines.onExpired(deadline, (reason) => {
         settle(waiter);
-        if (!waiter.isSent) this.#waiters.noteDone();
+        if (!waiter.isSent) this.#waiters.recordDone();
         reject(deadline.isAborted ? reason : deadline.timeoutError(ACTION, waiter.lastError));
       });
       this.#waiters.add(waiter);
@@ -165,7 +165,7 @@ export class Tso {
    * request opens a new stream.
    */
   #suspend(): void {
-    if (this.#batches.length > 0 || this.#waiters.size > 0) return this.#link.options.idleness?.touch();
+    if (this.#batches.length > 0 || this.#waiters.size > 0) return this.#link.options.idleDetector?.touch();
     this.#endStream();
     this.#dropStream(new TikvError("connection", "The client is idle"));
     this.#deadlines.close();
@@ -200,8 +200,8 @@ export class Tso {
   #send(): void {
     this.#flush = undefined;
     if (this.#isClosed || this.#isRecovering || this.#waiters.size === 0) return;
-    this.#source.keepFresh();
-    if (!this.#source.isKnown) return this.#recover(undefined);
+    this.#source.refreshIfStale();
+    if (!this.#source.isRouteKnown) return this.#recover(undefined);
     const waiters = this.#waiters.take(MAX_BATCH);
     for (const waiter of waiters) {
       waiter.isSent = true;
@@ -211,7 +211,7 @@ export class Tso {
     const timer = this.#link.environment.clock.timer(this.#link.options.pdTimeoutMs, () => {
       const detail = `no response after ${this.#link.options.pdTimeoutMs} ms`;
       const error = new TikvError("timeout", `Cannot get timestamps from ${stream.route.address}: ${detail}`);
-      this.#source.noteFailure(stream.route, error);
+      this.#source.recordFailure(stream.route, error);
       this.#onStreamError(error);
     });
     this.#batches.push({ waiters, timer, sentAt: this.#link.environment.clock.now() });
@@ -231,7 +231,7 @@ export class Tso {
   }
 
   #open(): OpenStream {
-    this.#link.options.idleness?.touch();
+    this.#link.options.idleDetector?.touch();
     const route = this.#source.route();
     const stream: OpenStream = {
       route,
@@ -240,7 +240,7 @@ export class Tso {
         onReply: (reply) => this.#receive(reply, stream),
         onClose: (error) => {
           this.#stream = undefined;
-          this.#source.noteFailure(route, error);
+          this.#source.recordFailure(route, error);
           this.#onStreamError(error, route);
         },
       }),
@@ -383,7 +383,7 @@ export class Tso {
     for (const { timer } of this.#batches) timer.cancel();
     this.#batches = [];
     for (const waiter of waiters) waiter.isSent = false;
-    this.#waiters.putBack(waiters);
+    this.#waiters.requeue(waiters);
   }
 
   #dropStream(cause: unknown): void {
@@ -440,7 +440,7 @@ export class TsoLatencyRecorder {
   }
 
   record({ address, sentAt, waiters, isFirst }: CompletedBatch): void {
-    if (this.#observe === noObserver) return;
+    if (this.#observe === noopObserver) return;
     const now = this.#clock.now();
     const durationMs = now - sentAt;
     const waitsMs = waiters.map(({ startedAt, operation }) => {

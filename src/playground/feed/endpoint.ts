@@ -297,8 +297,8 @@ class CdcEndpoint {
   #advanceResolvedTs(): void {
     const { cluster, storeId } = this.#host;
     if (cluster.leader?.isRunning !== true) return;
-    const now = cluster.causalTs();
-    cluster.mvcc.raiseMaxTs(storeId, now);
+    const currentTs = cluster.causalTs();
+    cluster.mvcc.raiseMaxTs(storeId, currentTs);
     for (const connection of this.#connections) {
       const downstreamsByRequest = new Map<bigint, Downstream[]>();
       for (const downstream of connection.all()) {
@@ -310,7 +310,7 @@ class CdcEndpoint {
         if (this.#shouldInject(cluster.feedFaults.freezes)) downstream.isFrozen = true;
         const region = cluster.regions.byId(regionId);
         if (region === undefined || !downstream.isInitialized || downstream.isFrozen) continue;
-        const resolved = this.#trackers.get(regionId)?.resolve(range, now) ?? now;
+        const resolved = this.#trackers.get(regionId)?.resolve(range, currentTs) ?? currentTs;
         if (resolved > downstream.resolvedTs) downstream.resolvedTs = resolved;
         const group = connection.isMultiplexed ? requestId : 0n;
         downstreamsByRequest.set(group, [...downstreamsByRequest.get(group) ?? [], downstream]);
@@ -334,8 +334,8 @@ class CdcEndpoint {
     ) {
       const group = downstreams.slice(groupStart, groupStart + size);
       const ts = group[0]?.resolvedTs ?? 0n;
-      const regresses = this.#shouldInject(this.#host.cluster.feedFaults.fallbacks);
-      connection.sendResolvedTs(requestId, group, regresses ? ts - (REGRESSION_MS << 18n) : ts);
+      const shouldRegress = this.#shouldInject(this.#host.cluster.feedFaults.fallbacks);
+      connection.sendResolvedTs(requestId, group, shouldRegress ? ts - (REGRESSION_MS << 18n) : ts);
     }
   }
 
@@ -410,8 +410,8 @@ export class LockTracker {
   }
 
   /** The start timestamp of the oldest lock in the range, or `now` if that is earlier. */
-  resolve(range: KeyRange, now: bigint): bigint {
-    let ts = now;
+  resolve(range: KeyRange, currentTs: bigint): bigint {
+    let ts = currentTs;
     for (const { value } of this.#startTs.ascending(range)) if (value < ts) ts = value;
     return ts;
   }

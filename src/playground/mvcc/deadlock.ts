@@ -32,7 +32,7 @@ interface Edge {
 /** The wait-for graph. An edge expires unless it is renewed within the TTL. */
 export class DetectTable {
   readonly #ttlMs: number;
-  readonly #waits = new Map<bigint, Map<bigint, Edge>>();
+  readonly #waitForMap = new Map<bigint, Map<bigint, Edge>>();
 
   constructor(ttlMs: number) {
     this.#ttlMs = ttlMs;
@@ -40,7 +40,7 @@ export class DetectTable {
 
   /** Adds the edge, unless it would create a cycle; in that case returns the deadlock. */
   detect(edge: WaitEdge, now: number): Deadlock | undefined {
-    const existingEdge = this.#waits.get(edge.txn)?.get(edge.waitFor);
+    const existingEdge = this.#waitForMap.get(edge.txn)?.get(edge.waitFor);
     if (existingEdge !== undefined) {
       if (!existingEdge.keys.some(({ hash }) => hash === edge.keyHash)) {
         existingEdge.keys.push({ hash: edge.keyHash, key: edge.key });
@@ -51,12 +51,12 @@ export class DetectTable {
     }
     const deadlock = this.#findCycle(edge, now);
     if (deadlock !== undefined) return deadlock;
-    let waits = this.#waits.get(edge.txn);
-    if (waits === undefined) {
-      waits = new Map();
-      this.#waits.set(edge.txn, waits);
+    let edges = this.#waitForMap.get(edge.txn);
+    if (edges === undefined) {
+      edges = new Map();
+      this.#waitForMap.set(edge.txn, edges);
     }
-    waits.set(edge.waitFor, {
+    edges.set(edge.waitFor, {
       keys: [{ hash: edge.keyHash, key: edge.key }],
       resourceGroupTag: edge.resourceGroupTag,
       lastDetectTime: now,
@@ -66,18 +66,18 @@ export class DetectTable {
 
   /** Removes a key from an edge, and removes the edge if it has no keys left. */
   remove(txn: bigint, waitFor: bigint, keyHash: bigint): void {
-    const waits = this.#waits.get(txn);
-    const edge = waits?.get(waitFor);
-    if (waits === undefined || edge === undefined) return;
+    const edges = this.#waitForMap.get(txn);
+    const edge = edges?.get(waitFor);
+    if (edges === undefined || edge === undefined) return;
     const index = edge.keys.findIndex(({ hash }) => hash === keyHash);
     if (index >= 0) edge.keys.splice(index, 1);
     if (edge.keys.length > 0) return;
-    waits.delete(waitFor);
-    if (waits.size === 0) this.#waits.delete(txn);
+    edges.delete(waitFor);
+    if (edges.size === 0) this.#waitForMap.delete(txn);
   }
 
   clear(): void {
-    this.#waits.clear();
+    this.#waitForMap.clear();
   }
 
   /** Depth-first search from `edge.waitFor` for a path back to `edge.txn`. */
@@ -102,13 +102,13 @@ export class DetectTable {
   }
 
   #liveEdges(txn: bigint, now: number): [bigint, Edge][] {
-    const waits = this.#waits.get(txn);
-    if (waits === undefined) return [];
-    for (const [waitFor, { lastDetectTime }] of waits) {
-      if (now - lastDetectTime >= this.#ttlMs) waits.delete(waitFor);
+    const edges = this.#waitForMap.get(txn);
+    if (edges === undefined) return [];
+    for (const [waitFor, { lastDetectTime }] of edges) {
+      if (now - lastDetectTime >= this.#ttlMs) edges.delete(waitFor);
     }
-    if (waits.size === 0) this.#waits.delete(txn);
-    return [...waits];
+    if (edges.size === 0) this.#waitForMap.delete(txn);
+    return [...edges];
   }
 
   /** The edges from the start of the search to `end`. */
@@ -116,7 +116,7 @@ export class DetectTable {
     const chain: WaitForEntryInit[] = [];
     let current = end;
     for (let waiter = waiterOf.get(current); waiter !== undefined; waiter = waiterOf.get(current)) {
-      const edge = this.#waits.get(waiter)?.get(current);
+      const edge = this.#waitForMap.get(waiter)?.get(current);
       if (edge !== undefined) chain.push(entryOf(waiter, current, edge));
       current = waiter;
     }

@@ -25,7 +25,7 @@ export interface RegionLoadOptions {
   /** Bypasses PD followers. */
   readonly leaderOnly: boolean;
   /** Reported in the `region-load` event. */
-  readonly why?: string | undefined;
+  readonly missReason?: string | undefined;
 }
 
 /** The first page of regions, shared between clients. Unset until one of them loads it. */
@@ -174,13 +174,13 @@ export class RegionLoader {
     options: RegionLoadOptions,
     load: (options: MetaOptions) => Promise<T>,
   ): Promise<T> {
-    return this.#recordLoad(reason, () => load(this.#metaOptions(options)), options.why);
+    return this.#recordLoad(reason, () => load(this.#metaOptions(options)), options.missReason);
   }
 
   async #recordLoad<T extends RegionMeta | readonly RegionMeta[] | undefined>(
     reason: string,
     load: () => Promise<T>,
-    why?: string,
+    missReason?: string,
   ): Promise<T> {
     const { environment, observe } = this.#options;
     const start = environment.clock.now();
@@ -193,7 +193,7 @@ export class RegionLoader {
       return response;
     } finally {
       const durationMs = environment.clock.now() - start;
-      observe({ type: "region-load", reason, regions, durationMs, isError, why });
+      observe({ type: "region-load", reason, regions, durationMs, isError, why: missReason });
     }
   }
 

@@ -132,7 +132,7 @@ export class RegionCache {
 
   /** Starts loading the first page of regions, before any key is known. Lookups wait for it. */
   prefetch(signal: AbortSignal, shared?: SharedRegions): void {
-    const options = { signal, leaderOnly: false, why: "missing", shared };
+    const options = { signal, leaderOnly: false, missReason: "missing", shared };
     this.#prefetching = this.#loader.byRanges([{ start: EMPTY, end: EMPTY }], SCAN_LIMIT, options)
       .then(({ regions }) => regions.forEach((region) => this.#cached.insert(region)))
       // Ignore the error: if it persists, the next lookup reports it.
@@ -230,7 +230,7 @@ export class RegionCache {
       try {
         const load = {
           deadline: operation.deadline,
-          what: "load a region",
+          action: "load a region",
           run: (signal: AbortSignal) => this.#load(lookup, { signal, leaderOnly }, fallback !== undefined),
         };
         const flightKey = `${leaderOnly}:${lookup.flightKey()}`;
@@ -257,7 +257,7 @@ export class RegionCache {
   // PD followers may lag. If the returned region does not contain the key or is older than the cached one,
   // retry once on the PD leader, and use that response even if it cannot be cached.
   async #load(lookup: Lookup, baseOptions: RegionLoadOptions, keepsReplaced: boolean): Promise<Region> {
-    const options: RegionLoadOptions = { ...baseOptions, why: loadReason(lookup.cached) };
+    const options: RegionLoadOptions = { ...baseOptions, missReason: loadReason(lookup.cached) };
     if (!options.leaderOnly) {
       try {
         const region = await lookup.load(options);
@@ -296,7 +296,7 @@ export class RegionCache {
         const name = `${leaderOnly}:${ranges.length}:${limit}:${hex(first.start)}:${hex(last.end)}`;
         const load = {
           deadline: operation.deadline,
-          what: "load regions",
+          action: "load regions",
           run: async (signal: AbortSignal) => {
             const loaded = await this.#loader.byRanges(ranges, limit, { signal, leaderOnly });
             for (const region of loaded.regions) this.#cached.insert(region);

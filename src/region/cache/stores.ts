@@ -6,7 +6,7 @@ import { Deadline } from "../../async/time/deadline.ts";
 import { runDetached } from "../../async/context.ts";
 import type { Operation } from "../../async/operation/operation.ts";
 import { SingleFlight } from "../../async/sync/single_flight.ts";
-import { noObserver, type Observer } from "../../observe/events.ts";
+import { noopObserver, type Observer } from "../../observe/events.ts";
 import type { Liveness } from "../../rpc/store/probe.ts";
 import { isPermanentMetaError, type MetaSource, PD_ATTEMPTS, type StoreMeta } from "./meta.ts";
 import { SlowScores } from "./slow_score.ts";
@@ -155,7 +155,7 @@ export class StoreCache {
     if (store.liveness !== "reachable") return store.liveness;
     const liveness = await this.#probing.run(store, {
       deadline,
-      what: `check the liveness of store ${store.id}`,
+      action: `check the liveness of store ${store.id}`,
       run: (signal) => this.#probe(store, signal),
     });
     if (liveness !== "reachable" && store.liveness === "reachable") {
@@ -221,7 +221,7 @@ export class StoreCache {
 
   #emitScores({ id: storeId, address }: CachedStore, scores: SlowScores): void {
     const { observe } = this.#options;
-    if (observe === noObserver) return;
+    if (observe === noopObserver) return;
     const changes = scores.changes(this.#now());
     if (changes !== undefined) observe({ type: "store-slowness", storeId, address, ...changes });
   }
@@ -236,13 +236,13 @@ export class StoreCache {
 
   #list(deadline: Deadline, shared?: SharedStores): Promise<void> {
     const run = async (signal: AbortSignal): Promise<void> => void await this.#loadAllStores(signal, shared);
-    return this.#listing.run("stores", { deadline, what: "look up the stores", run });
+    return this.#listing.run("stores", { deadline, action: "look up the stores", run });
   }
 
   async #loadStore(storeId: bigint, deadline: Deadline): Promise<CachedStore> {
     return await this.#resolving.run(storeId, {
       deadline,
-      what: `look up store ${storeId}`,
+      action: `look up store ${storeId}`,
       run: async (signal) => {
         const meta = await this.#options.meta.store(storeId, { deadline: this.#deadline(signal) });
         return this.#apply(storeId, meta);

@@ -49,7 +49,7 @@ export type RegionErrorName =
 export interface RegionErrorContext {
   readonly isWrite: boolean;
   /** A transactional read, which may fall back to a follower after a timeout. */
-  readonly isTimedRead: boolean;
+  readonly hasReadTimeout: boolean;
   /** The request went to a replica other than the cached leader. */
   readonly isFollower: boolean;
   /** The request set `busy_threshold_ms`. */
@@ -290,7 +290,7 @@ export const REGION_ERRORS = {
   },
   serverIsBusyDeadline: {
     is: (e, f) =>
-      e.serverIsBusy !== undefined && f.isTimedRead && includes(e.serverIsBusy.reason, MESSAGES.busy),
+      e.serverIsBusy !== undefined && f.hasReadTimeout && includes(e.serverIsBusy.reason, MESSAGES.busy),
     effect: "flag-deadline",
     next: "next-replica",
     kind: "server-busy",
@@ -376,7 +376,7 @@ export const REGION_ERRORS = {
     kind: "region-unavailable",
   },
   deadlineExceeded: {
-    is: (e, f) => f.isTimedRead && includes(e.message, MESSAGES.deadline),
+    is: (e, f) => f.hasReadTimeout && includes(e.message, MESSAGES.deadline),
     effect: "flag-deadline",
     next: "next-replica",
     kind: "timeout",

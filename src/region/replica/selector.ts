@@ -117,7 +117,7 @@ export interface ReplicaTarget {
 export interface SelectorOptions {
   readonly random: Random;
   /** A follower may serve the read if the leader times out. */
-  readonly isTimedRead: boolean;
+  readonly hasReadTimeout: boolean;
   readonly allowForwarding: boolean;
   /** Defaults to the leader. */
   readonly route?: ReadRoute | undefined;
@@ -203,7 +203,7 @@ export class ReplicaSelector {
       return this.#transition("leader", leader);
     }
     if (follower === undefined) return this.#exhaust();
-    const mayRead = this.#options.isTimedRead && leader.isTimedOut && !this.#isLeaderOnly;
+    const mayRead = this.#options.hasReadTimeout && leader.isTimedOut && !this.#isLeaderOnly;
     return this.#transition(mayRead ? "replica-read" : "probe", follower);
   }
 

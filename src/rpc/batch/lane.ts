@@ -31,7 +31,7 @@ export interface LanesOwner {
   onBatch(commands: number, waiting: number): void;
   /** Called when `waiting` queued commands are blocked by flow control or the in-flight limit. */
   onBlocked?(waiting: number): void;
-  onLate(): void;
+  onLateResponse(): void;
   onUnknownId(id: number): void;
   onSettled(entry: BatchEntry, isError: boolean, outcome: unknown): void;
   /**
@@ -43,7 +43,7 @@ export interface LanesOwner {
     details: { readonly hasResponded: boolean; readonly forwardedHost: string | undefined },
   ): void;
   /** The store ended the stream before its first response, with a status that does not identify the cause. */
-  onUnexplained(entries: BatchEntry[], details: AmbiguousClose): void;
+  onAmbiguousClose(entries: BatchEntry[], details: AmbiguousClose): void;
 }
 
 export interface AmbiguousClose {
@@ -152,7 +152,7 @@ export class BatchLanes implements EntryOwner, BatchStreamOwner {
     }
     this.#queue.push(entry);
     this.#deadlineTimer.arm(request.deadline.at);
-    if (!this.#isFlushing) this.#wait?.noteArrival(now);
+    if (!this.#isFlushing) this.#wait?.recordArrival(now);
     this.#flushSoon();
   }
 
@@ -193,8 +193,8 @@ export class BatchLanes implements EntryOwner, BatchStreamOwner {
     this.#owner.onResponses(responses);
   }
 
-  onLate(): void {
-    this.#owner.onLate();
+  onLateResponse(): void {
+    this.#owner.onLateResponse();
   }
 
   onUnknownId(id: number): void {
@@ -231,7 +231,7 @@ export class BatchLanes implements EntryOwner, BatchStreamOwner {
       this.#owner.onUnimplemented(resendable, { hasResponded, forwardedHost: this.#target.forwardedHost });
     } else if (entries.length > 0 && !stream.hasResponded && isAmbiguousStatus(status)) {
       const { forwardedHost } = this.#target;
-      this.#owner.onUnexplained(entries, {
+      this.#owner.onAmbiguousClose(entries, {
         forwardedHost,
         errorFor: (entry) => errorFor(entry, this.address),
       });
@@ -267,7 +267,7 @@ export class BatchLanes implements EntryOwner, BatchStreamOwner {
       this.batches++;
       this.commands += batch.length;
       stream.send(batch, this.#writer);
-      this.#wait?.noteBatch(batch.length);
+      this.#wait?.recordBatch(batch.length);
       this.#owner.onBatch(batch.length, this.#queue.length);
     }
   }

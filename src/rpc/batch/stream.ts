@@ -17,7 +17,7 @@ export interface BatchStreamOwner {
   /** A response matches neither a pending nor an abandoned command. */
   onUnknownId(id: number): void;
   /** A response arrived for an abandoned command. */
-  onLate(): void;
+  onLateResponse(): void;
   /** The send buffer has drained. */
   onDrain(): void;
   /** The stream accepts no new commands; in-flight ones continue. */
@@ -196,7 +196,7 @@ export class BatchStream implements EntryHolder {
       const id = responses.ids[index] as number;
       const entry = this.#pending.get(id);
       if (entry === undefined) {
-        if (this.#abandoned.remove(id)) this.#owner.onLate();
+        if (this.#abandoned.remove(id)) this.#owner.onLateResponse();
         else this.#owner.onUnknownId(id);
         continue;
       }

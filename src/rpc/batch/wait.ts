@@ -42,7 +42,7 @@ export class BatchWait {
   }
 
   /** Records an arrival. Commands submitted in the same event loop callback count as one arrival. */
-  noteArrival(now: number): void {
+  recordArrival(now: number): void {
     if (this.#policy === undefined) return;
     const { weight, maxInterval } = this.#policy;
     const interval = (now - this.#arrivedAt) / this.#settings.maxBatchWaitMs;
@@ -70,7 +70,7 @@ export class BatchWait {
     return true;
   }
 
-  noteBatch(commands: number): void {
+  recordBatch(commands: number): void {
     this.#avgBatchSize += EWMA_WEIGHT * (commands - this.#avgBatchSize);
   }
 

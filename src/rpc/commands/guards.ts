@@ -21,16 +21,16 @@ export function readTs({ version }: { readonly version?: bigint | undefined }): 
 }
 
 /**
- * Returns the largest timestamp to validate against PD. Timestamps in `fromStores` may exceed the client's
+ * Returns the largest timestamp to validate against PD. Timestamps in `storeTimestamps` may exceed the client's
  * latest by `STORE_TS_TOLERANCE`.
  */
 export function largest(
-  fromPd: readonly (bigint | undefined)[],
-  fromStores: readonly (bigint | undefined)[] = [],
+  pdTimestamps: readonly (bigint | undefined)[],
+  storeTimestamps: readonly (bigint | undefined)[] = [],
 ): bigint {
   let largest = 0n;
-  for (const ts of fromPd) if (ts !== undefined && ts > largest && ts !== MAX_TS) largest = ts;
-  for (const ts of fromStores) {
+  for (const ts of pdTimestamps) if (ts !== undefined && ts > largest && ts !== MAX_TS) largest = ts;
+  for (const ts of storeTimestamps) {
     if (ts !== undefined && ts !== MAX_TS && ts - STORE_TS_TOLERANCE > largest) {
       largest = ts - STORE_TS_TOLERANCE;
     }
@@ -40,7 +40,7 @@ export function largest(
 
 export function prewrite(body: PrewriteBody): string | undefined {
   const { mutations, forUpdateTs = 0n, pessimisticActions = [], tryOnePc, useAsyncCommit } = body;
-  return startTs(body.startVersion) ?? notMax("forUpdateTs", forUpdateTs) ?? writes(mutations) ??
+  return startTs(body.startVersion) ?? notMaxTs("forUpdateTs", forUpdateTs) ?? writes(mutations) ??
     // TiKV drops mutations that have no pessimistic action, and a 1PC prewrite with no mutations left fails
     // an assertion (`From<PrewriteRequest>` in `src/storage/txn/commands/mod.rs`).
     (forUpdateTs === 0n || pessimisticActions.length >= mutations.length
@@ -50,7 +50,8 @@ export function prewrite(body: PrewriteBody): string | undefined {
 }
 
 export function pessimisticLock(body: PessimisticLockBody): string | undefined {
-  return startTs(body.startVersion) ?? notMax("forUpdateTs", body.forUpdateTs) ?? notEmpty(body.mutations) ??
+  return startTs(body.startVersion) ?? notMaxTs("forUpdateTs", body.forUpdateTs) ??
+    notEmpty(body.mutations) ??
     allowedOps(body.mutations, LOCK_OPS);
 }
 
@@ -63,7 +64,7 @@ export function writes(mutations: Mutations = []): string | undefined {
  * key fail the assertion in `TimeStamp::prev` (`components/txn_types/src/timestamp.rs`).
  */
 export function startTs(ts: bigint = 0n): string | undefined {
-  return ts === 0n ? "it must have a start timestamp" : notMax("the start timestamp", ts);
+  return ts === 0n ? "it must have a start timestamp" : notMaxTs("the start timestamp", ts);
 }
 
 /** TiKV panics on a write with no keys to latch (`TaskContext::new` in `src/storage/txn/scheduler.rs`). */
@@ -97,7 +98,7 @@ export function commitTs(
 }
 
 /** `TimeStamp::next` panics for the maximum timestamp. */
-function notMax(name: string, ts: bigint | undefined): string | undefined {
+function notMaxTs(name: string, ts: bigint | undefined): string | undefined {
   return ts === MAX_TS ? `${name} must be issued by PD` : undefined;
 }
 

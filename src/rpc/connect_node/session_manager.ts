@@ -31,7 +31,7 @@ export async function loadSessionManagerFactory(): Promise<SessionManagerFactory
     return {
       session: sessionOf(manager),
       request: (headers) => manager.request("POST", String(headers[":path"]), headers, {}),
-      noteRead: (stream) => manager.notifyResponseByteRead(stream as ManagedStream),
+      recordRead: (stream) => manager.notifyResponseByteRead(stream as ManagedStream),
       destroy: (connectionError) => manager.abort(connectionError),
     };
   };

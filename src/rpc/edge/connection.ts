@@ -163,10 +163,10 @@ export class Connection implements Http2Peer, StreamHost {
     // Frames of unknown types and PRIORITY are ignored.
     if (rule === undefined) return;
     const isOpened = streamId % 2 === 1 && streamId < this.#nextStreamId;
-    if (streamId === 0 ? rule.on === "stream" : rule.on === "connection" || !isOpened) {
+    if (streamId === 0 ? rule.scope === "stream" : rule.scope === "connection" || !isOpened) {
       throw new ProtocolViolation(`a frame of type ${type} is on stream ${streamId}`);
     }
-    if (rule.fits?.(length, flags) === false) {
+    if (rule.isValidLength?.(length, flags) === false) {
       throw new ProtocolViolation(`a frame of type ${type} has ${length} bytes`, H2_ERROR.FRAME_SIZE_ERROR);
     }
   }
@@ -307,23 +307,23 @@ function checkedWindow(bytes: number): number {
 }
 
 interface FrameRule {
-  readonly on: "connection" | "stream" | "both";
-  readonly fits?: (length: number, flags: number) => boolean;
+  readonly scope: "connection" | "stream" | "both";
+  readonly isValidLength?: (length: number, flags: number) => boolean;
 }
 
 /** Where a frame of each type may occur, and its valid lengths. */
 const FRAME_RULES: Readonly<Record<number, FrameRule>> = {
-  [FRAME.DATA]: { on: "stream" },
-  [FRAME.HEADERS]: { on: "stream" },
-  [FRAME.CONTINUATION]: { on: "stream" },
-  [FRAME.RST_STREAM]: { on: "stream", fits: (length) => length === 4 },
+  [FRAME.DATA]: { scope: "stream" },
+  [FRAME.HEADERS]: { scope: "stream" },
+  [FRAME.CONTINUATION]: { scope: "stream" },
+  [FRAME.RST_STREAM]: { scope: "stream", isValidLength: (length) => length === 4 },
   [FRAME.SETTINGS]: {
-    on: "connection",
-    fits: (length, flags) => (flags & FLAG.ACK ? length : length % 6) === 0,
+    scope: "connection",
+    isValidLength: (length, flags) => (flags & FLAG.ACK ? length : length % 6) === 0,
   },
-  [FRAME.PING]: { on: "connection", fits: (length) => length === 8 },
-  [FRAME.GOAWAY]: { on: "connection", fits: (length) => length >= 8 },
-  [FRAME.WINDOW_UPDATE]: { on: "both", fits: (length) => length === 4 },
+  [FRAME.PING]: { scope: "connection", isValidLength: (length) => length === 8 },
+  [FRAME.GOAWAY]: { scope: "connection", isValidLength: (length) => length >= 8 },
+  [FRAME.WINDOW_UPDATE]: { scope: "both", isValidLength: (length) => length === 4 },
 };
 
 const MAX_31_BITS = 0x7fff_ffff;

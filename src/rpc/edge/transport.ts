@@ -84,8 +84,8 @@ class StreamDial implements PendingDial {
     this.#flushSoon();
     for (let chunk = await channel.read(); chunk !== undefined; chunk = await channel.read()) {
       if (signal.aborted) return;
-      const room = SNIFF_BYTES - this.#firstBytes.length;
-      if (room > 0) this.#firstBytes = concatBytes(this.#firstBytes, chunk.subarray(0, room));
+      const freeBytes = SNIFF_BYTES - this.#firstBytes.length;
+      if (freeBytes > 0) this.#firstBytes = concatBytes(this.#firstBytes, chunk.subarray(0, freeBytes));
       this.#connection.receive(chunk);
     }
     throw peerClosedError();
@@ -98,7 +98,12 @@ class StreamDial implements PendingDial {
     const destroy = (): void => this.#end(H2_ERROR.NO_ERROR);
     this.#listener.connected({
       h2,
-      link: { request: (headers) => h2.request(headers), noteRead: () => {}, destroy, isDestroyedSoon: true },
+      link: {
+        request: (headers) => h2.request(headers),
+        recordRead: () => {},
+        destroy,
+        canDestroyInMicrotask: true,
+      },
       // A placeholder socket: `h2.destroyed` is also set when the channel closes.
       socket: { destroyed: false, destroy },
     });

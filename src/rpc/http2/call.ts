@@ -129,7 +129,7 @@ export class Http2Call implements WireStream, LaneWaiter, SessionCall {
     this.#abandon(cause);
   }
 
-  waits(): void {
+  onQueued(): void {
     this.#runInContext ??= captureContext();
   }
 
@@ -148,11 +148,11 @@ export class Http2Call implements WireStream, LaneWaiter, SessionCall {
     this.#stream = stream;
     stream.on("response", (headers, flags) => this.#onHeaders(headers, flags));
     stream.on("data", (chunk: Uint8Array) => {
-      session.noteRead(stream);
+      session.recordRead(stream);
       this.#onData(chunk);
     });
     stream.on("trailers", (trailers) => {
-      session.noteRead(stream);
+      session.recordRead(stream);
       this.#statusHeaders ??= trailers;
       if (this.#hasEnded) this.#finishByPeer();
     });
@@ -168,7 +168,7 @@ export class Http2Call implements WireStream, LaneWaiter, SessionCall {
     else this.#flushBacklog(stream);
   }
 
-  notOpened(): void {
+  onOpenFailed(): void {
     if (this.#isFinished) return;
     this.#session = undefined;
     this.#lane.submit(this);
@@ -236,7 +236,7 @@ export class Http2Call implements WireStream, LaneWaiter, SessionCall {
   }
 
   #onHeaders(headers: ResponseHeaders, flags: number): void {
-    if (this.#stream !== undefined) this.#session?.noteRead(this.#stream);
+    if (this.#stream !== undefined) this.#session?.recordRead(this.#stream);
     if (this.#isFinished) return;
     if (headers["grpc-status"] !== undefined) {
       this.#statusHeaders = headers;

@@ -84,13 +84,13 @@ export interface Http2Streams {
   /** Opens a stream. If this fails, nothing was sent. */
   request(headers: Metadata): Http2Stream | Promise<Http2Stream>;
   /** Records activity on the stream, for keepalive. */
-  noteRead(stream: Http2Stream): void;
+  recordRead(stream: Http2Stream): void;
   /** Ends the session and its streams. */
   destroy(connectionError: ConnectionLost): void;
   /**
    * Whether `destroy()` is safe to call in a microtask. Otherwise it is deferred to a later event loop turn.
    */
-  readonly isDestroyedSoon?: boolean | undefined;
+  readonly canDestroyInMicrotask?: boolean | undefined;
 }
 
 export type ResponseHeaders = HeaderFields & {
@@ -155,7 +155,7 @@ export class SocketCount {
   }
 
   /** Resolves when no socket is open. */
-  whenNone(): Promise<void> {
+  allClosed(): Promise<void> {
     if (this.#count === 0) return Promise.resolve();
     return new Promise((resolve) => this.#waiters.push(resolve));
   }

@@ -261,7 +261,7 @@ export function createNativeLink(authority: string, options: SecureClientSession
   return {
     session,
     request: (headers) => session.request(headers),
-    noteRead: () => {},
+    recordRead: () => {},
     // Pass an error: without one, streams in Node and Deno end silently and their callers hang.
     destroy: (connectionError) => session.destroy(connectionError, H2_ERROR.CANCEL),
   };

@@ -10,7 +10,7 @@ import { Http2ClientSession } from "./session.ts";
 
 export interface LaneWaiter {
   /** Called when the call is queued. `start()` or `reject()` follows later. */
-  waits?(): void;
+  onQueued?(): void;
   /**
    * Opens the call's stream. Returns false if the session cannot accept it; the lane then dials a new
    * connection.
@@ -96,12 +96,12 @@ export class Lane implements SessionOwner {
     }
     if (this.#current !== undefined) {
       this.#waiters.add(waiter);
-      waiter.waits?.();
+      waiter.onQueued?.();
     } else if (this.#lastFailure !== undefined && this.#now() < this.#retryAt) {
       waiter.reject(this.#lastFailure.connectionError, this.#lastFailure.id);
     } else {
       this.#waiters.add(waiter);
-      waiter.waits?.();
+      waiter.onQueued?.();
       this.#dial();
     }
   }

@@ -24,7 +24,7 @@ export interface SessionCall {
   /** Delivers the stream, possibly synchronously from `Http2ClientSession.open()`. */
   opened(stream: Http2Stream): void;
   /** The stream could not be opened because the session was closing. Nothing was sent. */
-  notOpened(): void;
+  onOpenFailed(): void;
   /** The connection was lost; the stream delivers nothing more. */
   lost(connectionError: ConnectionLost): void;
   /** The peer raised its initial window after this stream opened. */
@@ -163,7 +163,7 @@ export class Http2ClientSession {
       return false;
     }
     this.#calls.add(call);
-    this.#wakeWithin(this.#config.limits.pingIntervalMs);
+    this.#scheduleWake(this.#config.limits.pingIntervalMs);
     if (isPromise(stream)) this.#awaitStream(call, stream);
     else call.opened(stream);
     return true;
@@ -176,15 +176,15 @@ export class Http2ClientSession {
     if (this.#calls.size === 0) {
       this.#lastUsedAt = this.#clock.now();
       if (this.#state.t === "draining") return this.close(drainedError());
-      this.#wakeWithin(this.#config.limits.idleCloseMs);
+      this.#scheduleWake(this.#config.limits.idleCloseMs);
     }
     if (wasFull && this.#state.t === "ready") this.#owner.onCapacity(this);
   }
 
   /** Records activity, which postpones the next ping. */
-  noteRead(stream: Http2Stream): void {
+  recordRead(stream: Http2Stream): void {
     this.#lastReadAt = this.#clock.now();
-    if (this.#state.t === "ready" || this.#state.t === "draining") this.#state.link.noteRead(stream);
+    if (this.#state.t === "ready" || this.#state.t === "draining") this.#state.link.recordRead(stream);
   }
 
   /** Returns whether the peer's GOAWAY shows that it did not process this stream. */
@@ -236,7 +236,7 @@ export class Http2ClientSession {
       this.#calls.clear();
     };
     // Deferred: destroying a session from one of its event handlers crashes Deno.
-    if (state.link.isDestroyedSoon) microtask(destroy);
+    if (state.link.canDestroyInMicrotask) microtask(destroy);
     else this.#clock.timer(0, destroy);
   }
 
@@ -258,7 +258,7 @@ export class Http2ClientSession {
       if (!this.#calls.has(call)) return;
       this.drain("the connection was about to close");
       this.release(call);
-      call.notOpened();
+      call.onOpenFailed();
     });
   }
 
@@ -273,7 +273,7 @@ export class Http2ClientSession {
     });
     this.#lastReadAt = this.#lastUsedAt = this.#clock.now();
     this.#transition({ t: "ready", h2, link, socket }, undefined);
-    this.#wakeWithin(this.#config.limits.idleCloseMs);
+    this.#scheduleWake(this.#config.limits.idleCloseMs);
   }
 
   #applySettings(h2: Http2Peer): void {
@@ -296,7 +296,7 @@ export class Http2ClientSession {
    * Schedules the timer for both pings and the idle close. The timer is not reset on every call; when it
    * fires, it checks the elapsed time and re-arms for the remainder.
    */
-  #wakeWithin(ms: number): void {
+  #scheduleWake(ms: number): void {
     const wakeAt = this.#clock.now() + ms;
     if (this.#wakeAt <= wakeAt || this.#state.t === "closed") return;
     this.#wakeTimer?.cancel();
@@ -313,13 +313,13 @@ export class Http2ClientSession {
     if (this.#calls.size > 0) {
       const remainingMs = this.#lastReadAt + pingIntervalMs - now;
       if (remainingMs <= 0) this.#ping(state.h2);
-      this.#wakeWithin(remainingMs > 0 ? remainingMs : pingIntervalMs);
+      this.#scheduleWake(remainingMs > 0 ? remainingMs : pingIntervalMs);
       return;
     }
     const remainingMs = this.#lastUsedAt + idleCloseMs - now;
     // A call is waiting for the ping, so the connection is not idle.
-    if (this.#awaitsPingAck) return this.#wakeWithin(pingIntervalMs);
-    if (remainingMs > 0) return this.#wakeWithin(remainingMs);
+    if (this.#awaitsPingAck) return this.#scheduleWake(pingIntervalMs);
+    if (remainingMs > 0) return this.#scheduleWake(remainingMs);
     this.drain(`it was idle for ${idleCloseMs} ms`);
   }
 

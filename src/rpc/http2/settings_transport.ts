@@ -30,7 +30,7 @@ export type TransportSettings = Pick<
 
 export interface ClientTransport {
   readonly transport: Transport;
-  readonly idleness: IdleDetector;
+  readonly idleDetector: IdleDetector;
   /** Closes the transport if the client created it. */
   close(): Promise<void> | undefined;
 }
@@ -54,18 +54,18 @@ export async function openTransport(
     ? await transportOrFactory(optionsOfSettings(settings, isTls))
     : transportOrFactory;
   if (ownsTransport) checkMethods("transport", transport ?? null, METHODS);
-  const idleness = new IdleDetector(settings.environment, settings.idleCloseMs);
+  const idleDetector = new IdleDetector(settings.environment, settings.idleCloseMs);
   let releaseKeepAlive: (() => void) | undefined;
-  idleness.onIdle(() => {
+  idleDetector.onIdle(() => {
     if (transport.keepsProcessAlive?.()) releaseKeepAlive ??= keepProcessAlive();
     if (ownsTransport) transport.drain?.();
   });
   const close = (): Promise<void> | undefined => {
-    idleness.close();
+    idleDetector.close();
     releaseKeepAlive?.();
     return ownsTransport ? transport.close() : undefined;
   };
-  return { transport, idleness, close };
+  return { transport, idleDetector, close };
 }
 
 function optionsOfSettings(settings: TransportSettings, isTls: boolean): Http2TransportOptions {

@@ -4,7 +4,7 @@ import { type Environment, systemEnvironment } from "../../async/time/clock.ts";
 import type { Deadline } from "../../async/time/deadline.ts";
 import type { DialTarget } from "../../config/client_options.ts";
 import { TikvError } from "../../errors.ts";
-import { noObserver, type Observer } from "../../observe/events.ts";
+import { noopObserver, type Observer } from "../../observe/events.ts";
 import { VERSION } from "../../version.ts";
 import { type Gzip, loadGzip } from "../grpc_gzip.ts";
 import { assertMetadata } from "../grpc_metadata.ts";
@@ -163,7 +163,7 @@ class PooledTransport implements Http2Transport {
     this.#gzip = options.compression === "gzip" ? loadGzip() : undefined;
     this.#connector = connector;
     this.#environment = options.environment ?? systemEnvironment;
-    this.#observer = options.observer ?? noObserver;
+    this.#observer = options.observer ?? noopObserver;
     this.#tls = options.tls === undefined ? undefined : tlsSourceOf(options.tls);
     this.#limits = {
       connectTimeoutMs: options.connectTimeoutMs ?? 5000,
@@ -290,7 +290,7 @@ class PooledTransport implements Http2Transport {
     this.#closing.abort(connectionError);
     for (const lanes of this.#lanes.values()) for (const lane of lanes) lane.close(connectionError);
     this.#lanes.clear();
-    await this.#sockets.whenNone();
+    await this.#sockets.allClosed();
   }
 
   stats(): Http2Stats {

@@ -122,7 +122,7 @@ export class MemoryCall implements WireStream {
   #deliverToServer(item: ToServer): void {
     if (item === "open") {
       const service = this.#link.serviceOf();
-      if (service === undefined) return this.#refuse();
+      if (service === undefined) return this.#reject();
       this.#server.open(service);
     } else if (item === "end") this.#server.receiveEnd();
     else if (item === "cancel") this.#server.disconnect();
@@ -133,7 +133,7 @@ export class MemoryCall implements WireStream {
     }
   }
 
-  #refuse(): void {
+  #reject(): void {
     if (this.#isClosed) return;
     this.#toServer.clear();
     this.#hasSent = false;

@@ -161,7 +161,7 @@ export class StoreChannel implements LanesOwner {
     this.#deps.observer?.({ type: "batch-blocked", address: this.address, waiting });
   }
 
-  onLate(): void {
+  onLateResponse(): void {
     this.#deps.observer?.({ type: "late-answer", address: this.address });
   }
 
@@ -223,7 +223,7 @@ export class StoreChannel implements LanesOwner {
     for (const entry of entries) void this.#resend(entry, forwardedHost);
   }
 
-  onUnexplained(entries: BatchEntry[], end: AmbiguousClose): void {
+  onAmbiguousClose(entries: BatchEntry[], end: AmbiguousClose): void {
     void this.#diagnose(entries, end);
   }
 

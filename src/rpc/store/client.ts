@@ -7,7 +7,7 @@ import { SingleFlight } from "../../async/sync/single_flight.ts";
 import type { EncodedMessage } from "../../bytes/chunks.ts";
 import { TikvError } from "../../errors.ts";
 import type { DialTimes } from "../../observe/dial_times.ts";
-import { noObserver, type Observer } from "../../observe/events.ts";
+import { noopObserver, type Observer } from "../../observe/events.ts";
 import { GRPC, RpcError, unsentError } from "../grpc_status.ts";
 import type { BatchWaitSettings } from "../batch/wait.ts";
 import type { HealthFeedback } from "../batch/wire.ts";
@@ -47,7 +47,7 @@ export interface StoreClientOptions {
   readonly transport: Transport;
   readonly environment: Environment;
   readonly settings: StoreClientSettings;
-  readonly idleness?: IdleDetector | undefined;
+  readonly idleDetector?: IdleDetector | undefined;
   readonly observer?: Observer | undefined;
   readonly dials?: DialTimes | undefined;
   readonly interceptors?: readonly Interceptor[] | undefined;
@@ -95,7 +95,7 @@ export class StoreClient {
   readonly #probes = new SingleFlight<string, Liveness>();
   readonly #collapsedCalls = new SingleFlight<string, unknown>();
   readonly #ttlChecks: TtlChecks;
-  readonly #idleness: IdleDetector | undefined;
+  readonly #idleDetector: IdleDetector | undefined;
   #sweepTimer: Timer | undefined;
   #hungCheckTimer: Timer | undefined;
   /** Callbacks that cancel the calls currently inside interceptors. */
@@ -107,8 +107,8 @@ export class StoreClient {
     this.#settings = settings;
     this.#interceptors = interceptors;
     this.#time = options.time;
-    this.#idleness = options.idleness;
-    this.#idleness?.onIdle(() => this.#suspend());
+    this.#idleDetector = options.idleDetector;
+    this.#idleDetector?.onIdle(() => this.#suspend());
     this.#deps = {
       transport,
       clock: environment.clock,
@@ -121,7 +121,7 @@ export class StoreClient {
         wait: settings.batchPolicy === "none" ? undefined : settings,
       },
       maxRequestBytes: settings.maxRequestBytes ?? 256 * 1024 * 1024,
-      observer: observer === noObserver ? undefined : observer,
+      observer: observer === noopObserver ? undefined : observer,
       dials: options.dials,
       zone: settings.labels?.get("zone"),
       onHealthFeedback,
@@ -157,7 +157,7 @@ export class StoreClient {
     const { storeLivenessTimeoutMs } = this.#settings;
     const task = {
       deadline,
-      what: `probe ${address}`,
+      action: `probe ${address}`,
       run: (signal: AbortSignal) =>
         probeStore(this.#deps, { address, signal, timeoutMs: storeLivenessTimeoutMs }),
     };
@@ -258,7 +258,7 @@ export class StoreClient {
   ): Promise<O> {
     return this.#collapsedCalls.run(key, {
       deadline: options.deadline,
-      what,
+      action: what,
       // The shared RPC is cancelled only when its last waiter cancels.
       run: (signal) =>
         call({ ...options, deadline: Deadline.after(this.#deps.clock, COLLAPSED_TIMEOUT_MS, signal) }),
@@ -340,7 +340,7 @@ export class StoreClient {
   }
 
   #open(address: string): StoreChannel {
-    this.#idleness?.touch();
+    this.#idleDetector?.touch();
     const channel = new StoreChannel(address, this.#deps);
     this.#channels.set(address, channel);
     this.#scheduleSweep();
@@ -391,7 +391,9 @@ export class StoreClient {
    * request opens a new channel.
    */
   #suspend(): void {
-    if (this.stats().some(({ inFlight, queued }) => inFlight + queued > 0)) return this.#idleness?.touch();
+    if (this.stats().some(({ inFlight, queued }) => inFlight + queued > 0)) {
+      return this.#idleDetector?.touch();
+    }
     this.#retire([...this.#channels.values()]);
     this.#sweepTimer?.cancel();
     this.#hungCheckTimer?.cancel();

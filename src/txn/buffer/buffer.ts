@@ -65,7 +65,7 @@ export class WriteBuffer implements BufferView {
 
   /** The number of keys, including lock-only keys and tombstones. */
   get keyCount(): number {
-    return this.#keyCount + this.#log.stamped.length;
+    return this.#keyCount + this.#log.versionstamped.length;
   }
 
   /** The number of keys, excluding lock-only keys. */
@@ -79,8 +79,8 @@ export class WriteBuffer implements BufferView {
   }
 
   /** The versionstamped writes in call order. `entries()` does not include them. */
-  get stamped(): readonly VersionstampedWrite[] {
-    return this.#log.stamped;
+  get versionstamped(): readonly VersionstampedWrite[] {
+    return this.#log.versionstamped;
   }
 
   /** Allocated memory; 0 before the first write. */
@@ -126,12 +126,12 @@ export class WriteBuffer implements BufferView {
   }
 
   /** Adds a versionstamped write, without copying its bytes. */
-  putStamped(write: VersionstampedWrite): void {
+  putVersionstamped(write: VersionstampedWrite): void {
     this.#assertNotFrozen("write");
     this.#assertValues("write a value");
     const keyBytes = write.prefix.length + VERSIONSTAMP_BYTES;
     this.#assertFits({ length: keyBytes }, undefined, write.value.length);
-    this.#log.stamped.push({
+    this.#log.versionstamped.push({
       ...write,
       totalBytes: this.#versionstampedBytes + keyBytes + write.value.length,
     });
@@ -282,13 +282,13 @@ export class WriteBuffer implements BufferView {
   discardValues(): void {
     this.#hasValues = false;
     this.#store.discardValues();
-    const { stamped } = this.#log;
-    stamped.forEach((write, index) => stamped[index] = { ...write, value: EMPTY });
+    const { versionstamped } = this.#log;
+    versionstamped.forEach((write, index) => versionstamped[index] = { ...write, value: EMPTY });
     this.#reportMemory();
   }
 
   get #versionstampedBytes(): number {
-    return this.#log.stamped.at(-1)?.totalBytes ?? 0;
+    return this.#log.versionstamped.at(-1)?.totalBytes ?? 0;
   }
 
   #retainLockOnly(flushBuffer: WriteBuffer): void {

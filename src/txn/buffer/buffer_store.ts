@@ -118,7 +118,7 @@ export class BufferStore {
     const index = new KeyIndex(rows);
     const ids = new Int32Array(oldIndex.count + 1);
     const isRecorded = new Uint8Array(oldIndex.count + 1);
-    for (const id of log.recorded()) isRecorded[id] = 1;
+    for (const id of log.referencedIds()) isRecorded[id] = 1;
     for (let position = oldIndex.first(); position !== 0; position = oldIndex.after(position)) {
       const id = oldIndex.at(position);
       if (isRecorded[id] === 0 && !this.states.isPresent(id)) continue;

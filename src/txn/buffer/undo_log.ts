@@ -25,7 +25,7 @@ export class UndoLog {
   /**
    * The versionstamped writes. Append-only, so an undo truncates the list. `totalBytes` is a running total.
    */
-  readonly stamped: (VersionstampedWrite & { readonly totalBytes: number })[] = [];
+  readonly versionstamped: (VersionstampedWrite & { readonly totalBytes: number })[] = [];
   readonly #states: EntryStates;
   readonly #restore: RestoreEntry;
   // A record holds an entry's previous state, its ID, and the position of its previous record.
@@ -72,7 +72,11 @@ export class UndoLog {
   /** Opens a nested stage and returns its handle, which is the new depth. */
   stage(): number {
     this.#depth++;
-    this.#marks.push({ position: this.#end(), stage: this.#depth, stampedCount: this.stamped.length });
+    this.#marks.push({
+      position: this.#end(),
+      stage: this.#depth,
+      versionstampedCount: this.versionstamped.length,
+    });
     return this.#depth;
   }
 
@@ -91,7 +95,7 @@ export class UndoLog {
     if (handle !== this.#depth) throw wrongStageError("clean up", handle, this.#depth);
     const index = this.#marks.findLastIndex((mark) => mark.stage === handle);
     const position = this.#marks[index]?.position ?? this.#end();
-    this.stamped.length = this.#marks[index]?.stampedCount ?? this.stamped.length;
+    this.versionstamped.length = this.#marks[index]?.versionstampedCount ?? this.versionstamped.length;
     this.#marks = this.#marks.slice(0, index);
     this.#depth--;
     this.#undoTo(position);
@@ -102,8 +106,12 @@ export class UndoLog {
     const top = this.#marks.at(-1);
     // Reuse a checkpoint at the same position, so that the number of marks is bounded by the number of
     // writes.
-    const mark: Mark = { position: this.#end(), stage: undefined, stampedCount: this.stamped.length };
-    const isSame = top?.position === mark.position && top.stampedCount === mark.stampedCount;
+    const mark: Mark = {
+      position: this.#end(),
+      stage: undefined,
+      versionstampedCount: this.versionstamped.length,
+    };
+    const isSame = top?.position === mark.position && top.versionstampedCount === mark.versionstampedCount;
     if (isSame && top.stage === undefined) return top;
     this.#marks.push(mark);
     return mark;
@@ -126,7 +134,7 @@ export class UndoLog {
       );
     }
     this.#marks = this.#marks.slice(0, index + 1);
-    this.stamped.length = (checkpoint as Mark).stampedCount;
+    this.versionstamped.length = (checkpoint as Mark).versionstampedCount;
     this.#undoTo(checkpoint.position);
   }
 
@@ -173,7 +181,7 @@ export class UndoLog {
   }
 
   /** The IDs that records reference, with duplicates. */
-  recorded(): readonly number[] {
+  referencedIds(): readonly number[] {
     return this.#entries;
   }
 
@@ -220,7 +228,7 @@ export class UndoLog {
 interface Mark extends BufferCheckpoint {
   /** Undefined for a checkpoint. */
   readonly stage: number | undefined;
-  readonly stampedCount: number;
+  readonly versionstampedCount: number;
 }
 
 function wrongStageError(verb: string, handle: number, depth: number): TikvError<"misuse"> {

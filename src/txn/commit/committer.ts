@@ -317,9 +317,9 @@ async function prepareTimestamps(run: CommitState, operation: Operation): Promis
   const { latest = txn.startTs } = txn.session.oracle;
   assertAge(run, latest);
   if (!run.isDecidedByPrewrite) return;
-  const now = txn.startTs + timestampOf(BigInt(run.elapsedMs), 0n);
-  await checkSchema?.(now as Timestamp);
-  run.maxCommitTs = now + timestampOf(BigInt(run.limits.safeWindowMs), 0n);
+  const currentTs = txn.startTs + timestampOf(BigInt(run.elapsedMs), 0n);
+  await checkSchema?.(currentTs as Timestamp);
+  run.maxCommitTs = currentTs + timestampOf(BigInt(run.limits.safeWindowMs), 0n);
   if (stamp !== undefined && stamp.deadlineTs < run.maxCommitTs) run.maxCommitTs = stamp.deadlineTs;
 }
 
@@ -382,9 +382,9 @@ function lagError(lagMs: number): TikvError<"timeout"> {
   );
 }
 
-function assertAge({ options, elapsedMs }: CommitState, now: Timestamp): void {
+function assertAge({ options, elapsedMs }: CommitState, currentTs: Timestamp): void {
   const { startTs } = options.txn;
-  const ageMs = Math.max(physicalMsOf(now) - physicalMsOf(startTs), elapsedMs);
+  const ageMs = Math.max(physicalMsOf(currentTs) - physicalMsOf(startTs), elapsedMs);
   if (ageMs < MAX_AGE_MS) return;
   throw new TxnAbortedError(
     `Cannot commit: the transaction is ${ageMs} ms old, the limit is ${MAX_AGE_MS} ms`,

@@ -208,7 +208,7 @@ async function prewriteBatch(
         continue;
       }
       if (lockWait === undefined) {
-        lockWait = locks.waits.watch(startTs);
+        lockWait = locks.lockWaits.watch(startTs);
         run.blockedBatches++;
       }
       lockWait.update(blockingLocks);

@@ -66,9 +66,9 @@ export class KeyQueue {
   readonly #keys = new KeyMap<KeyState>();
   /**
    * Keys contended by other clients. An entry expires at time `until`, or after the key has been locked
-   * `locksLeft` more times without contention.
+   * `remainingLocks` more times without contention.
    */
-  readonly #remotelyContended = new KeyMap<{ readonly locksLeft: number; readonly until: number }>();
+  readonly #remotelyContended = new KeyMap<{ readonly remainingLocks: number; readonly expiresAt: number }>();
   #contendedUntil = 0;
   #sequence = 0;
 
@@ -104,21 +104,24 @@ export class KeyQueue {
    * needs a pessimistic lock.
    */
   isRemotelyContended(key: Uint8Array): boolean {
-    return (this.#remotelyContended.get(key)?.until ?? 0) > this.#clock.now();
+    return (this.#remotelyContended.get(key)?.expiresAt ?? 0) > this.#clock.now();
   }
 
   /** Records a conflict with another client. */
   markRemotelyContended(key: Uint8Array): void {
     if (this.#remotelyContended.size >= MAX_CONTENDED_KEYS) this.#remotelyContended.clear();
     this.#contendedUntil = this.#clock.now() + CONTENTION_TTL_MS;
-    this.#remotelyContended.set(key, { locksLeft: CONTENTION_RESET_LOCKS, until: this.#contendedUntil });
+    this.#remotelyContended.set(key, {
+      remainingLocks: CONTENTION_RESET_LOCKS,
+      expiresAt: this.#contendedUntil,
+    });
   }
 
   /** Records that a key was locked without contention. */
   recordUncontendedLock(key: Uint8Array): void {
     const mark = this.#remotelyContended.get(key);
-    if (mark !== undefined && mark.locksLeft > 1) {
-      this.#remotelyContended.set(key, { ...mark, locksLeft: mark.locksLeft - 1 });
+    if (mark !== undefined && mark.remainingLocks > 1) {
+      this.#remotelyContended.set(key, { ...mark, remainingLocks: mark.remainingLocks - 1 });
     } else this.#remotelyContended.delete(key);
   }
 

@@ -23,7 +23,7 @@ export async function lockAhead(
   const { settings, locks, reads, txn } = data;
   const options = { waitMs: Infinity, isShared: false };
   if (settings.isPessimistic) {
-    await lockKeys(data, { ...options, keys, wants: "nothing", onlyIfExists: false }, operation);
+    await lockKeys(data, { ...options, keys, resultKind: "nothing", onlyIfExists: false }, operation);
   } else {
     locks.startFair();
     await locks.lock(

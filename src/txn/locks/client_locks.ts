@@ -5,7 +5,7 @@ import type { LockInfo } from "../../../gen/kvrpcpb_pb.ts";
 import { isMessage } from "@bufbuild/protobuf";
 import { copyTree, toOwnBytes } from "../../bytes/ownership.ts";
 import type { WriteOutcome } from "../../errors.ts";
-import { withJsonWithin } from "../../bytes/json_form.ts";
+import { withNestedJson } from "../../bytes/json_form.ts";
 import { isEmptyRange, type KeyRange, type RangeInput, toRange } from "../../bytes/key_range.ts";
 import { type KeyInput, nameOf } from "../../bytes/utf8.ts";
 import { checkCallOptions } from "../../config/checks.ts";
@@ -173,7 +173,7 @@ export function createLocks({ session, locks, clock }: SnapshotDependencies, def
   };
 
   return {
-    waiting: () => withJsonWithin(locks.waits.list()),
+    waiting: () => withNestedJson(locks.lockWaits.list()),
 
     scan(input, options = {}): AsyncGenerator<LockInfo, void, undefined> {
       const { maxTs: checkedTs, ...call } = SCAN_OPTIONS_SCHEMA.ofCall(options);
@@ -203,7 +203,7 @@ export function createLocks({ session, locks, clock }: SnapshotDependencies, def
           }, operation);
         },
       );
-      return withJsonWithin({
+      return withNestedJson({
         waitMs,
         ignored: ignored as readonly Timestamp[],
         readThrough: readThrough as readonly Timestamp[],

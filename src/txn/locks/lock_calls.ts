@@ -153,7 +153,7 @@ export class LockCalls {
       try {
         reply = await this.#flights.run(id, {
           deadline: operation.deadline,
-          what: "resolve locks",
+          action: "resolve locks",
           // The shared request must outlive the first caller's deadline.
           run: (signal) => {
             const deadline = Deadline.after(environment.clock, RESOLVE_TIMEOUT_MS, signal);

@@ -121,6 +121,6 @@ export function resolveModeOf(lock: LockInfo, liteThreshold: number): ResolveMod
  * Milliseconds until a lock expires in TSO time; 0 or less if it has. As in TiKV, a lock is still live in the
  * last millisecond of its TTL.
  */
-export function remainingMs(startTs: bigint, ttlMs: number, now: bigint): number {
-  return physicalMsOf(startTs as Timestamp) - physicalMsOf(now as Timestamp) + ttlMs + 1;
+export function remainingMs(startTs: bigint, ttlMs: number, currentTs: bigint): number {
+  return physicalMsOf(startTs as Timestamp) - physicalMsOf(currentTs as Timestamp) + ttlMs + 1;
 }

@@ -90,7 +90,7 @@ export interface OutcomeQuery {
 export class LockResolver {
   readonly #deps: ResolverDependencies;
   readonly #safePoint: GcSafePoint;
-  readonly waits: LockRegistry = new LockRegistry();
+  readonly lockWaits: LockRegistry = new LockRegistry();
 
   constructor({ routing, settings, clock, background, safePoint }: LockResolverOptions) {
     const { environment, observe } = settings;
@@ -172,14 +172,14 @@ export class LockResolver {
       operation.deadline.throwIfExpired("check the status of a transaction");
       const cached = statuses.get(txn);
       if (cached !== undefined) return cached.status;
-      const now = await clock.now(operation);
+      const currentTs = await clock.now(operation);
       const response = await calls.checkTxnStatus(
         {
           primary,
           startTs,
           callerTs: 0n,
           // MAX_TS expires the lock, so that a commit request still in flight fails.
-          currentTs: isAbandoned ? MAX_TS : now,
+          currentTs: isAbandoned ? MAX_TS : currentTs,
           rollsBackIfMissing: true,
           forcesSyncCommit,
           isPessimistic: false,
@@ -190,7 +190,7 @@ export class LockResolver {
       );
       if (isFinal(response)) {
         // Check the safe point after CheckTxnStatus: GC may have run just before it.
-        const ageMs = physicalMsOf(now) - physicalMsOf(startTs as Timestamp);
+        const ageMs = physicalMsOf(currentTs) - physicalMsOf(startTs as Timestamp);
         const mayBeCollected = response.state === "rolled-back" &&
           await this.#safePoint.hasPassed({ startTs, ageMs }, operation);
         if (mayBeCollected) return { state: "unknown" };
@@ -201,7 +201,7 @@ export class LockResolver {
         const detail = `its primary is "${response.state}"`;
         throw new TikvError("protocol", `Cannot determine the status of transaction ${startTs}: ${detail}`);
       }
-      const remainingTtlMs = isAbandoned ? 0 : remainingMs(startTs, response.ttlMs, now);
+      const remainingTtlMs = isAbandoned ? 0 : remainingMs(startTs, response.ttlMs, currentTs);
       const { asyncPrimary } = response;
       if (asyncPrimary !== undefined && !forcesSyncCommit && remainingTtlMs <= 0) {
         const outcome = await recoverAsyncCommit(calls, asyncPrimary, { operation, context });

@@ -26,7 +26,7 @@ export interface ResolveOptions {
   /** Resolve all of a finished transaction's locks in the region, regardless of its size. */
   readonly resolvesRegion?: boolean | undefined;
   /** The read cannot bypass locks, so it waits until they are removed. */
-  readonly needsCleanUp?: boolean | undefined;
+  readonly mustResolve?: boolean | undefined;
   /** Roll back all of a finished transaction's pessimistic locks in the region. */
   readonly releasesRegion?: boolean | undefined;
   readonly context?: ContextFields | undefined;
@@ -130,14 +130,14 @@ export class ResolvePass {
     let polls = 0;
     for (;;) {
       operation.deadline.throwIfExpired("resolve a lock");
-      const now = await clock.now(operation, startTs);
-      if (startTs > now) return futureLockDecision(lock, now);
+      const currentTs = await clock.now(operation, startTs);
+      if (startTs > currentTs) return futureLockDecision(lock, currentTs);
       // TiKV reports TTL 0 for a lock that blocks a pessimistic prewrite: it must be resolved unconditionally.
       const isUnconditional = lock.lockTtl === 0n;
       const response = await calls.checkTxnStatus(
         statusQueryOf(lock, {
           callerTs: this.#options.callerTs,
-          currentTs: isUnconditional ? MAX_TS : now,
+          currentTs: isUnconditional ? MAX_TS : currentTs,
           rollsBackIfMissing,
           forcesSyncCommit,
         }),
@@ -145,8 +145,10 @@ export class ResolvePass {
         this.#options.context,
       );
       if (isFinal(response)) statuses.add(txn, response);
-      const lockRemainingMs = isUnconditional ? 0 : remainingMs(startTs, Number(lock.lockTtl), now);
-      const primaryRemainingMs = response.state === "alive" ? remainingMs(startTs, response.ttlMs, now) : 0;
+      const lockRemainingMs = isUnconditional ? 0 : remainingMs(startTs, Number(lock.lockTtl), currentTs);
+      const primaryRemainingMs = response.state === "alive"
+        ? remainingMs(startTs, response.ttlMs, currentTs)
+        : 0;
       const lockCase = classifyLock(lock, response, {
         isLockExpired: lockRemainingMs <= 0,
         isPrimaryExpired: primaryRemainingMs <= 0,
@@ -277,7 +279,7 @@ export class ResolvePass {
 
   /** Whether locks are resolved in the background. */
   get #isDetached(): boolean {
-    return this.#options.mode === "read" && this.#options.needsCleanUp !== true;
+    return this.#options.mode === "read" && this.#options.mustResolve !== true;
   }
 
   #jobOptions(operation: Operation): {
@@ -319,8 +321,8 @@ function finalDecision(
  * Handles a lock whose startTs PD has not allocated yet. CheckTxnStatus with it would crash TiKV, so the lock
  * is treated as live until the TSO catches up.
  */
-function futureLockDecision(lock: LockInfo, now: bigint): LockDecision {
-  const waitMs = Math.max(1, remainingMs(lock.lockVersion, Number(lock.lockTtl), now));
+function futureLockDecision(lock: LockInfo, currentTs: bigint): LockDecision {
+  const waitMs = Math.max(1, remainingMs(lock.lockVersion, Number(lock.lockTtl), currentTs));
   return { step: "wait", status: undefined, waitMs, isFresh: false, allKeys: [] };
 }
 

@@ -31,12 +31,12 @@ export class StatementLocks {
   #previous: KeyMap<FairLock> = new KeyMap();
   #primary: Uint8Array | undefined;
   #previousPrimary: Uint8Array | undefined;
-  #beganAt: number;
-  #previousBeganAt: number;
+  #startedAt: number;
+  #previousStartedAt: number;
 
   /** `now` is local clock time; `formatKey` formats keys for messages. */
   constructor(now: number, formatKey: (key: Uint8Array) => string) {
-    this.#beganAt = this.#previousBeganAt = now;
+    this.#startedAt = this.#previousStartedAt = now;
     this.#formatKey = formatKey;
   }
 
@@ -132,8 +132,8 @@ export class StatementLocks {
     this.#current = new KeyMap();
     this.#previousPrimary = this.#primary;
     this.#primary = undefined;
-    this.#previousBeganAt = this.#beganAt;
-    this.#beganAt = now;
+    this.#previousStartedAt = this.#startedAt;
+    this.#startedAt = now;
     return unused;
   }
 
@@ -141,7 +141,7 @@ export class StatementLocks {
   #canReuse({ locked, hasValue }: FairLock, options: FairLockOptions, now: number): boolean {
     const isSamePrimary = this.#primary === undefined ||
       (this.#previousPrimary !== undefined && equalBytes(this.#primary, this.#previousPrimary));
-    if (!isSamePrimary || now - this.#previousBeganAt >= MANAGED_LOCK_TTL_MS) return false;
+    if (!isSamePrimary || now - this.#previousStartedAt >= MANAGED_LOCK_TTL_MS) return false;
     // LockedWithConflict always returns the value and existence.
     if (hasValue || locked.conflictTs > 0n) return true;
     return !options.returnsValues && (!options.checksExistence || locked.exists !== undefined);

@@ -23,7 +23,7 @@ export interface LockSteps {
    * Whether the first key must be locked in a separate request: it becomes the primary, and the next key is
    * in another region.
    */
-  readonly isFirstAlone: boolean;
+  readonly locksPrimaryFirst: boolean;
 }
 
 /**
@@ -36,7 +36,7 @@ export const MAX_ORDERED_KEYS = 256;
 export async function lockInOrder(targets: readonly LockTarget[], steps: LockSteps): Promise<LockedKey[]> {
   const locked: LockedKey[] = [];
   // A stack, with the lowest keys on top.
-  const runs = steps.isFirstAlone ? [targets.slice(1), targets.slice(0, 1)] : [targets];
+  const runs = steps.locksPrimaryFirst ? [targets.slice(1), targets.slice(0, 1)] : [targets];
   for (let run = runs.pop(); run !== undefined; run = runs.pop()) {
     const [first] = run;
     if (first === undefined) continue;

@@ -319,7 +319,7 @@ export class PessimisticLocks {
       return locked;
     };
     return await lockInOrder(targets, {
-      isFirstAlone: this.#primary === undefined &&
+      locksPrimaryFirst: this.#primary === undefined &&
         !contains(await regions.locate(first.key, operation), second.key),
       wait: (target) => step([target]),
       probe: (batch, onBlocked) => step(batch, owners.hasResolved ? undefined : onBlocked),

@@ -10,7 +10,7 @@ import {
   PessimisticLockWakeUpMode,
 } from "../../../gen/kvrpcpb_pb.ts";
 import { clampBackoffMs } from "../../async/operation/backoff.ts";
-import { noObserver } from "../../observe/events.ts";
+import { noopObserver } from "../../observe/events.ts";
 import type { Operation } from "../../async/operation/operation.ts";
 import { equalBytes } from "../../bytes/compare.ts";
 import { shortKey } from "../../bytes/redact.ts";
@@ -201,7 +201,7 @@ async function lockBatch(
   const blockers: Blockers = {
     startTs: call.owners?.startTs ?? new Set(),
     blocker: undefined,
-    watch: call.txn.locks.waits.watch(call.txn.startTs),
+    watch: call.txn.locks.lockWaits.watch(call.txn.startTs),
   };
   try {
     return await lockUntilDone(call, { batch, blockers }, operation);
@@ -281,7 +281,7 @@ function handleLocked(call: LockCall, { targets }: LockBatch, reply: Pessimistic
   // A store without fair locking ignores the wake-up mode and returns no `results`.
   const isFair = call.allowsConflict && reply.results.length > 0;
   const { observe } = call.txn.session.settings;
-  if (isFair && observe !== noObserver) {
+  if (isFair && observe !== noopObserver) {
     const conflict = PessimisticLockKeyResultType.LockResultLockedWithConflict;
     const conflicts = reply.results.filter(({ type }) => type === conflict).length;
     observe({ type: "fair-lock", keys: targets.length, conflicts });

@@ -50,8 +50,8 @@ export class PendingRollbacks {
 
   /** Waits for in-flight rollbacks of `keys`, which could otherwise remove a newly acquired lock. */
   async wait(keys: readonly Uint8Array[], operation: Operation): Promise<void> {
-    const waits = keys.flatMap((key) => this.#running.get(key) ?? []);
-    if (waits.length > 0) await operation.deadline.race(Promise.all(waits), "release locks");
+    const rollbacks = keys.flatMap((key) => this.#running.get(key) ?? []);
+    if (rollbacks.length > 0) await operation.deadline.race(Promise.all(rollbacks), "release locks");
   }
 }
 

@@ -101,7 +101,7 @@ async function flushBatch(
         continue;
       }
       const locks = locksOf(flush, { mutations, errors });
-      lockWait ??= txn.locks.waits.watch(txn.startTs);
+      lockWait ??= txn.locks.lockWaits.watch(txn.startTs);
       lockWait.update(locks);
       const { startTs, context } = txn;
       const waitMs = await txn.locks.resolveForWrite(locks, { startTs, context }, operation);
@@ -295,7 +295,7 @@ export class FlushedRanges {
   #bounds: KeyRange | undefined;
 
   /** Whether the key is between the lowest and the highest flushed key. */
-  mayHave(key: Uint8Array): boolean {
+  mayContain(key: Uint8Array): boolean {
     return this.#bounds !== undefined && contains(this.#bounds, key);
   }
 

@@ -168,7 +168,7 @@ export class Pipeline {
       const pending = this.#flushing?.writes.get(key);
       if (pending?.kind === "value") values.set(key, pending.value);
       else if (pending?.kind === "tombstone") values.set(key, EMPTY);
-      else if (this.#ranges.mayHave(key)) flushedKeys.push(key);
+      else if (this.#ranges.mayContain(key)) flushedKeys.push(key);
     }
     for (const [key, value] of await readFlushed(this.txn, flushedKeys, operation)) values.set(key, value);
     return values;
@@ -228,7 +228,7 @@ export class Pipeline {
       if (pendingCheck !== undefined) await pendingCheck;
       const dueAt = clock.now();
       await this.#throttle(operation);
-      const beganAt = clock.now();
+      const startedAt = clock.now();
       const first = this.#choosePrimary(writes);
       if (first !== undefined) {
         await flushWrites({
@@ -246,10 +246,10 @@ export class Pipeline {
           onPrimary: () => this.#heartbeat.lost ?? this.#heartbeat.start(first.key),
         }, operation);
       }
-      const durationMs = clock.now() - beganAt;
+      const durationMs = clock.now() - startedAt;
       const size = { keys: writes.writeCount, sizeBytes: writes.sizeBytes };
       const { startTs } = txn;
-      observer({ type: "flush", startTs, ...size, durationMs, pausedMs: beganAt - dueAt });
+      observer({ type: "flush", startTs, ...size, durationMs, pausedMs: startedAt - dueAt });
       this.#averageFlushMs = this.#averageFlushMs === undefined
         ? durationMs
         : this.#averageFlushMs + (durationMs - this.#averageFlushMs) * EWMA_WEIGHT;

@@ -19,7 +19,7 @@ import type { Operation } from "../../async/operation/operation.ts";
 import { compareBytes, countBefore, equalBytes } from "../../bytes/compare.ts";
 import { contains, type KeyRange } from "../../bytes/key_range.ts";
 import { kindOf } from "../../errors.ts";
-import { pageCallsWithin } from "../../plan/scan.ts";
+import { pageCallsInOperation } from "../../plan/scan.ts";
 import { runShards, shardRange } from "../../plan/shard.ts";
 import { SCAN_OPTIONS } from "../../plan/scan_options.ts";
 import type { Entry, Timestamp } from "../../types.ts";
@@ -41,9 +41,9 @@ export interface Validation extends Reads {
    * Ranges whose sentinel key is checked; validation fails if another transaction has locked one. See
    * `range_queue.ts`.
    */
-  readonly yieldsTo: readonly KeyRange[];
+  readonly sentinelRanges: readonly KeyRange[];
   /** Whether this attempt holds the sentinel locks of its ranges. */
-  readonly hasQueued: boolean;
+  readonly holdsSentinels: boolean;
 }
 
 /** Throws a `write-conflict` unless all reads have the same result at `ts`. */
@@ -51,7 +51,7 @@ export async function validate(validation: Validation, ts: Timestamp, operation:
   const { txn: { session, startTs }, sizeBytes } = validation;
   const { observe, environment: { clock } } = session.settings;
   const [keys, ranges] = [validation.keys.length, validation.ranges.length + validation.counts.length];
-  const beganAt = clock.now();
+  const startedAt = clock.now();
   const report = (error: ReturnType<typeof kindOf> | undefined): void =>
     observe({
       type: "validation",
@@ -59,7 +59,7 @@ export async function validate(validation: Validation, ts: Timestamp, operation:
       keys,
       ranges,
       sizeBytes,
-      durationMs: clock.now() - beganAt,
+      durationMs: clock.now() - startedAt,
       error,
     });
   // Lock resolution during validation must not make this transaction undetermined.
@@ -98,11 +98,11 @@ class Validator {
   }
 
   async run(operation: Operation): Promise<void> {
-    const { txn, keys, ranges, counts, yieldsTo } = this.#validation;
+    const { txn, keys, ranges, counts, sentinelRanges } = this.#validation;
     const tasks = ranges.map((read): ValidationTask => (child) => this.#shard(read, child));
     if (keys.length > 0) tasks.unshift((child) => this.#checkKeys(keys, child));
     for (const read of counts) tasks.push((child) => this.#checkCount(read, child));
-    for (const range of yieldsTo) {
+    for (const range of sentinelRanges) {
       tasks.unshift((child) => checkSentinelLock(txn, { range, ts: this.#ts }, child));
     }
     const { concurrency } = txn.session.routing;
@@ -155,7 +155,7 @@ class Validator {
       batchSize: limit,
       isKeysOnly,
     };
-    const pages = this.#source.scanPages(scan, pageCallsWithin(this.#validation.txn.session, operation));
+    const pages = this.#source.scanPages(scan, pageCallsInOperation(this.#validation.txn.session, operation));
     const conflict = (key: Uint8Array, change: "inserted" | "updated" | "deleted"): Error =>
       readConflictError(this.#validation.txn, { key, range: scanRange, change });
     let rowIndex = 0;
@@ -180,9 +180,13 @@ class Validator {
    * waits briefly for younger transactions, which usually abort when they find those locks.
    */
   #limitLockWait({ key, lockVersion }: LockInfo): number {
-    const { txn, ranges, counts, hasQueued } = this.#validation;
+    const { txn, ranges, counts, holdsSentinels } = this.#validation;
     const now = txn.session.settings.environment.clock.now();
-    const limitMs = lockVersion < txn.startTs ? MAX_LOCK_WAIT_MS : hasQueued ? MAX_YOUNGER_TXN_WAIT_MS : 0;
+    const limitMs = lockVersion < txn.startTs
+      ? MAX_LOCK_WAIT_MS
+      : holdsSentinels
+      ? MAX_YOUNGER_TXN_WAIT_MS
+      : 0;
     const remainingMs = (this.#blockedAt ??= now) + limitMs - now;
     if (remainingMs > 0) return Math.ceil(remainingMs);
     const hasKey = ({ range }: { readonly range: KeyRange }): boolean => contains(range, key);

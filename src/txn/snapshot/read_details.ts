@@ -113,7 +113,7 @@ export interface UnitStats {
  */
 export class ReadDetails {
   #requests = new Map<string, RequestStats>();
-  #waits = new Map<string, RetryCause>();
+  #backoffs = new Map<string, RetryCause>();
   #cacheHits = 0;
   #locks = 0;
   #lockMs = 0;
@@ -133,7 +133,7 @@ export class ReadDetails {
 
   /** Backoffs by reason. */
   get waits(): ReadonlyMap<string, RetryCause> {
-    return this.#waits;
+    return this.#backoffs;
   }
 
   /** Keys served from the snapshot cache. */
@@ -184,7 +184,7 @@ export class ReadDetails {
   /** Adds the statistics of another instance. */
   merge(other: ReadDetails): void {
     for (const [name, { count, totalMs }] of other.#requests) this.#addRequest(name, count, totalMs);
-    for (const wait of other.#waits.values()) this.#addWait(wait);
+    for (const wait of other.#backoffs.values()) this.#addBackoff(wait);
     this.#cacheHits += other.#cacheHits;
     this.#locks += other.#locks;
     this.#lockMs += other.#lockMs;
@@ -209,7 +209,7 @@ export class ReadDetails {
     const requests = [...this.#requests].map(([name, { count, totalMs }]) =>
       `${count} ${name} in ${formatMs(totalMs)}`
     );
-    const waits = [...this.#waits.values()].map(({ reason, count, waitedMs }) =>
+    const waits = [...this.#backoffs.values()].map(({ reason, count, waitedMs }) =>
       `${count} ${reason} of ${formatMs(waitedMs)}`
     );
     const { processedVersions, totalVersions } = this.#scan;
@@ -253,7 +253,9 @@ export class ReadDetails {
       const previous = counted.get(cause.reason);
       counted.set(cause.reason, cause);
       const count = cause.count - (previous?.count ?? 0);
-      if (count > 0) this.#addWait({ ...cause, count, waitedMs: cause.waitedMs - (previous?.waitedMs ?? 0) });
+      if (count > 0) {
+        this.#addBackoff({ ...cause, count, waitedMs: cause.waitedMs - (previous?.waitedMs ?? 0) });
+      }
     }
   }
 
@@ -296,9 +298,9 @@ export class ReadDetails {
     });
   }
 
-  #addWait({ reason, count, waitedMs }: RetryCause): void {
-    const previous = this.#waits.get(reason);
-    this.#waits.set(reason, {
+  #addBackoff({ reason, count, waitedMs }: RetryCause): void {
+    const previous = this.#backoffs.get(reason);
+    this.#backoffs.set(reason, {
       reason,
       count: (previous?.count ?? 0) + count,
       waitedMs: (previous?.waitedMs ?? 0) + waitedMs,

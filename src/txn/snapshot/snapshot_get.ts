@@ -42,7 +42,7 @@ export async function getFromStore(
       }
       const locks = locksInError(reply.error);
       if (locks.length === 0) throw snapshot.errorOf("KvGet", reply.error);
-      locked ??= new ReadLockResolver(snapshot, { resolved, isLite: true, needsCleanUp: needsCommitTs });
+      locked ??= new ReadLockResolver(snapshot, { resolved, isLite: true, mustResolve: needsCommitTs });
       await locked.resolve(locks, operation);
     }
   } finally {
@@ -80,7 +80,7 @@ interface KeyBatch extends ItemsShard<Uint8Array> {
 
 interface BatchRead extends ReadHints {
   /** Receives the values of existing keys. */
-  readonly found: { set(key: Uint8Array, value: Versioned): unknown };
+  readonly values: { set(key: Uint8Array, value: Versioned): unknown };
 }
 
 /** Reads keys with concurrent BatchGet requests, grouped by region. */
@@ -163,7 +163,7 @@ async function readBatch(
         const stillLocked = new KeySet(lockedKeys);
         pending = pending.filter((key) => stillLocked.has(key));
       }
-      locked ??= new ReadLockResolver(snapshot, { needsCleanUp: needsCommitTs });
+      locked ??= new ReadLockResolver(snapshot, { mustResolve: needsCommitTs });
       await locked.resolve(locks, operation);
     }
   } finally {
@@ -175,7 +175,7 @@ async function readBatch(
 function collectResponse(
   snapshot: SnapshotContext,
   { error, pairs }: BatchGetReply,
-  { found, needsCommitTs = false }: BatchRead,
+  { values, needsCommitTs = false }: BatchRead,
 ): { readonly locks: readonly LockInfo[]; readonly lockedKeys: readonly Uint8Array[] } {
   const lockedKeys: Uint8Array[] = [];
   if (error !== undefined) {
@@ -186,7 +186,7 @@ function collectResponse(
   const locks: LockInfo[] = [];
   for (const pair of pairs) {
     if (pair.error === undefined) {
-      found.set(pair.key, needsCommitTs ? versionedOf(pair, true) : pair);
+      values.set(pair.key, needsCommitTs ? versionedOf(pair, true) : pair);
       continue;
     }
     const pairLocks = locksInError(pair.error);

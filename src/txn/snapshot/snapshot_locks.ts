@@ -16,7 +16,7 @@ export interface ReadLockResolverOptions {
    * Waits for the locks to be resolved instead of using `committed_locks`. Set for reads that must return a
    * commitTs, which TiKV cannot supply from a lock.
    */
-  readonly needsCleanUp: boolean;
+  readonly mustResolve: boolean;
 }
 
 /** The lock resolution state of one read across its retries. */
@@ -29,18 +29,18 @@ export class ReadLockResolver {
 
   constructor(
     snapshot: SnapshotContext,
-    { resolved = snapshot.resolved, isLite = false, needsCleanUp = false }: Partial<ReadLockResolverOptions> =
+    { resolved = snapshot.resolved, isLite = false, mustResolve = false }: Partial<ReadLockResolverOptions> =
       {},
   ) {
     this.#snapshot = snapshot;
-    this.#options = { resolved, isLite, needsCleanUp };
-    this.#lockWait = snapshot.deps.locks.waits.watch(snapshot.ts);
+    this.#options = { resolved, isLite, mustResolve };
+    this.#lockWait = snapshot.deps.locks.lockWaits.watch(snapshot.ts);
   }
 
   /** Resolves locks, backing off if any is still alive. The caller then retries the read. */
   async resolve(locks: readonly LockInfo[], operation: Operation): Promise<void> {
     const snapshot = this.#snapshot;
-    const { resolved, isLite, needsCleanUp } = this.#options;
+    const { resolved, isLite, mustResolve } = this.#options;
     if (this.#canIgnore(locks)) return resolved.ignore(locks.map(({ lockVersion }) => lockVersion));
     this.#lockWait.update(locks);
     const { clock } = operation.environment;
@@ -51,7 +51,7 @@ export class ReadLockResolver {
       isRepeated: true,
       context: snapshot.settings.context,
       isLite,
-      needsCleanUp,
+      mustResolve,
       limitWait: snapshot.deps.limitLockWait,
     }, operation);
     snapshot.settings.details?.addLocks(locks.length, clock.now() - startedAt);

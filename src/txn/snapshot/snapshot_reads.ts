@@ -110,7 +110,7 @@ export class SnapshotReads extends SnapshotContext {
     try {
       const pendingPrepare = this.prepare(operation);
       if (pendingPrepare !== undefined) await pendingPrepare;
-      await batchGetFromStores(this, cacheMisses, { needsCommitTs, hasMetLock, found }, operation);
+      await batchGetFromStores(this, cacheMisses, { needsCommitTs, hasMetLock, values: found }, operation);
       const pendingCheck = this.deps.safePoint.check(this.ts, operation);
       if (pendingCheck !== undefined) await pendingCheck;
     } finally {

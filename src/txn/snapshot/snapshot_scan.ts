@@ -143,9 +143,9 @@ async function readLocked(
   } finally {
     locked.done();
   }
-  const found = new KeyMap<Versioned>();
-  await batchGetFromStores(snapshot, lockedKeys, { found, hasMetLock: true }, operation);
-  return found;
+  const values = new KeyMap<Versioned>();
+  await batchGetFromStores(snapshot, lockedKeys, { values, hasMetLock: true }, operation);
+  return values;
 }
 
 function keyOf({ key, error }: ScannedEntry): Uint8Array {

@@ -5,7 +5,7 @@ import type { Operation } from "../../async/operation/operation.ts";
 import { withJson } from "../../bytes/json_form.ts";
 import { YOUNG } from "../../bytes/young_array.ts";
 import { kindOf } from "../../errors.ts";
-import { noObserver } from "../../observe/events.ts";
+import { noopObserver } from "../../observe/events.ts";
 import { commitPipelined, commitTransaction } from "../commit/committer.ts";
 import { type CommitMutation, CommitState, type CommitterOptions, type CommitWait } from "../commit/run.ts";
 import type { Pipeline } from "../pipelined/pipeline.ts";
@@ -126,7 +126,7 @@ function emitCommit(
 ): void {
   const { txn: { startTs, session }, mutations, canUseOnePc } = run.options;
   const { observe } = session.settings;
-  if (observe === noObserver) return;
+  if (observe === noopObserver) return;
   const { path, regions, lag } = run;
   observe({
     type: "commit",

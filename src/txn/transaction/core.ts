@@ -72,7 +72,7 @@ export class TransactionCore implements TransactionData {
   /** Unsubscribes from the client's `closing` signal. */
   #removeCloseListener: (() => void) | undefined;
   /** Keeps the client from becoming idle until the transaction ends. */
-  #idleness: IdleDetector | undefined;
+  #idleDetector: IdleDetector | undefined;
   #finalizer: Timer | undefined;
   #commitWait: CommitWait | undefined;
   #commitResult: Promise<CommitResult> | undefined;
@@ -112,8 +112,8 @@ export class TransactionCore implements TransactionData {
     });
     this.#defaults = defaults;
     this.#commitWait = settings.commitWait;
-    this.#idleness = txn.session.running?.idleness;
-    this.#idleness?.hold();
+    this.#idleDetector = txn.session.running?.idleDetector;
+    this.#idleDetector?.hold();
   }
 
   get state(): TransactionState {
@@ -125,7 +125,7 @@ export class TransactionCore implements TransactionData {
   }
 
   /** Whether the transaction is rolled back or rolling back. */
-  get isUndone(): boolean {
+  get isRolledBack(): boolean {
     return this.#state.name === "rolled-back" || this.#state.name === "rolling-back";
   }
 
@@ -418,8 +418,8 @@ export class TransactionCore implements TransactionData {
     if (state.name === "rolling-back" || state.name === "rolled-back") {
       this.hooks?.onRollback(this, state.cause);
     }
-    this.#idleness?.release();
-    this.#idleness = undefined;
+    this.#idleDetector?.release();
+    this.#idleDetector = undefined;
     this.#finalizer?.cancel();
     this.#heartbeat.close();
     this.pipeline?.stop();

@@ -17,7 +17,7 @@ export interface LockRequest {
   readonly keys: readonly Uint8Array[];
   readonly waitMs: number;
   readonly isShared: boolean;
-  readonly wants: "nothing" | "existence" | "values";
+  readonly resultKind: "nothing" | "existence" | "values";
   readonly onlyIfExists: boolean;
   /** Excludes the result from serializable validation. */
   readonly isUnvalidated?: boolean | undefined;
@@ -47,8 +47,8 @@ async function lockOptimistic(
   request: LockRequest,
   operation: Operation,
 ): Promise<KeyMap<LockedValue>> {
-  const { keys, wants, onlyIfExists } = request;
-  const storedValues = wants === "nothing" && !onlyIfExists
+  const { keys, resultKind, onlyIfExists } = request;
+  const storedValues = resultKind === "nothing" && !onlyIfExists
     ? new KeyMap<Uint8Array>()
     : await data.reads.batchGet(keys, {
       operation,
@@ -70,10 +70,10 @@ async function lockPessimistic(
   request: LockRequest,
   operation: Operation,
 ): Promise<KeyMap<LockedValue>> {
-  const { keys, waitMs, isShared, wants, onlyIfExists } = request;
+  const { keys, waitMs, isShared, resultKind, onlyIfExists } = request;
   const { buffer, locks, reads } = data;
   const { statement, log } = reads;
-  const validates = validationModeOf(request);
+  const validationMode = validationModeOf(request);
   const targets: LockTarget[] = [];
   for (const key of keys) {
     if (!needsLock(locks.heldLock(key), isShared)) continue;
@@ -84,7 +84,7 @@ async function lockPessimistic(
     if (!onlyIfExists) buffer.updateFlags(key, []);
     targets.push({ key, shouldNotExist: isInsert(data, key) });
   }
-  const values = wants === "values" || onlyIfExists;
+  const values = resultKind === "values" || onlyIfExists;
   // Missing keys stay unlocked, so fetch the statement's read timestamp first. If such a key is inserted
   // later, locking it then reports a conflict.
   if (onlyIfExists) await statement?.source(operation);
@@ -116,16 +116,16 @@ async function lockPessimistic(
     // A successful lock with the NotExist assertion shows the caller that the key is absent. Record that as a
     // read, since the caller may rely on it even if the insert is undone.
     if (shouldNotExist) log?.addKey({ key, exists: false, value: undefined, ts });
-    if (validates === "nothing" || log === undefined || isWritten(data, key)) continue;
-    log.addKey({ key, exists, value: validates === "values" ? value : undefined, ts });
+    if (validationMode === "nothing" || log === undefined || isWritten(data, key)) continue;
+    log.addKey({ key, exists, value: validationMode === "values" ? value : undefined, ts });
   }
   // Read the keys that were already locked; no other transaction can have written them since.
-  const alreadyLocked = wants === "nothing" ? [] : keys.filter((key) => !result.has(key));
+  const alreadyLocked = resultKind === "nothing" ? [] : keys.filter((key) => !result.has(key));
   if (alreadyLocked.length > 0) {
     const storedValues = await data.reads.batchGet(alreadyLocked, {
       operation,
       writes: data.buffer,
-      validates,
+      validates: validationMode,
     });
     for (const key of alreadyLocked) {
       const value = storedValues.get(key);
@@ -136,8 +136,8 @@ async function lockPessimistic(
   return result;
 }
 
-function validationModeOf({ wants, isUnvalidated }: LockRequest): ValidationMode {
-  return isUnvalidated === true ? "nothing" : wants;
+function validationModeOf({ resultKind, isUnvalidated }: LockRequest): ValidationMode {
+  return isUnvalidated === true ? "nothing" : resultKind;
 }
 
 function applyBufferedWrites({ buffer }: Pick<TransactionData, "buffer">, result: KeyMap<LockedValue>): void {

@@ -35,7 +35,7 @@ export function measuredLocks(
 ): WriteLockResolver {
   const { clock } = session.settings.environment;
   return {
-    waits: locks.waits,
+    lockWaits: locks.lockWaits,
     resolveForWrite: async (blockingLocks, caller, operation) => {
       const startedAt = clock.now();
       try {

@@ -276,7 +276,7 @@ export interface TxnSettings extends ValidatedBeginOptions {
   readonly assertionLevel: AssertionLevel;
   /** Fail the prewrite instead of waiting for a lock; see {@linkcode CommitterOptions.yieldsToLocks}. */
   readonly yieldsToLocks?: boolean | undefined;
-  readonly queueRole?: RangeLockRole | undefined;
+  readonly rangeLockRole?: RangeLockRole | undefined;
   readonly context: ContextFields | undefined;
   /** Context fields of write requests, which add `diskFullOpt` and `txnSource`. */
   readonly writeContext: ContextFields | undefined;

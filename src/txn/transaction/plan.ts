@@ -93,7 +93,7 @@ export async function planOf(
   const hasLazyInsert = mutations.some(({ key, check }) =>
     check === "constraint" && !data.locks.held.has(key)
   );
-  const versionstamped = data.buffer.stamped.length === 0
+  const versionstamped = data.buffer.versionstamped.length === 0
     ? undefined
     : await versionstampWrites(data, operation);
   if (versionstamped !== undefined) {
@@ -136,7 +136,7 @@ export async function planOf(
 }
 
 function hasWrites({ buffer }: Pick<TransactionData, "buffer">): boolean {
-  return buffer.stamped.length > 0 || !buffer.entries().next().done;
+  return buffer.versionstamped.length > 0 || !buffer.entries().next().done;
 }
 
 /** Returns the keys that the `filter` option excludes. Calls it once per key. */
@@ -378,7 +378,7 @@ export async function versionstampWrites(
   { buffer, txn, commitsLocked }: TransactionData,
   operation: Operation,
 ): Promise<{ readonly stamp: CommitVersionstamp; readonly mutations: readonly CommitMutation[] }> {
-  const writes = [...buffer.stamped];
+  const writes = [...buffer.versionstamped];
   for (const prepare of new Set(writes.map(({ prepare }) => prepare))) {
     await operation.deadline.race(prepare(), "open the log");
   }
@@ -403,7 +403,7 @@ export function validatorOf(
   data: TransactionData,
   mutations: readonly CommitMutation[],
 ): CommitterOptions["validate"] {
-  const { txn, validationSource: sourceAt, reads: { readSet }, settings: { details, queueRole } } = data;
+  const { txn, validationSource: sourceAt, reads: { readSet }, settings: { details, rangeLockRole } } = data;
   if (readSet === undefined) return undefined;
   const reads = unprotectedReads(data, { readSet, mutations });
   if (reads === undefined) return undefined;
@@ -412,8 +412,8 @@ export function validatorOf(
     txn,
     sourceAt,
     sizeBytes: readSet.sizeBytes,
-    yieldsTo: queueRole === "yields" ? rangesWrittenTo(reads, mutations) : [],
-    hasQueued: queueRole === "holds",
+    sentinelRanges: rangeLockRole === "yields" ? rangesWrittenTo(reads, mutations) : [],
+    holdsSentinels: rangeLockRole === "holds",
   };
   return (ts, operation) =>
     measured(

@@ -45,8 +45,12 @@ export class TransactionSource implements ByteSource {
     const core = this.#core;
     assertKeySize(core.txn.session.settings, key);
     const { writes, isUnvalidated } = this.#view;
-    const validates = isUnvalidated ? "nothing" : name === READ_NAMES.has ? "existence" : "values";
-    return core.run(name, options, (operation) => core.reads.get(key, { operation, writes, validates }));
+    const validationMode = isUnvalidated ? "nothing" : name === READ_NAMES.has ? "existence" : "values";
+    return core.run(
+      name,
+      options,
+      (operation) => core.reads.get(key, { operation, writes, validates: validationMode }),
+    );
   }
 
   batchGet<T>(
@@ -60,11 +64,11 @@ export class TransactionSource implements ByteSource {
     // call.
     const encoded = Array.from(keys, (key) => assertKeySize(core.txn.session.settings, encode(key)));
     const { writes, isUnvalidated } = this.#view;
-    const validates = isUnvalidated ? "nothing" : "values";
+    const validationMode = isUnvalidated ? "nothing" : "values";
     return core.run(
       READ_NAMES.batchGet,
       options,
-      (operation) => core.reads.batchGet(encoded, { operation, writes, validates }),
+      (operation) => core.reads.batchGet(encoded, { operation, writes, validates: validationMode }),
     );
   }
 
@@ -79,11 +83,11 @@ export class TransactionSource implements ByteSource {
     // Fall back to a scan: flushed writes are locks in TiKV, which the coprocessor does not count.
     if (core.pipeline?.hasWritten === true) return undefined;
     const { writes, isUnvalidated } = this.#view;
-    const validates = isUnvalidated ? "nothing" : "existence";
+    const validationMode = isUnvalidated ? "nothing" : "existence";
     return await core.run(
       READ_NAMES.count,
       options,
-      (operation) => countKeys(core, range, { operation, writes, validates }),
+      (operation) => countKeys(core, range, { operation, writes, validates: validationMode }),
     );
   }
 
@@ -119,7 +123,7 @@ export class StatementReader<K extends KeyCodec<unknown>, V extends Codec<unknow
 export async function countKeys(
   { buffer, reads }: TransactionData,
   range: KeyRange,
-  { operation, writes, validates }: TransactionRead,
+  { operation, writes, validates: validationMode }: TransactionRead,
 ): Promise<number> {
   // Collect the buffered keys before the first await, so that writes made after the call are not counted.
   const writtenKeys: Uint8Array[] = [];
@@ -134,7 +138,7 @@ export async function countKeys(
       lockedKeys.push(copyBytes(key));
     }
   }
-  const log = validates === "nothing" ? undefined : reads.log;
+  const log = validationMode === "nothing" ? undefined : reads.log;
   const countExisting = async (
     source: SnapshotSource,
     candidates: readonly Uint8Array[],
@@ -151,7 +155,7 @@ export async function countKeys(
   const count = await source.count(range, operation);
   log?.addCount({ range, count }, source.ts);
   total += count - await countExisting(source, [...writtenKeys, ...lockedKeys]);
-  return lockedKeys.length === 0 ? total : total + await countExisting(reads.atLocks(), lockedKeys);
+  return lockedKeys.length === 0 ? total : total + await countExisting(reads.forUpdateSnapshot(), lockedKeys);
 }
 
 /** BatchGet also returns the values, so the keys are read in batches to bound memory. */

@@ -113,7 +113,7 @@ export class TransactionReads {
     if (pending?.kind === "tombstone") return undefined;
     const log = validates === "nothing" ? undefined : this.log;
     const source = this.isNewerByLock(key)
-      ? this.atLocks()
+      ? this.forUpdateSnapshot()
       : this.statement === undefined
       ? this.#snapshot
       : await this.source(operation);
@@ -137,7 +137,7 @@ export class TransactionReads {
       else if (pending?.kind !== "tombstone") (this.isNewerByLock(key) ? locked : snapshotKeys).push(key);
     }
     const batches: SourceBatch[] = [];
-    if (locked.length > 0) batches.push({ source: this.atLocks(), keys: locked });
+    if (locked.length > 0) batches.push({ source: this.forUpdateSnapshot(), keys: locked });
     if (snapshotKeys.length > 0) batches.push({ source: await this.source(operation), keys: snapshotKeys });
     const results: KeyMap<Uint8Array>[] = [buffered];
     await runShards(batches, async (batch, batchOperation) => {
@@ -175,7 +175,7 @@ export class TransactionReads {
    * Returns the snapshot for reading locked keys. They cannot change while locked, so all can be read at the
    * largest forUpdateTs.
    */
-  atLocks(): SnapshotSource {
+  forUpdateSnapshot(): SnapshotSource {
     return this.at(this.#options.locks.forUpdateTs as Timestamp);
   }
 }

@@ -131,11 +131,15 @@ async function applyLockedValues(
     record?.({ range, rows: page, except: undefined });
     return page;
   }
-  const validates = record === undefined ? "nothing" : scan.isKeysOnly ? "existence" : "values";
+  const validationMode = record === undefined ? "nothing" : scan.isKeysOnly ? "existence" : "values";
   const latestValues = await core.call(
     { name },
     () =>
-      core.run(name, scan, (operation) => core.reads.batchGet([...locked], { operation, writes, validates })),
+      core.run(
+        name,
+        scan,
+        (operation) => core.reads.batchGet([...locked], { operation, writes, validates: validationMode }),
+      ),
   );
   const stored = page.filter(({ key }) => !locked.has(key));
   record?.({ range, rows: stored, except: locked });

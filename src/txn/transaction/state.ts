@@ -134,21 +134,21 @@ export function notActiveError(callName: string, state: TransactionState): TikvE
 export interface UnfinishedTransaction {
   readonly startTs: Timestamp;
   /** All lock waits currently in progress in this client. */
-  readonly waits: readonly ResolvingLock[];
+  readonly lockWaits: readonly ResolvingLock[];
   /** The names of its in-flight calls. */
   readonly calls: readonly string[];
   readonly revealKeys: boolean;
 }
 
 /** Describes what a transaction's callback is blocked on, for the timeout error. */
-export function describeUnfinished({ startTs, waits, calls, revealKeys }: UnfinishedTransaction): string {
-  const ownWait = waits.find(({ callerTs }) => callerTs === startTs);
+export function describeUnfinished({ startTs, lockWaits, calls, revealKeys }: UnfinishedTransaction): string {
+  const ownWait = lockWaits.find(({ callerTs }) => callerTs === startTs);
   if (ownWait !== undefined) {
     return `it is waiting for key ${shortKey(ownWait.key, revealKeys)}, locked by ${
       formatOwner(ownWait.lockTs)
     }`;
   }
-  const blockedWait = waits.find(({ lockTs }) => lockTs === startTs);
+  const blockedWait = lockWaits.find(({ lockTs }) => lockTs === startTs);
   if (blockedWait !== undefined) {
     // Typically the callback has started another transaction and awaits it.
     return `it holds the lock on key ${shortKey(blockedWait.key, revealKeys)}, which ${

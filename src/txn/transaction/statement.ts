@@ -108,7 +108,11 @@ async function lockWrites(core: TransactionCore, stage: number, waitMs: number):
     "txn.statement",
     undefined,
     (operation) =>
-      lockKeys(core, { keys, waitMs, isShared: false, wants: "nothing", onlyIfExists: false }, operation),
+      lockKeys(
+        core,
+        { keys, waitMs, isShared: false, resultKind: "nothing", onlyIfExists: false },
+        operation,
+      ),
   );
 }
 

@@ -177,7 +177,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
     return this.#core.call({ name }, async () => {
       checkCallOptions(options, LOCK_NAMES);
       const isShared = checkBoolean("shared", options.shared ?? false);
-      await this.#lock(name, { keys: this.#keysOf(keys), isShared, wants: "nothing", options });
+      await this.#lock(name, { keys: this.#keysOf(keys), isShared, resultKind: "nothing", options });
     });
   }
 
@@ -186,7 +186,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
     return this.#core.call({ name }, async () => {
       checkCallOptions(options, READ_LOCK_NAMES);
       const encoded = this.#keyOf(key);
-      const locked = await this.#lock(name, { keys: [encoded], wants: "values", options });
+      const locked = await this.#lock(name, { keys: [encoded], resultKind: "values", options });
       const value = locked.get(encoded)?.value;
       return value === undefined ? undefined : this.#coding.decodeValue(value, encoded);
     });
@@ -197,7 +197,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
     return this.#core.call({ name }, async () => {
       checkCallOptions(options, READ_LOCK_NAMES);
       const encoded = this.#keyOf(key);
-      const locked = await this.#lock(name, { keys: [encoded], wants: "existence", options });
+      const locked = await this.#lock(name, { keys: [encoded], resultKind: "existence", options });
       return locked.get(encoded)?.exists === true;
     });
   }
@@ -210,7 +210,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
     return this.#core.call({ name }, async () => {
       checkCallOptions(options, READ_LOCK_NAMES);
       const encoded = this.#keysOf(keys);
-      const locked = await this.#lock(name, { keys: encoded, wants: "values", options });
+      const locked = await this.#lock(name, { keys: encoded, resultKind: "values", options });
       const results = new KeyMap<Uint8Array>();
       for (const key of encoded) {
         const value = locked.get(key)?.value;
@@ -240,10 +240,10 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
       });
       const call = { signal, timeoutMs };
       const checked = checkScanOptions({ ...call, after, reverse });
-      const { rest } = remainingRange(this.#coding, range, checked);
+      const { remaining } = remainingRange(this.#coding, range, checked);
       const pass = scanTransaction(
         this.#core,
-        { ...checked, name, range: rest, isKeysOnly: true },
+        { ...checked, name, range: remaining, isKeysOnly: true },
         { writes: this.#core.buffer, isUnvalidated: this.#isUnvalidated },
       );
       const results: Entry<KeyOut<K>, ValueOut<V>>[] = [];
@@ -252,7 +252,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
           const keys = page.slice(offset, offset + limit - results.length).map(({ key }) => key);
           offset += keys.length;
           const lockOptions = { ...call, waitMs, skipLocked, onlyIfExists: true };
-          const locked = await this.#lock(name, { keys, wants: "values", options: lockOptions });
+          const locked = await this.#lock(name, { keys, resultKind: "values", options: lockOptions });
           for (const key of keys) {
             const value = locked.get(key)?.value;
             if (value === undefined) continue;
@@ -391,16 +391,17 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
         if (core.settings.isPessimistic) {
           const locked = await this.#lock(name, {
             keys: [encoded],
-            wants: "values",
+            resultKind: "values",
             options: { ...call, waitMs },
           });
           return locked.get(encoded)?.value;
         }
-        const validates = this.#isUnvalidated ? "nothing" : "values";
+        const validationMode = this.#isUnvalidated ? "nothing" : "values";
         return await core.run(
           name,
           call,
-          (operation) => core.reads.get(encoded, { operation, writes: core.buffer, validates }),
+          (operation) =>
+            core.reads.get(encoded, { operation, writes: core.buffer, validates: validationMode }),
         );
       };
       const encode = (value: Changed<V>): Uint8Array | undefined =>
@@ -432,10 +433,10 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
 
   async #lock(
     name: string,
-    { options, keys, wants, isShared = false }: {
+    { options, keys, resultKind, isShared = false }: {
       readonly options: ReadLockOptions & LockOptions;
       readonly keys: readonly Uint8Array[];
-      readonly wants: LockRequest["wants"];
+      readonly resultKind: LockRequest["resultKind"];
       readonly isShared?: boolean;
     },
   ): ReturnType<typeof lockKeys> {
@@ -447,7 +448,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
     }
     const request: LockRequest = {
       keys,
-      wants,
+      resultKind,
       isShared,
       waitMs: checkNumber("waitMs", waitMs, { min: 0, max: Infinity }),
       onlyIfExists: checkBoolean("onlyIfExists", onlyIfExists),

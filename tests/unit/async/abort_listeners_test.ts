@@ -38,13 +38,13 @@ test("WaitQueue skips finished waiters, and putBack() requeues at the front", ()
   const [first, , third] = waiters;
   for (const waiter of [first, third]) {
     if (waiter !== undefined) waiter.isDone = true;
-    queue.noteDone();
+    queue.recordDone();
   }
   assert.deepEqual([queue.size, [...queue].map(({ name }) => name)], [8, [1, 3, 4, 5, 6, 7, 8, 9]]);
   const batch = queue.take(3);
   assert.deepEqual([batch.map(({ name }) => name), queue.size], [[1, 3, 4], 5]);
   if (batch[0] !== undefined) batch[0].isDone = true;
-  queue.putBack(batch);
+  queue.requeue(batch);
   assert.deepEqual([queue.size, queue.take(Infinity).map(({ name }) => name)], [7, [3, 4, 5, 6, 7, 8, 9]]);
   assert.deepEqual([queue.size, queue.take(1)], [0, []]);
 });

@@ -29,7 +29,7 @@ function setup(): Setup {
   const run = (key: string, deadline = never): Promise<number> =>
     flights.run(key, {
       deadline,
-      what: "load",
+      action: "load",
       run: (signal) => new Promise((resolve, reject) => tasks.push({ signal, resolve, reject })),
     });
   const taskAt = (index: number): Task => tasks[index] ?? assert.fail(`task ${index} was not started`);

@@ -28,8 +28,8 @@ test("a forged cursor outside the range is rejected", () => {
 });
 
 test("resuming after the empty key yields an empty range in reverse, and all other keys in a forward scan", () => {
-  const reverseRange = remainingRange(ROOT_CODING, {}, { after: "", reverse: true }).rest;
+  const reverseRange = remainingRange(ROOT_CODING, {}, { after: "", reverse: true }).remaining;
   assert.deepEqual(reverseRange, { start: Uint8Array.of(0), end: Uint8Array.of(0) });
-  const forwardRange = remainingRange(ROOT_CODING, {}, { after: "", reverse: false }).rest;
+  const forwardRange = remainingRange(ROOT_CODING, {}, { after: "", reverse: false }).remaining;
   assert.deepEqual(forwardRange, { start: Uint8Array.of(0), end: new Uint8Array(0) });
 });

@@ -325,7 +325,7 @@ describe("Region error handling", () => {
   it('"Deadline is exceeded" is classified as deadlineExceeded only for reads with a timeout', () => {
     const facts = {
       isWrite: false,
-      isTimedRead: false,
+      hasReadTimeout: false,
       isFollower: false,
       hasBusyThreshold: false,
       isLeaderUntried: false,
@@ -336,7 +336,7 @@ describe("Region error handling", () => {
     assert.equal(classify({ ...empty, message: "x" }, facts), "unknown");
     assert.equal(classify({ ...empty, message: "Deadline is exceeded" }, facts), "unknown");
     assert.equal(
-      classify({ ...empty, message: "Deadline is exceeded" }, { ...facts, isTimedRead: true }),
+      classify({ ...empty, message: "Deadline is exceeded" }, { ...facts, hasReadTimeout: true }),
       "deadlineExceeded",
     );
   });

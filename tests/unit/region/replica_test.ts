@@ -14,7 +14,7 @@ import { SeededRandom } from "../../../src/testing/seeded_random.ts";
 import { peerMeta, regionMeta } from "../../helpers/region_fixture.ts";
 
 interface Options {
-  readonly isTimedRead?: boolean;
+  readonly hasReadTimeout?: boolean;
   readonly allowForwarding?: boolean;
   readonly learners?: readonly bigint[];
 }
@@ -31,7 +31,7 @@ function setup(options: Options = {}): { region: Region; selector: ReplicaSelect
   const region = new Region({ meta, peers, leaderIndex: 0 });
   const selector = new ReplicaSelector(region, {
     random: new SeededRandom(3),
-    isTimedRead: options.isTimedRead ?? false,
+    hasReadTimeout: options.hasReadTimeout ?? false,
     allowForwarding: options.allowForwarding ?? false,
     isSlow: () => false,
     now: () => 0,
@@ -105,18 +105,18 @@ describe("ReplicaSelector", () => {
   });
 
   it("[REG-070] after the leader times out, only reads with a per-attempt timeout fall back to replica read", () => {
-    for (const isTimedRead of [true, false]) {
-      const { selector } = setup({ isTimedRead });
+    for (const hasReadTimeout of [true, false]) {
+      const { selector } = setup({ hasReadTimeout });
       next(selector).replica.isTimedOut = true;
       const target = next(selector);
-      assert.equal(target.state, isTimedRead ? "replica-read" : "probe");
-      assert.equal(target.kind, isTimedRead ? "replica" : "plain");
+      assert.equal(target.state, hasReadTimeout ? "replica-read" : "probe");
+      assert.equal(target.kind, hasReadTimeout ? "replica" : "plain");
       assert.equal(selector.hasTimedOut, true);
     }
   });
 
   it("onLeaderOnly() stops replica reads and makes a timed-out leader eligible again", () => {
-    const { selector } = setup({ isTimedRead: true });
+    const { selector } = setup({ hasReadTimeout: true });
     next(selector).replica.isTimedOut = true;
     assert.equal(next(selector).state, "replica-read");
     selector.onLeaderOnly();

@@ -6,7 +6,7 @@ import { create, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
 import { SpanRecorder } from "../../../cli/commands/trace/span_recorder.ts";
 import { ExecDetailsV2Schema } from "../../../gen/kvrpcpb_pb.ts";
 import { TikvError } from "../../../src/errors.ts";
-import { noObserver } from "../../../src/observe/events.ts";
+import { noopObserver } from "../../../src/observe/events.ts";
 import { requestTracerOf } from "../../../src/observe/request_trace.ts";
 import { GuardedTracer, type TracerLike } from "../../../src/observe/tracer.ts";
 import { failure, regionError, RegionFixture, type StoreStep } from "../../helpers/region_fixture.ts";
@@ -16,7 +16,7 @@ import { OK, PUT, request, send, TXN_GET } from "./sending.ts";
 async function enableTracing(fixture: RegionFixture, tracer: TracerLike = new SpanRecorder()): Promise<void> {
   // Warm the region cache, so that no PD spans are recorded.
   await fixture.locate("k");
-  const guarded = new GuardedTracer(tracer, { observe: noObserver, clock: fixture.clock });
+  const guarded = new GuardedTracer(tracer, { observe: noopObserver, clock: fixture.clock });
   fixture.tracing = { run: (name, spec) => guarded.run(name, { ...spec, isRoot: true }) };
 }
 
@@ -144,7 +144,7 @@ describe("Region request tracing", () => {
   });
 
   it("[OBS-053] [REG-052] requests include the trace ID and trace control flags", async () => {
-    await using fixture = new RegionFixture({ requestTrace: requestTracerOf(undefined, noObserver) });
+    await using fixture = new RegionFixture({ requestTrace: requestTracerOf(undefined, noopObserver) });
     const traceId = "0af7651916cd43dd8448eb211c80319c";
     const span = { setAttribute: () => {}, end: () => {}, spanContext: () => ({ traceId }) };
     await enableTracing(fixture, {

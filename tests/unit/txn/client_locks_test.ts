@@ -145,7 +145,7 @@ test("[TXN-169] waiting() also lists blocked prewrites and lock calls", async ()
   writingTxn.put("a", "1");
   const commit = writingTxn.commit();
   await clock.advance(1_500);
-  const waits = locks.waits.list().map(({ callerTs, lockTs, key, primary }) => [
+  const waits = locks.lockWaits.list().map(({ callerTs, lockTs, key, primary }) => [
     callerTs,
     lockTs,
     text(key),
@@ -157,7 +157,7 @@ test("[TXN-169] waiting() also lists blocked prewrites and lock calls", async ()
   ]);
   await clock.run(holder.rollback());
   await clock.run(Promise.all([call, commit]));
-  assert.deepEqual(locks.waits.list(), []);
+  assert.deepEqual(locks.lockWaits.list(), []);
   await clock.run(lockingTxn.rollback());
 });
 

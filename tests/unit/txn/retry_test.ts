@@ -44,7 +44,8 @@ interface Fixture {
 }
 
 function setUp(
-  { finish = () => {}, isUndone = true }: { finish?: (attempt: number) => void; isUndone?: boolean } = {},
+  { finish = () => {}, isRolledBack = true }: { finish?: (attempt: number) => void; isRolledBack?: boolean } =
+    {},
 ): Fixture {
   const clock = new ManualClock();
   const environment = { clock, random: new SeededRandom(7) };
@@ -73,7 +74,7 @@ function setUp(
           plans.push(plan);
           return Promise.resolve({
             handle: plan.number,
-            isUndone: () => isUndone,
+            isRolledBack: () => isRolledBack,
             describeUnfinished: () => `attempt ${plan.number} had not ended`,
             prepare: () => Promise.resolve(void steps.push(`prepare ${plan.number}`)),
             finish: () => {
@@ -265,7 +266,7 @@ test("[T-01] an undetermined commit is never retried, even if its cause is retry
 });
 
 test("[T-01] a callback that has already committed its transaction is never retried, even after a conflict", async () => {
-  const { run, plans } = setUp({ isUndone: false });
+  const { run, plans } = setUp({ isRolledBack: false });
   const error = conflict("k");
   await assert.rejects(
     run(() => {
@@ -303,7 +304,7 @@ test("an attempt whose prepare() fails is abandoned and retried", async () => {
       plans.push(plan);
       return Promise.resolve({
         handle: plan.number,
-        isUndone: () => true,
+        isRolledBack: () => true,
         describeUnfinished: () => "",
         prepare: () => ++prepareCount === 1 ? Promise.reject(conflict("k")) : Promise.resolve(),
         finish: () => Promise.resolve(),

@@ -58,11 +58,11 @@ function setUp(): Setup {
   }, {
     onResponses: () => {},
     onBatch: () => {},
-    onLate: () => {},
+    onLateResponse: () => {},
     onUnknownId: (id) => assert.fail(`unknown ID ${id}`),
     onSettled: () => {},
     onUnimplemented: () => assert.fail("batches are supported"),
-    onUnexplained: () => assert.fail("no stream ends without a reason"),
+    onAmbiguousClose: () => assert.fail("no stream ends without a reason"),
   });
   const command = COMMANDS.RawGet as Descriptor<unknown, unknown>;
   return {

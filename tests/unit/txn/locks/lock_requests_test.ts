@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { noObserver } from "../../../../src/observe/events.ts";
+import { noopObserver } from "../../../../src/observe/events.ts";
 import { systemEnvironment } from "../../../../src/async/time/clock.ts";
 import { LockCalls } from "../../../../src/txn/locks/lock_calls.ts";
 import { FakeRegions, operationOn } from "../../../helpers/fake_regions.ts";
@@ -12,7 +12,7 @@ test("[TXN-163] [TXN-165] ResolveLock and CheckSecondaryLocks split many long ke
     [],
     () => ({ regionError: undefined, error: undefined, locks: [], commitTs: 0n }),
   );
-  const settings = { revealKeys: false, environment: systemEnvironment, observe: noObserver };
+  const settings = { revealKeys: false, environment: systemEnvironment, observe: noopObserver };
   const calls = new LockCalls({ routing: regions.routing, settings });
   const keys = Array.from(
     { length: 300 },

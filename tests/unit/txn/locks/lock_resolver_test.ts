@@ -333,7 +333,7 @@ test("[TXN-169] a lock wait is listed while the reader is blocked and removed af
   const readPromise = snapshot.get("s");
   await fixture.clock.advance(200);
   assert.deepEqual(
-    fixture.locks.waits.list().map(({ callerTs, lockTs, key, primary }) => [
+    fixture.locks.lockWaits.list().map(({ callerTs, lockTs, key, primary }) => [
       callerTs,
       lockTs,
       text(key),
@@ -342,7 +342,7 @@ test("[TXN-169] a lock wait is listed while the reader is blocked and removed af
     [[snapshot.ts, startTs, "s", "p"]],
   );
   await fixture.run(readPromise);
-  assert.deepEqual(fixture.locks.waits.list(), []);
+  assert.deepEqual(fixture.locks.lockWaits.list(), []);
   assert.ok(fixture.events.some((event) => event.type === "lock" && event.action === "wait"));
 });
 

@@ -34,7 +34,7 @@ test("[TXN-135] overlapping ranges of split or merged regions are merged", () =>
 
 test("[TXN-131] mayHave() is false for keys outside the flushed bounds", () => {
   const ranges = new FlushedRanges();
-  const has = (key: string): boolean => ranges.mayHave(utf8Encode(key));
+  const has = (key: string): boolean => ranges.mayContain(utf8Encode(key));
   assert.equal(has("b"), false);
   ranges.add(1n, utf8Encode("b"), utf8Encode("c"));
   ranges.add(2n, utf8Encode("x"), utf8Encode("x"));
