@@ -45,7 +45,7 @@ test("a store restarts on another status port when its old one was taken", async
   }
 });
 
-test("listenAndHold() skips a port in use and propagates other errors", async () => {
+test("listenAndReserve() skips a port in use and propagates other errors", async () => {
   const { listener: first, release } = await reservePort();
   const otherServer = createServer();
   await bind(otherServer, "127.0.0.1", first + 1);

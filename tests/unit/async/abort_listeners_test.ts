@@ -31,7 +31,7 @@ test("onAborted() shares one signal listener and removes it with the last subscr
   }
 });
 
-test("WaitQueue skips finished waiters, and putBack() requeues at the front", () => {
+test("WaitQueue skips finished waiters, and requeue() inserts at the front", () => {
   const queue = new WaitQueue<{ readonly name: number; isDone: boolean }>();
   const waiters = Array.from({ length: 10 }, (_, name) => ({ name, isDone: false }));
   for (const waiter of waiters) queue.add(waiter);

@@ -32,7 +32,7 @@ test("[TXN-135] overlapping ranges of split or merged regions are merged", () =>
   assert.deepEqual(rangesOf([2, "h", "p"], [1, "a", "m"], [3, "q", "q"]), ["a-p", "q-q"]);
 });
 
-test("[TXN-131] mayHave() is false for keys outside the flushed bounds", () => {
+test("[TXN-131] mayContain() is false for keys outside the flushed bounds", () => {
   const ranges = new FlushedRanges();
   const has = (key: string): boolean => ranges.mayContain(utf8Encode(key));
   assert.equal(has("b"), false);
