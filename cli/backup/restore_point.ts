@@ -27,7 +27,7 @@ export interface RestorePoint {
   readonly ts: Timestamp;
 }
 
-/** Throws unless the backup covers `until`. With `ignoresGaps`, an incomplete log is only a warning. */
+/** Throws unless the backup covers `target`. With `ignoresGaps`, an incomplete log is only a warning. */
 export function restorePoint(
   catalog: Catalog,
   target: RestoreTarget,

@@ -34,7 +34,7 @@ export interface TableLayout extends CsvDialect {
  * Detects the separator and the header line that has the required columns.
  *
  * Searches the first rows, because exports may have title lines above the table, and tries each separator
- * instead of guessing by frequency. Throws if another line is equally likely to be the header. `isWhole`
+ * instead of guessing by frequency. Throws if another line is equally likely to be the header. `isWholeFile`
  * means that `start` is the entire file.
  */
 export function detectLayout(start: string, isWholeFile: boolean, hints: TableHints): TableLayout {

@@ -12,7 +12,7 @@ export type Changed<V> = ValueIn<V> | undefined;
 export type CountOf<V> = Extract<ValueOf<V>, bigint | number>;
 
 /**
- * Returns the increment: `by`, or else 1 or 1n, whichever the codec accepts.
+ * Returns the increment: `delta`, or else 1 or 1n, whichever the codec accepts.
  *
  * @param encode the codec's encoder, which throws for an unsupported type
  */
@@ -36,7 +36,7 @@ export function resolveStep(delta: unknown, encode: (value: never) => unknown): 
   return step;
 }
 
-/** Adds `by` to a counter. A missing counter starts at zero. */
+/** Adds `delta` to a counter. A missing counter starts at zero. */
 export function addToCounter(value: unknown, delta: bigint | number): bigint | number {
   if (value === undefined) return delta;
   if (typeof value === "bigint" && typeof delta === "bigint") return value + delta;

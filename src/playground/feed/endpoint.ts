@@ -409,7 +409,7 @@ export class LockTracker {
     }
   }
 
-  /** The start timestamp of the oldest lock in the range, or `now` if that is earlier. */
+  /** The start timestamp of the oldest lock in the range, or `currentTs` if that is earlier. */
   resolve(range: KeyRange, currentTs: bigint): bigint {
     let ts = currentTs;
     for (const { value } of this.#startTs.ascending(range)) if (value < ts) ts = value;

@@ -65,7 +65,7 @@ export class KeyQueue {
   readonly #clock: Clock;
   readonly #keys = new KeyMap<KeyState>();
   /**
-   * Keys contended by other clients. An entry expires at time `until`, or after the key has been locked
+   * Keys contended by other clients. An entry expires at time `expiresAt`, or after the key has been locked
    * `remainingLocks` more times without contention.
    */
   readonly #remotelyContended = new KeyMap<{ readonly remainingLocks: number; readonly expiresAt: number }>();
