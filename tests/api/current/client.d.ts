@@ -814,8 +814,8 @@ export declare class KeyMap<V> implements ReadonlyKeyMap<V> {
   reserve(count: number): this;
   delete(key: KeyInput): boolean;
   clear(): void;
-  mapValues<T>(valueOf: (value: V) => T): KeyMap<T>;
-  mapDefined<T>(valueOf: (value: V) => T | undefined): KeyMap<T>;
+  mapValues<T>(mapValue: (value: V) => T): KeyMap<T>;
+  mapDefined<T>(mapValue: (value: V) => T | undefined): KeyMap<T>;
   keys(): IterableIterator<Uint8Array>;
   values(): IterableIterator<V>;
   entries(): IterableIterator<[Uint8Array, V]>;
@@ -967,7 +967,7 @@ export interface PipelinedOptions {
 export interface Plan<O, A> {
   retryRegionErrors(): Plan<O, A>;
   concurrency(parts: number): Plan<O, A>;
-  merge<B>(initial: B, step: (result: B, reply: O) => B): Plan<O, B>;
+  merge<B>(initial: B, step: (result: B, response: O) => B): Plan<O, B>;
   run(options?: CallOptions): Promise<A>;
 }
 export interface PlanStart<I, O> {
