@@ -6,8 +6,8 @@ import { jsonFieldsOf } from "./bytes/json_form.ts";
 import type { CallOptions, Timestamp } from "./types.ts";
 
 /**
- * What can be retried after an error: the `"call"`, the whole `"transaction"` with a new timestamp, or
- * nothing (`"never"`).
+ * The retry scope of an error: the `"call"`, the whole `"transaction"` with a new timestamp, or none
+ * (`"never"`).
  */
 export type RetryAdvice = "never" | "call" | "transaction";
 
@@ -117,21 +117,21 @@ export interface TikvErrorOptions {
   readonly context?: ErrorContext | undefined;
 }
 
-// Two copies of this package in one program recognise each other's errors by this brand.
+// A global symbol that identifies a `TikvError` across duplicate copies of this package.
 const BRAND = Symbol.for("@tikv/client/TikvError");
 
 /**
  * The base class of every error that the library throws, except for invalid arguments (`TypeError`,
  * `RangeError`) and the caller's own abort reason, which is rethrown untouched.
  *
- * `kind` classifies the failure, `retry` names what can be retried, and `context` has the diagnostics.
+ * `kind` is the error category, `retry` the retry scope, and `context` the diagnostics.
  */
 export class TikvError<K extends ErrorKind = ErrorKind> extends Error {
   /** The category of the failure. */
   readonly kind: K;
-  /** What can be retried: the call, the whole transaction, or nothing. */
+  /** The retry scope: the call, the whole transaction, or none. */
   readonly retry: RetryAdvice;
-  /** Diagnostics of the failed operation; keys in it are redacted. */
+  /** Diagnostics of the failed operation. Contains no user keys. */
   readonly context: ErrorContext;
 
   /** Creates an error of the given kind. */
@@ -206,7 +206,8 @@ export interface UndeterminedErrorOptions extends TikvErrorOptions {
 }
 
 /**
- * A write was sent but its response was lost: it may have been applied, or may be applied later.
+ * A write was sent, but its response was lost or inconclusive: it may have been applied, or may be applied
+ * later.
  *
  * For a transaction, call {@linkcode UndeterminedError.resolve}; for raw data, read before writing again.
  * `cause` is the underlying error, or the signal's reason if the caller aborted.
@@ -231,7 +232,7 @@ export class UndeterminedError extends TikvError<"undetermined"> {
   /**
    * Checks the primary key to determine whether the transaction committed. An uncommitted transaction is
    * rolled back, so the result is final even if the lost request is still in flight. The result is `unknown`
-   * for raw writes and for transactions older than the GC safe point.
+   * for raw writes and for transactions older than the GC safe point whose commit record is not found.
    *
    * Costs one round trip (two for async commit), plus one to PD if the transaction did not commit. Fails with
    * `timeout` after `timeoutMs`, which defaults to the client's. Safe to call again.

@@ -5,8 +5,8 @@ import type { Run } from "../client/connect.ts";
 import type { OptionType } from "./arguments.ts";
 
 /**
- * Descriptions by option syntax: `name` is a flag, `name VALUE` takes a value, and `name VALUE…` can be
- * repeated. Lowercase alternatives such as `hex|utf8` are offered by shell completion.
+ * Maps an option spec to its help text. In a spec, `name` is a flag, `name VALUE` takes a value, and `name
+ * VALUE…` can be repeated. Lowercase alternatives such as `hex|utf8` are offered by shell completion.
  */
 export type Options = Readonly<Record<string, string>>;
 

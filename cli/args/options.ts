@@ -47,7 +47,7 @@ export function numberOf(args: CommandLine, name: OptionName): number | undefine
   return value;
 }
 
-/** The addresses of PD: `--pd`, or `TIKV_PD_ADDRS`. */
+/** Returns the PD endpoints from `--pd` or `TIKV_PD_ADDRS`. */
 export function pdAddressesOf(args: CommandLine): string[] {
   const { endpoints } = targetOf(args);
   if (endpoints === "") {

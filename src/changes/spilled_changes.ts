@@ -62,8 +62,8 @@ export class SpilledChanges {
   }
 
   /**
-   * Removes and returns the rows of the earliest commit timestamp; none if that is after `maxTs`. With
-   * `isPartial`, only one run is read.
+   * Pops the rows with the smallest commit timestamp, or returns no rows if it exceeds `maxTs`. If
+   * `isPartial`, reads only one run.
    */
   takeOldest(maxTs: bigint, { isPartial }: { readonly isPartial: boolean }): RowChange[] {
     const rows: RowChange[] = [];

@@ -3,7 +3,7 @@
 import { checkNames } from "../config/checks.ts";
 
 export interface TikvUrl {
-  /** The addresses of PD, without the options. */
+  /** The PD endpoints, without the query string. */
   readonly endpoints: string;
   readonly keyspace: string | undefined;
 }

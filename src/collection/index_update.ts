@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-// Index maintenance for one record write. The stored record may have been indexed with another codec, so:
+// Index maintenance for one record write. Indexed values depend on the codec, which can change between
+// application versions, so:
 //
-// - Its old entries are only candidates until a read of the index confirms them. If an index has no confirmed
-//   candidate, a bounded scan searches it for the record.
-// - The search can miss a stale entry. Readers skip it (`reader.ts`), and its unique value is free once the
-//   record is deleted. A write never takes a unique entry from a live record, because the codec of another
-//   release may derive it.
+// - The old index entries are verified by reading them. If none is found in an index, a bounded scan searches
+//   that index for the record.
+// - The scan can miss a stale entry, which readers skip (`reader.ts`). A stale unique entry is overwritten
+//   only after its record is deleted, because another application version may still compute that entry.
 
 import { equalBytes } from "../bytes/compare.ts";
 import { TikvError } from "../errors.ts";
@@ -69,8 +69,8 @@ export class IndexUpdate {
       if (spec === undefined || !old.isDecodable || !old.fails(spec)) throw error;
     }
     const derivedEntries = old.derived.entries;
-    // A plain codec returns the stored value unchanged, so non-unique entries are assumed present without a
-    // read.
+    // A built-in, schemaless codec never transforms values, so assume that non-unique entries exist without
+    // reading them.
     const isAssumedPresent = this.#layout.isPlain && old.isDecodable &&
       derivedEntries.every((entry) =>
         !(entry.spec.isUnique || reads.isLoaded(entry.key)) || reads.has(entry)

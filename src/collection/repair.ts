@@ -77,8 +77,8 @@ export async function repairRecords(
       page.problems.push({ id, index: duplicate.spec.name, reason: DUPLICATE_REASON, duplicate });
     const duplicates = desired?.entries.filter((entry) => !isAvailable(entry)) ?? [];
     duplicates.forEach(reportDuplicate);
-    // A duplicate keeps its stored value and entries, so that the previous release can still derive and
-    // delete them.
+    // Leave a record that violates a unique index unchanged, so that the previous application version can
+    // still compute and delete its index entries.
     if (duplicates.length > 0) continue;
     if (next !== undefined) {
       txn.put(key, next);
@@ -176,7 +176,8 @@ function reencode(
   try {
     const value = decode(encoded);
     const next = coding.encodeValue(value);
-    // Re-encoding with a plain codec gains nothing, and could round numbers written by another language.
+    // Skip built-in, schemaless codecs: re-encoding gains nothing and could lose the precision of numbers
+    // written by clients in other languages.
     if (isPlain || equalBytes(next, encoded)) return {};
     const roundTripped = decode(next);
     // A randomized encoding, such as encryption, never reproduces its bytes, so the values are compared.

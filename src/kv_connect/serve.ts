@@ -19,7 +19,7 @@ export interface ServeKvOptions extends KvHandlerOptions {
   readonly port?: number | undefined;
   /** TLS options, to serve HTTPS. */
   readonly tls?: ListenTlsOptions | undefined;
-  /** As in `openKv()`. @default {30000} */
+  /** The interval between sweeps of expired entries; 0 disables sweeping. @default {30000} */
   readonly sweepEveryMs?: number | undefined;
 }
 
@@ -34,8 +34,8 @@ export interface KvServer extends AsyncDisposable {
 }
 
 /**
- * Serves a KV database to `Deno.openKv("http://…")` and to `@deno/kv`. It keeps no state: run as many as you like for
- * one database, behind any load balancer. It does not own the client.
+ * Serves a KV database to `Deno.openKv("http://…")` and to `@deno/kv`. The server is stateless, so multiple
+ * instances can run behind a load balancer. It does not own the client.
  *
  * @example Start and stop a server
  * ```ts

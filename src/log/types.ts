@@ -14,8 +14,9 @@ export interface LogOptions<V> {
   /** Codec of the entries. */
   readonly value: V;
   /**
-   * The longest time that an appending transaction may take to commit, not counting its callback, and the delay
-   * before its entries become readable. It is stored with the log, and a writer with another value is rejected.
+   * The maximum commit duration of a transaction that appends, excluding its callback. Entries become visible
+   * after the same delay. The value is persisted; writers configured with a different one are rejected.
+   * @default {1000}
    *
    * @default {1000}
    */
@@ -35,11 +36,11 @@ export interface LogEntry<T> {
 /** Options of {@linkcode Log.follow}. */
 export interface LogFollowOptions {
   /**
-   * Starts after this position or, for a timestamp, after all entries with a `ts` up to it. By default,
-   * reading starts at the oldest entry.
+   * The exclusive start: a position, or a timestamp (skips entries whose `ts` is less than or equal to it).
+   * Defaults to the oldest entry.
    */
   readonly after?: string | Timestamp | undefined;
-  /** The prefix of the view that the log is appended through, if any. @default "" */
+  /** The key prefix of the transaction view (`txn.sub()`) used for appends, if any. @default "" */
   readonly within?: KeyInput | undefined;
   /** The polling interval at the end of the log, in milliseconds. @default {250} */
   readonly pollMs?: number | undefined;

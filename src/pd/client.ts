@@ -295,7 +295,7 @@ export class Pd {
     );
   }
 
-  /** Returns the timestamp set by an external coordinator, or 0. */
+  /** Returns the external timestamp (GetExternalTimestamp), or 0 if it is unset. */
   externalTimestamp(options: CallOptions = {}): Promise<Timestamp> {
     return this.#run("pd.externalTimestamp", options, (call) => this.#state.externalTimestamp(call));
   }

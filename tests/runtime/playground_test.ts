@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The playground on TCP ports in each runtime, through HTTP/2 calls and as a command.
+// Tests the playground over TCP in each runtime, both with direct HTTP/2 requests and through its CLI.
 
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";

@@ -41,7 +41,7 @@ export class RowValidator {
     this.#limits = limits;
   }
 
-  /** Throws if the row cannot be stored, or would overwrite an earlier one. */
+  /** Throws if the row cannot be stored or has a duplicate key. In a dump, duplicates are only counted. */
   add(row: FileRow): void {
     this.#mapper.inspect(row, this.#escapes);
     const entry = this.#entryOf(row);

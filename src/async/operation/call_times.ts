@@ -8,7 +8,10 @@ interface BackoffTotal {
   readonly waitedMs: number;
 }
 
-/** A step that a call waits for, other than store responses and backoff. */
+/**
+ * A phase of a call's latency, other than store RPCs and backoff: queueing (`"turn"`), TSO (`"timestamp"`),
+ * region lookup (`"region"`) or resource control (`"units"`).
+ */
 export type CallStep = "turn" | "timestamp" | "region" | "units";
 
 export interface RequestTimes {

@@ -22,7 +22,7 @@ export class DeadlineTimer {
     this.#expire = expire;
   }
 
-  /** Ensures that the timer fires no later than `at`. */
+  /** Ensures that the timer fires no later than `dueAt`. */
   arm(dueAt: number): void {
     if (this.#isPaused) this.#timer?.keepAlive?.(true);
     this.#isPaused = false;
@@ -33,8 +33,8 @@ export class DeadlineTimer {
   }
 
   /**
-   * Unreferences the timer while no call is pending. It is not canceled, so that sequential calls can reuse
-   * it.
+   * Unreferences the timer while no call is pending, so that sequential calls can reuse it. Cancels it
+   * instead if the clock does not support unref.
    */
   pause(): void {
     if (this.#timer?.keepAlive === undefined) return this.stop();

@@ -541,7 +541,7 @@ export class PdGc {
    * Sets or replaces a barrier; `ttlMs` may be `Infinity`. A timestamp before the safe point is a
    * `snapshot-too-old` error and changes nothing.
    *
-   * `client.holdHistory()` also renews the barrier.
+   * For a barrier that is renewed automatically, use `client.holdHistory()`.
    */
   setBarrier(barrier: PdGcBarrier, options: PdGcBarrierOptions = {}): Promise<PdGcBarrier> {
     return this.#run(

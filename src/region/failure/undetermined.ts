@@ -20,9 +20,9 @@ export interface LostProposal {
 /**
  * Marks the operation undetermined, and throws unless the write can be retried.
  *
- * A non-idempotent write is still retried if RegionNotFound arrives within an election timeout. A proposal
- * can commit unnoticed by its proposer only under a new leader, and an election takes at least that long. An
- * earlier error therefore means that the write was not committed.
+ * A non-idempotent write is still retried if RegionNotFound arrives within `MIN_ELECTION_TIMEOUT_MS`. A
+ * proposal can be committed without the original leader applying it only after a leader change, which takes
+ * at least one election timeout. An earlier error therefore means that the write was not committed.
  */
 export function onLostProposal(proposal: LostProposal, operation: Operation): void {
   const { command, mayBeCommitted, elapsedMs, cause, context } = proposal;

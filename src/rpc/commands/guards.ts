@@ -21,8 +21,8 @@ export function readTs({ version }: { readonly version?: bigint | undefined }): 
 }
 
 /**
- * Returns the largest timestamp to validate against PD. Timestamps in `storeTimestamps` may exceed the client's
- * latest by `STORE_TS_TOLERANCE`.
+ * Returns the largest timestamp that must be checked against PD's TSO. Store-reported timestamps are first
+ * reduced by `STORE_TS_TOLERANCE`.
  */
 export function largest(
   pdTimestamps: readonly (bigint | undefined)[],

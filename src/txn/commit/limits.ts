@@ -15,7 +15,7 @@ export interface CommitLimits {
   readonly safeWindowMs: number;
   /** A region that receives at least this many keys is split before the prewrite. */
   readonly preSplitKeys: number;
-  /** The size of the mutations between two split keys. */
+  /** A region is pre-split once per this many bytes of mutations. */
   readonly preSplitBytes: number;
 }
 
@@ -82,8 +82,8 @@ export class MinCommitTs {
 /** Timestamps, flags, key padding and protobuf framing of one lock. */
 const LOCK_OVERHEAD_BYTES = 128;
 /**
- * The lower bound of the request size. A very small `maxEntryBytes` is assumed to be an application's value
- * size limit rather than TiKV's Raft entry limit.
+ * The minimum request size. A tiny `maxEntryBytes` is probably an application-level cap on value size, not
+ * TiKV's `raft-entry-max-size`.
  */
 const MIN_REQUEST_BYTES = 32 * 1024;
 /** Half of TiKV's default `raft-entry-max-size`. */

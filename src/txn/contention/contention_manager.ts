@@ -191,10 +191,10 @@ export class ContentionManager implements AttemptHooks {
     const canFailFast = this.#reservation === undefined && locks.size === 0 &&
       settings.filter === undefined &&
       !settings.failsOnLock;
-    // An attempt must queue if local attempts are queued for one of its keys, or if other clients contend for
-    // the sentinel key of a range that it appends to. (Under snapshot isolation, the sentinel is the only key
-    // here that is not in the buffer.) Otherwise its appends would keep invalidating the transaction that
-    // holds the sentinel lock, and starve it.
+    // Queue if another local attempt is waiting for one of these keys, or if this attempt inserts into a
+    // range whose sentinel key (the key that range readers lock in place of the range) is remotely contended.
+    // Otherwise these inserts would keep invalidating the holder of the sentinel lock and starve it. Under
+    // snapshot isolation, every key here except sentinel keys is in the write buffer.
     const mustQueue = ([key, access]: [Uint8Array, Access]): boolean =>
       this.#queue.isQueued({ key, isWrite: isWrite(access) }) ||
       (!settings.isSerializable && buffer.flags(key) === undefined && this.#queue.isRemotelyContended(key));
@@ -281,9 +281,9 @@ function isRemoteConflict(reason: AnyTikvError, permit: Permit | undefined): boo
 }
 
 /**
- * Whether a key with this access type can be marked as contended by other clients. `range-read` rows qualify:
- * overlapping ranges have different sentinel keys, so only row locks can serialize the transactions that
- * write to them.
+ * Whether this access type can mark a key as remotely contended. Rows read by a scan (`range-read`) can,
+ * because transactions that scan different but overlapping ranges lock different sentinel keys and so
+ * conflict only on rows.
  */
 function canMarkContended(access: Access): boolean {
   return access !== "read";

@@ -96,7 +96,7 @@ export class Pipeline {
     return this.#flushing === undefined ? this.#generation : this.#generation - 1n;
   }
 
-  /** The buffers that are not in TiKV yet, newest first. */
+  /** The buffers whose flush has not completed yet, newest first. */
   get writes(): readonly BufferView[] {
     const { buffer } = this.#deps;
     return this.#flushing === undefined ? [buffer] : [buffer, this.#flushing.writes];

@@ -45,7 +45,7 @@ const MISTAKES: readonly Mistake[] = [
     /"txn.get" is still running; await every call first/,
   ],
   [
-    "the option timeout",
+    'the misspelled option "timeout"',
     (client) => client.raw.get("a", { timeout: 1 } as never),
     /did you mean "timeoutMs"/,
   ],
@@ -97,7 +97,7 @@ const MISTAKES: readonly Mistake[] = [
     await txn.commit();
     txn.assertExists("a");
   }, /^Cannot run assertExists: the transaction was committed$/],
-  ["raw data after a transaction", async (client) => {
+  ["a raw read after transactional use of the client", async (client) => {
     await client.snapshot();
     await client.raw.get("a");
   }, /^Cannot use raw data with this client: [^"]*; to use both, run the cluster with API V2$/],

@@ -35,7 +35,7 @@ test("[RAW-020] batchByBytes() splits before the item that exceeds the limit, an
   assert.deepEqual(batchByBytes([], size, 10), []);
 });
 
-test("shardRange() splits at region boundaries and returns the range beyond the located regions as one shard", async () => {
+test("shardRange() splits at region boundaries and returns the unresolved remainder as one shard", async () => {
   const regions = new FakeRegions(["b", "d", "f"], () => reply);
   const shards = await shardRange(rangeOf("a", "e"), regions, operationOn());
   assert.deepEqual(shards.map(({ range }) => formatRange(range)), ["a-b", "b-d", "d-e"]);

@@ -46,7 +46,7 @@ describe("CachedRegions", () => {
     assert.equal(degradedRegion.mustExpire, true);
   });
 
-  it("[REG-007] [OBS-009] an invalidated region is no longer returned, and invalidating it again changes no reason and emits no event", async () => {
+  it("[REG-007] [OBS-009] invalidate() hides a region from lookups and is idempotent", async () => {
     await using fixture = new RegionFixture();
     const region = await fixture.locate("k");
     fixture.regions.invalidate(region, "region-not-found");
@@ -69,7 +69,7 @@ describe("CachedRegions", () => {
     assert.equal(old.isValid, false);
   });
 
-  it("[REG-004] a reloaded region uses the next peer as its leader if PD still reports the leader that failed", async () => {
+  it("[REG-004] after a no-leader invalidation, a reloaded region switches to the next peer if PD returns the same leader", async () => {
     await using fixture = new RegionFixture();
     fixture.regions.invalidate(await fixture.locate("k"), "no-leader");
     assert.equal((await fixture.locate("k")).leader.storeId, 2n);
