@@ -38,7 +38,7 @@ export type ErrorKind =
   | "protocol"
   | "server";
 
-const RETRY_ADVICE: Readonly<Record<ErrorKind, RetryAdvice>> = {
+const RETRY_SCOPE_BY_KIND: Readonly<Record<ErrorKind, RetryAdvice>> = {
   // Programming errors.
   "closed": "never",
   "misuse": "never",
@@ -139,7 +139,7 @@ export class TikvError<K extends ErrorKind = ErrorKind> extends Error {
     super(message, options.cause === undefined ? undefined : { cause: options.cause });
     this.name = "TikvError";
     this.kind = kind;
-    this.retry = RETRY_ADVICE[kind];
+    this.retry = RETRY_SCOPE_BY_KIND[kind];
     this.context = withCausesAlias(options.context ?? {});
     Object.defineProperty(this, BRAND, { value: true });
   }
@@ -159,7 +159,7 @@ export class TikvError<K extends ErrorKind = ErrorKind> extends Error {
     if (BRAND in value) return true;
     const { kind, retry, context } = value as Partial<TikvError>;
     return value instanceof Error && typeof kind === "string" && typeof retry === "string" &&
-      RETRY_ADVICE[kind] === retry && typeof context === "object";
+      RETRY_SCOPE_BY_KIND[kind] === retry && typeof context === "object";
   }
 }
 

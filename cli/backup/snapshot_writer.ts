@@ -202,8 +202,8 @@ export async function checkSnapshot(
     signal.throwIfAborted();
   }
   const files = { directory: backup.directory, manifest: { ...backup.manifest, gaps: [] } };
-  const { chain, faults } = await findIntactChain(files, ts, { signal });
-  for (const { message } of faults.values()) warn(message);
+  const { chain, faults: errors } = await findIntactChain(files, ts, { signal });
+  for (const { message } of errors.values()) warn(message);
   if (chain === undefined || !isComparable(chain.fromTs)) return { isChecked: false };
 
   const excludedRanges = gapsSince(chain.fromTs).flatMap(({ range }) => range ?? []);

@@ -71,7 +71,7 @@ export function detectLayout(start: string, isWholeFile: boolean, hints: TableHi
       .map((row) => ({ ...row, dialect, above: rows.filter(({ line }) => line < row.line) }))
   ).sort((a, b) => a.line - b.line);
   const first = header ?? widest.rows[0];
-  if (first?.fault !== undefined) throw locateError(start, first.fault);
+  if (first?.parseError !== undefined) throw locateError(start, first.parseError);
   const names = trimTrailingEmpty(first?.cells ?? []);
   const requested = columns.map(quoted).join(" and ");
   if (header === undefined) {
@@ -139,14 +139,14 @@ export function columnOf(names: readonly string[], name: string): number | undef
 
 interface Candidate {
   readonly dialect: CsvDialect;
-  readonly rows: readonly (LooseRow & { readonly line: number })[];
+  readonly rows: readonly (LenientRow & { readonly line: number })[];
 }
 
-interface LooseRow extends CsvRow {
+interface LenientRow extends CsvRow {
   /** The row parses only if a space after each separator is skipped. */
   readonly skipInitialSpace?: true;
   /** The parse error, if the row is not valid CSV. A title line may be invalid. */
-  readonly fault?: ParseError;
+  readonly parseError?: ParseError;
 }
 
 type RowOptions = Parameters<typeof rowAt>[2];
@@ -162,7 +162,7 @@ function offsetOfLine(text: string, requested: number): number {
 function firstRows(text: string, from: number, options: RowOptions): Candidate["rows"] {
   const rows: Candidate["rows"][number][] = [];
   for (let pos = from; pos < text.length && rows.length < HEADER_ROWS;) {
-    const row = looseRowAt(text, pos, options);
+    const row = parseRowLeniently(text, pos, options);
     if (row === undefined) break;
     if (!isBlank(row.cells)) rows.push({ ...row, line: positionIn(text, pos).line });
     pos = row.next;
@@ -170,7 +170,11 @@ function firstRows(text: string, from: number, options: RowOptions): Candidate["
   return rows;
 }
 
-function looseRowAt(text: string, pos: number, { dialect, isLast }: RowOptions): LooseRow | undefined {
+function parseRowLeniently(
+  text: string,
+  pos: number,
+  { dialect, isLast }: RowOptions,
+): LenientRow | undefined {
   const attempt = (change: Partial<CsvDialect>): CsvRow | ParseError | undefined => {
     try {
       return rowAt(text, pos, { dialect: { ...dialect, ...change }, isLast });
@@ -179,14 +183,16 @@ function looseRowAt(text: string, pos: number, { dialect, isLast }: RowOptions):
       throw error;
     }
   };
-  const fault = attempt({});
-  if (!(fault instanceof ParseError)) return fault;
+  const parseError = attempt({});
+  if (!(parseError instanceof ParseError)) return parseError;
   const rowWithSpaces = attempt({ skipInitialSpace: true });
   if (!(rowWithSpaces instanceof ParseError)) {
     return rowWithSpaces && { ...rowWithSpaces, skipInitialSpace: true };
   }
   const line = attempt({ isUnquoted: true });
-  return line instanceof ParseError ? { cells: [], next: text.length, fault } : line && { ...line, fault };
+  return line instanceof ParseError
+    ? { cells: [], next: text.length, parseError }
+    : line && { ...line, parseError };
 }
 
 /** Without a header, chooses the separator that gives every row the same number of cells. */
@@ -195,7 +201,7 @@ function detectHeaderlessLayout(
   { columns }: TableHints,
 ): CsvDialect & Pick<TableLayout, "names"> {
   const widths = ({ rows }: Candidate): number[] =>
-    rows.filter(({ fault }) => fault === undefined).map(({ cells }) => cells.length);
+    rows.filter(({ parseError }) => parseError === undefined).map(({ cells }) => cells.length);
   const splittingCandidates = candidates.filter((item) => widths(item).some((width) => width > 1));
   const uniformCandidates = splittingCandidates.filter((item) => new Set(widths(item)).size === 1);
   // If no separator gives rows of equal width, use one that splits them; the parser then reports the first
@@ -221,7 +227,7 @@ function detectHeaderlessLayout(
 
 function widestOf(candidates: readonly Candidate[]): Candidate {
   const width = ({ rows }: Candidate): number =>
-    Math.max(0, ...rows.map(({ cells, fault }) => fault === undefined ? cells.length : 0));
+    Math.max(0, ...rows.map(({ cells, parseError }) => parseError === undefined ? cells.length : 0));
   return candidates.reduce((widest, item) => (width(item) > width(widest) ? item : widest));
 }
 

@@ -3,15 +3,17 @@
 
 import { hex } from "./hex.ts";
 
-/** Converts each field with {@linkcode jsonFormOf}, omitting undefined ones. */
+/** Converts each field with {@linkcode toJsonValue}, omitting undefined ones. */
 export function jsonFieldsOf(fields: object): Record<string, unknown> {
   const json: Record<string, unknown> = {};
-  for (const [name, value] of Object.entries(fields)) if (value !== undefined) json[name] = jsonFormOf(value);
+  for (const [name, value] of Object.entries(fields)) {
+    if (value !== undefined) json[name] = toJsonValue(value);
+  }
   return json;
 }
 
 /** Converts a value to a JSON-compatible one. */
-export function jsonFormOf(value: unknown): unknown {
+export function toJsonValue(value: unknown): unknown {
   if (typeof value === "bigint") return String(value);
   if (typeof value !== "object" || value === null) return value;
   // Takes precedence over `Buffer.toJSON()`.
@@ -19,7 +21,7 @@ export function jsonFormOf(value: unknown): unknown {
   if ("toJSON" in value && typeof value.toJSON === "function") return value.toJSON();
   if (value instanceof Map) return jsonFieldsOf(Object.fromEntries(value));
   if (value instanceof Error) return { name: value.name, message: value.message };
-  return Array.isArray(value) ? value.map(jsonFormOf) : jsonFieldsOf(value);
+  return Array.isArray(value) ? value.map(toJsonValue) : jsonFieldsOf(value);
 }
 
 /**
@@ -47,5 +49,5 @@ function needsJsonConversion(value: unknown): boolean {
 }
 
 function toJsonMethod(this: object): unknown {
-  return Array.isArray(this) ? this.map(jsonFormOf) : jsonFieldsOf(this);
+  return Array.isArray(this) ? this.map(toJsonValue) : jsonFieldsOf(this);
 }

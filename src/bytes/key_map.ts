@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { jsonFormOf } from "./json_form.ts";
+import { toJsonValue } from "./json_form.ts";
 import { KeyTable } from "./key_table.ts";
 import { youngArray } from "./young_array.ts";
 import { type KeyInput, toBytes } from "./utf8.ts";
@@ -159,7 +159,7 @@ export class KeyMap<V> implements ReadonlyKeyMap<V> {
 
   /** Serializes the entries as key-value pairs, with bytes as hex and 64-bit integers as strings. */
   toJSON(): unknown[] {
-    return Array.from(this, jsonFormOf);
+    return Array.from(this, toJsonValue);
   }
 
   get [Symbol.toStringTag](): string {
@@ -306,7 +306,7 @@ export class TypedKeyMap<V, K, A = K> implements ReadonlyKeyMap<V, K, A> {
 
   /** Serializes the entries as key-value pairs, with bytes as hex and 64-bit integers as strings. */
   toJSON(): unknown[] {
-    return Array.from(this, jsonFormOf);
+    return Array.from(this, toJsonValue);
   }
 
   get [Symbol.toStringTag](): string {
@@ -366,7 +366,7 @@ export class KeySet implements Iterable<Uint8Array> {
 
   /** Serializes the keys, with bytes as hex and 64-bit integers as strings. */
   toJSON(): unknown[] {
-    return Array.from(this, jsonFormOf);
+    return Array.from(this, toJsonValue);
   }
 
   get [Symbol.toStringTag](): string {

@@ -12,7 +12,7 @@ import { loadModule } from "../async/time/clock.ts";
 import type { Deadline } from "../async/time/deadline.ts";
 import { EMPTY } from "../bytes/concat.ts";
 import type { FeedDependencies } from "../changes/feed_dependencies.ts";
-import { gcStepsOf, type PdGcState } from "../pd/api/gc.ts";
+import { createScopedGcClient, type PdGcState } from "../pd/api/gc.ts";
 import { PdMeta } from "../pd/metadata/meta.ts";
 import { createPd, type Pd } from "../pd/client.ts";
 import type { PdService } from "../pd/service.ts";
@@ -91,7 +91,7 @@ function withGc(core: CoreLayers): TxnLayers {
   const layers = core.txn();
   const { closing, background, settings: { environment, observe } } = layers.session;
   const { pd } = core.layersFor("txn");
-  const gc = gcStepsOf(pd.core.link, pd.keys);
+  const gc = createScopedGcClient(pd.core.link, pd.keys);
   const hasOwnGc = core.keyspace?.hasOwnGc ?? false;
   const options = { gc, hasOwnGc, closing, background, environment, observe };
   return { ...layers, gc, barriers: new GcBarriers(options), gcSafePoint: createSafePointQuery(options) };

@@ -53,7 +53,7 @@ class CborReader {
       case MAJOR.negative:
         return Number.isSafeInteger(argument) ? -1 - argument : -1n - this.#view.getBigUint64(this.#pos - 8);
       case MAJOR.bytes:
-        return this.#register(copyBytes(this.#take(argument)));
+        return this.#register(copyBytes(this.#readBytes(argument)));
       case MAJOR.text:
         return this.#text(argument);
       case MAJOR.simple:
@@ -113,9 +113,9 @@ class CborReader {
       case TAG.dateText:
         return this.#register(this.#textDate());
       case TAG.bigint:
-        return bigintOf(this.#take(this.#expectHead(MAJOR.bytes)));
+        return bigintOf(this.#readBytes(this.#expectHead(MAJOR.bytes)));
       case TAG.negativeBigint:
-        return -1n - bigintOf(this.#take(this.#expectHead(MAJOR.bytes)));
+        return -1n - bigintOf(this.#readBytes(this.#expectHead(MAJOR.bytes)));
       case TAG.set: {
         const set = this.#register(new Set());
         for (const item of this.#items(this.#expectHead(MAJOR.array), [])) set.add(item);
@@ -213,7 +213,7 @@ class CborReader {
     if (this.#expectHead(MAJOR.array) !== 2) throw this.#malformed("malformed object record");
     const type = this.#string();
     if (type === "ArrayBuffer") {
-      return this.#register(copyBytes(this.#take(this.#expectHead(MAJOR.bytes))).buffer);
+      return this.#register(copyBytes(this.#readBytes(this.#expectHead(MAJOR.bytes))).buffer);
     }
     if (type === "AggregateError") return this.#error(new AggregateError([]), type);
     const errorClass = Object.hasOwn(ERRORS, type) ? ERRORS[type] : undefined;
@@ -241,7 +241,7 @@ class CborReader {
     const type = (globalThis as unknown as Record<string, Float64ArrayConstructor | undefined>)[name];
     if (type === undefined) throw this.#malformed(`this runtime does not support ${name}`);
     const size = type.BYTES_PER_ELEMENT;
-    const bytes = this.#take(this.#expectHead(MAJOR.bytes));
+    const bytes = this.#readBytes(this.#expectHead(MAJOR.bytes));
     if (bytes.length % size !== 0) throw this.#malformed(`${name} with a partial element`);
     // The copy starts at offset 0, so it is aligned for any element size.
     return this.#register(new type(toLittleEndian(copyBytes(bytes), size).buffer));
@@ -259,7 +259,7 @@ class CborReader {
   }
 
   #text(length: number): string {
-    const bytes = this.#take(length);
+    const bytes = this.#readBytes(length);
     if (length < SHORT_STRING_LENGTH) {
       let text = "";
       for (let i = 0; i < length; i++) {
@@ -309,7 +309,7 @@ class CborReader {
     return this.#buf[this.#pos++] as number;
   }
 
-  #take(length: number): Uint8Array {
+  #readBytes(length: number): Uint8Array {
     this.#assertRemaining(length);
     const start = this.#pos;
     this.#pos = start + length;

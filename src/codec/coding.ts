@@ -231,13 +231,13 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
     decode: (value: T, key: Uint8Array) => U,
     clock: Clock,
   ): Promise<ReadonlyKeyMap<U, KeyOut<K>>> {
-    const slicer = new TimeSlicer(clock);
+    const yielder = new TimeSlicer(clock);
     const { table, values } = entriesOf<unknown>(storedEntries);
     for (let index = 0; index < values.length; index++) {
       const value = values[index];
       if (value === undefined) table.remove(index);
       else values[index] = decode(value as T, table.keys[index] ?? EMPTY);
-      if (slicer.isExpired()) await slicer.next();
+      if (yielder.isExpired()) await yielder.next();
     }
     return new TypedKeyMap(this.#mapKeys, storedEntries as KeyMap<unknown> as KeyMap<U>);
   }

@@ -158,7 +158,7 @@ class TupleReader {
       case BIG_POSITIVE:
         return this.#integer(this.#bigLength(0), 0);
       case DOUBLE: {
-        const bytes = this.#take(8);
+        const bytes = this.#readBytes(8);
         return getOrderedFloat64(new DataView(bytes.buffer, bytes.byteOffset, 8), 0);
       }
       case FALSE:
@@ -214,7 +214,7 @@ class TupleReader {
   }
 
   #integer(length: number, flip: number): bigint {
-    const bytes = this.#take(length);
+    const bytes = this.#readBytes(length);
     if (length > 0 && bytes[0] === flip) throw this.#malformed("an integer has leading zeros");
     let value = 0n;
     for (const byte of bytes) value = (value << 8n) | BigInt(byte ^ flip);
@@ -228,7 +228,7 @@ class TupleReader {
     return byte;
   }
 
-  #take(length: number): Uint8Array {
+  #readBytes(length: number): Uint8Array {
     const start = this.#pos;
     this.#pos += length;
     if (this.#pos > this.#bytes.length) throw this.#malformed("the last item is truncated");

@@ -139,10 +139,10 @@ export class IndexUpdate {
 
   async #search(spec: IndexSpec, old: StoredRecord): Promise<IndexEntry[]> {
     const layout = this.#layout;
-    const isOpaque = old.isOpaque(spec);
-    const isStrict = isOpaque && old.hasCandidate(spec);
+    const mayHaveUnknownEntries = old.isOpaque(spec);
+    const isStrict = mayHaveUnknownEntries && old.hasCandidate(spec);
     // reindex() and migrate() cannot repair an undecodable value, so search the whole index for its entries.
-    const limit = isOpaque && !old.isDecodable
+    const limit = mayHaveUnknownEntries && !old.isDecodable
       ? Infinity
       : isStrict
       ? STRICT_SEARCH_LIMIT

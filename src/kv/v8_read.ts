@@ -150,7 +150,7 @@ class V8Reader {
       case TAG.resizableArrayBuffer: {
         const length = this.#reader.varint32();
         const maxByteLength = this.#reader.varint32();
-        const contents = this.#take(length);
+        const contents = this.#readBytes(length);
         const buffer = new ArrayBuffer(length, { maxByteLength });
         new Uint8Array(buffer).set(contents);
         return this.#viewOf(this.#registerObject(buffer));
@@ -181,7 +181,7 @@ class V8Reader {
     return tag;
   }
 
-  #take(length: number): Uint8Array {
+  #readBytes(length: number): Uint8Array {
     const index = this.#reader.pos;
     if (length > this.#bytes.length - index) throw decodeError("it ends too early");
     this.#reader.pos = index + length;
@@ -191,7 +191,7 @@ class V8Reader {
   #bigInt(): bigint {
     const bits = this.#reader.varint32();
     // Parse hex: assembling the largest bigint with shifts takes almost a second.
-    const value = BigInt(`0x0${hex(this.#take(bits >>> 1).slice().reverse())}`);
+    const value = BigInt(`0x0${hex(this.#readBytes(bits >>> 1).slice().reverse())}`);
     return bits % 2 === 1 ? -value : value;
   }
 
@@ -229,7 +229,7 @@ class V8Reader {
   }
 
   #buffer(length: number): unknown {
-    return this.#viewOf(this.#registerObject(this.#take(length).slice().buffer));
+    return this.#viewOf(this.#registerObject(this.#readBytes(length).slice().buffer));
   }
 
   /** Reads the view that may follow an `ArrayBuffer`. */
@@ -255,7 +255,10 @@ class V8Reader {
     }
     const kind = VIEW_KINDS.get(NODE_VIEWS.charCodeAt(index));
     if (kind === undefined) throw decodeError("it has a host object of an unknown kind");
-    return this.#objects[objectId] = new kind.make(this.#take(this.#reader.varint32()).slice().buffer, 0);
+    return this.#objects[objectId] = new kind.make(
+      this.#readBytes(this.#reader.varint32()).slice().buffer,
+      0,
+    );
   }
 
   #error(): Error {

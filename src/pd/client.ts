@@ -17,7 +17,7 @@ import { createHttp2Transport } from "../rpc/http2/transport.ts";
 import type { ClusterTime } from "../rpc/store/preflight.ts";
 import type { CallOptions, RegionId, StoreId, Timestamp } from "../types.ts";
 import { ClusterState, PdConfig } from "./api/cluster_state.ts";
-import { GcCalls, type GcSteps, gcStepsOf, PdGc } from "./api/gc.ts";
+import { createScopedGcClient, GcCalls, type GcSteps, PdGc } from "./api/gc.ts";
 import { HttpCalls, type PdHotRegion, PdLabels, PdPlacement } from "./api/http.ts";
 import { assertRawCluster, hasTransactionalKeys, type KeyModeCheck } from "./metadata/key_mode.ts";
 import { KeyspaceCalls, PdKeyspaces } from "./api/keyspaces.ts";
@@ -567,7 +567,7 @@ export class Pd {
 
   /** @internal */
   get gcSteps(): GcSteps {
-    return gcStepsOf(this.#core.link, this.#service.keys);
+    return createScopedGcClient(this.#core.link, this.#service.keys);
   }
 
   #addressesOf(members: string | readonly string[]): readonly string[] {

@@ -78,7 +78,7 @@ export interface ItemsRequest<T, I, O> {
   /** @default {1} for each item */
   readonly sizeOf?: ((item: T) => number) | undefined;
   /** Filters the items; called in reverse order if `isReverse`. */
-  readonly admits?: ((item: T) => boolean) | undefined;
+  readonly filter?: ((item: T) => boolean) | undefined;
   readonly isReverse?: boolean | undefined;
   readonly request: (items: readonly T[]) => RegionRequest<I, O>;
   /** Handles the response for these items. An exception fails the operation. */
@@ -152,7 +152,7 @@ export interface ItemsSourceOptions<T> {
   readonly maxSize: number;
   readonly sizeOf: (item: T) => number;
   /** Filters the items; called once per item, in order. */
-  readonly admits?: ((item: T) => boolean) | undefined;
+  readonly filter?: ((item: T) => boolean) | undefined;
   /** Processes the items from last to first, for a filter that needs that order. */
   readonly isReverse?: boolean | undefined;
 }
@@ -176,7 +176,7 @@ export class ItemsSource<T> implements ShardSource<ItemsShard<T>> {
   async next(operation: Operation): Promise<ItemsShard<T>[]> {
     const { items } = this.#options;
     if (this.#consumed === 0 && items.length > WINDOW_SIZE) await this.#warmCache(operation);
-    const slicer = new TimeSlicer(operation.deadline.clock);
+    const yielder = new TimeSlicer(operation.deadline.clock);
     for (;;) {
       const shards = await this.#group(this.#nextWindow(), operation);
       if (this.#consumed === items.length) {
@@ -185,7 +185,7 @@ export class ItemsSource<T> implements ShardSource<ItemsShard<T>> {
         return shards;
       }
       if (shards.length > 0) return shards;
-      if (slicer.isExpired(WINDOW_SIZE)) await slicer.next();
+      if (yielder.isExpired(WINDOW_SIZE)) await yielder.next();
       operation.deadline.throwIfExpired("send a batch");
     }
   }
@@ -214,12 +214,12 @@ export class ItemsSource<T> implements ShardSource<ItemsShard<T>> {
 
   /** Returns the next window of items that pass the filter. */
   #nextWindow(): readonly T[] {
-    const { items, admits, isReverse = false } = this.#options;
+    const { items, filter, isReverse = false } = this.#options;
     const from = isReverse ? Math.max(0, items.length - this.#consumed - WINDOW_SIZE) : this.#consumed;
     const chunk = items.slice(from, isReverse ? items.length - this.#consumed : from + WINDOW_SIZE);
     this.#consumed += chunk.length;
-    if (admits === undefined) return chunk;
-    return isReverse ? chunk.reverse().filter(admits).reverse() : chunk.filter(admits);
+    if (filter === undefined) return chunk;
+    return isReverse ? chunk.reverse().filter(filter).reverse() : chunk.filter(filter);
   }
 
   /** Warms the region cache from a sample of the list, so that each window need not wait for a lookup. */

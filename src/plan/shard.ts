@@ -205,7 +205,7 @@ class ShardRun<P> {
   readonly #abortController = new AbortController();
   readonly #deadline: Deadline;
   readonly #queue: ShardTask<P>[] = [];
-  readonly #slicer: TimeSlicer;
+  readonly #yielder: TimeSlicer;
   #running = 0;
   #isLoading = false;
   #isYielding = false;
@@ -223,7 +223,7 @@ class ShardRun<P> {
     this.#concurrency = concurrency;
     this.#source = source;
     this.#deadline = operation.deadline.withSignal(this.#abortController.signal);
-    this.#slicer = new TimeSlicer(operation.deadline.clock);
+    this.#yielder = new TimeSlicer(operation.deadline.clock);
   }
 
   async run(shards: readonly P[]): Promise<void> {
@@ -256,7 +256,7 @@ class ShardRun<P> {
       this.#running++;
       void this.#runShard(task);
       // Starting a shard encodes its request synchronously, so yield when the time slice expires.
-      if (this.#slicer.isExpired(SHARD_STEPS)) return void this.#yieldToEventLoop();
+      if (this.#yielder.isExpired(SHARD_STEPS)) return void this.#yieldToEventLoop();
     }
     // Prefetch the next shards while the current ones run.
     if (this.#queue.length === 0 && this.#failure === undefined) this.#loadNext();
@@ -265,7 +265,7 @@ class ShardRun<P> {
 
   async #yieldToEventLoop(): Promise<void> {
     this.#isYielding = true;
-    await this.#slicer.next();
+    await this.#yielder.next();
     this.#isYielding = false;
     this.#startNext();
   }

@@ -30,7 +30,7 @@ export async function getValues(
     ...YOUNG,
     items: keys,
     keyOf: identity,
-    admits: (key) => values.add(key, undefined),
+    filter: (key) => values.add(key, undefined),
     maxSize: KEYS_PER_REQUEST,
     request: (items) => {
       const body = { keys: items, cf: scope.columnFamily };
@@ -60,7 +60,7 @@ export async function putValues(
     keyOf: (entry) => entry.key,
     // Iterate backwards so that deduplication keeps the last entry of each key.
     isReverse: true,
-    admits: ({ key }) => seenKeys.tryAdd(key),
+    filter: ({ key }) => seenKeys.tryAdd(key),
     maxSize: PUT_BYTES_PER_REQUEST,
     sizeOf: ({ key, value }) => key.length + value.length,
     request: (items) =>
@@ -86,7 +86,7 @@ export async function deleteKeys(
   await sendItems(routing, {
     items: keys,
     keyOf: identity,
-    admits: (key) => seenKeys.tryAdd(key),
+    filter: (key) => seenKeys.tryAdd(key),
     maxSize: KEYS_PER_REQUEST,
     request: (items) =>
       routing.sender.request(writeCommandsOf(scope).RawBatchDelete, {

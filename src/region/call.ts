@@ -27,9 +27,9 @@
 //   for writes that it had proposed to Raft. Other region errors mean that this attempt was not applied.
 //
 // An idempotent write is then retried. A non-idempotent one, such as RawCompareAndSwap, throws
-// `UndeterminedError` instead, except after an early RegionNotFound (see `onLostProposal()`).
+// `UndeterminedError` instead, except after an early RegionNotFound (see `onUndeterminedProposal()`).
 //
-// This layer clears the state in one place, `settleByResponse()`: a later attempt gets a response without a
+// This layer clears the state in one place, `clearUndeterminedOnResponse()`: a later attempt gets a response without a
 // region error. A region error or an error string on the retry does not describe the earlier attempt, so it
 // does not clear it, and a response that the earlier attempt may have caused (`maySeeOwnWrite`) throws. A key
 // error does clear the state, although an `in-flight` attempt may still be applied, so prewrite marks the
@@ -42,7 +42,7 @@ import type { Operation } from "../async/operation/operation.ts";
 import { ifRevealed } from "../bytes/redact.ts";
 import { type ErrorContext, TikvError, UndeterminedError } from "../errors.ts";
 import { RpcError } from "../rpc/grpc_status.ts";
-import { onLostProposal, settleByResponse } from "./failure/undetermined.ts";
+import { clearUndeterminedOnResponse, onUndeterminedProposal } from "./failure/undetermined.ts";
 import { applyEffect, compareEpochs } from "./failure/effects.ts";
 import { type Region, unavailableReason } from "./cache/region.ts";
 import { regionErrorOf } from "./failure/reply_error.ts";
@@ -206,7 +206,7 @@ export class RegionCall<I, O> {
     if (target.state === "probe" || target.state === "suspect") {
       this.#options.regions.updateLeader(region, target.replica.index);
     }
-    if (operation.isUndetermined) settleByResponse(request.command, outcome.reply, operation);
+    if (operation.isUndetermined) clearUndeterminedOnResponse(request.command, outcome.reply, operation);
     const { route, onServed } = request.options;
     const isStaleRead = route?.isStale === true;
     const isLeader = target.replica === this.#selector.leader;
@@ -346,7 +346,7 @@ export class RegionCall<I, O> {
     if (mayBeCommitted !== undefined && command.isWrite) {
       const elapsedMs = this.#elapsedSinceSendMs();
       const context = this.#context(target);
-      onLostProposal({ command, mayBeCommitted, elapsedMs, cause, context }, operation);
+      onUndeterminedProposal({ command, mayBeCommitted, elapsedMs, cause, context }, operation);
     }
     if (rule.next === "fatal") {
       if (rule.kind === "undetermined") operation.markUndetermined("in-flight");

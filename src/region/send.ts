@@ -5,7 +5,7 @@ import { copyTree } from "../bytes/ownership.ts";
 import { asBytes, nameOf } from "../bytes/utf8.ts";
 import type { Descriptor } from "../rpc/commands/descriptor.ts";
 import type { TaggedRequest } from "../rpc/commands/context.ts";
-import { settleByResponse } from "./failure/undetermined.ts";
+import { clearUndeterminedOnResponse } from "./failure/undetermined.ts";
 import type { Region } from "./cache/region.ts";
 import { isStale } from "./cache/store.ts";
 import { type RegionRequest, type RequestOptions, sendAttempt, type SenderOptions } from "./request.ts";
@@ -82,7 +82,7 @@ export class RegionSender {
   accept<I, O>({ region, request: { command }, operation }: RegionCallArgs<I, O>, reply: O): O | undefined {
     if (regionErrorOf(reply, command) !== undefined) return undefined;
     // A response to this retry may determine the outcome of an earlier attempt.
-    if (operation.isUndetermined) settleByResponse(command, reply, operation);
+    if (operation.isUndetermined) clearUndeterminedOnResponse(command, reply, operation);
     if (command.quirks.returnsBucketsVersion) checkBucketsVersion(region, reply);
     return this.#options.api.decodeReply(command, reply);
   }

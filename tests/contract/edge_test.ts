@@ -6,9 +6,16 @@ import { socketDialer } from "../helpers/transports.ts";
 import { playgroundBackend } from "./playground_backend.ts";
 import { runSuites } from "./suites.ts";
 
-const over = { name: "the edge transport", transport: streamTransport(socketDialer) };
+const transportOption = { name: "the edge transport", transport: streamTransport(socketDialer) };
 
-runSuites(playgroundBackend({ apiVersion: "v1ttl", hasPorts: true, over }));
+runSuites(playgroundBackend({ apiVersion: "v1ttl", hasPorts: true, over: transportOption }));
 runSuites(
-  playgroundBackend({ apiVersion: 2, mode: "txn", hasPorts: true, hasTls: true, hasServices: true, over }),
+  playgroundBackend({
+    apiVersion: 2,
+    mode: "txn",
+    hasPorts: true,
+    hasTls: true,
+    hasServices: true,
+    over: transportOption,
+  }),
 );

@@ -201,7 +201,9 @@ export class EscapeDetector {
         this.#firstByteEscape,
       );
     }
-    if (this.contradiction !== undefined) throw new InputError(this.contradiction, this.#firstByteEscape);
+    if (this.encodingConflictMessage !== undefined) {
+      throw new InputError(this.encodingConflictMessage, this.#firstByteEscape);
+    }
     if (this.#firstLiteralBackslash !== undefined && this.#looksLikeDump && !this.#hasExplicitEncoding) {
       throw new InputError(
         `ambiguous escapes: a literal backslash here, and on line ${this.#firstByteEscape.line} a byte escape; ` +
@@ -215,7 +217,7 @@ export class EscapeDetector {
   /**
    * An error message if the file looks like a dump, but `--keys` or `--values` would decode it differently.
    */
-  get contradiction(): string | undefined {
+  get encodingConflictMessage(): string | undefined {
     const { keys, values, origin } = this.#options;
     if (
       this.#isTable || !this.#looksLikeDump || this.#firstLiteralBackslash !== undefined ||
@@ -249,7 +251,7 @@ export class EscapeDetector {
     ) {
       return `\\xNN on line ${this.#firstByteEscape.line} is stored as text; if it stands for a byte, pass --format dump`;
     }
-    return this.contradiction;
+    return this.encodingConflictMessage;
   }
 }
 

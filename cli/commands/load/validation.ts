@@ -45,8 +45,8 @@ export class RowValidator {
   add(row: FileRow): void {
     this.#mapper.inspect(row, this.#escapes);
     const entry = this.#entryOf(row);
-    const fault = sizeErrorOf(entry, this.#limits) ?? valueHazardOf(this.#args, entry[1]);
-    if (fault !== undefined) throw new InputError(fault, row.position);
+    const errorMessage = sizeErrorOf(entry, this.#limits) ?? valueHazardOf(this.#args, entry[1]);
+    if (errorMessage !== undefined) throw new InputError(errorMessage, row.position);
     if (this.#mapper.isPlain && row.expiresAtMs() !== undefined) this.firstTtl ??= row.position;
     if (this.#args.values.txn !== true && isHazardousKey(entry[0])) this.hazardousKey ??= entry[0];
     this.rows++;
@@ -67,9 +67,9 @@ export class RowValidator {
     try {
       return this.#mapper.entryOf(row, this.#escapes.likelyDecoding);
     } catch (error) {
-      const { contradiction } = this.#escapes;
-      if (!(error instanceof InputError) || contradiction === undefined) throw error;
-      throw new InputError(`${error.message}; ${contradiction}`, error.position);
+      const { encodingConflictMessage } = this.#escapes;
+      if (!(error instanceof InputError) || encodingConflictMessage === undefined) throw error;
+      throw new InputError(`${error.message}; ${encodingConflictMessage}`, error.position);
     }
   }
 

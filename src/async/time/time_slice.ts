@@ -56,12 +56,12 @@ export function encodeAll<T, E>(items: Iterable<T>, encode: (item: T) => E, cloc
     return Array.from(items, (item) => encode(item));
   }
   const list: readonly T[] = [...items];
-  const slicer = new TimeSlicer(clock);
+  const yielder = new TimeSlicer(clock);
   const encoded: E[] = [];
   const encodeSlice = (): boolean => {
     while (encoded.length < list.length) {
       encoded.push(encode(list[encoded.length] as T));
-      if (slicer.isExpired()) return encoded.length === list.length;
+      if (yielder.isExpired()) return encoded.length === list.length;
     }
     return true;
   };
@@ -71,7 +71,7 @@ export function encodeAll<T, E>(items: Iterable<T>, encode: (item: T) => E, cloc
   const lastBytesIndex = list.findLastIndex(containsBytes);
   while (encoded.length <= lastBytesIndex) encoded.push(encode(list[encoded.length] as T));
   const pendingResult = (async () => {
-    do await slicer.next(); while (!encodeSlice());
+    do await yielder.next(); while (!encodeSlice());
     return encoded;
   })();
   // The caller may fail before it awaits this promise.

@@ -94,7 +94,7 @@ export interface GcSteps {
   readonly scope: GcScope;
 }
 
-export function gcStepsOf(link: PdLink, { keyspaceId }: GcScope): GcSteps {
+export function createScopedGcClient(link: PdLink, { keyspaceId }: GcScope): GcSteps {
   return { calls: new GcCalls(link), scope: { keyspaceId } };
 }
 

@@ -8,7 +8,7 @@ import { textErrorOf } from "./reply_error.ts";
 /**
  * A write that failed with StaleCommand or RegionNotFound, which TiKV can return after proposing it to Raft.
  */
-export interface LostProposal {
+export interface UndeterminedProposal {
   readonly command: Pick<Descriptor<unknown, unknown>, "name" | "isIdempotent">;
   readonly mayBeCommitted: "always" | "late";
   /** Time since the attempt was sent. */
@@ -24,7 +24,7 @@ export interface LostProposal {
  * proposal can be committed without the original leader applying it only after a leader change, which takes
  * at least one election timeout. An earlier error therefore means that the write was not committed.
  */
-export function onLostProposal(proposal: LostProposal, operation: Operation): void {
+export function onUndeterminedProposal(proposal: UndeterminedProposal, operation: Operation): void {
   const { command, mayBeCommitted, elapsedMs, cause, context } = proposal;
   operation.markUndetermined("lost-proposal");
   if (command.isIdempotent || (mayBeCommitted === "late" && elapsedMs < MIN_ELECTION_TIMEOUT_MS)) return;
@@ -41,7 +41,11 @@ export function onLostProposal(proposal: LostProposal, operation: Operation): vo
  * Clears the undetermined state after a retry got a response. Keeps it if the response is an error string,
  * which describes only this attempt. Throws if the response may reflect the earlier attempt's write.
  */
-export function settleByResponse<O>(command: Descriptor<unknown, O>, reply: O, operation: Operation): void {
+export function clearUndeterminedOnResponse<O>(
+  command: Descriptor<unknown, O>,
+  reply: O,
+  operation: Operation,
+): void {
   if (textErrorOf(reply) !== undefined) return;
   if (command.maySeeOwnWrite?.(reply) === true) {
     throw new UndeterminedError(

@@ -34,7 +34,7 @@ export const KvGet: Descriptor<hot.GetBody, hot.GetReply> = define("KvGet", {
   cost: { writesData: false, endsLocks: false },
   origin: undefined,
   quirks: {
-    fieldNeeds: check.commitTs,
+    fieldNeeds: check.commitTsCapability,
     keysRead: ({ notFound, error }) => notFound || error !== undefined ? 0 : 1,
   },
 });
@@ -47,7 +47,7 @@ export const KvBatchGet: Descriptor<hot.BatchGetBody, hot.BatchGetReply> = defin
   guard: undefined,
   cost: { writesData: false, endsLocks: false },
   origin: undefined,
-  quirks: { fieldNeeds: check.commitTs, keysRead: ({ pairs }) => pairs.length },
+  quirks: { fieldNeeds: check.commitTsCapability, keysRead: ({ pairs }) => pairs.length },
 });
 
 export const KvScan: Descriptor<hot.ScanBody, hot.ScanReply> = define("KvScan", {
@@ -77,11 +77,11 @@ export const KvPrewrite: Descriptor<hot.PrewriteBody, hot.PrewriteReply> = defin
   codec: txn.prewrite,
   call: { batchTag: 3, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
   keys: { mode: "txn", encode: field.lockKeys, decode: field.manyErrors },
-  timestamp: (body) => check.largest([body.startVersion], [body.forUpdateTs, body.minCommitTs]),
-  guard: check.prewrite,
+  timestamp: (body) => check.maxTsToValidate([body.startVersion], [body.forUpdateTs, body.minCommitTs]),
+  guard: check.validPrewrite,
   cost: { writesData: true, endsLocks: false },
   origin: undefined,
-  quirks: { fieldNeeds: check.sharedLocks },
+  quirks: { fieldNeeds: check.sharedLockCapability },
 });
 
 export const KvCommit: Descriptor<hot.CommitBody, hot.CommitReply> = define("KvCommit", {
@@ -92,7 +92,7 @@ export const KvCommit: Descriptor<hot.CommitBody, hot.CommitReply> = define("KvC
     encode: (body, keys) => field.primary(field.manyKeys(body, keys), keys),
     decode: field.oneError,
   },
-  timestamp: ({ startVersion, commitVersion }) => check.largest([startVersion], [commitVersion]),
+  timestamp: ({ startVersion, commitVersion }) => check.maxTsToValidate([startVersion], [commitVersion]),
   guard: ({ keys }) => check.notEmpty(keys),
   cost: { writesData: true, endsLocks: true },
   origin: undefined,
@@ -107,19 +107,19 @@ export const KvFlush: Generated<pb.FlushRequest, pb.FlushResponse> = define("KvF
       field.primary({ ...body, mutations: field.encodeEach(body.mutations ?? [], keys) }, keys),
     decode: field.manyErrors,
   },
-  timestamp: ({ startTs }) => check.largest([startTs]),
-  guard: ({ mutations, startTs }) => check.startTs(startTs) ?? check.writes(mutations),
+  timestamp: ({ startTs }) => check.maxTsToValidate([startTs]),
+  guard: ({ mutations, startTs }) => check.validStartTs(startTs) ?? check.validWrites(mutations),
   cost: { writesData: true, endsLocks: false },
   origin: undefined,
-  quirks: { fieldNeeds: check.sharedLocks },
+  quirks: { fieldNeeds: check.sharedLockCapability },
 });
 
 export const KvCleanup: Generated<pb.CleanupRequest, pb.CleanupResponse> = define("KvCleanup", {
   codec: schemas(compact.kvrpcpb_CleanupRequest, compact.kvrpcpb_CleanupResponse),
   call: { batchTag: 6, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
   keys: { mode: "txn", encode: field.oneKey, decode: field.oneError },
-  timestamp: ({ startVersion, currentTs }) => check.largest([startVersion, currentTs]),
-  guard: ({ startVersion }) => check.startTs(startVersion),
+  timestamp: ({ startVersion, currentTs }) => check.maxTsToValidate([startVersion, currentTs]),
+  guard: ({ startVersion }) => check.validStartTs(startVersion),
   cost: { writesData: false, endsLocks: true },
   origin: "tidb",
 });
@@ -130,8 +130,8 @@ export const KvBatchRollback: Generated<pb.BatchRollbackRequest, pb.BatchRollbac
     codec: schemas(compact.kvrpcpb_BatchRollbackRequest, compact.kvrpcpb_BatchRollbackResponse),
     call: { batchTag: 8, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
     keys: { mode: "txn", encode: field.manyKeys, decode: field.oneError },
-    timestamp: ({ startVersion }) => check.largest([startVersion]),
-    guard: ({ keys, startVersion }) => check.startTs(startVersion) ?? check.notEmpty(keys),
+    timestamp: ({ startVersion }) => check.maxTsToValidate([startVersion]),
+    guard: ({ keys, startVersion }) => check.validStartTs(startVersion) ?? check.notEmpty(keys),
     cost: { writesData: false, endsLocks: true },
     origin: undefined,
   },
@@ -143,11 +143,11 @@ export const KvPessimisticLock: Descriptor<hot.PessimisticLockBody, hot.Pessimis
     codec: txn.pessimisticLock,
     call: { batchTag: 23, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
     keys: { mode: "txn", encode: field.lockKeys, decode: field.manyErrors },
-    timestamp: ({ startVersion, forUpdateTs }) => check.largest([startVersion, forUpdateTs]),
-    guard: check.pessimisticLock,
+    timestamp: ({ startVersion, forUpdateTs }) => check.maxTsToValidate([startVersion, forUpdateTs]),
+    guard: check.validPessimisticLock,
     cost: { writesData: false, endsLocks: false },
     origin: undefined,
-    quirks: { fieldNeeds: check.sharedLocks },
+    quirks: { fieldNeeds: check.sharedLockCapability },
   },
 );
 
@@ -173,7 +173,7 @@ export const KvTxnHeartBeat: Generated<pb.TxnHeartBeatRequest, pb.TxnHeartBeatRe
       encode: (body, keys) => ({ ...body, primaryLock: keys.encodeKey(body.primaryLock ?? EMPTY) }),
       decode: field.oneError,
     },
-    timestamp: ({ minCommitTs }) => check.largest([], [minCommitTs]),
+    timestamp: ({ minCommitTs }) => check.maxTsToValidate([], [minCommitTs]),
     guard: undefined,
     cost: { writesData: false, endsLocks: true },
     origin: undefined,
@@ -192,8 +192,9 @@ export const KvCheckTxnStatus: Generated<pb.CheckTxnStatusRequest, pb.CheckTxnSt
       decode: (reply, keys) =>
         field.optional(field.oneError(reply, keys), "lockInfo", (lock) => field.decodeLock(lock, keys)),
     },
-    timestamp: ({ lockTs, currentTs, callerStartTs }) => check.largest([lockTs, currentTs, callerStartTs]),
-    guard: ({ lockTs }) => check.startTs(lockTs),
+    timestamp: ({ lockTs, currentTs, callerStartTs }) =>
+      check.maxTsToValidate([lockTs, currentTs, callerStartTs]),
+    guard: ({ lockTs }) => check.validStartTs(lockTs),
     cost: { writesData: false, endsLocks: true },
     origin: "tidb",
   },
@@ -205,8 +206,8 @@ export const KvCheckSecondaryLocks: Generated<pb.CheckSecondaryLocksRequest, pb.
     // A write, because it can roll back the transaction that it checks.
     call: { batchTag: 33, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
     keys: { mode: "txn", encode: field.manyKeys, decode: field.locksAndError },
-    timestamp: ({ startVersion }) => check.largest([startVersion]),
-    guard: ({ keys, startVersion }) => check.startTs(startVersion) ?? check.notEmpty(keys),
+    timestamp: ({ startVersion }) => check.maxTsToValidate([startVersion]),
+    guard: ({ keys, startVersion }) => check.validStartTs(startVersion) ?? check.notEmpty(keys),
     cost: { writesData: false, endsLocks: true },
     origin: "tidb",
   });
@@ -215,7 +216,7 @@ export const KvScanLock: Generated<pb.ScanLockRequest, pb.ScanLockResponse> = de
   codec: schemas(compact.kvrpcpb_ScanLockRequest, compact.kvrpcpb_ScanLockResponse),
   call: { batchTag: 9, effect: "read", isLong: true, needs: capability.TIKV_BASELINE },
   keys: { mode: "txn", encode: field.bounds, decode: field.locksAndError },
-  timestamp: ({ maxVersion }) => check.largest([maxVersion]),
+  timestamp: ({ maxVersion }) => check.maxTsToValidate([maxVersion]),
   guard: ({ limit }) => check.boundedLimit(limit),
   cost: { writesData: false, endsLocks: false },
   origin: "tidb",
@@ -228,7 +229,7 @@ export const KvResolveLock: Generated<pb.ResolveLockRequest, pb.ResolveLockRespo
     call: { batchTag: 10, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
     keys: { mode: "txn", encode: field.manyKeys, decode: field.oneError },
     timestamp: ({ commitVersion, txnInfos = [] }) =>
-      check.largest([], [commitVersion, ...txnInfos.map(({ status }) => status)]),
+      check.maxTsToValidate([], [commitVersion, ...txnInfos.map(({ status }) => status)]),
     // TiKV panics on this; see `From<ResolveLockRequest>` in `src/storage/txn/commands/mod.rs`.
     guard: ({ keys = [], startVersion = 0n }) =>
       keys.length > 0 && startVersion === 0n ? "with keys it must have a start timestamp" : undefined,
@@ -282,7 +283,7 @@ export const KvPrepareFlashbackToVersion: Generated<
   ),
   call: { batchTag: 36, effect: "write", isLong: true, needs: capability.TIKV_BASELINE },
   keys: { mode: "txn", encode: field.bounds, decode: field.identity },
-  timestamp: ({ startTs, version }) => check.largest([startTs, version]),
+  timestamp: ({ startTs, version }) => check.maxTsToValidate([startTs, version]),
   guard: undefined,
   cost: { writesData: false, endsLocks: false },
   origin: undefined,
@@ -293,7 +294,7 @@ export const KvFlashbackToVersion: Generated<pb.FlashbackToVersionRequest, pb.Fl
     codec: schemas(compact.kvrpcpb_FlashbackToVersionRequest, compact.kvrpcpb_FlashbackToVersionResponse),
     call: { batchTag: 35, effect: "write", isLong: true, needs: capability.TIKV_BASELINE },
     keys: { mode: "txn", encode: field.bounds, decode: field.identity },
-    timestamp: ({ startTs, commitTs, version }) => check.largest([startTs, commitTs, version]),
+    timestamp: ({ startTs, commitTs, version }) => check.maxTsToValidate([startTs, commitTs, version]),
     guard: undefined,
     cost: { writesData: false, endsLocks: false },
     origin: undefined,
@@ -410,7 +411,7 @@ export const RawGetKeyTTL: Generated<pb.RawGetKeyTTLRequest, pb.RawGetKeyTTLResp
     call: { batchTag: undefined, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
     keys: { mode: "raw", encode: field.oneKey, decode: field.identity },
     timestamp: undefined,
-    guard: (_, apiVersion) => check.hasTtl(apiVersion),
+    guard: (_, apiVersion) => check.ttlSupported(apiVersion),
     cost: { writesData: false, endsLocks: false },
     origin: undefined,
     quirks: { needsTtl: true },
@@ -462,7 +463,7 @@ export const Coprocessor: Generated<coprocessor.Request, coprocessor.Response> =
   call: { batchTag: 22, effect: "replica-read", isLong: true, needs: capability.TIKV_BASELINE },
   keys: { mode: "txn", encode: field.coprocessorRequest, decode: field.coprocessorReply },
   // If `startTs` is unset, TiKV uses the timestamp inside `data`, which is opaque to this client.
-  timestamp: ({ startTs }) => check.largest([startTs]),
+  timestamp: ({ startTs }) => check.maxTsToValidate([startTs]),
   guard: undefined,
   cost: { writesData: false, endsLocks: false },
   origin: undefined,

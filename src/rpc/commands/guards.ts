@@ -24,23 +24,25 @@ export function readTs({ version }: { readonly version?: bigint | undefined }): 
  * Returns the largest timestamp that must be checked against PD's TSO. Store-reported timestamps are first
  * reduced by `STORE_TS_TOLERANCE`.
  */
-export function largest(
+export function maxTsToValidate(
   pdTimestamps: readonly (bigint | undefined)[],
   storeTimestamps: readonly (bigint | undefined)[] = [],
 ): bigint {
-  let largest = 0n;
-  for (const ts of pdTimestamps) if (ts !== undefined && ts > largest && ts !== MAX_TS) largest = ts;
+  let maxTsToValidate = 0n;
+  for (const ts of pdTimestamps) {
+    if (ts !== undefined && ts > maxTsToValidate && ts !== MAX_TS) maxTsToValidate = ts;
+  }
   for (const ts of storeTimestamps) {
-    if (ts !== undefined && ts !== MAX_TS && ts - STORE_TS_TOLERANCE > largest) {
-      largest = ts - STORE_TS_TOLERANCE;
+    if (ts !== undefined && ts !== MAX_TS && ts - STORE_TS_TOLERANCE > maxTsToValidate) {
+      maxTsToValidate = ts - STORE_TS_TOLERANCE;
     }
   }
-  return largest;
+  return maxTsToValidate;
 }
 
-export function prewrite(body: PrewriteBody): string | undefined {
+export function validPrewrite(body: PrewriteBody): string | undefined {
   const { mutations, forUpdateTs = 0n, pessimisticActions = [], tryOnePc, useAsyncCommit } = body;
-  return startTs(body.startVersion) ?? notMaxTs("forUpdateTs", forUpdateTs) ?? writes(mutations) ??
+  return validStartTs(body.startVersion) ?? notMaxTs("forUpdateTs", forUpdateTs) ?? validWrites(mutations) ??
     // TiKV drops mutations that have no pessimistic action, and a 1PC prewrite with no mutations left fails
     // an assertion (`From<PrewriteRequest>` in `src/storage/txn/commands/mod.rs`).
     (forUpdateTs === 0n || pessimisticActions.length >= mutations.length
@@ -49,13 +51,13 @@ export function prewrite(body: PrewriteBody): string | undefined {
     (tryOnePc === true || useAsyncCommit === true ? uniqueKeys(mutations) : undefined);
 }
 
-export function pessimisticLock(body: PessimisticLockBody): string | undefined {
-  return startTs(body.startVersion) ?? notMaxTs("forUpdateTs", body.forUpdateTs) ??
+export function validPessimisticLock(body: PessimisticLockBody): string | undefined {
+  return validStartTs(body.startVersion) ?? notMaxTs("forUpdateTs", body.forUpdateTs) ??
     notEmpty(body.mutations) ??
     allowedOps(body.mutations, LOCK_OPS);
 }
 
-export function writes(mutations: Mutations = []): string | undefined {
+export function validWrites(mutations: Mutations = []): string | undefined {
   return notEmpty(mutations) ?? allowedOps(mutations, WRITE_OPS);
 }
 
@@ -63,7 +65,7 @@ export function writes(mutations: Mutations = []): string | undefined {
  * A rollback writes a record at the start timestamp. A record at timestamp 0 makes every later reader of the
  * key fail the assertion in `TimeStamp::prev` (`components/txn_types/src/timestamp.rs`).
  */
-export function startTs(ts: bigint = 0n): string | undefined {
+export function validStartTs(ts: bigint = 0n): string | undefined {
   return ts === 0n ? "it must have a start timestamp" : notMaxTs("the start timestamp", ts);
 }
 
@@ -74,24 +76,26 @@ export function notEmpty(items: readonly unknown[] | undefined): string | undefi
 
 /** TiKV preallocates `limit` results (`Scanner::scan` in `src/storage/txn/store.rs`). */
 export function boundedLimit(limit: number | undefined): string | undefined {
-  return limit !== undefined && limit > MAX_LIMIT ? `its limit must be ${MAX_LIMIT} or less` : undefined;
+  return limit !== undefined && limit > MAX_SCAN_LIMIT
+    ? `its limit must be ${MAX_SCAN_LIMIT} or less`
+    : undefined;
 }
 
 /** `raw_get_key_ttl` panics for `RawStore::V1` (`src/storage/raw/store.rs`). */
-export function hasTtl(apiVersion: ApiVersionName | undefined): string | undefined {
+export function ttlSupported(apiVersion: ApiVersionName | undefined): string | undefined {
   if (apiVersion !== "v1") return undefined;
   return "plain API version 1 does not support TTL; " +
     'set "apiVersion" to "v1ttl" if the stores have "storage.enable-ttl", or use API version 2';
 }
 
-export function sharedLocks(
+export function sharedLockCapability(
   { mutations = [] }: { readonly mutations?: Mutations | undefined },
 ): Capability | undefined {
   const isShared = mutations.some(({ op }) => op === Op.SharedLock || op === Op.SharedPessimisticLock);
   return isShared ? SHARED_LOCKS : undefined;
 }
 
-export function commitTs(
+export function commitTsCapability(
   { needCommitTs }: { readonly needCommitTs?: boolean | undefined },
 ): Capability | undefined {
   return needCommitTs === true ? COMMIT_TIMESTAMPS : undefined;
@@ -125,7 +129,7 @@ function allowedOps(mutations: Mutations, allowed: ReadonlySet<Op>): string | un
 }
 
 /** The maximum scan limit. Even this value makes TiKV preallocate a few GiB. */
-const MAX_LIMIT = 2 ** 24;
+const MAX_SCAN_LIMIT = 2 ** 24;
 
 /** The sentinel for "latest", which TiKV always accepts. */
 const MAX_TS = 0xffff_ffff_ffff_ffffn;

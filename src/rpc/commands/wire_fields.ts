@@ -180,7 +180,7 @@ export function readRegionError(reader: ProtoReader): RegionError {
 export function readKeyError(reader: ProtoReader): KeyError {
   const error = fromBinary(compact.kvrpcpb_KeyError, reader.ownBytes());
   const { conflict } = error;
-  if (conflict?.reason === WriteConflict_Reason.RcCheckTs) conflict.key = plainKeyOf(conflict);
+  if (conflict?.reason === WriteConflict_Reason.RcCheckTs) conflict.key = userKeyOf(conflict);
   return error;
 }
 
@@ -189,7 +189,7 @@ export function readKeyError(reader: ProtoReader): KeyError {
  * memcomparable key followed by the inverted commit timestamp (`point_getter.rs`, `scanner/`). If it is with
  * a lock, TiKV reports the user key.
  */
-function plainKeyOf({ key, conflictCommitTs }: WriteConflict): Uint8Array {
+function userKeyOf({ key, conflictCommitTs }: WriteConflict): Uint8Array {
   const end = key.length - 8;
   if (conflictCommitTs === 0n || end <= 0) return key;
   const suffix = new DataView(key.buffer, key.byteOffset + end).getBigInt64(0);

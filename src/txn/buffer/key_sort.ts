@@ -21,7 +21,7 @@ export function sortKeys(keys: KeyList, ids: Int32Array): void {
       insertionSort(keys, range);
       continue;
     }
-    const from = sharedPrefix(keys, range);
+    const from = commonPrefixLength(keys, range);
     for (let i = start; i < end; i++) {
       const id = ids[i] as number;
       words[i * 2 + LOW_WORD] = id;
@@ -59,7 +59,7 @@ function insertionSort(keys: KeyList, { ids, start, end, from }: SortRun): void 
   }
 }
 
-function sharedPrefix(keys: KeyList, { ids, start, end, from }: SortRun): number {
+function commonPrefixLength(keys: KeyList, { ids, start, end, from }: SortRun): number {
   const first = keys.key(ids[start] as number);
   let prefixLength = first.length;
   for (let i = start + 1; i < end && prefixLength > from; i++) {

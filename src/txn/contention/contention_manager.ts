@@ -29,7 +29,7 @@ import { type KeyQueue, LEASE_MS, type Permit, QUEUE_WAIT_ACTION } from "./key_q
 /** The permit and the pre-locks of one attempt. */
 interface Reservation {
   readonly keys: KeyMap<Access>;
-  readonly permit: Permit;
+  readonly latch: Permit;
   readonly locks: readonly Uint8Array[];
   /** Background commits and rollbacks that still hold locks on the keys. */
   readonly tasks: Promise<void>[];
@@ -89,14 +89,14 @@ export class ContentionManager implements AttemptHooks {
     const keys = new KeyMap(this.#readWriteSet?.keys);
     for (const key of [...this.#conflictKeys, ...conflictKeys]) keys.add(key, "update");
     if (keys.size === 0) return;
-    const claims = Array.from(keys, ([key, access]) => ({ key, isWrite: isWrite(access) }));
+    const latchRequests = Array.from(keys, ([key, access]) => ({ key, isWrite: isWrite(access) }));
     const isActive = (): boolean => this.#attempt === number && !this.#hasEnded;
-    const permit = await this.#queue.acquire(claims, { deadline, isActive, leaseMs: this.#leaseMs });
+    const latch = await this.#queue.acquire(latchRequests, { deadline, isActive, leaseMs: this.#leaseMs });
     const locks = new KeySet([
       ...conflictKeys,
       ...this.#isUnpredictable ? [] : this.#keysToLock(keys, conflictKeys.length > 0),
     ]);
-    this.#reservation = { keys, permit, locks: [...locks], tasks: [] };
+    this.#reservation = { keys, latch, locks: [...locks], tasks: [] };
   }
 
   /**
@@ -106,7 +106,7 @@ export class ContentionManager implements AttemptHooks {
   committedLocks(readTs: bigint): bigint[] | undefined {
     // TiKV reads the value of a lock in `committed_locks` without checking its commitTs, so check it here. An
     // async commit can have commitTs > readTs if another client has read at a future timestamp.
-    return this.#reservation?.permit.predecessors.flatMap(({ startTs, commitTs }) =>
+    return this.#reservation?.latch.predecessors.flatMap(({ startTs, commitTs }) =>
       commitTs <= readTs ? startTs : []
     );
   }
@@ -115,7 +115,7 @@ export class ContentionManager implements AttemptHooks {
   async prepare(core: TransactionCore, operation: Operation): Promise<void> {
     const reservation = this.#reservation;
     if (reservation === undefined) return;
-    const { keys, permit, locks } = reservation;
+    const { keys, latch, locks } = reservation;
     reservation.core = core;
     if (locks.length > 0) {
       await this.#awaitPredecessors(operation);
@@ -132,7 +132,7 @@ export class ContentionManager implements AttemptHooks {
       }
     }
     const { pointReads = [] } = this.#readWriteSet ?? {};
-    if (pointReads.length > 1 && (permit.isHot || locks.length > 0)) {
+    if (pointReads.length > 1 && (latch.isHot || locks.length > 0)) {
       await core.reads.snapshot.batchGet(pointReads, operation);
     }
   }
@@ -144,16 +144,16 @@ export class ContentionManager implements AttemptHooks {
   end(): void {
     this.#hasEnded = true;
     if (this.#reservation === undefined) return;
-    const { permit, tasks, lease, locks, core } = this.#reservation;
+    const { latch, tasks, lease, locks, core } = this.#reservation;
     lease?.cancel();
     this.#reservation = undefined;
     // Hand over early only without pre-locks. Otherwise the next waiter probably pre-locks too, and its lock
     // request would block until this attempt's background commit finishes.
     if (core?.state.name === "committed" && tasks.length > 0 && locks.length === 0) {
       const { commitTs } = core.state;
-      if (commitTs !== undefined) permit.handOver(core.txn.startTs, commitTs);
+      if (commitTs !== undefined) latch.handOver(core.txn.startTs, commitTs);
     }
-    void Promise.all(tasks).then(permit.release);
+    void Promise.all(tasks).then(latch.release);
   }
 
   onBackground({ done }: BackgroundTask): void {
@@ -227,7 +227,7 @@ export class ContentionManager implements AttemptHooks {
     this.#isUnpredictable = 2 * unpredictedKeys.length > keys.length;
     if (this.#isUnpredictable) return;
     if (this.hasPreLocks) this.#locksAllKeys = true;
-    if (!isRemoteConflict(reason, reservation?.permit)) return;
+    if (!isRemoteConflict(reason, reservation?.latch)) return;
     for (const key of this.#conflictKeys) this.#queue.markRemotelyContended(key);
     for (const [key, access] of keys) {
       if (access === "update" || (this.#locksAllKeys && canMarkContended(access))) {
@@ -241,7 +241,7 @@ export class ContentionManager implements AttemptHooks {
    * Prewrite request could encounter their locks, which would be mistaken for contention with another client.
    */
   async #awaitPredecessors({ deadline }: Operation): Promise<void> {
-    const predecessors = this.#reservation?.permit.predecessors ?? [];
+    const predecessors = this.#reservation?.latch.predecessors ?? [];
     await deadline.race(Promise.all(predecessors.map(({ done }) => done)), QUEUE_WAIT_ACTION);
   }
 
@@ -274,10 +274,10 @@ export class ContentionManager implements AttemptHooks {
  * Whether a conflict indicates sustained contention with other clients. An isolated write conflict with a
  * committed version, on keys without local waiters, does not.
  */
-function isRemoteConflict(reason: AnyTikvError, permit: Permit | undefined): boolean {
+function isRemoteConflict(reason: AnyTikvError, latch: Permit | undefined): boolean {
   if (reason.kind !== "write-conflict" || isSentinelConflict(reason)) return true;
   const encounteredLock = reason.conflictTs > 0n && reason.conflictCommitTs === 0n;
-  return permit !== undefined && (permit.isHot || encounteredLock);
+  return latch !== undefined && (latch.isHot || encounteredLock);
 }
 
 /**

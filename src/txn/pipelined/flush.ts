@@ -254,7 +254,7 @@ export class FlushBatches implements ShardSource<FlushBatch> {
     const timeSlicer = new TimeSlicer(operation.deadline.clock);
     while (batches.length === 0 && !this.isDone) {
       operation.deadline.throwIfExpired("flush the writes");
-      const window = this.#take();
+      const window = this.#nextWindow();
       const groups = await this.#regions.groupKeys(window.map(({ key }) => key), operation);
       for (const { region, indexes } of groups) {
         const items = indexes.map((index) => window[index] as CommitMutation);
@@ -272,7 +272,7 @@ export class FlushBatches implements ShardSource<FlushBatch> {
     return batches;
   }
 
-  #take(): readonly CommitMutation[] {
+  #nextWindow(): readonly CommitMutation[] {
     const window: CommitMutation[] = [];
     while (window.length < WINDOW_MUTATIONS) {
       const { done, value } = this.#mutations.next();

@@ -147,7 +147,7 @@ export class Pipeline {
   }
 
   /** Waits until the buffer is below `flushBytes`. */
-  async makeRoom(operation: Operation): Promise<void> {
+  async throttle(operation: Operation): Promise<void> {
     while (this.isDue) await this.#advance(operation);
   }
 

@@ -339,7 +339,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
     if (pipeline.slicer.isExpired()) await pipeline.slicer.next();
     if (!pipeline.isDue) return;
     const name = "txn.ready";
-    await core.call({ name }, () => core.run(name, options, (operation) => pipeline.makeRoom(operation)));
+    await core.call({ name }, () => core.run(name, options, (operation) => pipeline.throttle(operation)));
   }
 
   commitAfter(ts: Timestamp, options: { readonly timeoutMs?: number | undefined } = {}): void {
