@@ -16,6 +16,7 @@ export interface LogOptions<V> {
   /**
    * The maximum commit duration of a transaction that appends, excluding its callback. Entries become visible
    * after the same delay. The value is persisted; writers configured with a different one are rejected.
+   *
    * @default {1000}
    *
    * @default {1000}
