@@ -18,8 +18,6 @@ export interface LogOptions<V> {
    * after the same delay. The value is persisted; writers configured with a different one are rejected.
    *
    * @default {1000}
-   *
-   * @default {1000}
    */
   readonly windowMs?: number | undefined;
 }
