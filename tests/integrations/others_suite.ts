@@ -266,7 +266,8 @@ test("a Level database with a prefix migrates the entries of releases that ignor
       1_100,
     ]);
     await new Level(client, { prefix: "b/" }).clear();
-    assert.deepEqual([await count({ prefix: "b/" }), await count({ keysBeginWith: "c/" }), await count({})], [
+    assert.deepEqual([await count({ prefix: "b/" }), await count({ keyPrefix: "c/" }), await count({ keysBeginWith: "d/" }), await count({})], [
+      0,
       0,
       0,
       1_101,
@@ -274,7 +275,7 @@ test("a Level database with a prefix migrates the entries of releases that ignor
     assert.equal(await new Level(client, { prefix: "a/" }).get("999"), "old");
     await assert.rejects(
       new Level(client, { prefix: "taken/" }).open(),
-      (error: Error) => /keysBeginWith/.test(`${error.cause}`),
+      (error: Error) => /keyPrefix/.test(`${error.cause}`),
     );
   }));
 
