@@ -266,7 +266,12 @@ test("a Level database with a prefix migrates the entries of releases that ignor
       1_100,
     ]);
     await new Level(client, { prefix: "b/" }).clear();
-    assert.deepEqual([await count({ prefix: "b/" }), await count({ keyPrefix: "c/" }), await count({ keysBeginWith: "d/" }), await count({})], [
+    assert.deepEqual([
+      await count({ prefix: "b/" }),
+      await count({ keyPrefix: "c/" }),
+      await count({ keysBeginWith: "d/" }),
+      await count({}),
+    ], [
       0,
       0,
       0,

@@ -113,7 +113,7 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
     patches: [{
       file: "src/async/operation/backoff.ts",
       text: "const exponentialMs = Math.min(kind.capMs, base * 2 ** Math.min(state.attempts, 30));",
-      replacement: "const full = 0;",
+      replacement: "const exponentialMs = 0;",
     }],
     caughtBy: {
       file: "tests/unit/async/backoff_test.ts",

@@ -86,7 +86,7 @@ export const OWN: readonly KnownBug[] = [
     caughtBy: {
       file: "tests/protocol/txn/snapshot_ts_test.ts",
       filter: "two transactions with the same read timestamp",
-      failure: "two.startTs > one.startTs",
+      failure: "secondTxn.startTs > firstTxn.startTs",
     },
   },
   {
@@ -213,7 +213,7 @@ export const OWN: readonly KnownBug[] = [
     patches: [{
       file: "src/rpc/batch/stream.ts",
       text: "const expiresAt = Math.min(deadlineAt, now + MAX_EXECUTION_MS) + GRACE_MS;",
-      replacement: "const until = Infinity;",
+      replacement: "const expiresAt = Infinity;",
     }],
     caughtBy: {
       file: "tests/protocol/region/stuck_region_test.ts",

@@ -184,7 +184,7 @@ export const EXPLAINED: readonly Explained[] = [
   {
     why: "only moves the key count at which the hash table is built",
     file: "src/bytes/key_table.ts",
-    code: "else if (this.keys.length > LINEAR_SEARCH_MAX_KEYS) this.#grow();",
+    code: "} else if (this.keys.length > LINEAR_SEARCH_MAX_KEYS) this.#grow();",
     change: "this.keys.length > LINEAR_SEARCH_MAX_KEYS → this.keys.length >= LINEAR_SEARCH_MAX_KEYS",
   },
   {
@@ -229,7 +229,7 @@ export const EXPLAINED: readonly Explained[] = [
     code:
       "if (cached === undefined || (isCacheable && maxExecutionMs === options.settings.attemptTimeoutMs)) {",
     change:
-      "cached === undefined || (isCacheable && maxExe … ettings.attemptTimeoutMs) → cached === undefined && (isCacheable && maxExe … ettings.attemptTimeoutMs)",
+      "cached === undefined || (isCacheable &&  … ettings.attemptTimeoutMs) → cached === undefined && (isCacheable &&  … ettings.attemptTimeoutMs)",
   },
   {
     why: "a placeholder that the first recorded request overwrites",
