@@ -259,5 +259,8 @@ export type { Liveness } from "./src/rpc/store/probe.ts";
 export type { Transport } from "./src/rpc/transport.ts";
 export type { TransportMaker } from "./src/rpc/http2/transport.ts";
 
-/** @deprecated Use {@linkcode WriteOutcome}. */
+/**
+ * Kept for compatibility.
+ * @deprecated Use {@linkcode WriteOutcome}.
+ */
 export type WriteFate = WriteOutcome;

@@ -56,6 +56,7 @@ export interface StoredSession {
   readonly cookie?: { readonly expires?: Date | string | null | undefined } | undefined;
 }
 
+/** An error-first callback. */
 type NodeCallback<T> = (error: unknown, result?: T) => void;
 
 /** The store interface of express-session. */

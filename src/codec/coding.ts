@@ -61,7 +61,10 @@ export type ValueIn<V> =
  */
 export type ViewRange<K> = PrefixInput<KeyArgument<PrefixOf<K>>> | BoundsInput<KeyArgument<BoundOf<K>>>;
 
-/** @deprecated Use {@linkcode ViewRange}. */
+/**
+ * Kept for compatibility.
+ * @deprecated Use {@linkcode ViewRange}.
+ */
 export type RawRange<K> = ViewRange<K>;
 
 /** The codecs of a view. Omitted ones are inherited from the parent view. */

@@ -17,7 +17,10 @@ import { checkApiVersion, checkBoolean, checkLabels, checkMethods, entriesOf } f
 import { batchPolicy, type CustomBatchPolicy } from "./batch_policy.ts";
 import * as schema from "./schema.ts";
 
-/** @deprecated Use `ApiVersionInput`. */
+/**
+ * Kept for compatibility.
+ * @deprecated Use `ApiVersionInput`.
+ */
 export type ApiVersion = 1 | "v1ttl" | 2;
 
 /**

@@ -104,5 +104,8 @@ export type {
 export { v1Codec, v1TtlCodec, v2Codec } from "../codec/keyspace.ts";
 export type { ApiKeyCodec, ApiVersionName, KeyMode } from "../codec/keyspace.ts";
 
-/** @deprecated Use {@linkcode ApiVersionName}. */
+/**
+ * Kept for compatibility.
+ * @deprecated Use {@linkcode ApiVersionName}.
+ */
 export type ApiVersion = ApiVersionName;

@@ -64,14 +64,26 @@ export {
   ScanResult,
 } from "./scan_result.ts";
 
-/** @deprecated Use {@linkcode RpcCommands}. */
+/**
+ * Kept for compatibility.
+ * @deprecated Use {@linkcode RpcCommands}.
+ */
 export type KvCommands = RpcCommands;
 
-/** @deprecated Use {@linkcode RpcName}. */
+/**
+ * Kept for compatibility.
+ * @deprecated Use {@linkcode RpcName}.
+ */
 export type KvName<C extends CommandName = CommandName> = RpcName<C>;
 
-/** @deprecated Use {@linkcode Rpc}. */
+/**
+ * Kept for compatibility.
+ * @deprecated Use {@linkcode Rpc}.
+ */
 export const Kv: RpcCommands = Rpc;
 
-/** @deprecated Use {@linkcode RangeStats}. */
+/**
+ * Kept for compatibility.
+ * @deprecated Use {@linkcode RangeStats}.
+ */
 export type RangeTally = RangeStats;

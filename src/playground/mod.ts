@@ -66,8 +66,14 @@ export type { LinkState, MemoryLink, MemoryNetworkOptions } from "../rpc/memory/
 export { ManualClock } from "../testing/manual_clock.ts";
 export { SeededRandom } from "../testing/seeded_random.ts";
 
-/** @deprecated Use {@linkcode FeedFaults}. */
+/**
+ * Kept for compatibility.
+ * @deprecated Use {@linkcode FeedFaults}.
+ */
 export type FeedTrouble = FeedFaults;
 
-/** @deprecated Use {@linkcode ApiVersionName}. */
+/**
+ * Kept for compatibility.
+ * @deprecated Use {@linkcode ApiVersionName}.
+ */
 export type ApiVersion = ApiVersionName;

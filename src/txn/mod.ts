@@ -111,35 +111,68 @@ export type { ResourceTagger, TaggedRequest } from "../rpc/commands/context.ts";
 export type { ScanPage, ScanResult } from "../plan/scan_result.ts";
 export type { TransactionIsolation } from "../types.ts";
 
-/** @deprecated Use {@linkcode PoolStats}. */
+/**
+ * Kept for compatibility.
+ * @deprecated Use {@linkcode PoolStats}.
+ */
 export type PoolTally = PoolStats;
 
-/** @deprecated Use {@linkcode ReplicaStats}. */
+/**
+ * Kept for compatibility.
+ * @deprecated Use {@linkcode ReplicaStats}.
+ */
 export type ReplicaTally = ReplicaStats;
 
-/** @deprecated Use {@linkcode RequestStats}. */
+/**
+ * Kept for compatibility.
+ * @deprecated Use {@linkcode RequestStats}.
+ */
 export type RequestTally = RequestStats;
 
-/** @deprecated Use {@linkcode ScanStats}. */
+/**
+ * Kept for compatibility.
+ * @deprecated Use {@linkcode ScanStats}.
+ */
 export type ScanTally = ScanStats;
 
-/** @deprecated Use {@linkcode TimeStats}. */
+/**
+ * Kept for compatibility.
+ * @deprecated Use {@linkcode TimeStats}.
+ */
 export type TimeTally = TimeStats;
 
-/** @deprecated Use {@linkcode UnitStats}. */
+/**
+ * Kept for compatibility.
+ * @deprecated Use {@linkcode UnitStats}.
+ */
 export type UnitTally = UnitStats;
 
-/** @deprecated Use {@linkcode TrafficStats}. */
+/**
+ * Kept for compatibility.
+ * @deprecated Use {@linkcode TrafficStats}.
+ */
 export type TrafficTally = TrafficStats;
 
-/** @deprecated Use {@linkcode ReadIsolation}. */
+/**
+ * Kept for compatibility.
+ * @deprecated Use {@linkcode ReadIsolation}.
+ */
 export type IsolationLevel = ReadIsolation;
 
-/** @deprecated Use {@linkcode StepStats}. */
+/**
+ * Kept for compatibility.
+ * @deprecated Use {@linkcode StepStats}.
+ */
 export type StepTally = StepStats;
 
-/** @deprecated Use {@linkcode WriteStats}. */
+/**
+ * Kept for compatibility.
+ * @deprecated Use {@linkcode WriteStats}.
+ */
 export type WriteTally = WriteStats;
 
-/** @deprecated Use {@linkcode ScanForUpdateOptions}. */
+/**
+ * Kept for compatibility.
+ * @deprecated Use {@linkcode ScanForUpdateOptions}.
+ */
 export type LockScanOptions<K = never> = ScanForUpdateOptions<K>;

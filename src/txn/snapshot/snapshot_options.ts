@@ -23,6 +23,7 @@ import {
   routesOf,
 } from "./read_route.ts";
 
+/** The isolation level of a snapshot's reads. Transactions use `TransactionIsolation`. */
 export type ReadIsolation = "snapshot" | "read-committed" | "read-committed-check-ts";
 
 /** Options of a snapshot. */
