@@ -44,7 +44,7 @@ const CALLS: Readonly<Record<string, Call>> = {
   "config.load": (pd, options) => pd.config.load("/global/config", options),
   // These start with a region lookup, so a failure is not yet undetermined.
   "split": (pd, options) => pd.with({ keys: v1Codec("raw") }).splitRegions(["k"], options),
-  "scattering splitRegions": (pd, options) =>
+  "split with scatter": (pd, options) =>
     pd.with({ keys: v1Codec("raw") }).splitRegions(["k"], { ...options, scatter: true }),
 };
 
