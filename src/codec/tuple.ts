@@ -126,7 +126,7 @@ function bytesOf(magnitude: bigint): Uint8Array {
   return bytes;
 }
 
-/** Accepts only the canonical encoding that `packTuple()` writes, so equal keys have equal bytes. */
+/** Accepts only the canonical encoding that `packTuple()` writes, except for NaN payloads. */
 class TupleReader {
   readonly #bytes: Uint8Array;
   #pos = 0;

@@ -24,7 +24,7 @@ export interface LoggerLike {
 
 type Level = "debug" | "info" | "warn";
 
-/** The log level of each event; `undefined` for per-request events, which would flood the log. */
+/** The log level of each event; `undefined` for those that are not logged, mostly per-request events. */
 const LOG_LEVELS = {
   "call": undefined,
   "retry": "debug",

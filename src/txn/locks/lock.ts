@@ -64,7 +64,7 @@ export interface ResolvingLock {
   readonly lockTs: Timestamp;
   /** The locked key. */
   readonly key: Uint8Array;
-  /** The transaction's primary key. */
+  /** The lock holder's primary key. */
   readonly primary: Uint8Array;
 }
 
