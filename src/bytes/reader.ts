@@ -5,7 +5,7 @@ import { EMPTY, HAS_CHEAP_ARRAYS } from "./concat.ts";
 import { pinBlock } from "./ownership.ts";
 
 /**
- * A, bounds-checked protobuf wire format reader.
+ * A bounds-checked protobuf wire format reader.
  *
  * Malformed input or a read past `end` throws a `protocol` error. The usual loop is `while (reader.pos <
  * reader.end) switch (reader.tag()) …`, where a tag is `field << 3 | wireType`.
