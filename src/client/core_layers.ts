@@ -245,8 +245,6 @@ function layersOf(core: PdCore, options: ConnectedOptions): CoreLayers {
   const limiter = new BurstLimiter(settings.environment.clock);
   const sessionBase = { settings, closing: closing.signal, running, limiter };
 
-  const txnSharedCache = (): SharedMetadata =>
-    sharedCacheOf(transport, core, `${settings.apiVersion} ${keyspace?.id}`);
   let needsPrefetch = prefetches;
   const useMode = (mode: DataMode): void => {
     guard.use(mode);
@@ -256,7 +254,9 @@ function layersOf(core: PdCore, options: ConnectedOptions): CoreLayers {
       stores.prefetch(sharedCacheOf(transport, core));
       // Prefetch regions only for transactions, where the load overlaps with the wait for a start timestamp.
       // A raw call looks up its region immediately.
-      if (mode === "txn") txn?.routing.regions.prefetch(closing.signal, txnSharedCache());
+      if (mode !== "txn") return;
+      const scope = `${settings.apiVersion} ${keyspace?.id}`;
+      txn?.routing.regions.prefetch(closing.signal, sharedCacheOf(transport, core, scope));
     });
   };
 

@@ -90,9 +90,8 @@ export class Schema<O, S> {
   constructor(fields: Fields<O, S>, aliases: Aliases = {}) {
     const fieldEntries = Object.entries(fields) as [string, Field<unknown, unknown, unknown>][];
     this.fields = fields;
-    this.names = new Set(
-      Object.keys(fields).concat(Object.keys(aliases).filter((alias) => `${aliases[alias]}` in fields)),
-    );
+    const aliasNames = Object.entries(aliases).filter(([, name]) => name in fields).map(([alias]) => alias);
+    this.names = new Set([...Object.keys(fields), ...aliasNames]);
     this.#aliases = aliases;
     this.#fieldsByName = new Map(fieldEntries);
     this.#defaults = Object.fromEntries(fieldEntries.map(([name, field]) => [name, field.absent]));

@@ -316,7 +316,9 @@ export function resolveConfig(options: PlaygroundOptions): PlaygroundConfig {
     ports,
     limits: { ...DEFAULT_LIMITS, ...limits },
     clusterId: options.clusterId ?? DEFAULT_CLUSTER_ID,
-    crashAction: oneOf("crashAction", options.crashAction ?? "stop", ["stop", "restart", "reject", "refuse"]),
+    crashAction: options.crashAction === "refuse"
+      ? "reject"
+      : oneOf("crashAction", options.crashAction ?? "stop", ["stop", "restart", "reject"]),
     onCrash: options.onCrash,
     maxTsAction: oneOf("maxTsAction", options.maxTsAction ?? "panic", ["panic", "error", "log"]),
     version,

@@ -144,7 +144,7 @@ function crash(
   const storeCrash: StoreCrash = { storeId, method, reason: error.message };
   cluster.crashes.push(storeCrash);
   cluster.onCrash?.(storeCrash);
-  if (cluster.crashAction === "reject" || cluster.crashAction === "refuse") return undefined;
+  if (cluster.crashAction === "reject") return undefined;
   if (cluster.crashAction === "stop") processes.stop(storeId);
   else processes.disconnect(storeId);
   return new GrpcStatusError(CONNECTION_LOST.code, CONNECTION_LOST.message);
