@@ -27,7 +27,7 @@ const CONTEXT: Uint8Array = encodeRegionContext({
 
 interface PendingCall extends BatchItem {
   readonly command: Descriptor<unknown, unknown>;
-  readonly resolve: (reply: unknown) => void;
+  readonly resolve: (response: unknown) => void;
   readonly reject: (error: unknown) => void;
 }
 

@@ -118,7 +118,7 @@ export async function supportsTtl(client: Client, args: CommandLine): Promise<bo
     () => ({ pairs: [] }),
   );
   const errors = await probe.retryRegionErrors().run().then(
-    (replies) => replies.map(({ error }) => error),
+    (responses) => responses.map(({ error }) => error),
     (error) =>
       TikvError.is(error) && ["server", "unsupported"].includes(error.kind)
         ? [error.message]

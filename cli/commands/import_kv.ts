@@ -139,9 +139,9 @@ async function post(
   body: string | Uint8Array,
   headers: Record<string, string>,
 ): Promise<Uint8Array> {
-  const reply = await fetch(url, { method: "POST", body: body as BodyInit, headers });
-  if (reply.ok) return new Uint8Array(await reply.arrayBuffer());
-  throw new InputError(`${url} returned ${reply.status}: ${await reply.text()}`);
+  const response = await fetch(url, { method: "POST", body: body as BodyInit, headers });
+  if (response.ok) return new Uint8Array(await response.arrayBuffer());
+  throw new InputError(`${url} returned ${response.status}: ${await response.text()}`);
 }
 
 function pageRequest(start: Uint8Array): Uint8Array {

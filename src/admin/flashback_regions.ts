@@ -210,14 +210,14 @@ async function getFlashbackStartTs(
   const body = { maxVersion, startKey: start, endKey: keyAfter(start), limit: 1 };
   try {
     for (;;) {
-      const reply = await sender.send(region, sender.request(COMMANDS.KvScanLock, body), operation);
-      if (reply === STALE) return STALE;
-      if (reply.error === undefined) return undefined;
+      const response = await sender.send(region, sender.request(COMMANDS.KvScanLock, body), operation);
+      if (response === STALE) return STALE;
+      if (response.error === undefined) return undefined;
       // TiKV reports an in-memory lock before it checks the flashback state, so this error is inconclusive.
       // Retry.
       await operation.backoffs.wait(
         "txnLock",
-        serverError("KvScanLock", reply.error.abort || "key is locked"),
+        serverError("KvScanLock", response.error.abort || "key is locked"),
       );
     }
   } catch (error) {
@@ -299,10 +299,10 @@ async function sendWithRetry<I, O extends { readonly error: string }>(
   operation: Operation,
 ): Promise<Stale | undefined> {
   for (;;) {
-    const reply = await sender.send(region, sender.request(command, body), operation);
-    if (reply === STALE) return STALE;
-    if (reply.error === "") return undefined;
-    await operation.backoffs.wait("tikvRPC", serverError(command.name, reply.error));
+    const response = await sender.send(region, sender.request(command, body), operation);
+    if (response === STALE) return STALE;
+    if (response.error === "") return undefined;
+    await operation.backoffs.wait("tikvRPC", serverError(command.name, response.error));
   }
 }
 

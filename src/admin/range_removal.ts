@@ -140,8 +140,12 @@ async function destroyOnStore(
 ): Promise<void> {
   const command = COMMANDS.UnsafeDestroyRange;
   const body = { startKey: start, endKey: end };
-  const reply = await stores.send(store, { command, body, attemptTimeoutMs: DESTROY_TIMEOUT_MS }, operation);
-  const errorText = textErrorOf(reply);
+  const response = await stores.send(
+    store,
+    { command, body, attemptTimeoutMs: DESTROY_TIMEOUT_MS },
+    operation,
+  );
+  const errorText = textErrorOf(response);
   if (errorText !== undefined) throw serverError(command.name, errorText);
 }
 

@@ -74,12 +74,12 @@ async function sendSplits(
   await runShards(await shard(keys, operation), async ({ region, items }, batchOperation) => {
     const splitKeys = items.filter((key) => compareBytes(key, region.start) > 0);
     if (splitKeys.length === 0) return undefined;
-    const reply = await sender.send(
+    const response = await sender.send(
       region,
       sender.request(COMMANDS.SplitRegion, { splitKeys, isRawKv }),
       batchOperation,
     );
-    return reply === STALE ? await shard(splitKeys, batchOperation) : undefined;
+    return response === STALE ? await shard(splitKeys, batchOperation) : undefined;
   }, { operation, concurrency });
 }
 

@@ -22,7 +22,7 @@ import type { Region } from "../region/cache/region.ts";
 import { type RegionRequest, STALE } from "../region/send.ts";
 import { trafficOf, ZONE_LABEL } from "../region/traffic.ts";
 import { measuredOf } from "../rpc/attempt_record.ts";
-import { execDetailsOf, type MeasuredReply } from "../rpc/commands/exec_details.ts";
+import { execDetailsOf, type MeasuredResponse } from "../rpc/commands/exec_details.ts";
 import type { RequestSender } from "./dispatch.ts";
 
 /** Sets the default resource group of requests. */
@@ -102,7 +102,7 @@ export function withResourceControl(
         return response;
       }
       const traffic = trafficOf(records.slice(firstRecordIndex));
-      const details = execDetailsOf(measuredOf(response as MeasuredReply, records));
+      const details = execDetailsOf(measuredOf(response as MeasuredResponse, records));
       const responseCost: Consumption = costOfResponse(weights, size, {
         ...sizeOfResponse(response as ResponseData, { details, weights: ruV2Weights, isWrite: size.isWrite }),
         otherZoneBytes: traffic.otherZoneSentBytes + traffic.otherZoneReceivedBytes,

@@ -72,7 +72,7 @@ export function createStoreTargets(options: StoreTargetsOptions): StoreTargets {
       };
       try {
         const response = await (tracing === undefined ? call() : callWithSpan(tracing));
-        return api.decodeReply(command, response);
+        return api.decodeResponse(command, response);
       } catch (error) {
         const isUndetermined = operation.deadline.isAbortReason(error) || mayHaveApplied(error);
         if (command.isWrite && isUndetermined) operation.markUndetermined("in-flight");

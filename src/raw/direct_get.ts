@@ -12,7 +12,7 @@ import { sendToKey, type Session } from "../plan/dispatch.ts";
 import { assertKeySize } from "../plan/size_limits.ts";
 import { admit, begin, spanFor } from "../observe/lifecycle.ts";
 import { RegionSender, STALE, type Stale } from "../region/send.ts";
-import type { RawGetReply } from "../rpc/commands/bodies.ts";
+import type { RawGetResponse } from "../rpc/commands/bodies.ts";
 import type { CallOptions } from "../types.ts";
 import { getRequestOf, valueOf } from "./point.ts";
 import type { RawScope } from "./scope.ts";
@@ -46,17 +46,18 @@ export async function getDirectly<K extends KeyCodec<unknown>, V extends Codec<u
       const request = getRequestOf(scope, key);
       const region = routing.regions.peek(key);
       const response = region && sender.sendToLeader(region, request, operation);
-      let reply: RawGetReply | Stale = STALE;
+      let reply: RawGetResponse | Stale = STALE;
       if (region !== undefined && response !== undefined) {
-        let firstReply: RawGetReply | undefined;
+        let firstResponse: RawGetResponse | undefined;
         try {
-          firstReply = await response;
+          firstResponse = await response;
         } catch (error) {
           reply = await sender.retry({ region, request, operation }, { error });
         }
-        if (firstReply !== undefined) {
+        if (firstResponse !== undefined) {
           const attempt = { region, request, operation };
-          reply = sender.accept(attempt, firstReply) ?? await sender.retry(attempt, { reply: firstReply });
+          reply = sender.accept(attempt, firstResponse) ??
+            await sender.retry(attempt, { response: firstResponse });
         }
       }
       value = valueOf(reply === STALE ? await sendToKey(routing, key, { request, operation }) : reply);

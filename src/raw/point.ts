@@ -6,7 +6,7 @@ import { copyBytes, EMPTY } from "../bytes/concat.ts";
 import { TikvError } from "../errors.ts";
 import { sendToCached, sendToKey } from "../plan/dispatch.ts";
 import { type RegionRequest, STALE } from "../region/send.ts";
-import type { RawGetBody, RawGetReply } from "../rpc/commands/bodies.ts";
+import type { RawGetBody, RawGetResponse } from "../rpc/commands/bodies.ts";
 import * as COMMANDS from "../rpc/commands/descriptors.ts";
 import type { Descriptors } from "../rpc/commands/table.ts";
 import { assertEntrySize, type RawScope, writeCommandsOf } from "./scope.ts";
@@ -19,18 +19,20 @@ export async function getValue(
 ): Promise<Uint8Array | undefined> {
   const { routing } = scope.session;
   const request = getRequestOf(scope, key);
-  const firstReply = await sendToCached(routing, key, request, operation);
-  return valueOf(firstReply === STALE ? await sendToKey(routing, key, { request, operation }) : firstReply);
+  const firstResponse = await sendToCached(routing, key, request, operation);
+  return valueOf(
+    firstResponse === STALE ? await sendToKey(routing, key, { request, operation }) : firstResponse,
+  );
 }
 
-export function getRequestOf(scope: RawScope, key: Uint8Array): RegionRequest<RawGetBody, RawGetReply> {
+export function getRequestOf(scope: RawScope, key: Uint8Array): RegionRequest<RawGetBody, RawGetResponse> {
   return scope.session.routing.sender.request(COMMANDS.RawGet, { ...EMPTY_GET, key, cf: scope.columnFamily });
 }
 
 /** Returns the value of a response, or throws its error. */
-export function valueOf(reply: RawGetReply): Uint8Array | undefined {
-  assertNoError("RawGet", reply.error);
-  return reply.notFound ? undefined : reply.value;
+export function valueOf(response: RawGetResponse): Uint8Array | undefined {
+  assertNoError("RawGet", response.error);
+  return response.notFound ? undefined : response.value;
 }
 
 export interface PointEntry {
@@ -48,17 +50,19 @@ export async function putValue(
   const { routing } = scope.session;
   const body = { ...EMPTY_PUT, key, value, cf: scope.columnFamily, ttl, forCas: scope.isAtomic };
   const request = routing.sender.request(writeCommandsOf(scope).RawPut, body);
-  const firstReply = await sendToCached(routing, key, request, operation);
-  const reply = firstReply === STALE ? await sendToKey(routing, key, { request, operation }) : firstReply;
-  assertNoError("RawPut", reply.error);
+  const firstResponse = await sendToCached(routing, key, request, operation);
+  const response = firstResponse === STALE
+    ? await sendToKey(routing, key, { request, operation })
+    : firstResponse;
+  assertNoError("RawPut", response.error);
 }
 
 export async function deleteKey(scope: RawScope, key: Uint8Array, operation: Operation): Promise<void> {
   const { routing } = scope.session;
   const body = { key, cf: scope.columnFamily, forCas: scope.isAtomic };
   const request = routing.sender.request(writeCommandsOf(scope).RawDelete, body);
-  const reply = await sendToKey(routing, key, { request, operation });
-  assertNoError("RawDelete", reply.error);
+  const response = await sendToKey(routing, key, { request, operation });
+  assertNoError("RawDelete", response.error);
 }
 
 /** Returns the remaining TTL in seconds: `Infinity` without expiry, undefined for a missing key. */
@@ -73,10 +77,10 @@ export async function getTtl(
   if (settings.apiVersion === "v1") throw noTtlError();
   const body = { key, cf: scope.columnFamily ?? "" };
   const request = routing.sender.request(COMMANDS.RawGetKeyTTL, body);
-  const reply = await sendToKey(routing, key, { request, operation });
-  assertNoError("RawGetKeyTTL", reply.error);
-  if (reply.notFound) return undefined;
-  return reply.ttl === 0n ? Infinity : Number(reply.ttl);
+  const response = await sendToKey(routing, key, { request, operation });
+  assertNoError("RawGetKeyTTL", response.error);
+  if (response.notFound) return undefined;
+  return response.ttl === 0n ? Infinity : Number(response.ttl);
 }
 
 function noTtlError(): TikvError {
@@ -115,11 +119,11 @@ export async function compareAndSwap(
     cf: scope.columnFamily ?? "",
     ttl,
   });
-  const reply = await sendToKey(routing, key, { request, operation });
-  assertNoError("RawCompareAndSwap", reply.error);
+  const response = await sendToKey(routing, key, { request, operation });
+  assertNoError("RawCompareAndSwap", response.error);
   return {
-    isSwapped: reply.succeed,
-    previous: reply.previousNotExist ? undefined : reply.previousValue,
+    isSwapped: response.succeed,
+    previous: response.previousNotExist ? undefined : response.previousValue,
   };
 }
 

@@ -64,11 +64,11 @@ export async function checksumOf(
         algorithm: 0,
         ranges: [{ startKey: start, endKey: end }],
       }),
-    take: (reply) => {
-      assertNoError("RawChecksum", reply.error);
-      checksum ^= reply.checksum;
-      totalKeys += reply.totalKvs;
-      totalBytes += reply.totalBytes;
+    take: (response) => {
+      assertNoError("RawChecksum", response.error);
+      checksum ^= response.checksum;
+      totalKeys += response.totalKvs;
+      totalBytes += response.totalBytes;
     },
   }, operation);
   return withJson({ checksum, keys: Number(totalKeys), bytes: Number(totalBytes), totalKeys, totalBytes });
@@ -81,7 +81,7 @@ export interface PluginRequest {
   readonly dataOf: (ranges: readonly KeyRange[]) => Uint8Array;
 }
 
-export interface PluginReply {
+export interface PluginResponse {
   readonly ranges: readonly KeyRange[];
   readonly data: Uint8Array;
 }
@@ -91,10 +91,10 @@ export async function callPlugin(
   scope: RawScope,
   { plugin, version, ranges, dataOf }: PluginRequest,
   operation: Operation,
-): Promise<PluginReply[]> {
+): Promise<PluginResponse[]> {
   const { routing } = scope.session;
   const { sender, concurrency } = routing;
-  const replies: PluginReply[] = [];
+  const responses: PluginResponse[] = [];
   const initialBatch: RangeBatch = { region: undefined, ranges };
   await runShards([initialBatch], async (shard, batchOperation) => {
     if (shard.region === undefined) return await groupByRegion(shard.ranges, routing, batchOperation);
@@ -104,13 +104,13 @@ export async function callPlugin(
       ranges: shard.ranges.map(({ start, end }) => ({ startKey: start, endKey: end })),
       data: dataOf(shard.ranges),
     });
-    const reply = await sender.send(shard.region, request, batchOperation);
-    if (reply === STALE) return await groupByRegion(shard.ranges, routing, batchOperation);
-    assertNoError("RawCoprocessor", reply.error);
-    replies.push(copyTree({ ranges: shard.ranges, data: reply.data }));
+    const response = await sender.send(shard.region, request, batchOperation);
+    if (response === STALE) return await groupByRegion(shard.ranges, routing, batchOperation);
+    assertNoError("RawCoprocessor", response.error);
+    responses.push(copyTree({ ranges: shard.ranges, data: response.data }));
     return undefined;
   }, { operation, concurrency });
-  return replies.sort((a, b) => compareBytes(startOf(a), startOf(b)));
+  return responses.sort((a, b) => compareBytes(startOf(a), startOf(b)));
 }
 
 interface RangeBatch {
@@ -135,7 +135,7 @@ async function groupByRegion(
   return [...groups].map(([region, regionRanges]) => ({ region, ranges: regionRanges }));
 }
 
-function startOf({ ranges }: PluginReply): Uint8Array {
+function startOf({ ranges }: PluginResponse): Uint8Array {
   // Every batch has at least one range.
   return (ranges[0] as KeyRange).start;
 }

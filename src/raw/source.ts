@@ -113,10 +113,10 @@ function pageLoader({ session, columnFamily }: RawScope, scan: ScanRequest): Loa
       reverse: scan.reverse,
       cf: columnFamily,
     });
-    const reply = await sender.send(page.region, request, operation);
-    if (reply === STALE) return STALE;
-    assertNoPairError("RawScan", reply.kvs.find(({ error }) => error !== undefined)?.error);
-    return entriesOf(reply.kvs, settings);
+    const response = await sender.send(page.region, request, operation);
+    if (response === STALE) return STALE;
+    assertNoPairError("RawScan", response.kvs.find(({ error }) => error !== undefined)?.error);
+    return entriesOf(response.kvs, settings);
   };
 }
 

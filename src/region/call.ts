@@ -59,7 +59,7 @@ import { STALE, type Stale } from "./stale.ts";
 import { actionOfFailure, isCancelledByPeer } from "./failure/send_error.ts";
 
 /** The result of an attempt: a response, which may carry a region error, or a send error. */
-export type AttemptOutcome<O> = { readonly reply: O } | { readonly error: unknown };
+export type AttemptOutcome<O> = { readonly response: O } | { readonly error: unknown };
 
 export interface RegionCallArgs<I, O> {
   readonly region: Region;
@@ -109,8 +109,8 @@ export class RegionCall<I, O> {
   async runAfter(outcome: AttemptOutcome<O>): Promise<O | Stale> {
     this.#attempts = 1;
     const target = this.#selector.adopt();
-    const reply = this.#accept(target, outcome);
-    if (reply !== undefined) return reply.value;
+    const response = this.#accept(target, outcome);
+    if (response !== undefined) return response.value;
     return await this.#retryLoop(target, await this.#onFailure(target, outcome));
   }
 
@@ -139,8 +139,8 @@ export class RegionCall<I, O> {
       }
       await this.#backOffBefore(target, lastTarget, decision);
       const outcome = await this.#sendAttempt(target);
-      const reply = this.#accept(target, outcome);
-      if (reply !== undefined) return reply.value;
+      const response = this.#accept(target, outcome);
+      if (response !== undefined) return response.value;
       lastTarget = target;
       decision = await this.#onFailure(target, outcome);
       operation.deadline.throwIfExpired(`send ${this.#args.request.command.name}`);
@@ -183,7 +183,7 @@ export class RegionCall<I, O> {
       proxy: target.proxy?.peer,
     });
     try {
-      return { reply: await response };
+      return { response: await response };
     } catch (error) {
       return { error };
     } finally {
@@ -200,13 +200,15 @@ export class RegionCall<I, O> {
   // Returns the response with decoded keys, or undefined after a send error or region error.
   #accept(target: ReplicaTarget, outcome: AttemptOutcome<O>): { readonly value: O } | undefined {
     const { region, request, operation } = this.#args;
-    if ("error" in outcome || regionErrorOf(outcome.reply, request.command) !== undefined) return undefined;
+    if ("error" in outcome || regionErrorOf(outcome.response, request.command) !== undefined) {
+      return undefined;
+    }
     if (target.proxy !== undefined) region.proxyIndex = target.proxy.index;
     // The request had no replica read flag and succeeded, so this replica must be the leader.
     if (target.state === "probe" || target.state === "suspect") {
       this.#options.regions.updateLeader(region, target.replica.index);
     }
-    if (operation.isUndetermined) clearUndeterminedOnResponse(request.command, outcome.reply, operation);
+    if (operation.isUndetermined) clearUndeterminedOnResponse(request.command, outcome.response, operation);
     const { route, onServed } = request.options;
     const isStaleRead = route?.isStale === true;
     const isLeader = target.replica === this.#selector.leader;
@@ -228,7 +230,7 @@ export class RegionCall<I, O> {
     if (route !== undefined && onServed !== undefined) {
       onServed({ isLeader, isStale: route.isStale, isFirst: this.#attempts === 1 });
     }
-    return { value: this.#options.api.decodeReply(request.command, outcome.reply) };
+    return { value: this.#options.api.decodeResponse(request.command, outcome.response) };
   }
 
   async #onFailure(target: ReplicaTarget, outcome: AttemptOutcome<O>): Promise<RetryDecision> {
@@ -244,7 +246,7 @@ export class RegionCall<I, O> {
     });
     if ("error" in outcome) return await this.#onSendError(target, outcome.error);
     const { command } = this.#args.request;
-    const error = regionErrorOf(this.#options.api.decodeReply(command, outcome.reply), command);
+    const error = regionErrorOf(this.#options.api.decodeResponse(command, outcome.response), command);
     if (error === undefined) {
       throw new TikvError("protocol", "Invalid response: its region error is missing");
     }

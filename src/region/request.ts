@@ -27,7 +27,7 @@ import type { ReadRoute } from "./replica/selector.ts";
 import type { RegionLoader } from "./cache/loader.ts";
 import type { StoreCache } from "./cache/stores.ts";
 import { attributesOfServer } from "../observe/tracer.ts";
-import { execDetailsOf, type MeasuredReply } from "../rpc/commands/exec_details.ts";
+import { execDetailsOf, type MeasuredResponse } from "../rpc/commands/exec_details.ts";
 import { fieldOf } from "./failure/region_error.ts";
 import { regionErrorOf } from "./failure/reply_error.ts";
 import { storeTimeOf } from "./store_time.ts";
@@ -373,7 +373,7 @@ async function annotate<I, O>(
   if (!span.isRecorded) return reply;
   const regionError = regionErrorOf(reply, request.command);
   if (regionError !== undefined) span.describe({ "tikv.region_error": fieldOf(regionError, "unknown") });
-  const details = execDetailsOf(measuredOf(reply as MeasuredReply, request.records));
+  const details = execDetailsOf(measuredOf(reply as MeasuredResponse, request.records));
   const time = details && storeTimeOf(details, options.settings.environment.clock.now());
   if (time !== undefined) span.add(time);
   return reply;

@@ -55,7 +55,7 @@ export class RegionSender {
       return await this.retry({ region, request, operation }, { error });
     }
     const args = { region, request, operation };
-    return this.accept(args, reply) ?? await this.retry(args, { reply });
+    return this.accept(args, reply) ?? await this.retry(args, { response: reply });
   }
 
   /**
@@ -79,12 +79,15 @@ export class RegionSender {
   }
 
   /** Returns the response of `sendToLeader()` with decoded keys, or undefined if it needs a `retry()`. */
-  accept<I, O>({ region, request: { command }, operation }: RegionCallArgs<I, O>, reply: O): O | undefined {
-    if (regionErrorOf(reply, command) !== undefined) return undefined;
+  accept<I, O>(
+    { region, request: { command }, operation }: RegionCallArgs<I, O>,
+    response: O,
+  ): O | undefined {
+    if (regionErrorOf(response, command) !== undefined) return undefined;
     // A response to this retry may determine the outcome of an earlier attempt.
-    if (operation.isUndetermined) clearUndeterminedOnResponse(command, reply, operation);
-    if (command.quirks.returnsBucketsVersion) checkBucketsVersion(region, reply);
-    return this.#options.api.decodeReply(command, reply);
+    if (operation.isUndetermined) clearUndeterminedOnResponse(command, response, operation);
+    if (command.quirks.returnsBucketsVersion) checkBucketsVersion(region, response);
+    return this.#options.api.decodeResponse(command, response);
   }
 
   /** Continues after a `sendToLeader()` that failed or was not accepted. */
@@ -130,8 +133,8 @@ class RegionRequestState<I, O> implements RegionRequest<I, O> {
 }
 
 /** Schedules a reload if TiKV reports a newer bucket version than the cached one. */
-function checkBucketsVersion(region: Region, reply: unknown): void {
-  const { latestBucketsVersion: latest = 0n } = reply as { readonly latestBucketsVersion?: bigint };
+function checkBucketsVersion(region: Region, response: unknown): void {
+  const { latestBucketsVersion: latest = 0n } = response as { readonly latestBucketsVersion?: bigint };
   if (latest > (region.buckets?.version ?? 0n)) region.reloadLater();
 }
 

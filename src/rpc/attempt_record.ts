@@ -2,7 +2,7 @@
 
 import type { ExecDetailsV2 } from "../../gen/kvrpcpb_pb.ts";
 import type { ClientEvent } from "../observe/events.ts";
-import { execDetailsOf, type MeasuredReply } from "./commands/exec_details.ts";
+import { execDetailsOf, type MeasuredResponse } from "./commands/exec_details.ts";
 import type { CallTimes } from "../async/operation/call_times.ts";
 
 /** The public part of an {@linkcode AttemptRecord}. */
@@ -12,20 +12,20 @@ export type RpcEvent = Extract<ClientEvent, { type: "rpc" }>;
  * The record of one finished attempt of a store request. It feeds events, call timings, spans, execution
  * details and RU accounting, and is created only if one of those is enabled.
  */
-export class AttemptRecord implements MeasuredReply {
+export class AttemptRecord implements MeasuredResponse {
   readonly event: RpcEvent;
   /** The response, with keyspace-encoded keys; undefined if there was none. */
-  readonly reply: MeasuredReply | undefined;
+  readonly response: MeasuredResponse | undefined;
   #details: ExecDetailsV2 | undefined;
 
-  constructor(event: RpcEvent, reply: MeasuredReply | undefined) {
+  constructor(event: RpcEvent, response: MeasuredResponse | undefined) {
     this.event = event;
-    this.reply = reply;
+    this.response = response;
   }
 
   /** The store's execution details, decoded on first use. */
   get execDetailsV2(): ExecDetailsV2 | undefined {
-    return this.#details ??= this.reply && execDetailsOf(this.reply);
+    return this.#details ??= this.response && execDetailsOf(this.response);
   }
 }
 
@@ -33,9 +33,12 @@ export class AttemptRecord implements MeasuredReply {
  * Returns a response's record, so that its details are decoded once for all consumers. Falls back to the
  * response itself, for example if an interceptor supplied it.
  */
-export function measuredOf(reply: MeasuredReply, records: readonly AttemptRecord[] = []): MeasuredReply {
-  const { execDetailsV2Bytes: bytes } = reply;
-  return (bytes && records.findLast((record) => record.reply?.execDetailsV2Bytes === bytes)) ?? reply;
+export function measuredOf(
+  response: MeasuredResponse,
+  records: readonly AttemptRecord[] = [],
+): MeasuredResponse {
+  const { execDetailsV2Bytes: bytes } = response;
+  return (bytes && records.findLast((record) => record.response?.execDetailsV2Bytes === bytes)) ?? response;
 }
 
 /** Attributes of a request for events, spans and accounting. */

@@ -62,7 +62,12 @@ export function createConnectTransport(
     ): Promise<UnaryResponse<I, O>> {
       const target = endpoint();
       const callOptions = wireOptions(signal, timeoutMs, requestHeader);
-      const reply = await transport.unary(target, pathOf(method), encode(method.input, input), callOptions);
+      const response = await transport.unary(
+        target,
+        pathOf(method),
+        encode(method.input, input),
+        callOptions,
+      );
       let header: Headers | undefined;
       let trailer: Headers | undefined;
       return {
@@ -71,12 +76,12 @@ export function createConnectTransport(
         method,
         // Built lazily, since few callers read the headers or trailers.
         get header(): Headers {
-          return header ??= new Headers(reply.headers);
+          return header ??= new Headers(response.headers);
         },
         get trailer(): Headers {
-          return trailer ??= new Headers(reply.trailers);
+          return trailer ??= new Headers(response.trailers);
         },
-        message: decode(method.output, reply.message, target),
+        message: decode(method.output, response.message, target),
       };
     },
     stream<I extends DescMessage, O extends DescMessage>(

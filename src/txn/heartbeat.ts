@@ -208,14 +208,14 @@ class HeartbeatLoop {
       adviseLockTtl: BigInt(uptimeMs + Math.ceil(this.#ttlMs)),
       minCommitTs: advisedMinCommitTs,
     }, { context });
-    const reply = await sendToKey(session.routing, this.primary, { request, operation });
-    if (reply.error === undefined) {
+    const response = await sendToKey(session.routing, this.primary, { request, operation });
+    if (response.error === undefined) {
       if (!this.#controller.signal.aborted) this.#onRenewed?.(advisedMinCommitTs);
       return undefined;
     }
     return this.#lost(
       "the primary key is no longer locked",
-      writeErrorOf(reply.error, { txn: this.#txn, method: "KvTxnHeartBeat" }),
+      writeErrorOf(response.error, { txn: this.#txn, method: "KvTxnHeartBeat" }),
     );
   }
 

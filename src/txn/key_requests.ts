@@ -54,8 +54,8 @@ export async function sendKeys(
   let failure: { readonly error: unknown } | undefined;
   const work: ShardWork<RegionKeys> = async (batch, child) => {
     try {
-      const reply = await send(batch, child);
-      return reply === STALE ? await groupKeys(txn, batch.items, child) : undefined;
+      const response = await send(batch, child);
+      return response === STALE ? await groupKeys(txn, batch.items, child) : undefined;
     } catch (error) {
       // The other batches share the expired deadline, so stop here.
       if (operation.deadline.isExpired()) throw error;

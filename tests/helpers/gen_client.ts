@@ -31,15 +31,15 @@ export async function unary<I extends DescMessage, O extends DescMessage>(
   const kind = address.startsWith("pd") ? "pd" as const : "store" as const;
   const message = toBinary(method.input, create(method.input, request));
   const options = { deadline: Deadline.never(clock), metadata };
-  const reply = await transport.unary({ address, kind }, path, message, options);
-  return fromBinary(method.output, reply.message);
+  const response = await transport.unary({ address, kind }, path, message, options);
+  return fromBinary(method.output, response.message);
 }
 
 /** A stream that records its responses. */
 export interface OpenStream<I extends DescMessage, O extends DescMessage> {
   send(request: MessageInitShape<I>): void;
   readonly wire: WireStream;
-  readonly replies: MessageShape<O>[];
+  readonly responses: MessageShape<O>[];
   readonly closed: Promise<WireStatus>;
   /** Resolves after `count` responses, or when the stream closes. */
   until(count: number): Promise<MessageShape<O>[]>;
@@ -56,11 +56,11 @@ export function openStream<I extends DescMessage, O extends DescMessage>(
   },
   metadata: Metadata = {},
 ): OpenStream<I, O> {
-  const replies: MessageShape<O>[] = [];
+  const responses: MessageShape<O>[] = [];
   const waiters: { readonly count: number; readonly resolve: () => void }[] = [];
   let isClosed = false;
   const check = (): void => {
-    for (const waiter of waiters) if (isClosed || replies.length >= waiter.count) waiter.resolve();
+    for (const waiter of waiters) if (isClosed || responses.length >= waiter.count) waiter.resolve();
   };
   let onClosed: (status: WireStatus) => void = () => {};
   const closed = new Promise<WireStatus>((resolve) => {
@@ -68,7 +68,7 @@ export function openStream<I extends DescMessage, O extends DescMessage>(
   });
   const wire = transport.stream({ address, kind: "store" }, `/${method.parent.typeName}/${method.name}`, {
     onMessage: (message) => {
-      replies.push(fromBinary(method.output, message));
+      responses.push(fromBinary(method.output, message));
       check();
     },
     onClose: (status) => {
@@ -82,13 +82,13 @@ export function openStream<I extends DescMessage, O extends DescMessage>(
       wire.send(toBinary(method.input, create(method.input, request)));
     },
     wire,
-    replies,
+    responses,
     closed,
     until: async (count) => {
-      if (replies.length < count && !isClosed) {
+      if (responses.length < count && !isClosed) {
         await new Promise<void>((resolve) => waiters.push({ count, resolve }));
       }
-      return replies;
+      return responses;
     },
   };
 }

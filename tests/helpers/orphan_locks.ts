@@ -17,9 +17,9 @@ export async function leaveLock(
     dataMode: "txn",
     interceptors: [async (call, next) => {
       if (isCommitted) throw new Error("The client has crashed");
-      const reply = await next(call);
+      const response = await next(call);
       isCommitted ||= call.method === "KvCommit";
-      return reply;
+      return response;
     }],
   });
   await client.transaction((txn) => [first, second].forEach((key) => txn.put(key, "1")), { commit: "2pc" });

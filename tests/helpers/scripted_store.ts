@@ -13,7 +13,7 @@ import { Deadline } from "../../src/async/time/deadline.ts";
 import type { ClientEvent } from "../../src/observe/events.ts";
 import type { HealthFeedback } from "../../src/rpc/batch/wire.ts";
 import type { Descriptor } from "../../src/rpc/commands/descriptor.ts";
-import { type BodyOf, type CommandName, COMMANDS, type ReplyOf } from "../../src/rpc/commands/table.ts";
+import { type BodyOf, type CommandName, COMMANDS, type ResponseOf } from "../../src/rpc/commands/table.ts";
 import type { Interceptor } from "../../src/observe/interceptor.ts";
 import { MemoryNetwork, type MemoryNetworkOptions } from "../../src/rpc/memory/transport.ts";
 import type { ServerCall, ServerStatus } from "../../src/rpc/server.ts";
@@ -56,7 +56,7 @@ export interface ScriptedStoreOptions {
 }
 
 /** Echoes the key of a `RawGet` as its value. Other commands get an empty response. */
-export function reply({ cmd }: Received): BatchCommandsResponse_Response {
+export function response({ cmd }: Received): BatchCommandsResponse_Response {
   if (cmd.case === undefined) return create(BatchCommandsResponse_ResponseSchema);
   const value = cmd.case === "RawGet" ? { value: cmd.value.key } : {};
   return create(BatchCommandsResponse_ResponseSchema, { cmd: { case: cmd.case, value } as never });
@@ -128,12 +128,12 @@ export class ScriptedStore {
       readonly regionId?: bigint;
       readonly context?: Uint8Array;
     } = {},
-  ): Promise<ReplyOf<C>> {
+  ): Promise<ResponseOf<C>> {
     const { timeoutMs = 1000, signal, context = new Uint8Array(), ...rest } = options;
-    const command = COMMANDS[name] as Descriptor<BodyOf<C>, ReplyOf<C>>;
+    const command = COMMANDS[name] as Descriptor<BodyOf<C>, ResponseOf<C>>;
     const request = { context, body: command.encode(plain), plain };
     const deadline = Deadline.after(this.clock, timeoutMs, signal);
-    return this.client.call<BodyOf<C>, ReplyOf<C>>({ address: ADDRESS }, command, request, {
+    return this.client.call<BodyOf<C>, ResponseOf<C>>({ address: ADDRESS }, command, request, {
       deadline,
       ...rest,
     });
@@ -183,7 +183,7 @@ class Stream implements ScriptedStream {
   respond(commands: readonly Received[], extra: Record<string, unknown> = {}): void {
     const message = create(BatchCommandsResponseSchema, {
       requestIds: commands.map(({ id }) => id),
-      responses: commands.map(reply),
+      responses: commands.map(response),
       ...extra,
     });
     this.call.send(toBinary(BatchCommandsResponseSchema, message));

@@ -71,8 +71,8 @@ export async function lockedKeys(
       endKey: region.end,
       limit: 1_000,
     });
-    const reply = await clock.run(sendToKey(routing, region.start, { request, operation }));
-    keys.push(...reply.locks.map(({ key }) => utf8Decode(key)));
+    const response = await clock.run(sendToKey(routing, region.start, { request, operation }));
+    keys.push(...response.locks.map(({ key }) => utf8Decode(key)));
     start = region.end;
   } while (start.length > 0);
   return keys;
@@ -186,10 +186,10 @@ export async function locksIn(
       endKey: new Uint8Array(),
       limit: 100,
     } as never);
-    const reply = await clock.run(
+    const response = await clock.run(
       sendToKey(session.routing, utf8Encode(key), { request, operation }),
     );
-    for (const lock of reply.locks) {
+    for (const lock of response.locks) {
       const all = lock.sharedLockInfos.length > 0 ? lock.sharedLockInfos : [lock];
       for (const one of all) found.push(`${utf8Decode(lock.key)}@${one.lockVersion}`);
     }

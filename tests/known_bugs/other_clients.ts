@@ -10,7 +10,7 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
     from: "pingcap/tidb#33641, tikv/client-go#492",
     patches: [{
       file: "src/txn/commit/prewrite.ts",
-      text: "if (reply.minCommitTs === 0n) run.fallBack();\n    else run.",
+      text: "if (response.minCommitTs === 0n) run.fallBack();\n    else run.",
       replacement: "run.",
     }],
     caughtBy: {

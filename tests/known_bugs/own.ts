@@ -299,7 +299,7 @@ export const OWN: readonly KnownBug[] = [
     from: "an invariant of async commit",
     patches: [{
       file: "src/txn/commit/prewrite.ts",
-      text: "else run.raiseMinCommitTs(reply.minCommitTs);",
+      text: "else run.raiseMinCommitTs(response.minCommitTs);",
       replacement: "",
     }],
     caughtBy: {

@@ -17,7 +17,7 @@ for (const isBusy of [false, true]) {
       const call = isBusy && transport.unary(endpoint, "/test/A", Uint8Array.of(1), within()).catch(() => {});
       if (isBusy) await connection?.next(FRAME.HEADERS);
       connection?.goaway(lastStreamId, code);
-      if (isBusy && lastStreamId > 0) connection?.reply(1);
+      if (isBusy && lastStreamId > 0) connection?.response(1);
       await until(() => connection?.isClosed === true, "the client closes the connection");
       await transport.close();
       await call;

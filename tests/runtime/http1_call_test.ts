@@ -127,8 +127,8 @@ test("[PD-080] a request carries its metadata and the Host header", async () => 
   await withPeer("HTTP/1.1 204 No Content\r\n\r\n", (address) =>
     withTransport({}, async (transport) => {
       const options = { ...within(), metadata: { "x-caller-id": "me" } };
-      const reply = await transport.http?.({ address, kind: "pd" }, GET, options);
-      assert.deepEqual(reply, { status: 204, body: new Uint8Array(0) });
+      const response = await transport.http?.({ address, kind: "pd" }, GET, options);
+      assert.deepEqual(response, { status: 204, body: new Uint8Array(0) });
       const [first, ...lines] = head.toLowerCase().split("\r\n");
       assert.equal(first, `get ${GET.target} http/1.1`);
       for (const line of ["x-caller-id: me", `host: ${address}`]) assert.ok(lines.includes(line), head);

@@ -37,13 +37,13 @@ test("unary() sends metadata and returns trailers, leaving -bin values unchanged
   };
   await withListener(service, {}, (listener) =>
     withTransport({}, async (transport) => {
-      const reply = await transport.unary(store(listener.address), "/test/Any", Uint8Array.of(1, 2), {
+      const response = await transport.unary(store(listener.address), "/test/Any", Uint8Array.of(1, 2), {
         ...within(),
         metadata: { "tikv-forwarded-host": "h:1", "x-bin": "AAE=" },
       });
-      assert.deepEqual(reply.message, Uint8Array.of(1, 2));
-      assert.deepEqual(reply.trailers, { "grpc-status": "0", "x-trailer": "t", "y-bin": "AAE=" });
-      assert.equal(reply.headers["content-type"], "application/grpc");
+      assert.deepEqual(response.message, Uint8Array.of(1, 2));
+      assert.deepEqual(response.trailers, { "grpc-status": "0", "x-trailer": "t", "y-bin": "AAE=" });
+      assert.equal(response.headers["content-type"], "application/grpc");
       const metadata = calls[0]?.metadata ?? {};
       assert.equal(metadata["tikv-forwarded-host"], "h:1");
       assert.equal(metadata["x-bin"], "AAE=");
@@ -89,8 +89,13 @@ test("unary() sends and receives messages of 4 and 16 MiB", async () => {
     withTransport({}, async (transport) => {
       for (const size of [4 * MIB, 16 * MIB, 0, 65_531]) {
         const message = patternOf(size, size & 0xff);
-        const reply = await transport.unary(store(listener.address), "/test/Echo", message.slice(), within());
-        assert.equal(Buffer.compare(reply.message, message), 0, `${size} bytes`);
+        const response = await transport.unary(
+          store(listener.address),
+          "/test/Echo",
+          message.slice(),
+          within(),
+        );
+        assert.equal(Buffer.compare(response.message, message), 0, `${size} bytes`);
       }
     }));
 });
@@ -101,7 +106,7 @@ test("[CFG-005] the stream and connection receive windows default to 4 MiB", asy
     const call = transport.unary(store(peer.address), "/test/A", Uint8Array.of(1), within());
     await until(() => peer.connections.length === 1, "the connection");
     const connection = peer.connections[0] ?? assert.fail();
-    connection.reply((await connection.next(FRAME.HEADERS)).streamId);
+    connection.response((await connection.next(FRAME.HEADERS)).streamId);
     await call;
     // SETTINGS_INITIAL_WINDOW_SIZE has ID 4. The connection window starts at 65,535 bytes (RFC 9113 6.9.2).
     const { payload: settings } = await connection.next(FRAME.SETTINGS);
@@ -115,10 +120,10 @@ test("[CFG-005] the stream and connection receive windows default to 4 MiB", asy
 test("64 concurrent calls of 2 MiB succeed on one connection without hitting maxSessionMemory", async () => {
   await withListener(echoService(), {}, (listener) =>
     withTransport({}, async (transport) => {
-      const replies = await Promise.all(Array.from({ length: 64 }, (_, index) =>
+      const responses = await Promise.all(Array.from({ length: 64 }, (_, index) =>
         transport.unary(store(listener.address), "/test/Echo", patternOf(2 * MIB, index), within(60_000))));
-      replies.forEach((reply, index) => {
-        assert.equal(Buffer.compare(reply.message, patternOf(2 * MIB, index)), 0, `call ${index}`);
+      responses.forEach((response, index) => {
+        assert.equal(Buffer.compare(response.message, patternOf(2 * MIB, index)), 0, `call ${index}`);
       });
       assert.equal(transport.stats().sockets, 1);
     }));
@@ -138,14 +143,14 @@ test("one connection carries 2000 concurrent calls", async () => {
     { maxConcurrentStreams: 5000 },
     (listener) =>
       withTransport({}, async (transport) => {
-        const replies = await Promise.all(Array.from({ length: 2000 }, (_, index) =>
+        const responses = await Promise.all(Array.from({ length: 2000 }, (_, index) =>
           transport.unary(
             store(listener.address),
             "/test/Any",
             Uint8Array.from(uint32(index)),
             within(60_000),
           )));
-        assert.deepEqual(replies.map((reply) => new DataView(reply.message.buffer).getUint32(0)), [
+        assert.deepEqual(responses.map((response) => new DataView(response.message.buffer).getUint32(0)), [
           ...Array(2000).keys(),
         ]);
       }),
@@ -374,7 +379,12 @@ test("a handler that throws fails only its call", async () => {
         stream.send(new Uint8Array(1));
       });
       assert.equal(status.cause, fault);
-      const reply = await transport.unary(store(listener.address), "/test/Echo", Uint8Array.of(5), within());
-      assert.deepEqual(reply.message, Uint8Array.of(5));
+      const response = await transport.unary(
+        store(listener.address),
+        "/test/Echo",
+        Uint8Array.of(5),
+        within(),
+      );
+      assert.deepEqual(response.message, Uint8Array.of(5));
     }));
 });

@@ -19,8 +19,8 @@ const ONE = Uint8Array.of(1);
 
 async function assertEcho(address: string, tls: TransportTlsOptions | undefined): Promise<void> {
   await withTransport({ tls }, async (transport) => {
-    const reply = await transport.unary(store(address), "/test/Echo", ONE, within());
-    assert.deepEqual(reply.message, ONE);
+    const response = await transport.unary(store(address), "/test/Echo", ONE, within());
+    assert.deepEqual(response.message, ONE);
   });
 }
 

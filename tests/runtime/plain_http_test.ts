@@ -15,10 +15,10 @@ test("PD serves HTTP/1.1 and gRPC on one port", async () => {
   await using cluster = await Playground.start({ ports: {} });
   const url = cluster.members()[0]?.url ?? "";
   const pd = await Pd.connect(url);
-  const reply = await fetch(url + MEMBERS);
-  const type = reply.headers.get("content-type");
-  assert.deepEqual([reply.status, type], [200, "application/json"]);
-  assert.match(await reply.text(), new RegExp(`"cluster_id":${pd.clusterId}`));
+  const response = await fetch(url + MEMBERS);
+  const type = response.headers.get("content-type");
+  assert.deepEqual([response.status, type], [200, "application/json"]);
+  assert.match(await response.text(), new RegExp(`"cluster_id":${pd.clusterId}`));
   const setting = `{"max-replicas":${"1".padStart(300_000)}}`;
   const updateResponse = await fetch(`${url}/pd/api/v1/config`, { method: "POST", body: setting });
   assert.equal(await updateResponse.text(), '"The config is updated."\n');

@@ -29,8 +29,8 @@ async function roundTrip(cluster: Playground, tls?: TransportTlsOptions): Promis
       requests: [{ cmd: { case: "RawGet", value: { context, key: bytes("k") } } }],
       requestIds: [5n],
     });
-    const [reply] = await stream.until(1);
-    const cmd = reply?.responses[0]?.cmd;
+    const [response] = await stream.until(1);
+    const cmd = response?.responses[0]?.cmd;
     assert.equal(cmd?.case === "RawGet" && text(cmd.value.value), "v");
     const pd = cluster.pdAddresses[0] ?? "";
     const header = { clusterId: cluster.clusterId };

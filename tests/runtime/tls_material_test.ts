@@ -161,8 +161,8 @@ for (const [description, tls] of VALID_MATERIAL) {
       { tls: serverTls },
       ({ address }) =>
         withTransport({ tls }, async (transport) => {
-          const reply = await transport.unary(store(address), "/test/Echo", Uint8Array.of(1), within());
-          assert.deepEqual(reply.message, Uint8Array.of(1));
+          const response = await transport.unary(store(address), "/test/Echo", Uint8Array.of(1), within());
+          assert.deepEqual(response.message, Uint8Array.of(1));
         }),
     );
   });

@@ -41,8 +41,8 @@ test("listenWeb() serves HTTP/1.1 and HTTP/2 on one port and limits the body siz
   }, { maxBodyBytes: 10 });
   const url = `http://${server.address}`;
   const send = async (path: string, body: string): Promise<[number, string]> => {
-    const reply = await fetch(url + path, { method: "POST", body });
-    return [reply.status, await reply.text()];
+    const response = await fetch(url + path, { method: "POST", body });
+    return [response.status, await response.text()];
   };
   const session = http2.connect(url);
   for (const sendRequest of [send, post.bind(undefined, session)]) {

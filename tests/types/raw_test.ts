@@ -72,7 +72,7 @@ function checkPlans(client: Client): void {
   // @ts-expect-error a plan without a target cannot be run
   void start.run;
   const plan = start.toRegionsOf({}, ({ start, end }) => ({ ranges: [{ startKey: start, endKey: end }] }));
-  same<Promise<bigint>>()(plan.merge(0n, (sum, reply) => sum ^ reply.checksum).run(), true);
+  same<Promise<bigint>>()(plan.merge(0n, (sum, response) => sum ^ response.checksum).run(), true);
   // @ts-expect-error the request has no such field
   client.plan(Rpc.rawChecksum, { algorithms: 0 });
 }

@@ -69,7 +69,7 @@ export const EXPLAINED: readonly Explained[] = [
   {
     why: "for_update_ts is greater than both values",
     file: "src/txn/pessimistic/pessimistic_request.ts",
-    code: "const conflictTs = reply.results[0]?.lockedWithConflictTs ?? 0n;",
+    code: "const conflictTs = response.results[0]?.lockedWithConflictTs ?? 0n;",
     change: "0n → 1n",
   },
   {

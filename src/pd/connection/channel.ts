@@ -99,8 +99,8 @@ export class PdChannel {
     const send = transport.http.bind(transport);
     return await this.#instrument(address, method, options, async () => {
       const endpoint = { address, kind: "pd" } as const;
-      const reply = await send(endpoint, request, { ...options, maxMessageBytes });
-      return parseHttpResponse(reply, { method, address });
+      const response = await send(endpoint, request, { ...options, maxMessageBytes });
+      return parseHttpResponse(response, { method, address });
     });
   }
 
@@ -285,9 +285,9 @@ export class PrefetchedResponses {
     method: DescMethodUnary<I, O>,
     leader: string,
   ): Promise<MessageShape<O> | undefined> | undefined {
-    const reply = this.#responses.get(method)?.get(leader);
+    const response = this.#responses.get(method)?.get(leader);
     this.#responses.delete(method);
-    return reply as Promise<MessageShape<O> | undefined> | undefined;
+    return response as Promise<MessageShape<O> | undefined> | undefined;
   }
 
   clear(): void {

@@ -23,7 +23,7 @@ import { ProtoWriter } from "../../bytes/writer.ts";
 
 /** Stream callbacks. None is called after `onClose` or `cancel()`. */
 export interface TsoHandlers {
-  onReply(reply: DecodedTso): void;
+  onResponse(response: DecodedTso): void;
   /** Called when the stream ends, even with an OK status. */
   onClose(error: unknown): void;
 }
@@ -47,10 +47,10 @@ export function openTsoStream(link: PdLink, route: TsoRoute, handlers: TsoHandle
   };
   const guardedHandlers: TsoHandlers = {
     onClose: close,
-    onReply: (reply) => {
+    onResponse: (response) => {
       if (isClosed) return;
-      const error = errorOfHeader(reply.error, { method: "Tso", address: route.address });
-      if (error === undefined) return handlers.onReply(reply);
+      const error = errorOfHeader(response.error, { method: "Tso", address: route.address });
+      if (error === undefined) return handlers.onResponse(response);
       stream.cancel(error);
       close(error);
     },
@@ -75,14 +75,14 @@ function openNativeStream(link: PdLink, route: TsoRoute, handlers: TsoHandlers):
   const path = service === undefined ? PATH : SERVICE_PATH;
   const grpcStream = link.options.transport.stream({ address, kind: "pd" }, path, {
     onMessage: (message) => {
-      let reply: DecodedTso;
+      let response: DecodedTso;
       try {
-        reply = decodeTsoResponse(message);
+        response = decodeTsoResponse(message);
       } catch (error) {
         grpcStream.cancel(error);
         return handlers.onClose(error);
       }
-      handlers.onReply(reply);
+      handlers.onResponse(response);
     },
     onClose: (status) =>
       handlers.onClose(status.code === GRPC.OK ? endedError(address) : errorOfStatus(status, path, address)),
@@ -109,7 +109,7 @@ function openConnectStream(link: PdLink, route: TsoRoute, handlers: TsoHandlers)
       ...handlers,
       method: compact.PD_Tso,
       request: (count) => ({ header: link.header, count }),
-      replyOf,
+      responseOf,
     });
   }
   const { keyspaceId: value, groupId: keyspaceGroupId } = service;
@@ -124,7 +124,7 @@ function openConnectStream(link: PdLink, route: TsoRoute, handlers: TsoHandlers)
     ...handlers,
     method: compact.TSO_Tso,
     request: (count) => ({ header, count }),
-    replyOf,
+    responseOf,
   });
 }
 
@@ -132,7 +132,7 @@ function openConnectStream(link: PdLink, route: TsoRoute, handlers: TsoHandlers)
 interface TsoProtocol<I extends DescMessage, O extends DescMessage> extends TsoHandlers {
   readonly method: DescMethodBiDiStreaming<I, O>;
   readonly request: (count: number) => MessageInitShape<I>;
-  readonly replyOf: (reply: MessageShape<O>) => DecodedTso;
+  readonly responseOf: (response: MessageShape<O>) => DecodedTso;
 }
 
 function runConnectStream<I extends DescMessage, O extends DescMessage>(
@@ -150,7 +150,7 @@ function runConnectStream<I extends DescMessage, O extends DescMessage>(
   const read = async (): Promise<void> => {
     const connect = link.channel.connect(address);
     const { message } = await connect.stream(method, controller.signal, undefined, metadata, requests());
-    for await (const reply of message) protocol.onReply(protocol.replyOf(reply));
+    for await (const response of message) protocol.onResponse(protocol.responseOf(response));
     throw endedError(address);
   };
   read().catch((error) => {
@@ -167,7 +167,7 @@ function runConnectStream<I extends DescMessage, O extends DescMessage>(
   };
 }
 
-function replyOf({ header, count, timestamp }: TsoResponse | ServiceTsoResponse): DecodedTso {
+function responseOf({ header, count, timestamp }: TsoResponse | ServiceTsoResponse): DecodedTso {
   return {
     clusterId: header?.clusterId ?? 0n,
     groupId: header !== undefined && "keyspaceGroupId" in header ? header.keyspaceGroupId : 0,
@@ -237,7 +237,7 @@ export function encodeServiceTsoRequest(request: ServiceTsoRequest): Uint8Array 
  */
 export function decodeTsoResponse(bytes: Uint8Array): DecodedTso {
   const reader = new ProtoReader(bytes);
-  const reply = {
+  const response = {
     clusterId: 0n,
     groupId: 0,
     error: undefined as PdHeaderError | undefined,
@@ -252,21 +252,21 @@ export function decodeTsoResponse(bytes: Uint8Array): DecodedTso {
       const outerLimit = reader.enter();
       while (reader.pos < reader.end) {
         const innerTag = reader.tag();
-        if (innerTag === (1 << 3 | VARINT)) reply.clusterId = reader.varint64();
-        else if (innerTag === (2 << 3 | LENGTH_DELIMITED)) reply.error = readHeaderError(reader);
-        else if (innerTag === (4 << 3 | VARINT)) reply.groupId = reader.varint32() >>> 0;
+        if (innerTag === (1 << 3 | VARINT)) response.clusterId = reader.varint64();
+        else if (innerTag === (2 << 3 | LENGTH_DELIMITED)) response.error = readHeaderError(reader);
+        else if (innerTag === (4 << 3 | VARINT)) response.groupId = reader.varint32() >>> 0;
         else reader.skip(innerTag);
       }
       reader.leave(outerLimit);
     } else if (tag === COUNT) {
-      reply.count = reader.varint32();
+      response.count = reader.varint32();
     } else if (tag === TIMESTAMP) {
       const outerLimit = reader.enter();
       while (reader.pos < reader.end) {
         const innerTag = reader.tag();
-        if (innerTag === (1 << 3 | VARINT)) reply.physicalMs = reader.int64();
-        else if (innerTag === (2 << 3 | VARINT)) reply.logical = reader.int64();
-        else if (innerTag === (3 << 3 | VARINT)) reply.suffixBits = reader.varint32();
+        if (innerTag === (1 << 3 | VARINT)) response.physicalMs = reader.int64();
+        else if (innerTag === (2 << 3 | VARINT)) response.logical = reader.int64();
+        else if (innerTag === (3 << 3 | VARINT)) response.suffixBits = reader.varint32();
         else reader.skip(innerTag);
       }
       reader.leave(outerLimit);
@@ -274,7 +274,7 @@ export function decodeTsoResponse(bytes: Uint8Array): DecodedTso {
       reader.skip(tag);
     }
   }
-  return reply;
+  return response;
 }
 
 function readHeaderError(reader: ProtoReader): PdHeaderError {

@@ -237,7 +237,7 @@ export class Tso {
       route,
       hasResponded: false,
       wire: openTsoStream(this.#link, route, {
-        onReply: (reply) => this.#receive(reply, stream),
+        onResponse: (response) => this.#receive(response, stream),
         onClose: (error) => {
           this.#stream = undefined;
           this.#source.recordFailure(route, error);
@@ -249,42 +249,45 @@ export class Tso {
     return stream;
   }
 
-  #receive(reply: DecodedTso, stream: OpenStream): void {
+  #receive(response: DecodedTso, stream: OpenStream): void {
     const [batch] = this.#batches;
     if (batch === undefined) {
       return this.#onStreamError(protocolError(stream, "it sent an unsolicited response"));
     }
     const { clusterId } = this.#link.header;
-    if (reply.clusterId !== 0n && reply.clusterId !== clusterId) {
-      const detail = `it belongs to cluster ${reply.clusterId}, expected ${clusterId}`;
+    if (response.clusterId !== 0n && response.clusterId !== clusterId) {
+      const detail = `it belongs to cluster ${response.clusterId}, expected ${clusterId}`;
       const error = new TikvError("cluster-mismatch", `Cannot use PD at ${stream.route.address}: ${detail}`);
       return this.#onStreamError(error);
     }
     const count = batch.waiters.length;
-    const step = 1n << BigInt(reply.suffixBits);
-    const firstLogical = reply.logical - BigInt(count - 1) * step;
-    if (reply.count !== count || firstLogical < 0n || reply.logical > MAX_LOGICAL || reply.physicalMs <= 0n) {
+    const step = 1n << BigInt(response.suffixBits);
+    const firstLogical = response.logical - BigInt(count - 1) * step;
+    if (
+      response.count !== count || firstLogical < 0n || response.logical > MAX_LOGICAL ||
+      response.physicalMs <= 0n
+    ) {
       // Responses are matched by order, so after an invalid one the stream cannot be trusted.
       const detail =
-        `it returned ${reply.count} of ${count} timestamps with logical counter ${reply.logical}`;
+        `it returned ${response.count} of ${count} timestamps with logical counter ${response.logical}`;
       return this.#rejectBatch(batch, protocolError(stream, detail));
     }
-    const firstTs = timestampOf(reply.physicalMs, firstLogical);
+    const firstTs = timestampOf(response.physicalMs, firstLogical);
     if (firstTs <= this.#lastTs) {
       const detail = `it returned ${firstTs} after ${this.#lastTs}: time went backwards`;
       return this.#onRegression(batch, stream, protocolError(stream, detail));
     }
     this.#lastAllocator = allocatorOf(stream);
-    if (stream.route.service !== undefined) this.#source.onResponse(reply.groupId);
+    if (stream.route.service !== undefined) this.#source.onResponse(response.groupId);
     batch.timer.cancel();
     this.#batches.shift();
     this.#failures = 0;
     this.#regressions = 0;
-    this.#lastTs = timestampOf(reply.physicalMs, reply.logical);
+    this.#lastTs = timestampOf(response.physicalMs, response.logical);
     this.#latency.record({ ...batch, address: stream.route.address, isFirst: !stream.hasResponded });
     stream.hasResponded = true;
     batch.waiters.forEach((waiter, index) => {
-      const timestamp = timestampOf(reply.physicalMs, firstLogical + BigInt(index) * step);
+      const timestamp = timestampOf(response.physicalMs, firstLogical + BigInt(index) * step);
       if (settle(waiter)) waiter.resolve(timestamp);
     });
     this.#schedule();

@@ -127,8 +127,8 @@ export function pdStream<I extends DescMessage, O extends DescMessage>(
           target: () => targetOf(scope, method.name, request),
           output: method.output,
           sink: {
-            reply: send,
-            replyWithWrongId: send,
+            response: send,
+            respondWithWrongId: send,
             corrupt: () => respond(() => void stream.call.send(CORRUPT_MESSAGE)),
             end: (status) => stream.end(status),
             fail: (status) => stream.end(status),

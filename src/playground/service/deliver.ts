@@ -12,11 +12,11 @@ import { stringErrorResponse } from "./error_response.ts";
 import { statusOf } from "./table.ts";
 
 export interface ResponseSink {
-  reply(message: Message): void;
+  response(message: Message): void;
   /** Sends an undecodable message. */
   corrupt(): void;
   /** Responds with a wrong request ID. A call without request IDs gets a normal response. */
-  replyWithWrongId(message: Message): void;
+  respondWithWrongId(message: Message): void;
   /** Ends the whole call with a status. */
   end(status: ServerStatus): void;
   /** Fails a command internally: a unary call ends with the status, a batched one gets no response. */
@@ -36,7 +36,7 @@ export interface Delivery {
 /** Executes the call and responds, unless a fault rule overrides that. */
 export function deliver(cluster: Cluster, delivery: Delivery): void {
   const plan = cluster.faults.plan(delivery.target);
-  if (plan === undefined) return execute(delivery, (reply) => delivery.sink.reply(reply));
+  if (plan === undefined) return execute(delivery, (response) => delivery.sink.response(response));
   const applyFault = (): void => applyEffect(cluster, delivery, plan.effect);
   if (plan.delayMs > 0) cluster.after(plan.delayMs, applyFault);
   else applyFault();
@@ -47,24 +47,24 @@ function applyEffect(cluster: Cluster, delivery: Delivery, effect: FaultEffect |
   switch (effect?.type) {
     case undefined:
     case "delay":
-      return execute(delivery, (reply) => sink.reply(reply));
+      return execute(delivery, (response) => sink.response(response));
     case "region-error": {
       const error = typeof effect.error === "function" ? effect.error(delivery.target()) : effect.error;
       return executeIf(
         delivery,
         effect.isExecuted === true,
-        () => sink.reply(create(output, { regionError: error } as MessageInitShape<DescMessage>)),
+        () => sink.response(create(output, { regionError: error } as MessageInitShape<DescMessage>)),
       );
     }
     case "request-error":
       return executeIf(
         delivery,
         effect.isExecuted === true,
-        () => sink.reply(stringErrorResponse(output, effect.message)),
+        () => sink.response(stringErrorResponse(output, effect.message)),
       );
     case "pd-error": {
       const header = { clusterId: cluster.clusterId, error: { type: effect.code, message: effect.message } };
-      return sink.reply(create(output, { header } as MessageInitShape<DescMessage>));
+      return sink.response(create(output, { header } as MessageInitShape<DescMessage>));
     }
     case "status":
       return executeIf(
@@ -82,15 +82,15 @@ function applyEffect(cluster: Cluster, delivery: Delivery, effect: FaultEffect |
       return executeIf(delivery, effect.isExecuted, () => sink.disconnect());
     case "duplicate":
       return execute(delivery, (first) => {
-        sink.reply(first);
-        execute(delivery, (second) => sink.reply(second));
+        sink.response(first);
+        execute(delivery, (second) => sink.response(second));
       });
     case "corrupt":
       return execute(delivery, () => sink.corrupt());
     case "pad":
-      return execute(delivery, (reply) => sink.reply(padResponse(reply, effect.bytes)));
+      return execute(delivery, (response) => sink.response(padResponse(response, effect.bytes)));
     case "unknown-id":
-      return execute(delivery, (reply) => sink.replyWithWrongId(reply));
+      return execute(delivery, (response) => sink.respondWithWrongId(response));
   }
 }
 
@@ -99,12 +99,12 @@ function executeIf(delivery: Delivery, isExecuted: boolean, onDone: () => void):
   else onDone();
 }
 
-function execute(delivery: Delivery, onDone: (reply: Message) => void): void {
+function execute(delivery: Delivery, onDone: (response: Message) => void): void {
   try {
-    const reply = delivery.execute();
-    if (isPromise(reply)) {
-      reply.then(onDone).catch((error: unknown) => failWith(delivery, error));
-    } else onDone(reply);
+    const response = delivery.execute();
+    if (isPromise(response)) {
+      response.then(onDone).catch((error: unknown) => failWith(delivery, error));
+    } else onDone(response);
   } catch (error) {
     failWith(delivery, error);
   }
@@ -129,10 +129,10 @@ export class InternalFailure extends Error {
 const PADDING_FIELD = 100_000;
 const LENGTH_DELIMITED = 2;
 
-function padResponse(reply: Message, bytes: number): Message {
+function padResponse(response: Message, bytes: number): Message {
   const data = new ProtoWriter().bytes(new Uint8Array(bytes)).finish();
-  reply.$unknown = [...reply.$unknown ?? [], { no: PADDING_FIELD, wireType: LENGTH_DELIMITED, data }];
-  return reply;
+  response.$unknown = [...response.$unknown ?? [], { no: PADDING_FIELD, wireType: LENGTH_DELIMITED, data }];
+  return response;
 }
 
 export function unarySink(
@@ -140,17 +140,17 @@ export function unarySink(
   encode: (message: Message) => Uint8Array,
   disconnect: () => void,
 ): ResponseSink {
-  const reply = (message: Message): void => {
+  const response = (message: Message): void => {
     call.send(encode(message));
     call.end();
   };
   return {
-    reply,
+    response,
     corrupt: () => {
       call.send(CORRUPT_MESSAGE);
       call.end();
     },
-    replyWithWrongId: reply,
+    respondWithWrongId: response,
     end: (status) => call.end(status),
     fail: (status) => call.end(status),
     disconnect: () => {

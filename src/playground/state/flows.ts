@@ -34,11 +34,11 @@ export class Flows {
   record(
     method: string,
     regionId: bigint,
-    exchange: { readonly request: Message; readonly reply: Message },
+    exchange: { readonly request: Message; readonly response: Message },
   ): { readonly kind: FlowKind; readonly bytes: number } | undefined {
     if (regionId === 0n) return undefined;
     const isRead = READ_METHODS.test(method);
-    const { keys, bytes } = measureMessage(isRead ? exchange.reply : exchange.request);
+    const { keys, bytes } = measureMessage(isRead ? exchange.response : exchange.request);
     const flow = this.#current(regionId)[isRead ? "read" : "write"];
     flow.queries++;
     flow.keys += keys;

@@ -82,14 +82,14 @@ export function serveBatch(
   };
 
   const sinkOf = (id: bigint, batchCase: string): ResponseSink => {
-    const responseOf = (reply: Message): BatchResponse["response"] =>
-      ({ cmd: { case: batchCase, value: reply } }) as unknown as BatchResponse["response"];
+    const responseOf = (response: Message): BatchResponse["response"] =>
+      ({ cmd: { case: batchCase, value: response } }) as unknown as BatchResponse["response"];
     return {
-      reply: (message) => {
+      response: (message) => {
         push({ id, response: responseOf(message) });
         settle();
       },
-      replyWithWrongId: (message) => push({ id: id + WRONG_ID_OFFSET, response: responseOf(message) }),
+      respondWithWrongId: (message) => push({ id: id + WRONG_ID_OFFSET, response: responseOf(message) }),
       corrupt: () => {
         stream.call.send(CORRUPT_MESSAGE);
       },
@@ -117,14 +117,14 @@ export function serveBatch(
     }
     if (cmd.case === "Empty") {
       const { testId, delayTime } = cmd.value;
-      const reply = (): void => {
+      const response = (): void => {
         push({
           id,
           response: { cmd: { case: "Empty", value: create(BatchCommandsEmptyResponseSchema, { testId }) } },
         });
         settle();
       };
-      return delayTime >= MIN_EMPTY_DELAY_MS ? cluster.after(Number(delayTime), reply) : reply();
+      return delayTime >= MIN_EMPTY_DELAY_MS ? cluster.after(Number(delayTime), response) : response();
     }
     if (command === undefined) {
       cluster.counts.add(cmd.case, `store-${host.scope.storeId}`);

@@ -117,16 +117,16 @@ function createBatchHost(scope: StoreScope, processes: StoreProcesses): BatchHos
       }
       try {
         checkBusy(scope, command, request);
-        const reply = command.run(scope, dropUnsupportedFields(scope, request));
-        const recordFlow = (reply: Message): Message => {
+        const response = command.run(scope, dropUnsupportedFields(scope, request));
+        const recordFlow = (response: Message): Message => {
           const regionId = contextOf(request)?.regionId ?? 0n;
           cluster.heartbeats.record(
             storeId,
-            cluster.flows.record(command.method.name, regionId, { request, reply }),
+            cluster.flows.record(command.method.name, regionId, { request, response }),
           );
-          return reply;
+          return response;
         };
-        return isPromise(reply) ? reply.then(recordFlow, onError) : recordFlow(reply);
+        return isPromise(response) ? response.then(recordFlow, onError) : recordFlow(response);
       } catch (error) {
         return onError(error);
       }

@@ -45,8 +45,8 @@ export function txnCommand<I extends DescMessage, O extends DescMessage>(
     keyErrorResponse(method.output, error) as MessageShape<O>;
   return storeCommand(method, batchCase, (scope, request) => {
     try {
-      const reply = run(scope, request);
-      return isPromise(reply) ? reply.catch(toResponse) : reply;
+      const response = run(scope, request);
+      return isPromise(response) ? response.catch(toResponse) : response;
     } catch (error) {
       return toResponse(error);
     }

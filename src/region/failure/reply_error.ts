@@ -22,10 +22,10 @@ interface KeyErrorText {
  * the fields for permanent errors; these are converted to region errors.
  */
 export function regionErrorOf(
-  reply: unknown,
+  response: unknown,
   command: Descriptor<unknown, unknown>,
 ): RegionError | undefined {
-  const { regionError, error, errors, pairs, kvs } = reply as ErrorFields;
+  const { regionError, error, errors, pairs, kvs } = response as ErrorFields;
   if (regionError !== undefined) return regionError;
   const firstError = error ?? errors?.[0] ?? (pairs ?? kvs)?.[0]?.error;
   if (firstError === undefined || firstError === "") return undefined;
@@ -36,8 +36,8 @@ export function regionErrorOf(
 }
 
 /** Returns the response's `error` field if it is a non-empty string. */
-export function textErrorOf(reply: unknown): string | undefined {
-  const { error } = reply as ErrorFields;
+export function textErrorOf(response: unknown): string | undefined {
+  const { error } = response as ErrorFields;
   return typeof error === "string" && error !== "" ? error : undefined;
 }
 

@@ -43,11 +43,11 @@ export function onUndeterminedProposal(proposal: UndeterminedProposal, operation
  */
 export function clearUndeterminedOnResponse<O>(
   command: Descriptor<unknown, O>,
-  reply: O,
+  response: O,
   operation: Operation,
 ): void {
-  if (textErrorOf(reply) !== undefined) return;
-  if (command.maySeeOwnWrite?.(reply) === true) {
+  if (textErrorOf(response) !== undefined) return;
+  if (command.maySeeOwnWrite?.(response) === true) {
     throw new UndeterminedError(
       `Outcome of ${command.name} is undetermined: the retry may have seen the write of an earlier attempt`,
       { context: { method: command.name } },

@@ -53,10 +53,10 @@ export class BatchEntry implements BatchItem, AbortListener {
   /** Whether it was written to a stream. */
   isSent = false;
   sentAt = 0;
-  replyBytes = 0;
+  responseBytes = 0;
   isSettled = false;
   readonly #owner: EntryOwner;
-  #resolve: (reply: unknown) => void;
+  #resolve: (response: unknown) => void;
   #reject: (reason: unknown) => void;
   readonly #signal: AbortSignal | undefined;
 
@@ -64,7 +64,7 @@ export class BatchEntry implements BatchItem, AbortListener {
     id: number,
     request: EntryRequest,
     init: { readonly size: number; readonly now: number; readonly owner: EntryOwner },
-    resolve: (reply: unknown) => void,
+    resolve: (response: unknown) => void,
     reject: (reason: unknown) => void,
   ) {
     this.id = id;
@@ -94,11 +94,11 @@ export class BatchEntry implements BatchItem, AbortListener {
     this.reject(this.#signal?.reason);
   }
 
-  resolve(reply: unknown): void {
+  resolve(response: unknown): void {
     if (this.isSettled) return;
     const resolve = this.#resolve;
-    this.#settle(false, reply);
-    resolve(reply);
+    this.#settle(false, response);
+    resolve(response);
   }
 
   reject(reason: unknown): void {

@@ -131,7 +131,11 @@ export class BatchLanes implements EntryOwner, BatchStreamOwner {
   }
 
   /** Queues a command. `resolve` and `reject` settle the caller's promise. */
-  submit(request: EntryRequest, resolve: (reply: unknown) => void, reject: (reason: unknown) => void): void {
+  submit(
+    request: EntryRequest,
+    resolve: (response: unknown) => void,
+    reject: (reason: unknown) => void,
+  ): void {
     const now = this.#target.clock.now();
     const size = messageSize(request.context, request.body) + ENVELOPE_BYTES;
     const entry = new BatchEntry(++this.#lastId, request, { size, now, owner: this }, resolve, reject);

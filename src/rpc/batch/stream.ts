@@ -300,8 +300,8 @@ async function deliverInSlices(responses: readonly PendingResponse[], reader: Pr
 /** Decodes a `BatchCommandsResponse.Response` and settles its entry. */
 function deliver(entry: BatchEntry, reader: ProtoReader): void {
   const expectedTag = (entry.tag << 3 | BYTES) >>> 0;
-  let reply: unknown;
-  let hasReply = false;
+  let response: unknown;
+  let hasResponse = false;
   const isEmpty = reader.pos === reader.end;
   try {
     while (reader.pos < reader.end) {
@@ -313,21 +313,21 @@ function deliver(entry: BatchEntry, reader: ProtoReader): void {
       const { decodeFrom } = entry.command;
       if (decodeFrom === undefined) {
         const bytes = reader.bytes();
-        entry.replyBytes = bytes.length;
-        reply = entry.command.decode(bytes);
+        entry.responseBytes = bytes.length;
+        response = entry.command.decode(bytes);
       } else {
         const outerEnd = reader.enter();
-        entry.replyBytes = reader.end - reader.pos;
-        reply = decodeFrom(reader);
+        entry.responseBytes = reader.end - reader.pos;
+        response = decodeFrom(reader);
         reader.leave(outerEnd);
       }
-      hasReply = true;
+      hasResponse = true;
     }
   } catch (cause) {
     entry.failCorrupt("the response cannot be decoded", cause);
     return;
   }
-  if (hasReply) entry.resolve(reply);
+  if (hasResponse) entry.resolve(response);
   else if (isEmpty && entry.command.since !== undefined) entry.failUnsupported(entry.command.since);
   else entry.failCorrupt("the response is empty or belongs to another command");
 }

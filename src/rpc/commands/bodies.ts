@@ -19,7 +19,7 @@ export interface KvPairBody {
   readonly value: Uint8Array;
 }
 
-export interface KvPairReply {
+export interface DecodedKvPair {
   error: KeyError | undefined;
   key: Uint8Array;
   value: Uint8Array;
@@ -33,17 +33,17 @@ export interface ScannedEntry {
   readonly error?: KeyError | undefined;
 }
 
-export interface RegionReply {
+export interface RegionResponse {
   regionError: RegionError | undefined;
 }
 
 /** The response to a raw write. */
-export interface RawReply extends RegionReply {
+export interface RawResponse extends RegionResponse {
   error: string;
 }
 
 /** A response with execution details, which `execDetailsOf()` decodes on demand. */
-export interface DetailedReply extends RegionReply {
+export interface DetailedResponse extends RegionResponse {
   execDetailsV2Bytes: Uint8Array | undefined;
 }
 
@@ -52,7 +52,7 @@ export interface RawGetBody {
   readonly cf?: string | undefined;
 }
 
-export interface RawGetReply extends RawReply {
+export interface RawGetResponse extends RawResponse {
   value: Uint8Array;
   notFound: boolean;
 }
@@ -76,8 +76,8 @@ export interface RawBatchGetBody {
   readonly cf?: string | undefined;
 }
 
-export interface RawBatchGetReply extends RegionReply {
-  pairs: KvPairReply[];
+export interface RawBatchGetResponse extends RegionResponse {
+  pairs: DecodedKvPair[];
 }
 
 export interface RawBatchPutBody {
@@ -103,7 +103,7 @@ export interface RawScanBody {
   readonly endKey?: Uint8Array | undefined;
 }
 
-export interface RawScanReply<P = KvPairReply> extends RegionReply {
+export interface RawScanResponse<P = DecodedKvPair> extends RegionResponse {
   kvs: P[];
 }
 
@@ -113,7 +113,7 @@ export interface GetBody {
   readonly needCommitTs?: boolean | undefined;
 }
 
-export interface GetReply extends DetailedReply {
+export interface GetResponse extends DetailedResponse {
   error: KeyError | undefined;
   value: Uint8Array;
   notFound: boolean;
@@ -126,8 +126,8 @@ export interface BatchGetBody {
   readonly needCommitTs?: boolean | undefined;
 }
 
-export interface BatchGetReply extends DetailedReply {
-  pairs: KvPairReply[];
+export interface BatchGetResponse extends DetailedResponse {
+  pairs: DecodedKvPair[];
   error: KeyError | undefined;
 }
 
@@ -141,7 +141,7 @@ export interface ScanBody {
   readonly sampleStep?: number | undefined;
 }
 
-export interface ScanReply<P = KvPairReply> extends RegionReply {
+export interface ScanResponse<P = DecodedKvPair> extends RegionResponse {
   pairs: P[];
   error: KeyError | undefined;
 }
@@ -177,7 +177,7 @@ export interface PrewriteBody {
   readonly txnFileChunks?: readonly bigint[] | undefined;
 }
 
-export interface PrewriteReply extends DetailedReply {
+export interface PrewriteResponse extends DetailedResponse {
   errors: KeyError[];
   minCommitTs: bigint;
   onePcCommitTs: bigint;
@@ -193,7 +193,7 @@ export interface CommitBody {
   readonly isTxnFile?: boolean | undefined;
 }
 
-export interface CommitReply extends DetailedReply {
+export interface CommitResponse extends DetailedResponse {
   error: KeyError | undefined;
   commitVersion: bigint;
 }
@@ -214,7 +214,7 @@ export interface PessimisticLockBody {
   readonly wakeUpMode?: PessimisticLockWakeUpMode | undefined;
 }
 
-export interface PessimisticLockKeyResultReply {
+export interface LockKeyResult {
   type: PessimisticLockKeyResultType;
   value: Uint8Array;
   existence: boolean;
@@ -222,11 +222,11 @@ export interface PessimisticLockKeyResultReply {
   skipResolvingLock: boolean;
 }
 
-export interface PessimisticLockReply extends DetailedReply {
+export interface PessimisticLockResponse extends DetailedResponse {
   errors: KeyError[];
   commitTs: bigint;
   value: Uint8Array;
   values: Uint8Array[];
   notFounds: boolean[];
-  results: PessimisticLockKeyResultReply[];
+  results: LockKeyResult[];
 }

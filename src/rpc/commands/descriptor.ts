@@ -53,11 +53,11 @@ export interface CommandFacts<I, O> extends MessageCodec<I, O> {
    * For a non-idempotent command: whether a retry's response may have been caused by the first attempt's
    * write.
    */
-  maySeeOwnWrite?(reply: O): boolean;
+  maySeeOwnWrite?(response: O): boolean;
   /** @deprecated Use `unsupportedReason`. */
   readonly gone?: string | undefined;
   /** @deprecated Use `maySeeOwnWrite`. */
-  meetsItself?(reply: O): boolean;
+  meetsItself?(response: O): boolean;
 }
 
 /** A store RPC, as the client's layers use it. */
@@ -67,7 +67,7 @@ export interface Descriptor<I, O> extends CommandFacts<I, O>, Policies<I> {
   /** Adds the keyspace prefix to the keys of a request. Does not modify its argument. */
   encodeKeys(body: I, keys: ApiKeyCodec): I;
   /** Removes the keyspace prefix from the keys of a response, except in a region error. */
-  decodeKeys(reply: O, keys: ApiKeyCodec): O;
+  decodeKeys(response: O, keys: ApiKeyCodec): O;
   readonly quirks: Quirks<I, O>;
   /**
    * Returns the capability that the RPC or a field of this request needs beyond `TIKV_BASELINE`. Absent if it
@@ -90,7 +90,7 @@ export interface Definition<I, O> extends Policies<I> {
   readonly keys: {
     readonly mode: "raw" | "txn" | "any";
     readonly encode: (body: I, keys: ApiKeyCodec) => I;
-    readonly decode: (reply: O, keys: ApiKeyCodec) => O;
+    readonly decode: (response: O, keys: ApiKeyCodec) => O;
   };
   readonly quirks?:
     & Quirks<I, O>
@@ -157,7 +157,7 @@ export interface Quirks<I, O> {
   /** Returns the sizes that the `rpc` event reports. */
   entrySizes?(body: I): { readonly keyBytes: number; readonly valueBytes: number };
   /** Returns the number of keys found, for the `rpc` event of a point or batch read. */
-  keysRead?(reply: O): number;
+  keysRead?(response: O): number;
 }
 
 /** The initializer of a generated request, without the separately encoded context. */
@@ -206,11 +206,11 @@ export function define<I, O>(name: string, definition: NoInfer<Definition<I, O>>
 
 export function schemas<I extends Message, O extends Message>(
   request: GenMessage<I>,
-  reply: GenMessage<O>,
+  response: GenMessage<O>,
 ): MessageCodec<Init<GenMessage<I>>, O> {
   return {
     encode: (body) => toBinary(request, create(request, body as MessageInitShape<GenMessage<I>>)),
     // Copy first, because the generated decoder returns views into its input.
-    decode: (bytes) => fromBinary(reply, copyBytes(bytes)) as O,
+    decode: (bytes) => fromBinary(response, copyBytes(bytes)) as O,
   };
 }

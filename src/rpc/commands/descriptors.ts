@@ -21,11 +21,11 @@ import * as txn from "./wire_txn.ts";
 /* @__NO_SIDE_EFFECTS__ */
 const define: typeof descriptor.define = (name, definition) => descriptor.define(name, definition);
 /* @__NO_SIDE_EFFECTS__ */
-const schemas: typeof descriptor.schemas = (request, reply) => descriptor.schemas(request, reply);
+const schemas: typeof descriptor.schemas = (request, response) => descriptor.schemas(request, response);
 
 const OBSOLETE_REASON = "only old TiKV versions support this request; GC no longer uses it";
 
-export const KvGet: Descriptor<hot.GetBody, hot.GetReply> = define("KvGet", {
+export const KvGet: Descriptor<hot.GetBody, hot.GetResponse> = define("KvGet", {
   codec: txn.get,
   call: { batchTag: 1, effect: "replica-read", isLong: false, needs: capability.TIKV_BASELINE },
   keys: { mode: "txn", encode: field.oneKey, decode: field.oneError },
@@ -39,7 +39,7 @@ export const KvGet: Descriptor<hot.GetBody, hot.GetReply> = define("KvGet", {
   },
 });
 
-export const KvBatchGet: Descriptor<hot.BatchGetBody, hot.BatchGetReply> = define("KvBatchGet", {
+export const KvBatchGet: Descriptor<hot.BatchGetBody, hot.BatchGetResponse> = define("KvBatchGet", {
   codec: txn.batchGet,
   call: { batchTag: 7, effect: "replica-read", isLong: false, needs: capability.TIKV_BASELINE },
   keys: { mode: "txn", encode: field.manyKeys, decode: field.pairsAndError },
@@ -50,7 +50,7 @@ export const KvBatchGet: Descriptor<hot.BatchGetBody, hot.BatchGetReply> = defin
   quirks: { fieldNeeds: check.commitTsCapability, keysRead: ({ pairs }) => pairs.length },
 });
 
-export const KvScan: Descriptor<hot.ScanBody, hot.ScanReply> = define("KvScan", {
+export const KvScan: Descriptor<hot.ScanBody, hot.ScanResponse> = define("KvScan", {
   codec: txn.scan,
   call: { batchTag: 2, effect: "replica-read", isLong: false, needs: capability.TIKV_BASELINE },
   keys: { mode: "txn", encode: field.scanBounds, decode: field.pairsAndError },
@@ -73,7 +73,7 @@ export const KvBufferBatchGet: Generated<pb.BufferBatchGetRequest, pb.BufferBatc
   },
 );
 
-export const KvPrewrite: Descriptor<hot.PrewriteBody, hot.PrewriteReply> = define("KvPrewrite", {
+export const KvPrewrite: Descriptor<hot.PrewriteBody, hot.PrewriteResponse> = define("KvPrewrite", {
   codec: txn.prewrite,
   call: { batchTag: 3, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
   keys: { mode: "txn", encode: field.lockKeys, decode: field.manyErrors },
@@ -84,7 +84,7 @@ export const KvPrewrite: Descriptor<hot.PrewriteBody, hot.PrewriteReply> = defin
   quirks: { fieldNeeds: check.sharedLockCapability },
 });
 
-export const KvCommit: Descriptor<hot.CommitBody, hot.CommitReply> = define("KvCommit", {
+export const KvCommit: Descriptor<hot.CommitBody, hot.CommitResponse> = define("KvCommit", {
   codec: txn.commit,
   call: { batchTag: 4, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
   keys: {
@@ -137,7 +137,7 @@ export const KvBatchRollback: Generated<pb.BatchRollbackRequest, pb.BatchRollbac
   },
 );
 
-export const KvPessimisticLock: Descriptor<hot.PessimisticLockBody, hot.PessimisticLockReply> = define(
+export const KvPessimisticLock: Descriptor<hot.PessimisticLockBody, hot.PessimisticLockResponse> = define(
   "KvPessimisticLock",
   {
     codec: txn.pessimisticLock,
@@ -189,8 +189,8 @@ export const KvCheckTxnStatus: Generated<pb.CheckTxnStatusRequest, pb.CheckTxnSt
     keys: {
       mode: "txn",
       encode: (body, keys) => ({ ...body, primaryKey: keys.encodeKey(body.primaryKey ?? EMPTY) }),
-      decode: (reply, keys) =>
-        field.optional(field.oneError(reply, keys), "lockInfo", (lock) => field.decodeLock(lock, keys)),
+      decode: (response, keys) =>
+        field.optional(field.oneError(response, keys), "lockInfo", (lock) => field.decodeLock(lock, keys)),
     },
     timestamp: ({ lockTs, currentTs, callerStartTs }) =>
       check.maxTsToValidate([lockTs, currentTs, callerStartTs]),
@@ -300,7 +300,7 @@ export const KvFlashbackToVersion: Generated<pb.FlashbackToVersionRequest, pb.Fl
     origin: undefined,
   });
 
-export const RawGet: Descriptor<hot.RawGetBody, hot.RawGetReply> = define("RawGet", {
+export const RawGet: Descriptor<hot.RawGetBody, hot.RawGetResponse> = define("RawGet", {
   codec: raw.rawGet,
   call: { batchTag: 13, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
   keys: { mode: "raw", encode: field.oneKey, decode: field.identity },
@@ -310,7 +310,7 @@ export const RawGet: Descriptor<hot.RawGetBody, hot.RawGetReply> = define("RawGe
   origin: undefined,
 });
 
-export const RawBatchGet: Descriptor<hot.RawBatchGetBody, hot.RawBatchGetReply> = define("RawBatchGet", {
+export const RawBatchGet: Descriptor<hot.RawBatchGetBody, hot.RawBatchGetResponse> = define("RawBatchGet", {
   codec: raw.rawBatchGet,
   call: { batchTag: 14, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
   keys: { mode: "raw", encode: field.manyKeys, decode: field.pairs },
@@ -320,7 +320,7 @@ export const RawBatchGet: Descriptor<hot.RawBatchGetBody, hot.RawBatchGetReply> 
   origin: undefined,
 });
 
-export const RawPut: Descriptor<hot.RawPutBody, hot.RawReply> = define("RawPut", {
+export const RawPut: Descriptor<hot.RawPutBody, hot.RawResponse> = define("RawPut", {
   codec: raw.rawPut,
   call: { batchTag: 15, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
   keys: { mode: "raw", encode: field.oneKey, decode: field.identity },
@@ -334,7 +334,7 @@ export const RawPut: Descriptor<hot.RawPutBody, hot.RawReply> = define("RawPut",
   },
 });
 
-export const RawBatchPut: Descriptor<hot.RawBatchPutBody, hot.RawReply> = define("RawBatchPut", {
+export const RawBatchPut: Descriptor<hot.RawBatchPutBody, hot.RawResponse> = define("RawBatchPut", {
   codec: raw.rawBatchPut,
   call: { batchTag: 16, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
   keys: {
@@ -348,7 +348,7 @@ export const RawBatchPut: Descriptor<hot.RawBatchPutBody, hot.RawReply> = define
   origin: undefined,
 });
 
-export const RawDelete: Descriptor<hot.RawDeleteBody, hot.RawReply> = define("RawDelete", {
+export const RawDelete: Descriptor<hot.RawDeleteBody, hot.RawResponse> = define("RawDelete", {
   codec: raw.rawDelete,
   call: { batchTag: 17, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
   keys: { mode: "raw", encode: field.oneKey, decode: field.identity },
@@ -358,7 +358,7 @@ export const RawDelete: Descriptor<hot.RawDeleteBody, hot.RawReply> = define("Ra
   origin: undefined,
 });
 
-export const RawBatchDelete: Descriptor<hot.RawBatchDeleteBody, hot.RawReply> = define("RawBatchDelete", {
+export const RawBatchDelete: Descriptor<hot.RawBatchDeleteBody, hot.RawResponse> = define("RawBatchDelete", {
   codec: raw.rawBatchDelete,
   call: { batchTag: 18, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
   keys: { mode: "raw", encode: field.manyKeys, decode: field.identity },
@@ -368,7 +368,7 @@ export const RawBatchDelete: Descriptor<hot.RawBatchDeleteBody, hot.RawReply> = 
   origin: undefined,
 });
 
-export const RawScan: Descriptor<hot.RawScanBody, hot.RawScanReply> = define("RawScan", {
+export const RawScan: Descriptor<hot.RawScanBody, hot.RawScanResponse> = define("RawScan", {
   codec: raw.rawScan,
   call: { batchTag: 19, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
   keys: { mode: "raw", encode: field.scanBounds, decode: field.kvs },
@@ -461,7 +461,7 @@ export const RawCoprocessor: Generated<pb.RawCoprocessorRequest, pb.RawCoprocess
 export const Coprocessor: Generated<coprocessor.Request, coprocessor.Response> = define("Coprocessor", {
   codec: schemas(compact.coprocessor_Request, compact.coprocessor_Response),
   call: { batchTag: 22, effect: "replica-read", isLong: true, needs: capability.TIKV_BASELINE },
-  keys: { mode: "txn", encode: field.coprocessorRequest, decode: field.coprocessorReply },
+  keys: { mode: "txn", encode: field.coprocessorRequest, decode: field.coprocessorResponse },
   // If `startTs` is unset, TiKV uses the timestamp inside `data`, which is opaque to this client.
   timestamp: ({ startTs }) => check.maxTsToValidate([startTs]),
   guard: undefined,
@@ -473,7 +473,7 @@ export const Coprocessor: Generated<coprocessor.Request, coprocessor.Response> =
 export const SplitRegion: Generated<pb.SplitRegionRequest, pb.SplitRegionResponse> = define("SplitRegion", {
   codec: schemas(compact.kvrpcpb_SplitRegionRequest, compact.kvrpcpb_SplitRegionResponse),
   call: { batchTag: undefined, effect: "write", isLong: true, needs: capability.TIKV_BASELINE },
-  keys: { mode: "any", encode: field.splitRequest, decode: field.splitReply },
+  keys: { mode: "any", encode: field.splitRequest, decode: field.splitResponse },
   timestamp: undefined,
   guard: undefined,
   cost: { writesData: false, endsLocks: false },
@@ -502,7 +502,7 @@ export const MvccGetByStartTs: Generated<pb.MvccGetByStartTsRequest, pb.MvccGetB
     keys: {
       mode: "txn",
       encode: field.identity,
-      decode: (reply, keys) => field.withKey(field.mvcc(reply, keys), keys),
+      decode: (response, keys) => field.withKey(field.mvcc(response, keys), keys),
     },
     timestamp: undefined,
     guard: undefined,

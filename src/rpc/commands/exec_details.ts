@@ -9,14 +9,14 @@ import type { ExecDetailsV2 } from "../../../gen/kvrpcpb_pb.ts";
 import { ProtoReader } from "../../bytes/reader.ts";
 
 /** A response with execution details, encoded or decoded. */
-export interface MeasuredReply {
+export interface MeasuredResponse {
   readonly execDetailsV2Bytes?: Uint8Array | undefined;
   readonly execDetailsV2?: ExecDetailsV2 | undefined;
 }
 
 /** Returns a response's execution details, if any. */
-export function execDetailsOf(reply: MeasuredReply): ExecDetailsV2 | undefined {
-  const { execDetailsV2Bytes: bytes, execDetailsV2: details } = reply;
+export function execDetailsOf(response: MeasuredResponse): ExecDetailsV2 | undefined {
+  const { execDetailsV2Bytes: bytes, execDetailsV2: details } = response;
   return bytes === undefined ? details : fromBinary(compact.kvrpcpb_ExecDetailsV2, bytes);
 }
 
@@ -24,9 +24,9 @@ export function execDetailsOf(reply: MeasuredReply): ExecDetailsV2 | undefined {
  * Returns the RPC's total wall time on the store, if reported. Reads only that field instead of decoding the
  * message's roughly 60 fields.
  */
-export function storeMsOf(reply: unknown): number | undefined {
-  if (typeof reply !== "object" || reply === null) return undefined;
-  const { execDetailsV2Bytes: bytes, execDetailsV2: details } = reply as MeasuredReply;
+export function storeMsOf(response: unknown): number | undefined {
+  if (typeof response !== "object" || response === null) return undefined;
+  const { execDetailsV2Bytes: bytes, execDetailsV2: details } = response as MeasuredResponse;
   const ns = bytes === undefined
     ? Number(details?.timeDetailV2?.totalRpcWallTimeNs ?? details?.timeDetail?.totalRpcWallTimeNs ?? 0n)
     : readNestedVarint(bytes, TOTAL_NS) || readNestedVarint(bytes, OLD_TOTAL_NS);
@@ -35,7 +35,7 @@ export function storeMsOf(reply: unknown): number | undefined {
 
 /** Returns the store's read time and bytes read, for a response whose execution details are still encoded. */
 export function readCostOf(
-  { execDetailsV2Bytes: bytes }: MeasuredReply,
+  { execDetailsV2Bytes: bytes }: MeasuredResponse,
 ): { readonly readMs: number; readonly readBytes: number } | undefined {
   if (bytes === undefined) return undefined;
   const readMs = readNestedVarint(bytes, READ_NS) / NS_PER_MS || readNestedVarint(bytes, OLD_READ_MS);

@@ -23,7 +23,7 @@ export interface ApiCodec {
    * Returns the response with decoded keys, including those in errors. A key of another keyspace is a `codec`
    * error, except in regions and store-wide listings, where the entry is dropped.
    */
-  decodeReply<O>(command: Descriptor<unknown, O>, reply: O): O;
+  decodeResponse<O>(command: Descriptor<unknown, O>, response: O): O;
 }
 
 /** Selects the codec for a store-level request. */
@@ -43,7 +43,8 @@ function v2Api(keys: ApiKeyCodec, context: ApiContext): ApiCodec {
     keys,
     context,
     encodeRequest: (command, body) => command.encodeKeys(body, keys),
-    decodeReply: (command, reply) => withRegionError(reply, keys) ?? command.decodeKeys(reply, keys),
+    decodeResponse: (command, response) =>
+      withRegionError(response, keys) ?? command.decodeKeys(response, keys),
   };
 }
 
@@ -53,18 +54,18 @@ function v1Api(keys: ApiKeyCodec, context: ApiContext): ApiCodec {
     keys,
     context,
     encodeRequest: (_, body) => body,
-    decodeReply: (command, reply) =>
-      withRegionError(reply, keys) ??
-        (command.quirks.returnsRegions ? command.decodeKeys(reply, keys) : reply),
+    decodeResponse: (command, response) =>
+      withRegionError(response, keys) ??
+        (command.quirks.returnsRegions ? command.decodeKeys(response, keys) : response),
   };
 }
 
 // A response with a region error has no other fields.
-function withRegionError<O>(reply: O, keys: ApiKeyCodec): O | undefined {
-  const { regionError } = reply as { readonly regionError?: RegionError | undefined };
+function withRegionError<O>(response: O, keys: ApiKeyCodec): O | undefined {
+  const { regionError } = response as { readonly regionError?: RegionError | undefined };
   return regionError === undefined
     ? undefined
-    : { ...reply, regionError: decodeRegionError(regionError, keys) };
+    : { ...response, regionError: decodeRegionError(regionError, keys) };
 }
 
 // V1TTL stores require V1 in the context and reject V1TTL (`check_api_version` in TiKV's

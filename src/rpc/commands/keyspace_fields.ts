@@ -81,51 +81,53 @@ export function manyRanges<B extends { readonly ranges?: readonly Bounds[] | und
   return { ...body, ranges: (body.ranges ?? []).map((range) => encode(range, keys)) };
 }
 
-export function oneError<R extends WithKeyError>(reply: R, keys: ApiKeyCodec): R {
-  return reply.error === undefined ? reply : { ...reply, error: decodeKeyError(reply.error, keys) };
+export function oneError<R extends WithKeyError>(response: R, keys: ApiKeyCodec): R {
+  return response.error === undefined
+    ? response
+    : { ...response, error: decodeKeyError(response.error, keys) };
 }
 
-export function manyErrors<R extends { errors: KeyError[] }>(reply: R, keys: ApiKeyCodec): R {
-  if (reply.errors.length === 0) return reply;
-  return { ...reply, errors: reply.errors.map((error) => decodeKeyError(error, keys)) };
+export function manyErrors<R extends { errors: KeyError[] }>(response: R, keys: ApiKeyCodec): R {
+  if (response.errors.length === 0) return response;
+  return { ...response, errors: response.errors.map((error) => decodeKeyError(error, keys)) };
 }
 
 export function locksAndError<R extends WithKeyError & { locks: LockInfo[] }>(
-  reply: R,
+  response: R,
   keys: ApiKeyCodec,
 ): R {
-  return { ...oneError(reply, keys), locks: reply.locks.map((lock) => decodeLock(lock, keys)) };
+  return { ...oneError(response, keys), locks: response.locks.map((lock) => decodeLock(lock, keys)) };
 }
 
-export function pairs<R extends { pairs: KeyedResult[] }>(reply: R, keys: ApiKeyCodec): R {
-  return { ...reply, pairs: decodePairs(reply.pairs, keys) };
+export function pairs<R extends { pairs: KeyedResult[] }>(response: R, keys: ApiKeyCodec): R {
+  return { ...response, pairs: decodePairs(response.pairs, keys) };
 }
 
 export function pairsAndError<R extends WithKeyError & { pairs: KeyedResult[] }>(
-  reply: R,
+  response: R,
   keys: ApiKeyCodec,
 ): R {
-  return pairs(oneError(reply, keys), keys);
+  return pairs(oneError(response, keys), keys);
 }
 
-export function kvs<R extends { kvs: KeyedResult[] }>(reply: R, keys: ApiKeyCodec): R {
-  return { ...reply, kvs: decodePairs(reply.kvs, keys) };
+export function kvs<R extends { kvs: KeyedResult[] }>(response: R, keys: ApiKeyCodec): R {
+  return { ...response, kvs: decodePairs(response.kvs, keys) };
 }
 
-export function mvcc<R extends { info?: MvccInfo | undefined }>(reply: R, keys: ApiKeyCodec): R {
-  return reply.info === undefined ? reply : { ...reply, info: decodeMvcc(reply.info, keys) };
+export function mvcc<R extends { info?: MvccInfo | undefined }>(response: R, keys: ApiKeyCodec): R {
+  return response.info === undefined ? response : { ...response, info: decodeMvcc(response.info, keys) };
 }
 
 /** Decodes the locks in this keyspace and drops the rest, since a store reports locks from all keyspaces. */
-export function keyspaceLocks<R extends { locks: LockInfo[] }>(reply: R, keys: ApiKeyCodec): R {
-  const inKeyspace = reply.locks.filter(({ key }) => isInKeyspace(key, keys));
-  return { ...reply, locks: inKeyspace.map((lock) => decodeLock(lock, keys)) };
+export function keyspaceLocks<R extends { locks: LockInfo[] }>(response: R, keys: ApiKeyCodec): R {
+  const inKeyspace = response.locks.filter(({ key }) => isInKeyspace(key, keys));
+  return { ...response, locks: inKeyspace.map((lock) => decodeLock(lock, keys)) };
 }
 
 /** Like {@linkcode keyspaceLocks}, for lock waits. */
-export function keyspaceWaits<R extends { entries: WaitForEntry[] }>(reply: R, keys: ApiKeyCodec): R {
-  const inKeyspace = reply.entries.filter(({ key }) => isInKeyspace(key, keys));
-  return { ...reply, entries: inKeyspace.map((entry) => withKey(entry, keys)) };
+export function keyspaceWaits<R extends { entries: WaitForEntry[] }>(response: R, keys: ApiKeyCodec): R {
+  const inKeyspace = response.entries.filter(({ key }) => isInKeyspace(key, keys));
+  return { ...response, entries: inKeyspace.map((entry) => withKey(entry, keys)) };
 }
 
 export function coprocessorRequest<B extends Init<typeof compact.coprocessor_Request>>(
@@ -146,7 +148,7 @@ export function coprocessorRequest<B extends Init<typeof compact.coprocessor_Req
   return { ...body, ...rangesOf(body), tasks: tasks.map((task) => ({ ...task, ...rangesOf(task) })) };
 }
 
-export function coprocessorReply(reply: coprocessor.Response, keys: ApiKeyCodec): coprocessor.Response {
+export function coprocessorResponse(response: coprocessor.Response, keys: ApiKeyCodec): coprocessor.Response {
   const lock = (item: LockInfo): LockInfo => decodeLock(item, keys);
   // The range is empty when all of it is outside the keyspace.
   const range = (item: coprocessor.KeyRange): coprocessor.KeyRange => ({
@@ -154,9 +156,9 @@ export function coprocessorReply(reply: coprocessor.Response, keys: ApiKeyCodec)
     ...(keys.decodeRange(item) ?? { start: EMPTY, end: EMPTY }),
   });
   return {
-    ...optional(optional(reply, "locked", lock), "range", range),
+    ...optional(optional(response, "locked", lock), "range", range),
     // Unlike client-go, also decode the responses to batched tasks.
-    batchResponses: reply.batchResponses.map((item) =>
+    batchResponses: response.batchResponses.map((item) =>
       optional(optional(item, "locked", lock), "regionError", (error) => decodeRegionError(error, keys))
     ),
   };
@@ -173,14 +175,14 @@ export function splitRequest<B extends Init<typeof pb.SplitRegionRequestSchema>>
   };
 }
 
-export function splitReply(reply: pb.SplitRegionResponse, keys: ApiKeyCodec): pb.SplitRegionResponse {
-  const { left, right, ...otherFields } = manyErrors(reply, keys);
+export function splitResponse(response: pb.SplitRegionResponse, keys: ApiKeyCodec): pb.SplitRegionResponse {
+  const { left, right, ...otherFields } = manyErrors(response, keys);
   const [newLeft, newRight] = [left, right].map((item) => item && decodeRegion(item, keys));
   return {
     ...otherFields,
     ...(newLeft === undefined ? {} : { left: newLeft }),
     ...(newRight === undefined ? {} : { right: newRight }),
-    regions: decodeRegions(reply.regions, keys),
+    regions: decodeRegions(response.regions, keys),
   };
 }
 

@@ -18,7 +18,7 @@ export type CommandName = keyof Descriptors;
 export type BodyOf<C extends CommandName> = Parameters<Descriptors[C]["encode"]>[0];
 
 /** The response of an RPC. */
-export type ReplyOf<C extends CommandName> = ReturnType<Descriptors[C]["decode"]>;
+export type ResponseOf<C extends CommandName> = ReturnType<Descriptors[C]["decode"]>;
 
 /** A store RPC. */
 export interface Command<I, O> extends CommandFacts<I, O> {
@@ -27,4 +27,4 @@ export interface Command<I, O> extends CommandFacts<I, O> {
 }
 
 /** All store RPCs by name. */
-export type Commands = { readonly [C in CommandName]: Command<BodyOf<C>, ReplyOf<C>> };
+export type Commands = { readonly [C in CommandName]: Command<BodyOf<C>, ResponseOf<C>> };

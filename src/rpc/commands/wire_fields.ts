@@ -11,12 +11,12 @@ import { decodeBytes } from "../../bytes/memcomparable.ts";
 import { ProtoReader } from "../../bytes/reader.ts";
 import { ProtoWriter, varintSize } from "../../bytes/writer.ts";
 import type {
+  DecodedKvPair,
   KvPairBody,
-  KvPairReply,
   MutationBody,
-  RawScanReply,
+  RawScanResponse,
   ScannedEntry,
-  ScanReply,
+  ScanResponse,
 } from "./bodies.ts";
 import type { MessageCodec } from "./descriptor.ts";
 
@@ -24,7 +24,7 @@ export const VARINT = 0;
 export const BYTES = 2;
 
 interface PairShapes {
-  pair: KvPairReply;
+  pair: DecodedKvPair;
   entry: ScannedEntry;
 }
 
@@ -147,7 +147,7 @@ export function readPair<S extends keyof PairShapes>(reader: ProtoReader, shape:
 export function readPairs<S extends keyof PairShapes>(
   reader: ProtoReader,
   shape: S,
-): ScanReply<PairShapes[S]> {
+): ScanResponse<PairShapes[S]> {
   let regionError: RegionError | undefined;
   let error: KeyError | undefined;
   const pairs: PairShapes[S][] = [];
@@ -166,7 +166,7 @@ export function readPairs<S extends keyof PairShapes>(
 export function readKvs<S extends keyof PairShapes>(
   reader: ProtoReader,
   shape: S,
-): RawScanReply<PairShapes[S]> {
+): RawScanResponse<PairShapes[S]> {
   const { regionError, pairs } = readPairs(reader, shape);
   return { regionError, kvs: pairs };
 }

@@ -25,12 +25,12 @@ import {
   writeUint64,
 } from "./wire_fields.ts";
 
-export const rawGet: MessageCodec<hot.RawGetBody, hot.RawGetReply> = manualCodec((writer, body) => {
+export const rawGet: MessageCodec<hot.RawGetBody, hot.RawGetResponse> = manualCodec((writer, body) => {
   writeBytes(writer, 2 << 3 | BYTES, body.key);
   writeString(writer, 3 << 3 | BYTES, body.cf);
 }, readRawGet);
 
-export const rawPut: MessageCodec<hot.RawPutBody, hot.RawReply> = manualCodec(writePut, readRawReply);
+export const rawPut: MessageCodec<hot.RawPutBody, hot.RawResponse> = manualCodec(writePut, readRawResponse);
 
 function writePut(writer: ProtoWriter, body: hot.RawPutBody): void {
   writeBytes(writer, 2 << 3 | BYTES, body.key);
@@ -47,18 +47,18 @@ export function encodeLargePut(body: hot.RawPutBody): Chunks | undefined {
   return new Chunks([putPrefixCodec.encode(body), value]);
 }
 
-const putPrefixCodec: MessageCodec<hot.RawPutBody, hot.RawReply> = manualCodec((writer, body) => {
+const putPrefixCodec: MessageCodec<hot.RawPutBody, hot.RawResponse> = manualCodec((writer, body) => {
   writePut(writer, { ...body, value: EMPTY });
   writer.varint(3 << 3 | BYTES).varint(body.value?.length ?? 0);
-}, readRawReply);
+}, readRawResponse);
 
-export const rawDelete: MessageCodec<hot.RawDeleteBody, hot.RawReply> = manualCodec((writer, body) => {
+export const rawDelete: MessageCodec<hot.RawDeleteBody, hot.RawResponse> = manualCodec((writer, body) => {
   writeBytes(writer, 2 << 3 | BYTES, body.key);
   writeString(writer, 3 << 3 | BYTES, body.cf);
   writeBool(writer, 4 << 3 | VARINT, body.forCas);
-}, readRawReply);
+}, readRawResponse);
 
-export const rawBatchGet: MessageCodec<hot.RawBatchGetBody, hot.RawBatchGetReply> = manualCodec(
+export const rawBatchGet: MessageCodec<hot.RawBatchGetBody, hot.RawBatchGetResponse> = manualCodec(
   (writer, body) => {
     writeRepeatedBytes(writer, 2 << 3 | BYTES, body.keys);
     writeString(writer, 3 << 3 | BYTES, body.cf);
@@ -69,24 +69,24 @@ export const rawBatchGet: MessageCodec<hot.RawBatchGetBody, hot.RawBatchGetReply
   },
 );
 
-export const rawBatchPut: MessageCodec<hot.RawBatchPutBody, hot.RawReply> = manualCodec((writer, body) => {
+export const rawBatchPut: MessageCodec<hot.RawBatchPutBody, hot.RawResponse> = manualCodec((writer, body) => {
   writePairs(writer, 2 << 3 | BYTES, body.pairs);
   writeString(writer, 3 << 3 | BYTES, body.cf);
   writeUint64(writer, 4 << 3 | VARINT, body.ttl);
   writeBool(writer, 5 << 3 | VARINT, body.forCas);
   writePacked(writer, 6 << 3 | BYTES, body.ttls);
-}, readRawReply);
+}, readRawResponse);
 
-export const rawBatchDelete: MessageCodec<hot.RawBatchDeleteBody, hot.RawReply> = manualCodec(
+export const rawBatchDelete: MessageCodec<hot.RawBatchDeleteBody, hot.RawResponse> = manualCodec(
   (writer, body) => {
     writeRepeatedBytes(writer, 2 << 3 | BYTES, body.keys);
     writeString(writer, 3 << 3 | BYTES, body.cf);
     writeBool(writer, 4 << 3 | VARINT, body.forCas);
   },
-  readRawReply,
+  readRawResponse,
 );
 
-export const rawScan: MessageCodec<hot.RawScanBody, hot.RawScanReply> = manualCodec((writer, body) => {
+export const rawScan: MessageCodec<hot.RawScanBody, hot.RawScanResponse> = manualCodec((writer, body) => {
   writeBytes(writer, 2 << 3 | BYTES, body.startKey);
   writeUint32(writer, 3 << 3 | VARINT, body.limit);
   writeBool(writer, 4 << 3 | VARINT, body.keyOnly);
@@ -96,7 +96,7 @@ export const rawScan: MessageCodec<hot.RawScanBody, hot.RawScanReply> = manualCo
 }, (reader) => readKvs(reader, "pair"));
 
 /** Fields: region_error = 1, error = 2, value = 3, not_found = 4. */
-function readRawGet(reader: ProtoReader): hot.RawGetReply {
+function readRawGet(reader: ProtoReader): hot.RawGetResponse {
   let regionError: RegionError | undefined;
   let error = "";
   let value = EMPTY;
@@ -113,7 +113,7 @@ function readRawGet(reader: ProtoReader): hot.RawGetReply {
 }
 
 /** Reads a raw put or delete response, single or batch: region_error = 1, error = 2. */
-function readRawReply(reader: ProtoReader): hot.RawReply {
+function readRawResponse(reader: ProtoReader): hot.RawResponse {
   let regionError: RegionError | undefined;
   let error = "";
   while (reader.pos < reader.end) {

@@ -26,21 +26,21 @@ import {
   writeUint32,
   writeUint64,
 } from "./wire_fields.ts";
-import type { PessimisticLockKeyResultReply, PessimisticLockReply } from "./bodies.ts";
+import type { LockKeyResult, PessimisticLockResponse } from "./bodies.ts";
 
-export const get: MessageCodec<hot.GetBody, hot.GetReply> = manualCodec((writer, body) => {
+export const get: MessageCodec<hot.GetBody, hot.GetResponse> = manualCodec((writer, body) => {
   writeBytes(writer, 2 << 3 | BYTES, body.key);
   writeUint64(writer, 3 << 3 | VARINT, body.version);
   writeBool(writer, 4 << 3 | VARINT, body.needCommitTs);
 }, readGet);
 
-export const batchGet: MessageCodec<hot.BatchGetBody, hot.BatchGetReply> = manualCodec((writer, body) => {
+export const batchGet: MessageCodec<hot.BatchGetBody, hot.BatchGetResponse> = manualCodec((writer, body) => {
   writeRepeatedBytes(writer, 2 << 3 | BYTES, body.keys);
   writeUint64(writer, 3 << 3 | VARINT, body.version);
   writeBool(writer, 4 << 3 | VARINT, body.needCommitTs);
 }, readBatchGet);
 
-export const scan: MessageCodec<hot.ScanBody, hot.ScanReply> = manualCodec((writer, body) => {
+export const scan: MessageCodec<hot.ScanBody, hot.ScanResponse> = manualCodec((writer, body) => {
   writeBytes(writer, 2 << 3 | BYTES, body.startKey);
   writeUint32(writer, 3 << 3 | VARINT, body.limit);
   writeUint64(writer, 4 << 3 | VARINT, body.version);
@@ -50,12 +50,12 @@ export const scan: MessageCodec<hot.ScanBody, hot.ScanReply> = manualCodec((writ
   writeUint32(writer, 8 << 3 | VARINT, body.sampleStep);
 }, (reader) => readPairs(reader, "pair"));
 
-export const prewrite: MessageCodec<hot.PrewriteBody, hot.PrewriteReply> = manualCodec(
+export const prewrite: MessageCodec<hot.PrewriteBody, hot.PrewriteResponse> = manualCodec(
   writePrewrite,
   readPrewrite,
 );
 
-export const commit: MessageCodec<hot.CommitBody, hot.CommitReply> = manualCodec((writer, body) => {
+export const commit: MessageCodec<hot.CommitBody, hot.CommitResponse> = manualCodec((writer, body) => {
   writeUint64(writer, 2 << 3 | VARINT, body.startVersion);
   writeRepeatedBytes(writer, 3 << 3 | BYTES, body.keys);
   writeUint64(writer, 4 << 3 | VARINT, body.commitVersion);
@@ -65,10 +65,11 @@ export const commit: MessageCodec<hot.CommitBody, hot.CommitReply> = manualCodec
   writeBool(writer, 100 << 3 | VARINT, body.isTxnFile);
 }, readCommit);
 
-export const pessimisticLock: MessageCodec<hot.PessimisticLockBody, hot.PessimisticLockReply> = manualCodec(
-  writePessimisticLock,
-  readPessimisticLock,
-);
+export const pessimisticLock: MessageCodec<hot.PessimisticLockBody, hot.PessimisticLockResponse> =
+  manualCodec(
+    writePessimisticLock,
+    readPessimisticLock,
+  );
 
 function writePrewrite(writer: ProtoWriter, body: hot.PrewriteBody): void {
   writeMutations(writer, 2 << 3 | BYTES, body.mutations);
@@ -118,7 +119,7 @@ function writePessimisticLock(writer: ProtoWriter, body: hot.PessimisticLockBody
 }
 
 /** Fields: region_error = 1, error = 2, value = 3, not_found = 4, exec_details_v2 = 6, commit_ts = 7. */
-function readGet(reader: ProtoReader): hot.GetReply {
+function readGet(reader: ProtoReader): hot.GetResponse {
   let regionError: RegionError | undefined;
   let error: KeyError | undefined;
   let value = EMPTY;
@@ -139,11 +140,11 @@ function readGet(reader: ProtoReader): hot.GetReply {
 }
 
 /** Fields: region_error = 1, pairs = 2, exec_details_v2 = 4, error = 5. */
-function readBatchGet(reader: ProtoReader): hot.BatchGetReply {
+function readBatchGet(reader: ProtoReader): hot.BatchGetResponse {
   let regionError: RegionError | undefined;
   let error: KeyError | undefined;
   let execDetailsV2Bytes: Uint8Array | undefined;
-  const pairs: hot.KvPairReply[] = [];
+  const pairs: hot.DecodedKvPair[] = [];
   reader.startSharing();
   while (reader.pos < reader.end) {
     const tag = reader.tag();
@@ -157,7 +158,7 @@ function readBatchGet(reader: ProtoReader): hot.BatchGetReply {
 }
 
 /** Fields: region_error = 1, errors = 2, min_commit_ts = 3, one_pc_commit_ts = 4, exec_details_v2 = 5. */
-function readPrewrite(reader: ProtoReader): hot.PrewriteReply {
+function readPrewrite(reader: ProtoReader): hot.PrewriteResponse {
   let regionError: RegionError | undefined;
   const errors: KeyError[] = [];
   let minCommitTs = 0n;
@@ -176,7 +177,7 @@ function readPrewrite(reader: ProtoReader): hot.PrewriteReply {
 }
 
 /** Fields: region_error = 1, error = 2, commit_version = 3, exec_details_v2 = 4. */
-function readCommit(reader: ProtoReader): hot.CommitReply {
+function readCommit(reader: ProtoReader): hot.CommitResponse {
   let regionError: RegionError | undefined;
   let error: KeyError | undefined;
   let commitVersion = 0n;
@@ -196,8 +197,8 @@ function readCommit(reader: ProtoReader): hot.CommitReply {
  * Fields: region_error = 1, errors = 2, commit_ts = 3, value = 4, values = 5, not_founds = 6, exec_details_v2
  * = 7, results = 8.
  */
-function readPessimisticLock(reader: ProtoReader): PessimisticLockReply {
-  const reply: PessimisticLockReply = {
+function readPessimisticLock(reader: ProtoReader): PessimisticLockResponse {
+  const response: PessimisticLockResponse = {
     regionError: undefined as RegionError | undefined,
     errors: [] as KeyError[],
     commitTs: 0n,
@@ -209,18 +210,18 @@ function readPessimisticLock(reader: ProtoReader): PessimisticLockReply {
   };
   while (reader.pos < reader.end) {
     const tag = reader.tag();
-    if (tag === (8 << 3 | BYTES)) reply.results.push(readKeyResult(reader));
-    else if (tag === (5 << 3 | BYTES)) reply.values.push(reader.ownBytes());
-    else if (tag === (6 << 3 | BYTES)) readPackedBools(reader, reply.notFounds);
-    else if (tag === (6 << 3 | VARINT)) reply.notFounds.push(reader.bool());
-    else if (tag === (7 << 3 | BYTES)) reply.execDetailsV2Bytes = reader.ownBytes();
-    else if (tag === (1 << 3 | BYTES)) reply.regionError = readRegionError(reader);
-    else if (tag === (2 << 3 | BYTES)) reply.errors.push(readKeyError(reader));
-    else if (tag === (3 << 3 | VARINT)) reply.commitTs = reader.varint64();
-    else if (tag === (4 << 3 | BYTES)) reply.value = reader.ownBytes();
+    if (tag === (8 << 3 | BYTES)) response.results.push(readKeyResult(reader));
+    else if (tag === (5 << 3 | BYTES)) response.values.push(reader.ownBytes());
+    else if (tag === (6 << 3 | BYTES)) readPackedBools(reader, response.notFounds);
+    else if (tag === (6 << 3 | VARINT)) response.notFounds.push(reader.bool());
+    else if (tag === (7 << 3 | BYTES)) response.execDetailsV2Bytes = reader.ownBytes();
+    else if (tag === (1 << 3 | BYTES)) response.regionError = readRegionError(reader);
+    else if (tag === (2 << 3 | BYTES)) response.errors.push(readKeyError(reader));
+    else if (tag === (3 << 3 | VARINT)) response.commitTs = reader.varint64();
+    else if (tag === (4 << 3 | BYTES)) response.value = reader.ownBytes();
     else reader.skip(tag);
   }
-  return reply;
+  return response;
 }
 
 function readPackedBools(reader: ProtoReader, flags: boolean[]): void {
@@ -230,7 +231,7 @@ function readPackedBools(reader: ProtoReader, flags: boolean[]): void {
 }
 
 /** Fields: type = 1, value = 2, existence = 3, locked_with_conflict_ts = 4, skip_resolving_lock = 11. */
-function readKeyResult(reader: ProtoReader): PessimisticLockKeyResultReply {
+function readKeyResult(reader: ProtoReader): LockKeyResult {
   const outerEnd = reader.enter();
   let type: PessimisticLockKeyResultType = 0;
   let value = EMPTY;

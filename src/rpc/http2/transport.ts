@@ -187,21 +187,21 @@ class PooledTransport implements Http2Transport {
   unary(endpoint: Endpoint, path: string, message: Uint8Array, options: WireOptions): Promise<UnaryReply> {
     return new Promise((resolve, reject) => {
       let headers: Metadata = {};
-      let reply: Uint8Array | undefined;
-      let replyCount = 0;
+      let response: Uint8Array | undefined;
+      let responseCount = 0;
       const stream = this.stream(endpoint, path, {
         onHeaders(metadata): void {
           headers = metadata;
         },
         onMessage(bytes): void {
           // The caller keeps the message, so copy it: a view would retain the whole chunk.
-          reply = bytes.byteLength < bytes.buffer.byteLength ? bytes.slice() : bytes;
-          replyCount++;
+          response = bytes.byteLength < bytes.buffer.byteLength ? bytes.slice() : bytes;
+          responseCount++;
         },
         onClose(status): void {
-          if (status.code === GRPC.OK && reply !== undefined && replyCount === 1) {
-            resolve({ headers, trailers: status.trailers, message: reply });
-          } else reject(errorOfUnary(status, replyCount, path, endpoint.address));
+          if (status.code === GRPC.OK && response !== undefined && responseCount === 1) {
+            resolve({ headers, trailers: status.trailers, message: response });
+          } else reject(errorOfUnary(status, responseCount, path, endpoint.address));
         },
       }, options);
       stream.send(message);
@@ -354,12 +354,12 @@ class PooledTransport implements Http2Transport {
   }
 }
 
-function errorOfUnary(status: WireStatus, replyCount: number, path: string, address: string): unknown {
+function errorOfUnary(status: WireStatus, responseCount: number, path: string, address: string): unknown {
   const { origin, cause, code } = status;
   if (code === GRPC.OK) {
     const error = new TikvError(
       "protocol",
-      `Invalid response: it has ${replyCount} messages instead of one`,
+      `Invalid response: it has ${responseCount} messages instead of one`,
     );
     return errorOfStatus(
       { ...status, code: GRPC.INTERNAL, message: error.message, origin: "transport", cause: error },

@@ -17,7 +17,7 @@ import type {
 
 export interface CallLink {
   readonly request: PipeLink;
-  readonly reply: PipeLink;
+  readonly response: PipeLink;
   /** `send` returns false once this many messages are undelivered in one direction. */
   readonly windowMessages: number;
   readonly copiesMessages: boolean;
@@ -63,7 +63,7 @@ export class MemoryCall implements WireStream {
     this.#handlers = handlers;
     this.#options = options;
     this.#toServer = new Pipe<ToServer>(link.request, (item) => this.#deliverToServer(item));
-    this.#toClient = new Pipe<ToClient>(link.reply, (item) => this.#receive(item));
+    this.#toClient = new Pipe<ToClient>(link.response, (item) => this.#receive(item));
     this.#server = new MemoryServerCall(target, options, link, this.#toClient);
     this.#toServer.push("open");
     this.#stopDeadline = onExpiredAsync(

@@ -145,7 +145,7 @@ class MemoryTransport implements Transport {
 
   unary(endpoint: Endpoint, path: string, message: Uint8Array, options: WireOptions): Promise<UnaryReply> {
     return new Promise((resolve, reject) => {
-      let reply: Uint8Array | undefined;
+      let response: Uint8Array | undefined;
       let headers: Metadata = {};
       let messageCount = 0;
       const stream = this.stream(endpoint, path, {
@@ -154,14 +154,14 @@ class MemoryTransport implements Transport {
         },
         onMessage: (message) => {
           messageCount++;
-          reply = message;
+          response = message;
         },
         onClose: (status) => {
           const end = status.code === GRPC.OK && messageCount !== 1
             ? messageCountError(status, messageCount)
             : status;
-          if (end.code === GRPC.OK && reply !== undefined) {
-            resolve({ headers, trailers: status.trailers, message: reply });
+          if (end.code === GRPC.OK && response !== undefined) {
+            resolve({ headers, trailers: status.trailers, message: response });
           } else if (end.origin === "caller" && options.deadline.isAborted) {
             reject(options.deadline.signal?.reason);
           } else {
@@ -250,7 +250,7 @@ class MemoryTransport implements Transport {
     };
     link = {
       request: pipeLinkFor("request"),
-      reply: pipeLinkFor("reply"),
+      response: pipeLinkFor("reply"),
       windowMessages,
       copiesMessages,
       serviceOf: () => host.state === "refusing" ? undefined : serviceWithProbe(host.service),

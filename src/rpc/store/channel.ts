@@ -27,7 +27,7 @@ import { HungRequests, type PendingRequest } from "./hung_requests.ts";
 import type { Clock } from "../../async/time/clock.ts";
 import type { DialTimes } from "../../observe/dial_times.ts";
 import type { Observer } from "../../observe/events.ts";
-import { type MeasuredReply, readCostOf, storeMsOf } from "../commands/exec_details.ts";
+import { type MeasuredResponse, readCostOf, storeMsOf } from "../commands/exec_details.ts";
 
 export interface ChannelDeps extends Recorders {
   readonly transport: Transport;
@@ -178,7 +178,7 @@ export class StoreChannel implements LanesOwner {
   onSettled(entry: BatchEntry, isError: boolean, outcome: unknown): void {
     const { purpose } = entry;
     if (!isRecorded(this.#deps, purpose)) return;
-    const { command, context, body, plain, startedAt, replyBytes } = entry;
+    const { command, context, body, plain, startedAt, responseBytes } = entry;
     const sentBytes = context.length + body.length;
     const sentAt = entry.isSent ? entry.sentAt : undefined;
     recordAttempt({
@@ -189,7 +189,7 @@ export class StoreChannel implements LanesOwner {
       startedAt,
       sentAt,
       sentBytes,
-      replyBytes,
+      responseBytes,
       isError,
       isBatched: true,
       outcome,
@@ -318,7 +318,7 @@ export class StoreChannel implements LanesOwner {
         plain: request.plain,
         sentAt: startedAt,
         sentBytes: context.length + body.length,
-        replyBytes: received.bytes,
+        responseBytes: received.bytes,
         isError,
         isBatched: false,
         outcome,
@@ -342,7 +342,7 @@ export class StoreChannel implements LanesOwner {
     this.#unaryInFlight++;
     request.purpose?.onSent?.();
     try {
-      const reply = await transport.unary(
+      const response = await transport.unary(
         { address: this.address, kind: "store", lane },
         command.path,
         encodeUnaryRequest(context, body),
@@ -352,8 +352,8 @@ export class StoreChannel implements LanesOwner {
           ...(forwardedHost === undefined ? {} : { metadata: { "tikv-forwarded-host": forwardedHost } }),
         },
       );
-      if (received !== undefined) received.bytes = reply.message.length;
-      return this.#decode(command, reply.message);
+      if (received !== undefined) received.bytes = response.message.length;
+      return this.#decode(command, response.message);
     } finally {
       this.#unaryInFlight--;
     }
@@ -401,7 +401,7 @@ interface FinishedAttempt {
   /** Absent if it was never sent. */
   readonly sentAt: number | undefined;
   readonly sentBytes: number;
-  readonly replyBytes: number;
+  readonly responseBytes: number;
   readonly isError: boolean;
   readonly isBatched: boolean;
   /** The response or the error. */
@@ -429,7 +429,7 @@ function recordAttempt(end: FinishedAttempt, recorders: Recorders): void {
   const { address, startedAt, purpose, isError, outcome } = end;
   const now = recorders.clock.now();
   const event = eventOf(end, { now, zone: recorders.zone });
-  purpose?.records?.push(new AttemptRecord(event, isError ? undefined : outcome as MeasuredReply));
+  purpose?.records?.push(new AttemptRecord(event, isError ? undefined : outcome as MeasuredResponse));
   purpose?.times?.addRequest({ ...event, connectMs: recorders.dials?.dialMs(address, startedAt, now) });
   recorders.observer?.(event);
 }
@@ -456,7 +456,7 @@ function eventOf(
     queueMs: sentAt - startedAt,
     storeMs: isError ? undefined : storeMsOf(outcome),
     sentBytes: end.sentBytes,
-    answerBytes: end.replyBytes,
+    answerBytes: end.responseBytes,
     forwardedTo: forwardedHost,
     source,
     reader,
@@ -464,7 +464,7 @@ function eventOf(
     isBatched: end.isBatched,
     isSameZone: zone === undefined || storeZone === undefined ? undefined : zone === storeZone,
     ...(end.plain === undefined ? undefined : command.quirks.entrySizes?.(end.plain)),
-    ...(readKeys === undefined ? undefined : { readKeys, ...readCostOf(outcome as MeasuredReply) }),
+    ...(readKeys === undefined ? undefined : { readKeys, ...readCostOf(outcome as MeasuredResponse) }),
   };
 }
 

@@ -8,7 +8,7 @@ import { physicalMsOf, type Timestamp } from "../../types.ts";
 import { GRPC, type RpcError, unsentError } from "../grpc_status.ts";
 import { EMPTY } from "../../bytes/concat.ts";
 import * as COMMANDS from "../commands/descriptors.ts";
-import type { ReplyOf } from "../commands/table.ts";
+import type { ResponseOf } from "../commands/table.ts";
 import { encodeRegionContext } from "../commands/context.ts";
 import type { ChannelRequest } from "./channel.ts";
 import { type Capability, requirement, supports } from "../server_version.ts";
@@ -79,15 +79,15 @@ export class TtlChecks {
   async assertEnabled(address: string, { command, deadline, forwardedHost }: ChannelRequest): Promise<void> {
     const target = forwardedHost ?? address;
     if (this.#ttlEnabledStores.has(target)) return;
-    const reply = await this.#send(address, {
+    const response = await this.#send(address, {
       command: COMMANDS.RawPut,
       context: NO_REGION,
       body: COMMANDS.RawPut.encode({ key: Uint8Array.of(0), value: EMPTY, ttl: 1n }),
       deadline,
       priority: 0,
       forwardedHost,
-    }) as ReplyOf<"RawPut">;
-    if (reply.error !== "") throw ttlDisabledError(command.name, target, reply.error);
+    }) as ResponseOf<"RawPut">;
+    if (response.error !== "") throw ttlDisabledError(command.name, target, response.error);
     this.#ttlEnabledStores.add(target);
   }
 }

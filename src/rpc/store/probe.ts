@@ -27,10 +27,10 @@ export async function probeStore(
 ): Promise<Liveness> {
   const deadline = Deadline.after(clock, timeoutMs, signal);
   try {
-    const reply = await transport.unary({ address, kind: "store" }, HEALTH_CHECK_PATH, EMPTY_REQUEST, {
+    const response = await transport.unary({ address, kind: "store" }, HEALTH_CHECK_PATH, EMPTY_REQUEST, {
       deadline,
     });
-    const { status } = fromBinary(compact.grpc_health_v1_HealthCheckResponse, reply.message);
+    const { status } = fromBinary(compact.grpc_health_v1_HealthCheckResponse, response.message);
     return LIVENESS_BY_STATUS[status] ?? "unreachable";
   } catch (error) {
     // UNIMPLEMENTED from the peer proves that it is reachable.

@@ -122,9 +122,11 @@ function rollBackInBackground(run: CommitState): void {
     const send: SendKeys = async ({ region, items }, child) => {
       const body = { startVersion: txn.startTs, keys: [...items] };
       const request = sender.request(COMMANDS.KvBatchRollback, body, { context: txn.context });
-      const reply = await sender.send(region, request, child);
-      if (reply === STALE) return STALE;
-      if (reply.error !== undefined) throw writeErrorOf(reply.error, { txn, method: "KvBatchRollback" });
+      const response = await sender.send(region, request, child);
+      if (response === STALE) return STALE;
+      if (response.error !== undefined) {
+        throw writeErrorOf(response.error, { txn, method: "KvBatchRollback" });
+      }
       return undefined;
     };
     // Roll back the primary first: if it could still commit after a secondary is rolled back, the transaction
@@ -204,11 +206,11 @@ async function commitPrimaryBatch(
         operation.deadline.throwIfExpired("commit the primary");
         const body = commitBody(run, { keys: items, commitTs, role: "primary" });
         const request = sender.request(COMMANDS.KvCommit, body, { context: txn.writeContext, isRetry });
-        const reply = await sender.send(region, request, operation);
+        const response = await sender.send(region, request, operation);
         isRetry = true;
-        if (reply === STALE) return STALE;
-        if (reply.error === undefined) return undefined;
-        commitTs = await retryCommitTs(run, reply.error, operation);
+        if (response === STALE) return STALE;
+        if (response.error === undefined) return undefined;
+        commitTs = await retryCommitTs(run, response.error, operation);
       }
     },
   });
@@ -253,10 +255,10 @@ function commitInBackground(run: CommitState, { keys, commitTs }: CommitKeys): v
         const role = items.some((key) => equalBytes(key, primary)) ? "primary" : "secondary";
         const body = commitBody(run, { keys: items, commitTs, role });
         const request = sender.request(COMMANDS.KvCommit, body, { context: txn.writeContext });
-        const reply = await sender.send(region, request, child);
-        if (reply === STALE) return STALE;
+        const response = await sender.send(region, request, child);
+        if (response === STALE) return STALE;
         // CommitTsExpired is not retried here: all keys must have the same commitTs.
-        if (reply.error !== undefined) throw writeErrorOf(reply.error, { txn, method: "KvCommit" });
+        if (response.error !== undefined) throw writeErrorOf(response.error, { txn, method: "KvCommit" });
         return undefined;
       },
     });

@@ -14,7 +14,7 @@ import type {
   ForUpdateTsConstraintBody,
   MutationBody,
   PrewriteBody,
-  PrewriteReply,
+  PrewriteResponse,
 } from "../../rpc/commands/bodies.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import { physicalMsOf, type Timestamp } from "../../types.ts";
@@ -177,20 +177,20 @@ async function prewriteBatch(
   try {
     for (;;) {
       operation.deadline.throwIfExpired("prewrite");
-      const reply = await sendPrewrite(run, batch, operation);
-      if (reply === STALE) {
+      const response = await sendPrewrite(run, batch, operation);
+      if (response === STALE) {
         const batches = await buildBatches(run, { mutations: batch.mutations, origin: batch }, operation);
         // Each new batch inherits the undetermined state, and clears it when it gets a response.
         if (batches.length > 1) operation.clearUndetermined();
         return batches;
       }
-      if (reply.errors.length === 0) {
-        onPrewritten(run, batch, reply);
+      if (response.errors.length === 0) {
+        onPrewritten(run, batch, response);
         return undefined;
       }
       const { failure, assertion, locks: blockingLocks, isPermanent, provesNotApplied } = classifyKeyErrors(
         run,
-        reply.errors,
+        response.errors,
       );
       const { pastUncertainty } = operation;
       // Receiving a response cleared the undetermined flag. Set it again unless this key error proves that
@@ -243,7 +243,7 @@ async function sendPrewrite(
   run: CommitState,
   batch: PrewriteBatch,
   operation: Operation,
-): Promise<PrewriteReply | Stale> {
+): Promise<PrewriteResponse | Stale> {
   const { session, writeContext: context } = run.options.txn;
   const { sender } = session.routing;
   const body = prewriteBody(run, batch, hasPrimary(run, batch));
@@ -267,26 +267,26 @@ async function sendPrewrite(
   }
 }
 
-function onPrewritten(run: CommitState, batch: PrewriteBatch, reply: PrewriteReply): void {
+function onPrewritten(run: CommitState, batch: PrewriteBatch, response: PrewriteResponse): void {
   if (run.triesOnePc) {
-    if (reply.onePcCommitTs !== 0n) {
-      run.onePcCommitTs = reply.onePcCommitTs;
+    if (response.onePcCommitTs !== 0n) {
+      run.onePcCommitTs = response.onePcCommitTs;
       return;
     }
     // TiKV fell back to 2PC and wrote ordinary locks.
     run.fallBack();
-    if (reply.minCommitTs !== 0n) {
+    if (response.minCommitTs !== 0n) {
       throw new TikvError("protocol", "Invalid prewrite response: it fell back from 1PC but has a timestamp");
     }
-  } else if (reply.onePcCommitTs !== 0n) {
+  } else if (response.onePcCommitTs !== 0n) {
     // The store has committed part of the transaction, which cannot be rolled back.
     throw run.markUndetermined(
       new TikvError("protocol", "Invalid prewrite response: unrequested one-phase commit"),
     );
   } else if (run.usesAsyncCommit) {
     // A min_commit_ts of 0 means that TiKV wrote ordinary locks, so the transaction falls back to 2PC.
-    if (reply.minCommitTs === 0n) run.fallBack();
-    else run.raiseMinCommitTs(reply.minCommitTs);
+    if (response.minCommitTs === 0n) run.fallBack();
+    else run.raiseMinCommitTs(response.minCommitTs);
   }
   // The primary is locked: keep it alive during lock waits, the commit wait and validation. Most transactions
   // finish before the first heartbeat.

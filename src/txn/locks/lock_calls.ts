@@ -14,7 +14,7 @@ import type { RegionRequest } from "../../region/request.ts";
 import { STALE } from "../../region/stale.ts";
 import { REGION_ROLLBACK } from "../../rpc/capabilities.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
-import type { BodyOf, ReplyOf } from "../../rpc/commands/table.ts";
+import type { BodyOf, ResponseOf } from "../../rpc/commands/table.ts";
 import type { ContextFields } from "../../rpc/commands/context.ts";
 import { allSupport } from "../../rpc/store/preflight.ts";
 import { MAX_TS } from "../../types.ts";
@@ -62,7 +62,7 @@ export interface LockCallsOptions {
 export class LockCalls {
   readonly routing: Routing;
   readonly #settings: LockCallsOptions["settings"];
-  readonly #flights = new SingleFlight<string, ReplyOf<"KvResolveLock"> | typeof STALE>();
+  readonly #flights = new SingleFlight<string, ResponseOf<"KvResolveLock"> | typeof STALE>();
 
   constructor({ routing, settings }: LockCallsOptions) {
     this.#settings = settings;
@@ -97,7 +97,7 @@ export class LockCalls {
     keys: readonly Uint8Array[],
     startTs: bigint,
     { operation, context, take }: LockRequestContext & {
-      readonly take: (reply: ReplyOf<"KvCheckSecondaryLocks">, keys: readonly Uint8Array[]) => void;
+      readonly take: (response: ResponseOf<"KvCheckSecondaryLocks">, keys: readonly Uint8Array[]) => void;
     },
   ): Promise<void> {
     const { sender } = this.routing;
@@ -109,9 +109,9 @@ export class LockCalls {
         const body: BodyOf<"KvCheckSecondaryLocks"> = { keys: [...items], startVersion: startTs };
         return sender.request(COMMANDS.KvCheckSecondaryLocks, body, { context });
       },
-      take: (reply, items) => {
-        if (reply.error !== undefined) throw this.#errorOf("KvCheckSecondaryLocks", reply.error);
-        take(reply, items);
+      take: (response, items) => {
+        if (response.error !== undefined) throw this.#errorOf("KvCheckSecondaryLocks", response.error);
+        take(response, items);
       },
     }, operation);
   }
@@ -149,9 +149,9 @@ export class LockCalls {
       const id = `${versionOf(region)}/${outcome.startTs}/${outcome.commitTs}`;
       if (clean.has(id)) return;
       const { environment } = this.#settings;
-      let reply: ReplyOf<"KvResolveLock"> | typeof STALE;
+      let response: ResponseOf<"KvResolveLock"> | typeof STALE;
       try {
-        reply = await this.#flights.run(id, {
+        response = await this.#flights.run(id, {
           deadline: operation.deadline,
           action: "resolve locks",
           // The shared request must outlive the first caller's deadline.
@@ -171,8 +171,8 @@ export class LockCalls {
         if (isRequestTimeout) continue;
         throw error;
       }
-      if (reply === STALE) continue;
-      if (reply.error !== undefined) throw this.#errorOf("KvResolveLock", reply.error);
+      if (response === STALE) continue;
+      if (response.error !== undefined) throw this.#errorOf("KvResolveLock", response.error);
       clean.add(id);
       return;
     }
@@ -201,9 +201,9 @@ export class LockCalls {
         forUpdateTs: lock.lockForUpdateTs === 0n ? MAX_TS : lock.lockForUpdateTs,
         keys: isWholeRegion ? [] : [lock.key],
       }, { context });
-      const reply = await sender.send(region, request, operation);
-      if (reply === STALE) continue;
-      const [error] = reply.errors;
+      const response = await sender.send(region, request, operation);
+      if (response === STALE) continue;
+      const [error] = response.errors;
       if (error !== undefined) throw this.#errorOf("KVPessimisticRollback", error);
       if (isWholeRegion) clean.add(id);
       return;
@@ -224,9 +224,9 @@ export class LockCalls {
         isTxnFile,
       })),
     }, { context });
-    const reply = await sender.send(region, request, operation);
-    if (reply === STALE) return false;
-    if (reply.error !== undefined) throw this.#errorOf("KvResolveLock", reply.error);
+    const response = await sender.send(region, request, operation);
+    if (response === STALE) return false;
+    if (response.error !== undefined) throw this.#errorOf("KvResolveLock", response.error);
     return true;
   }
 

@@ -9,7 +9,7 @@ import { type FinalStatus, keysOfAsyncCommit } from "./txn_status.ts";
 export type AsyncCommitOutcome = FinalStatus | { readonly state: "sync" };
 
 /** The relevant fields of a CheckSecondaryLocks response. */
-export interface SecondariesReply {
+export interface SecondariesResponse {
   readonly locks: readonly LockInfo[];
   readonly commitTs: bigint;
 }
@@ -32,7 +32,7 @@ export class SecondaryStatuses {
   }
 
   /** Adds the response to a request with `count` keys. */
-  add({ locks, commitTs }: SecondariesReply, count: number): void {
+  add({ locks, commitTs }: SecondariesResponse, count: number): void {
     if (locks.length < count) {
       // A key without a lock is either committed or rolled back, which decides the transaction.
       if (this.#decidedTs !== undefined && this.#decidedTs !== commitTs) {
@@ -82,7 +82,7 @@ export async function recoverAsyncCommit(
   await calls.checkSecondaries(primary.secondaries, primary.lockVersion, {
     operation,
     context,
-    take: (reply, keys) => secondaries.add(reply, keys.length),
+    take: (response, keys) => secondaries.add(response, keys.length),
   });
   return secondaries.outcome();
 }

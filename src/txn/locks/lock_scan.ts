@@ -62,12 +62,12 @@ export async function scanLocks(
       endKey: end,
       limit,
     });
-    const reply = await sender.send(region, request, operation);
-    if (reply === STALE) continue;
-    if (reply.error !== undefined) {
-      const { locked } = reply.error;
+    const response = await sender.send(region, request, operation);
+    if (response === STALE) continue;
+    if (response.error !== undefined) {
+      const { locked } = response.error;
       if (locked === undefined) {
-        throw new TikvError("server", `Lock scan failed: the store returned "${textOf(reply.error)}"`);
+        throw new TikvError("server", `Lock scan failed: the store returned "${textOf(response.error)}"`);
       }
       // TiKV returns an in-memory lock of an async commit or 1PC as an error (`scan_lock` in
       // `src/storage/mod.rs`). It is persisted or released shortly.
@@ -76,13 +76,13 @@ export async function scanLocks(
       await operation.backoffs.wait("txnLock", cause, { maxMs: Math.max(1, maxMs) });
       continue;
     }
-    const last = reply.locks.at(-1);
-    const isLast = last === undefined || limit === NO_LIMIT || countLocks(reply.locks) < limit;
+    const last = response.locks.at(-1);
+    const isLast = last === undefined || limit === NO_LIMIT || countLocks(response.locks) < limit;
     const next = isLast ? region.end : keyAfter(last.key);
     const isDone = next.length === 0 || compareEnds(next, range.end) >= 0;
     const rest = { start: next, end: range.end };
     return {
-      locks: reply.locks,
+      locks: response.locks,
       region,
       rest: isDone || isEmptyRange(rest) ? undefined : rest,
       partialKey: !isLast && last.sharedLockInfos.length > 0 ? last.key : undefined,

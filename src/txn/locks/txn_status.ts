@@ -48,7 +48,7 @@ export type TxnStatus = AliveStatus | FinalStatus | ReleasedStatus;
 export type PrimaryStatus = TxnStatus | { readonly state: "missing" } | { readonly state: "mismatch" };
 
 /** The relevant fields of a CheckTxnStatus response. */
-export interface StatusReply {
+export interface StatusResponse {
   readonly error?: KeyError | undefined;
   readonly lockTtl: bigint;
   readonly commitVersion: bigint;
@@ -57,8 +57,8 @@ export interface StatusReply {
 }
 
 /** Decodes a CheckTxnStatus response. Returns undefined for any other key error. */
-export function primaryStatusOf(reply: StatusReply): PrimaryStatus | undefined {
-  const { error, lockTtl, commitVersion, action, lockInfo } = reply;
+export function primaryStatusOf(response: StatusResponse): PrimaryStatus | undefined {
+  const { error, lockTtl, commitVersion, action, lockInfo } = response;
   if (error !== undefined) {
     if (error.txnNotFound !== undefined) return { state: "missing" };
     return error.primaryMismatch === undefined ? undefined : { state: "mismatch" };

@@ -19,7 +19,7 @@ import { batchByBytes, runShards, shardItems, splitInHalf } from "../../plan/sha
 import type { Region } from "../../region/cache/region.ts";
 import type { LateResponseHandler } from "../../region/request.ts";
 import { STALE } from "../../region/stale.ts";
-import type { PessimisticLockBody, PessimisticLockReply } from "../../rpc/commands/bodies.ts";
+import type { PessimisticLockBody, PessimisticLockResponse } from "../../rpc/commands/bodies.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import { elapsedMsOf, type TxnContext } from "../identity.ts";
 import { lockSizer } from "../commit/limits.ts";
@@ -101,7 +101,7 @@ export interface LockCall extends Pick<LockCallOptions, "onBlocked" | "owners"> 
   readonly allowsConflict: boolean;
   readonly onLocked: (locked: LockedKey) => void;
   /** Called with the pending response of an abandoned request, which may still acquire its locks. */
-  readonly onAbandon: (targets: readonly LockTarget[], response: Promise<PessimisticLockReply>) => void;
+  readonly onAbandon: (targets: readonly LockTarget[], response: Promise<PessimisticLockResponse>) => void;
 }
 
 export interface LockBatch {
@@ -231,7 +231,7 @@ async function lockUntilDone(
     // Stop awaiting a late response after the lock TTL: by then, other transactions can resolve any lock that
     // it acquired.
     timeoutMs: MANAGED_LOCK_TTL_MS,
-    onResponse: (response) => call.onAbandon(batch.targets, response as Promise<PessimisticLockReply>),
+    onResponse: (response) => call.onAbandon(batch.targets, response as Promise<PessimisticLockResponse>),
   };
   // PessimisticLock is idempotent: a retry finds the transaction's own lock.
   const sender = idempotentSender(session.routing.sender);
@@ -241,55 +241,55 @@ async function lockUntilDone(
     const options = { context, isRetry: batch.isRetry, lateHandler };
     const request = sender.request(COMMANDS.KvPessimisticLock, body, options);
     const attempts = operation.attempts;
-    let reply: PessimisticLockReply | typeof STALE;
+    let response: PessimisticLockResponse | typeof STALE;
     try {
-      reply = await sender.send(batch.region, request, operation);
+      response = await sender.send(batch.region, request, operation);
     } catch (error) {
       const halves = splitInHalf({ region: batch.region, items: batch.targets }, error);
       // The response was too large. The locks are acquired, and smaller requests return their values.
       operation.clearUndetermined();
       return halves.map(({ region, items }) => ({ region, targets: items, isRetry: true }));
     }
-    if (reply === STALE) return await buildBatches(call, batch.targets, { operation, isRetry: true });
+    if (response === STALE) return await buildBatches(call, batch.targets, { operation, isRetry: true });
     if (operation.attempts > attempts + 1) batch.isRetry = true;
-    if (reply.errors.length === 0 && !hasFailed(reply)) {
-      handleLocked(call, batch, reply);
+    if (response.errors.length === 0 && !hasFailed(response)) {
+      handleLocked(call, batch, response);
       return undefined;
     }
-    const blocker = reply.errors[0]?.locked ?? reply.errors[0]?.conflict;
+    const blocker = response.errors[0]?.locked ?? response.errors[0]?.conflict;
     if (call.onBlocked !== undefined && blocker !== undefined) {
       if ("lockVersion" in blocker) blockers.startTs.add(blocker.lockVersion);
       return void call.onBlocked(blocker.key);
     }
-    await handleKeyErrors(call, { batch, blockers, errors: reply.errors }, operation);
+    await handleKeyErrors(call, { batch, blockers, errors: response.errors }, operation);
   }
 }
 
 /** Returns the for_update_ts of the locks that a request acquired; undefined if it failed. */
-export function lockedAt(reply: PessimisticLockReply, forUpdateTs: bigint): bigint | undefined {
-  if (reply.errors.length > 0 || hasFailed(reply)) return undefined;
-  const conflictTs = reply.results[0]?.lockedWithConflictTs ?? 0n;
+export function lockedAt(response: PessimisticLockResponse, forUpdateTs: bigint): bigint | undefined {
+  if (response.errors.length > 0 || hasFailed(response)) return undefined;
+  const conflictTs = response.results[0]?.lockedWithConflictTs ?? 0n;
   return conflictTs > forUpdateTs ? conflictTs : forUpdateTs;
 }
 
-function hasFailed({ results }: PessimisticLockReply): boolean {
+function hasFailed({ results }: PessimisticLockResponse): boolean {
   return results.some(({ type }) => type === PessimisticLockKeyResultType.LockResultFailed);
 }
 
-function handleLocked(call: LockCall, { targets }: LockBatch, reply: PessimisticLockReply): void {
+function handleLocked(call: LockCall, { targets }: LockBatch, response: PessimisticLockResponse): void {
   const { returnsValues, checksExistence, forUpdateTs } = call;
   // A store without fair locking ignores the wake-up mode and returns no `results`.
-  const isFair = call.allowsConflict && reply.results.length > 0;
+  const isFair = call.allowsConflict && response.results.length > 0;
   const { observe } = call.txn.session.settings;
   if (isFair && observe !== noopObserver) {
     const conflict = PessimisticLockKeyResultType.LockResultLockedWithConflict;
-    const conflicts = reply.results.filter(({ type }) => type === conflict).length;
+    const conflicts = response.results.filter(({ type }) => type === conflict).length;
     observe({ type: "fair-lock", keys: targets.length, conflicts });
   }
   targets.forEach((target, index) => {
     if (isFair) {
-      const result = reply.results[index];
-      if (result === undefined) throw resultCountError(targets.length, reply.results.length);
+      const result = response.results[index];
+      if (result === undefined) throw resultCountError(targets.length, response.results.length);
       const { type, existence, value, lockedWithConflictTs } = result;
       const isConflict = type === PessimisticLockKeyResultType.LockResultLockedWithConflict;
       // LockedWithConflict always returns the value and existence.
@@ -304,11 +304,11 @@ function handleLocked(call: LockCall, { targets }: LockBatch, reply: Pessimistic
       return;
     }
     const hasExistence = returnsValues || checksExistence;
-    const isMissing = hasExistence ? reply.notFounds[index] : undefined;
+    const isMissing = hasExistence ? response.notFounds[index] : undefined;
     if (hasExistence && isMissing === undefined) {
-      throw resultCountError(targets.length, reply.notFounds.length);
+      throw resultCountError(targets.length, response.notFounds.length);
     }
-    const value = returnsValues && isMissing === false ? reply.values[index] : undefined;
+    const value = returnsValues && isMissing === false ? response.values[index] : undefined;
     const exists = isMissing === undefined ? undefined : !isMissing;
     call.onLocked({ target, exists, value, conflictTs: 0n, forUpdateTs });
   });

@@ -4,7 +4,7 @@
 import type { Operation } from "../../async/operation/operation.ts";
 import { KeyMap, KeySet } from "../../bytes/key_map.ts";
 import { STALE } from "../../region/stale.ts";
-import type { PessimisticLockReply } from "../../rpc/commands/bodies.ts";
+import type { PessimisticLockResponse } from "../../rpc/commands/bodies.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import { RpcError } from "../../rpc/grpc_status.ts";
 import { MAX_TS } from "../../types.ts";
@@ -104,7 +104,7 @@ export class AbandonedLockRequests {
   }
 
   /** Awaits the response of an abandoned request in the background. */
-  track(request: AbandonedRequest, response: Promise<PessimisticLockReply>): void {
+  track(request: AbandonedRequest, response: Promise<PessimisticLockResponse>): void {
     // Avoid an unhandled rejection if the task is skipped.
     response.catch(() => {});
     let isStarted = false;
@@ -169,7 +169,7 @@ export class AbandonedLockRequests {
 
   async #awaitResponse(
     { keys, forUpdateTs }: AbandonedRequest,
-    response: Promise<PessimisticLockReply>,
+    response: Promise<PessimisticLockResponse>,
     operation: Operation,
   ): Promise<void> {
     let ts: bigint | undefined;
@@ -231,10 +231,10 @@ async function writeRollbacks(
       for (const key of items) {
         const body = { keys: [key], startVersion: txn.startTs };
         const request = sender.request(COMMANDS.KvCheckSecondaryLocks, body, { context: txn.context });
-        const reply = await sender.send(region, request, child);
-        if (reply === STALE) return STALE;
-        if (reply.error !== undefined) {
-          throw writeErrorOf(reply.error, { txn, method: "KvCheckSecondaryLocks" });
+        const response = await sender.send(region, request, child);
+        if (response === STALE) return STALE;
+        if (response.error !== undefined) {
+          throw writeErrorOf(response.error, { txn, method: "KvCheckSecondaryLocks" });
         }
       }
       return undefined;
@@ -272,9 +272,9 @@ export async function pessimisticRollback(
       send: async ({ region, items }, batchOperation) => {
         const body = { startVersion: txn.startTs, forUpdateTs, keys: [...items] };
         const request = sender.request(COMMANDS.KVPessimisticRollback, body, { context: txn.context });
-        const reply = await sender.send(region, request, batchOperation);
-        if (reply === STALE) return STALE;
-        const [error] = reply.errors;
+        const response = await sender.send(region, request, batchOperation);
+        if (response === STALE) return STALE;
+        const [error] = response.errors;
         if (error !== undefined) throw writeErrorOf(error, { txn, method: "KVPessimisticRollback" });
         return undefined;
       },

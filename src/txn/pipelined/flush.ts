@@ -91,9 +91,9 @@ async function flushBatch(
       const request = sender.request(COMMANDS.KvFlush, bodyOf(flush, mutations), {
         context: txn.writeContext,
       });
-      const reply = await sender.send(region, request, operation);
-      if (reply === STALE) return mutations;
-      const { errors } = reply;
+      const response = await sender.send(region, request, operation);
+      if (response === STALE) return mutations;
+      const { errors } = response;
       if (errors.length === 0) break;
       const corrected = await correctInsertsAfterDelete(flush, { mutations, errors }, operation);
       if (corrected !== undefined) {

@@ -62,9 +62,9 @@ async function loadPage(
   for (;;) {
     operation.deadline.throwIfExpired("scan the flushed writes");
     const request = sender.request(COMMANDS.KvScanLock, body, { context: txn.context });
-    const reply = await sender.send(region, request, operation);
-    if (reply === STALE) return STALE;
-    const { error, locks } = reply;
+    const response = await sender.send(region, request, operation);
+    if (response === STALE) return STALE;
+    const { error, locks } = response;
     if (error?.locked !== undefined) {
       // The in-memory lock of an async commit; it is released shortly.
       const cause = lockWaitError(txn, error.locked, "it is being written");

@@ -34,9 +34,9 @@ export async function resolveFlushed(
   const request = sender.request(COMMANDS.KvResolveLock, body, { context: txn.writeContext });
   let failure: { readonly error: unknown } | undefined;
   const resolve = async (shard: RangeShard, child: Operation): Promise<RangeShard[] | undefined> => {
-    const reply = shard.region === undefined ? STALE : await sender.send(shard.region, request, child);
-    if (reply === STALE) return await shardRange(shard.range, regions, child);
-    if (reply.error !== undefined) throw writeErrorOf(reply.error, { txn, method: "KvResolveLock" });
+    const response = shard.region === undefined ? STALE : await sender.send(shard.region, request, child);
+    if (response === STALE) return await shardRange(shard.range, regions, child);
+    if (response.error !== undefined) throw writeErrorOf(response.error, { txn, method: "KvResolveLock" });
     return undefined;
   };
   const shards = ranges.map((range): RangeShard => ({ region: undefined, range }));

@@ -6,8 +6,8 @@ import { jsonFieldsOf } from "../../bytes/json_form.ts";
 import type { RetryCause } from "../../errors.ts";
 import type { ServedRead } from "../../region/request.ts";
 import { trafficOf, type TrafficStats } from "../../region/traffic.ts";
-import type { DetailedReply } from "../../rpc/commands/bodies.ts";
-import { execDetailsOf, type MeasuredReply } from "../../rpc/commands/exec_details.ts";
+import type { DetailedResponse } from "../../rpc/commands/bodies.ts";
+import { execDetailsOf, type MeasuredResponse } from "../../rpc/commands/exec_details.ts";
 
 /** Count and total latency of one request type. */
 export interface RequestStats {
@@ -227,14 +227,14 @@ export class ReadDetails {
   /** @internal */
   addReply(
     name: string,
-    { attempts, durationMs, reply }: {
+    { attempts, durationMs, reply: response }: {
       readonly attempts: number;
       readonly durationMs: number;
-      readonly reply: (Partial<DetailedReply> & MeasuredReply) | undefined;
+      readonly reply: (Partial<DetailedResponse> & MeasuredResponse) | undefined;
     },
   ): void {
     this.#addRequest(name, attempts, durationMs);
-    const details = reply && execDetailsOf(reply);
+    const details = response && execDetailsOf(response);
     if (details === undefined) return;
     this.#scan = sumOf(this.#scan, scanOf(details));
     this.#time = sumOf(this.#time, timeOf(details));

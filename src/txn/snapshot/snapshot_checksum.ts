@@ -80,10 +80,10 @@ export async function hasLock(
   const { startKey: end } = requestBounds(range, true, settings);
   const ranges = [{ start: range.start, end }];
   const body = { tp: REQ_TYPE_CHECKSUM, data: encodeRequest(keyPrefix), startTs: ts, ranges };
-  const reply = await sender.send(region, sender.request(COMMANDS.Coprocessor, body), operation);
-  if (reply === STALE) return STALE;
-  if (reply.otherError !== "") throw checksumError(reply.otherError);
-  return reply.locked !== undefined;
+  const response = await sender.send(region, sender.request(COMMANDS.Coprocessor, body), operation);
+  if (response === STALE) return STALE;
+  if (response.otherError !== "") throw checksumError(response.otherError);
+  return response.locked !== undefined;
 }
 
 /**
@@ -99,9 +99,9 @@ async function checkFlashback(
   const { sender } = snapshot.deps.session.routing;
   const options = snapshot.requestOptions({ isFirst: true, keys: 1, hasMetLock: false });
   const request = sender.request(COMMANDS.KvBatchGet, { keys: [], version: snapshot.ts }, options);
-  const reply = await snapshot.record(request, operation, () => sender.send(region, request, operation));
-  if (reply === STALE) return STALE;
-  if (reply.error !== undefined) throw snapshot.errorOf("KvBatchGet", reply.error);
+  const response = await snapshot.record(request, operation, () => sender.send(region, request, operation));
+  if (response === STALE) return STALE;
+  if (response.error !== undefined) throw snapshot.errorOf("KvBatchGet", response.error);
   return undefined;
 }
 
@@ -126,19 +126,19 @@ async function checksumRegion(
       const hasMetLock = resolver !== undefined;
       const options = snapshot.requestOptions({ isFirst: !hasMetLock, keys: 1, hasMetLock });
       const request = sender.request(COMMANDS.Coprocessor, body, options);
-      const reply = await snapshot.record<WithDetails<Response> | Stale>(
+      const response = await snapshot.record<WithDetails<Response> | Stale>(
         request,
         operation,
         () => sender.send(region, request, operation),
       );
-      if (reply === STALE) return STALE;
-      if (reply.locked !== undefined) {
+      if (response === STALE) return STALE;
+      if (response.locked !== undefined) {
         resolver ??= new ReadLockResolver(snapshot);
-        await resolver.resolve([reply.locked], operation);
+        await resolver.resolve([response.locked], operation);
         continue;
       }
-      if (reply.otherError === "") return reply.data;
-      throw checksumError(reply.otherError);
+      if (response.otherError === "") return response.data;
+      throw checksumError(response.otherError);
     }
   } finally {
     resolver?.done();

@@ -129,17 +129,17 @@ async function sendRecorded<R>(
 ): Promise<R> {
   const { clock } = operation.environment;
   const [sentAt, initialAttempts] = [clock.now(), operation.attempts];
-  let reply: R | undefined;
+  let response: R | undefined;
   const records: AttemptRecord[] = request.records = [];
   try {
-    return reply = await send();
+    return response = await send();
   } finally {
     details.addTraffic(trafficOf(records));
     if (request.units !== undefined) details.addUnits(request.units);
     details.addReply(request.command.name, {
       attempts: operation.attempts - initialAttempts,
       durationMs: clock.now() - sentAt,
-      reply: typeof reply === "object" ? measuredOf(reply as object, records) : undefined,
+      reply: typeof response === "object" ? measuredOf(response as object, records) : undefined,
     });
   }
 }

@@ -9,9 +9,9 @@ import { ItemsSource, sendToCached, sendToKey } from "../../plan/dispatch.ts";
 import { type ItemsShard, runShards, shardItems, splitInHalf } from "../../plan/shard.ts";
 import type { RegionRequest } from "../../region/request.ts";
 import { STALE } from "../../region/stale.ts";
-import type { BatchGetReply } from "../../rpc/commands/bodies.ts";
+import type { BatchGetResponse } from "../../rpc/commands/bodies.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
-import type { BodyOf, ReplyOf } from "../../rpc/commands/table.ts";
+import type { BodyOf, ResponseOf } from "../../rpc/commands/table.ts";
 import { locksInError } from "../locks/key_error.ts";
 import type { ReadHints, SnapshotContext } from "./snapshot_context.ts";
 import type { Versioned } from "./snapshot_cache.ts";
@@ -31,17 +31,17 @@ export async function getFromStore(
       const hasMetLock = locked !== undefined;
       const attempt = { isFirst: !hasMetLock, resolved, keys: 1, hasMetLock };
       const request = sender.request(COMMANDS.KvGet, body, snapshot.requestOptions(attempt));
-      const reply = await snapshot.record(
+      const response = await snapshot.record(
         request,
         operation,
         () => send(snapshot, key, { request, operation }),
       );
-      if (reply.error === undefined) {
+      if (response.error === undefined) {
         // An empty value counts as existing: other clients may write one.
-        return reply.notFound ? undefined : versionedOf(reply, needsCommitTs);
+        return response.notFound ? undefined : versionedOf(response, needsCommitTs);
       }
-      const locks = locksInError(reply.error);
-      if (locks.length === 0) throw snapshot.errorOf("KvGet", reply.error);
+      const locks = locksInError(response.error);
+      if (locks.length === 0) throw snapshot.errorOf("KvGet", response.error);
       locked ??= new ReadLockResolver(snapshot, { resolved, isLite: true, mustResolve: needsCommitTs });
       await locked.resolve(locks, operation);
     }
@@ -64,10 +64,10 @@ async function send(
   { deps }: SnapshotContext,
   key: Uint8Array,
   { request, operation }: {
-    readonly request: RegionRequest<BodyOf<"KvGet">, ReplyOf<"KvGet">>;
+    readonly request: RegionRequest<BodyOf<"KvGet">, ResponseOf<"KvGet">>;
     readonly operation: Operation;
   },
-): Promise<ReplyOf<"KvGet">> {
+): Promise<ResponseOf<"KvGet">> {
   const { routing } = deps.session;
   const first = await sendToCached(routing, key, request, operation);
   return first === STALE ? await sendToKey(routing, key, { request, operation }) : first;
@@ -148,18 +148,18 @@ async function readBatch(
         needCommitTs: needsCommitTs,
       }, snapshot.requestOptions(attempt));
       const send = () => sender.send(region, request, operation);
-      let reply: BatchGetReply | typeof STALE;
+      let response: BatchGetResponse | typeof STALE;
       try {
-        reply = await snapshot.record(request, operation, send);
+        response = await snapshot.record(request, operation, send);
       } catch (error) {
         // If the response was too large, split the batch in half. Other errors are rethrown.
         return splitInHalf({ region, items: pending }, error).map((half) => ({ ...half, isRetry: true }));
       }
-      if (reply === STALE) return await regroup(snapshot, pending, operation);
-      const { locks, lockedKeys } = collectResponse(snapshot, reply, read);
+      if (response === STALE) return await regroup(snapshot, pending, operation);
+      const { locks, lockedKeys } = collectResponse(snapshot, response, read);
       if (locks.length === 0) return undefined;
       // After a response-level error the pairs are incomplete, so all keys are retried.
-      if (reply.error === undefined) {
+      if (response.error === undefined) {
         const stillLocked = new KeySet(lockedKeys);
         pending = pending.filter((key) => stillLocked.has(key));
       }
@@ -174,7 +174,7 @@ async function readBatch(
 /** Stores the values of a response and returns the locks that blocked the other keys. */
 function collectResponse(
   snapshot: SnapshotContext,
-  { error, pairs }: BatchGetReply,
+  { error, pairs }: BatchGetResponse,
   { values, needsCommitTs = false }: BatchRead,
 ): { readonly locks: readonly LockInfo[]; readonly lockedKeys: readonly Uint8Array[] } {
   const lockedKeys: Uint8Array[] = [];

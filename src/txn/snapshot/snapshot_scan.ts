@@ -15,7 +15,7 @@ import {
 import type { ScanRequest } from "../../plan/scan_options.ts";
 import type { Pages } from "../../plan/typed_reader.ts";
 import { STALE } from "../../region/stale.ts";
-import { type EntriesReply, SCAN_ENTRIES, type ScannedEntry } from "../../rpc/commands/entry_scans.ts";
+import { type EntriesResponse, SCAN_ENTRIES, type ScannedEntry } from "../../rpc/commands/entry_scans.ts";
 import type { Entry } from "../../types.ts";
 import { locksInError } from "../locks/key_error.ts";
 import type { SnapshotContext } from "./snapshot_context.ts";
@@ -45,9 +45,9 @@ async function loadPage(
   try {
     const pendingPrepare = snapshot.prepare(operation);
     if (pendingPrepare !== undefined) await pendingPrepare;
-    const reply = await sendScan(snapshot, request, operation);
-    if (reply === STALE) return STALE;
-    const { pairs } = reply;
+    const response = await sendScan(snapshot, request, operation);
+    if (response === STALE) return STALE;
+    const { pairs } = response;
     const page = pairs.some(({ error }) => error !== undefined)
       ? await completePage(snapshot, { ...request, pairs }, operation)
       : entriesOf(pairs, snapshot.deps.session.settings);
@@ -66,7 +66,7 @@ async function sendScan(
   snapshot: SnapshotContext,
   { page, scan }: ScanPageRequest,
   operation: Operation,
-): Promise<EntriesReply | typeof STALE> {
+): Promise<EntriesResponse | typeof STALE> {
   const { routing, settings } = snapshot.deps.session;
   const body = {
     ...requestBounds(page.range, scan.reverse, settings),
@@ -88,14 +88,14 @@ async function sendScan(
           hasMetLock: locked !== undefined,
         }),
       );
-      const reply = await snapshot.record(
+      const response = await snapshot.record(
         request,
         operation,
         () => routing.sender.send(page.region, request, operation),
       );
-      if (reply === STALE || reply.error === undefined) return reply;
-      const locks = locksInError(reply.error);
-      if (locks.length === 0) throw snapshot.errorOf("KvScan", reply.error);
+      if (response === STALE || response.error === undefined) return response;
+      const locks = locksInError(response.error);
+      if (locks.length === 0) throw snapshot.errorOf("KvScan", response.error);
       locked ??= new ReadLockResolver(snapshot);
       await locked.resolve(locks, operation);
     }

@@ -5,8 +5,8 @@ import type { Operation } from "../../async/operation/operation.ts";
 import { jsonFieldsOf } from "../../bytes/json_form.ts";
 import type { RetryCause } from "../../errors.ts";
 import type { TrafficStats } from "../../region/traffic.ts";
-import type { DetailedReply } from "../../rpc/commands/bodies.ts";
-import { execDetailsOf, type MeasuredReply } from "../../rpc/commands/exec_details.ts";
+import type { DetailedResponse } from "../../rpc/commands/bodies.ts";
+import { execDetailsOf, type MeasuredResponse } from "../../rpc/commands/exec_details.ts";
 import {
   formatList,
   formatMs,
@@ -273,11 +273,11 @@ export class TransactionDetails {
       readonly storeId: bigint;
       readonly now: () => number;
     },
-  ): (reply: (Partial<DetailedReply> & MeasuredReply) | undefined) => void {
+  ): (response: (Partial<DetailedResponse> & MeasuredResponse) | undefined) => void {
     const counters = this.#countersOf(name);
     const sentAt = now();
     if (counters.inFlight++ === 0) counters.busySince = sentAt;
-    return (reply) => {
+    return (response) => {
       const endedAt = now();
       const ms = endedAt - sentAt;
       if (--counters.inFlight === 0) counters.busyMs += endedAt - counters.busySince;
@@ -285,9 +285,9 @@ export class TransactionDetails {
       counters.totalMs += ms;
       counters.ids.add(regionId);
       if (ms >= counters.slowest.ms) counters.slowest = { ms, regionId, storeId };
-      const details = reply && execDetailsOf(reply);
+      const details = response && execDetailsOf(response);
       if (details === undefined) return;
-      this.#writes.addReply(name, { attempts: 1, durationMs: ms, reply });
+      this.#writes.addReply(name, { attempts: 1, durationMs: ms, reply: response });
       this.#writeTime = sumOf(this.#writeTime, writeTimeOf(details));
     };
   }

@@ -89,13 +89,13 @@ function measuredSender(
         storeId: region.leader.store.id,
         now,
       });
-      let reply: O | typeof STALE = STALE;
+      let response: O | typeof STALE = STALE;
       const records: AttemptRecord[] = request.records = [];
       try {
-        reply = await sender.send(region, request, operation);
-        return reply;
+        response = await sender.send(region, request, operation);
+        return response;
       } finally {
-        recordResponse(reply === STALE ? undefined : measuredOf(reply as object, records));
+        recordResponse(response === STALE ? undefined : measuredOf(response as object, records));
         details.addTraffic(trafficOf(records));
         if (request.units !== undefined) details.addUnits(request.units);
       }

@@ -41,12 +41,12 @@ test("the raw API accepts cross-realm bytes as keys, values, prefixes and bounds
     swapped: true,
     previous: localBytes("1"),
   });
-  const [reply] = await client.plan(Rpc.rawGet, {}).toKeys(
+  const [response] = await client.plan(Rpc.rawGet, {}).toKeys(
     [foreignBytes("a")],
     ([key = localBytes("")]) => ({ key }),
   )
     .run();
-  assert.deepEqual(reply?.value, localBytes("9"));
+  assert.deepEqual(response?.value, localBytes("9"));
   assert.notEqual(await client.pd.region(foreignBytes("a")), undefined);
   await client.pd.splitRegions([foreignBytes("b")]);
   assert.deepEqual((await client.pd.region("b"))?.start, localBytes("b"));

@@ -113,9 +113,9 @@ test("JSON.stringify() serializes the results of transactions, snapshots, locks 
     skippedKeys: "0",
     skippedDeletes: "0",
   });
-  const replies = await client.plan(Rpc.mvccGetByKey, {})
+  const responses = await client.plan(Rpc.mvccGetByKey, {})
     .toKeys(["a"], ([key = new Uint8Array(0)]) => ({ key })).run();
-  assert.match(JSON.stringify(replies), new RegExp(commitTs));
+  assert.match(JSON.stringify(responses), new RegExp(commitTs));
 });
 
 test("[REG-058] [REG-061] [OBS-006] [OBS-052] JSON.stringify() serializes every observer event", async () => {

@@ -196,9 +196,9 @@ test("[RPC-020] the first interceptor is the outermost", async () => {
   const steps: string[] = [];
   const makeInterceptor = (name: string): Interceptor => async (call, next) => {
     steps.push(`${name} in`);
-    const reply = await next(call);
+    const response = await next(call);
     steps.push(`${name} out`);
-    return reply;
+    return response;
   };
   await using fixture = await start({ interceptors: [makeInterceptor("a"), makeInterceptor("b")] });
   await getMany(fixture, 1);

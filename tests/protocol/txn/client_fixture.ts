@@ -40,11 +40,11 @@ export async function startClientFixture(
     },
     async lockedKeys(): Promise<string[]> {
       const plan = reader.plan(Rpc.kvScanLock, { maxVersion: 0xffff_ffff_ffff_ffffn, limit: 1_000 });
-      const replies = await clock.run(
+      const responses = await clock.run(
         plan.toRegionsOf({}, ({ start, end }) => ({ startKey: start, endKey: end })).retryRegionErrors()
           .run(),
       );
-      return replies.flatMap(({ locks }) => locks.map(({ key }) => new TextDecoder().decode(key))).sort();
+      return responses.flatMap(({ locks }) => locks.map(({ key }) => new TextDecoder().decode(key))).sort();
     },
   };
 }

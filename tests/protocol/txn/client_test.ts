@@ -76,7 +76,7 @@ test("[TXN-002] close() waits for secondary commits, releases locks and leaks no
   const locks = await clock.run(
     plan.toRegionsOf({}, ({ start, end }) => ({ startKey: start, endKey: end })).retryRegionErrors().run(),
   );
-  assert.deepEqual(locks.flatMap((reply) => reply.locks), []);
+  assert.deepEqual(locks.flatMap((response) => response.locks), []);
   await clock.run(other.close());
 });
 
@@ -260,10 +260,12 @@ test("[KV-004] [KV-021] [TXN-186] [TXN-016] [TXN-019] [REG-050] [RPC-028] a plan
   await run(client.transaction((txn) => (txn.put("a", "1"), txn.put("z", "2"))));
   const version = await run(client.pd.timestamp());
   const scan = client.plan(Rpc.kvScan, { version, limit: 10 });
-  const replies = await run(
+  const responses = await run(
     scan.toRegionsOf({}, ({ start, end }) => ({ startKey: start, endKey: end })).retryRegionErrors().run(),
   );
-  const pairs = replies.flatMap((reply) => reply.pairs.map(({ key }) => new TextDecoder().decode(key)))
+  const pairs = responses.flatMap((response) =>
+    response.pairs.map(({ key }) => new TextDecoder().decode(key))
+  )
     .sort();
   assert.deepEqual(pairs, ["a", "z"]);
   const regions = [];

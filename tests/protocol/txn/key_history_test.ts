@@ -112,8 +112,8 @@ test("[TXN-188] plan() can send GetLockWaitInfo and MvccGetByStartTs", async () 
   const lockPromise = run(waiter.lock(["k"], { waitMs: 500 }));
   const waits = (async () => {
     for (;;) {
-      const [reply] = await client.plan(Rpc.getLockWaitInfo, {}).toStores().run();
-      const [entry] = reply?.entries ?? [];
+      const [response] = await client.plan(Rpc.getLockWaitInfo, {}).toStores().run();
+      const [entry] = response?.entries ?? [];
       if (entry !== undefined) return [entry.txn, entry.waitForTxn];
       await Promise.resolve();
     }

@@ -22,17 +22,17 @@ function post(path: string, body: BodyInit, headers: Record<string, string>): Re
 
 async function metadata(handler: Handler, path = "/", versions = [1, 2, 3]): Promise<Record<string, string>> {
   const body = JSON.stringify({ supportedVersions: versions });
-  const reply = await handler(post(path, body, { "content-type": "application/json" }));
-  assert.deepEqual([reply.status, reply.headers.get("content-type")], [200, "application/json"]);
-  return await reply.json();
+  const response = await handler(post(path, body, { "content-type": "application/json" }));
+  assert.deepEqual([response.status, response.headers.get("content-type")], [200, "application/json"]);
+  return await response.json();
 }
 
 /** Sends a data path request and returns the status and body. */
 async function call(handler: Handler, method: string, message: Uint8Array): Promise<[number, string]> {
   const { databaseId = "" } = await metadata(handler);
   const headers = { "x-denokv-version": "3", "x-denokv-database-id": databaseId };
-  const reply = await handler(post(`/v2/${method}`, message as Uint8Array<ArrayBuffer>, headers));
-  return [reply.status, await reply.text()];
+  const response = await handler(post(`/v2/${method}`, message as Uint8Array<ArrayBuffer>, headers));
+  return [response.status, await response.text()];
 }
 
 /** Encodes an AtomicWrite with one mutation. */

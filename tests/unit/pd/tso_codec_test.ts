@@ -42,12 +42,12 @@ test("[PD-030] TSO service requests and responses match the generated codec", ()
       [request.count, header?.clusterId, header?.keyspace.value, header?.keyspaceGroupId, header?.calleeId],
       [count, clusterId, keyspaceId, groupId, address],
     );
-    const reply = create(tsopb.TsoResponseSchema, {
+    const response = create(tsopb.TsoResponseSchema, {
       header: { clusterId, keyspaceGroupId: groupId, keyspace: { case: "keyspaceId", value: keyspaceId } },
       count,
       timestamp: { physical: 9n, logical: 3n },
     });
-    assert.deepEqual(decodeTsoResponse(toBinary(tsopb.TsoResponseSchema, reply)), {
+    assert.deepEqual(decodeTsoResponse(toBinary(tsopb.TsoResponseSchema, response)), {
       clusterId,
       groupId,
       error: undefined,
@@ -63,7 +63,7 @@ test("decodeTsoResponse() matches the generated decoder and skips unknown fields
   const random = new SeededRandom(2);
   for (let n = 0; n < 300; n++) {
     const hasError = random.int(2) === 0;
-    const reply = create(TsoResponseSchema, {
+    const response = create(TsoResponseSchema, {
       header: {
         clusterId: u64(random),
         ...(hasError ? { error: { type: random.int(13) as 1, message: random.pick(["", "no", "nö"]) } } : {}),
@@ -76,16 +76,16 @@ test("decodeTsoResponse() matches the generated decoder and skips unknown fields
       },
     });
     const unknown = Uint8Array.of(0xfa, 0x06, 0x03, 1, 2, 3, 0xf5, 0x06, 1, 2, 3, 4);
-    const bytes = Uint8Array.from([...unknown, ...toBinary(TsoResponseSchema, reply), ...unknown]);
-    const error = reply.header?.error;
+    const bytes = Uint8Array.from([...unknown, ...toBinary(TsoResponseSchema, response), ...unknown]);
+    const error = response.header?.error;
     assert.deepEqual(decodeTsoResponse(bytes), {
-      clusterId: reply.header?.clusterId,
+      clusterId: response.header?.clusterId,
       groupId: 0,
       error: error === undefined ? undefined : { type: error.type, message: error.message },
-      count: reply.count,
-      physicalMs: reply.timestamp?.physical,
-      logical: reply.timestamp?.logical,
-      suffixBits: reply.timestamp?.suffixBits,
+      count: response.count,
+      physicalMs: response.timestamp?.physical,
+      logical: response.timestamp?.logical,
+      suffixBits: response.timestamp?.suffixBits,
     });
   }
 });
@@ -100,12 +100,12 @@ test("decodeTsoResponse() decodes an empty message as zeros and rejects a trunca
     logical: 0n,
     suffixBits: 0,
   });
-  const reply = create(TsoResponseSchema, {
+  const response = create(TsoResponseSchema, {
     header: { clusterId: 1n },
     count: 1,
     timestamp: { physical: 300n },
   });
-  const bytes = toBinary(TsoResponseSchema, reply);
+  const bytes = toBinary(TsoResponseSchema, response);
   throwsKind(() => decodeTsoResponse(bytes.subarray(0, bytes.length - 1)), "protocol");
   throwsKind(() => decodeTsoResponse(Uint8Array.of(0x0a, 0x7f)), "protocol");
 });

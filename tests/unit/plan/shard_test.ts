@@ -10,7 +10,7 @@ import { STALE } from "../../../src/region/send.ts";
 import { COMMANDS } from "../../../src/rpc/commands/table.ts";
 import { FakeRegions, operationOn } from "../../helpers/fake_regions.ts";
 
-const reply = { regionError: undefined, error: "" };
+const response = { regionError: undefined, error: "" };
 
 function rangeOf(start: string, end: string): KeyRange {
   return { start: utf8Encode(start), end: utf8Encode(end) };
@@ -36,7 +36,7 @@ test("[RAW-020] batchByBytes() splits before the item that exceeds the limit, an
 });
 
 test("shardRange() splits at region boundaries and returns the unresolved remainder as one shard", async () => {
-  const regions = new FakeRegions(["b", "d", "f"], () => reply);
+  const regions = new FakeRegions(["b", "d", "f"], () => response);
   const shards = await shardRange(rangeOf("a", "e"), regions, operationOn());
   assert.deepEqual(shards.map(({ range }) => formatRange(range)), ["a-b", "b-d", "d-e"]);
   regions.window = 2;
@@ -56,21 +56,21 @@ test("shardRange() returns no shards for an empty range", async () => {
 test("sendToKey() locates the region again after a stale-region error", async () => {
   let isStale = true;
   const regions = new FakeRegions(["b"], () => {
-    if (!isStale) return reply;
+    if (!isStale) return response;
     isStale = false;
     regions.splitAt(["c"]);
     return STALE;
   });
   const key = utf8Encode("b");
   const request = regions.request(COMMANDS.RawDelete, { key });
-  assert.deepEqual(await sendToKey(regions.routing, key, { request, operation: operationOn() }), reply);
+  assert.deepEqual(await sendToKey(regions.routing, key, { request, operation: operationOn() }), response);
   assert.deepEqual(regions.targets, ["b-", "-c"]);
 });
 
 test("[RAW-021] sendItems() regroups only the shard whose region was stale", async () => {
   let isStale = true;
   const regions = new FakeRegions(["m"], ({ region }) => {
-    if (utf8Decode(region.start) !== "m" || !isStale) return reply;
+    if (utf8Decode(region.start) !== "m" || !isStale) return response;
     isStale = false;
     regions.splitAt(["m", "t"]);
     return STALE;
@@ -89,7 +89,7 @@ test("[RAW-021] sendItems() regroups only the shard whose region was stale", asy
 
 test("[RAW-011] sendRange() clamps the range to each region instead of relying on the store", async () => {
   const sent: string[] = [];
-  const regions = new FakeRegions(["b", "d"], () => reply);
+  const regions = new FakeRegions(["b", "d"], () => response);
   await sendRange(regions.routing, {
     range: rangeOf("a", ""),
     request: (range) => {
@@ -104,7 +104,7 @@ test("[RAW-011] sendRange() clamps the range to each region instead of relying o
 test("[RAW-011] sendRange() locates the regions of a long range in batches and splits a shard again if its region is stale", async () => {
   let isStale = true;
   const regions = new FakeRegions(["b", "d", "f", "h"], ({ region }) => {
-    if (utf8Decode(region.start) !== "d" || !isStale) return reply;
+    if (utf8Decode(region.start) !== "d" || !isStale) return response;
     isStale = false;
     regions.splitAt(["b", "d", "e", "f", "h"]);
     return STALE;

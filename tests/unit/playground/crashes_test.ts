@@ -26,7 +26,10 @@ async function responds(cluster: Playground, [name, request]: Request): Promise<
     context: contextFor(region),
     ...request,
   });
-  return await call.then((reply) => typeof reply.error !== "string" || reply.error === "", () => false);
+  return await call.then(
+    (response) => typeof response.error !== "string" || response.error === "",
+    () => false,
+  );
 }
 
 async function start(options: PlaygroundOptions = {}): Promise<Playground> {
@@ -150,7 +153,7 @@ test("a crash on one batched command drops the rest of the batch", async () => {
   };
   stream.send({ requests: [commit, put], requestIds: [1n, 2n] });
   await stream.closed;
-  assert.deepEqual(stream.replies, []);
+  assert.deepEqual(stream.responses, []);
   assert.deepEqual(cluster.crashes.map((crash) => crash.method), ["KvCommit"]);
   const { value } = await unary(
     cluster.network.transport(),

@@ -144,8 +144,12 @@ test("a region error can be injected after the command was executed", async () =
     for (const isExecuted of [false, true]) {
       const value = bytes(`${makeFault.name} ${isExecuted}`);
       cluster.faults.add({ method: "RawPut", times: 1 }, makeFault({ isExecuted }));
-      const reply = await unary(transport, address, Tikv.method.rawPut, { context, key: bytes("k"), value });
-      assert.notEqual(reply.regionError, undefined);
+      const response = await unary(transport, address, Tikv.method.rawPut, {
+        context,
+        key: bytes("k"),
+        value,
+      });
+      assert.notEqual(response.regionError, undefined);
       assert.equal(equalBytes(await read(), value), isExecuted, `${makeFault.name} ${isExecuted}`);
     }
   }

@@ -18,8 +18,13 @@ async function call(cluster: Playground, method: string, ...fields: number[][]):
   const { transport, pd: [address = ""] } = cluster.connectOptions();
   const path = `/etcdserverpb.${method}`;
   const options = { deadline: Deadline.never(clock) };
-  const reply = await transport.unary({ address, kind: "pd" }, path, Uint8Array.from(fields.flat()), options);
-  return text(reply.message);
+  const response = await transport.unary(
+    { address, kind: "pd" },
+    path,
+    Uint8Array.from(fields.flat()),
+    options,
+  );
+  return text(response.message);
 }
 
 test("etcd MemberList returns every PD member and its URL", async () => {

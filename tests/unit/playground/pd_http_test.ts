@@ -24,14 +24,14 @@ interface HttpResponse {
 async function http(cluster: Playground, request: string, body?: unknown, member = 0): Promise<HttpResponse> {
   const { transport, pd } = cluster.connectOptions();
   const [method, path] = request.split(" ");
-  const reply = await transport.unary(
+  const response = await transport.unary(
     { address: pd[member] ?? "", kind: "pd" },
     `${method} /pd/api/${path?.startsWith("v2/") ? path : `v1/${path}`}`,
     bytes(body === undefined ? "" : JSON.stringify(body)),
     { deadline: Deadline.never(clock) },
   );
-  const json = text(reply.message);
-  const status = Number(reply.trailers["http-status"]);
+  const json = text(response.message);
+  const status = Number(response.trailers["http-status"]);
   return { status, body: json.startsWith("404") ? json : parseBigJson(json) };
 }
 

@@ -19,14 +19,14 @@ test("[PD-006] GetMembers needs no cluster ID, and every member returns the same
   await using pd = await start();
   await pd.cluster.movePdLeader("pd-2");
   for (const member of ["pd-1", "pd-2", "pd-3"]) {
-    const reply = await pd.call(method.getMembers, { header: undefined }, { member });
-    assert.deepEqual(reply.members.map(({ clientUrls }) => clientUrls[0]), [
+    const response = await pd.call(method.getMembers, { header: undefined }, { member });
+    assert.deepEqual(response.members.map(({ clientUrls }) => clientUrls[0]), [
       "http://pd-1.playground:2379",
       "http://pd-2.playground:2379",
       "http://pd-3.playground:2379",
     ]);
-    assert.equal(reply.leader?.name, "pd-2");
-    assert.equal(reply.header?.clusterId, pd.cluster.clusterId);
+    assert.equal(response.leader?.name, "pd-2");
+    assert.equal(response.header?.clusterId, pd.cluster.clusterId);
   }
 });
 
@@ -114,10 +114,10 @@ test("[PD-051] QueryRegion maps keys to region IDs by position and omits unknown
   const [left, right] = pd.cluster.regions().map(({ id }) => id);
   const header = { clusterId: pd.cluster.clusterId };
   stream.send({ header, keys: ["c", "a"].map(bytes), prevKeys: ["c", "a"].map(bytes), ids: [999n, 0n] });
-  const [reply] = await stream.until(1);
-  assert.deepEqual(reply?.keyIdMap, [right, left]);
-  assert.deepEqual(reply?.prevKeyIdMap, [left, 0n]);
-  assert.deepEqual(Object.keys(reply?.regionsById ?? {}).map(BigInt).sort(), [left, right].sort());
+  const [response] = await stream.until(1);
+  assert.deepEqual(response?.keyIdMap, [right, left]);
+  assert.deepEqual(response?.prevKeyIdMap, [left, 0n]);
+  assert.deepEqual(Object.keys(response?.regionsById ?? {}).map(BigInt).sort(), [left, right].sort());
   stream.send({ header: { clusterId: 1n } });
   assert.equal((await stream.closed).code, 9);
 });
@@ -157,8 +157,8 @@ test("[PD-056] [PD-058] ScatterRegion moves leaders, records an operator and lis
   const [id = 0n] = ids;
   const before = await pd.call(method.getOperator, { regionId: id });
   assert.equal(before.header?.error?.type, ErrorType.REGION_NOT_FOUND);
-  const reply = await pd.call(method.scatterRegion, { regionsId: [...ids, 999n] });
-  assert.deepEqual([reply.finishedPercentage, reply.failedRegionsId], [75n, [999n]]);
+  const response = await pd.call(method.scatterRegion, { regionsId: [...ids, 999n] });
+  assert.deepEqual([response.finishedPercentage, response.failedRegionsId], [75n, [999n]]);
   assert.equal(text((await pd.call(method.getOperator, { regionId: id })).desc), "scatter-region");
   const leaders = pd.cluster.regions().map(({ leader }) => leader?.storeId);
   assert.equal(new Set(leaders).size, 3);
@@ -184,11 +184,11 @@ test("[PD-032] Tso returns the last timestamp of a batch and advances physical t
   const { transport } = pd.cluster.connectOptions();
   const stream = openStream(transport, "pd-1.playground:2379", method.tso);
   const allocate = async (count: number) => {
-    const responseCount = stream.replies.length;
+    const responseCount = stream.responses.length;
     stream.send({ header: { clusterId: pd.cluster.clusterId }, count });
-    const reply = (await stream.until(responseCount + 1))[responseCount];
-    assert.equal(reply?.count, count);
-    return [reply?.timestamp?.physical ?? 0n, reply?.timestamp?.logical ?? 0n] as const;
+    const response = (await stream.until(responseCount + 1))[responseCount];
+    assert.equal(response?.count, count);
+    return [response?.timestamp?.physical ?? 0n, response?.timestamp?.logical ?? 0n] as const;
   };
   const now = BigInt(pd.clock.wallNow());
   assert.deepEqual(await allocate(3), [now, 3n]);
@@ -212,7 +212,7 @@ test("[PD-034] [TST-008] a stalled TSO delays its responses and keeps their orde
   stream.send({ header, count: 1 });
   stream.send({ header, count: 2 });
   await pd.clock.advance(99);
-  assert.equal(stream.replies.length, 0);
+  assert.equal(stream.responses.length, 0);
   await pd.clock.advance(1);
   stream.send({ header, count: 3 });
   assert.deepEqual((await stream.until(3)).map(({ count }) => count), [1, 2, 3]);

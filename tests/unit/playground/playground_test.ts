@@ -18,9 +18,9 @@ async function get(cluster: Playground, key: string): Promise<string | undefined
   const region = cluster.regionOf(key);
   const { transport } = cluster.connectOptions();
   const request = { context: contextFor(region), key: bytes(key) };
-  const reply = await unary(transport, leaderAddress(cluster, region), Tikv.method.rawGet, request);
-  assert.equal(reply.regionError, undefined);
-  return reply.notFound ? undefined : text(reply.value);
+  const response = await unary(transport, leaderAddress(cluster, region), Tikv.method.rawGet, request);
+  assert.equal(response.regionError, undefined);
+  return response.notFound ? undefined : text(response.value);
 }
 
 async function put(cluster: Playground, key: string): Promise<void> {
@@ -128,8 +128,8 @@ test("[TST-002] a stopped store refuses connections, and its regions elect new l
     origin: "transport",
   });
   await cluster.startStore(1n);
-  const reply = await unary(transport, "store-1.playground:20160", Tikv.method.rawGet, {});
-  assert.notEqual(reply.regionError?.storeNotMatch, undefined);
+  const response = await unary(transport, "store-1.playground:20160", Tikv.method.rawGet, {});
+  assert.notEqual(response.regionError?.storeNotMatch, undefined);
 });
 
 test("stopping the only store leaves regions leaderless until it restarts", async () => {

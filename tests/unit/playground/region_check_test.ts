@@ -69,8 +69,8 @@ test("a region that is not on the store returns RegionNotFound", () =>
       context: contextFor(cluster.regionOf("k"), { peer: create(PeerSchema, { storeId: 1n }) }),
     };
     const { transport } = cluster.connectOptions();
-    const reply = await unary(transport, "store-1.playground:20160", Tikv.method.rawGet, request);
-    assert.equal(reply.regionError?.regionNotFound?.regionId, id);
+    const response = await unary(transport, "store-1.playground:20160", Tikv.method.rawGet, request);
+    assert.equal(response.regionError?.regionNotFound?.regionId, id);
   }));
 
 test("a wrong peer ID returns MismatchPeerId with both IDs", () =>
@@ -160,8 +160,10 @@ test("a future epoch returns EpochNotMatch with only the region itself", () =>
 test("data requests do not check conf_ver", () =>
   withCluster(async (cluster) => {
     const { version } = cluster.regionOf("k");
-    const reply = await read(cluster, { regionEpoch: create(RegionEpochSchema, { confVer: 99n, version }) });
-    assert.equal(reply.regionError, undefined);
+    const response = await read(cluster, {
+      regionEpoch: create(RegionEpochSchema, { confVer: 99n, version }),
+    });
+    assert.equal(response.regionError, undefined);
   }));
 
 test("a missing epoch returns a region error with only a message", () =>

@@ -313,9 +313,9 @@ test("[REG-042] GetStore returns the labels set by labelStore()", async () => {
   cluster.labelStore(2n, { zone: "b" });
   const { transport, pd } = cluster.connectOptions();
   const { PD } = await import("../../../gen/pdpb_pb.ts");
-  const reply = await unary(transport, pd[0] ?? "", PD.method.getStore, {
+  const response = await unary(transport, pd[0] ?? "", PD.method.getStore, {
     header: { clusterId: cluster.clusterId },
     storeId: 2n,
   });
-  assert.deepEqual(reply.store?.labels.map(({ key, value }) => [key, value]), [["zone", "b"]]);
+  assert.deepEqual(response.store?.labels.map(({ key, value }) => [key, value]), [["zone", "b"]]);
 });

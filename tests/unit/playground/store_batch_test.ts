@@ -53,8 +53,8 @@ async function start(): Promise<Fixture> {
 }
 
 /** Formats every response with its request ID, in arrival order. */
-function summarize(replies: readonly BatchCommandsResponse[]): string[] {
-  return replies.flatMap(({ responses, requestIds }) =>
+function summarize(responses: readonly BatchCommandsResponse[]): string[] {
+  return responses.flatMap(({ responses, requestIds }) =>
     responses.map(({ cmd }, index) => {
       const valueSuffix = cmd.case === "RawGet" ? `=${text(cmd.value.value)}` : "";
       return `${requestIds[index]}:${cmd.case ?? "nothing"}${valueSuffix}`;
@@ -75,9 +75,9 @@ test("[RPC-023] health feedback is attached to the first response, and again aft
   await store.stream.until(2);
   await store.clock.advance(1_000);
   store.send([3n, store.get("a")]);
-  const replies = await store.stream.until(3);
-  assert.deepEqual(replies.map(({ healthFeedback }) => healthFeedback?.slowScore), [42, undefined, 42]);
-  assert.deepEqual(replies.map(({ healthFeedback }) => healthFeedback?.feedbackSeqNo), [1n, undefined, 2n]);
+  const responses = await store.stream.until(3);
+  assert.deepEqual(responses.map(({ healthFeedback }) => healthFeedback?.slowScore), [42, undefined, 42]);
+  assert.deepEqual(responses.map(({ healthFeedback }) => healthFeedback?.feedbackSeqNo), [1n, undefined, 2n]);
 });
 
 test("an unknown command gets an empty response", async () => {
@@ -122,15 +122,17 @@ test("after a half-close, the stream ends once the last response is sent", async
   store.stream.wire.end();
   await store.clock.advance(10);
   assert.equal((await store.stream.closed).code, 0);
-  assert.deepEqual(summarize(store.stream.replies), ["1:RawGet="]);
+  assert.deepEqual(summarize(store.stream.responses), ["1:RawGet="]);
 });
 
 test("a fault affects only the matching command in a batch", async () => {
   await using store = await start();
   const rule = store.fail("RawGet", fault.serverIsBusy({ estimatedWaitMs: 80 }), "b");
   store.send([1n, store.get("a")], [2n, store.get("b")], [3n, store.get("b")]);
-  const [reply] = await store.stream.until(1);
-  const errors = reply?.responses.map(({ cmd }) => cmd.case === "RawGet" ? cmd.value.regionError : undefined);
+  const [response] = await store.stream.until(1);
+  const errors = response?.responses.map(({ cmd }) =>
+    cmd.case === "RawGet" ? cmd.value.regionError : undefined
+  );
   assert.deepEqual(errors?.map((error) => error?.serverIsBusy?.estimatedWaitMs), [undefined, 80, undefined]);
   assert.deepEqual([rule.hits, rule.isActive], [1, false]);
 });
@@ -193,16 +195,16 @@ test("unknownId() responds with an unknown request ID", async () => {
   await using store = await start();
   store.fail("RawGet", fault.unknownId());
   store.send([1n, store.get("a")]);
-  const [reply] = await store.stream.until(1);
-  assert.equal((reply?.requestIds[0] ?? 0n) > 1_000n, true);
+  const [response] = await store.stream.until(1);
+  assert.equal((response?.requestIds[0] ?? 0n) > 1_000n, true);
 });
 
 test("pad() enlarges the response to the given size", async () => {
   await using store = await start();
   store.fail("RawGet", fault.pad(5_000));
   store.send([1n, store.get("a")]);
-  const [reply] = await store.stream.until(1);
-  const cmd = reply?.responses[0]?.cmd;
+  const [response] = await store.stream.until(1);
+  const cmd = response?.responses[0]?.cmd;
   assert.equal(cmd?.case === "RawGet" && (cmd.value.$unknown?.[0]?.data.length ?? 0) >= 5_000, true);
 });
 

@@ -64,9 +64,9 @@ test("[RAW-004] RawGet distinguishes a missing value from an empty one", async (
 
 test("[RAW-005] RawBatchGet omits missing keys and reports out-of-region keys per pair", async () => {
   await using store = await startWithData();
-  const reply = await store.call(method.rawBatchGet, "b", { keys: ["b", "x", "c", "nope"].map(bytes) });
-  assert.equal(reply.regionError, undefined);
-  assert.deepEqual(reply.pairs.map(({ key, error }) => [text(key), error !== undefined]), [
+  const response = await store.call(method.rawBatchGet, "b", { keys: ["b", "x", "c", "nope"].map(bytes) });
+  assert.equal(response.regionError, undefined);
+  assert.deepEqual(response.pairs.map(({ key, error }) => [text(key), error !== undefined]), [
     ["b", false],
     ["", true],
     ["c", false],
@@ -77,8 +77,8 @@ test("[RAW-005] RawBatchGet omits missing keys and reports out-of-region keys pe
 test("[RAW-012] RawScan returns the keys in [start, end) within its region, up to the limit", async () => {
   await using store = await startWithData();
   const scan = async (regionKey: string, request: Record<string, unknown>) => {
-    const reply = await store.call(method.rawScan, regionKey, { limit: 10, ...request });
-    return reply.regionError === undefined ? keysOf(reply.kvs) : "region error";
+    const response = await store.call(method.rawScan, regionKey, { limit: 10, ...request });
+    return response.regionError === undefined ? keysOf(response.kvs) : "region error";
   };
   assert.equal(await scan("b", { startKey: bytes("b") }), "bc");
   assert.equal(await scan("b", { startKey: bytes("b"), endKey: bytes("c") }), "b");
@@ -232,14 +232,14 @@ test("[RAW-016] RawCompareAndSwap returns the previous value", async () => {
 
 test("[RAW-015] RawChecksum covers only its region", async () => {
   await using store = await startWithData();
-  const reply = await store.call(method.rawChecksum, "b", { ranges: [{ startKey: bytes("b") }] });
-  assert.deepEqual([reply.totalKvs, reply.totalBytes], [2n, 6n]);
+  const response = await store.call(method.rawChecksum, "b", { ranges: [{ startKey: bytes("b") }] });
+  assert.deepEqual([response.totalKvs, response.totalBytes], [2n, 6n]);
 });
 
 test("[RAW-027] RawCoprocessor reports that plugins are disabled", async () => {
   await using store = await start();
-  const reply = await store.call(method.rawCoprocessor, "k", { coprName: "x" });
-  assert.equal(reply.error, "Coprocessor plugin is disabled!");
+  const response = await store.call(method.rawCoprocessor, "k", { coprName: "x" });
+  assert.equal(response.error, "Coprocessor plugin is disabled!");
 });
 
 test("[RAW-023] in API V2, keys and checksums include the keyspace prefix, and region boundaries are encoded", async () => {

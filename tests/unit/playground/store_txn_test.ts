@@ -156,7 +156,7 @@ test("a command waiting for a lock does not block the rest of its batch", async 
   stream.send({ requests, requestIds: [1n, 2n, 3n] });
   await db.clock.advance(0);
   const receivedResponses = () =>
-    stream.replies.flatMap(({ responses, requestIds }) =>
+    stream.responses.flatMap(({ responses, requestIds }) =>
       responses.map(({ cmd }, i) => `${requestIds[i]}:${cmd.case}`)
     );
   assert.deepEqual(receivedResponses(), ["2:Get", "3:CheckTxnStatus"]);

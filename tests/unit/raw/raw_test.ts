@@ -29,13 +29,13 @@ test("[RAW-006] [RAW-019] put() sends the TTL in seconds, or 0 for no TTL", asyn
 });
 
 test("[RAW-007] ttl() returns Infinity without a TTL, the remaining seconds, or undefined for a missing key", async () => {
-  const replies: Record<string, object> = {
+  const responses: Record<string, object> = {
     "for-ever": { error: "", notFound: false, ttl: 0n },
     "a-while": { error: "", notFound: false, ttl: 42n },
     "gone": { error: "", notFound: true, ttl: 0n },
   };
   const { raw } = fakeStore({
-    respond: ({ body }) => replies[text((body as { key: Uint8Array }).key)],
+    respond: ({ body }) => responses[text((body as { key: Uint8Array }).key)],
     client: { apiVersion: "v1ttl" },
   });
   assert.deepEqual(
@@ -242,12 +242,12 @@ test("[RAW-027] coprocessor() sends each region only the subranges that it conta
     splitKeys: ["m"],
     respond: ({ body }) => ({ error: "", data: (body as { data: Uint8Array }).data }),
   });
-  const replies = await raw.coprocessor("sum", {
+  const responses = await raw.coprocessor("sum", {
     version: "^1.0",
     ranges: [{ start: "x", end: "z" }, { start: "a", end: "n" }],
     data: (ranges) => bytes(ranges.map(({ start, end }) => `${text(start)}-${text(end)}`).join()),
   });
-  assert.deepEqual(replies.map(({ data }) => text(data)).sort(), ["a-m", "x-z,m-n"]);
+  assert.deepEqual(responses.map(({ data }) => text(data)).sort(), ["a-m", "x-z,m-n"]);
   assert.deepEqual(
     bodiesOf("RawCoprocessor").map(({ coprName, coprVersionReq }) => [coprName, coprVersionReq]),
     [["sum", "^1.0"], ["sum", "^1.0"]],

@@ -70,8 +70,8 @@ export async function sendWithRetry(
 ): Promise<unknown> {
   for (;;) {
     const region = await fixture.regions.locate(bytes("k"), operation);
-    const reply = await fixture.sender.send(region, regionRequest, operation);
-    if (reply !== STALE) return reply;
+    const response = await fixture.sender.send(region, regionRequest, operation);
+    if (response !== STALE) return response;
   }
 }
 

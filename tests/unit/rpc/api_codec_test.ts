@@ -155,7 +155,7 @@ describe("API V2 codec", () => {
       const { output } = messagesOf(name);
       const { user, cluster } = pairOf(output, new SeededRandom(2));
       const before = clone(output, cluster);
-      assert.deepEqual({ ...V2.decodeReply(command(name), cluster) }, { ...user });
+      assert.deepEqual({ ...V2.decodeResponse(command(name), cluster) }, { ...user });
       assert.deepEqual(cluster, before);
     });
 
@@ -163,7 +163,7 @@ describe("API V2 codec", () => {
       const { output } = messagesOf(name);
       if (!output.fields.some(({ localName }) => localName === "regionError")) return;
       const { user, cluster } = pairOf(ErrorSchema, new SeededRandom(3));
-      const decoded = V2.decodeReply(command(name), create(output, { regionError: cluster } as never));
+      const decoded = V2.decodeResponse(command(name), create(output, { regionError: cluster } as never));
       assert.deepEqual({ ...(decoded as { regionError?: unknown }).regionError as object }, { ...user });
     });
   }
@@ -207,13 +207,15 @@ describe("API V2 codec", () => {
   it("[KS-008] rejects a response that contains a key of another keyspace", () => {
     throwsKind(
       () =>
-        V2.decodeReply(command("RawScan"), { kvs: [{ key: OTHER_KEYSPACE_KEY, value: OTHER_KEYSPACE_KEY }] }),
+        V2.decodeResponse(command("RawScan"), {
+          kvs: [{ key: OTHER_KEYSPACE_KEY, value: OTHER_KEYSPACE_KEY }],
+        }),
       "codec",
     );
     const error = create(KeyErrorSchema, { alreadyExist: { key: OTHER_KEYSPACE_KEY } });
-    throwsKind(() => V2.decodeReply(command("KvGet"), { error }), "codec");
+    throwsKind(() => V2.decodeResponse(command("KvGet"), { error }), "codec");
     const lock = create(LockInfoSchema, { key: OTHER_KEYSPACE_KEY });
-    throwsKind(() => V2.decodeReply(command("KvScanLock"), { locks: [lock] }), "codec");
+    throwsKind(() => V2.decodeResponse(command("KvScanLock"), { locks: [lock] }), "codec");
   });
 
   it("filters other keyspaces out of store-wide responses", () => {
@@ -221,12 +223,15 @@ describe("API V2 codec", () => {
       create(LockInfoSchema, { key })
     );
     for (const name of ["PhysicalScanLock", "CheckLockObserver"] as const) {
-      const { locks: keyspaceLocks } = V2.decodeReply(command(name), { locks });
+      const { locks: keyspaceLocks } = V2.decodeResponse(command(name), { locks });
       assert.deepEqual(keyspaceLocks.map(({ key }) => key), [bytes("k")]);
     }
-    assert.deepEqual(V2.decodeReply(command("GetLockWaitInfo"), { entries: [{ key: OTHER_KEYSPACE_KEY }] }), {
-      entries: [],
-    });
+    assert.deepEqual(
+      V2.decodeResponse(command("GetLockWaitInfo"), { entries: [{ key: OTHER_KEYSPACE_KEY }] }),
+      {
+        entries: [],
+      },
+    );
   });
 
   it("[KS-008] clamps the regions of an EpochNotMatch error to the keyspace and drops those outside it", () => {
@@ -241,7 +246,7 @@ describe("API V2 codec", () => {
         ],
       },
     });
-    const decoded = V2.decodeReply(command("RawGet"), { regionError }).regionError.epochNotMatch
+    const decoded = V2.decodeResponse(command("RawGet"), { regionError }).regionError.epochNotMatch
       ?.currentRegions;
     const range = (start: string, end: string) => ({ startKey: bytes(start), endKey: bytes(end) });
     assert.deepEqual(decoded?.map(({ id, startKey, endKey }) => ({ id, startKey, endKey })), [
@@ -253,13 +258,13 @@ describe("API V2 codec", () => {
   it("[KS-008] rejects undecodable boundaries in an EpochNotMatch error", () => {
     const currentRegions = [{ id: 1n, startKey: Uint8Array.of(1, 2, 3) }];
     const regionError = create(ErrorSchema, { epochNotMatch: { currentRegions } });
-    throwsKind(() => V2.decodeReply(command("RawGet"), { regionError }), "codec");
+    throwsKind(() => V2.decodeResponse(command("RawGet"), { regionError }), "codec");
   });
 
   it("[KS-008] leaves a key of another keyspace in KeyNotInRegion unchanged", () => {
     const regionError = create(ErrorSchema, { keyNotInRegion: { key: OTHER_KEYSPACE_KEY } });
     assert.deepEqual(
-      V2.decodeReply(command("RawGet"), { regionError }).regionError.keyNotInRegion?.key,
+      V2.decodeResponse(command("RawGet"), { regionError }).regionError.keyNotInRegion?.key,
       OTHER_KEYSPACE_KEY,
     );
   });
@@ -275,9 +280,9 @@ describe("API V1 codec", () => {
       for (const name of NAMES) {
         const body = { key: bytes("k") };
         assert.equal(codec.encodeRequest(command(name), body), body);
-        const reply = { kvs: [], regions: [], errors: [] };
-        if (name === "SplitRegion") assert.deepEqual(codec.decodeReply(command(name), reply), reply);
-        else assert.equal(codec.decodeReply(command(name), reply), reply);
+        const response = { kvs: [], regions: [], errors: [] };
+        if (name === "SplitRegion") assert.deepEqual(codec.decodeResponse(command(name), response), response);
+        else assert.equal(codec.decodeResponse(command(name), response), response);
       }
     }
   });
@@ -295,7 +300,7 @@ describe("API V1 codec", () => {
     });
     for (const mode of ["raw", "txn"] as const) {
       const decoded =
-        createApiCodec(v1Codec(mode)).decodeReply(command("KvGet"), { regionError }).regionError;
+        createApiCodec(v1Codec(mode)).decodeResponse(command("KvGet"), { regionError }).regionError;
       const expected = mode === "raw" ? startKey : bytes("k");
       assert.deepEqual(decoded.epochNotMatch?.currentRegions[0]?.startKey, expected);
       assert.deepEqual(decoded.keyNotInRegion?.startKey, expected);
@@ -305,7 +310,10 @@ describe("API V1 codec", () => {
 
   it("decodes the region boundaries of a SplitRegion response", () => {
     const regions = [{ id: 1n, startKey: encodeBytes(bytes("k")), endKey: new Uint8Array(0) }];
-    const reply = createApiCodec(v1Codec("txn")).decodeReply(command("SplitRegion"), { regions, errors: [] });
-    assert.deepEqual(reply.regions.map((region) => region.startKey), [bytes("k")]);
+    const response = createApiCodec(v1Codec("txn")).decodeResponse(command("SplitRegion"), {
+      regions,
+      errors: [],
+    });
+    assert.deepEqual(response.regions.map((region) => region.startKey), [bytes("k")]);
   });
 });

@@ -150,10 +150,10 @@ test("keys, isLong and mayReadReplica are set for the expected commands", () => 
 test("a command with a generated codec omits the Context and copies its response bytes", () => {
   const command = COMMANDS.RawCompareAndSwap;
   const bodies = arbitraryMessage(kvrpc.RawCASRequestSchema, { without: ["context"] });
-  fc.assert(fc.property(bodies, arbitraryMessage(kvrpc.RawCASResponseSchema), (body, reply) => {
+  fc.assert(fc.property(bodies, arbitraryMessage(kvrpc.RawCASResponseSchema), (body, response) => {
     const bytes = toBinary(kvrpc.RawCASRequestSchema, body as kvrpc.RawCASRequest);
     assert.deepEqual(command.encode(body as kvrpc.RawCASRequest), bytes);
-    const input = toBinary(kvrpc.RawCASResponseSchema, reply as kvrpc.RawCASResponse);
+    const input = toBinary(kvrpc.RawCASResponseSchema, response as kvrpc.RawCASResponse);
     const expected = plain(fromBinary(kvrpc.RawCASResponseSchema, input.slice()));
     const decoded = command.decode(input);
     input.fill(0);

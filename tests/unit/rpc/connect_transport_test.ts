@@ -67,8 +67,8 @@ test("unary() sends the message, metadata and timeout, and decodes the response"
     },
   }));
   const headers = { "PD-Allow-Follower-Handle": "1" };
-  const reply = await client.getStore({ storeId: 2n ** 63n }, { headers, timeoutMs: 700 });
-  assert.equal(reply.store?.id, 2n ** 63n);
+  const response = await client.getStore({ storeId: 2n ** 63n }, { headers, timeoutMs: 700 });
+  assert.equal(response.store?.id, 2n ** 63n);
   assert.deepEqual(recorded, ["/pdpb.PD/GetStore", "1", 700, 2n ** 63n]);
 });
 
@@ -123,7 +123,7 @@ test("stream() yields messages in order and ends when the peer closes the stream
   const calls: ServerCall[] = [];
   const { client, network } = setUp(tsoService(calls));
   const recorded: number[] = [];
-  for await (const reply of client.tso(counts(1, 2, 3))) recorded.push(reply.count);
+  for await (const response of client.tso(counts(1, 2, 3))) recorded.push(response.count);
   assert.deepEqual(recorded, [1, 2, 3]);
   assert.equal(network.openCalls("pd:1"), 0);
 });

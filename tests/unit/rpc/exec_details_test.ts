@@ -9,9 +9,9 @@ import { readCostOf, storeMsOf } from "../../../src/rpc/commands/exec_details.ts
 
 function read(init: MessageInitShape<typeof ExecDetailsV2Schema>): unknown {
   const execDetailsV2 = create(ExecDetailsV2Schema, init);
-  const reply = { execDetailsV2Bytes: toBinary(ExecDetailsV2Schema, execDetailsV2) };
-  assert.equal(storeMsOf({ execDetailsV2 }), storeMsOf(reply));
-  return { storeMs: storeMsOf(reply), ...readCostOf(reply) };
+  const response = { execDetailsV2Bytes: toBinary(ExecDetailsV2Schema, execDetailsV2) };
+  assert.equal(storeMsOf({ execDetailsV2 }), storeMsOf(response));
+  return { storeMs: storeMsOf(response), ...readCostOf(response) };
 }
 
 test("[OBS-041] durations come from TimeDetailV2, with TimeDetail as the fallback for older stores", () => {

@@ -40,8 +40,8 @@ test("[RPC-021] an interceptor can short-circuit an attempt with its own result 
   };
   const store = new ScriptedStore({ interceptors: [throwingInterceptor] });
   await assert.rejects(store.get(1), (actual) => actual === error);
-  const reply = { value: new Uint8Array([9]) };
-  const shortCircuited = new ScriptedStore({ interceptors: [() => Promise.resolve(reply)] });
+  const response = { value: new Uint8Array([9]) };
+  const shortCircuited = new ScriptedStore({ interceptors: [() => Promise.resolve(response)] });
   assert.equal(await shortCircuited.get(1), 9);
   await store.settle();
   assert.deepEqual([store.streams.length, shortCircuited.streams.length], [0, 0]);

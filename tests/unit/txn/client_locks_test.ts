@@ -29,10 +29,10 @@ async function scanLocks(fixture: SnapshotFixture): Promise<LockInfo[]> {
     endKey: utf8Encode(""),
     limit: 100,
   });
-  const reply = await fixture.run(
+  const response = await fixture.run(
     sendToKey(routing, utf8Encode(""), { request, operation: fixture.operation() }),
   );
-  return reply.locks;
+  return response.locks;
 }
 
 test("[TXN-170] resolve() removes the locks of finished transactions and returns the remaining TTL of live ones", async () => {

@@ -75,9 +75,9 @@ test("[TXN-123] a lock response that arrives after the transaction ends starts n
   const gate = new Promise<void>((resolve) => unblock = resolve);
   const client = await openRecording(fixture, {
     interceptors: [async (call, next) => {
-      const reply = await next(call);
+      const response = await next(call);
       if (call.method === "KvPessimisticLock") await gate;
-      return reply;
+      return response;
     }],
   });
   // The callback times out while its lock request is in flight.

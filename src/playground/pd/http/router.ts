@@ -79,7 +79,7 @@ function serve(
 ): void {
   const { cluster, member } = scope;
   cluster.counts.add(name, member.name);
-  const reply = (message: Message): void => {
+  const response = (message: Message): void => {
     const { typeUrl, value } = message as Any;
     respond(call, Number(typeUrl), value);
   };
@@ -91,8 +91,8 @@ function serve(
     target: () => ({ method: name, storeId: undefined, member: member.name, regionId: undefined, keys: [] }),
     output: AnySchema,
     sink: {
-      reply,
-      replyWithWrongId: reply,
+      response,
+      respondWithWrongId: response,
       corrupt: () => respond(call, 200, "{"),
       end,
       fail: end,

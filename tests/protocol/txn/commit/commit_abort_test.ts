@@ -197,9 +197,9 @@ for (const commit of ["2pc", "async"] as const) {
       client: {
         regionConcurrency: 1,
         interceptors: [async (call, next) => {
-          const reply = await next(call);
+          const response = await next(call);
           if (call.method === "KvPrewrite") controller.abort(reason);
-          return reply;
+          return response;
         }],
       },
     });

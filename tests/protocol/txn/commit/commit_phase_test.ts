@@ -7,7 +7,7 @@ import { create } from "@bufbuild/protobuf";
 import { CommitRole, KeyErrorSchema } from "../../../../gen/kvrpcpb_pb.ts";
 import { fault } from "../../../../src/playground/mod.ts";
 import type { RegionCache } from "../../../../src/region/cache/regions.ts";
-import type { CommitReply } from "../../../../src/rpc/commands/bodies.ts";
+import type { CommitResponse } from "../../../../src/rpc/commands/bodies.ts";
 import type { BackgroundTask } from "../../../../src/txn/identity.ts";
 import type { CommitInfo } from "../../../../src/txn/transaction/options.ts";
 import type { Timestamp } from "../../../../src/types.ts";
@@ -186,22 +186,24 @@ test("[TXN-079] [TXN-078] [T-19] after CommitTsExpired on the primary, the commi
 });
 
 /** Starts a fixture that rewrites the first Commit response. */
-async function withCommitResponse(rewrite: (reply: CommitReply) => CommitReply): Promise<CommitFixture> {
+async function withCommitResponse(
+  rewrite: (response: CommitResponse) => CommitResponse,
+): Promise<CommitFixture> {
   let isFirst = true;
   return await CommitFixture.start({
     client: {
       interceptors: [async (call, next) => {
         if (call.method !== "KvCommit" || !isFirst) return await next(call);
         isFirst = false;
-        return rewrite(await next(call) as CommitReply);
+        return rewrite(await next(call) as CommitResponse);
       }],
     },
   });
 }
 
-function commitTsExpiredResponse(key: string, ahead: bigint): (reply: CommitReply) => CommitReply {
-  return (reply) => ({
-    ...reply,
+function commitTsExpiredResponse(key: string, ahead: bigint): (response: CommitResponse) => CommitResponse {
+  return (response) => ({
+    ...response,
     error: create(KeyErrorSchema, {
       commitTsExpired: { startTs: 1n, attemptedCommitTs: 5n, key: bytes(key), minCommitTs: 5n + ahead },
     }),

@@ -168,8 +168,8 @@ class CrashableClient {
       this.#die();
       return await this.#never;
     }
-    const reply = await send();
-    return this.requests > this.crashesAfter ? await this.#never : reply;
+    const response = await send();
+    return this.requests > this.crashesAfter ? await this.#never : response;
   }
 }
 

@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fault } from "../../../../src/playground/mod.ts";
-import type { PrewriteReply } from "../../../../src/rpc/commands/bodies.ts";
+import type { PrewriteResponse } from "../../../../src/rpc/commands/bodies.ts";
 import type { Timestamp } from "../../../../src/types.ts";
 import type { BeginOptions } from "../../../../src/txn/transaction/options.ts";
 import { CommitFixture, failureOf, textOf } from "../../../helpers/commit_fixture.ts";
@@ -17,7 +17,7 @@ function prewriteFlags(fixture: CommitFixture): PrewriteFlags[] {
 
 /** Starts a fixture that rewrites Prewrite responses. */
 function withPrewriteResponse(
-  change: (reply: PrewriteReply, responseIndex: number) => Partial<PrewriteReply>,
+  change: (response: PrewriteResponse, responseIndex: number) => Partial<PrewriteResponse>,
   options: Parameters<typeof CommitFixture.start>[0] = {},
 ): Promise<CommitFixture> {
   let responseIndex = 0;
@@ -26,10 +26,10 @@ function withPrewriteResponse(
     client: {
       ...options.client,
       interceptors: [async (call, next) => {
-        const reply = await next(call);
+        const response = await next(call);
         return call.method === "KvPrewrite" && responseIndex < 100
-          ? { ...reply as PrewriteReply, ...change(reply as PrewriteReply, responseIndex++) }
-          : reply;
+          ? { ...response as PrewriteResponse, ...change(response as PrewriteResponse, responseIndex++) }
+          : response;
       }],
     },
   });

@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { create } from "@bufbuild/protobuf";
 import { KeyErrorSchema, Op } from "../../../../gen/kvrpcpb_pb.ts";
 import { fault } from "../../../../src/playground/mod.ts";
-import type { PrewriteReply } from "../../../../src/rpc/commands/bodies.ts";
+import type { PrewriteResponse } from "../../../../src/rpc/commands/bodies.ts";
 import type { KeyExistsError, WriteConflictError } from "../../../../src/errors.ts";
 import { physicalMsOf } from "../../../../src/types.ts";
 import { bytes } from "../../../helpers/fake_store.ts";
@@ -31,10 +31,10 @@ test("[TXN-076] AlreadyExist for a key that was not inserted is a protocol error
   await using fixture = await CommitFixture.start({
     client: {
       interceptors: [async (call, next) => {
-        const reply = await next(call);
-        if (call.method !== "KvPrewrite") return reply;
+        const response = await next(call);
+        if (call.method !== "KvPrewrite") return response;
         const alreadyExist = { key: bytes("a") };
-        return { ...reply as PrewriteReply, errors: [create(KeyErrorSchema, { alreadyExist })] };
+        return { ...response as PrewriteResponse, errors: [create(KeyErrorSchema, { alreadyExist })] };
       }],
     },
   });

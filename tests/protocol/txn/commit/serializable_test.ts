@@ -173,11 +173,11 @@ test("a validated commit's commitTs exceeds a conflicting version's, even if tha
   return withFixture({
     // Simulates a key that 1PC committed at a timestamp ahead of the TSO.
     interceptors: [async (call, next) => {
-      const reply = await next(call);
-      if (call.method !== "KvPessimisticLock") return reply;
-      const { results } = reply as { results: object[] };
+      const response = await next(call);
+      if (call.method !== "KvPessimisticLock") return response;
+      const { results } = response as { results: object[] };
       futureTs = (call.request as { forUpdateTs: bigint }).forUpdateTs + (100n << 18n);
-      return { ...reply as object, results: [{ ...results[0], type: 1, lockedWithConflictTs: futureTs }] };
+      return { ...response as object, results: [{ ...results[0], type: 1, lockedWithConflictTs: futureTs }] };
     }, (call, next) => {
       const request = { ...call.request as object, forUpdateTsConstraints: [] };
       return next(call.method === "KvPrewrite" ? { ...call, request } : call);

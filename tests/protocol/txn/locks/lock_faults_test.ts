@@ -116,8 +116,8 @@ async function runPoint({ path, event, eventAt, crashesAfter }: Point): Promise<
       const requestIndex = requests++;
       if (requestIndex >= crashesAfter) return await neverSettles;
       if (requestIndex === eventAt) await EVENTS[event](fixture, call.method);
-      const reply = await next(call);
-      return requests > crashesAfter ? await neverSettles : reply;
+      const response = await next(call);
+      return requests > crashesAfter ? await neverSettles : response;
     }],
   });
   // Warms the connections and region cache, so that only the transaction's requests are counted.

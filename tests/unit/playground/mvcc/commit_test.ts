@@ -68,9 +68,9 @@ for (const { name, before, commitTs = at(20), expect, writes } of COMMITS) {
   test(`[TXN-079] commit on a key with ${name} returns ${expect}`, async () => {
     await using db = await MvccFixture.start();
     await before(db);
-    const reply = await db.commit(["k"], at(10), commitTs);
-    assert.equal(errorName(reply.error), expect);
-    assert.equal(reply.commitVersion, expect === "ok" ? commitTs : 0n);
+    const response = await db.commit(["k"], at(10), commitTs);
+    assert.equal(errorName(response.error), expect);
+    assert.equal(response.commitVersion, expect === "ok" ? commitTs : 0n);
     assert.equal(await db.writes("k"), writes);
   });
 }
@@ -148,8 +148,8 @@ test("a commit gets hasOverlappedRollback if its async commit lock recorded a ro
 test("Cleanup rolls back only after the TTL expires, and returns the commitTs if committed", async () => {
   await using db = await MvccFixture.start();
   const cleanup = async (startVersion: bigint, currentTs: bigint) => {
-    const reply = await db.call(method.kvCleanup, "k", { key: bytes("k"), startVersion, currentTs });
-    return reply.commitVersion === 0n ? errorName(reply.error) : reply.commitVersion;
+    const response = await db.call(method.kvCleanup, "k", { key: bytes("k"), startVersion, currentTs });
+    return response.commitVersion === 0n ? errorName(response.error) : response.commitVersion;
   };
   await db.prewrite({ k: "1" }, at(10), { lockTtl: 5n });
   assert.equal(await cleanup(at(10), at(15)), "locked");

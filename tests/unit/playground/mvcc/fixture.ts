@@ -163,9 +163,9 @@ export class MvccFixture implements AsyncDisposable {
     version: bigint,
     context: ContextFields = {},
   ): Promise<string | undefined> {
-    const reply = await this.call(method.kvGet, key, { key: bytes(key), version }, context);
-    if (reply.error !== undefined) return `<${errorName(reply.error)}>`;
-    return reply.notFound ? undefined : text(reply.value);
+    const response = await this.call(method.kvGet, key, { key: bytes(key), version }, context);
+    if (response.error !== undefined) return `<${errorName(response.error)}>`;
+    return response.notFound ? undefined : text(response.value);
   }
 
   /** Returns the scanned pairs as `key=value`, with key errors in angle brackets. */
@@ -174,13 +174,13 @@ export class MvccFixture implements AsyncDisposable {
     fields: Fields = {},
     context: ContextFields = {},
   ): Promise<string> {
-    const reply = await this.call(
+    const response = await this.call(
       method.kvScan,
       start,
       { startKey: bytes(start), limit: 100, ...fields },
       context,
     );
-    return reply.pairs.map(pairName).join(" ");
+    return response.pairs.map(pairName).join(" ");
   }
 
   async locks(maxVersion: bigint = 0xffff_ffff_ffff_ffffn): Promise<LockInfo[]> {

@@ -13,19 +13,22 @@ const FAIR = { wakeUpMode: PessimisticLockWakeUpMode.WakeUpModeForceLock };
 const WAIT_OPTIONS = { waitTimeout: 500n };
 
 interface PendingLock {
-  readonly reply: Promise<PessimisticLockResponse>;
+  readonly response: Promise<PessimisticLockResponse>;
   readonly isDone: () => boolean;
 }
 
 /** Waits until the request has reached the store, and tracks its completion. */
-async function trackRequest(db: MvccFixture, reply: Promise<PessimisticLockResponse>): Promise<PendingLock> {
+async function trackRequest(
+  db: MvccFixture,
+  response: Promise<PessimisticLockResponse>,
+): Promise<PendingLock> {
   let isDone = false;
-  const settled = reply.then((value) => {
+  const settled = response.then((value) => {
     isDone = true;
     return value;
   });
   await db.clock.advance(0);
-  return { reply: settled, isDone: () => isDone };
+  return { response: settled, isDone: () => isDone };
 }
 
 async function startWaiter(
@@ -45,7 +48,7 @@ test("[TXN-113] waitTimeout is capped at one second, and 0 means one second", as
     await db.clock.advance(ms - 1);
     assert.equal(pending.isDone(), false);
     await db.clock.advance(1);
-    const { errors: [error] } = await pending.reply;
+    const { errors: [error] } = await pending.response;
     assert.deepEqual([error?.locked?.lockVersion, error?.locked?.durationToLastUpdateMs], [at(10), 0n]);
   }
   assert.equal(errorsOf(await db.lock(["k"], at(20), at(20), { waitTimeout: -1n })), "locked");
@@ -58,16 +61,16 @@ test("[TXN-117] waiters get PessimisticRetry when the lock is released, even if 
   const second = await startWaiter(db, ["k"], 30);
   await db.clock.advance(100);
   await db.rollback(["k"], at(10));
-  assert.equal(errorsOf(await first.reply), "conflict:PessimisticRetry");
+  assert.equal(errorsOf(await first.response), "conflict:PessimisticRetry");
   await db.lock(["k"], at(20), at(20));
   await db.clock.advance(10);
   await db.lock(["k"], at(20), at(50));
   // The second waiter is woken after the wake-up delay.
   await db.clock.advance(10);
-  assert.equal(errorsOf(await second.reply), "conflict:PessimisticRetry");
+  assert.equal(errorsOf(await second.response), "conflict:PessimisticRetry");
   const third = await startWaiter(db, ["k"], 40);
   await db.rollback(["k"], at(20));
-  assert.equal(errorsOf(await third.reply), "conflict:PessimisticRetry");
+  assert.equal(errorsOf(await third.response), "conflict:PessimisticRetry");
 });
 
 test("[TXN-117] a fair-locking waiter that times out receives the time since the lock last changed owner", async () => {
@@ -77,9 +80,9 @@ test("[TXN-117] a fair-locking waiter that times out receives the time since the
   const second = await startWaiter(db, ["k"], 30, FAIR);
   await db.clock.advance(100);
   await db.rollback(["k"], at(10));
-  assert.equal((await first.reply).results.length, 1);
+  assert.equal((await first.response).results.length, 1);
   await db.clock.advance(400);
-  const { errors: [error] } = await second.reply;
+  const { errors: [error] } = await second.response;
   assert.deepEqual([error?.locked?.lockVersion, error?.locked?.durationToLastUpdateMs], [at(20), 400n]);
 });
 
@@ -93,7 +96,7 @@ test("the waiter with the oldest startTs is woken first, and the others 20 ms la
   ];
   await db.prewriteLocked({ k: "1" }, at(10), at(10));
   await db.commit(["k"], at(10), at(50));
-  const { errors: [error] } = await a.reply;
+  const { errors: [error] } = await a.response;
   assert.deepEqual(
     [error?.conflict?.startTs, error?.conflict?.conflictTs, error?.conflict?.conflictCommitTs],
     [at(20), at(10), at(50)],
@@ -101,7 +104,7 @@ test("the waiter with the oldest startTs is woken first, and the others 20 ms la
   await db.clock.advance(19);
   assert.deepEqual([b.isDone(), c.isDone()], [false, false]);
   await db.clock.advance(1);
-  assert.deepEqual([errorsOf(await b.reply), errorsOf(await c.reply)], [
+  assert.deepEqual([errorsOf(await b.response), errorsOf(await c.response)], [
     "conflict:PessimisticRetry",
     "conflict:PessimisticRetry",
   ]);
@@ -133,7 +136,7 @@ test("[TXN-121] a fair-locking waiter acquires the lock on wake-up, and the next
   const second = await startWaiter(db, ["k"], 30, FAIR);
   await db.prewriteLocked({ k: "new" }, at(10), at(10));
   await db.commit(["k"], at(10), at(50));
-  const { results: [result] } = await first.reply;
+  const { results: [result] } = await first.response;
   assert.deepEqual([result?.type, text(result?.value ?? bytes("")), result?.lockedWithConflictTs], [
     1,
     "new",
@@ -146,7 +149,7 @@ test("[TXN-121] a fair-locking waiter acquires the lock on wake-up, and the next
     forUpdateTs: at(50),
     keys: [bytes("k")],
   });
-  assert.equal((await second.reply).results[0]?.lockedWithConflictTs, at(50));
+  assert.equal((await second.response).results[0]?.lockedWithConflictTs, at(50));
 });
 
 test("[TXN-121] a fair-locking waiter gets LockResultFailed and EpochNotMatch after a split", async () => {
@@ -155,8 +158,8 @@ test("[TXN-121] a fair-locking waiter gets LockResultFailed and EpochNotMatch af
   const pending = await startWaiter(db, ["k"], 20, FAIR);
   await db.cluster.split("a");
   await db.rollback(["k"], at(10));
-  const reply = await pending.reply;
-  assert.deepEqual([reply.results[0]?.type, reply.regionError?.epochNotMatch !== undefined], [2, true]);
+  const response = await pending.response;
+  assert.deepEqual([response.results[0]?.type, response.regionError?.epochNotMatch !== undefined], [2, true]);
 });
 
 test("releasing a lock on a new leader does not wake waiters on the old one", async () => {
@@ -168,7 +171,7 @@ test("releasing a lock on a new leader does not wake waiters on the old one", as
   await db.clock.advance(499);
   assert.equal(pending.isDone(), false);
   await db.clock.advance(1);
-  assert.equal(errorsOf(await pending.reply), "locked");
+  assert.equal(errorsOf(await pending.response), "locked");
 });
 
 test("shared lock waiters are woken together", async () => {
@@ -180,7 +183,7 @@ test("shared lock waiters are woken together", async () => {
     await startWaiter(db, ["k"], 30, sharedOptions),
   ];
   await db.rollback(["k"], at(10));
-  assert.deepEqual([errorsOf(await a.reply), errorsOf(await b.reply)], [
+  assert.deepEqual([errorsOf(await a.response), errorsOf(await b.response)], [
     "conflict:PessimisticRetry",
     "conflict:PessimisticRetry",
   ]);
@@ -205,7 +208,7 @@ test("[TXN-120] detects a deadlock across stores and reports the wait chain's ke
   const firstWaiter = await wait("b", 10);
   const secondWaiter = await wait("c", 20);
   const thirdWaiter = await wait("a", 30);
-  const { errors: [error] } = await thirdWaiter.reply;
+  const { errors: [error] } = await thirdWaiter.response;
   const { deadlock } = error ?? {};
   assert.deepEqual(
     [deadlock?.lockTs, text(deadlock?.lockKey ?? bytes("")), deadlock?.deadlockKeyHash],
@@ -223,7 +226,7 @@ test("[TXN-120] detects a deadlock across stores and reports the wait chain's ke
   );
   assert.deepEqual([firstWaiter.isDone(), secondWaiter.isDone()], [false, false]);
   await db.clock.advance(500);
-  assert.deepEqual([errorsOf(await firstWaiter.reply), errorsOf(await secondWaiter.reply)], [
+  assert.deepEqual([errorsOf(await firstWaiter.response), errorsOf(await secondWaiter.response)], [
     "locked",
     "locked",
   ]);
@@ -237,11 +240,11 @@ test("[TXN-120] isFirstLock skips deadlock detection, and wait-for edges are rem
   const second = await startWaiter(db, ["a"], 20, { isFirstLock: true });
   assert.equal(second.isDone(), false);
   await db.clock.advance(500);
-  assert.deepEqual([errorsOf(await first.reply), errorsOf(await second.reply)], ["locked", "locked"]);
+  assert.deepEqual([errorsOf(await first.response), errorsOf(await second.response)], ["locked", "locked"]);
   const soleWaiter = await startWaiter(db, ["a"], 20);
   assert.equal(soleWaiter.isDone(), false);
   await db.clock.advance(500);
-  assert.equal(errorsOf(await soleWaiter.reply), "locked");
+  assert.equal(errorsOf(await soleWaiter.response), "locked");
 });
 
 test("[TXN-120] deadlocks are not detected while the first region has no leader", async () => {
@@ -254,7 +257,7 @@ test("[TXN-120] deadlocks are not detected while the first region has no leader"
   const second = await startWaiter(db, ["a"], 20);
   assert.deepEqual([first.isDone(), second.isDone()], [false, false]);
   await db.clock.advance(500);
-  assert.equal(errorsOf(await second.reply), "locked");
+  assert.equal(errorsOf(await second.response), "locked");
 });
 
 test("[TXN-188] GetLockWaitInfo lists a store's waiters", async () => {
@@ -290,7 +293,7 @@ test("a delayed wake-up skips waiters that arrived after it was scheduled", asyn
   await db.clock.advance(20);
   assert.deepEqual([b.isDone(), lateWaiter.isDone()], [true, false]);
   await db.clock.advance(480);
-  assert.equal(errorsOf(await lateWaiter.reply), "locked");
+  assert.equal(errorsOf(await lateWaiter.response), "locked");
 });
 
 test("a fair-locking waiter acquires the lock in a delayed wake-up, and later waiters keep waiting", async () => {
@@ -301,11 +304,11 @@ test("a fair-locking waiter acquires the lock in a delayed wake-up, and later wa
   const laterWaiter = await startWaiter(db, ["k"], 40);
   await db.rollback(["k"], at(10));
   await db.clock.advance(20);
-  assert.equal((await fairWaiter.reply).results[0]?.type, 0);
+  assert.equal((await fairWaiter.response).results[0]?.type, 0);
   await db.clock.advance(100);
   assert.equal(laterWaiter.isDone(), false);
   await db.rollback(["k"], at(30));
-  assert.equal(errorsOf(await laterWaiter.reply), "conflict:PessimisticRetry");
+  assert.equal(errorsOf(await laterWaiter.response), "conflict:PessimisticRetry");
 });
 
 test("[TXN-120] detects a deadlock after the lock changes owner", async () => {
@@ -315,10 +318,10 @@ test("[TXN-120] detects a deadlock after the lock changes owner", async () => {
   const next = await startWaiter(db, ["k"], 20, FAIR);
   const last = await startWaiter(db, ["k"], 30, FAIR);
   await db.rollback(["k"], at(10));
-  assert.equal((await next.reply).results[0]?.type, 0);
+  assert.equal((await next.response).results[0]?.type, 0);
   assert.equal(last.isDone(), false);
   const cycleRequest = await startWaiter(db, ["other"], 20);
-  assert.equal(errorsOf(await cycleRequest.reply), "deadlock");
+  assert.equal(errorsOf(await cycleRequest.response), "deadlock");
   await db.clock.advance(500);
-  assert.equal(errorsOf(await last.reply), "locked");
+  assert.equal(errorsOf(await last.response), "locked");
 });

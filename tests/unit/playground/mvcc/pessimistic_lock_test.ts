@@ -124,8 +124,8 @@ test("[TXN-114] values and notFounds are returned in key order", async () => {
 test("[TXN-115] lockOnlyIfExists does not lock a missing key", async () => {
   await using db = await MvccFixture.start();
   await db.put({ a: "1" }, at(10), at(11));
-  const reply = await db.lock(["a", "b"], at(30), at(40), { returnValues: true, lockOnlyIfExists: true });
-  assert.deepEqual(reply.notFounds, [false, true]);
+  const response = await db.lock(["a", "b"], at(30), at(40), { returnValues: true, lockOnlyIfExists: true });
+  assert.deepEqual(response.notFounds, [false, true]);
   assert.deepEqual((await db.locks()).map(({ key }) => text(key)), ["a"]);
 });
 
@@ -185,8 +185,8 @@ test("[TXN-122] CheckTxnStatus removes a stale ForceLock pessimistic lock of a c
   await using db = await MvccFixture.start();
   await db.put({ k: "1" }, at(30), at(40));
   await db.lock(["k"], at(30), at(35), FAIR);
-  const reply = await db.status("k", at(30));
-  assert.equal(reply.commitVersion, at(40));
+  const response = await db.status("k", at(30));
+  assert.equal(response.commitVersion, at(40));
   assert.deepEqual(await db.locks(), []);
 });
 

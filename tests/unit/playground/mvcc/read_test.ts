@@ -140,17 +140,20 @@ test("[TXN-145] needCommitTs returns the commitTs and disables reading through c
 test("[TXN-142] BatchGet omits missing keys and reports locks per pair", async () => {
   await using db = await startWithVersions();
   await db.prewrite({ d: "d1" }, at(35));
-  const reply = await db.call(method.kvBatchGet, "a", {
+  const response = await db.call(method.kvBatchGet, "a", {
     keys: ["d", "a", "b", "c"].map(bytes),
     version: at(50),
   });
-  assert.deepEqual(reply.pairs.map(({ key, value, error }) => [text(key), text(value), errorName(error)]), [
-    ["", "", "locked"],
-    ["a", "a3", "ok"],
-    ["c", "c1", "ok"],
-  ]);
-  assert.equal(reply.error, undefined);
-  assert.equal(reply.execDetailsV2?.scanDetailV2?.processedVersions, 2n);
+  assert.deepEqual(
+    response.pairs.map(({ key, value, error }) => [text(key), text(value), errorName(error)]),
+    [
+      ["", "", "locked"],
+      ["a", "a3", "ok"],
+      ["c", "c1", "ok"],
+    ],
+  );
+  assert.equal(response.error, undefined);
+  assert.equal(response.execDetailsV2?.scanDetailV2?.processedVersions, 2n);
 });
 
 test("[TXN-146] Scan supports both directions, and locked keys count toward the limit", async () => {

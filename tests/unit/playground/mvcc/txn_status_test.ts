@@ -9,11 +9,11 @@ import { Action, at, bytes, errorName, MvccFixture, Op, text } from "./fixture.t
 const { method } = Tikv;
 const MAX_TS = 0xffff_ffff_ffff_ffffn;
 
-function formatStatus(reply: CheckTxnStatusResponse): string {
-  if (reply.error !== undefined) return errorName(reply.error);
-  if (reply.commitVersion !== 0n) return `committed@${reply.commitVersion >> 18n}`;
-  const action = Object.entries(Action).find(([, value]) => value === reply.action)?.[0];
-  return reply.lockTtl === 0n ? `${action}` : `alive ${action}`;
+function formatStatus(response: CheckTxnStatusResponse): string {
+  if (response.error !== undefined) return errorName(response.error);
+  if (response.commitVersion !== 0n) return `committed@${response.commitVersion >> 18n}`;
+  const action = Object.entries(Action).find(([, value]) => value === response.action)?.[0];
+  return response.lockTtl === 0n ? `${action}` : `alive ${action}`;
 }
 
 interface Case {
@@ -194,12 +194,12 @@ test("[TXN-149] after minCommitTs is pushed, the reader bypasses the lock and a 
 test("[TXN-123] a heartbeat never shortens the TTL", async () => {
   await using db = await MvccFixture.start();
   const sendHeartbeat = async (adviseLockTtl: bigint, startVersion = at(10)) => {
-    const reply = await db.call(method.kvTxnHeartBeat, "k", {
+    const response = await db.call(method.kvTxnHeartBeat, "k", {
       primaryLock: bytes("k"),
       startVersion,
       adviseLockTtl,
     });
-    return reply.error === undefined ? reply.lockTtl : errorName(reply.error);
+    return response.error === undefined ? response.lockTtl : errorName(response.error);
   };
   await db.lock(["k"], at(10), at(10));
   assert.equal(await sendHeartbeat(20_000n), 20_000n);
@@ -210,11 +210,11 @@ test("[TXN-123] a heartbeat never shortens the TTL", async () => {
 test("[TXN-165] CheckSecondaryLocks returns all locks, or the transaction status if any key is committed or has no lock", async () => {
   await using db = await MvccFixture.start();
   const check = async (keys: string[]) => {
-    const reply = await db.call(method.kvCheckSecondaryLocks, "k", {
+    const response = await db.call(method.kvCheckSecondaryLocks, "k", {
       keys: keys.map(bytes),
       startVersion: at(10),
     });
-    return `${reply.locks.map(({ key }) => text(key)).join("")}/${reply.commitTs >> 18n}`;
+    return `${response.locks.map(({ key }) => text(key)).join("")}/${response.commitTs >> 18n}`;
   };
   await db.prewrite({ p: "1", a: "1", b: "1", c: "1" }, at(10), { useAsyncCommit: true });
   assert.equal(await check(["a", "b"]), "ab/0");

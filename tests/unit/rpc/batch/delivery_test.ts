@@ -48,7 +48,7 @@ async function sendGets(
     { length: count },
     () =>
       new Promise((resolve, reject) => lanes.submit(request, resolve, reject))
-        .then((reply) => [...new Set((reply as { value: Uint8Array }).value)]),
+        .then((response) => [...new Set((response as { value: Uint8Array }).value)]),
   );
   await clock.advance(0);
   return { lanes, results, handlers: streams[0] ?? assert.fail("no stream") };

@@ -21,23 +21,23 @@ function entryOf({ key, value, error }: DecodedPair): unknown {
   return error === undefined ? { key, value } : { key, value, error };
 }
 
-function bytesOf(schema: DescMessage, reply: Message, unknownBytes: Uint8Array): Uint8Array {
-  return concatBytes(toBinary(schema, reply), unknownBytes);
+function bytesOf(schema: DescMessage, response: Message, unknownBytes: Uint8Array): Uint8Array {
+  return concatBytes(toBinary(schema, response), unknownBytes);
 }
 
 test("[RPC-033] the RawScan entry decoder matches the full decoder, omitting unset fields", () => {
-  const replies = arbitraryMessage(kvrpc.RawScanResponseSchema);
-  fc.assert(fc.property(replies, unknownFields, (reply, unknownBytes) => {
-    const bytes = bytesOf(kvrpc.RawScanResponseSchema, reply, unknownBytes);
+  const responses = arbitraryMessage(kvrpc.RawScanResponseSchema);
+  fc.assert(fc.property(responses, unknownFields, (response, unknownBytes) => {
+    const bytes = bytesOf(kvrpc.RawScanResponseSchema, response, unknownBytes);
     const { regionError, kvs } = COMMANDS.RawScan.decode(bytes);
     assert.deepEqual(SCAN_RAW_ENTRIES.decode(bytes), { regionError, kvs: kvs.map(entryOf) });
   }));
 });
 
 test("[RPC-033] the KvScan entry decoder matches the full decoder, omitting unset fields", () => {
-  const replies = arbitraryMessage(kvrpc.ScanResponseSchema);
-  fc.assert(fc.property(replies, unknownFields, (reply, unknownBytes) => {
-    const bytes = bytesOf(kvrpc.ScanResponseSchema, reply, unknownBytes);
+  const responses = arbitraryMessage(kvrpc.ScanResponseSchema);
+  fc.assert(fc.property(responses, unknownFields, (response, unknownBytes) => {
+    const bytes = bytesOf(kvrpc.ScanResponseSchema, response, unknownBytes);
     const { regionError, error, pairs } = COMMANDS.KvScan.decode(bytes);
     assert.deepEqual(SCAN_ENTRIES.decode(bytes), { regionError, error, pairs: pairs.map(entryOf) });
   }));
@@ -45,8 +45,8 @@ test("[RPC-033] the KvScan entry decoder matches the full decoder, omitting unse
 
 test("an entry is a plain object with a key and a value", () => {
   const pair = { key: Uint8Array.of(1), value: Uint8Array.of(2) };
-  const reply = create(kvrpc.ScanResponseSchema, { pairs: [pair] });
-  const [entry] = SCAN_ENTRIES.decode(toBinary(kvrpc.ScanResponseSchema, reply)).pairs;
+  const response = create(kvrpc.ScanResponseSchema, { pairs: [pair] });
+  const [entry] = SCAN_ENTRIES.decode(toBinary(kvrpc.ScanResponseSchema, response)).pairs;
   assert.deepEqual(entry, pair);
   assert.deepEqual(Object.keys(entry ?? {}), ["key", "value"]);
   assert.equal(Object.getPrototypeOf(entry), Object.prototype);

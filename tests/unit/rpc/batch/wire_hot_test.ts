@@ -10,7 +10,7 @@ import { concatBytes } from "../../../../src/bytes/concat.ts";
 import { ProtoReader } from "../../../../src/bytes/reader.ts";
 import type { Descriptor } from "../../../../src/rpc/commands/descriptor.ts";
 import { type CommandName, COMMANDS } from "../../../../src/rpc/commands/table.ts";
-import type { DetailedReply } from "../../../../src/rpc/commands/bodies.ts";
+import type { DetailedResponse } from "../../../../src/rpc/commands/bodies.ts";
 import { execDetailsOf } from "../../../../src/rpc/commands/exec_details.ts";
 import { arbitraryMessage, plain, unknownFields } from "../../../helpers/arbitraries.ts";
 import { throwsKind } from "../../../helpers/error_kind.ts";
@@ -31,10 +31,10 @@ const HOT: Partial<Record<CommandName, readonly [DescMessage, DescMessage]>> = {
   RawScan: [kvrpc.RawScanRequestSchema, kvrpc.RawScanResponseSchema],
 };
 
-const hotCommands = Object.entries(HOT).map(([name, [request, reply]]) => ({
+const hotCommands = Object.entries(HOT).map(([name, [request, response]]) => ({
   command: COMMANDS[name as CommandName] as Descriptor<unknown, unknown>,
   request,
-  reply,
+  reply: response,
 }));
 
 // Clears each pair's `error` and `commitTs`, which are only set in responses.
@@ -51,7 +51,7 @@ test("[RPC-033] the hot-path commands, and no others, have hand-written codecs",
   assert.deepEqual(handWritten.map(({ name }) => name).sort(), Object.keys(HOT).sort());
 });
 
-for (const { command, request, reply } of hotCommands) {
+for (const { command, request, reply: response } of hotCommands) {
   test(`[RPC-033] encode() of ${command.name} matches the generated encoder`, () => {
     const bodies = arbitraryMessage(request, { without: ["context"] }).map(asBody);
     fc.assert(fc.property(bodies, (body) => {
@@ -60,25 +60,27 @@ for (const { command, request, reply } of hotCommands) {
   });
 
   test(`decode() of ${command.name} matches the generated decoder and skips unknown fields`, () => {
-    fc.assert(fc.property(arbitraryMessage(reply), unknownFields, unknownFields, (message, before, after) => {
-      const bytes = concatBytes(before, toBinary(reply, message), after);
-      // Zero the input afterwards to verify that the decoder copies the bytes it keeps.
-      const input = bytes.slice();
-      const decoded = command.decode(input);
-      input.fill(0);
-      const details = execDetailsOf(decoded as DetailedReply);
-      const actual = {
-        ...(decoded as Record<string, unknown>),
-        execDetailsV2: details,
-        execDetailsV2Bytes: undefined,
-      };
-      assert.deepEqual(plain(actual), plain(fromBinary(reply, bytes)));
-    }));
+    fc.assert(
+      fc.property(arbitraryMessage(response), unknownFields, unknownFields, (message, before, after) => {
+        const bytes = concatBytes(before, toBinary(response, message), after);
+        // Zero the input afterwards to verify that the decoder copies the bytes it keeps.
+        const input = bytes.slice();
+        const decoded = command.decode(input);
+        input.fill(0);
+        const details = execDetailsOf(decoded as DetailedResponse);
+        const actual = {
+          ...(decoded as Record<string, unknown>),
+          execDetailsV2: details,
+          execDetailsV2Bytes: undefined,
+        };
+        assert.deepEqual(plain(actual), plain(fromBinary(response, bytes)));
+      }),
+    );
   });
 
   test(`decodeFrom() of ${command.name} does not read beyond its message`, () => {
-    fc.assert(fc.property(arbitraryMessage(reply), (message) => {
-      const bytes = toBinary(reply, message);
+    fc.assert(fc.property(arbitraryMessage(response), (message) => {
+      const bytes = toBinary(response, message);
       const reader = new ProtoReader(concatBytes(new Uint8Array(3), bytes, new Uint8Array([0xff, 0xff])));
       reader.pos = 3;
       reader.end = 3 + bytes.length;
@@ -88,8 +90,8 @@ for (const { command, request, reply } of hotCommands) {
   });
 
   test(`decode() of ${command.name} fails on truncated input only with a protocol error or RangeError`, () => {
-    fc.assert(fc.property(arbitraryMessage(reply, { depth: 1 }), fc.nat(), (message, cutOffset) => {
-      const bytes = toBinary(reply, message);
+    fc.assert(fc.property(arbitraryMessage(response, { depth: 1 }), fc.nat(), (message, cutOffset) => {
+      const bytes = toBinary(response, message);
       const truncated = bytes.subarray(0, cutOffset % (bytes.length + 1));
       try {
         command.decode(truncated);

@@ -107,9 +107,9 @@ test("[TXN-111] the primary is locked before keys in other regions, and lock cal
       if (call.method !== "KvPessimisticLock") return await next(call);
       const keys = keysOf(call.request as never).join();
       order.push(`> ${keys}`);
-      const reply = await next(call);
+      const response = await next(call);
       order.push(`< ${keys}`);
-      return reply;
+      return response;
     }],
   });
   const txn = await begin(fixture, client);

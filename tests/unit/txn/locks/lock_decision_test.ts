@@ -118,20 +118,20 @@ test("[TXN-163] [T-76] small transactions are resolved by key (resolve lock lite
 });
 
 test("[TXN-160] [T-26] primaryStatusOf() distinguishes a released pessimistic lock from a rollback", () => {
-  const reply = { lockTtl: 0n, commitVersion: 0n, action: Action.NoAction };
+  const response = { lockTtl: 0n, commitVersion: 0n, action: Action.NoAction };
   const states = [
-    primaryStatusOf({ ...reply, lockTtl: 5n }),
+    primaryStatusOf({ ...response, lockTtl: 5n }),
     // With lock info present, a TTL of 0 still means alive.
-    primaryStatusOf({ ...reply, lockInfo: lock() }),
-    primaryStatusOf({ ...reply, commitVersion: 7n }),
-    primaryStatusOf(reply),
-    primaryStatusOf({ ...reply, action: Action.TTLExpireRollback }),
-    primaryStatusOf({ ...reply, action: Action.LockNotExistRollback }),
-    primaryStatusOf({ ...reply, action: Action.TTLExpirePessimisticRollback }),
-    primaryStatusOf({ ...reply, action: Action.LockNotExistDoNothing }),
-    primaryStatusOf({ ...reply, error: create(KeyErrorSchema, { txnNotFound: {} }) }),
-    primaryStatusOf({ ...reply, error: create(KeyErrorSchema, { primaryMismatch: {} }) }),
-    primaryStatusOf({ ...reply, error: create(KeyErrorSchema, { abort: "x" }) }),
+    primaryStatusOf({ ...response, lockInfo: lock() }),
+    primaryStatusOf({ ...response, commitVersion: 7n }),
+    primaryStatusOf(response),
+    primaryStatusOf({ ...response, action: Action.TTLExpireRollback }),
+    primaryStatusOf({ ...response, action: Action.LockNotExistRollback }),
+    primaryStatusOf({ ...response, action: Action.TTLExpirePessimisticRollback }),
+    primaryStatusOf({ ...response, action: Action.LockNotExistDoNothing }),
+    primaryStatusOf({ ...response, error: create(KeyErrorSchema, { txnNotFound: {} }) }),
+    primaryStatusOf({ ...response, error: create(KeyErrorSchema, { primaryMismatch: {} }) }),
+    primaryStatusOf({ ...response, error: create(KeyErrorSchema, { abort: "x" }) }),
   ].map((status) => status?.state);
   assert.deepEqual(states, [
     "alive",

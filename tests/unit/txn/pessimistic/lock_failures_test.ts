@@ -148,9 +148,9 @@ test("[TXN-116] a key is not locked again until its pending pessimistic rollback
       if (call.method === "KVPessimisticRollback" && isSlow) {
         await new Promise<void>((resolve) => clock.timer(3_000, resolve));
       }
-      const reply = await next(call);
+      const response = await next(call);
       if (call.method.includes("essimistic")) order.push(call.method);
-      return reply;
+      return response;
     }],
   });
   const holder = await begin(fixture, await openRecording(fixture));
@@ -250,12 +250,12 @@ test("[TXN-116] [T-36] a deadlock is reported only after the call's keys are rel
     interceptors: [async (call, next) => {
       // Delays the second request until the other transaction waits for the first key.
       if (call.method === "KvPessimisticLock" && keysOf(call.request as never).includes("z")) await gate;
-      const reply = await next(call);
+      const response = await next(call);
       if (call.method === "KVPessimisticRollback") {
         await new Promise<void>((resolve) => clock.timer(200, resolve));
         order.push("released");
       }
-      return reply;
+      return response;
     }],
   });
   const other = await begin(fixture, await openRecording(fixture));

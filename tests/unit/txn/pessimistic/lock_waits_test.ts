@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { CheckTxnStatusRequest } from "../../../../gen/kvrpcpb_pb.ts";
 import type { Interceptor } from "../../../../src/observe/interceptor.ts";
-import type { PessimisticLockReply } from "../../../../src/rpc/commands/bodies.ts";
+import type { PessimisticLockResponse } from "../../../../src/rpc/commands/bodies.ts";
 import { LockWaitTimeoutError, TikvError, TimeoutError } from "../../../../src/errors.ts";
 import {
   begin,
@@ -187,13 +187,13 @@ test("[TXN-117] [T-77] a waiter honors the primary's heartbeats even if the seco
 /** Sets `duration_to_last_update_ms` on the locks in PessimisticLock responses. */
 function withLockUpdateAge(ms: bigint): Interceptor {
   return async (call, next) => {
-    const reply = await next(call);
-    if (call.method !== "KvPessimisticLock") return reply;
-    for (const { locked } of (reply as PessimisticLockReply).errors) {
+    const response = await next(call);
+    if (call.method !== "KvPessimisticLock") return response;
+    for (const { locked } of (response as PessimisticLockResponse).errors) {
       if (locked === undefined) continue;
       for (const lock of [locked, ...locked.sharedLockInfos]) lock.durationToLastUpdateMs = ms;
     }
-    return reply;
+    return response;
   };
 }
 

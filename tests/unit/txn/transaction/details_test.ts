@@ -15,7 +15,7 @@ function recordAll(
 ): void {
   let time = 0;
   const now = (): number => time;
-  const endCallbacks = new Map<number, (reply: undefined) => void>();
+  const endCallbacks = new Map<number, (response: undefined) => void>();
   const events = requests.flatMap(([name, sentAt, endedAt, regionId], index) => [
     {
       at: sentAt,

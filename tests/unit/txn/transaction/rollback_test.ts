@@ -89,11 +89,11 @@ test("[TXN-119] a rollback also releases a lock whose response is still in fligh
   const client = await openRecording(fixture, {
     interceptors: [async (call, next) => {
       // The store grants the lock, but the response arrives after the rollback.
-      const reply = await next(call);
+      const response = await next(call);
       if (call.method === "KvPessimisticLock" && keysOf(call.request as never).includes("z")) {
         await new Promise<void>((resolve) => clock.timer(400, resolve));
       }
-      return reply;
+      return response;
     }],
   });
   const txn = await begin(fixture, client);
