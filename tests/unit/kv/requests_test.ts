@@ -43,10 +43,10 @@ test("an insert, a list and an eventually consistent read each take one store re
     assert.equal(await eventual(), 4);
   }));
 
-for (const loss of ["dropReply", "dropRequest"] as const) {
-  test(`coalesced writes and inserts are applied exactly once after an undetermined commit (${loss})`, () =>
+for (const [loss, effect] of [["response", fault.dropReply()], ["request", fault.dropRequest()]] as const) {
+  test(`coalesced writes and inserts are applied exactly once after an undetermined commit (lost ${loss})`, () =>
     withKv(async ({ kv, cluster }) => {
-      const injectLoss = () => cluster.faults.add({ method: "KvPrewrite", times: 4 }, fault[loss]());
+      const injectLoss = () => cluster.faults.add({ method: "KvPrewrite", times: 4 }, effect);
       const first = kv.set(["n"], new KvU64(0n)).then(injectLoss);
       const results = await runHundred(() => kv.atomic().sum(["n"], 1n).commit());
       (await first).remove();
