@@ -42,11 +42,11 @@ export type { Health, StoreHealth, WarmUp, WarmUpOptions } from "./src/client/he
 export type { Ranges } from "./src/admin/ranges.ts";
 export type { RangeChecksum, RangeChecksumOptions } from "./src/admin/range_checksum.ts";
 export type {
+  CancelFlashbackOptions as ReopenRangeOptions,
+  CancelFlashbackResult as ReopenedRange,
   FlashbackOptions,
   FlashbackProgress,
   FlashbackResult,
-  ReopenedRange,
-  ReopenRangeOptions,
 } from "./src/admin/range_flashback.ts";
 export type {
   ScatteredRange,
@@ -257,7 +257,7 @@ export { Kv, Rpc } from "./src/plan/mod.ts";
 export type { Clock, Environment, Random, Timer } from "./src/async/time/clock.ts";
 export type { Liveness } from "./src/rpc/store/probe.ts";
 export type { Transport } from "./src/rpc/transport.ts";
-export type { TransportMaker } from "./src/rpc/http2/transport.ts";
+export type { TransportFactory as TransportMaker } from "./src/rpc/http2/transport.ts";
 
 /**
  * Kept for compatibility.

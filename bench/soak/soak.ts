@@ -36,8 +36,8 @@ async function chaos(cluster: Playground, random: SeededRandom, endsAt: number):
   const anyStore = (): bigint => random.pick(cluster.stores()).id;
   const faults: readonly (() => Promise<unknown> | unknown)[] = [
     () => cluster.split(anyKey()),
-    () => cluster.moveLeader(anyKey()),
-    () => cluster.moveLeader(anyKey()),
+    () => cluster.transferLeader(anyKey()),
+    () => cluster.transferLeader(anyKey()),
     () => cluster.merge(anyKey()),
     async () => {
       const id = anyStore();
@@ -46,9 +46,9 @@ async function chaos(cluster: Playground, random: SeededRandom, endsAt: number):
       await cluster.startStore(id);
     },
     () => cluster.readdressStore(anyStore()),
-    () => cluster.movePdLeader(),
+    () => cluster.transferPdLeader(),
     () => cluster.disconnectStore(anyStore()),
-    () => cluster.faults.add({ times: 3 }, fault.dropReply()),
+    () => cluster.faults.add({ times: 3 }, fault.dropResponse()),
     () => cluster.faults.add({ times: 2 }, fault.resetConnection({ isExecuted: random.int(2) === 0 })),
   ];
   let done = 0;

@@ -169,7 +169,7 @@ export class BackupRun {
 
   async #isReadable(ts: Timestamp): Promise<boolean> {
     try {
-      await (await this.#client.holdHistory({ ts, ttlMs: 10_000 }))[Symbol.asyncDispose]();
+      await (await this.#client.acquireGcBarrier({ ts, ttlMs: 10_000 }))[Symbol.asyncDispose]();
       return true;
     } catch (error) {
       if (!TikvError.is(error) || error.kind !== "snapshot-too-old") throw error;

@@ -49,7 +49,7 @@ export class BackupBarrier {
     const resumeHint = "rerun the command to resume before GC passes the end of the log";
     try {
       if (this.releaseOnExit) {
-        await (await this.#client.holdHistory({ name: this.#name, ttlMs: MIN_TTL_MS })).release();
+        await (await this.#client.acquireGcBarrier({ name: this.#name, ttlMs: MIN_TTL_MS })).release();
         return resumeHint;
       }
       if (this.#remainingMs < MIN_TTL_MS / 2) {
@@ -75,7 +75,7 @@ export class BackupBarrier {
     const write = async (): Promise<void> => {
       const progress = this.#progress;
       const ttlMs = Math.max(Math.ceil(this.#remainingMs), MIN_TTL_MS);
-      await (await this.#client.holdHistory({ name: this.#name, ts: progress?.ts, ttlMs })).detach();
+      await (await this.#client.acquireGcBarrier({ name: this.#name, ts: progress?.ts, ttlMs })).detach();
       this.#isSaved = progress === this.#progress;
     };
     return this.#pendingWrite = this.#pendingWrite.then(write, write);

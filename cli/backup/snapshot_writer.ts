@@ -126,7 +126,7 @@ export class SnapshotWriter {
       status.end();
     }
     // Check the safe point in PD: the barrier may have expired, and reads detect GC only after a delay.
-    await (await client.holdHistory({ ts: this.#ts, ttlMs: 10_000 }))[Symbol.asyncDispose]();
+    await (await client.acquireGcBarrier({ ts: this.#ts, ttlMs: 10_000 }))[Symbol.asyncDispose]();
     this.#start = undefined;
     await this.#finishPart();
   }

@@ -169,7 +169,7 @@ class CopyJob {
       name: `tikv-copy-${crc64(utf8Encode(what)).toString(16)}`,
       ttlMs: keepMs < MIN_BARRIER_TTL_MS ? undefined : keepMs,
     };
-    this.#gcBarrier = await source.holdHistory({
+    this.#gcBarrier = await source.acquireGcBarrier({
       ...barrierOptions,
       ts: this.#state?.doneTs ?? this.#state?.ts,
     });

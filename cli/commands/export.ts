@@ -113,10 +113,12 @@ async function run(
 ): Promise<0> {
   const { path, info: { ts, barrier, fileBytes } } = job;
   const hash = await verifiedHash(job);
-  const gcBarrier = await client.holdHistory({ ts, name: barrier, ttlMs: BARRIER_TTL_MS }).catch((cause) => {
-    if (!(cause instanceof SnapshotTooOldError) || fileBytes === 0) throw cause;
-    throw new InputError(`Cannot resume "${path}": ${GC_PASSED_MESSAGE}`);
-  });
+  const gcBarrier = await client.acquireGcBarrier({ ts, name: barrier, ttlMs: BARRIER_TTL_MS }).catch(
+    (cause) => {
+      if (!(cause instanceof SnapshotTooOldError) || fileBytes === 0) throw cause;
+      throw new InputError(`Cannot resume "${path}": ${GC_PASSED_MESSAGE}`);
+    },
+  );
   let file: ExportFile;
   try {
     if (previousManifest?.next !== undefined) {

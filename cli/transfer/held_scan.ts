@@ -15,7 +15,7 @@ export async function* scanWithGcBarrier(
   { ts, limit, signal }: BarrierScanOptions = {},
 ): AsyncGenerator<readonly Entry[], void, undefined> {
   // Do not pass the signal: an aborted barrier write would be reported as undetermined.
-  const gcBarrier = await client.holdHistory({ ts }).catch((error) => {
+  const gcBarrier = await client.acquireGcBarrier({ ts }).catch((error) => {
     // If PD does not support barriers, scan without one. This is safe: the scan fails if GC passes its
     // timestamp.
     if (!TikvError.is(error) || error.kind !== "unsupported") throw error;

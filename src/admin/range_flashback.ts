@@ -31,7 +31,7 @@ import { splitAt } from "./range_split.ts";
 import type { RangeContext } from "./context.ts";
 
 /** Options of {@linkcode Ranges.reopen}. */
-export interface ReopenRangeOptions extends CallOptions {
+export interface CancelFlashbackOptions extends CallOptions {
   /**
    * Overall timeout. In-flight regions are allowed to finish.
    *
@@ -47,7 +47,7 @@ export interface ReopenRangeOptions extends CallOptions {
 }
 
 /** Options of {@linkcode Ranges.flashback}. */
-export interface FlashbackOptions extends ReopenRangeOptions {
+export interface FlashbackOptions extends CancelFlashbackOptions {
   /** The timestamp to restore, inclusive. */
   readonly to: Timestamp;
   /**
@@ -78,7 +78,7 @@ export interface FlashbackResult {
 }
 
 /** Result of {@linkcode Ranges.reopen}. */
-export interface ReopenedRange {
+export interface CancelFlashbackResult {
   /** Number of regions that were in the flashback state. */
   readonly regions: number;
 }
@@ -134,8 +134,8 @@ export async function flashbackRange(
 export async function cancelFlashback(
   context: RangeContext,
   input: RangeInput,
-  options: ReopenRangeOptions = {},
-): Promise<ReopenedRange> {
+  options: CancelFlashbackOptions = {},
+): Promise<CancelFlashbackResult> {
   const { session, defaults, barriers } = context;
   const { concurrency = session.routing.concurrency } = CANCEL_OPTIONS_SCHEMA.ofCall(options);
   const range = toRange(input);
@@ -403,7 +403,7 @@ const BARRIER_TTL_MS = 24 * 3_600_000;
 const CANCEL_TIMEOUT_MS = 60_000;
 const PREPARE_BARRIER_TTL_MS = 300_000;
 const BARRIER_TIMEOUT_MS = 120_000;
-const CANCEL_OPTIONS_SCHEMA = schema.call<ReopenRangeOptions, Concurrency>(CONCURRENCY_SCHEMA.fields);
+const CANCEL_OPTIONS_SCHEMA = schema.call<CancelFlashbackOptions, Concurrency>(CONCURRENCY_SCHEMA.fields);
 const FLASHBACK_OPTIONS_SCHEMA = schema.call<FlashbackOptions, Concurrency>({
   ...CONCURRENCY_SCHEMA.fields,
   to: schema.timestamp.required(),

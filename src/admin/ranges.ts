@@ -19,11 +19,11 @@ import type { TxnLayers } from "./txn_layers.ts";
 import { checksumRange, type RangeChecksum, type RangeChecksumOptions } from "./range_checksum.ts";
 import {
   cancelFlashback,
+  type CancelFlashbackOptions,
+  type CancelFlashbackResult,
   type FlashbackOptions,
   flashbackRange,
   type FlashbackResult,
-  type ReopenedRange,
-  type ReopenRangeOptions,
 } from "./range_flashback.ts";
 import {
   type ScatteredRange,
@@ -202,7 +202,7 @@ export interface Ranges {
    *
    * Never call it while that flashback is running.
    */
-  reopen(range: RangeInput, options?: ReopenRangeOptions): Promise<ReopenedRange>;
+  cancelFlashback(range: RangeInput, options?: CancelFlashbackOptions): Promise<CancelFlashbackResult>;
 }
 
 /** The client components that range operations use. */
@@ -234,7 +234,7 @@ export function createRanges(
     await destroyRange(context(), range, options);
   return {
     flashback: async (range, options) => await flashbackRange(context(), range, options),
-    reopen: async (range, options) => await cancelFlashback(context(), range, options),
+    cancelFlashback: async (range, options) => await cancelFlashback(context(), range, options),
     unsafeDestroy,
     destroy: unsafeDestroy,
     delete: async (range, options) => await deleteRange(context(), range, options),

@@ -7,7 +7,7 @@ import { intersect, type KeyRange } from "../bytes/key_range.ts";
 import { SnapshotTooOldError, TikvError } from "../errors.ts";
 import { anySignal } from "../observe/lifecycle.ts";
 import { type CallOptions, MAX_TS, type Timestamp, timestampOf } from "../types.ts";
-import type { HeldHistory, HoldHistoryOptions } from "../admin/gc/history.ts";
+import type { GcBarrierHandle, GcBarrierOptions } from "../admin/gc/history.ts";
 import type { SafePointQuery } from "../admin/gc/safe_point_query.ts";
 import { memoryDefault } from "../async/runtime.ts";
 import type { ChangesOptions } from "./changes_options.ts";
@@ -26,7 +26,7 @@ export interface ChangesContext {
   readonly defaults: CallOptions;
   readonly safePoint: SafePointQuery;
   /** Acquires a GC barrier. The client's default signal does not cancel it. */
-  readonly acquireBarrier: (options: HoldHistoryOptions) => Promise<HeldHistory>;
+  readonly acquireBarrier: (options: GcBarrierOptions) => Promise<GcBarrierHandle>;
 }
 
 /** An event whose keys have no keyspace prefix, before codecs are applied. */
@@ -58,7 +58,7 @@ export interface ReaderOptions extends ChangesOptions {
   readonly hasOwnBarrier?: boolean | undefined;
 }
 
-type FeedBarrier = Pick<HeldHistory, "ts" | "signal" | "advance" | typeof Symbol.asyncDispose>;
+type FeedBarrier = Pick<GcBarrierHandle, "ts" | "signal" | "advance" | typeof Symbol.asyncDispose>;
 
 /** The entry point of the lazily loaded change feed code. */
 export interface FeedStart {

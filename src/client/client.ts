@@ -16,8 +16,8 @@ import type { ChangesOptions } from "../changes/changes_options.ts";
 import type { WatchedState, WatchOptions } from "../changes/watch.ts";
 import type { TransactionOptions } from "../txn/transactions.ts";
 import type { BeginOptions } from "../txn/transaction/options.ts";
-import type { GcKeep, GcOptions, GcResult } from "../admin/gc/collect.ts";
-import type { HeldHistory, HoldHistoryOptions } from "../admin/gc/history.ts";
+import type { GcOptions, GcResult, GcRetention } from "../admin/gc/collect.ts";
+import type { GcBarrierHandle, GcBarrierOptions } from "../admin/gc/history.ts";
 import type { Locks } from "../txn/locks/client_locks.ts";
 import type { KeyHistory } from "../admin/key_history.ts";
 import type { Snapshot } from "../txn/snapshot/snapshot.ts";
@@ -239,7 +239,7 @@ export interface Client extends AsyncDisposable {
    * await client.close();
    * ```
    */
-  holdHistory(options?: HoldHistoryOptions): Promise<HeldHistory>;
+  acquireGcBarrier(options?: GcBarrierOptions): Promise<GcBarrierHandle>;
 
   /**
    * Returns a transactional key's lock and its uncollected MVCC versions, with their start and commit
@@ -282,7 +282,7 @@ export interface Client extends AsyncDisposable {
    * await client.close();
    * ```
    */
-  gc(upTo: Timestamp | GcKeep, options?: GcOptions): Promise<GcResult>;
+  gc(target: Timestamp | GcRetention, options?: GcOptions): Promise<GcResult>;
 
   /**
    * Builds a custom request to the regions of a range or of keys, or to all stores.

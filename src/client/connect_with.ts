@@ -10,7 +10,7 @@ import type { ClientOptions } from "../config/client_options.ts";
 import type { Settings } from "../config/settings.ts";
 import { spanFor } from "../observe/lifecycle.ts";
 import { checkTransport } from "../rpc/http2/settings_transport.ts";
-import type { TransportMaker } from "../rpc/http2/transport.ts";
+import type { TransportFactory } from "../rpc/http2/transport.ts";
 import type { Transport } from "../rpc/transport.ts";
 import type { ApiVersionInput } from "../types.ts";
 import type { AssembleOptions } from "./layers.ts";
@@ -26,7 +26,7 @@ export interface ConnectOptions extends ClientOptions {
    *
    * @default HTTP/2 of the runtime
    */
-  readonly transport?: Transport | TransportMaker | undefined;
+  readonly transport?: Transport | TransportFactory | undefined;
 }
 
 /**

@@ -17,8 +17,8 @@ import { type Changes, createChanges } from "../changes/changes.ts";
 import type { ChangesOptions } from "../changes/changes_options.ts";
 import type { FeedStart } from "../changes/reader.ts";
 import { createWatch, type WatchedState, type WatchOptions } from "../changes/watch.ts";
-import { collectGarbage, type GcKeep, type GcOptions, type GcResult } from "../admin/gc/collect.ts";
-import { type HeldHistory, holdHistory, type HoldHistoryOptions } from "../admin/gc/history.ts";
+import { collectGarbage, type GcOptions, type GcResult, type GcRetention } from "../admin/gc/collect.ts";
+import { acquireGcBarrier, type GcBarrierHandle, type GcBarrierOptions } from "../admin/gc/history.ts";
 import { createLocks, type Locks } from "../txn/locks/client_locks.ts";
 import { type KeyHistory, readKeyHistory } from "../admin/key_history.ts";
 import type { SnapshotOptions } from "../txn/snapshot/snapshot_options.ts";
@@ -56,8 +56,8 @@ export class ConnectedClient extends ConnectedTxnClient implements Client {
     });
   }
 
-  async holdHistory(options?: HoldHistoryOptions): Promise<HeldHistory> {
-    return await holdHistory(this.#adminContext(), options);
+  async acquireGcBarrier(options?: GcBarrierOptions): Promise<GcBarrierHandle> {
+    return await acquireGcBarrier(this.#adminContext(), options);
   }
 
   changes(range?: RangeInput, options?: ChangesOptions): Changes {
@@ -81,8 +81,8 @@ export class ConnectedClient extends ConnectedTxnClient implements Client {
     return await readKeyHistory(this.#adminContext(), key, options);
   }
 
-  async gc(upTo: Timestamp | GcKeep, options?: GcOptions): Promise<GcResult> {
-    return await collectGarbage({ ...this.#adminContext(), spaceOf: this.#layers.gcSpace }, upTo, options);
+  async gc(target: Timestamp | GcRetention, options?: GcOptions): Promise<GcResult> {
+    return await collectGarbage({ ...this.#adminContext(), spaceOf: this.#layers.gcSpace }, target, options);
   }
 
   plan<I, O>(command: Command<I, O>, body: Partial<I>): PlanStart<I, O> {
@@ -139,6 +139,6 @@ async function startFeeds(
     clusterId,
     defaults,
     safePoint: txn.gcSafePoint,
-    acquireBarrier: (options) => holdHistory(context, options),
+    acquireBarrier: (options) => acquireGcBarrier(context, options),
   });
 }

@@ -30,7 +30,7 @@ import { supports } from "../rpc/server_version.ts";
 import * as COMMANDS from "../rpc/commands/descriptors.ts";
 import { StoreClient } from "../rpc/store/client.ts";
 import type { Liveness } from "../rpc/store/probe.ts";
-import type { TransportMaker } from "../rpc/http2/transport.ts";
+import type { TransportFactory } from "../rpc/http2/transport.ts";
 import type { CachingTransport } from "../rpc/metadata_cache.ts";
 import type { Transport } from "../rpc/transport.ts";
 import type { SharedServiceMode } from "../pd/microservices/service_mode.ts";
@@ -78,7 +78,7 @@ export interface CoreOptions {
   readonly endpoints: readonly string[];
   readonly settings: Settings;
   /** The client closes only a transport that it created from a factory. */
-  readonly transport: Transport | TransportMaker;
+  readonly transport: Transport | TransportFactory;
   readonly throttleOf?: (pd: PdService, settings: Settings) => Throttle | undefined;
   /** Whether to prefetch metadata, which saves round trips on the first call. */
   readonly prefetches?: boolean | undefined;

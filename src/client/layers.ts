@@ -18,7 +18,7 @@ import { createPd, type Pd } from "../pd/client.ts";
 import type { PdService } from "../pd/service.ts";
 import { createGroupsController } from "../pd/resource_control/resource_groups_controller.ts";
 import { withResourceControl } from "../plan/resource_group.ts";
-import { createHttp2Transport, type TransportMaker } from "../rpc/http2/transport.ts";
+import { createHttp2Transport, type TransportFactory } from "../rpc/http2/transport.ts";
 import type { Transport } from "../rpc/transport.ts";
 import { PIPELINING } from "../txn/pipelined/source.ts";
 import { assembleCore, type CoreLayers, type CoreOptions, type Throttle } from "./core_layers.ts";
@@ -48,7 +48,7 @@ export interface ClientLayers extends CoreLayers {
 
 export interface AssembleOptions extends Pick<CoreOptions, "endpoints" | "settings" | "prefetches"> {
   /** The client closes only a transport that it created from a factory. */
-  readonly transport: Transport | TransportMaker | undefined;
+  readonly transport: Transport | TransportFactory | undefined;
 }
 
 /** Connects to PD and creates all layers. Releases all resources on failure. */

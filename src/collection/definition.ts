@@ -17,7 +17,7 @@ import { migrate, reindex } from "./reindex.ts";
 import type {
   Collection,
   CollectionOptions,
-  Given,
+  DeclaredIndexes,
   Indexes,
   MigrateOptions,
   MigrateResult,
@@ -65,7 +65,7 @@ export function defineCollection<
   V extends Codec<unknown>,
   I extends Indexes<ValueOf<V>>,
   U extends Indexes<ValueOf<V>>,
->(options: CollectionOptions<K, V, I, U>): Collection<K, V, Given<I>, Given<U>> {
+>(options: CollectionOptions<K, V, I, U>): Collection<K, V, DeclaredIndexes<I>, DeclaredIndexes<U>> {
   checkNames("the options of the collection", options, OPTION_NAMES);
   const { key, value, indexes = {}, unique = {} } = options;
   for (const [name, codec] of Object.entries({ key, value })) {

@@ -29,7 +29,7 @@ export type NoIndexes = Readonly<Record<never, never>>;
  * The declared indexes. If the option is omitted, `I` is inferred with a string index signature, and this
  * type is `NoIndexes`.
  */
-export type Given<I> = string extends keyof I ? NoIndexes : I;
+export type DeclaredIndexes<I> = string extends keyof I ? NoIndexes : I;
 
 /** Options of {@linkcode defineCollection}. */
 export interface CollectionOptions<K, V, I, U> {

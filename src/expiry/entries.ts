@@ -24,7 +24,7 @@ import {
   shardOf,
 } from "./layout.ts";
 import { ExpiringSource } from "./source.ts";
-import type { ExpiringReader, ExpiringWriter, ExpiryOptions, NewestClient } from "./types.ts";
+import type { ExpiringReader, ExpiringWriter, ExpiryOptions, SnapshotClient } from "./types.ts";
 
 export class ExpiringEntries<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends TypedReader<K, V>
   implements ExpiringReader<K, V> {
@@ -68,7 +68,7 @@ export class ExpiringEntries<K extends KeyCodec<unknown>, V extends Codec<unknow
 /** Reads the newest value of one entry. PD's clock decides whether it has expired. */
 export async function readLatest<K extends KeyCodec<unknown>, V extends Codec<unknown>>(
   layout: ExpiringLayout<K, V>,
-  client: NewestClient,
+  client: SnapshotClient,
   { key, ...options }: CallOptions & { readonly key: KeyIn<K> },
 ): Promise<ExpiringValue<ValueOut<V>> | undefined> {
   const { prefix } = layout;

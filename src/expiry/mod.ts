@@ -47,7 +47,7 @@ export type {
   ExpiringViews,
   ExpiringWriter,
   ExpiryOptions,
-  NewestClient,
+  SnapshotClient as NewestClient,
   SweepClient,
   Sweeper,
   SweeperOptions,

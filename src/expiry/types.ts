@@ -83,7 +83,7 @@ export interface ExpiringWriter<K extends KeyCodec<unknown>, V extends Codec<unk
 export type ExpiringViews = Reader & { readonly ts: Timestamp };
 
 /** The client methods that {@linkcode Expiring.get} uses. */
-export interface NewestClient {
+export interface SnapshotClient {
   /** Takes a snapshot, like `Client.snapshot()`. */
   snapshot(
     options?: CallOptions & { readonly ts?: "latest" | undefined },
@@ -149,7 +149,7 @@ export interface Expiring<K extends KeyCodec<unknown>, V extends Codec<unknown>>
    * Reads the latest value; `undefined` if there is none. Costs one request, plus a TSO request if the entry
    * may have expired or the client has no estimate of PD's time yet.
    */
-  get(client: NewestClient, key: KeyIn<K>, options?: CallOptions): Promise<ValueOut<V> | undefined>;
+  get(client: SnapshotClient, key: KeyIn<K>, options?: CallOptions): Promise<ValueOut<V> | undefined>;
 
   /**
    * Deletes expired entries, up to 256 per transaction, scanning the index from its start. Any number of

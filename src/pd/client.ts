@@ -485,7 +485,7 @@ export class Pd {
   }
 
   /** Transfers a region's leadership to a store. Resolves once PD has accepted the request. */
-  moveLeader(regionId: RegionId, storeId: StoreId, options: CallOptions = {}): Promise<void> {
+  transferLeader(regionId: RegionId, storeId: StoreId, options: CallOptions = {}): Promise<void> {
     return this.#run("pd.moveLeader", options, (call) =>
       this.#http.addOperator({
         name: "transfer-leader",

@@ -6,7 +6,7 @@ import { ErrorType } from "../../gen/pdpb_pb.ts";
 import { type ErrorKind, TikvError } from "../errors.ts";
 import { parseBigJson } from "../bytes/big_json.ts";
 import { GRPC, RpcError } from "../rpc/grpc_status.ts";
-import type { HttpReply } from "../rpc/transport.ts";
+import type { HttpResponse } from "../rpc/transport.ts";
 import { nextWaitMs } from "../async/operation/backoff.ts";
 import type { Operation } from "../async/operation/operation.ts";
 
@@ -255,7 +255,7 @@ export function errorOfHeader(
 
 /** Parses the JSON body of an HTTP response. Throws on an error status or invalid JSON. */
 export function parseHttpResponse(
-  { status, body }: HttpReply,
+  { status, body }: HttpResponse,
   context: { readonly method: string; readonly address: string },
 ): unknown {
   const text = new TextDecoder().decode(body).trim();

@@ -10,7 +10,7 @@ import {
 import type { ApiKeyCodec } from "../codec/keyspace.ts";
 import * as schema from "../config/schema.ts";
 import { checkTransport } from "../rpc/http2/settings_transport.ts";
-import type { TransportMaker } from "../rpc/http2/transport.ts";
+import type { TransportFactory } from "../rpc/http2/transport.ts";
 import type { Transport } from "../rpc/transport.ts";
 import { type Settings, settingsOf } from "../config/settings.ts";
 import type { ControlTransport } from "./connection/channel.ts";
@@ -76,7 +76,7 @@ export interface PdOptions extends PdConnectionOptions {
    *
    * @default HTTP/2 of the runtime
    */
-  readonly transport?: Transport | TransportMaker | undefined;
+  readonly transport?: Transport | TransportFactory | undefined;
 }
 
 /** The options that {@linkcode Pd.updateOptions} can change. */

@@ -26,7 +26,7 @@ export const fault = {
   dropRequest: (): FaultEffect => ({ type: "drop-request" }),
 
   /** Executes the request but drops the response. */
-  dropReply: (): FaultEffect => ({ type: "drop-reply" }),
+  dropResponse: (): FaultEffect => ({ type: "drop-reply" }),
 
   /** An internal store error: a batched command gets no response, and a unary call is cancelled. */
   internalError: (options: FaultExecution = {}): FaultEffect => ({

@@ -171,8 +171,8 @@ export class Playground implements AsyncDisposable {
   }
 
   /** Transfers leadership of a region, given by key or ID, to the given store or the next running one. */
-  moveLeader(region: KeyInput | bigint, storeId?: bigint, options: KeyOptions = {}): Promise<void> {
-    return this.#runAction(() => this.#cluster.moveLeader(this.#regionId(region, options), storeId));
+  transferLeader(region: KeyInput | bigint, storeId?: bigint, options: KeyOptions = {}): Promise<void> {
+    return this.#runAction(() => this.#cluster.transferLeader(this.#regionId(region, options), storeId));
   }
 
   /** Leaves a region without a leader until `moveLeader()`. */
@@ -361,7 +361,7 @@ export class Playground implements AsyncDisposable {
    * Transfers PD leadership to the named member, or to the next running one. PD has no leader for
    * `electionMs`, and the promise resolves when the election completes.
    */
-  async movePdLeader(name?: string, options: { readonly electionMs?: number } = {}): Promise<void> {
+  async transferPdLeader(name?: string, options: { readonly electionMs?: number } = {}): Promise<void> {
     checkNames("the options of the election", options, ELECTION_NAMES);
     const next = this.#cluster.nextPdLeader(name);
     const { electionMs = 0 } = options;
@@ -540,7 +540,9 @@ const STORE_NAMES = namesOf<NonNullable<Parameters<Playground["addStore"]>[0]>>(
   isEmpty: true,
   labels: true,
 });
-const ELECTION_NAMES = namesOf<NonNullable<Parameters<Playground["movePdLeader"]>[1]>>({ electionMs: true });
+const ELECTION_NAMES = namesOf<NonNullable<Parameters<Playground["transferPdLeader"]>[1]>>({
+  electionMs: true,
+});
 const KEYSPACE_NAMES = namesOf<NonNullable<Parameters<Playground["createKeyspace"]>[1]>>({
   id: true,
   config: true,

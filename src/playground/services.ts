@@ -69,13 +69,13 @@ export class ServiceControl {
   }
 
   /** Transfers a group's TSO primary to the named member, or the next running one. */
-  async movePrimary(groupId: number = 0, to?: string, options: ElectionOptions = {}): Promise<void> {
+  async transferPrimary(groupId: number = 0, to?: string, options: ElectionOptions = {}): Promise<void> {
     const { services } = this.#cluster;
     const { electionMs = 0 } = checkElectionOptions(options);
-    if (electionMs === 0) return services.movePrimary(groupId, to);
+    if (electionMs === 0) return services.transferPrimary(groupId, to);
     const next = to ?? services.nextMember(groupId);
     services.dropPrimary(groupId);
-    await this.#elect(electionMs, () => services.movePrimary(groupId, next));
+    await this.#elect(electionMs, () => services.transferPrimary(groupId, next));
   }
 
   /** Moves keyspaces to a new keyspace group and returns its ID. */

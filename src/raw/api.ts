@@ -246,7 +246,7 @@ export interface Raw<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<unk
     plugin: string,
     request: CoprocessorRequest<K>,
     options?: CallOptions,
-  ): Promise<CoprocessorReply[]>;
+  ): Promise<CoprocessorResponse[]>;
 }
 
 /** A raw view whose writes are atomic with respect to compare-and-swap. */
@@ -380,7 +380,7 @@ export interface CoprocessorRange {
 }
 
 /** A plugin's response for one region. */
-export interface CoprocessorReply {
+export interface CoprocessorResponse {
   /** The ranges within the region, in request order. */
   readonly ranges: readonly CoprocessorRange[];
   /** The plugin's response payload. */

@@ -32,10 +32,10 @@ export type {
   AtomicRaw,
   /** A key range as passed to a plugin, including the view's prefix. */
   CoprocessorRange,
-  /** A plugin's response for one region. */
-  CoprocessorReply,
   /** A request to a coprocessor plugin. */
   CoprocessorRequest,
+  /** A plugin's response for one region. */
+  CoprocessorResponse as CoprocessorReply,
   /** The input type of a view's prefixes. */
   PrefixIn,
   /** One write of a batch. */

@@ -22,7 +22,7 @@ import { checkCallOptions, checkNames, namesOf } from "../config/checks.ts";
 import { kindOf } from "../errors.ts";
 import type { Session } from "../plan/dispatch.ts";
 import type { CallOptions } from "../types.ts";
-import type { AtomicRaw, CoprocessorReply, CoprocessorRequest, Raw, Swap, SwapResult } from "./api.ts";
+import type { AtomicRaw, CoprocessorRequest, CoprocessorResponse, Raw, Swap, SwapResult } from "./api.ts";
 import { ViewEncoder } from "./encode.ts";
 import { checkPutOptions, checkTtl, type PutOptions } from "./options.ts";
 import { compareAndSwap, touchValue, updateValue } from "./point.ts";
@@ -68,7 +68,7 @@ class PlainView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends B
     plugin: string,
     request: CoprocessorRequest<K>,
     options?: CallOptions,
-  ): Promise<CoprocessorReply[]> {
+  ): Promise<CoprocessorResponse[]> {
     checkCallOptions(options);
     checkNames("the request", request, PLUGIN_NAMES);
     for (const text of [plugin, request.version]) {

@@ -93,7 +93,7 @@ export interface WireOptions {
 }
 
 /** The response to a unary call. */
-export interface UnaryReply {
+export interface UnaryResponse {
   readonly headers: Metadata;
   readonly trailers: Metadata;
   /** The message; owned by the receiver. */
@@ -111,7 +111,7 @@ export interface HttpRequest {
 }
 
 /** The response to a plain HTTP request, whatever its status. */
-export interface HttpReply {
+export interface HttpResponse {
   /** The HTTP status code. */
   readonly status: number;
   /** The whole body; owned by the receiver. */
@@ -124,14 +124,14 @@ export interface Transport {
    * Makes a unary call. Rejects with an `RpcError` (see `grpc_status.ts`) unless the status is 0, and with
    * the signal's own reason when the caller aborted.
    */
-  unary(endpoint: Endpoint, path: string, message: Uint8Array, options: WireOptions): Promise<UnaryReply>;
+  unary(endpoint: Endpoint, path: string, message: Uint8Array, options: WireOptions): Promise<UnaryResponse>;
   /** Returns a stream immediately. Connection failures are reported through the handlers. */
   stream(endpoint: Endpoint, path: string, handlers: StreamHandlers, options: WireOptions): WireStream;
   /**
    * Sends a plain HTTP request. Resolves for any status, and rejects like `unary` if there is no response.
    * Without this method, PD's HTTP API is unavailable.
    */
-  http?(endpoint: Endpoint, request: HttpRequest, options: WireOptions): Promise<HttpReply>;
+  http?(endpoint: Endpoint, request: HttpRequest, options: WireOptions): Promise<HttpResponse>;
   /** Connects and resolves when the endpoint can serve calls. */
   connect(endpoint: Endpoint, deadline: Deadline): Promise<void>;
   /**

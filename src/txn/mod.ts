@@ -51,9 +51,12 @@ export type { Locks, ResolvedLocks, ResolveLocksOptions, ScanLocksOptions } from
 export type { Change, ChangeEvent, Changes } from "../changes/changes.ts";
 export type { ChangesOptions } from "../changes/changes_options.ts";
 export type { WatchedState, WatchOptions } from "../changes/watch.ts";
-export type { GcKeep, GcOptions, GcProgress, GcResult } from "../admin/gc/collect.ts";
+export type { GcOptions, GcProgress, GcResult, GcRetention as GcKeep } from "../admin/gc/collect.ts";
 export type { KeyHistory, KeyLock, KeyVersion } from "../admin/key_history.ts";
-export type { HeldHistory, HoldHistoryOptions } from "../admin/gc/history.ts";
+export type {
+  GcBarrierHandle as HeldHistory,
+  GcBarrierOptions as HoldHistoryOptions,
+} from "../admin/gc/history.ts";
 export type {
   DeletedRange,
   DeleteRangeOptions,

@@ -117,8 +117,8 @@ async function runOnCluster(
   count: number,
 ): Promise<CheckerResults> {
   const connectOptions = { dataMode: "txn", apiVersion: cluster.spec.apiVersion === "v2" ? 2 : 1 } as const;
-  const { split, merge, moveLeader } = clusterControl(cluster.pdAddresses, connectOptions);
-  assert.ok(split && merge && moveLeader);
+  const { split, merge, transferLeader } = clusterControl(cluster.pdAddresses, connectOptions);
+  assert.ok(split && merge && transferLeader);
   await using client = await connect(cluster.pdAddresses, { ...connectOptions, timeoutMs: 60_000 });
   await using secondClient = await connect(cluster.pdAddresses, { ...connectOptions, timeoutMs: 60_000 });
   await using elle = new Elle(path);
@@ -153,7 +153,7 @@ async function runOnCluster(
         faults.merges++;
       }
       for (; startedCount < ROUND; await waitForProgress()) {
-        await moveLeader(prefix + random.pick(["a", "i", "p"]));
+        await transferLeader(prefix + random.pick(["a", "i", "p"]));
         faults.transfers++;
       }
     };

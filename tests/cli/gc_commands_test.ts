@@ -18,7 +18,7 @@ test("doctor reports the age of the safe point and the barriers that block it", 
     ts: await client.pd.timestamp(),
     ttlMs: Infinity,
   });
-  await client.holdHistory({ name: "recent" });
+  await client.acquireGcBarrier({ name: "recent" });
   await client.gc(await client.pd.timestamp(), { waitMs: 0 });
   const out = await doctor();
   assert.match(out, /^ok +GC safe point +\d{4}-.* old$/m);

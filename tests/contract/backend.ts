@@ -65,7 +65,7 @@ export type Capability = keyof typeof CAPABILITIES;
 export interface ClusterControl {
   split?(key: KeyInput): Promise<void>;
   merge?(key: KeyInput): Promise<void>;
-  moveLeader?(key: KeyInput): Promise<void>;
+  transferLeader?(key: KeyInput): Promise<void>;
   dropLeader?(key: KeyInput): Promise<void>;
   storeIds?(): readonly bigint[];
   stopStore?(id: bigint): Promise<void>;

@@ -46,7 +46,7 @@ export function clusterControl(target: readonly string[], options: ConnectOption
         throw lastError ?? error;
       });
     },
-    async moveLeader(key): Promise<void> {
+    async transferLeader(key): Promise<void> {
       await using client = await connect([...target], options);
       const oldLeaderId = (await regionOf(client, key)).leader?.storeId;
       let submittedAt = -Infinity;

@@ -40,7 +40,7 @@ export function gcVersionsSuite(backend: Backend): void {
       assert.deepEqual([state.txnSafePoint, state.gcSafePoint], [targetTs, gcSafePoint]);
       const reader = await fixture.connect();
       await rejectsKind((await reader.snapshot({ ts })).get(`${prefix}k`), "snapshot-too-old");
-      await rejectsKind(reader.holdHistory({ ts }), "snapshot-too-old");
+      await rejectsKind(reader.acquireGcBarrier({ ts }), "snapshot-too-old");
     },
   );
 
@@ -50,7 +50,7 @@ export function gcVersionsSuite(backend: Backend): void {
     { needs },
     async (fixture) => {
       const { client, prefix } = fixture;
-      const history = await client.holdHistory();
+      const history = await client.acquireGcBarrier();
       await write(fixture, { k: "1" });
       const ts = await client.pd.timestamp();
       await write(fixture, { k: "2" });
@@ -60,7 +60,7 @@ export function gcVersionsSuite(backend: Backend): void {
       assert.equal((await client.gc({ keepMs: 24 * HOUR_MS }, NO_WAIT)).safePoint, history.ts);
       const reader = await fixture.connect();
       assert.equal(text(await (await reader.snapshot({ ts })).get(`${prefix}k`)), "1");
-      await (await client.holdHistory({ ts })).release();
+      await (await client.acquireGcBarrier({ ts })).release();
       assert.equal((await client.gc(ts, NO_WAIT)).safePoint, ts);
     },
   );
@@ -179,7 +179,7 @@ export function gcVersionsSuite(backend: Backend): void {
         ]
       ) await assertNeedsPd9(call(), client);
       assert.deepEqual(await client.pd.safePoints.state(), before);
-      await using _history = await keyspaceClient.holdHistory({ ts });
+      await using _history = await keyspaceClient.acquireGcBarrier({ ts });
       assert.equal((await client.gc(await client.pd.timestamp(), NO_WAIT)).safePoint, ts);
     },
   );

@@ -99,8 +99,8 @@ test("a corrupt batch response fails with a protocol error", async () => {
 
 test("faults.add() rejects invalid rules", async () => {
   await withClient({}, (_, cluster) => {
-    const add = (match: object, effect: unknown = fault.dropReply()): void => {
-      cluster.faults.add(match, effect as ReturnType<typeof fault.dropReply>);
+    const add = (match: object, effect: unknown = fault.dropResponse()): void => {
+      cluster.faults.add(match, effect as ReturnType<typeof fault.dropResponse>);
     };
     assert.throws(() => add({ metod: "RawGet" }), TypeError);
     assert.throws(() => add({ times: -1 }), RangeError);

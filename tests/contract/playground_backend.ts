@@ -111,7 +111,7 @@ function controlOf(cluster: Playground): ClusterControl {
   return {
     split: (key) => cluster.split(key),
     merge: (key) => cluster.merge(key),
-    moveLeader: (key) => cluster.moveLeader(key),
+    transferLeader: (key) => cluster.transferLeader(key),
     dropLeader: (key) => cluster.dropLeader(key),
     storeIds: () => cluster.stores().map(({ id }) => id),
     stopStore: (id) => cluster.stopStore(id),
@@ -128,9 +128,9 @@ function controlOf(cluster: Playground): ClusterControl {
   };
 }
 
-const FAULTS: Readonly<Record<FaultName, ReturnType<typeof fault.dropReply>>> = {
+const FAULTS: Readonly<Record<FaultName, ReturnType<typeof fault.dropResponse>>> = {
   "drop-request": fault.dropRequest(),
-  "drop-reply": fault.dropReply(),
+  "drop-reply": fault.dropResponse(),
   "cut": fault.resetConnection(),
   "cut-executed": fault.resetConnection({ isExecuted: true }),
   "epoch-not-match": fault.epochNotMatch(),

@@ -203,7 +203,7 @@ export function rawFaultsSuite(backend: Backend): void {
         assert.equal(error.retry === "call" || error.kind === "undetermined", true);
         assert.ok((error.context.attempts ?? 0) > 0);
       }
-      await control.moveLeader(`${prefix}k`);
+      await control.transferLeader(`${prefix}k`);
       await assertUsable(raw);
     },
   );
@@ -240,7 +240,7 @@ export function rawFaultsSuite(backend: Backend): void {
     await raw.batchPut(names.map((name): [string, string] => [name, name]));
     await control.dropLeader(`${prefix}k30`);
     await rejectsKind(raw.batchGet(names, { timeoutMs: 200 }), "region-unavailable", "timeout");
-    await control.moveLeader(`${prefix}k30`);
+    await control.transferLeader(`${prefix}k30`);
     assert.equal((await raw.batchGet(names)).size, 40);
   });
 

@@ -281,7 +281,7 @@ export function strictnessSuite(backend: Backend): void {
       await using direct = await directFixture(fixture, "raw");
       const { calls, left, stored } = direct;
       const regionId = left.region.id;
-      await fixture.control.moveLeader(`${fixture.prefix}${LEFT_KEY}`);
+      await fixture.control.transferLeader(`${fixture.prefix}${LEFT_KEY}`);
       const newLocation = await calls.locate(stored(LEFT_KEY));
       assert.notEqual(newLocation.leader.id, left.leader.id);
       await assertRejected(direct, {

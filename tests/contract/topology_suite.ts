@@ -43,7 +43,7 @@ export function topologySuite(backend: Backend): void {
       await runWorkload(raw, names);
       for (const name of ["k0050", "k0100", "k0200"]) await control.split(prefix + name);
       await runWorkload(raw, names);
-      for (const name of ["k0000", "k0060", "k0250"]) await control.moveLeader(prefix + name);
+      for (const name of ["k0000", "k0060", "k0250"]) await control.transferLeader(prefix + name);
       await runWorkload(raw, names);
       await control.merge(`${prefix}k0100`);
       await runWorkload(raw, names);
@@ -64,7 +64,7 @@ export function topologySuite(backend: Backend): void {
         if (++attempts % 120 === 0) {
           const name = `k${String((changes * 37) % 200).padStart(4, "0")}`;
           if (changes++ % 3 === 0) await control.split(`${prefix}b/${name}`);
-          else await control.moveLeader(`${prefix}a/${name}`);
+          else await control.transferLeader(`${prefix}a/${name}`);
         }
         return await next(call);
       }],

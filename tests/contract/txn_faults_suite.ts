@@ -150,7 +150,7 @@ export function txnFaultsSuite(backend: Backend): void {
           const change = async (): Promise<void> => {
             // Use a new split key each time.
             await control.split(at(round * 6 - 2 + changes));
-            await control.moveLeader(at(changes * 20));
+            await control.transferLeader(at(changes * 20));
           };
           const interceptedMethods = new Set<string>();
           const client = await fixture.connect({

@@ -87,7 +87,7 @@ export function txnFeedSuite(backend: Backend): void {
       for (let n = 0; n < 12; n++) {
         await write(fixture, { [`k${n}`]: "1", same: String(n) });
         if (n % 4 === 1) await control.split(`${prefix}k${n}`);
-        if (n % 4 === 3) await control.moveLeader(`${prefix}k${n}`);
+        if (n % 4 === 3) await control.transferLeader(`${prefix}k${n}`);
       }
     })();
     const { data, transactions } = await follow(

@@ -36,7 +36,7 @@ export function txnGcSuite(backend: Backend): void {
     async (fixture) => {
       const { client } = fixture;
       const txn = await beginFlushed(fixture);
-      await using _history = await client.holdHistory({ ts: txn.startTs });
+      await using _history = await client.acquireGcBarrier({ ts: txn.startTs });
       const { safePoint } = await client.gc(await client.pd.timestamp(), NO_WAIT);
       assert.equal(safePoint, txn.startTs);
       txn.put(`${fixture.prefix}count`, "2");
@@ -75,9 +75,9 @@ export function txnGcSuite(backend: Backend): void {
     { needs },
     async ({ client }) => {
       const ts = await client.pd.timestamp();
-      const first = await client.holdHistory();
-      const others = await Promise.all(Array.from({ length: 200 }, () => client.holdHistory()));
-      const oldest = await client.holdHistory({ ts });
+      const first = await client.acquireGcBarrier();
+      const others = await Promise.all(Array.from({ length: 200 }, () => client.acquireGcBarrier()));
+      const oldest = await client.acquireGcBarrier({ ts });
       const barrierTimestamps = async (): Promise<bigint[]> =>
         (await client.pd.safePoints.state()).barriers.map(({ ts }) => ts);
       assert.deepEqual(await barrierTimestamps(), [ts]);
@@ -93,14 +93,14 @@ export function txnGcSuite(backend: Backend): void {
   }, async (fixture) => {
     const { client } = fixture;
     const firstClient = await fixture.connect();
-    const history = await firstClient.holdHistory({ name: "nightly-job" });
+    const history = await firstClient.acquireGcBarrier({ name: "nightly-job" });
     const ts = await client.pd.timestamp();
     history.advance(ts);
     await history.detach();
     await history.release();
     await firstClient.close();
     assert.equal((await client.gc(await client.pd.timestamp(), NO_WAIT)).safePoint, ts);
-    await (await client.holdHistory({ name: "nightly-job", ts })).release();
+    await (await client.acquireGcBarrier({ name: "nightly-job", ts })).release();
     assert.deepEqual((await client.pd.safePoints.state()).barriers, []);
   });
 
@@ -141,7 +141,7 @@ export function txnGcSuite(backend: Backend): void {
       const { client, prefix } = fixture;
       const keyspaceOwner = { prefix, client: await connectWithKeyspaceGc(fixture) };
       await write(keyspaceOwner, { x: "old" });
-      const history = await keyspaceOwner.client.holdHistory();
+      const history = await keyspaceOwner.client.acquireGcBarrier();
       await write(keyspaceOwner, { x: "new" });
       const txn = await beginFlushed(keyspaceOwner);
       const targetTs = await client.pd.timestamp();
@@ -174,7 +174,7 @@ export function txnGcSuite(backend: Backend): void {
       const ts = await client.pd.timestamp();
       await client.gc(await client.pd.timestamp(), NO_WAIT);
       await rejectsKind((await keyspaceOwner.snapshot({ ts })).get(`${prefix}x`), "snapshot-too-old");
-      await rejectsKind(keyspaceOwner.holdHistory({ ts, name: "late" }), "snapshot-too-old");
+      await rejectsKind(keyspaceOwner.acquireGcBarrier({ ts, name: "late" }), "snapshot-too-old");
       assert.deepEqual((await keyspaceOwner.pd.safePoints.state()).barriers, []);
     },
   );

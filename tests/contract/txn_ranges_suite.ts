@@ -95,7 +95,7 @@ function flashbackTests(backend: Backend): void {
           return next(call);
         }],
       });
-      assert.ok((await other.ranges.reopen(range, { concurrency: 1 })).regions >= 2);
+      assert.ok((await other.ranges.cancelFlashback(range, { concurrency: 1 })).regions >= 2);
       assert.deepEqual(await lockedKeys(fixture), []);
       assert.deepEqual(await scanAll(fixture), NEW);
       assert.deepEqual(await barriersOf(client), []);
@@ -106,7 +106,7 @@ function flashbackTests(backend: Backend): void {
     const { client, prefix } = fixture;
     const to = await writeTwoVersions(fixture);
     const cursor = await interruptFlashback(fixture, to);
-    await client.ranges.reopen({ prefix });
+    await client.ranges.cancelFlashback({ prefix });
     await assert.rejects(client.ranges.flashback({ prefix }, { to, cursor }), UnfinishedFlashbackError);
     assert.deepEqual(await scanAll(fixture), NEW);
     assert.deepEqual(await barriersOf(client), []);
@@ -131,11 +131,11 @@ function flashbackTests(backend: Backend): void {
           return reply;
         }],
       });
-      await assert.rejects(crashingClient.ranges.reopen({ prefix }, { concurrency: 1 }), /crashed/);
+      await assert.rejects(crashingClient.ranges.cancelFlashback({ prefix }, { concurrency: 1 }), /crashed/);
       await client.transaction((txn) => txn.put(`${prefix}a2`, "later"), { commit: "2pc" });
       const resumePromise = client.ranges.flashback({ prefix }, { to, cursor, concurrency: 1 });
       await assert.rejects(resumePromise, /not closed by this flashback/);
-      await client.ranges.reopen({ prefix });
+      await client.ranges.cancelFlashback({ prefix });
       assert.deepEqual(await scanAll(fixture), { ...NEW, a2: "later" });
     },
   );
@@ -146,7 +146,7 @@ function flashbackTests(backend: Backend): void {
     const { client, prefix } = fixture;
     const to = await writeTwoVersions(fixture);
     const old = await interruptFlashback(fixture, to);
-    await client.ranges.reopen({ prefix });
+    await client.ranges.cancelFlashback({ prefix });
     const cursor = await interruptFlashback(fixture, to);
     await assert.rejects(client.ranges.flashback({ prefix }, { to, cursor: old }), UnfinishedFlashbackError);
     // The second call is a no-op, because every region is already restored.

@@ -270,7 +270,7 @@ export function txnGarbageSuite(backend: Backend): void {
         assert.equal(error.ts, old);
         assert.equal(error.safePoint, safePoint);
       }
-      await rejectsKind(client.holdHistory({ ts: old }), "snapshot-too-old");
+      await rejectsKind(client.acquireGcBarrier({ ts: old }), "snapshot-too-old");
       assert.equal(text(await (await snapshotNow({ ...fixture, client })).get("a")), "2");
     },
   );
@@ -282,7 +282,7 @@ export function txnGarbageSuite(backend: Backend): void {
     async (fixture) => {
       const { client } = fixture;
       await write(fixture, { a: "1" });
-      const history = await client.holdHistory();
+      const history = await client.acquireGcBarrier();
       await write(fixture, { a: "2" });
       const abandonedTxn = await client.begin({ mode: "pessimistic" });
       await abandonedTxn.getForUpdate(`${fixture.prefix}b`);
@@ -300,7 +300,7 @@ export function txnGarbageSuite(backend: Backend): void {
         assert.fail(`${lock.lockVersion} has a lock`);
       }
       await abandonedTxn.rollback();
-      await rejectsKind(client.holdHistory({ ts: history.ts }), "snapshot-too-old");
+      await rejectsKind(client.acquireGcBarrier({ ts: history.ts }), "snapshot-too-old");
       assert.equal(text(await (await snapshotNow(fixture)).get("a")), "2");
     },
   );

@@ -239,7 +239,7 @@ export function txnReplicasSuite(backend: Backend): void {
       await untilPast(fixture.client, staleTs, 50);
       for (const key of ["g", "m"]) {
         await splitAt(fixture, key);
-        await fixture.control.moveLeader(`${fixture.prefix}a`);
+        await fixture.control.transferLeader(`${fixture.prefix}a`);
         for (const options of [{ replicaRead: "follower" }, { ts: staleTs, staleRead: true }] as const) {
           const { entries } = await readAll(fixture.client, fixture.prefix, options);
           assert.deepEqual(entries, { a: "1", z: "1" });

@@ -213,7 +213,7 @@ test("100 concurrent consume() calls on two limiters are coalesced and counted o
       );
     };
     assert.deepEqual(await cost(() => burst(0)), [4, 4]);
-    const rule = cluster.faults.add({ method: "KvPrewrite" }, fault.dropReply());
+    const rule = cluster.faults.add({ method: "KvPrewrite" }, fault.dropResponse());
     await burst(100);
     rule.remove();
     assert.equal((await limiterPair[0].get("ada")).consumedPoints, 200);

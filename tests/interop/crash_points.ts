@@ -179,7 +179,7 @@ export function abandon(
   { begin, names, end, lostRequests = [], lostResponses = [] }: CrashPoint,
   { key, pair }: { key(name: string): string; readonly pair: Pair },
 ): { readonly rules: readonly FaultRule[] } {
-  const rules = [[lostRequests, fault.dropRequest()] as const, [lostResponses, fault.dropReply()] as const]
+  const rules = [[lostRequests, fault.dropRequest()] as const, [lostResponses, fault.dropResponse()] as const]
     .flatMap(([which, effect]) =>
       which.flatMap(([method, hit]) =>
         hit.map((name) => {

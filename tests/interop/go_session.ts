@@ -68,12 +68,12 @@ export function clusterActions(cluster: Playground, keyspace?: string): Actions 
     async split(request): Promise<void> {
       for (const key of request["keys"] as string[]) await cluster.split(parseHex(key), options);
     },
-    moveLeader: (request) => cluster.moveLeader(keyOf(request), undefined, options),
+    moveLeader: (request) => cluster.transferLeader(keyOf(request), undefined, options),
     merge: (request) => cluster.merge(cluster.regionOf(keyOf(request), options).start, { isEncoded: true }),
     readdress: (request) => cluster.readdressStore(storeOf(request)),
     stopStore: (request) => cluster.stopStore(storeOf(request)),
     startStore: (request) => cluster.startStore(storeOf(request)),
-    movePdLeader: () => cluster.movePdLeader(),
+    movePdLeader: () => cluster.transferPdLeader(),
   };
 }
 

@@ -73,7 +73,7 @@ export async function startPair(program: string, options: PairOptions): Promise<
       connectOurs: openOurs,
       startGo,
       split: (key) => cluster.split(key, inKeyspace),
-      moveLeader: (key) => cluster.moveLeader(key, undefined, inKeyspace),
+      moveLeader: (key) => cluster.transferLeader(key, undefined, inKeyspace),
       regionOf: (key) => cluster.regionOf(key, inKeyspace).id,
       losePessimisticLocks: (key) => cluster.losePessimisticLocks(key, inKeyspace),
       [Symbol.asyncDispose]: close,

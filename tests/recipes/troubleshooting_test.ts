@@ -100,9 +100,9 @@ test("the troubleshooting guide covers busy stores, full disks, leaderless regio
     cluster.dropLeader("a");
     await put(client);
   });
-  await cluster.moveLeader("a");
+  await cluster.transferLeader("a");
   await assertExplained(cluster, { timeoutMs: 1_000 }, async (client) => {
-    using _lost = cluster.faults.add({ method: "KvPrewrite" }, fault.dropReply());
+    using _lost = cluster.faults.add({ method: "KvPrewrite" }, fault.dropResponse());
     await put(client);
   });
 });

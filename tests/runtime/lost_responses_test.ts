@@ -11,7 +11,7 @@ import { hasKind } from "../helpers/error_kind.ts";
 test("[TST-001] [TST-010] a transaction commits despite a lost prewrite response", async () => {
   await using cluster = await Playground.start({ stores: 3 });
   await using client = await connect(cluster);
-  using dropRule = cluster.faults.add({ method: "KvPrewrite", times: 1 }, fault.dropReply());
+  using dropRule = cluster.faults.add({ method: "KvPrewrite", times: 1 }, fault.dropResponse());
   await cluster.split("m");
   await client.transaction((txn) => {
     txn.put("a", "1");
@@ -24,7 +24,7 @@ test("[TST-001] [TST-010] a transaction commits despite a lost prewrite response
 test("a write whose responses are all lost fails as undetermined within the default test timeout", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
-  using dropRule = cluster.faults.add({ method: "RawPut" }, fault.dropReply());
+  using dropRule = cluster.faults.add({ method: "RawPut" }, fault.dropResponse());
   await assert.rejects(client.raw.put("a", "1"), hasKind("undetermined"));
   assert.ok(dropRule.hits >= 2, `${dropRule.hits} attempts`);
 });
@@ -32,7 +32,7 @@ test("a write whose responses are all lost fails as undetermined within the defa
 test("[TST-004] explicit timeouts override the playground's defaults", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster, { timeoutMs: 600, attemptTimeoutMs: 60_000 });
-  using dropRule = cluster.faults.add({ method: "RawPut" }, fault.dropReply());
+  using dropRule = cluster.faults.add({ method: "RawPut" }, fault.dropResponse());
   await assert.rejects(client.raw.put("a", "1"), hasKind("undetermined"));
   assert.equal(dropRule.hits, 1);
 });

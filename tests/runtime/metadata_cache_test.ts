@@ -73,7 +73,7 @@ test("a client that starts with stale shared regions reads correctly after a spl
   const { read } = sharedTransport();
   await read(cluster.pdAddresses);
   await cluster.split("k");
-  await cluster.moveLeader("key");
+  await cluster.transferLeader("key");
   await put(cluster, "2");
   const { value, methods } = await read(cluster.pdAddresses);
   assert.equal(value, "2");
@@ -101,7 +101,7 @@ test("after a PD failover, a client loads the metadata from the new leader", asy
   const { read } = sharedTransport();
   await read(cluster.pdAddresses);
   const formerLeader = cluster.pdLeader ?? assert.fail("no leader");
-  await cluster.movePdLeader();
+  await cluster.transferPdLeader();
   await cluster.stopPd(formerLeader);
   assert.deepEqual(await read(cluster.pdAddresses), COLD);
   assert.deepEqual(await read(cluster.pdAddresses), WARM);

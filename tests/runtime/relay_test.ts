@@ -194,7 +194,7 @@ test("with PD behind a load balancer, a client connects right after the former l
   const balancer = await startTcpProxy(new URL(next.clientUrls[0] ?? "").host);
   try {
     await using relay = await startRelay("--pd", balancer.address);
-    await cluster.movePdLeader(next.name);
+    await cluster.transferPdLeader(next.name);
     await cluster.stopPd(leader.name);
     await using client = await connect(balancer.address, viaRelay(relay.url));
     await client.raw.put("k", "v");

@@ -76,7 +76,7 @@ test("[TXN-187] flashback restores a range atomically under faults", async () =>
         const [restored, original] = await retryUntilSuccess(sim, async () => {
           // A delayed PrepareFlashbackToVersion request may have locked a region after the flashback
           // finished.
-          await client.ranges.reopen(RANGE);
+          await client.ranges.cancelFlashback(RANGE);
           const ts = beforeTs + 1n as Timestamp;
           return [
             await client.ranges.checksum(RANGE, { ts }),
@@ -91,7 +91,7 @@ test("[TXN-187] flashback restores a range atomically under faults", async () =>
       state.isStopped = true;
       await Promise.all(workers);
       return async () => {
-        await client.ranges.reopen({});
+        await client.ranges.cancelFlashback({});
         for (const ts of [undefined, ...snapshots]) {
           assert.equal(await sumOf(await client.snapshot({ ts }), stableClient), TOTAL, `at ${ts}`);
         }
@@ -138,7 +138,7 @@ async function flashback(
         // Only some regions are restored at this point.
         if (cursor !== undefined) state.isMixed = true;
         state.mixes++;
-        await retryUntilSuccess(sim, () => client.ranges.reopen(RANGE));
+        await retryUntilSuccess(sim, () => client.ranges.cancelFlashback(RANGE));
         counts.reopened++;
         cursor = undefined;
       }
@@ -151,7 +151,7 @@ async function flashback(
 function injectFlashbackFaults({ cluster, random }: Simulation): void {
   for (const method of ["KvPrepareFlashbackToVersion", "KvFlashbackToVersion"]) {
     const effect = random.pick([
-      fault.dropReply(),
+      fault.dropResponse(),
       fault.dropRequest(),
       fault.delay(2_000 * random.next()),
       fault.resetConnection({ isExecuted: random.int(2) === 0 }),

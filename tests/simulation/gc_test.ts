@@ -39,7 +39,7 @@ test("[TXN-168] [TXN-183] [TXN-184] GC preserves transaction outcomes and the ve
         if (regions > 0) counts.collections++;
       });
       const barrierLoop = repeat(sim, state, async () => {
-        const held = await stableClient.client.holdHistory({ ttlMs: 60_000 });
+        const held = await stableClient.client.acquireGcBarrier({ ttlMs: 60_000 });
         await sim.sleep(100_000 * sim.random.next());
         const body = (reads: RecordedReads): Promise<void> => audit(sim, reads);
         const outcome = await runSnapshot(sim, history, {

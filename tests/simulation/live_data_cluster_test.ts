@@ -31,8 +31,8 @@ if (folder) {
 async function runOnCluster(folder: string, { isControl }: { isControl: boolean }): Promise<string[]> {
   const cluster = new LocalCluster(folder);
   const options = { dataMode: "txn", apiVersion: cluster.spec.apiVersion === "v2" ? 2 : 1 } as const;
-  const { split, merge, moveLeader } = clusterControl(cluster.pdAddresses, options);
-  assert.ok(split && merge && moveLeader);
+  const { split, merge, transferLeader } = clusterControl(cluster.pdAddresses, options);
+  assert.ok(split && merge && transferLeader);
   const random = new SeededRandom(Number(env.TIKV_SEED ?? 1));
   // Delay some prewrites and commits beyond the log's window.
   const delayCommits: Interceptor = async (call, next) => {
@@ -68,7 +68,7 @@ async function runOnCluster(folder: string, { isControl }: { isControl: boolean 
     }
     if (round % 4 === 2) await split(`${prefix}e`).then(() => counts.splits++);
     if (round % 4 === 3) await merge(`${prefix}e`).then(() => counts.merges++);
-    for (const key of ["a", "x/i/"]) await moveLeader(prefix + key).then(() => counts.transfers++);
+    for (const key of ["a", "x/i/"]) await transferLeader(prefix + key).then(() => counts.transfers++);
   };
   const runRounds = async (): Promise<void> => {
     const isStale = (): boolean => anomalies.length > 0;

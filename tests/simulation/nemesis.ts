@@ -41,7 +41,7 @@ export class Nemesis {
     const kinds: (readonly [name: FaultName, weight: number, act: () => Promise<void>])[] = [
       ["split", 4, () => this.#split()],
       ["merge", 3, () => this.#merge()],
-      ["move-leader", 4, () => this.#moveLeader()],
+      ["move-leader", 4, () => this.#transferLeader()],
       ["bounce-store", 2, () => this.#bounceStore()],
       ["cut-store", 2, () => this.#disconnectStore()],
       ["lose-locks", 1, () => this.#loseLocks()],
@@ -100,13 +100,13 @@ export class Nemesis {
     await this.#sim.cluster.merge(region.start, { isEncoded: true }).catch(ignoreRejection);
   }
 
-  #moveLeader(): Promise<void> {
-    return this.#sim.cluster.moveLeader(this.#region().id);
+  #transferLeader(): Promise<void> {
+    return this.#sim.cluster.transferLeader(this.#region().id);
   }
 
   async #loseLocks(): Promise<void> {
     const { id } = this.#region();
-    await this.#sim.cluster.moveLeader(id);
+    await this.#sim.cluster.transferLeader(id);
     this.#sim.cluster.losePessimisticLocks(id);
   }
 
@@ -120,7 +120,7 @@ export class Nemesis {
     const { cluster: { services }, random } = this.#sim;
     const electionMs = random.int(500);
     if (random.int(2) === 0) {
-      return await services.movePrimary(0, undefined, { electionMs }).catch(ignoreRejection);
+      return await services.transferPrimary(0, undefined, { electionMs }).catch(ignoreRejection);
     }
     const all = services.servers().filter(({ kind }) => kind === "tso");
     const some = random.int(3) === 0 ? all : [random.pick(all)];
@@ -171,8 +171,8 @@ export class Nemesis {
     const isRaw = mode === "raw" || (mode === "both" && random.int(3) === 0);
     const methods = isRaw ? RAW_METHODS : TXN_METHODS;
     const effect: FaultEffect = random.pick([
-      () => fault.dropReply(),
-      () => fault.dropReply(),
+      () => fault.dropResponse(),
+      () => fault.dropResponse(),
       () => fault.dropRequest(),
       () => fault.delay(3_000 * random.next()),
       () => fault.delay(15_000 * random.next()),

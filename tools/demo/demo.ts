@@ -60,7 +60,7 @@ async function splitAndTransfer(
   random: SeededRandom,
 ): Promise<void> {
   await cluster.split(`demo/${random.pick(rows).key}`);
-  await cluster.moveLeader(`demo/${random.pick(rows).key}`);
+  await cluster.transferLeader(`demo/${random.pick(rows).key}`);
 }
 
 function tableOf(client: Client): Raw<typeof codec.utf8, typeof codec.bytes> {
@@ -133,7 +133,7 @@ async function scan(
       const row = rows[at];
       check(row !== undefined && row.key === key, `the scan gave "${key}" in place of "${row?.key}"`);
       check(row !== undefined && sameBytes(value, row.value), `the scan gave another value for "${key}"`);
-      if (at % 20_000 === 0) await cluster.moveLeader(`demo/${key}`);
+      if (at % 20_000 === 0) await cluster.transferLeader(`demo/${key}`);
       at += reverse ? -1 : 1;
     }
     check(

@@ -114,7 +114,7 @@ async function work(
 async function injectFault(cluster: Playground, account: string, seed: number): Promise<void> {
   const key = `account/${account}`;
   if (seed % 3 === 0) await cluster.split(key);
-  else if (seed % 3 === 1) await cluster.moveLeader(key);
+  else if (seed % 3 === 1) await cluster.transferLeader(key);
   else cluster.faults.add({ method: "KvPrewrite", times: 1 }, fault.resetConnection({ isExecuted: true }));
 }
 

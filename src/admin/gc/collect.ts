@@ -40,7 +40,7 @@ import { type ApiKeyCodec, v1Codec } from "../../codec/keyspace.ts";
 import type { AdminContext } from "../context.ts";
 
 /** A GC target given as a retention period. */
-export interface GcKeep {
+export interface GcRetention {
   /** Milliseconds of history to keep, by the cluster's clock. */
   readonly keepMs: number;
 }
@@ -107,7 +107,7 @@ export async function collectGarbage(
     /** Opens the key ranges that a GC state's safe point covers. */
     readonly spaceOf: (state: PdGcState) => GcSpace;
   },
-  gcTarget: Timestamp | GcKeep,
+  gcTarget: Timestamp | GcRetention,
   options: GcOptions = {},
 ): Promise<GcResult> {
   const { waitMs, concurrency = session.routing.concurrency, onProgress } = GC_OPTIONS_SCHEMA.ofCall(options);
@@ -198,7 +198,7 @@ function limitByKeyspaces(
   return limit;
 }
 
-function checkGcTarget(gcTarget: Timestamp | GcKeep): void {
+function checkGcTarget(gcTarget: Timestamp | GcRetention): void {
   if (typeof gcTarget === "bigint") return assertValidTs("safePoint", gcTarget);
   if (typeof gcTarget !== "object" || gcTarget === null) {
     throw new TypeError(
@@ -287,7 +287,9 @@ const MAX_EXPIRED_BARRIERS = 32;
 const DELETE_CONCURRENCY = 16;
 
 const ACTION = "collect garbage up to";
-const KEEP_SCHEMA = schema.object<GcKeep>({ keepMs: schema.number(0, Number.MAX_SAFE_INTEGER).required() });
+const KEEP_SCHEMA = schema.object<GcRetention>({
+  keepMs: schema.number(0, Number.MAX_SAFE_INTEGER).required(),
+});
 const GC_OPTIONS_SCHEMA = schema.call<GcOptions, Pick<GcOptions, "concurrency">>({
   // TiDB's delay (client-go's `gcSafePointCacheInterval`).
   waitMs: schema.number(0, 2 ** 31 - 1).default(100_000),

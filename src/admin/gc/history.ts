@@ -12,7 +12,7 @@ import { type BarrierRef, warnBarrierLeaked } from "./barriers.ts";
 import type { AdminContext } from "../context.ts";
 
 /** Options of `client.holdHistory()`. */
-export interface HoldHistoryOptions extends CallOptions {
+export interface GcBarrierOptions extends CallOptions {
   /**
    * The oldest timestamp that must stay readable.
    *
@@ -37,7 +37,7 @@ export interface HoldHistoryOptions extends CallOptions {
 }
 
 /** MVCC history that is protected from garbage collection; see `client.holdHistory()`. */
-export interface HeldHistory extends AsyncDisposable {
+export interface GcBarrierHandle extends AsyncDisposable {
   /** Snapshots at this timestamp or later stay readable. */
   readonly ts: Timestamp;
   /** The name of the GC barrier in PD. */
@@ -70,10 +70,10 @@ interface HistoryContext extends AdminContext {
 }
 
 /** Implements `client.holdHistory()`. */
-export async function holdHistory(
+export async function acquireGcBarrier(
   context: HistoryContext,
-  options: HoldHistoryOptions = {},
-): Promise<HeldHistory> {
+  options: GcBarrierOptions = {},
+): Promise<GcBarrierHandle> {
   const { ts: requestedTs, name, ttlMs, timeoutMs, signal } = HOLD_OPTIONS_SCHEMA.ofCall(options);
   const { session, clock, defaults, barriers } = context;
   const start = { name: "holdHistory", options: { timeoutMs, signal }, defaults };
@@ -92,7 +92,7 @@ export async function holdHistory(
   });
 }
 
-class HistoryHandle implements HeldHistory {
+class HistoryHandle implements GcBarrierHandle {
   readonly #context: HistoryContext;
   readonly #ref: BarrierRef;
   readonly #isNamed: boolean;
@@ -181,7 +181,7 @@ class HistoryHandle implements HeldHistory {
 }
 
 const MAX_TTL_MS = 2 ** 31 - 1;
-const HOLD_OPTIONS_SCHEMA = schema.call<HoldHistoryOptions>({
+const HOLD_OPTIONS_SCHEMA = schema.call<GcBarrierOptions>({
   ts: schema.custom((_, value) => {
     const ts = checkReadTs(value);
     if (ts === MAX_TS) throw new RangeError('holdHistory() needs a fixed timestamp, not "latest"');

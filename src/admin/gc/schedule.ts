@@ -8,15 +8,15 @@ import { utf8Decode } from "../../bytes/utf8.ts";
 import { keyAfter, toRange } from "../../bytes/key_range.ts";
 import type { Pd } from "../../pd/client.ts";
 import { physicalMsOf, type Timestamp } from "../../types.ts";
-import type { GcKeep, GcOptions, GcResult } from "./collect.ts";
+import type { GcOptions, GcResult, GcRetention } from "./collect.ts";
 
 export interface GcClient {
   readonly pd: Pd;
-  gc(target: GcKeep, options: GcOptions): Promise<GcResult>;
+  gc(target: GcRetention, options: GcOptions): Promise<GcResult>;
 }
 
 /** Options of {@linkcode runGcSchedule}. */
-export interface GcSchedule extends GcKeep {
+export interface GcSchedule extends GcRetention {
   readonly everyMs: number;
   readonly waitMs?: number | undefined;
   readonly delayMs: number;

@@ -433,7 +433,7 @@ export class Cluster {
   }
 
   /** Transfers a region's leader to the given store, or to the next running store that has a voter. */
-  moveLeader(regionId: bigint, storeId?: bigint): void {
+  transferLeader(regionId: bigint, storeId?: bigint): void {
     const region = this.regions.byId(regionId);
     if (region === undefined) throw new RangeError(`Cannot find region ${regionId}`);
     const target = storeId ?? this.#nextVoter(region);

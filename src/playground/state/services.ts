@@ -143,7 +143,7 @@ export class Services {
   }
 
   /** Transfers a group's TSO primary to the named member, or the next one. */
-  movePrimary(groupId: number, to: string | undefined): void {
+  transferPrimary(groupId: number, to: string | undefined): void {
     const group = this.#requireGroup(groupId);
     const next = to ?? this.nextMember(groupId);
     if (next === undefined || !this.#runningMembers(group).includes(next)) {

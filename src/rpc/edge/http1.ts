@@ -5,14 +5,14 @@ import { concatBytes, joinBytes } from "../../bytes/concat.ts";
 import { ConnectionLost } from "../http2/connection_lost.ts";
 import type { ExchangeConfig } from "../http2/connector.ts";
 import { assertBodyWithin } from "../http2/http1_call.ts";
-import type { HttpReply, HttpRequest } from "../transport.ts";
+import type { HttpRequest, HttpResponse } from "../transport.ts";
 import { type Channel, type Dialer, openChannel } from "./dialer.ts";
 
 /** Sends a request on a new connection and reads the whole response. */
 export async function exchangeOverStreams(
   dial: Dialer,
   { plan, request }: { readonly plan: ExchangeConfig; readonly request: HttpRequest },
-): Promise<HttpReply> {
+): Promise<HttpResponse> {
   const { method, target, body = new Uint8Array(0) } = request;
   const lines = [
     `${method} ${target} HTTP/1.1`,
@@ -24,7 +24,7 @@ export async function exchangeOverStreams(
   const controller = new AbortController();
   const aborted = Promise.withResolvers<never>();
   const onAbort = (): void => aborted.reject(plan.signal.reason);
-  const exchange = async (): Promise<HttpReply> => {
+  const exchange = async (): Promise<HttpResponse> => {
     const channel = await openChannel(dial, { ...plan, protocol: "http/1.1", signal: controller.signal });
     await channel.write(concatBytes(new TextEncoder().encode(`${lines.join("\r\n")}\r\n\r\n`), body));
     return await new ResponseReader(channel, plan.maxBodyBytes).read();
@@ -51,7 +51,7 @@ class ResponseReader {
     this.#maxBodyBytes = maxBodyBytes;
   }
 
-  async read(): Promise<HttpReply> {
+  async read(): Promise<HttpResponse> {
     let status = 0;
     let head = "";
     for (let heads = 0; status < 200; heads++) {

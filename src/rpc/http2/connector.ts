@@ -5,7 +5,7 @@
 import type { Clock } from "../../async/time/clock.ts";
 import type { DialTarget } from "../../config/client_options.ts";
 import type { HeaderFields } from "../grpc_metadata.ts";
-import type { HttpReply, HttpRequest, Metadata } from "../transport.ts";
+import type { HttpRequest, HttpResponse, Metadata } from "../transport.ts";
 import type { ConnectionLost } from "./connection_lost.ts";
 import type { PemMaterial, TlsSource } from "./tls.ts";
 
@@ -13,7 +13,7 @@ export interface Connector {
   /** Starts an HTTP/2 connection. The listener is never called synchronously. */
   dial(config: DialConfig, listener: DialListener): PendingDial;
   /** Sends one HTTP/1.1 request on a new connection. */
-  exchange(config: ExchangeConfig, request: HttpRequest): Promise<HttpReply>;
+  exchange(config: ExchangeConfig, request: HttpRequest): Promise<HttpResponse>;
   /** Whether the connector sends keepalive pings itself, in which case the session sends none. */
   readonly sendsPings?: boolean | undefined;
 }

@@ -9,7 +9,7 @@ import { joinBytes } from "../../bytes/concat.ts";
 import type { DialTarget } from "../../config/client_options.ts";
 import { TikvError } from "../../errors.ts";
 import { errorOfStatus, GRPC } from "../grpc_status.ts";
-import type { HttpReply, HttpRequest, Metadata } from "../transport.ts";
+import type { HttpRequest, HttpResponse, Metadata } from "../transport.ts";
 import { builtin } from "./builtin.ts";
 import { codeOf, ConnectionLost, isNetworkCode, toConnectionLost } from "./connection_lost.ts";
 import type { Connector, ExchangeConfig } from "./connector.ts";
@@ -39,7 +39,7 @@ export async function callHttp(
   config: HttpCallConfig,
   request: HttpRequest,
   deadline: Deadline,
-): Promise<HttpReply> {
+): Promise<HttpResponse> {
   const { address, clock, closing } = config;
   const name = `${request.method} ${request.target}`;
   const controller = new AbortController();
@@ -101,7 +101,10 @@ function headersOf({ headers, address }: HttpCallConfig, { body }: HttpRequest):
 }
 
 /** Sends a request with the runtime's `node:http`. */
-export async function exchangeOverSocket(config: ExchangeConfig, request: HttpRequest): Promise<HttpReply> {
+export async function exchangeOverSocket(
+  config: ExchangeConfig,
+  request: HttpRequest,
+): Promise<HttpResponse> {
   const response = await open(config, request);
   const body = await read(response, config.maxBodyBytes).catch((error) =>
     Promise.reject(toConnectionLost(error))

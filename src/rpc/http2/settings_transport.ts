@@ -9,7 +9,7 @@ import { checkMethods } from "../../config/checks.ts";
 import type { DialTarget, Settings } from "../../config/settings.ts";
 import type { Endpoint, Transport } from "../transport.ts";
 import { parseAddress } from "./address.ts";
-import type { Http2TransportOptions, TransportMaker } from "./transport.ts";
+import type { Http2TransportOptions, TransportFactory } from "./transport.ts";
 
 export type TransportSettings = Pick<
   Settings,
@@ -47,7 +47,7 @@ export function checkTransport(value: unknown): void {
 export async function openTransport(
   settings: TransportSettings,
   isTls: boolean,
-  transportOrFactory: Transport | TransportMaker,
+  transportOrFactory: Transport | TransportFactory,
 ): Promise<ClientTransport> {
   const ownsTransport = typeof transportOrFactory === "function";
   const transport = ownsTransport

@@ -11,12 +11,12 @@ import { assertMetadata } from "../grpc_metadata.ts";
 import { errorOfStatus, GRPC } from "../grpc_status.ts";
 import type {
   Endpoint,
-  HttpReply,
   HttpRequest,
+  HttpResponse,
   Metadata,
   StreamHandlers,
   Transport,
-  UnaryReply,
+  UnaryResponse,
   WireOptions,
   WireStatus,
   WireStream,
@@ -97,7 +97,7 @@ export interface Http2TransportOptions {
 }
 
 /** A factory that creates a client's transport from its options. */
-export type TransportMaker = (options: Http2TransportOptions) => Transport | Promise<Transport>;
+export type TransportFactory = (options: Http2TransportOptions) => Transport | Promise<Transport>;
 
 /** Current connection, stream and socket counts. */
 export interface Http2Stats {
@@ -184,7 +184,7 @@ class PooledTransport implements Http2Transport {
     };
   }
 
-  unary(endpoint: Endpoint, path: string, message: Uint8Array, options: WireOptions): Promise<UnaryReply> {
+  unary(endpoint: Endpoint, path: string, message: Uint8Array, options: WireOptions): Promise<UnaryResponse> {
     return new Promise((resolve, reject) => {
       let headers: Metadata = {};
       let response: Uint8Array | undefined;
@@ -219,7 +219,7 @@ class PooledTransport implements Http2Transport {
     return call;
   }
 
-  async http({ address, kind }: Endpoint, request: HttpRequest, options: WireOptions): Promise<HttpReply> {
+  async http({ address, kind }: Endpoint, request: HttpRequest, options: WireOptions): Promise<HttpResponse> {
     if (options.metadata !== undefined) assertMetadata(options.metadata);
     const { userAgent, maxMessageBytes } = this.#callDefaults;
     return await callHttp(

@@ -11,12 +11,12 @@ import { HTTP_STATUS, type Listener, type Service } from "../server.ts";
 import type {
   ConnectionId,
   Endpoint,
-  HttpReply,
   HttpRequest,
+  HttpResponse,
   Metadata,
   StreamHandlers,
   Transport,
-  UnaryReply,
+  UnaryResponse,
   WireOptions,
   WireStatus,
   WireStream,
@@ -143,7 +143,7 @@ class MemoryTransport implements Transport {
     this.#options = options;
   }
 
-  unary(endpoint: Endpoint, path: string, message: Uint8Array, options: WireOptions): Promise<UnaryReply> {
+  unary(endpoint: Endpoint, path: string, message: Uint8Array, options: WireOptions): Promise<UnaryResponse> {
     return new Promise((resolve, reject) => {
       let response: Uint8Array | undefined;
       let headers: Metadata = {};
@@ -188,7 +188,7 @@ class MemoryTransport implements Transport {
     return call;
   }
 
-  async http(endpoint: Endpoint, request: HttpRequest, options: WireOptions): Promise<HttpReply> {
+  async http(endpoint: Endpoint, request: HttpRequest, options: WireOptions): Promise<HttpResponse> {
     const { method, target, body = EMPTY } = request;
     const { trailers, message } = await this.unary(endpoint, `${method} ${target}`, body, options);
     return { status: Number(trailers[HTTP_STATUS]), body: message };

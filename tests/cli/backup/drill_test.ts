@@ -132,7 +132,7 @@ test(`a restore at a random timestamp equals the source's snapshot at that times
   const expected = new Map<Timestamp, string[]>();
   const sample = async (): Promise<void> => {
     for (const targetCount = expected.size + SAMPLES_PER_PHASE; expected.size < targetCount;) {
-      await using history = await client.holdHistory().catch((error) => {
+      await using history = await client.acquireGcBarrier().catch((error) => {
         if (!TikvError.is(error) || error.kind !== "snapshot-too-old") throw error;
       }) ?? undefined;
       if (history === undefined) continue;

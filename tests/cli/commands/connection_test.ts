@@ -112,7 +112,7 @@ test("a long-running command that reaches PD through a load balancer follows a f
     const options = await connectOptionsOf(parseCommandLine(["serve-kv"]));
     await using client = await connect(balancer.address, { ...options, dataMode: "txn" });
     const before = await client.pd.timestamp();
-    await cluster.movePdLeader();
+    await cluster.transferPdLeader();
     await cluster.stopPd(formerLeader);
     assert.ok(await client.pd.timestamp() > before);
     await client.transaction((txn) => txn.put("k", "v"));

@@ -145,11 +145,11 @@ async function withFaults<T>({ cluster }: Fixture, method: string, work: () => P
   const store = cluster.stores()[1]?.id ?? 0n;
   const faults = [
     () => cluster.split("row/010500"),
-    () => cluster.moveLeader("row/012500"),
+    () => cluster.transferLeader("row/012500"),
     () => cluster.stopStore(store),
     () => cluster.merge("row/014000"),
     () => cluster.startStore(store),
-    () => cluster.moveLeader("row/016500"),
+    () => cluster.transferLeader("row/016500"),
   ];
   const calls = (): number => cluster.calls.get(method) ?? 0;
   const scanDelay = cluster.faults.add({ method }, fault.delay(20));

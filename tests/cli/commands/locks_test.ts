@@ -81,7 +81,7 @@ test("tikv gc shows the safe point and its barriers, and runs GC only with --kee
   const { client, run } = fixture;
   await client.transaction((txn) => txn.put("k", "old"));
   await client.transaction((txn) => txn.put("k", "new"));
-  const barrier = await client.holdHistory({ name: "report" });
+  const barrier = await client.acquireGcBarrier({ name: "report" });
   assert.match((await run("gc")).out, /^report +\d+ /m);
   assert.equal((await client.pd.safePoints.state()).txnSafePoint, 0n);
 

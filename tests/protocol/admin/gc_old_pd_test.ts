@@ -68,7 +68,7 @@ test("gc() does not follow a gc_worker safe point that is ahead of its target", 
 
 test("gc() stops at a GC barrier even if saved_safe_point in etcd is later", () =>
   withFixture(async ({ client }) => {
-    await using history = await client.holdHistory();
+    await using history = await client.acquireGcBarrier();
     await client.pd.storage.put(SAVED_SAFE_POINT_KEY, String(await client.pd.timestamp()));
     assert.equal((await client.gc({ keepMs: 3_600_000 }, NO_WAIT)).safePoint, history.ts);
   }));
@@ -115,7 +115,7 @@ test("a rejected setBarrier() does not remove the existing barrier with the same
 
 test("a hold whose name escapes PD's service safe point prefix still blocks GC", () =>
   withFixture(async ({ client }) => {
-    await using history = await client.holdHistory({ name: "../exports/today" });
+    await using history = await client.acquireGcBarrier({ name: "../exports/today" });
     const { safePoint, blocker } = await client.gc(await client.pd.timestamp(), NO_WAIT);
     assert.deepEqual([safePoint, blocker], [history.ts, "../exports/today"], "GC passed the hold");
   }));
@@ -156,7 +156,7 @@ test("without HTTP access to PD, gc() succeeds and state() warns that it cannot 
       }),
       observe: (event) => void (event.type === "warning" && warnings.push(event.message)),
     });
-    await using history = await client.holdHistory();
+    await using history = await client.acquireGcBarrier();
     assert.equal((await client.gc(await client.pd.timestamp(), NO_WAIT)).safePoint, history.ts);
     assert.deepEqual(warnings, []);
     assert.deepEqual((await client.pd.safePoints.state()).barriers, []);
@@ -169,7 +169,7 @@ for (const version of ["8.5", "latest"] as const) {
       const snapshot = await client.snapshot();
       await snapshot.get("a");
       await sleep(100_000);
-      const election = cluster.movePdLeader(undefined, { electionMs: 35_000 });
+      const election = cluster.transferPdLeader(undefined, { electionMs: 35_000 });
       const start = clock.now();
       const longTimeoutRead = snapshot.get("b", { timeoutMs: 60_000 });
       await assert.rejects(snapshot.get("c", { timeoutMs: 20_000 }));

@@ -91,7 +91,7 @@ for (const version of ["8.5", "latest"] as const) {
         fault.grpcStatus(GRPC.PERMISSION_DENIED),
       );
       const client = await open({ gcSchedule: { keepMs: MINUTE, everyMs: 3 * MINUTE } });
-      const history = await client.holdHistory({ name: "export" });
+      const history = await client.acquireGcBarrier({ name: "export" });
       await pass(12);
       assert.equal((await client.pd.safePoints.state()).gcSafePoint, history.ts);
       const [failure, ...blockedWarnings] = warnings;

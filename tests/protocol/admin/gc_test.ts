@@ -154,7 +154,7 @@ test("[TXN-183] gc() aborted during the wait for readers does not advance the GC
 test("[TXN-184] [PD-070] holdHistory() blocks gc(), which reports the blocker", () =>
   withCluster(async (client) => {
     await put(client, "1");
-    const history = await client.holdHistory({ name: "export" });
+    const history = await client.acquireGcBarrier({ name: "export" });
     const liveTxn = await client.begin({ mode: "pessimistic" });
     await liveTxn.getForUpdate("b");
     await put(client, "2");
@@ -178,7 +178,7 @@ test("[TXN-184] [PD-070] holdHistory() blocks gc(), which reports the blocker", 
 test("[TXN-184] close() deletes the GC barrier of holdHistory()", () =>
   withCluster(async (client, cluster) => {
     const other = await connect(cluster, { dataMode: "txn" });
-    const history = await other.holdHistory({ name: "export" });
+    const history = await other.acquireGcBarrier({ name: "export" });
     assert.deepEqual((await client.pd.safePoints.state()).barriers.map(({ name }) => name), ["export"]);
     await other.close();
     assert.deepEqual((await client.pd.safePoints.state()).barriers, []);
@@ -188,14 +188,14 @@ test("[TXN-184] close() deletes the GC barrier of holdHistory()", () =>
 
 test("[TXN-184] a failed release() rejects and can be retried, and the barrier expires after its TTL", () =>
   withCluster(async (client, cluster) => {
-    const history = await client.holdHistory({ name: "export", ttlMs: 1000 });
+    const history = await client.acquireGcBarrier({ name: "export", ttlMs: 1000 });
     const rule = cluster.faults.add({ method: "DeleteGCBarrier" }, fault.grpcStatus(GRPC.PERMISSION_DENIED));
     await assert.rejects(history.release());
     assert.ok(history.signal.aborted);
     rule.remove();
     const targetTs = await client.pd.timestamp();
     while ((await client.gc(targetTs, NO_WAIT)).safePoint !== targetTs);
-    const other = await client.holdHistory({ name: "report" });
+    const other = await client.acquireGcBarrier({ name: "report" });
     cluster.faults.add({ method: "DeleteGCBarrier", times: 1 }, fault.grpcStatus(GRPC.PERMISSION_DENIED));
     await assert.rejects(other.release());
     await other.release();
@@ -209,10 +209,10 @@ test("[TXN-184] disposing of a holdHistory() handle deletes its GC barrier, and 
     if (event.type === "warning") warnings.push(event.message);
   };
   await using client = await connect(cluster, { dataMode: "txn", observe });
-  const first = await client.holdHistory({ name: "one" });
+  const first = await client.acquireGcBarrier({ name: "one" });
   await first[Symbol.asyncDispose]();
   assert.deepEqual((await client.pd.safePoints.state()).barriers, []);
-  const second = await client.holdHistory({ name: "two" });
+  const second = await client.acquireGcBarrier({ name: "two" });
   cluster.faults.add({ method: "DeleteGCBarrier" }, fault.grpcStatus(GRPC.PERMISSION_DENIED));
   await second[Symbol.asyncDispose]();
   assert.deepEqual(warnings, ['Failed to release GC barrier "two"; it remains until its TTL expires']);
@@ -285,18 +285,18 @@ test("[TXN-184] holdHistory() rejects a timestamp below the safe point, a reserv
     const ts = await client.pd.timestamp();
     const safePoint = await client.pd.timestamp();
     await client.gc(safePoint, NO_WAIT);
-    await assert.rejects(client.holdHistory({ ts }), (error) => {
+    await assert.rejects(client.acquireGcBarrier({ ts }), (error) => {
       assert.ok(error instanceof SnapshotTooOldError);
       assert.deepEqual([error.ts, error.safePoint], [ts, safePoint]);
       return true;
     });
-    await assert.rejects(client.holdHistory({ name: "gc_worker" }), RangeError);
-    await assert.rejects(client.holdHistory({ ttlMs: 1 }), RangeError);
+    await assert.rejects(client.acquireGcBarrier({ name: "gc_worker" }), RangeError);
+    await assert.rejects(client.acquireGcBarrier({ ttlMs: 1 }), RangeError);
   }));
 
 test("[TXN-184] holdHistory() renews its barrier, and aborts its signal if GC passes the expired barrier", () =>
   inVirtualTime({ stores: 1 }, async ({ client, cluster, sleep }) => {
-    const history = await client.holdHistory({ ttlMs: 30_000 });
+    const history = await client.acquireGcBarrier({ ttlMs: 30_000 });
     await sleep(300_000);
     const targetTs = await client.pd.timestamp();
     assert.equal((await client.gc(targetTs, NO_WAIT)).safePoint, history.ts);
@@ -315,7 +315,7 @@ test("[PD-070] [PD-073] gc() and holdHistory() fall back to service safe points 
   withCluster(async (client, cluster) => {
     disableGcStateRpcs(cluster);
     await put(client, "1");
-    const history = await client.holdHistory({ name: "export" });
+    const history = await client.acquireGcBarrier({ name: "export" });
     await put(client, "2");
     const targetTs = await client.pd.timestamp();
     const { safePoint, blocker } = await client.gc(targetTs, NO_WAIT);
@@ -323,7 +323,7 @@ test("[PD-070] [PD-073] gc() and holdHistory() fall back to service safe points 
     assert.equal((await client.pd.safePoints.state()).gcSafePoint, history.ts);
     await history.release();
     assert.equal((await client.gc(targetTs, NO_WAIT)).safePoint, targetTs);
-    await assert.rejects(client.holdHistory({ ts: history.ts }), hasKind("snapshot-too-old"));
+    await assert.rejects(client.acquireGcBarrier({ ts: history.ts }), hasKind("snapshot-too-old"));
     await assert.rejects(client.gc(history.ts, NO_WAIT), RangeError);
   }));
 
@@ -348,7 +348,7 @@ test("[TXN-183] gc() is undetermined if PD's response is lost, and a retry compl
   for (const method of ["AdvanceTxnSafePoint", "AdvanceGCSafePoint"]) {
     await withCluster(async (client, cluster) => {
       const safePoint = await client.pd.timestamp();
-      const rule = cluster.faults.add({ method }, fault.dropReply());
+      const rule = cluster.faults.add({ method }, fault.dropResponse());
       await assert.rejects(client.gc(safePoint, { ...NO_WAIT, timeoutMs: 300 }), hasKind("undetermined"));
       rule.remove();
       assert.equal((await client.gc(safePoint, NO_WAIT)).safePoint, safePoint);

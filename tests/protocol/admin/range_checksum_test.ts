@@ -39,10 +39,10 @@ test("checksum() matches the checksum of the scanned entries after splits, merge
   const regionChanges = [
     () => cluster.split("key/10"),
     () => cluster.split("key/30"),
-    () => cluster.moveLeader("key/30"),
+    () => cluster.transferLeader("key/30"),
     () => cluster.split("key/20"),
     () => cluster.merge("key/10"),
-    () => cluster.moveLeader("key/05"),
+    () => cluster.transferLeader("key/05"),
   ];
   for (const changeRegions of regionChanges) {
     // The client's region cache is now stale.

@@ -126,10 +126,10 @@ test("[TXN-187] flashback() succeeds despite lost responses, leader transfers an
   await cluster.split("r/11");
   await cluster.split("r/81");
   const dropReplyFault = ["KvPrepareFlashbackToVersion", "KvFlashbackToVersion"].map((method) =>
-    cluster.faults.add({ method, skip: 1, times: 2 }, fault.dropReply())
+    cluster.faults.add({ method, skip: 1, times: 2 }, fault.dropResponse())
   );
   const onProgress = (): void => {
-    for (const key of ["r/1", "r/4", "r/8"]) void cluster.moveLeader(key);
+    for (const key of ["r/1", "r/4", "r/8"]) void cluster.transferLeader(key);
   };
   await run(client.ranges.flashback(RANGE, { to, concurrency: 2, onProgress }));
   assert.deepEqual(dropReplyFault.map(({ hits }) => hits), [2, 2]);
@@ -142,7 +142,7 @@ test("[TXN-187] a flashback request retried after a lost response does not overw
   const to = await seedVersions(fixture);
   const dropReplyFault = cluster.faults.add(
     { method: "KvFlashbackToVersion", times: 1 },
-    fault.dropReply(),
+    fault.dropResponse(),
   );
   const flashback = client.ranges.flashback(RANGE, { to, concurrency: 1 });
   while (dropReplyFault.hits === 0) await run(client.pd.timestamp());
@@ -191,9 +191,9 @@ test("[TXN-187] reopen() unlocks the regions of an abandoned flashback, whose cu
   const error = await run(client.ranges.flashback(RANGE, options).catch((error) => error));
   assert.ok(error instanceof UnfinishedFlashbackError, String(error));
   assert.equal((error.cause as Error).message, "enough");
-  const { regions } = await run(client.ranges.reopen({}));
+  const { regions } = await run(client.ranges.cancelFlashback({}));
   assert.ok(regions === 2 || regions === 3, `${regions} regions`);
-  assert.equal((await run(client.ranges.reopen({}))).regions, 0);
+  assert.equal((await run(client.ranges.cancelFlashback({}))).regions, 0);
   const partiallyRestored = await fixture.read();
   assert.match(partiallyRestored, /^a=2 r\/1=1 r\/2=1 .* r\/8=2 r\/9=new z=2$/);
   await fixture.put({ "r/8": "later" });
@@ -238,7 +238,7 @@ test("[TXN-187] a flashback that fails in the prepare phase changes no data and 
   await assert.rejects(run(abortedFlashback), (error) => error === reason);
   await run(other.close());
   assert.equal(wasAborted[0], false);
-  assert.equal((await run(client.ranges.reopen({}))).regions, 0);
+  assert.equal((await run(client.ranges.cancelFlashback({}))).regions, 0);
 
   const busyRule = cluster.faults.add(
     { method: "KvPrepareFlashbackToVersion", key: "r/5" },
@@ -305,7 +305,7 @@ test("[TXN-187] a commit is undetermined, not failed, if its response is lost an
   await using fixture = await setUp();
   const { client, cluster, run, put } = fixture;
   const to = await seedVersions(fixture);
-  const dropReplyFault = cluster.faults.add({ method: "KvCommit", times: 1 }, fault.dropReply());
+  const dropReplyFault = cluster.faults.add({ method: "KvCommit", times: 1 }, fault.dropResponse());
   const delayRule = cluster.faults.add({ method: "KvFlashbackToVersion" }, fault.delay(60_000));
   const commit = client.transaction((txn) => txn.put("r/1", "3"), { commit: "2pc" });
   const outcome = commit.then(() => undefined, (error) => error);
@@ -336,7 +336,7 @@ test("[TXN-187] closing the client during the prepare phase reports that regions
   const error = await rejectsKind(run(flashback), "region-unavailable");
   assert.match(error.message, /without changing data: Some regions refuse/);
   await run(closing ?? Promise.reject(new Error("it was not closed")));
-  assert.ok((await run(client.ranges.reopen(RANGE))).regions >= 2);
+  assert.ok((await run(client.ranges.cancelFlashback(RANGE))).regions >= 2);
   assert.equal(await fixture.read(), CHANGED);
 });
 

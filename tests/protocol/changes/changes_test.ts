@@ -243,7 +243,7 @@ test("changes() streams raw writes on API V2, and is unsupported for a raw clien
     const next = iterator.next();
     await sleep(1_500);
     await client.raw.put("a/3", "live");
-    await cluster.moveLeader("a/3");
+    await cluster.transferLeader("a/3");
     const received: string[] = [];
     for (let event = await next; !received.includes("a/3:->live"); event = await iterator.next()) {
       received.push(format(event.value as ChangeEvent));
@@ -480,8 +480,8 @@ test("no change is lost if the buffer overflows during a region lookup", async (
 
 test("a region queued behind another region's scan is resubscribed after a buffer overflow", async () => {
   await withVirtualCluster(async ({ cluster, client, sleep }) => {
-    await cluster.moveLeader("a", 1n);
-    await cluster.moveLeader("n", 2n);
+    await cluster.transferLeader("a", 1n);
+    await cluster.transferLeader("n", 2n);
     const iterator = client.changes({ end: "p" }, { maxBufferedBytes: 4_000 })[Symbol.asyncIterator]();
     await iterator.next();
     const outage = cluster.faults.add(

@@ -101,7 +101,7 @@ test("splits and merges end a subscription with EpochNotMatch, and leader transf
   await clock.advance(10);
   feed.register("a");
   await clock.advance(10);
-  await cluster.moveLeader("a");
+  await cluster.transferLeader("a");
   await clock.advance(10);
   feed.register("a");
   await clock.advance(10);

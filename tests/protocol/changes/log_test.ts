@@ -210,7 +210,7 @@ test("log: an append is aborted, not undetermined, if the response to the log he
   inVirtualTime({}, async ({ client, cluster, sleep }) => {
     const txn = await client.with({ timeoutMs: 1_000 }).begin();
     log.in(txn).append("a");
-    const rule = cluster.faults.add({ method: "KvPrewrite" }, fault.dropReply());
+    const rule = cluster.faults.add({ method: "KvPrewrite" }, fault.dropResponse());
     await assert.rejects(txn.commit({ timeoutMs: 10_000 }), { kind: "txn-aborted" });
     rule.remove();
     await client.transaction((txn) => log.in(txn).append("b"));

@@ -112,7 +112,7 @@ test("a transaction or scan started before close() can send further requests whi
 test("close() waits for a load() with a slow source, and for resolve() of an undetermined commit", async () => {
   await using fixture = await start();
   const { clock, cluster, client } = fixture;
-  const dropReplyRule = cluster.faults.add({ method: "KvPrewrite" }, fault.dropReply());
+  const dropReplyRule = cluster.faults.add({ method: "KvPrewrite" }, fault.dropResponse());
   const undetermined = client.transaction((txn) => txn.put("a", "1"), { commit: "1pc", timeoutMs: 500 });
   const status = undetermined.then(
     () => assert.fail("expected an undetermined commit"),

@@ -31,7 +31,7 @@ const CALLS: Readonly<Record<string, (client: Client, options: CallOptions) => P
 test("a cross-realm signal aborts every kind of call with its reason", async () => {
   for (const [name, call] of Object.entries(CALLS)) {
     await using fixture = await startClientFixture({ dataMode: "mixed" }, { stores: 1, dataMode: undefined });
-    fixture.cluster.faults.add({ storeId: 1n }, fault.dropReply());
+    fixture.cluster.faults.add({ storeId: 1n }, fault.dropResponse());
     const signal = new ForeignSignal();
     const callPromise = call(fixture.client, { signal: signal as unknown as AbortSignal });
     const reason = new Error("enough");

@@ -138,10 +138,10 @@ test("the first call after an idle period reads current data even if regions, st
   await fixture.put("z", "old");
   await fixture.becomeIdle();
   await clock.run(cluster.split("m"));
-  await clock.run(cluster.moveLeader("z"));
+  await clock.run(cluster.transferLeader("z"));
   for (const { id } of cluster.stores()) await clock.run(cluster.readdressStore(id));
   const oldLeader = cluster.pdLeader ?? assert.fail();
-  await clock.run(cluster.movePdLeader());
+  await clock.run(cluster.transferPdLeader());
   await clock.run(cluster.stopPd(oldLeader));
   const other = await clock.run(connect(cluster));
   await clock.run(other.transaction((txn) => txn.put("z", "new")));
@@ -153,7 +153,7 @@ test("a region whose TTL expired while the client was idle is loaded again befor
   await using fixture = await start({ regionCacheTtlMs: 60_000 }, { dataMode: "raw" });
   await fixture.clock.run(fixture.client.raw.put("k", "v"));
   await fixture.clock.advance(120_000);
-  await fixture.clock.run(fixture.cluster.moveLeader("k"));
+  await fixture.clock.run(fixture.cluster.transferLeader("k"));
   await fixture.clock.run(fixture.client.raw.get("k"));
   assert.deepEqual(fixture.events.filter(({ type }) => type === "retry"), []);
 });
@@ -267,7 +267,7 @@ test("holdHistory() prevents the idle shutdown, so that barrier renewals follow 
   await using fixture = await start();
   const { clock, client } = fixture;
   for (const end of ["release", "detach"] as const) {
-    const held = await clock.run(client.holdHistory({ name: end }));
+    const held = await clock.run(client.acquireGcBarrier({ name: end }));
     await clock.advance(3 * IDLE_MS);
     fixture.events.length = 0;
     await clock.advance(61_000);

@@ -58,7 +58,7 @@ const CALLS: Readonly<Record<string, Call>> = {
 
 const FAULTS = {
   "ServerIsBusy": fault.serverIsBusy(),
-  "lost responses": fault.dropReply(),
+  "lost responses": fault.dropResponse(),
   "StaleCommand": fault.staleCommand(),
 } as const;
 
@@ -99,7 +99,7 @@ test("the stack traces of write-conflict, key-exists and undetermined errors inc
   };
   const insert: Call = () => client.transaction((txn) => txn.insert("k", "v"));
   for (const call of [conflict, insert]) assert.match(await stackOf(fixture, call), /loadOrders/);
-  cluster.faults.add({ method: "KvPrewrite" }, fault.dropReply());
+  cluster.faults.add({ method: "KvPrewrite" }, fault.dropResponse());
   const lostResponseCall: Call = () => client.transaction((txn) => txn.put("k", "v"), SHORT_TIMEOUT);
   assert.match(await stackOf(fixture, lostResponseCall), /^UndeterminedError: [^]*loadOrders/);
 });
@@ -151,7 +151,7 @@ test("an abort reason is rethrown unchanged, including its stack", async () => {
     (error) => error === abortReason,
   );
   const lateController = new AbortController();
-  cluster.faults.add({ method: "KvGet" }, fault.dropReply());
+  cluster.faults.add({ method: "KvGet" }, fault.dropResponse());
   const readPromise = client.snapshot().then((snapshot) =>
     snapshot.get("k", { signal: lateController.signal })
   );

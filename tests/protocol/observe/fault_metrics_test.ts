@@ -34,7 +34,7 @@ const ROWS:
           await clock.run(client.raw.get("a"));
           const { id, peers, leader } = cluster.regionOf("a");
           const { storeId } = peers.find((peer) => peer.id !== leader?.id) ?? {};
-          cluster.moveLeader(id, storeId ?? 0n);
+          cluster.transferLeader(id, storeId ?? 0n);
           await clock.run(client.raw.get("a"));
         },
         [/^request_retry_times_sum 1$/m],

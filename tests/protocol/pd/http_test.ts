@@ -78,7 +78,7 @@ test("[PD-080] a lost response makes a POST undetermined and a GET time out", as
   const { pd } = client;
   const path = "/pd/api/v1/config";
   for (const method of ["GET", "POST"]) {
-    cluster.faults.add({ method: `${method} ${path}` }, fault.dropReply());
+    cluster.faults.add({ method: `${method} ${path}` }, fault.dropResponse());
   }
   await assert.rejects(clock.run(pd.http("GET", path)), hasKind("timeout"));
   const change = pd.http("POST", path, { body: { "max-replicas": 2 } });
@@ -156,7 +156,7 @@ test("[PD-081] mergeRegions() and moveLeader() create operators, and operator() 
     assert.equal(cluster.regionOf("b").id, left);
     const { description, status } = await pd.operator(left) ?? {};
     assert.deepEqual([description, status], ["admin-merge-region", "success"]);
-    await pd.moveLeader(left, 3n);
+    await pd.transferLeader(left, 3n);
     assert.equal(cluster.regionOf("b").leader?.storeId, 3n);
   });
 });

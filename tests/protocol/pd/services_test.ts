@@ -74,7 +74,7 @@ test("[PD-014] [PD-015] [PD-030] the client fetches timestamps directly from the
     assert.deepEqual(tsoRequests(), { "tso-1": 1 });
 
     const before = clock.now();
-    await cluster.services.movePrimary();
+    await cluster.services.transferPrimary();
     await nextTimestamp();
     await cluster.services.stop("tso-2");
     await nextTimestamp();
@@ -133,7 +133,7 @@ test("[PD-015] an unresponsive TSO primary delays only the first call", () =>
     await nextTimestamp();
     // One request timeout, plus one attempt to discover another primary.
     assert.equal(clock.now() - before, 4_000);
-    await cluster.services.movePrimary();
+    await cluster.services.transferPrimary();
     before = clock.now();
     for (let i = 0; i < 30; i++) {
       await clock.advance(1_000);
@@ -205,7 +205,7 @@ test("[PD-015] a keyspace gets timestamps from its keyspace group across splits,
     assert.deepEqual(tsoRequests(), { "tso-2": 1 });
 
     // A server outside the group returns the group's members but not its primary.
-    await cluster.services.movePrimary(groupId);
+    await cluster.services.transferPrimary(groupId);
     await nextTimestamp();
     await cluster.services.stop("tso-2");
     await nextTimestamp();
@@ -373,11 +373,11 @@ test("[PD-043] [PD-015] timestamps increase under random elections, restarts and
       const pending: Promise<void>[] = [];
       const names = ["tso-1", "tso-2", "tso-3"];
       const actions = [
-        () => services.movePrimary(0, undefined, { electionMs: random.int(2_000) }),
+        () => services.transferPrimary(0, undefined, { electionMs: random.int(2_000) }),
         () => services.stop(random.pick(names), { electionMs: random.int(3_000) }),
         () => services.start(random.pick(names)),
         () => services.start(random.pick(names)),
-        () => cluster.movePdLeader(undefined, { electionMs: random.int(500) }),
+        () => cluster.transferPdLeader(undefined, { electionMs: random.int(500) }),
         () => services.disconnect(random.pick(names)),
         () =>
           network.setLink(`${random.pick(names)}.playground:3379`, random.pick(["silent", "refusing", "up"])),

@@ -75,9 +75,9 @@ test("[PD-077] after a lost response, put() is undetermined if withPrevious is s
   await using fixture = await startVirtualCluster({ stores: 1, pdMembers: 3 });
   const { clock, cluster, client: { pd: { storage } } } = fixture;
   await clock.run(storage.put("/a", "1"));
-  cluster.faults.add({ method: "Put", times: 1 }, fault.dropReply());
+  cluster.faults.add({ method: "Put", times: 1 }, fault.dropResponse());
   await rejectsKind(clock.run(storage.put("/a", "2", { withPrevious: true })), "undetermined");
-  cluster.faults.add({ method: "Put", times: 1 }, fault.dropReply());
+  cluster.faults.add({ method: "Put", times: 1 }, fault.dropResponse());
   const { revision } = await clock.run(storage.put("/a", "3"));
   assert.equal((await clock.run(storage.list({}))).revision, revision);
 });
@@ -93,7 +93,7 @@ test("[PD-077] a watch delivers each change once across PD leader transfers, cra
   await clock.run(storage.put("/elsewhere", "x"));
 
   let next = nextChanges(changes);
-  await cluster.movePdLeader();
+  await cluster.transferPdLeader();
   await clock.run(storage.put("/w/1", "moved"));
   assert.deepEqual(await clock.run(next), [["/w/1", "moved", "missed"]]);
 
@@ -105,7 +105,7 @@ test("[PD-077] a watch delivers each change once across PD leader transfers, cra
 
   next = nextChanges(changes);
   for (const { name } of cluster.members()) cluster.disconnectPd(name);
-  await clock.run(cluster.movePdLeader(undefined, { electionMs: 90_000 }));
+  await clock.run(cluster.transferPdLeader(undefined, { electionMs: 90_000 }));
   await clock.run(storage.put("/w/2", "back"));
   assert.deepEqual(await clock.run(next), [["/w/2", "back"]]);
   await changes.return?.();

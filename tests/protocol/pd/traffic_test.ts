@@ -41,7 +41,7 @@ test("300 change feeds share one GC barrier and a few GetGCState requests", () =
 
 test("advance() updates the GC barrier in PD at the next renewal, even with a long TTL", () =>
   withClock(async (client, _, sleep) => {
-    const history = await client.holdHistory({ ttlMs: 86_400_000 });
+    const history = await client.acquireGcBarrier({ ttlMs: 86_400_000 });
     const first = history.ts;
     const ts = await client.pd.timestamp();
     history.advance(ts);
@@ -55,28 +55,28 @@ test("holdHistory() below the safe point is rejected without affecting other use
   withClock(async (client) => {
     const ts = await client.pd.timestamp();
     await client.gc(await client.pd.timestamp(), NO_WAIT);
-    const history = await client.holdHistory();
-    await rejectsKind(client.holdHistory({ ts }), "snapshot-too-old");
+    const history = await client.acquireGcBarrier();
+    await rejectsKind(client.acquireGcBarrier({ ts }), "snapshot-too-old");
     assert.equal(history.signal.aborted, false);
     assert.equal((await client.gc(await client.pd.timestamp(), NO_WAIT)).safePoint, history.ts);
   }));
 
 test("holdHistory() moves the shared GC barrier back if it is concurrently advancing past the requested timestamp", () =>
   withClock(async (client, cluster, sleep) => {
-    const first = await client.holdHistory();
-    await client.holdHistory();
+    const first = await client.acquireGcBarrier();
+    await client.acquireGcBarrier();
     const delayRule = cluster.faults.add({ method: "SetGCBarrier", times: 1 }, fault.delay(100));
     const releasePromise = first.release();
     await sleep(50);
     assert.equal(delayRule.hits, 1);
-    await Promise.all([client.holdHistory({ ts: first.ts }), releasePromise]);
+    await Promise.all([client.acquireGcBarrier({ ts: first.ts }), releasePromise]);
     assert.deepEqual((await client.pd.safePoints.state()).barriers.map(({ ts }) => ts), [first.ts]);
   }));
 
 test("a holdHistory() call that times out leaves no GC barrier", () =>
   withClock(async (client, cluster, sleep) => {
-    cluster.faults.add({ method: "SetGCBarrier" }, fault.dropReply());
-    await rejectsKind(client.holdHistory({ timeoutMs: 500 }), "undetermined");
+    cluster.faults.add({ method: "SetGCBarrier" }, fault.dropResponse());
+    await rejectsKind(client.acquireGcBarrier({ timeoutMs: 500 }), "undetermined");
     await sleep(100);
     assert.deepEqual((await client.pd.safePoints.state()).barriers, []);
   }));
@@ -106,7 +106,7 @@ test("locks.scan() fetches a timestamp, so it includes a transaction that has ju
 
 test("a split whose response is lost is undetermined", () =>
   withClock(async (client, cluster) => {
-    cluster.faults.add({ method: "SplitRegions" }, fault.dropReply());
+    cluster.faults.add({ method: "SplitRegions" }, fault.dropResponse());
     await rejectsKind(client.pd.splitRegions(["k"], { timeoutMs: 500 }), "undetermined");
   }));
 

@@ -36,7 +36,7 @@ test("[PD-038] [PD-002] tsoFollowerProxy spreads clients over all members and fa
   await fetchFromAllClients();
   assert.equal((await fetchFromAllClients())[names.indexOf(follower)], 0);
   await cluster.startPd(follower);
-  await cluster.movePdLeader(follower);
+  await cluster.transferPdLeader(follower);
   await fetchFromAllClients();
   await cluster.stopPd(follower);
   await fetchFromAllClients();

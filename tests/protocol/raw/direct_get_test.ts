@@ -52,7 +52,7 @@ const SCENARIOS: Record<string, [expected: object, Scenario]> = {
   "a new leader": [{ value: ONE }, getWithFault(fault.notLeader())],
   "a stale epoch": [{ value: ONE }, getWithFault(fault.epochNotMatch())],
   "a cut stream": [{ value: ONE }, getWithFault(fault.resetConnection())],
-  "a lost response": [{ value: ONE }, getWithFault(fault.dropReply())],
+  "a lost response": [{ value: ONE }, getWithFault(fault.dropResponse())],
   "a server error": [{ error: "server" }, getWithFault(fault.requestError("broken"))],
   "a timeout": [{ error: "timeout" }, getWithFault(fault.dropRequest(), 1_000)],
   "an invalid key": [{ error: "TypeError" }, (client) => client.raw.get(5 as never)],

@@ -39,7 +39,7 @@ for (const [method, write] of Object.entries(WRITES)) {
     await using fixture = await startVirtualCluster();
     for (const reason of abortReasons()) {
       const controller = new AbortController();
-      const rule = fixture.cluster.faults.add({ method }, fault.dropReply());
+      const rule = fixture.cluster.faults.add({ method }, fault.dropResponse());
       const writeError = failureOf(write(fixture.client, { signal: controller.signal }));
       await fixture.clock.advance(10);
       controller.abort(reason);
@@ -116,7 +116,7 @@ test("a compare-and-swap whose response is lost is not retried, even if the old 
   const { client, clock, cluster } = fixture;
   const raw = client.raw.atomic();
   await fixture.clock.run(raw.putIfAbsent("k", "old"));
-  cluster.faults.add({ method: "RawCompareAndSwap", times: 1 }, fault.dropReply());
+  cluster.faults.add({ method: "RawCompareAndSwap", times: 1 }, fault.dropResponse());
   const swapError = failureOf(raw.compareAndSwap("k", { expect: "old", value: "new" }));
   await clock.advance(10);
   assert.equal(
@@ -144,7 +144,7 @@ test("a compare-and-swap succeeds after an earlier split, merge or peer removal"
     async () => {
       const { id, leader } = cluster.regionOf("k");
       await cluster.addStore();
-      await cluster.moveLeader(id);
+      await cluster.transferLeader(id);
       await cluster.removePeer(id, leader?.storeId ?? 0n);
     },
   ];

@@ -48,7 +48,7 @@ test("[PD-051] [PD-002] lookups fall back to GetRegion if QueryRegion is unimple
     [fault.resetConnection(), undefined],
     [fault.corrupt(), undefined],
     [fault.pdError(2, "cluster is not bootstrapped"), undefined],
-    [fault.dropReply(), undefined],
+    [fault.dropResponse(), undefined],
   ] as const;
   for (const [effect, expectedBatches] of faults) {
     const rule = cluster.faults.add({ method: "QueryRegion" }, effect);
@@ -65,7 +65,7 @@ test("[PD-051] reads succeed if a former PD leader returns stale regions", async
   const cluster = await startWithData(clock, 3);
   const client = await clock.run(connect(cluster));
   await clock.run(client.raw.get("a"));
-  await clock.run(cluster.movePdLeader());
+  await clock.run(cluster.transferPdLeader());
   cluster.freezePdRegions(true);
   for (const key of KEYS) await cluster.merge(key);
   clock.timer(50, () => cluster.freezePdRegions(false));

@@ -46,7 +46,7 @@ test("[REG-018] [CFG-027] with regionsRefreshMs, reads after splits and leader t
       const { clock, cluster, client } = setup;
       await clock.run(client.raw.put("k", "v"));
       for (const key of KEYS) await clock.run(cluster.split(key));
-      for (const key of KEYS) await clock.run(cluster.moveLeader(key));
+      for (const key of KEYS) await clock.run(cluster.transferLeader(key));
       await clock.advance(11_000);
       const [reads, pdLookups] = await readAll(setup);
       if (regionsRefreshMs === undefined) {
@@ -70,7 +70,7 @@ test("[REG-018] region cache refresh starts after the first region lookup, and r
     await clock.advance(30_000);
     assert.equal(lookups(cluster), 0);
     await clock.run(client.raw.put("k", "v"));
-    const outage = cluster.faults.add({ method: LOOKUPS }, fault.dropReply());
+    const outage = cluster.faults.add({ method: LOOKUPS }, fault.dropResponse());
     await clock.advance(30_000);
     assert.ok(warnings.includes("Failed to refresh the region cache"));
     assert.equal((await clock.run(client.raw.get("k")))?.length, 1);

@@ -30,7 +30,7 @@ test("[REG-033] TiFlash stores receive no replica reads, and no writes while the
   const writePromise = client.transaction((txn) => txn.put("k", "2"));
   writePromise.catch(() => {});
   await clock.advance(500);
-  await cluster.moveLeader(id);
+  await cluster.transferLeader(id);
   await clock.run(writePromise);
   assert.equal(tiflashRule.hits, 0);
   await clock.run(client.close());

@@ -20,7 +20,7 @@ async function start(versions: readonly string[]): Promise<Fixture> {
   const clock = new ManualClock();
   const cluster = await Playground.start({ stores: 3, clock, seed: 1 });
   for (const [index, version] of versions.entries()) cluster.setStoreVersion(BigInt(index + 1), version);
-  await cluster.moveLeader("a", 1n);
+  await cluster.transferLeader("a", 1n);
   const stack = new AsyncDisposableStack();
   stack.defer(() => clock.run(cluster.close()));
   const open = async (options: ClientOptions = {}) => {
@@ -108,7 +108,7 @@ test("getVersioned() is unsupported if the store that serves it is older than 8.
   const read = async () => await (await client.snapshot()).getVersioned("a");
   const readMany = async () => await (await client.snapshot()).batchGetVersioned(["a", "b"]);
   assert.ok(((await clock.run(read()))?.commitTs ?? 0n) > 0n);
-  await cluster.moveLeader("a", 2n);
+  await cluster.transferLeader("a", 2n);
   assert.match(
     (await rejectsKind(clock.run(read()), "unsupported")).message,
     /8\.5\.6.*store 2 runs 8\.5\.5/,

@@ -149,7 +149,7 @@ test("[TXN-005] begin() retries during a TSO outage until it times out or is abo
   const after = await run(client.begin());
   assert.ok(clock.now() - startedAt >= 1_900);
   assert.ok(after.startTs > before.startTs);
-  await run(cluster.movePdLeader());
+  await run(cluster.transferPdLeader());
   assert.ok((await run(client.begin())).startTs > after.startTs);
   cluster.stallTso(60_000);
   const stalledAt = clock.now();

@@ -30,7 +30,7 @@ test("[TXN-160] the outcome of a transaction below the safe point is unknown, no
     const { client, cluster, run } = fixture;
     const txn = await run(client.begin({ commit: "2pc" }));
     txn.put("k", "1");
-    using _lost = cluster.faults.add({ method: "KvCommit" }, fault.dropReply());
+    using _lost = cluster.faults.add({ method: "KvCommit" }, fault.dropResponse());
     const error = await run(txn.commit({ timeoutMs: 3_000 })).then(
       () => assert.fail("the commit succeeded"),
       (reason) => reason as UndeterminedError,

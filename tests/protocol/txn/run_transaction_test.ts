@@ -78,7 +78,7 @@ for (const commit of ["auto", "2pc"] as const) {
     await run(client.transaction((txn) => txn.put("a", "old")));
     let runs = 0;
     const method = commit === "2pc" ? "KvCommit" : "KvPrewrite";
-    using _lost = cluster.faults.add({ method }, fault.dropReply());
+    using _lost = cluster.faults.add({ method }, fault.dropResponse());
     const txnPromise = client.transaction((txn) => {
       runs++;
       txn.put("a", "new");
@@ -387,7 +387,7 @@ for (const commit of ["1pc", "async"] as const) {
   test(`[TXN-092] [TXN-098] a causally consistent commit (${commit}) has a commitTs above every version that it read`, async () => {
     await using fixture = await startClientFixture({}, { splitKeys: ["m"] });
     const { client, cluster, run } = fixture;
-    await run(cluster.moveLeader("z", cluster.stores().at(-1)?.id));
+    await run(cluster.transferLeader("z", cluster.stores().at(-1)?.id));
     // The new leader syncs its max_ts with PD now, and not again.
     await run(client.transaction((other) => other.put("y", "1")));
     const txn = await run(client.begin({ mode: "pessimistic", causalConsistency: true, commit }));

@@ -41,7 +41,7 @@ export async function runMaintenance(sim: Simulation, scenario: Scenario): Promi
   const changes: string[] = [];
   try {
     await load(tenant, "0");
-    const history = await retry(sim, () => client.holdHistory());
+    const history = await retry(sim, () => client.acquireGcBarrier());
     following = follow(tenant, history.ts, changes);
     // Awaited below.
     following.catch(() => {});
@@ -73,7 +73,7 @@ async function load(tenant: Tenant, value: string): Promise<void> {
   const { sim, client, resolved } = tenant;
   await retryOpen(tenant, async () => {
     await using txn = await client.begin({ pipelined: { flushBytes: 1 } });
-    await using _history = await client.holdHistory({ ts: txn.startTs });
+    await using _history = await client.acquireGcBarrier({ ts: txn.startTs });
     for (const key of KEYS.slice(0, 3)) txn.put(key, value);
     await txn.ready();
     await sim.sleep(100);
@@ -113,7 +113,7 @@ async function flashBack({ sim, client }: Tenant, to: Timestamp): Promise<void> 
     } catch (error) {
       if (error instanceof UnfinishedFlashbackError) cursor = error.cursor;
       if (random.int(2) === 0) {
-        await retry(sim, () => client.ranges.reopen(RANGE));
+        await retry(sim, () => client.ranges.cancelFlashback(RANGE));
         // Resuming with the old cursor must fail, unless everything was restored.
         if (random.int(2) === 0) cursor = undefined;
       }
@@ -148,7 +148,9 @@ async function assertAll(tenant: Tenant, value: string): Promise<void> {
 function retryOpen<T>({ sim, client }: Tenant, work: () => Promise<T>): Promise<T> {
   return retry(sim, () =>
     work().catch(async (error) => {
-      if (TikvError.is(error) && error.kind === "region-unavailable") await client.ranges.reopen(RANGE);
+      if (TikvError.is(error) && error.kind === "region-unavailable") {
+        await client.ranges.cancelFlashback(RANGE);
+      }
       throw error;
     }));
 }

@@ -30,7 +30,7 @@ export function serverFaults(sim: Simulation): FaultKind[] {
   const rules: FaultRule[] = [];
   const kinds: Readonly<Record<ServerFaultName, readonly [weight: number, make: () => TimedFault]>> = {
     "move-pd-leader": [2, () => ({
-      begin: () => cluster.movePdLeader(undefined, { electionMs: random.int(1_500) }),
+      begin: () => cluster.transferPdLeader(undefined, { electionMs: random.int(1_500) }),
     })],
     "bounce-pd": [2, () => {
       const name = member();
@@ -90,7 +90,7 @@ export function serverFaults(sim: Simulation): FaultKind[] {
       const end = async (): Promise<void> => {
         // The region may have split since, and the new regions have no leader either.
         for (const region of cluster.regions()) {
-          if (region.leader === undefined) await cluster.moveLeader(region.id);
+          if (region.leader === undefined) await cluster.transferLeader(region.id);
         }
       };
       return { begin: () => cluster.dropLeader(id), end, maxDurationMs: 2_000 };

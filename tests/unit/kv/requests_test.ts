@@ -43,7 +43,9 @@ test("an insert, a list and an eventually consistent read each take one store re
     assert.equal(await eventual(), 4);
   }));
 
-for (const [loss, effect] of [["response", fault.dropReply()], ["request", fault.dropRequest()]] as const) {
+for (
+  const [loss, effect] of [["response", fault.dropResponse()], ["request", fault.dropRequest()]] as const
+) {
   test(`coalesced writes and inserts are applied exactly once after an undetermined commit (lost ${loss})`, () =>
     withKv(async ({ kv, cluster }) => {
       const injectLoss = () => cluster.faults.add({ method: "KvPrewrite", times: 4 }, effect);

@@ -45,14 +45,14 @@ test("a rule applies only to matching requests", () => {
   ] as const;
   for (const [match, changes, isHit] of rows) {
     const faults = newFaults();
-    faults.add(match, fault.dropReply());
+    faults.add(match, fault.dropResponse());
     assert.equal(faults.plan(target(changes)) !== undefined, isHit, JSON.stringify(Object.keys(match)));
   }
 });
 
 test("a rule honors skip and times, and counts its hits", () => {
   const faults = newFaults();
-  const rule = faults.add({ skip: 1, times: 2 }, fault.dropReply());
+  const rule = faults.add({ skip: 1, times: 2 }, fault.dropResponse());
   const hits = [1, 2, 3, 4].map(() => faults.plan(target()) !== undefined);
   assert.deepEqual(hits, [false, true, true, false]);
   assert.deepEqual([rule.hits, rule.isActive], [2, false]);
@@ -61,7 +61,7 @@ test("a rule honors skip and times, and counts its hits", () => {
 test("disposing of a rule removes it", () => {
   const faults = newFaults();
   {
-    using rule = faults.add({}, fault.dropReply());
+    using rule = faults.add({}, fault.dropResponse());
     assert.equal(rule.isActive, true);
     assert.notEqual(faults.plan(target()), undefined);
   }
@@ -71,7 +71,7 @@ test("disposing of a rule removes it", () => {
 test("a rule with a probability matches about that fraction of calls, deterministically for a seed", () => {
   const run = () => {
     const faults = newFaults();
-    const rule = faults.add({ probability: 0.3 }, fault.dropReply());
+    const rule = faults.add({ probability: 0.3 }, fault.dropResponse());
     for (let i = 0; i < 1_000; i++) faults.plan(target());
     return rule.hits;
   };
@@ -83,7 +83,7 @@ test("the delays of all matching rules add up, and only the first non-delay faul
   const faults = newFaults();
   faults.add({}, fault.delay(5));
   const first = faults.add({}, fault.staleCommand());
-  const second = faults.add({}, fault.dropReply());
+  const second = faults.add({}, fault.dropResponse());
   faults.add({}, fault.delay(7));
   const plan = faults.plan(target());
   assert.equal(plan?.delayMs, 12);
@@ -161,7 +161,7 @@ test("faults apply to PD streams and health checks", async () => {
   const { transport } = cluster.connectOptions();
   const header = { clusterId: cluster.clusterId };
   const pd = "pd-1.playground:2379";
-  cluster.faults.add({ method: "Tso", times: 1 }, fault.dropReply());
+  cluster.faults.add({ method: "Tso", times: 1 }, fault.dropResponse());
   const tso = openStream(transport, pd, PD.method.tso);
   tso.send({ header, count: 5 });
   tso.send({ header, count: 1 });

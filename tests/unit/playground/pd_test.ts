@@ -17,7 +17,7 @@ function start(options: PlaygroundOptions = {}): Promise<PdFixture> {
 
 test("[PD-006] GetMembers needs no cluster ID, and every member returns the same member list and leader", async () => {
   await using pd = await start();
-  await pd.cluster.movePdLeader("pd-2");
+  await pd.cluster.transferPdLeader("pd-2");
   for (const member of ["pd-1", "pd-2", "pd-3"]) {
     const response = await pd.call(method.getMembers, { header: undefined }, { member });
     assert.deepEqual(response.members.map(({ clientUrls }) => clientUrls[0]), [
@@ -124,7 +124,7 @@ test("[PD-051] QueryRegion maps keys to region IDs by position and omits unknown
 
 test("PD keeps reporting the last leader of a leaderless region", async () => {
   await using pd = await start();
-  await pd.cluster.moveLeader("k", 3n);
+  await pd.cluster.transferLeader("k", 3n);
   await pd.cluster.dropLeader("k");
   const { leader } = await pd.call(method.getRegion, { regionKey: bytes("k") });
   assert.equal(leader?.storeId, 3n);
@@ -225,7 +225,7 @@ test('[PD-035] a former leader closes its TSO stream with a "not leader" error',
   const stream = openStream(transport, "pd-1.playground:2379", method.tso);
   stream.send({ header, count: 1 });
   await stream.until(1);
-  await pd.cluster.movePdLeader();
+  await pd.cluster.transferPdLeader();
   stream.send({ header, count: 1 });
   const status = await stream.closed;
   assert.equal(status.code, 2);
@@ -245,7 +245,7 @@ test('[PD-035] forwarding to a former PD leader fails with a "not leader" error'
   const stream = openStream(transport, "pd-3.playground:2379", method.tso, metadata);
   stream.send({ header, count: 1 });
   await stream.until(1);
-  await pd.cluster.movePdLeader("pd-2");
+  await pd.cluster.transferPdLeader("pd-2");
   // The forwarding target was the leader when the stream was opened.
   stream.send({ header, count: 1 });
   const closeStatus = await stream.closed;
@@ -276,7 +276,7 @@ test("[PD-035] a TSO service without a primary closes the stream with NOT_FOUND"
 
 test("movePdLeader() with electionMs leaves PD leaderless until the election completes", async () => {
   await using pd = await start();
-  const moved = pd.cluster.movePdLeader("pd-3", { electionMs: 200 });
+  const moved = pd.cluster.transferPdLeader("pd-3", { electionMs: 200 });
   assert.equal((await pd.call(method.getMembers, {}, { member: "pd-1" })).leader, undefined);
   await pd.clock.advance(200);
   await moved;

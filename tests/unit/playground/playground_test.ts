@@ -99,9 +99,9 @@ test("[TST-001] data survives splits, merges and leader transfers", async () => 
   await cluster.split("k");
   await cluster.split("k");
   assert.equal(cluster.regions().length, 2);
-  await cluster.moveLeader("k");
+  await cluster.transferLeader("k");
   assert.equal(cluster.regionOf("k").leader?.storeId, 2n);
-  await cluster.moveLeader(cluster.regionOf("k").id, 1n);
+  await cluster.transferLeader(cluster.regionOf("k").id, 1n);
   assert.equal(cluster.regionOf("k").leader?.storeId, 1n);
   await cluster.merge("k");
   assert.equal(cluster.regions().length, 1);
@@ -112,7 +112,7 @@ test("merge() rejects a key that is not a region boundary, and moveLeader() reje
   await using cluster = await start(1);
   await cluster.split("k");
   await assert.rejects(cluster.merge("m"), RangeError);
-  await assert.rejects(cluster.moveLeader("k", 9n), RangeError);
+  await assert.rejects(cluster.transferLeader("k", 9n), RangeError);
 });
 
 test("[TST-002] a stopped store refuses connections, and its regions elect new leaders", async () => {

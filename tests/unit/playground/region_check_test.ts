@@ -64,7 +64,7 @@ test("a region that is not on the store returns RegionNotFound", () =>
     assert.equal(error.regionNotFound?.regionId, 999n);
     const { id } = cluster.regionOf("k");
     await cluster.removePeer(id, 1n);
-    await cluster.moveLeader(id, 2n);
+    await cluster.transferLeader(id, 2n);
     const request = {
       context: contextFor(cluster.regionOf("k"), { peer: create(PeerSchema, { storeId: 1n }) }),
     };
@@ -87,7 +87,7 @@ test("a follower returns NotLeader with a leader hint, or without one during an 
   withCluster(async (cluster) => {
     const before = cluster.regionOf("k");
     const context = { peer: create(PeerSchema, { id: before.leader?.id ?? 0n, storeId: 1n }) };
-    await cluster.moveLeader("k", 3n);
+    await cluster.transferLeader("k", 3n);
     const target = { address: "store-1.playground:20160" };
     const hintedError = await regionErrorOf(cluster, context, target);
     assert.equal(hintedError.notLeader?.regionId, before.id);
@@ -176,9 +176,9 @@ test("a missing epoch returns a region error with only a message", () =>
 test("a request whose Raft term is two behind returns StaleCommand, and one term behind is accepted", () =>
   withCluster(async (cluster) => {
     const { term } = cluster.regionOf("k");
-    await cluster.moveLeader("k", 2n);
+    await cluster.transferLeader("k", 2n);
     assert.equal((await read(cluster, { term })).regionError, undefined);
-    await cluster.moveLeader("k", 3n);
+    await cluster.transferLeader("k", 3n);
     assert.notEqual((await regionErrorOf(cluster, { term })).staleCommand, undefined);
   }));
 
@@ -218,7 +218,7 @@ test("checks run in TiKV's order: store, region, peer, leader, epoch", () =>
         .regionError;
     };
     assert.notEqual((await send())?.notLeader, undefined);
-    await cluster.moveLeader("k", 1n);
+    await cluster.transferLeader("k", 1n);
     assert.notEqual((await send())?.epochNotMatch, undefined);
   }));
 

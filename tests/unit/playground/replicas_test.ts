@@ -86,7 +86,7 @@ test("a TiFlash store has only learners and rejects TiKV requests", async () => 
   const region = cluster.regionOf("z");
   const peer = region.peers.find(({ storeId }) => storeId === id);
   assert.equal(peer?.role, "learner");
-  await assert.rejects(cluster.moveLeader("z", id), RangeError);
+  await assert.rejects(cluster.transferLeader("z", id), RangeError);
   for (const store of [1n, 2n, 3n]) await cluster.stopStore(store);
   assert.equal(cluster.regionOf("z").leader, undefined);
 
@@ -188,7 +188,7 @@ test("[TXN-150] a replica read waits while the leader is down and completes afte
   const readPromise = group.get(follower, MAX_TS, { replicaRead: true, maxExecutionDurationMs: 5_000n });
   await clock.advance(500);
   assert.equal(await isSettled(readPromise), false);
-  await cluster.moveLeader("k", other.storeId);
+  await cluster.transferLeader("k", other.storeId);
   await clock.advance(100);
   assert.equal(text((await readPromise).value), "1");
 });
@@ -243,7 +243,7 @@ test("a store's safe-ts ignores a region that has none yet", async () => {
   await cluster.stopStore(group.leader.storeId, { electsLeaders: false });
   for (const key of ["f", "m"]) await cluster.split(key);
   // The second region stays without a running leader.
-  await cluster.moveLeader("a", follower.storeId);
+  await cluster.transferLeader("a", follower.storeId);
   const range = { startKey: bytes(""), endKey: cluster.regionOf("g").end };
   assert.ok(await group.storeSafeTs(follower, range) > 0n);
 });
@@ -270,7 +270,7 @@ test("[TXN-151] a follower's safe-ts trails by its replication lag", async () =>
   assert.ok(await group.storeSafeTs(follower) >= lagStartTs);
   assert.ok(await group.storeSafeTs(follower) < await group.storeSafeTs(group.followers[1] ?? follower));
   // Replication lag does not apply once the follower becomes the leader.
-  await cluster.moveLeader("k", follower.storeId);
+  await cluster.transferLeader("k", follower.storeId);
   assert.equal(text((await staleRead(follower, 0)).value), "1");
 });
 

@@ -140,7 +140,7 @@ test("a fault affects only the matching command in a batch", async () => {
 test("[TST-010] dropRequest() skips execution and the response, and dropReply() drops only the response", async () => {
   await using store = await start();
   store.fail("RawPut", fault.dropRequest(), "a");
-  store.fail("RawPut", fault.dropReply(), "b");
+  store.fail("RawPut", fault.dropResponse(), "b");
   store.send([1n, store.put("a", "1")], [2n, store.put("b", "2")], [3n, store.get("a")], [
     4n,
     store.get("b"),

@@ -177,7 +177,7 @@ test("BroadcastTxnStatus lets a new leader detect a late prewrite of a committed
   await using db = await MvccFixture.start();
   await db.put({ k: "1" }, at(10), at(20));
   const region = db.cluster.regionOf("k");
-  await db.cluster.moveLeader("k");
+  await db.cluster.transferLeader("k");
   const fields = { forUpdateTs: at(10), pessimisticActions: [0] };
   await db.call(method.broadcastTxnStatus, "k", { txnStatus: [{ startTs: at(10), commitTs: at(20) }] });
   const latePrewrite = await db.prewrite({ k: "1" }, at(10), { ...fields, useAsyncCommit: true });

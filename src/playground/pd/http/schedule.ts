@@ -127,7 +127,7 @@ const OPERATORS: Readonly<Record<string, (cluster: Cluster, input: RequestBody) 
   },
   "scatter-region": (cluster, input) => {
     const region = requireRegion(cluster, input, "region_id");
-    cluster.moveLeader(region.id);
+    cluster.transferLeader(region.id);
     return [region.id];
   },
 };

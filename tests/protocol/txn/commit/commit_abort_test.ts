@@ -48,7 +48,7 @@ const PHASES: readonly Phase[] = [
   },
   {
     what: "while it awaits the prewrite response",
-    stall: (fixture) => fixture.fault({ method: "KvPrewrite" }, fault.dropReply()),
+    stall: (fixture) => fixture.fault({ method: "KvPrewrite" }, fault.dropResponse()),
     ends: { "2pc": "rolled-back", "async": "undetermined", "1pc": "undetermined" },
     isCommitted: { "async": true, "1pc": true },
   },
@@ -60,7 +60,7 @@ const PHASES: readonly Phase[] = [
   },
   {
     what: "while it awaits the primary's commit response",
-    stall: (fixture) => fixture.fault({ method: "KvCommit" }, fault.dropReply()),
+    stall: (fixture) => fixture.fault({ method: "KvCommit" }, fault.dropResponse()),
     ends: { "2pc": "undetermined", "async": "committed", "1pc": "committed" },
     isCommitted: { "2pc": true, "async": true, "1pc": true },
   },
@@ -144,7 +144,7 @@ for (const commit of ["2pc", "async", "1pc"] as const) {
     for (const reason of abortReasons()) {
       await using fixture = await CommitFixture.start(NO_INTERCEPTORS);
       const txn = await beginTwoKeyTxn(fixture, { commit });
-      fixture.fault({ method: commit === "2pc" ? "KvCommit" : "KvPrewrite" }, fault.dropReply());
+      fixture.fault({ method: commit === "2pc" ? "KvCommit" : "KvPrewrite" }, fault.dropResponse());
       const { committing } = await abortWith(reason, fixture, (options) => txn.commit(options));
       const failure = await failureOf(fixture.run(committing));
       assert.ok(failure instanceof UndeterminedError && failure !== reason, String(reason));
@@ -216,7 +216,7 @@ for (const commit of ["2pc", "async"] as const) {
 test("[TXN-070] transaction() does not retry an undetermined commit", async () => {
   await using fixture = await CommitFixture.start({ client: { attemptTimeoutMs: 1_000 } });
   let runs = 0;
-  const rule = fixture.fault({ method: "KvPrewrite" }, fault.dropReply());
+  const rule = fixture.fault({ method: "KvPrewrite" }, fault.dropResponse());
   const error = await failureOf(fixture.run(fixture.txns.run((txn) => {
     runs++;
     txn.put("a", String(runs));
@@ -272,7 +272,7 @@ for (const [what, method, commit, finalState] of CLOSE_CASES) {
   test(`[TXN-070] close() during ${what} leaves the transaction ${finalState}`, async () => {
     await using fixture = await CommitFixture.start();
     const txn = await fixture.beginWithWrites(["a", "b"], { commit });
-    fixture.fault({ method }, fault.dropReply());
+    fixture.fault({ method }, fault.dropResponse());
     const committing = failureOf(txn.commit());
     await fixture.settle(100);
     const before = fixture.clock.now();

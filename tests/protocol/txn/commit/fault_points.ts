@@ -63,7 +63,7 @@ export const EVENTS = {
   },
   "rival": { act: startRival },
   "locking-rival": { act: ({ startRival }) => startRival("pessimistic") },
-  "lost-reply": { effect: fault.dropReply() },
+  "lost-reply": { effect: fault.dropResponse() },
   "lost-request": { effect: fault.dropRequest() },
   // The store applies the request but returns a region error.
   "stale-executed": { effect: fault.staleCommand({ isExecuted: true }) },
@@ -75,28 +75,31 @@ export const EVENTS = {
   // The request arrives after all timeouts and TTLs have expired.
   "late": { effect: fault.delay(45_000) },
   // The competing transaction resolves the locks before the request is retried or arrives.
-  "lost-reply-rival": { act: startRival, effect: fault.dropReply() },
+  "lost-reply-rival": { act: startRival, effect: fault.dropResponse() },
   "lost-request-rival": { act: startRival, effect: fault.dropRequest() },
   "late-rival": { act: startRival, effect: fault.delay(4_000) },
   // The region changes before the retry.
   "lost-reply-split": {
     act: ({ fixture }) => runBeforeRetry(fixture, () => fixture.cluster.split("b")),
-    effect: fault.dropReply(),
+    effect: fault.dropResponse(),
   },
   // The regions have no leader until after the commit times out.
   "lost-reply-leaderless": {
     act: ({ fixture }) => {
       const keys = ["a", "z"];
-      fixture.clock.timer(LEADERLESS_MS, () => keys.forEach((key) => void fixture.cluster.moveLeader(key)));
+      fixture.clock.timer(
+        LEADERLESS_MS,
+        () => keys.forEach((key) => void fixture.cluster.transferLeader(key)),
+      );
       return runBeforeRetry(fixture, async () => {
         for (const key of keys) await fixture.cluster.dropLeader(key);
       });
     },
-    effect: fault.dropReply(),
+    effect: fault.dropResponse(),
   },
   "lost-reply-merge": {
     act: ({ fixture }) => runBeforeRetry(fixture, () => fixture.cluster.merge("m")),
-    effect: fault.dropReply(),
+    effect: fault.dropResponse(),
   },
 } as const satisfies Readonly<Record<string, FaultEvent>>;
 
@@ -450,8 +453,8 @@ function runBeforeRetry({ clock }: TxnFixture, work: () => Promise<void>): Promi
 }
 
 async function moveLeaders({ cluster }: TxnFixture): Promise<void> {
-  await cluster.moveLeader("a");
-  await cluster.moveLeader("z");
+  await cluster.transferLeader("a");
+  await cluster.transferLeader("z");
 }
 
 function putAll(txn: Transaction, keys: readonly string[], value: string): void {

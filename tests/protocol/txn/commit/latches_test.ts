@@ -95,7 +95,7 @@ test("[T-68] [TXN-088] a pessimistic transaction bypasses latches", async () => 
 test("[TXN-088] an undetermined commit releases its latch", async () => {
   await using fixture = await startClientFixture({ localLatches: 64 });
   const { client, cluster, run } = fixture;
-  const dropReplyRule = cluster.faults.add({ method: "KvPrewrite" }, fault.dropReply());
+  const dropReplyRule = cluster.faults.add({ method: "KvPrewrite" }, fault.dropResponse());
   const first = client.transaction((txn) => txn.put("k", "first"), { timeoutMs: 2_000 });
   const failed = assert.rejects(first, { kind: "undetermined" });
   await run(failed);

@@ -26,7 +26,10 @@ async function loseCommit(
   const txn = await fixture.clock.run(txns.begin(options));
   for (const key of KEYS) txn.put(key, `${key}!`);
   if (options.mode === "pessimistic") await fixture.clock.run(txn.lock(KEYS));
-  using _lost = fixture.cluster.faults.add({ method }, isExecuted ? fault.dropReply() : fault.dropRequest());
+  using _lost = fixture.cluster.faults.add(
+    { method },
+    isExecuted ? fault.dropResponse() : fault.dropRequest(),
+  );
   let error: unknown;
   await fixture.clock.run(txn.commit({ timeoutMs: 1_500 }).catch((thrown) => error = thrown));
   assert.ok(error instanceof UndeterminedError, String(error));

@@ -83,7 +83,7 @@ test("[TXN-132] flushConcurrency bounds the Flush requests in flight", async () 
 
 test("[TXN-132] a flush is idempotent across lost, duplicated and retried requests and splits", async () => {
   const effects = [
-    fault.dropReply(),
+    fault.dropResponse(),
     fault.dropRequest(),
     fault.staleCommand({ isExecuted: true }),
     fault.duplicate(),
@@ -175,7 +175,7 @@ test("[TXN-135] ResolveLock is sent only to the regions with flushed keys, even 
     });
     await fixture.settle(1_000);
     await fixture.cluster.split("c");
-    fixture.fault("KvResolveLock", fault.dropReply());
+    fixture.fault("KvResolveLock", fault.dropResponse());
     await fixture.run<unknown>(txn[end]());
     await fixture.settle(60_000);
     assert.deepEqual(await fixture.locked(), [], end);

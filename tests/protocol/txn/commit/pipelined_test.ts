@@ -252,7 +252,7 @@ test("[TXN-133] writeThrottleRatio delays the next flush", async () => {
 });
 
 test("[TXN-134] [T-63] a lost Commit request or response is undetermined, and resolve() returns the outcome", async () => {
-  for (const effect of [fault.dropReply(), fault.dropRequest()]) {
+  for (const effect of [fault.dropResponse(), fault.dropRequest()]) {
     await using fixture = await startFixture();
     const txn = await fixture.run(fixture.txns.begin(FLUSH_EVERY_WRITE));
     await writeAndFlush(fixture, txn, () => txn.put("a", "1"));

@@ -187,7 +187,7 @@ test('[TXN-086] assertions "off" ignores a false assertion', async () => {
 test("[TXN-077] [T-05] after a lost response, every prewrite of those keys sets is_retry_request", async () => {
   await using fixture = await CommitFixture.start({ client: { attemptTimeoutMs: 1_000 } });
   const txn = await fixture.beginWithWrites(["a", "f"], { commit: "2pc" });
-  fixture.fault("KvPrewrite", fault.dropReply());
+  fixture.fault("KvPrewrite", fault.dropResponse());
   fixture.fault({ method: "KvPrewrite", skip: 1, times: 1 }, fault.delay(1));
   const committing = txn.commit();
   await fixture.settle(500);

@@ -46,7 +46,10 @@ async function assertCommitTs(fixture: CommitFixture, key: string, around: Times
 }
 
 for (
-  const [lostMessage, effect] of [["response", fault.dropReply()], ["request", fault.dropRequest()]] as const
+  const [lostMessage, effect] of [["response", fault.dropResponse()], [
+    "request",
+    fault.dropRequest(),
+  ]] as const
 ) {
   test(`[TXN-079] [T-01] [T-21] commit is undetermined but resolvable if every ${lostMessage} of the primary's Commit is lost`, async () => {
     await using fixture = await CommitFixture.start(SHORT_ATTEMPTS);
@@ -69,7 +72,7 @@ for (
 test("[TXN-079] [T-02] a region error after a lost Commit response leaves the commit undetermined", async () => {
   await using fixture = await CommitFixture.start(SHORT_ATTEMPTS);
   const txn = await fixture.beginWithWrites(["a"], { commit: "2pc" });
-  fixture.fault("KvCommit", fault.dropReply());
+  fixture.fault("KvCommit", fault.dropResponse());
   // Applies from the second attempt, once the previous rule is used up.
   const rule = fixture.fault({ method: "KvCommit" }, fault.staleCommand());
   await commitUndetermined(fixture, txn);
@@ -80,7 +83,7 @@ test("[TXN-079] [T-02] a region error after a lost Commit response leaves the co
 test("[TXN-079] [T-02] a Commit retried after a lost response succeeds at the same commitTs", async () => {
   await using fixture = await CommitFixture.start(SHORT_ATTEMPTS);
   const txn = await fixture.beginWithWrites(["a"], { commit: "2pc" });
-  fixture.fault("KvCommit", fault.dropReply());
+  fixture.fault("KvCommit", fault.dropResponse());
   const { commitTs } = await fixture.run(txn.commit());
   assert.ok(commitTs !== undefined);
   assert.equal(await assertCommitTs(fixture, "a", commitTs), commitTs);
@@ -134,7 +137,7 @@ test("[TXN-081] [T-71] UndeterminedResult on a BatchRollback is retried", async 
 
 test("[TXN-096] [T-71] a 2PC prewrite is retried after UndeterminedResult or a lost request or response", async () => {
   await using fixture = await CommitFixture.start(SHORT_ATTEMPTS);
-  for (const effect of [fault.undeterminedResult(), fault.dropReply(), fault.dropRequest()]) {
+  for (const effect of [fault.undeterminedResult(), fault.dropResponse(), fault.dropRequest()]) {
     const txn = await fixture.beginWithWrites(["a", "x"], { commit: "2pc" });
     fixture.fault("KvPrewrite", effect);
     await fixture.run(txn.commit());
@@ -149,7 +152,7 @@ test("[TXN-096] [T-71] a 2PC prewrite is retried after UndeterminedResult or a l
 test("[TXN-096] a 2PC prewrite that never gets a response fails and rolls back", async () => {
   await using fixture = await CommitFixture.start(SHORT_ATTEMPTS);
   const txn = await fixture.beginWithWrites(["a", "x"], { commit: "2pc" });
-  const rule = fixture.fault({ method: "KvPrewrite", key: "x" }, fault.dropReply());
+  const rule = fixture.fault({ method: "KvPrewrite", key: "x" }, fault.dropResponse());
   await assert.rejects(fixture.run(txn.commit({ timeoutMs: 3_000 })), { kind: "timeout" });
   await fixture.settle(2_000);
   rule.remove();
@@ -166,7 +169,7 @@ for (const commit of ["async", "1pc"] as const) {
   });
 
   for (
-    const [lostMessage, effect] of [["response", fault.dropReply()], [
+    const [lostMessage, effect] of [["response", fault.dropResponse()], [
       "request",
       fault.dropRequest(),
     ]] as const
@@ -186,7 +189,7 @@ for (const commit of ["async", "1pc"] as const) {
   test(`[TXN-095] [TXN-096] a prewrite retried after a lost response returns the original commitTs (${commit})`, async () => {
     await using fixture = await CommitFixture.start(SHORT_ATTEMPTS);
     const txn = await fixture.beginWithWrites(["a", "b"], { commit });
-    fixture.fault("KvPrewrite", fault.dropReply());
+    fixture.fault("KvPrewrite", fault.dropResponse());
     const { commitTs, path } = await fixture.run(txn.commit());
     assert.ok(path === commit && commitTs !== undefined);
     await fixture.settle();
@@ -220,16 +223,16 @@ for (const commit of ["async", "1pc"] as const) {
     await using fixture = await CommitFixture.start(SHORT_ATTEMPTS);
     const txn = await fixture.beginWithWrites(["a"], { commit });
     await fixture.base.put("a");
-    fixture.fault("KvPrewrite", fault.dropReply());
+    fixture.fault("KvPrewrite", fault.dropResponse());
     await assert.rejects(fixture.run(txn.commit()), { kind: "write-conflict" });
     const insert = await fixture.begin({ commit });
     insert.insert("a", "1");
-    fixture.fault("KvPrewrite", fault.dropReply());
+    fixture.fault("KvPrewrite", fault.dropResponse());
     await assert.rejects(fixture.run(insert.commit()), { kind: "key-exists" });
     const assertion = await fixture.begin({ commit });
     assertion.put("b", "1");
     assertion.assertExists("b");
-    fixture.fault("KvPrewrite", fault.dropReply());
+    fixture.fault("KvPrewrite", fault.dropResponse());
     await assert.rejects(fixture.run(assertion.commit()), { kind: "assertion-failed" });
   });
 }
@@ -239,7 +242,7 @@ test("[TXN-096] [T-03] 1PC is undetermined if its retry conflicts on a CheckNotE
   const txn = await fixture.beginWithWrites(["b"], { commit: "1pc" });
   txn.insert("a", "1");
   txn.delete("a");
-  fixture.fault("KvPrewrite", fault.dropReply());
+  fixture.fault("KvPrewrite", fault.dropResponse());
   const commitPromise = failureOf(txn.commit());
   await fixture.settle(500);
   await fixture.base.put("a");
@@ -280,7 +283,7 @@ test("[TXN-096] [T-04] a failed assertion makes async commit a definite failure 
   await using fixture = await CommitFixture.start(SHORT_ATTEMPTS);
   const txn = await fixture.beginWithWrites(["a", "x"], { commit: "async" });
   txn.assertExists("x");
-  const rule = fixture.fault(matchRegionPrewrites(fixture, "a"), fault.dropReply());
+  const rule = fixture.fault(matchRegionPrewrites(fixture, "a"), fault.dropResponse());
   await assert.rejects(fixture.run(txn.commit({ timeoutMs: 3_000 })), { kind: "timeout" });
   rule.remove();
   await fixture.settle(30_000);
@@ -301,7 +304,7 @@ test("[TXN-096] [T-04] async commit is a definite failure if one batch was never
 test("[TXN-091] [TXN-095] [T-06] 1PC detects that it committed if the response is lost and the region then splits", async () => {
   await using fixture = await CommitFixture.start(SHORT_ATTEMPTS);
   const txn = await fixture.beginWithWrites(["a", "f"], { commit: "1pc" });
-  fixture.fault("KvPrewrite", fault.dropReply());
+  fixture.fault("KvPrewrite", fault.dropResponse());
   const commitPromise = txn.commit();
   await fixture.settle(500);
   await fixture.cluster.split("e");
@@ -365,7 +368,7 @@ test("[TXN-096] [T-03] [T-06] a blocking lock after a lost 1PC request and a spl
 test("[TXN-095] [TXN-096] 1PC is undetermined after a lost response and a split if CheckTxnStatus times out", async () => {
   await using fixture = await CommitFixture.start(SHORT_ATTEMPTS);
   const txn = await fixture.beginWithWrites(["a", "f"], { commit: "1pc" });
-  fixture.fault("KvPrewrite", fault.dropReply());
+  fixture.fault("KvPrewrite", fault.dropResponse());
   fixture.fault({ method: "KvCheckTxnStatus" }, fault.dropRequest());
   const commitPromise = commitUndetermined(fixture, txn, 10_000);
   await fixture.settle(500);
@@ -377,7 +380,7 @@ test("[TXN-095] [TXN-096] 1PC is undetermined after a lost response and a split 
 test("[TXN-094] an async commit that a reader has recovered returns the recovered commitTs", async () => {
   await using fixture = await CommitFixture.start(SHORT_ATTEMPTS);
   const txn = await fixture.beginWithWrites(["a", "x"], { commit: "async" });
-  fixture.fault({ ...matchRegionPrewrites(fixture, "a"), times: 1 }, fault.dropReply());
+  fixture.fault({ ...matchRegionPrewrites(fixture, "a"), times: 1 }, fault.dropResponse());
   const commitPromise = txn.commit();
   await fixture.settle(500);
   fixture.cluster.jumpTso(60_000);

@@ -22,11 +22,11 @@ const EVENTS = {
   "nothing": () => Promise.resolve(),
   "split": ({ cluster }) => cluster.split("b"),
   "leader-move": async ({ cluster }) => {
-    await cluster.moveLeader("a");
-    await cluster.moveLeader("z");
+    await cluster.transferLeader("a");
+    await cluster.transferLeader("z");
   },
   "lost-reply": ({ cluster }, method) => {
-    cluster.faults.add({ method, times: 1 }, fault.dropReply());
+    cluster.faults.add({ method, times: 1 }, fault.dropResponse());
     return Promise.resolve();
   },
   "lost-request": ({ cluster }, method) => {

@@ -166,7 +166,7 @@ test("releasing a lock on a new leader does not wake waiters on the old one", as
   await using db = await MvccFixture.start();
   await db.lock(["k"], at(10), at(10));
   const pending = await startWaiter(db, ["k"], 20);
-  await db.cluster.moveLeader("k");
+  await db.cluster.transferLeader("k");
   await db.rollback(["k"], at(10));
   await db.clock.advance(499);
   assert.equal(pending.isDone(), false);

@@ -246,7 +246,7 @@ test("[TXN-150] a follower read advances the leader's max_ts, and a new leader s
   const first = await db.prewrite({ k: "1" }, at(3), { useAsyncCommit: true });
   assert.equal(first.minCommitTs, oracleTs + 100n);
   const third = region.peers.find(({ id }) => id !== region.leader?.id && id !== follower.id);
-  await db.cluster.moveLeader("k", third?.storeId);
+  await db.cluster.transferLeader("k", third?.storeId);
   const second = await db.prewrite({ l: "1" }, at(3), { useAsyncCommit: true });
   assert.ok(second.minCommitTs > oracleTs);
 });

@@ -366,7 +366,7 @@ test("[TXN-163] a lost CheckTxnStatus response does not make a read undetermined
   await using fixture = await SnapshotFixture.start();
   const startTs = await fixture.ts();
   await fixture.prewrite(["p", "s"], { startTs, ttlMs: 60_000n, secondaries: ["s"] });
-  using _lost = fixture.cluster.faults.add({ method: "KvCheckTxnStatus" }, fault.dropReply());
+  using _lost = fixture.cluster.faults.add({ method: "KvCheckTxnStatus" }, fault.dropResponse());
   const snapshot = await fixture.snapshot();
   await assert.rejects(
     fixture.run(snapshot.get("s", { timeoutMs: 3_000 })),

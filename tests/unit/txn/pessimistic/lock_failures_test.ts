@@ -129,7 +129,7 @@ test("[TXN-116] [T-70] a single key is released if its lock response is lost", a
   await using fixture = await startRecording();
   const { client, clock, cluster } = fixture;
   const txn = await begin(fixture, client);
-  cluster.faults.add({ method: "KvPessimisticLock" }, fault.dropReply());
+  cluster.faults.add({ method: "KvPessimisticLock" }, fault.dropResponse());
   await assert.rejects(clock.run(txn.lock(["a"], { timeoutMs: 2_000 })), (error) => TikvError.is(error));
   cluster.faults.clear();
   await clock.advance(1_000);

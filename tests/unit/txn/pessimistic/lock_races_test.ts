@@ -148,7 +148,7 @@ test("[TXN-121] a lock from a statement's previous attempt is released if the ca
 test("[TXN-116] [T-70] a transaction whose callback times out also rolls back the locks whose response was lost", async () => {
   await using fixture = await startRecording();
   const { client, clock, cluster } = fixture;
-  const lostLockResponses = cluster.faults.add({ method: "KvPessimisticLock" }, fault.dropReply());
+  const lostLockResponses = cluster.faults.add({ method: "KvPessimisticLock" }, fault.dropResponse());
   const rollbackLost = cluster.faults.add({ method: "KVPessimisticRollback" }, fault.dropRequest());
   const runPromise = client.txns.run(async (txn) => {
     await assert.rejects(txn.lock(["a"], { timeoutMs: 500 }), TikvError);

@@ -77,7 +77,7 @@ test("[TXN-150] every replicaRead mode sees earlier commits", async () => {
 test('[TXN-150] [TXN-152] [REG-042] [REG-076] "closest" sends every read to the replica with matching labels', async () => {
   await using fixture = await Fixture.start({ labels: { zone: "c" } });
   await fixture.put("k", "v");
-  await fixture.cluster.moveLeader("k", 1n);
+  await fixture.cluster.transferLeader("k", 1n);
   await fixture.get("k", {});
   fixture.takeCounts();
   for (let i = 0; i < 5; i++) assert.equal(await fixture.get("k", { replicaRead: "closest" }), "v");
@@ -92,7 +92,7 @@ test("[TXN-150] batch gets, scans and reads in a transaction also use replicas",
   const { client, clock, cluster } = fixture;
   await fixture.put("a", "1");
   await fixture.put("b", "2");
-  await cluster.moveLeader("a", 1n);
+  await cluster.transferLeader("a", 1n);
   await clock.run(client.warmUp());
   cluster.calls.clear();
   const closestSnapshot = await clock.run(client.snapshot({ replicaRead: "closest" }));
@@ -117,7 +117,7 @@ test("[TXN-151] [ORA-004] [ORA-005] a stale read is served by an up-to-date repl
   await fixture.get("k", {});
   await clock.advance(5_000);
   await fixture.put("k", "new");
-  await cluster.moveLeader("k", 1n);
+  await cluster.transferLeader("k", 1n);
   await fixture.get("k", { staleMs: 3_000 });
   cluster.calls.clear();
   for (let i = 0; i < 5; i++) assert.equal(await fixture.get("k", { staleMs: 3_000 }), "old");
@@ -131,7 +131,7 @@ test("[TXN-151] a stale read falls back to the leader if the replica lags", asyn
   await using fixture = await Fixture.start({ labels: { zone: "c" } });
   const { clock, cluster } = fixture;
   await fixture.put("k", "old");
-  await cluster.moveLeader("k", 1n);
+  await cluster.transferLeader("k", 1n);
   await clock.advance(1);
   cluster.lagStore(3n, Infinity);
   await clock.advance(5_000);
@@ -165,7 +165,7 @@ test("[REG-060] [REG-041] [TXN-154] [OBS-034] [OBS-035] ReadDetails counts leade
   await using fixture = await Fixture.start({ labels: { zone: "c" } });
   const { clock, cluster, client } = fixture;
   await fixture.put("k", "v");
-  await cluster.moveLeader("k", 1n);
+  await cluster.transferLeader("k", 1n);
   await clock.advance(1_000);
   await fixture.get("k", {});
   const details = new ReadDetails();
@@ -190,7 +190,7 @@ test("[T-56] [TXN-151] a stale read that hits a lock resolves it and retries on 
   await using fixture = await Fixture.start({ labels: { zone: "c" } });
   const { clock, cluster, client } = fixture;
   await fixture.put("k", "old");
-  await cluster.moveLeader("k", 1n);
+  await cluster.transferLeader("k", 1n);
   await fixture.get("k", {});
   // The Commit is lost, which leaves the lock.
   using _lost = cluster.faults.add({ method: "KvCommit" }, fault.dropRequest());
@@ -211,7 +211,7 @@ test("[TXN-151] a stale read on the leader is sent as a normal read, so later co
   await using fixture = await Fixture.start({ labels: { zone: "a" } });
   const { clock, cluster, client } = fixture;
   await fixture.put("k", "old");
-  await cluster.moveLeader("k", 1n);
+  await cluster.transferLeader("k", 1n);
   await fixture.get("k", {});
   const txn = await clock.run(client.begin({ commit: "1pc", causalConsistency: true }));
   txn.put("k", "new");
@@ -230,7 +230,7 @@ test("[TXN-152] [REG-039] a busy leader redirects reads to an idle replica, and 
   await using fixture = await Fixture.start();
   const { cluster } = fixture;
   await fixture.put("k", "v");
-  await cluster.moveLeader("k", 1n);
+  await cluster.transferLeader("k", 1n);
   await fixture.get("k", {});
   cluster.setBusy(1n, 500);
   fixture.takeCounts();
@@ -247,7 +247,7 @@ test("[TXN-150] [REG-038] [REG-037] [RPC-023] prefer-leader avoids a leader with
   await using fixture = await Fixture.start();
   const { cluster, clock } = fixture;
   await fixture.put("k", "v");
-  await cluster.moveLeader("k", 1n);
+  await cluster.transferLeader("k", 1n);
   const snapshotOptions = { replicaRead: "prefer-leader" } as const;
   await fixture.get("k", snapshotOptions);
   fixture.takeCounts();
@@ -271,7 +271,7 @@ test("[TXN-150] [TXN-151] replicas serve stale reads while the leader is down", 
   await using fixture = await Fixture.start({ storeLivenessTimeoutMs: 100 });
   const { cluster, clock } = fixture;
   await fixture.put("k", "v");
-  await cluster.moveLeader("k", 1n);
+  await cluster.transferLeader("k", 1n);
   await clock.advance(10);
   const staleSnapshot = await clock.run(fixture.client.snapshot({ staleMs: 1, cacheBytes: 0 }));
   await clock.run(staleSnapshot.get("k"));
@@ -287,7 +287,7 @@ test("[TXN-150] [TXN-151] replica and leader reads return the same data at the s
     const pick = <T>(list: readonly T[]): T => list[Math.floor(random.next() * list.length)] as T;
     const keys = ["a", "f", "m", "t"];
     const change: readonly (() => Promise<void> | void)[] = [
-      () => cluster.moveLeader(pick(keys), pick([1n, 2n, 3n])),
+      () => cluster.transferLeader(pick(keys), pick([1n, 2n, 3n])),
       () => cluster.split(pick(["d", "h", "p", "w"])),
       () => cluster.lagStore(pick([1n, 2n, 3n]), pick([0, 0, 100, 3_000])),
       () => cluster.setBusy(pick([1n, 2n, 3n]), pick([0, 200])),

@@ -57,7 +57,7 @@ test("[TXN-118] a rollback releases all locks despite a region split and a lost 
   const txn = await begin(fixture, client);
   await clock.run(txn.lock(["a", "z"]));
   await clock.run(cluster.split("m"));
-  cluster.faults.add({ method: "KVPessimisticRollback", times: 1 }, fault.dropReply());
+  cluster.faults.add({ method: "KVPessimisticRollback", times: 1 }, fault.dropResponse());
   await clock.run(txn.rollback());
   assert.deepEqual(await locksIn(fixture, client, ["a", "z"]), []);
 });
