@@ -10,7 +10,7 @@ export class UsageError extends Error {}
 export type OptionType = "text" | "flag" | "list";
 
 export interface Arguments {
-  /** The positional arguments; the first is the command. */
+  /** The first is the command. */
   readonly words: readonly string[];
   readonly options: Readonly<Record<string, string | true | readonly string[]>>;
 }

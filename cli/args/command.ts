@@ -10,7 +10,6 @@ import type { OptionType } from "./arguments.ts";
  */
 export type Options = Readonly<Record<string, string>>;
 
-/** A command or subcommand. */
 export interface CliCommand {
   /** One sentence, without a full stop. */
   readonly summary: string;
@@ -53,7 +52,6 @@ export const GLOBAL_OPTIONS = {
   "version": "Print the version",
 } as const satisfies Options;
 
-/** One entry of {@linkcode Options}. */
 export interface Option {
   readonly name: string;
   readonly type: OptionType;

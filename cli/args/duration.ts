@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// Parses and formats durations and timestamps.
 
 import { physicalMsOf, type Timestamp } from "../../src/types.ts";
 import type { OptionName } from "../commands.ts";

@@ -22,9 +22,7 @@ export interface CommandLine {
   readonly command: string;
   readonly operands: readonly string[];
   readonly values: Readonly<Partial<Record<OptionName, string | boolean | readonly string[]>>>;
-  /** The encoding of keys. */
   readonly keys: TextEncoding;
-  /** The encoding of values. */
   readonly valuesAs: TextEncoding;
   readonly isJson: boolean;
   /** Options that were given but do not apply to the command. */

@@ -57,7 +57,7 @@ export class BackupRun {
   readonly #sourceMonitor: SourceMonitor;
   readonly #retention: Retention;
   readonly #status = new StatusLine();
-  /** Aborted when log writing or the background task fails. */
+  /** Aborted when the log writer or the background task fails. */
   readonly #abortController = new AbortController();
   readonly #signal: AbortSignal;
   /** The background task: a snapshot or retention. */

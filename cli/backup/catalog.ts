@@ -27,7 +27,7 @@ import type { Corruption, CorruptionsByFile } from "./windows.ts";
 
 /** A backup, with the corruptions and warnings found while listing its directory. */
 export interface Catalog extends Backup {
-  /** The format version of the manifest on disk; undefined if it is missing or damaged. */
+  /** The format version of the manifest on disk; undefined if it is missing or corrupt. */
   readonly version: number | undefined;
   /** Missing files, and corruption in the manifest or in files that it does not list, such as the tail. */
   readonly faults: CorruptionsByFile;
@@ -35,7 +35,7 @@ export interface Catalog extends Backup {
   readonly warnings: readonly string[];
 }
 
-/** The DIR operand. */
+/** Returns the DIR operand. */
 export function directoryOf({ command, operands: [directory = ""] }: CommandLine): string {
   if (directory === "") throw new UsageError(`${command} needs DIR`);
   if (!/^[a-z][a-z\d+.-]+:\/\//i.test(directory)) return directory;
@@ -44,7 +44,7 @@ export function directoryOf({ command, operands: [directory = ""] }: CommandLine
   );
 }
 
-/** Reads an existing backup. With `trustsFiles`, manifest entries without a file are dropped. */
+/** Reads an existing backup. With `ignoreMissingFiles`, manifest entries without a file are dropped. */
 export async function readBackup(directory: string, options: FindOptions = {}): Promise<Catalog> {
   const catalog = await findBackup(directory, options);
   if (catalog === undefined) throw new InputError(`"${directory}" is not a backup: ${MANIFEST} is missing`);
@@ -234,7 +234,7 @@ function snapshotOf({ file, header }: SegmentScan): SnapshotFile[] {
 }
 
 /**
- * A sealed segment covers the interval in its file name, even if damaged. The tail covers only up to its last
+ * A sealed segment covers the interval in its file name, even if corrupt. The tail covers only up to its last
  * intact checkpoint.
  */
 function logOf({ file, header, checkpoint }: SegmentScan): LogFile[] {

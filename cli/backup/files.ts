@@ -28,7 +28,10 @@ export interface FileReadOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-/** Yields the entries of the files in order. Throws a {@linkcode FileFault} if one is missing or damaged. */
+/**
+ * Yields the entries of the files in order. Throws a {@linkcode BackupFileError} if one is missing or
+ * corrupt.
+ */
 export async function* readEntries(
   backup: Backup,
   files: readonly BackupFile[],

@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// Merges and formats the gap records of a backup log.
 
 import { formatTime } from "../args/duration.ts";
 import { formatRange } from "../args/options.ts";

@@ -110,7 +110,9 @@ export async function backupStatus(args: CommandLine, print: Print): Promise<num
   return problems.length === 0 ? 0 : 1;
 }
 
-/** Reads every file. Exits with 1 if one is missing or damaged, or the end of the backup is not restorable. */
+/**
+ * Reads every file. Exits with 1 if one is missing or corrupt, or the end of the backup is not restorable.
+ */
 export async function verifyBackup(args: CommandLine, print: Print): Promise<number> {
   const catalog = await openCatalog(args);
   const { manifest } = catalog;

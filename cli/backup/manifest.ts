@@ -16,7 +16,7 @@ export interface BackupFile {
 
 export interface SnapshotFile extends BackupFile {
   readonly ts: Timestamp;
-  /** The data files, in key order. Empty in format 1, where the snapshot file holds the entries. */
+  /** The data files, in key order. Empty in format 1, where the snapshot file contains the entries. */
   readonly parts: readonly BackupFile[];
   /** The snapshot was verified against the previous snapshot plus the replayed log. */
   readonly isChecked: boolean;

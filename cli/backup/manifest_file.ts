@@ -14,11 +14,11 @@ import { coverageGapsOf } from "./windows.ts";
 
 export interface StoredManifest extends Manifest {
   readonly tikvBackup: number;
-  /** The {@linkcode directoryIdOf} of the directory when the manifest was written. */
+  /** The result of {@linkcode readDirectoryId} when the manifest was written. */
   readonly directoryId?: string | undefined;
 }
 
-/** Reads a manifest. Throws a {@linkcode FileFault} if it is missing or damaged. */
+/** Throws a {@linkcode BackupFileError} if the manifest is missing or corrupt. */
 export async function readManifestFile(path: string): Promise<StoredManifest> {
   const bytes = await readFile(path).catch((cause) => Promise.reject(FileFault.of(path, cause)));
   // Windows tools save UTF-16 with a byte order mark. The decoder strips the mark.
@@ -59,7 +59,10 @@ export function writeDurably(path: string, content: string | Uint8Array): Promis
   return replaceFile(path, content, { temporary: temporaryPath(path), syncsDirectory: true });
 }
 
-/** Distinguishes a directory from its copies. The creation time is needed because inodes are reused. */
+/**
+ * Returns an ID that distinguishes a directory from its copies. It includes the creation time, because inodes
+ * are reused.
+ */
 export async function directoryIdOf(directory: string): Promise<string> {
   const { ino, birthtimeMs } = await stat(directory);
   return `${ino}-${Math.floor(birthtimeMs)}`;

@@ -3,7 +3,6 @@
 
 import type { Timestamp } from "../../mod.ts";
 
-/** The manifest, which indexes the data files. */
 export const MANIFEST = "manifest.json";
 /** The saved manifest of a directory upgraded from format 1, whose files have no metadata header. */
 export const FORMAT_1_MANIFEST = "manifest-1.json";
@@ -18,7 +17,6 @@ export interface ParsedFileName {
   readonly toTs: Timestamp;
 }
 
-/** The name of a sealed log segment. */
 export function logName(fromTs: Timestamp, toTs: Timestamp): string {
   return `log-${fromTs}-${toTs}.tikvseg`;
 }

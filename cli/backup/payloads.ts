@@ -59,7 +59,6 @@ export function jsonPayload(value: object): Uint8Array {
   return utf8Encode(toStoredJson(value));
 }
 
-/** The inverse of {@linkcode jsonPayload}. */
 export function parseJson<T>(payload: Uint8Array): T {
   return parseStored<T>(utf8Decode(payload));
 }

@@ -215,7 +215,6 @@ class RestoreRun {
     this.#state.close();
   }
 
-  /** Iterates over the expected entries of the target. */
   async *#expectedPages(step: string): SortedPages {
     const { rename, signal } = this.#options;
     const status = new StatusLine();

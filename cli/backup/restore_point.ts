@@ -44,7 +44,7 @@ export function restorePoint(
   }
   const ts = timestampFor(target, manifest);
   const fallbackHint = fallbackHintOf(catalog, { ts, faults });
-  // If the tail is damaged, "latest" would silently restore an older state.
+  // If the tail is corrupt, "latest" would silently restore an older state.
   if (target === "latest" && faults.has(TAIL)) throw new InputError([...messages, fallbackHint].join("\n"));
 
   const manifestWithoutGaps = { ...manifest, gaps: [] };
@@ -74,7 +74,7 @@ export function restorePoint(
 }
 
 /**
- * Verifies the files of a restore. Falling back to an older snapshot requires `skipsDamaged`, because the log
+ * Verifies the files of a restore. Falling back to an older snapshot requires `skipCorrupt`, because the log
  * after it may be unverified.
  */
 export async function verifyChain(

@@ -15,7 +15,7 @@ import { TAIL } from "./names.ts";
 export class Retention {
   readonly #backup: BackupDirectory;
   readonly #retainMs: number;
-  /** Timestamps of the snapshots that were found damaged. */
+  /** Timestamps of the snapshots that failed verification. */
   readonly damaged: Set<bigint> = new Set();
 
   constructor(backup: BackupDirectory, retainMs: number) {

@@ -11,13 +11,13 @@ import { utf8Encode } from "../../src/bytes/utf8.ts";
 import { InputError } from "../formats/input.ts";
 import { renameDurably, writeAt } from "../transfer/files.ts";
 
-/** One verified frame. */
+/** A frame whose checksum has been verified. */
 export interface SegmentFrame {
   readonly kind: keyof typeof KINDS;
   readonly payload: Uint8Array;
 }
 
-/** A file is missing, unreadable or damaged. */
+/** A file is missing, unreadable or corrupt. */
 export class FileFault extends InputError {
   constructor(path: string, problem: string) {
     super(`"${path}" ${problem}`);
@@ -57,7 +57,7 @@ export class SegmentWriter {
     }
   }
 
-  /** The SHA-256 of the file so far. */
+  /** The SHA-256 of the bytes written so far. */
   get sha256(): string {
     return this.#hash.copy().digest("hex");
   }
@@ -104,7 +104,8 @@ export class SegmentWriter {
 }
 
 /**
- * Reads frames up to the size that the file had when it was opened. Every failure is a {@linkcode FileFault}.
+ * Reads frames up to the size that the file had when it was opened. Every failure is a
+ * {@linkcode BackupFileError}.
  */
 export class SegmentReader {
   readonly path: string;

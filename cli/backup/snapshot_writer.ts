@@ -26,7 +26,6 @@ export interface SnapshotWriterOptions {
   readonly client: Client;
   readonly backup: BackupDirectory;
   readonly signal: AbortSignal;
-  /** The maximum time to keep a part open. */
   readonly partMs: number;
   /** Called after each part. */
   readonly onProgress: () => Promise<void>;

@@ -19,7 +19,7 @@ export class SourceMonitor {
   readonly #backup: BackupDirectory;
   readonly #registry: BackupRegistry;
   readonly #barrierTtlMs: number;
-  /** The last `seenTs` that PD acknowledged; 0 before the backup is registered. */
+  /** The last high-water mark (`seenTs`) that PD acknowledged; 0 before the backup is registered. */
   #seenTs: Timestamp;
   /** The latest gap registered in PD. Retention may already have removed its record from the directory. */
   #knownGap: BackupRegistration["gap"];

@@ -15,7 +15,7 @@ export type Run = (args: CommandLine, print: Print) => Promise<number>;
 
 export const FAILED = 3;
 
-/** Connects with the command line's options. `--txn` selects the mode unless one is given. */
+/** Connects with the command line's options. `dataMode` overrides `--txn`. */
 export async function connectFor(
   args: CommandLine,
   { dataMode: mode, tracer }: Pick<ConnectOptions, "dataMode" | "tracer"> = {},

@@ -67,7 +67,10 @@ export function writeAccessOf(
   return args.values.txn === true ? { action: "txn-write", range: { start: keys[0] } } : { action, keys };
 }
 
-/** Whether a raw put of this key can crash a store that serves a change feed, or damage a transaction's value. */
+/**
+ * Whether a raw put of this key can crash a store that serves a change feed, or corrupt a transactional
+ * value.
+ */
 export function isHazardousKey(key: Uint8Array): boolean {
   return key.length < TIMESTAMP_BYTES || isMvccKey(key);
 }

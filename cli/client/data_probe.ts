@@ -7,11 +7,11 @@ import { contains, type KeyRange, prefixEnd } from "../../src/bytes/key_range.ts
 import { isEncodedBoundary } from "../../src/pd/metadata/key_mode.ts";
 import type { PdRegion } from "../../src/pd/mod.ts";
 
-/** Transactions append a timestamp of this size to their keys. */
+/** The size of the timestamp suffix of an MVCC key. */
 export const TIMESTAMP_BYTES = 8;
 
 /**
- * The regions to probe: the first `regions` regions of the cluster, and as many again from the key `start`.
+ * The regions to probe: up to `regions` from the start of the key space, and up to `regions` from `start`.
  */
 export interface Sample {
   readonly start: Uint8Array | undefined;
@@ -65,7 +65,7 @@ export class DataProbe {
     return false;
   }
 
-  /** Whether a raw range contains records of transactions, including old versions. */
+  /** Whether a raw range contains MVCC records, including old versions. */
   async hasMvccKeys(range: KeyRange, columnFamily: string): Promise<boolean> {
     // Every transactional value in the default CF has a write or lock record, so skip the scan if there are
     // no such records.

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// One interface over the raw and transactional APIs, for the data commands.
+// A common interface to the raw and transactional APIs, for the data commands.
 
 import {
   type CallOptions,

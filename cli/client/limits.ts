@@ -6,9 +6,9 @@ import { type CommandLine, connectOptionsOf } from "../args/options.ts";
 
 export interface SizeLimits {
   readonly keyBytes: number;
-  /** The limit on a key plus its value. */
+  /** The maximum combined size of a key and its value. */
   readonly entryBytes: number;
-  /** The longest value that fits into a store's Raft entry with a key of this length. */
+  /** The maximum value size that fits in a Raft entry with a key of this length. */
   valueBytes(keyBytes: number): number;
 }
 
@@ -38,7 +38,7 @@ export function sizeErrorOf(
   return size <= limit ? undefined : `the key and its value have ${size} bytes, expected at most ${limit}`;
 }
 
-/** The most bytes that IDs, epochs and a keyspace prefix can add to a Raft entry. */
+/** The maximum Raft entry overhead of IDs, epochs and the keyspace prefix. */
 const HEADER_MARGIN_BYTES = 64;
 /** Commands that write transactional data without `--txn`. */
 const TXN_COMMANDS: ReadonlySet<string> = new Set(["txn import", "restore"]);

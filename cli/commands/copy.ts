@@ -180,7 +180,7 @@ class CopyJob {
     return await this.#replicate(signal);
   }
 
-  /** Opens a probe feed, so that an unsupported range or TiKV version fails before any write. */
+  /** Probes the change feed, so that an unsupported range or TiKV version fails before any write. */
   async #assertFeedSupported(signal: AbortSignal): Promise<void> {
     const { source, range } = this.#options;
     const timeout = AbortSignal.timeout(PROBE_TIMEOUT_MS);
@@ -325,7 +325,7 @@ export interface CopyState {
   readonly ts: Timestamp;
   /** The first snapshot key not yet copied; undefined once the snapshot is complete. */
   readonly next: Uint8Array | undefined;
-  /** The feed position up to which changes are applied. */
+  /** The change feed cursor of the last applied event. */
   readonly cursor: string | undefined;
   /** All changes up to this timestamp are applied. The next run needs the MVCC history after it. */
   readonly doneTs: Timestamp | undefined;
@@ -382,11 +382,11 @@ async function writeCopyState(path: string, state: CopyState): Promise<void> {
 const BATCH_BYTES = 1 << 20;
 const CHECKPOINT_INTERVAL_MS = 2_000;
 /**
- * The timeout of the probe feed. A rejected subscription fails immediately, so a timeout counts as success.
+ * The timeout of the probe subscription. A rejected subscription fails immediately, so a timeout counts as
+ * success.
  */
 const PROBE_TIMEOUT_MS = 5_000;
 const DEFAULT_BARRIER_TTL_MS = 3_600_000;
-/** The limits of a barrier's TTL. */
 const MIN_BARRIER_TTL_MS = 1_000;
 const MAX_BARRIER_TTL_MS = 2 ** 31 - 1;
 const EXIT_DIFFERENT = 1;

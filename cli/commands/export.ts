@@ -36,7 +36,6 @@ import { writeAt } from "../transfer/files.ts";
 const BARRIER_TTL_MS = 3_600_000;
 const GC_PASSED_MESSAGE = "GC has passed its timestamp: pass --replace to start over";
 
-/** Starts or resumes an export. */
 export async function exportTo(args: CommandLine): Promise<ClientWork> {
   const path = exportPathOf(args);
   const isResumed = args.values.resume === true;

@@ -67,7 +67,7 @@ export async function runScheduledGc(
   { args, signal, ...schedule }: CliGcSchedule & { readonly args: CommandLine; readonly signal: AbortSignal },
   print: Print,
 ): Promise<void> {
-  // The timers of a schedule do not keep the process alive.
+  // The GC schedule's timers do not keep the process alive.
   const keepAlive = setInterval(() => {}, schedule.everyMs);
   try {
     await runGcSchedule(client, {

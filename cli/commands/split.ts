@@ -70,7 +70,6 @@ async function report(args: CommandLine, boundaries: readonly Uint8Array[], prin
   else await print([`regions begin at ${formattedKeys.length} keys:`, ...formattedKeys].join("\n"));
 }
 
-/** Scatters the regions of a range across stores. */
 export function scatter(args: CommandLine): ClientWork {
   const range = rangeOf(args) ?? {};
   return async (client, print) => {

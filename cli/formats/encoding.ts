@@ -51,7 +51,7 @@ export function formatInline(bytes: Uint8Array, encoding: TextEncoding): string 
   return formatBytes(bytes, encoding === "text" ? "typed" : encoding);
 }
 
-/** Decodes UTF-8; undefined if the bytes are invalid. */
+/** Returns undefined for invalid UTF-8. */
 export function tryDecodeUtf8(bytes: Uint8Array): string | undefined {
   try {
     return DECODER.decode(bytes);

@@ -52,7 +52,7 @@ export function encodeField(
   return encoding === "hex" || text.includes("\\") ? [text, encoding] : [text];
 }
 
-/** The FILE operand of `txn export` and `txn import`. */
+/** Returns the FILE operand of `txn export` and `txn import`. */
 export function exportPathOf({ command, operands: [path = "-"] }: CommandLine): string {
   if (path !== "-") return path;
   throw new UsageError(`${command} needs a FILE; for pipes use dump --txn and load --txn`);

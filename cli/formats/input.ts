@@ -41,9 +41,9 @@ export interface InputSource {
   readonly name: string;
   /** The lowercase file extension, ignoring ".gz", such as `csv`; empty if there is none. */
   readonly extension: string;
-  /** The size; undefined for a stream, which can be read only once. */
+  /** Undefined for a stream, which can be read only once. */
   readonly bytes: number | undefined;
-  /** Reads from the start. */
+  /** Each call reads from the start of the input. */
   read(): AsyncIterable<Uint8Array>;
 }
 

@@ -24,7 +24,7 @@ export class NonDataFilter {
   readonly #onNote: (note: LineNote) => void;
   #rows = 0;
   #nextLine: number;
-  /** Whether the first cell of every row so far is numeric, and whether it is free of spaces. */
+  /** Whether the first column has been numeric so far, and whether it has had no spaces. */
   #isNumeric = true;
   #isUnspaced = true;
   /**

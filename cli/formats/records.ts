@@ -6,7 +6,7 @@ import { InputError, type TextPosition } from "./input.ts";
 
 /** A syntax error at an offset in the text being parsed. */
 export class ParseError extends Error {
-  /** Characters from the start of the text. */
+  /** The character offset in the text. */
   readonly offset: number;
 
   constructor(offset: number, message: string) {
@@ -113,7 +113,6 @@ export async function* recordsOf<T>(
   }
 }
 
-/** The line and column of an offset. */
 export function positionIn(text: string, offset: number): TextPosition {
   return new LineCounter(text, { line: 1, column: 1 }).positionOf(offset);
 }
@@ -165,5 +164,5 @@ const LF = 0x0a;
 const CR = 0x0d;
 const BATCH_RECORDS = 1_024;
 const BATCH_CHARACTERS = 1 << 18;
-/** Fits the largest entry, 8 MiB, with every byte written as `\u0000`. */
+/** Large enough for the maximum entry size, 8 MiB, with every byte escaped as `\u0000`. */
 const MAX_RECORD_BYTES = 51_000_000;

@@ -10,9 +10,9 @@ export interface TableHints {
   readonly columns: readonly string[];
   readonly separator?: string | undefined;
   readonly isUnquoted?: boolean | undefined;
-  /** The first line is data, and the columns are called 1, 2, 3. */
+  /** The file has no header, and the columns are named 1, 2, 3, etc. */
   readonly isHeadless?: boolean | undefined;
-  /** The line of the header; detected by default. */
+  /** The line number of the header; detected by default. */
   readonly headerLine?: number | undefined;
 }
 
@@ -22,7 +22,7 @@ export interface TableLayout extends CsvDialect {
   readonly headerLine: number | undefined;
   /** The rows above the header. */
   readonly titles?: readonly (readonly string[])[] | undefined;
-  /** A name in the header ends with a space. */
+  /** Whether a header cell has trailing spaces. */
   readonly isPadded?: boolean | undefined;
   /** A later line could also be the header, but is more likely data. */
   readonly isHeaderUncertain?: boolean | undefined;

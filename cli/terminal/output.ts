@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// Output as lines, tables and JSON.
 
 import process from "node:process";
 import { printable } from "../formats/encoding.ts";

@@ -20,7 +20,7 @@ export function spillDirectory(): string | undefined {
   }
 }
 
-/** Reads a UTF-8 file; undefined if it does not exist. */
+/** Returns undefined if the file does not exist. */
 export function readIfExists(path: string): Promise<string | undefined> {
   return readFile(path, "utf8").catch((cause) => cause.code === "ENOENT" ? undefined : Promise.reject(cause));
 }

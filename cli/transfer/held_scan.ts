@@ -8,7 +8,10 @@ export interface BarrierScanOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-/** Scans a snapshot page by page under a GC barrier, so that GC cannot overtake a slow consumer. */
+/**
+ * Scans a snapshot page by page under a GC barrier, so that the GC safe point cannot pass its timestamp while
+ * the consumer is slow.
+ */
 export async function* scanWithGcBarrier(
   client: Client,
   range: RangeInput,

@@ -69,7 +69,7 @@ export class EntryStore<T> {
       : startSweeper(this.#layout, client, { everyMs: sweepEveryMs });
   }
 
-  /** Reads one value, usually without a timestamp request. */
+  /** Reads one value, usually without a TSO request. */
   async get(key: string): Promise<T | undefined> {
     return (await this.getEntry(key))?.value;
   }

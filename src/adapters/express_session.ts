@@ -34,7 +34,7 @@ export interface SessionPackage {
   readonly Store: abstract new (...args: any[]) => object;
 }
 
-/** Options of a session store. */
+/** Constructor options of the session store. */
 export interface SessionStoreOptions extends StoreOptions {
   /**
    * The TTL in milliseconds of a session whose cookie has no expiry.

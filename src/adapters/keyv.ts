@@ -90,7 +90,7 @@ class KeyvAdapter implements KeyvStore {
   // Keyv 5 enables iteration only for a known dialect.
   readonly opts = { dialect: "etcd", url: "" };
   readonly #store: EntryStore<MarkedValue<unknown>>;
-  /** The key prefixes of Keyv instances that attached before the last one. */
+  /** The key prefixes of the Keyv instances that were attached earlier. */
   readonly #earlierPrefixes = new Set<string>();
   #version: 5 | 6 | undefined;
   /** Whether Keyv has passed unprefixed keys; undefined until the first key. */

@@ -62,9 +62,9 @@ export interface LevelOptions {
   readonly keyPrefix?: string | undefined;
   /** @deprecated Use `keyPrefix`. */
   readonly keysBeginWith?: string | undefined;
-  /** As in `abstract-level`. @default {"utf8"} */
+  /** The key encoding of `abstract-level`. @default {"utf8"} */
   readonly keyEncoding?: unknown;
-  /** As in `abstract-level`. @default {"utf8"} */
+  /** The value encoding of `abstract-level`. @default {"utf8"} */
   readonly valueEncoding?: unknown;
 }
 
@@ -263,7 +263,6 @@ function defineIterator(
   };
 }
 
-/** A seekable cursor over a range. */
 class LevelCursor {
   readonly #data: Promise<Snapshot>;
   readonly #range: LevelBounds;

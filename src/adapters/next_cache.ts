@@ -27,7 +27,7 @@ import { EntryStore, STORE_SCHEMA, type StoreOptions } from "./entry_store.ts";
 
 export type { StoreOptions } from "./entry_store.ts";
 
-/** Options of a cache handler. */
+/** Options of {@linkcode createNextCacheHandler}. */
 export interface NextCacheOptions extends StoreOptions {
   /**
    * The maximum TTL of an entry, in milliseconds. Next.js leaves eviction to the handler, and entries of its default
@@ -74,7 +74,9 @@ interface StoredCacheEntry extends Omit<NextCacheEntry, "value"> {
   readonly key: string;
 }
 
-/** A tag's invalidation times in Unix milliseconds; 0 if unset. */
+/**
+ * A tag's invalidation times in Unix milliseconds; 0 if unset. The field names are part of the stored format.
+ */
 interface TagState {
   /** Entries created before this time are expired. */
   readonly endedAtMs: number;

@@ -53,7 +53,10 @@ export interface RateLimiterTikvOptions {
    * counter under this prefix falls back to its legacy counter under `limit/`.
    */
   readonly prefix?: string | undefined;
-  /** As in `createKeyvStore()`. @default {30000} */
+  /**
+   * The mean interval between sweeps of expired counters, in milliseconds. 0 disables the sweeper. @default
+   * {30000}
+   */
   readonly sweepEveryMs?: number | undefined;
   readonly [option: string]: unknown;
 }
@@ -72,7 +75,6 @@ interface CounterState {
   readonly points: number;
   /** The remaining TTL in milliseconds; -1 without expiry. */
   readonly remainingMs: number;
-  /** Whether the call started a new window. */
   readonly isFirst: boolean;
 }
 

@@ -272,7 +272,7 @@ class KeyWatch {
   }
 }
 
-/** Lenient, so that a foreign key that is not UTF-8 does not stop the watch. */
+/** Non-fatal decoding, so that a key with invalid UTF-8 from another writer does not stop the watch. */
 const DECODER = new TextDecoder("utf-8", { ignoreBOM: true });
 const MAX_BACKOFF_MS = 5_000;
 const MAX_REPORTED = 100_000;

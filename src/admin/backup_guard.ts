@@ -20,7 +20,6 @@ export interface BackupAccess {
   ) => AsyncIterable<{ readonly kind: "transaction" | "resolved"; readonly ts: Timestamp }>;
 }
 
-/** A range deletion that is about to start. */
 export interface RangeDeletion {
   readonly session: TxnSession;
   readonly backups: BackupAccess;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// The records that `tikv backup` and range deletions share in PD's meta storage; see docs/production/backup-format.md.
+// The records that `tikv backup` and range deletions share in PD's meta storage; see
+// docs/production/backup-format.md. The field names are part of the stored format.
 
 import { hex, parseHex } from "../bytes/hex.ts";
 import type { KeyRange } from "../bytes/key_range.ts";
@@ -20,11 +21,11 @@ export interface BackupRegistration {
   /** The log is durable up to this timestamp. */
   readonly checkpointTs: Timestamp;
   /**
-   * The highest timestamp that the backup has reported. It is written before each checkpoint, so a value
-   * older than the log's checkpoint means that PD has lost writes.
+   * The backup's high-water mark, written to PD before each checkpoint. A value below the log's checkpoint
+   * means that PD has lost writes.
    */
   readonly seenTs: Timestamp;
-  /** After this timestamp the backup counts as abandoned, and no longer delays a deletion. */
+  /** The lease expiry. After it, the backup counts as abandoned and no longer delays a deletion. */
   readonly heldUntilTs: Timestamp;
   /** The latest gap in the log, kept here for a backup that resumes from an older copy of its directory. */
   readonly gap: { readonly fromTs: Timestamp; readonly toTs: Timestamp } | undefined;
@@ -61,8 +62,8 @@ export class BackupRegistry {
   }
 
   /**
-   * Lists the backups, reporting unparsable records to `onDamaged`. Empty records are tombstones on PD 7.5
-   * and are skipped.
+   * Lists the backups, reporting unparsable records to `onCorruptRecord`. Empty records are tombstones on PD
+   * 7.5 and are skipped.
    */
   async list(
     call: CallOptions,

@@ -26,7 +26,6 @@ import type { RangeContext } from "./context.ts";
 
 export interface FlashbackRangeContext extends RangeContext {
   readonly range: KeyRange;
-  /** The number of regions processed concurrently. */
   readonly concurrency: number;
   /** Called with the number of regions just completed. */
   readonly onDone?: ((regions: number) => void) | undefined;

@@ -55,7 +55,7 @@ export interface FlashbackOptions extends CancelFlashbackOptions {
    * or {@linkcode FlashbackProgress.cursor}.
    */
   readonly cursor?: string | undefined;
-  /** Called at each step and after each region. Throwing stops the call. */
+  /** Called at each step and after each region. If it throws, the call fails. */
   readonly onProgress?: ((progress: FlashbackProgress) => void) | undefined;
 }
 
@@ -71,7 +71,7 @@ export interface FlashbackProgress {
 
 /** Result of {@linkcode Ranges.flashback}. */
 export interface FlashbackResult {
-  /** Regions restored. */
+  /** The number of regions restored. */
   readonly regions: number;
   /** The last timestamp before the flashback; flash back to it to undo. */
   readonly beforeTs: Timestamp;

@@ -55,7 +55,7 @@ export interface DeleteRangeOptions extends DestroyRangeOptions {
 
 /** Result of {@linkcode Ranges.delete}. */
 export interface DeletedRange {
-  /** Regions processed. */
+  /** The number of regions processed. */
   readonly regions: number;
 }
 
@@ -222,7 +222,7 @@ export type Concurrency = Pick<DestroyRangeOptions, "concurrency">;
 
 type ConcurrentOptions = Omit<DestroyRangeOptions, "ignoreBackups">;
 
-/** The options of a call that works on many regions or stores. */
+/** The schema shared by calls that fan out to regions or stores. */
 export const CONCURRENCY_SCHEMA: schema.Of<ConcurrentOptions, schema.Call & Concurrency> = schema.call<
   ConcurrentOptions,
   Concurrency

@@ -141,7 +141,7 @@ async function sampleRange(
     lookupMs: settings.timeoutMs,
     work: async (subrange, { deadline }) => {
       const signal = deadline.signal;
-      // One snapshot per region: the whole scan may outlast the GC lifetime.
+      // One snapshot per region: the whole scan may take longer than the GC life time.
       const snapshot = await openSnapshot(layers, { signal }, {
         defaults,
         timestamp: (child) => session.oracle.timestamp(child),
@@ -312,7 +312,7 @@ const MAX_SEGMENTS = 1_024;
 /** A sanity limit: a store leads tens of thousands of regions. */
 const MAX_REGIONS = 2 ** 17;
 const PAGE_REGIONS = 256;
-/** client-go's limit for a split (`maxSplitRegionsBackoff`). */
+/** client-go's `maxSplitRegionsBackoff`. */
 const STEP_TIMEOUT_MS = 120_000;
 /** Bounds the segments kept in memory across all regions. */
 const MAX_TOTAL_SEGMENTS = 2 ** 18;

@@ -84,5 +84,5 @@ async function sendSplits(
 }
 
 const KEYS_PER_PAGE = 256;
-/** client-go's limit for a split (`maxSplitRegionsBackoff`). */
+/** client-go's `maxSplitRegionsBackoff`. */
 const STEP_TIMEOUT_MS = 120_000;

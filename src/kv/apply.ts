@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Applies a batch of atomic writes in one transaction, as if each had been committed on its own, in order.
+// Applies a batch of atomic writes in one transaction, as if each had been committed separately, in order.
 
 import { equalBytes } from "../bytes/compare.ts";
 import { concatBytes } from "../bytes/concat.ts";

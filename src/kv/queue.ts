@@ -47,7 +47,7 @@ export interface Lease {
   readonly message: StoredMessage;
 }
 
-/** The result of a poll. Times are from PD's clock. */
+/** The result of a poll. Times are TSO physical times. */
 export interface Poll {
   readonly leases: readonly Lease[];
   readonly nowMs: number;

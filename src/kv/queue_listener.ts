@@ -28,7 +28,7 @@ export class QueueListener {
   readonly #rescans = RESCANS.map((rescan) => ({ ...rescan, lastAt: -Infinity }));
   #lowWatermarkMs = 0;
   /**
-   * The due time of the next message. Also compared with change feed timestamps, because PD's clock can jump
+   * The due time of the next message. Also compared with change feed timestamps, because TSO time can jump
    * ahead of a local timer.
    */
   #nextDueMs = Infinity;

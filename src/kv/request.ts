@@ -57,7 +57,6 @@ export type Mutation =
     | AtomicOp
   );
 
-/** A queue message. */
 export interface Message {
   readonly payload: Uint8Array;
   readonly delayMs: number;

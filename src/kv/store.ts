@@ -17,7 +17,7 @@ import { MessageQueue } from "./queue.ts";
 import type { AtomicWrite, KeyedRow, ReadRange } from "./request.ts";
 import { type KvEntries, type KvRow, ROW } from "./row.ts";
 
-/** Reads at one snapshot. */
+/** A reader bound to one snapshot. */
 export interface KvView {
   read(ranges: readonly ReadRange[]): Promise<KeyedRow[][]>;
   /** Returns the rows in the order of `keys`. */
@@ -146,7 +146,6 @@ class KvSnapshotView implements KvView {
   }
 }
 
-/** Whether the range contains exactly one key. */
 function isPoint({ start, end }: ReadRange): boolean {
   return end.length === start.length + 1 && end[start.length] === 0 && startsWith(end, start);
 }

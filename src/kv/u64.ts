@@ -8,7 +8,7 @@ import { nativeClasses } from "./native.ts";
  * to both classes.
  */
 export class KvU64 {
-  /** From 0 to 2^64 - 1. */
+  /** The integer, from 0 to 2^64 - 1. */
   readonly value: bigint;
 
   /** Throws unless the value is a bigint in that range. */

@@ -15,7 +15,8 @@ export type HostRecord =
     algorithm: object;
     keyData: { type: string; data: Uint8Array };
   }
-  // Deno's "Blob" and "File" records hold a handle into the writer's memory. This one holds the contents.
+  // Deno's "Blob" and "File" records store a handle into the writer's memory; this record stores the
+  // contents.
   | {
     type: "InlineBlob";
     mimeType: string;

@@ -28,7 +28,7 @@ export interface KvHandlerOptions {
    * The access token, which clients take from `DENO_KV_ACCESS_TOKEN`. Pass several tokens during a rotation.
    */
   readonly accessToken: string | readonly string[];
-  /** As in `openKv()`. @default {"kv/"} */
+  /** The key prefix of the database in TiKV, as in `openKv()`. @default {"kv/"} */
   readonly prefix?: KeyInput | undefined;
 }
 
@@ -84,7 +84,6 @@ interface HandlerContext {
   readonly databaseId: string;
 }
 
-/** An error that becomes an HTTP error response. */
 class HttpError extends Error {
   readonly status: number;
 

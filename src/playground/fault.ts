@@ -65,7 +65,7 @@ export const fault = {
   /** The response to a batched command carries an unknown request ID. */
   unknownId: (): FaultEffect => ({ type: "unknown-id" }),
 
-  /** The command fails with this string in `error`, as TiKV does for errors without a code. */
+  /** Fails the command with this message in its `error` field, as TiKV does for errors without a code. */
   requestError: (message: string, options: FaultExecution = {}): FaultEffect => ({
     type: "request-error",
     message,

@@ -46,7 +46,6 @@ export class Nodes {
     members.push(member);
   }
 
-  /** Starts a PD microservice server. */
   async startService(kind: ServiceKind): Promise<void> {
     const { services } = this.#cluster;
     const count = services.servers.filter((server) => server.kind === kind).length;
@@ -172,7 +171,6 @@ export interface NodeEnvironment {
 export interface NodeOptions {
   /** The handler of the status server, which has a separate port. */
   readonly statusHandler?: ((path: string) => unknown) | undefined;
-  /** The service also accepts HTTP/1.1 on its gRPC port. */
   readonly allowHttp1?: boolean | undefined;
 }
 

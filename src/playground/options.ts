@@ -124,8 +124,8 @@ export interface PlaygroundOptions {
    */
   readonly apiVersion?: ApiVersionInput | undefined;
   /**
-   * The data mode, which determines how `split()`, `splitKeys` and other actions encode keys. On API V1, raw
-   * mode uses unencoded keys as region boundaries, which transactional clients cannot decode.
+   * The data mode, which determines how `split()`, `splitKeys` and similar methods encode keys. On API V1,
+   * raw mode uses unencoded keys as region boundaries, which transactional clients cannot decode.
    *
    * @default the first one used; until then transactional encoding, which both modes can read
    */
@@ -140,7 +140,7 @@ export interface PlaygroundOptions {
    */
   readonly splitKeys?: readonly KeyInput[] | undefined;
   /**
-   * Distributes the initial regions across stores round-robin.
+   * Scatters the initial regions across stores round-robin.
    *
    * @default {false} all of them are on the same stores, as many as there are `replicas`
    */
@@ -160,7 +160,7 @@ export interface PlaygroundOptions {
   /** The cluster ID. Defaults to a constant, or to a random ID for a new `dataDir`. */
   readonly clusterId?: bigint | undefined;
   /**
-   * What a store does when a request crashes it (see `Playground.crashes`): stay down until `startStore()`,
+   * A store's behavior when a request crashes it (see `Playground.crashes`): stay down until `startStore()`,
    * restart immediately, or, unlike TiKV, only reject the request.
    *
    * @default {"stop"}
@@ -169,14 +169,14 @@ export interface PlaygroundOptions {
   /** Called when a request crashes a store. `Playground.crashes` records every crash. */
   readonly onCrash?: ((crash: StoreCrash) => void) | undefined;
   /**
-   * What a store does with a timestamp ahead of PD: crash, reject the request or accept it. Mirrors
-   * `storage.max-ts.action-on-invalid-update`.
+   * The action on an invalid max_ts update, that is, a timestamp ahead of the TSO: crash, reject the request
+   * or accept it. Mirrors `storage.max-ts.action-on-invalid-update`.
    *
    * @default {"panic"}
    */
   readonly maxTsAction?: MaxTsAction | undefined;
   /**
-   * Interval between resolved timestamps in milliseconds. Mirrors `cdc.min-ts-interval`.
+   * The resolved-ts interval in milliseconds. Mirrors `cdc.min-ts-interval`.
    *
    * @default {1000}
    */
@@ -197,7 +197,7 @@ export interface PlaygroundOptions {
   readonly storeVersion?: string | undefined;
 }
 
-/** How a playground action interprets its key. */
+/** Key encoding options of `Playground` methods such as `split()`. */
 export interface KeyOptions {
   /** The key is an encoded region boundary rather than a user key. */
   readonly isEncoded?: boolean | undefined;
@@ -225,7 +225,6 @@ const DEFAULT_LIMITS: ClusterLimits = { maxKeyBytes: 8 * 1024, maxEntryBytes: 8 
 /** Large like a real cluster ID, to expose clients that truncate it. */
 const DEFAULT_CLUSTER_ID = 7_400_000_000_000_000_001n;
 
-/** The versions that the servers report. */
 const REPORTED_VERSIONS = {
   "8.5": { pd: "8.5.7", store: "8.5.7" },
   "latest": { pd: "9.0.0-beta.2", store: "9.0.0-beta.2" },

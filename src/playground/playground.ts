@@ -429,7 +429,7 @@ export class Playground implements AsyncDisposable {
     return keyspace;
   }
 
-  /** Stops everything and releases `dataDir`. Idempotent. Rejects if `dataDir` could not be written. */
+  /** Stops all servers and releases `dataDir`. Idempotent. Rejects if `dataDir` could not be written. */
   close(): Promise<void> {
     this.#closing ??= this.#stopAll();
     return this.#closing;

@@ -8,7 +8,10 @@ interface PendingTimer {
   readonly callback: () => void;
 }
 
-/** A fake clock that advances only on request. Timers fire by due time, then in creation order. */
+/**
+ * A fake clock that advances only when `advance()` or `run()` is called. Timers fire by due time, then in
+ * creation order.
+ */
 export class ManualClock implements Clock {
   #now: number;
   #wallOffset: number;
@@ -34,7 +37,7 @@ export class ManualClock implements Clock {
     return Math.floor(this.#now + this.#wallOffset);
   }
 
-  /** Moves the wall clock only, as a clock correction does. */
+  /** Moves the wall clock only, emulating an NTP step. */
   jumpWall(ms: number): void {
     this.#wallOffset += ms;
   }
@@ -86,7 +89,7 @@ export class ManualClock implements Clock {
 
   /**
    * Fires timers until the promise settles, and returns its result. Rejects if `limitMs` of virtual time
-   * passes first, or if nothing is left that could settle it.
+   * passes first, or if no pending timer can settle it.
    */
   async run<T>(promise: Promise<T>, limitMs: number = 600_000): Promise<T> {
     let settled = false;
@@ -107,7 +110,7 @@ export class ManualClock implements Clock {
     }
   }
 
-  /** Waits for everything that can proceed without virtual time. */
+  /** Waits for pending microtasks and for the promises passed to `pauseFor()`. */
   async #settle(): Promise<void> {
     await nextTurn();
     while (this.#pauses.size > 0) {

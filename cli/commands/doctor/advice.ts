@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Maps the errors of `tikv doctor` to advice. The error kind alone is not enough: for example, both an API
-// version mismatch and a PD request sent to a store fail with "unsupported".
+// Maps the errors of `tikv doctor` to remediation hints. The error kind alone is not enough: for example,
+// both an API version mismatch and a PD request sent to a store fail with "unsupported".
 
 import { TikvError } from "../../../mod.ts";
 import { isUnimplemented } from "../../../src/pd/errors.ts";
@@ -29,7 +29,6 @@ interface ErrorFacts extends CheckContext {
   readonly backoffReasons: readonly string[];
 }
 
-/** Returns advice for an error, or undefined if there is none. */
 export function adviceOf(error: unknown, context: CheckContext): string | undefined {
   const facts: ErrorFacts = {
     ...context,

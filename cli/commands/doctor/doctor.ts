@@ -58,7 +58,6 @@ class Diagnosis {
   readonly findings: Finding[] = [];
   readonly #options: CliConnectOptions;
   readonly #isTxn: boolean;
-  /** The stores that accept connections. */
   readonly #reachableStores: PdStore[] = [];
 
   constructor(options: CliConnectOptions, isTxn: boolean) {
@@ -392,6 +391,6 @@ async function gcFindings(
   ];
 }
 
-/** A healthy feed or backup moves its barrier every minute. */
+/** A healthy change feed or backup advances its barrier every minute. */
 const OLD_BARRIER_MS = 3_600_000;
 const OLD_SAFE_POINT_MS = 7 * 86_400_000;

@@ -17,7 +17,7 @@ export interface StoreFinding {
   readonly advice?: string | undefined;
 }
 
-/** Store details that the heartbeat does not carry. */
+/** Store details that the heartbeat does not include. */
 export interface StoreDetails {
   /** The `state_name` of PD's HTTP API, such as `Disconnected`. */
   readonly stateName?: string | undefined;

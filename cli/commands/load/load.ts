@@ -206,7 +206,6 @@ class LoadRun {
 
 interface Pass {
   readonly hints: FileHints;
-  /** The label of the progress line. */
   readonly verb: string;
   readonly shouldStop: () => boolean;
 }
@@ -246,7 +245,6 @@ function reportHeader({ headerLine, names, isHeaderUncertain }: TableLayout): vo
 const CHUNK_ROWS = 1_024;
 const CHUNK_BYTES = 1 << 20;
 
-/** An entry with its expiry time in Unix milliseconds. */
 export interface LoadedEntry extends StoredEntry {
   readonly expiresAtMs: number | undefined;
 }

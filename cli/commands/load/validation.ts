@@ -25,7 +25,6 @@ export class RowValidator {
   #allowsDuplicates = false;
   #duplicates = 0;
   rows = 0;
-  /** The first row with a TTL. */
   firstTtl: TextPosition | undefined;
   /** The first key of a raw load that is unsafe on a cluster with transactions. */
   hazardousKey: Uint8Array | undefined;

@@ -8,7 +8,6 @@ export interface RecordedSpan {
   readonly name: string;
   readonly attributes: Record<string, SpanValue>;
   readonly startedAt: number;
-  /** Undefined until the span ends. */
   endedAt: number | undefined;
   hasFailed: boolean;
   readonly events: { readonly name: string; readonly at: number }[];

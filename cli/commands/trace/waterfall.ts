@@ -57,7 +57,7 @@ function barOf(
     totalMs === 0 ? 0 : Math.max(0, (at - startedAt) / totalMs * barWidth);
   const first = Math.min(barWidth - 1, Math.floor(cellOffset(span.startedAt)));
   const end = Math.min(barWidth, Math.max(first + 1, Math.ceil(cellOffset(endOf(span)))));
-  // Time in the send queue is drawn lighter.
+  // Draw the time in the send queue in a lighter shade.
   const sentColumn = Math.min(
     end - 1,
     Math.max(first, Math.floor(cellOffset(sentAtOf(span) ?? span.startedAt))),
@@ -140,7 +140,7 @@ function categoryOf(span: RecordedSpan, at: number): LatencyCategory {
   if (attributes["tikv.store.id"] === undefined) return "PD";
   const sentAt = sentAtOf(span);
   if (sentAt === undefined || at < sentAt) return "queue";
-  // Without the store's own timing, network and store time cannot be separated.
+  // Without the store's execution details, network time cannot be separated from store time.
   return children.some((child) => child.name === "tikv.RPC") ? "network" : "store and network";
 }
 

@@ -15,7 +15,6 @@ import { MAX_TS, type Timestamp } from "../../types.ts";
 
 export interface GcBarriersOptions {
   readonly gc: GcSteps;
-  /** Whether the client's keyspace has keyspace-level GC. */
   readonly hasOwnGc: boolean;
   readonly closing: AbortSignal;
   readonly background: Pick<Background, "start">;
@@ -53,7 +52,7 @@ interface Barrier {
   renewal: Timer | undefined;
 }
 
-/** Sets, renews, moves and deletes the GC barriers of a client. */
+/** Sets, renews, advances and deletes the GC barriers of a client. */
 export class GcBarriers {
   readonly #options: GcBarriersOptions;
   readonly #barriers = new Map<string, Barrier>();

@@ -41,7 +41,7 @@ import type { AdminContext } from "../context.ts";
 
 /** A GC target given as a retention period. */
 export interface GcRetention {
-  /** Milliseconds of history to keep, by the cluster's clock. */
+  /** The retention period in milliseconds, measured in TSO physical time. */
   readonly keepMs: number;
 }
 
@@ -66,7 +66,7 @@ export interface GcOptions extends CallOptions {
    * @default {regionConcurrency} the client's setting
    */
   readonly concurrency?: number | undefined;
-  /** Called at each step and after each region. Throwing stops the call. */
+  /** Called at each step and after each region. If it throws, the call fails. */
   readonly onProgress?: ((progress: GcProgress) => void) | undefined;
 }
 
@@ -74,7 +74,7 @@ export interface GcOptions extends CallOptions {
 export interface GcProgress {
   /** Waiting for clients to refresh their cached safe point, resolving locks, or finished. */
   readonly step: "wait" | "locks" | "done";
-  /** The safe point that was granted. */
+  /** The transaction safe point that PD returned. */
   readonly safePoint: Timestamp;
   /** The number of locks resolved so far. */
   readonly locks: number;
@@ -84,19 +84,18 @@ export interface GcProgress {
 
 /** Result of `client.gc()`. */
 export interface GcResult {
-  /** The granted safe point: the requested one, or earlier if blocked. */
+  /** The new safe point: the target, or an earlier timestamp if a barrier blocked it. */
   readonly safePoint: Timestamp;
   /** Describes what blocked the safe point, such as a backup's GC barrier. */
   readonly blocker: string | undefined;
-  /** Locks of older transactions that were resolved. */
+  /** The number of locks resolved. */
   readonly locks: number;
-  /** Regions scanned; 0 if the safe point did not advance. */
+  /** The number of regions scanned; 0 if the safe point did not advance. */
   readonly regions: number;
 }
 
-/** The keys that a safe point covers. */
+/** The ranges to scan for locks, with a region cache and a lock resolver for them. */
 export interface GcSpace extends LockScanDependencies {
-  /** The ranges that can contain locks. */
   readonly ranges: readonly KeyRange[];
   close(): void;
 }
@@ -104,7 +103,7 @@ export interface GcSpace extends LockScanDependencies {
 /** Implements `client.gc()`. */
 export async function collectGarbage(
   { session, clock, defaults, gc, barriers, spaceOf }: AdminContext & {
-    /** Opens the key ranges that a GC state's safe point covers. */
+    /** Creates the lock scanner for the keys that a GC state covers. The caller must close it. */
     readonly spaceOf: (state: PdGcState) => GcSpace;
   },
   gcTarget: Timestamp | GcRetention,
@@ -253,9 +252,9 @@ async function clearExpiredBarriers(
 
 export interface GcSpaceOptions {
   readonly hasKeyspace: boolean;
-  /** The client's keyspace, or all keys on API V1. */
+  /** The client's region cache and lock resolver, which cover its keyspace, or all keys on API V1. */
   readonly clientSpace: LockScanDependencies;
-  /** Opens routing and lock resolution for another key encoding. */
+  /** Creates a region cache and a lock resolver for another key codec. */
   readonly open: (keys: ApiKeyCodec) => LockScanDependencies & { close(): void };
 }
 
@@ -280,8 +279,8 @@ const SHARED_RANGES: readonly KeyRange[] = [["m", "n"], ["t", "u"], ["x", "y"]].
 ) => ({ start: utf8Encode(start), end: utf8Encode(end) }));
 
 /**
- * The most expired barriers left for PD to delete. Well below etcd's operation limit, since more may expire
- * during the run.
+ * The maximum number of expired barriers left for PD to delete. It is well below etcd's operation limit,
+ * since more may expire during the run.
  */
 const MAX_EXPIRED_BARRIERS = 32;
 const DELETE_CONCURRENCY = 16;
@@ -291,7 +290,7 @@ const KEEP_SCHEMA = schema.object<GcRetention>({
   keepMs: schema.number(0, Number.MAX_SAFE_INTEGER).required(),
 });
 const GC_OPTIONS_SCHEMA = schema.call<GcOptions, Pick<GcOptions, "concurrency">>({
-  // TiDB's delay (client-go's `gcSafePointCacheInterval`).
+  // Matches TiDB (`gcSafePointCacheInterval` in client-go).
   waitMs: schema.number(0, 2 ** 31 - 1).default(100_000),
   concurrency: schema.integer(1, 2 ** 16),
   onProgress: schema.callback(),

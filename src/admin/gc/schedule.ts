@@ -15,7 +15,6 @@ export interface GcClient {
   gc(target: GcRetention, options: GcOptions): Promise<GcResult>;
 }
 
-/** Options of {@linkcode runGcSchedule}. */
 export interface GcSchedule extends GcRetention {
   readonly everyMs: number;
   readonly waitMs?: number | undefined;
@@ -31,8 +30,8 @@ export async function runGcSchedule(client: GcClient, schedule: GcSchedule): Pro
   const { keepMs, everyMs, waitMs, environment: { clock, random }, signal } = schedule;
   let hasWarnedAboutTidb = false;
   /**
-   * The oldest transaction safe point that the GC safe point has not reached, and when this process first saw
-   * it.
+   * The oldest transaction safe point that the GC safe point has not reached, and when this process first
+   * observed it.
    */
   let pending: { readonly ts: Timestamp; readonly seenAt: number } | undefined;
   const pause = new Pause(clock, { background: true });
@@ -77,8 +76,8 @@ export async function runGcSchedule(client: GcClient, schedule: GcSchedule): Pro
 }
 
 /**
- * Whether a TiDB depends on a keyspace's safe point, or on the unified GC safe point. TiDB keeps its schema
- * version in PD's etcd without a lease, so a stopped TiDB is detected too.
+ * Whether a TiDB cluster depends on a keyspace's safe point, or on the unified GC safe point. TiDB keeps its
+ * schema version in PD's etcd without a lease, so a stopped TiDB is detected too.
  */
 export async function isManagedByTidb(
   pd: Pd,
@@ -97,7 +96,10 @@ export async function isManagedByTidb(
   }
 }
 
-/** `DDLGlobalSchemaVersion` of TiDB, and the etcd namespace of a TiDB in a keyspace (`absolute_key_path.go` of PD). */
+/**
+ * TiDB's `DDLGlobalSchemaVersion`, and the etcd prefix of keyspace-scoped TiDB clusters (PD's
+ * `absolute_key_path.go`).
+ */
 const SCHEMA_VERSION = "/tidb/ddl/global_schema_version";
 const KEYSPACES = "/keyspaces/tidb/";
 const PAGE_ENTRIES = 256;

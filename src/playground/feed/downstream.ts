@@ -37,7 +37,6 @@ export class Downstream {
     this.options = options;
   }
 
-  /** Sends the rows that pass the filter. */
   sendRows(rows: readonly FeedRow[], { isScan = false }: { readonly isScan?: boolean } = {}): void {
     if (this.#hasEnded || this.isFrozen) return;
     const selectedRows = isScan && this.options.isRaw

@@ -93,7 +93,7 @@ class CdcEndpoint {
     };
   }
 
-  /** Applies the fault rules to the opening of a stream. */
+  /** Applies the fault rules when a stream is opened. */
   #injectFault(method: string): { readonly code: number; readonly message: string } | undefined {
     const { cluster, storeId, disconnect } = this.#host;
     const effect = cluster.faults.plan(() => ({

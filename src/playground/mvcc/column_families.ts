@@ -77,14 +77,12 @@ export class ColumnFamilies {
     return this.versionedKeys(range).next().done !== true;
   }
 
-  /** The write CF records in a range. */
   *writesIn(range: KeyRange): Generator<readonly [VersionKey, Write], void> {
     for (const { key, value: versions } of this.#versions.ascending(range)) {
       for (const { commitTs, write } of versions) yield [{ key, ts: commitTs }, write];
     }
   }
 
-  /** The default CF records in a range. */
   *valuesIn(range: KeyRange): Generator<readonly [VersionKey, Uint8Array], void> {
     for (const { key, value: values } of this.#values.ascending(range)) {
       for (const [ts, value] of values) yield [{ key, ts }, value];

@@ -42,7 +42,6 @@ export function rawKey(encoded: Uint8Array): Uint8Array {
   return decodeBytes(encoded);
 }
 
-/** Whether an encoded key is the primary of a transaction. */
 export function isPrimary(encoded: Uint8Array, primary: Uint8Array): boolean {
   return equalBytes(rawKey(encoded), primary);
 }

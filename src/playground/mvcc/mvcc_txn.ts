@@ -138,7 +138,6 @@ export class MvccTxn {
     return locks;
   }
 
-  /** Discards all buffered writes. */
   clear(): void {
     this.#changes = [];
     this.#pendingLocks = new KeyMap();

@@ -21,7 +21,6 @@ export function previousTs(ts: bigint): bigint {
 /** Values up to this size are inlined in the lock and the write record. */
 export const SHORT_VALUE_MAX_BYTES = 255;
 
-/** The physical part of a timestamp, in Unix milliseconds. */
 export function physicalOf(ts: bigint): bigint {
   return ts >> 18n;
 }

@@ -20,8 +20,8 @@ import type { Cluster, MemberState } from "../state/cluster.ts";
 import { keysOf } from "../store/command.ts";
 
 /**
- * Which members may serve an RPC. A follower serves only calls with the `pd-allow-follower-handle` header.
- * `leader-of-any-cluster` is `leader` without the cluster ID check.
+ * Which members may serve an RPC. With `leader-or-follower`, a follower requires the
+ * `pd-allow-follower-handle` header. `leader-of-any-cluster` is `leader` without the cluster ID check.
  */
 export type PdRole = "any" | "leader" | "leader-or-follower" | "leader-of-any-cluster";
 
@@ -42,7 +42,7 @@ export interface ServingMember {
 /** The metadata key that requests forwarding of the call to the given URL. */
 const FORWARDED_HOST = "pd-forwarded-host";
 
-/** The metadata key with which a client accepts a follower's response. Its value is ignored. */
+/** The gRPC metadata key that allows a follower to handle the request. Its value is ignored. */
 const ALLOWS_FOLLOWER = "pd-allow-follower-handle";
 
 interface PdHeaderFields {

@@ -36,7 +36,6 @@ export function pdService(scope: PdScope): Service {
   return withHttpApi(scope, ROUTES, withEtcd(scope.cluster, table.service()));
 }
 
-/** The gRPC services of one PD microservice server. */
 export function microservice(kind: ServiceKind, scope: PdScope): Service {
   if (kind === "tso") return tsoService(scope);
   const table = new ServiceTable();

@@ -23,7 +23,6 @@ import { checkClusterId, type PdScope, pdStream, pdUnary } from "./call.ts";
 
 type GroupWithOracle = KeyspaceGroup & { readonly oracle: TsoAllocator };
 
-/** The gRPC services of one TSO server. */
 export function tsoService(scope: PdScope): Service {
   const { cluster, member } = scope;
   const { method } = TSO;

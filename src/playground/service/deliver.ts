@@ -21,7 +21,6 @@ export interface ResponseSink {
   end(status: ServerStatus): void;
   /** Fails a command internally: a unary call ends with the status, a batched one gets no response. */
   fail(status: ServerStatus): void;
-  /** Drops the connection. */
   disconnect(): void;
 }
 

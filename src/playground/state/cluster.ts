@@ -168,7 +168,6 @@ export class Cluster {
   readonly keyspaces: Keyspaces;
   readonly meta: MetaStorage = new MetaStorage();
   readonly resourceGroups: ResourceGroups = new ResourceGroups(this.meta);
-  /** PD's microservices. */
   readonly services: Services;
   readonly gc: GcStates;
   /** The safe timestamp of each region, by region ID. No new commit falls at or below it. */
@@ -184,7 +183,6 @@ export class Cluster {
   readonly version: PlaygroundVersion;
   readonly pdVersion: string;
   readonly storeVersion: string;
-  /** Injected CDC faults. */
   feedFaults: FeedFaults = {};
   /** Index of the leader among `members`; undefined while there is none. */
   leaderIndex: number | undefined = 0;
@@ -266,7 +264,6 @@ export class Cluster {
     this.#minCausalTs = this.mvcc.nextTs();
   }
 
-  /** The last ID that was allocated. */
   get lastId(): bigint {
     return this.#lastId;
   }
@@ -452,7 +449,6 @@ export class Cluster {
     }
   }
 
-  /** Removes all peers from a store. */
   removeAllPeers(storeId: bigint): void {
     for (const region of this.regions.all()) {
       if (region.peers.length === 1 && region.peers[0]?.storeId === storeId) {
@@ -469,7 +465,6 @@ export class Cluster {
     }
   }
 
-  /** Distributes the leaders across the stores round-robin. */
   scatterLeaders(): void {
     this.regions.all().forEach((region, index) => {
       const peer = region.peers[index % region.peers.length];

@@ -80,7 +80,6 @@ export class GcStates {
     return [...this.#globalBarriers.values()];
   }
 
-  /** The remaining TTL of a barrier. */
   ttlSeconds({ expiresAt }: GcBarrier): bigint {
     if (expiresAt === undefined) return FOREVER_SECONDS;
     const remainingSeconds = expiresAt - unixSeconds(this.#clock);

@@ -24,7 +24,7 @@ export interface Keyspace {
 /** The keyspace that every API V2 cluster has. */
 export const DEFAULT_KEYSPACE = "DEFAULT";
 
-/** The largest id that fits in the three bytes of a key prefix. */
+/** The largest ID that fits in the 3-byte keyspace prefix. */
 export const MAX_KEYSPACE_ID = 0xffffff;
 
 /** The allowed state transitions (`stateTransitionTable` in PD's `pkg/keyspace`). */

@@ -65,10 +65,9 @@ export class RegionMap {
   readonly #byId: Map<bigint, Region> = new Map();
   /** A cache of all regions in key order, cleared by any change. */
   #all: readonly Region[] | undefined;
-  /** The cached regions, grouped by store. */
   #regionsByStore: ReadonlyMap<bigint, readonly Region[]> | undefined;
 
-  /** Starts with one region that has a voter on each store. `allocate` returns the cluster's next ID. */
+  /** Starts with one region that has a voter on each store. `allocateId` returns the cluster's next ID. */
   constructor(allocateId: () => bigint, storeIds: readonly bigint[]) {
     this.#allocateId = allocateId;
     const id = allocateId();
@@ -273,7 +272,6 @@ export class RegionMap {
   }
 }
 
-/** Groups regions by the stores that host their peers. */
 export function groupByStore(regions: readonly Region[]): ReadonlyMap<bigint, readonly Region[]> {
   const result = new Map<bigint, Region[]>();
   for (const region of regions) {

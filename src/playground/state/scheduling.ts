@@ -153,7 +153,6 @@ export class Scheduling {
   }
 }
 
-/** Replaces the contents of a map. */
 export function replaceEntries<V>(map: Map<string, V>, entries: Iterable<readonly [string, V]>): void {
   map.clear();
   for (const [key, value] of entries) map.set(key, value);

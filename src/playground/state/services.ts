@@ -161,7 +161,6 @@ export class Services {
     return running[(running.indexOf(group.primary ?? "") + 1) % running.length];
   }
 
-  /** Leaves a group without a primary. */
   dropPrimary(groupId: number): void {
     this.#elect(this.#requireGroup(groupId), undefined);
   }

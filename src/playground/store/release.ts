@@ -7,7 +7,6 @@ import { Op } from "../../../gen/kvrpcpb_pb.ts";
 import { Panic } from "../errors.ts";
 import type { StoreCommand, StoreScope } from "./command.ts";
 
-/** Whether the store's release lacks the RPC. */
 export function lacksCommand(scope: StoreScope, { method }: StoreCommand): boolean {
   return versionNumber(scope) < (FIRST_RELEASE[method.name] ?? 0);
 }

@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// The transactional reads.
 
 import { create, type MessageInitShape } from "@bufbuild/protobuf";
 import {

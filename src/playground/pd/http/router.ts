@@ -21,11 +21,10 @@ export interface ApiRequest {
   text(name: string): string;
   /** A key from the path or query: percent-encoded bytes, or hex with `format=hex`. */
   key(name: string): Uint8Array;
-  /** The parsed body. */
   json(): unknown;
 }
 
-/** Returns the JSON response body, or throws an {@linkcode PdApiError}. */
+/** Returns the JSON response body, or throws a {@linkcode PdApiError}. */
 export type ApiHandler = (request: ApiRequest, cluster: Cluster) => unknown;
 
 /** Handlers by method and path, such as `"GET /pd/api/v1/store/{id}"`. */
@@ -43,7 +42,6 @@ export class PdApiError extends Error {
   }
 }
 
-/** A response body that is plain text instead of JSON. */
 export class PlainText {
   readonly text: string;
 
