@@ -6,7 +6,12 @@ import { microtask, systemClock } from "../../src/async/time/clock.ts";
 import { Deadline } from "../../src/async/time/deadline.ts";
 import { ProtoReader } from "../../src/bytes/reader.ts";
 import { ProtoWriter } from "../../src/bytes/writer.ts";
-import { BATCH_COMMANDS_PATH, returnBuffer, sendMessage, takeBuffer } from "../../src/rpc/batch/stream.ts";
+import {
+  acquireBuffer,
+  BATCH_COMMANDS_PATH,
+  releaseBuffer,
+  sendMessage,
+} from "../../src/rpc/batch/stream.ts";
 import { type BatchItem, BatchResponses, writeBatchRequest } from "../../src/rpc/batch/wire.ts";
 import { encodeRegionContext } from "../../src/rpc/commands/context.ts";
 import type { Descriptor } from "../../src/rpc/commands/descriptor.ts";
@@ -47,7 +52,7 @@ export class BareStream {
     const deadline = Deadline.never(systemClock);
     this.#stream = transport.stream({ address, kind: "store" }, BATCH_COMMANDS_PATH, {
       onMessage: (message) => this.#onMessage(message),
-      allocate: (size) => this.#assembled = takeBuffer(size),
+      allocate: (size) => this.#assembled = acquireBuffer(size),
       onClose: (status) => {
         const error = new Error(`the stream ended: ${status.message}`);
         for (const { reject } of this.#sent.flat()) reject(error);
@@ -97,6 +102,6 @@ export class BareStream {
       reader.enter();
       resolve(command.decodeFrom?.(reader));
     });
-    if (message === this.#assembled) returnBuffer(message);
+    if (message === this.#assembled) releaseBuffer(message);
   }
 }

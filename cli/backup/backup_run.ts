@@ -187,7 +187,7 @@ export class BackupRun {
         since: this.#backup.manifest.checkpointTs,
         signal: this.#signal,
         splitsTransactions: true,
-        hasOwnBarrier: true,
+        hasExternalBarrier: true,
         maxBufferedBytes: MAX_BUFFERED_BYTES,
         spillDirectory: spillDirectory() ?? this.#backup.directory,
       });

@@ -7,9 +7,9 @@ import { type Clock, systemClock } from "../../src/async/time/clock.ts";
 import { parsePdAddresses, serverAddress } from "../../src/pd/connection/address.ts";
 import { RESOURCE_MANAGERS, ROUTERS } from "../../src/pd/microservices/service_nodes.ts";
 import { Pd } from "../../src/pd/mod.ts";
-import { isRelayToken, RELAY_TOKEN_FORM } from "../../src/rpc/edge/relay_protocol.ts";
+import { isRelayToken, RELAY_TOKEN_FORMAT } from "../../src/rpc/edge/relay_protocol.ts";
 import { parseAddress } from "../../src/rpc/http2/address.ts";
-import { tlsSourceOf } from "../../src/rpc/http2/tls.ts";
+import { createTlsSource } from "../../src/rpc/http2/tls.ts";
 import { listenRelay } from "../../src/server/relay.ts";
 import { UsageError } from "../args/arguments.ts";
 import { type CommandLine, connectOptionsOf, numberOf, pdAddressesOf, textOf } from "../args/options.ts";
@@ -24,7 +24,7 @@ export async function relay(args: CommandLine, print: Print): Promise<number> {
   const token = process.env["TIKV_RELAY_TOKEN"];
   if (!isRelayToken(token)) {
     throw new UsageError(
-      `relay needs TIKV_RELAY_TOKEN in its environment: ${RELAY_TOKEN_FORM}, such as from "openssl rand -hex 32"`,
+      `relay needs TIKV_RELAY_TOKEN in its environment: ${RELAY_TOKEN_FORMAT}, such as from "openssl rand -hex 32"`,
     );
   }
   const host = textOf(args, "host");
@@ -51,7 +51,7 @@ export async function relay(args: CommandLine, print: Print): Promise<number> {
     const server = await listenRelay({
       token,
       route: (address) => routes.route(address),
-      tls: isTls ? tlsSourceOf(tls ?? {}) : undefined,
+      tls: isTls ? createTlsSource(tls ?? {}) : undefined,
       host,
       ...limits,
       warn,
@@ -148,11 +148,11 @@ export class RelayRoutes {
     const { serviceModes, tsoUrls } = await this.#pd.clusterInfo();
     const urls = [...tsoUrls];
     if (!serviceModes.includes("api")) return urls;
-    for (const { path, urlOf } of [ROUTERS, RESOURCE_MANAGERS]) {
+    for (const { path, parseUrl } of [ROUTERS, RESOURCE_MANAGERS]) {
       const { entries } = await this.#pd.storage.list({ prefix: `/ms/${this.#pd.clusterId}/${path}` });
       for (const { value } of entries) {
         try {
-          urls.push(urlOf(value) ?? "");
+          urls.push(parseUrl(value) ?? "");
         } catch {
           // Skip unparsable entries, as clients do: unrelated keys share this prefix.
         }

@@ -6,7 +6,7 @@ import type { Codec, PrefixKeyCodec } from "../codec/codec.ts";
 import { ROOT_CODING, subCoding } from "../codec/coding.ts";
 import { bytes, utf8 } from "../codec/scalars.ts";
 import { structured } from "../codec/structured.ts";
-import { layoutOf } from "../expiry/definition.ts";
+import { createLayout } from "../expiry/definition.ts";
 import { ExpiringEntries, ExpiringTxnView, readLatest } from "../expiry/entries.ts";
 import type { ExpiringLayout, ExpiringValue } from "../expiry/layout.ts";
 import { liveKeys } from "../expiry/source.ts";
@@ -59,7 +59,7 @@ export class EntryStore<T> {
     checkNumber("sweepEveryMs", sweepEveryMs, { min: 0, max: 1_000_000_000 });
     this.client = client;
     this.prefix = prefix;
-    this.#layout = layoutOf({ prefix, key: utf8, value: values });
+    this.#layout = createLayout({ prefix, key: utf8, value: values });
     this.#bytesLayout = {
       ...this.#layout,
       coding: subCoding(ROOT_CODING, "", { key: utf8, value: bytes }),

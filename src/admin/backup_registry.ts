@@ -7,7 +7,7 @@ import type { KeyRange } from "../bytes/key_range.ts";
 import { utf8Decode } from "../bytes/utf8.ts";
 import { TikvError } from "../errors.ts";
 import type { PdCore } from "../pd/service.ts";
-import { runnerOf } from "../pd/runner.ts";
+import { createPdRunner } from "../pd/runner.ts";
 import { PdStorage } from "../pd/api/storage.ts";
 import type { CallOptions, Timestamp } from "../types.ts";
 
@@ -46,7 +46,7 @@ export interface Deletion {
  * closing.
  */
 export function internalRegistry(core: PdCore): BackupRegistry {
-  const run = runnerOf({ ...core, running: undefined }, { isInternal: true });
+  const run = createPdRunner({ ...core, running: undefined }, { isInternal: true });
   return new BackupRegistry(
     new PdStorage(core.storage, run, () => {
       throw new TypeError("Cannot watch the backup registry");

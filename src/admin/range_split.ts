@@ -8,7 +8,7 @@ import { compareBytes } from "../bytes/compare.ts";
 import { checkNames, checkNumber, namesOf } from "../config/checks.ts";
 import * as schema from "../config/schema.ts";
 import type { PdOperator } from "../pd/metadata/meta.ts";
-import { pdStep } from "../pd/runner.ts";
+import { runPdSubOperation } from "../pd/runner.ts";
 import { runSubranges } from "../plan/range_task.ts";
 import { admittedSession, runOperation, startOfLongCall } from "../observe/lifecycle.ts";
 import { openSnapshot } from "../txn/snapshot/snapshot.ts";
@@ -107,7 +107,7 @@ export async function scatterRange(
     let remainingRange: KeyRange | undefined = isEmptyRange(range) ? undefined : range;
     while (remainingRange !== undefined) {
       const pageRange: KeyRange = remainingRange;
-      const page = await pdStep(
+      const page = await runPdSubOperation(
         operation,
         STEP_TIMEOUT_MS,
         (call) => meta.scanRegions(pageRange, PAGE_REGIONS, call),
@@ -182,7 +182,7 @@ async function scatterRegions(
   const failed = new Set<RegionId>();
   for (let offset = 0; offset < ids.length; offset += PAGE_REGIONS) {
     const page = ids.slice(offset, offset + PAGE_REGIONS);
-    const { failedRegionIds } = await pdStep(
+    const { failedRegionIds } = await runPdSubOperation(
       operation,
       STEP_TIMEOUT_MS,
       (call) => context.meta.scatterRegions(page, call),
@@ -190,7 +190,7 @@ async function scatterRegions(
     for (const id of failedRegionIds) failed.add(id as RegionId);
   }
   const operatorOf = (id: RegionId): Promise<PdOperator | undefined> =>
-    pdStep(operation, STEP_TIMEOUT_MS, (call) => context.meta.operator(id, call));
+    runPdSubOperation(operation, STEP_TIMEOUT_MS, (call) => context.meta.operator(id, call));
   for (const id of ids) {
     if (!failed.has(id)) await waitForScatter(operatorOf, id, operation);
   }

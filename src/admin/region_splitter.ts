@@ -3,7 +3,7 @@
 import type { Operation } from "../async/operation/operation.ts";
 import { TikvError } from "../errors.ts";
 import type { PdOperator } from "../pd/metadata/meta.ts";
-import { runnerOf } from "../pd/runner.ts";
+import { createPdRunner } from "../pd/runner.ts";
 import type { PdService } from "../pd/service.ts";
 import { splitAndScatter } from "../pd/metadata/split.ts";
 import type { RegionCache } from "../region/cache/regions.ts";
@@ -15,7 +15,7 @@ export function createRegionSplitter({ pd: { core, meta }, regions }: {
   readonly pd: PdService;
   readonly regions: Pick<RegionCache, "peek" | "invalidate">;
 }): RegionSplitter {
-  const run = runnerOf(core, { isInternal: true });
+  const run = createPdRunner(core, { isInternal: true });
   return {
     async split(keys, operation): Promise<void> {
       const { deadline } = operation;

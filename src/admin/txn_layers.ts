@@ -4,7 +4,7 @@ import { Background } from "../async/operation/background.ts";
 import type { Deadline } from "../async/time/deadline.ts";
 import type { InFlightCalls } from "../async/operation/in_flight_calls.ts";
 import type { BurstLimiter } from "../async/time/time_slice.ts";
-import type { GcSteps } from "../pd/api/gc.ts";
+import type { ScopedGcClient } from "../pd/api/gc.ts";
 import type { PdMeta } from "../pd/metadata/meta.ts";
 import type { PdService } from "../pd/service.ts";
 import type { Routing } from "../plan/dispatch.ts";
@@ -39,7 +39,7 @@ export interface TxnCoreLayers extends TransactionsDependencies {
 
 /** The core components, plus those for GC. */
 export interface TxnLayers extends TxnCoreLayers {
-  readonly gc: GcSteps;
+  readonly gc: ScopedGcClient;
   readonly barriers: GcBarriers;
   readonly gcSafePoint: SafePointQuery;
 }

@@ -29,7 +29,7 @@ export class AlignedTimers {
       callbacks: new Set<() => void>(),
       timer: this.#clock.timer(Math.max(0, time - this.#clock.now()), (): void => {
         this.#buckets.delete(time);
-        for (const dueCallback of bucket.callbacks) dueCallback();
+        for (const bucketCallback of bucket.callbacks) bucketCallback();
       }),
     };
     this.#buckets.set(time, bucket);

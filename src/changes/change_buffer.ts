@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Position } from "./cursor.ts";
+import type { FeedPosition } from "./cursor.ts";
 import type { RowChange } from "./row_matcher.ts";
 import { SpilledChanges, type SpillFile } from "./spilled_changes.ts";
 import { compareBytes } from "../bytes/compare.ts";
@@ -12,7 +12,7 @@ export type FeedItem =
 
 export interface BufferOptions {
   /** The reader's start position. */
-  readonly startPosition: Position;
+  readonly startPosition: FeedPosition;
   readonly maxBytes: number;
   readonly createSpillFile: (() => SpillFile) | undefined;
   /** Whether a spilled transaction may be emitted in chunks of at most `maxBytes`. */
@@ -41,7 +41,7 @@ export class ChangeBuffer {
     this.#spilled = options.createSpillFile && new SpilledChanges(options.createSpillFile);
   }
 
-  /** Whether {@linkcode take} would return an item. */
+  /** Whether {@linkcode poll} would return an item. */
   get hasReady(): boolean {
     return this.#ready.length > 0;
   }
@@ -68,11 +68,11 @@ export class ChangeBuffer {
    * Drops the newest unresolved changes until at most half of `maxBytes` is in use. Returns the horizon: the
    * timestamp after which changes were dropped.
    */
-  shed(resolvedTs: bigint): bigint {
+  evict(resolvedTs: bigint): bigint {
     const freeBytes = this.#options.maxBytes / 2 - this.#readyBytes;
-    const last = this.#readyBytes > 0 && freeBytes <= 0 ? undefined : this.#pending.shrinkTo(freeBytes);
-    this.#pending.dropAfter(last ?? resolvedTs);
-    return last ?? resolvedTs;
+    const lastKeptTs = this.#readyBytes > 0 && freeBytes <= 0 ? undefined : this.#pending.shrinkTo(freeBytes);
+    this.#pending.dropAfter(lastKeptTs ?? resolvedTs);
+    return lastKeptTs ?? resolvedTs;
   }
 
   /**
@@ -83,12 +83,12 @@ export class ChangeBuffer {
     const isSpilled = this.#spilled?.isEmpty === false;
     if (isSpilled) this.#spilled?.write(this.#pending.takeAll());
     const txns = this.#accountAndReverse(this.#pending.takeUpTo(ts, this.#options.startPosition));
-    const last = this.#ready.at(-1);
-    if (last !== undefined && txns.length === 0 && !isSpilled) last.ts = ts;
+    const lastKeptTs = this.#ready.at(-1);
+    if (lastKeptTs !== undefined && txns.length === 0 && !isSpilled) lastKeptTs.ts = ts;
     else this.#ready.push({ ts, txns, isSpilled });
   }
 
-  take(): FeedItem | undefined {
+  poll(): FeedItem | undefined {
     const [batch] = this.#ready;
     if (batch === undefined) return undefined;
     while (batch.isSpilled && batch.txns.length === 0) {
@@ -121,7 +121,7 @@ export class ChangeBuffer {
 export interface CommittedRows {
   readonly startTs: bigint;
   readonly commitTs: bigint;
-  readonly source: bigint;
+  readonly txnSource: bigint;
   /** Sorted by key. */
   readonly rows: readonly RowChange[];
   readonly bytes: number;
@@ -142,13 +142,13 @@ export class PendingChanges {
     const group = this.#rows.get(change.commitTs);
     if (group === undefined) this.#rows.set(change.commitTs, [change]);
     else group.push(change);
-    this.#bytes += memoryOf(change);
+    this.#bytes += memoryUsage(change);
   }
 
   /**
    * Removes and returns the transactions up to `ts` in order, omitting those at or before `startPosition`.
    */
-  takeUpTo(ts: bigint, startPosition: Position): CommittedRows[] {
+  takeUpTo(ts: bigint, startPosition: FeedPosition): CommittedRows[] {
     const transactions: CommittedRows[] = [];
     for (const commitTs of this.#sortedCommitTs()) {
       if (commitTs > ts) break;
@@ -183,7 +183,7 @@ export class PendingChanges {
   #remove(commitTs: bigint): RowChange[] {
     const rows = this.#rows.get(commitTs) ?? [];
     this.#rows.delete(commitTs);
-    for (const row of rows) this.#bytes -= memoryOf(row);
+    for (const row of rows) this.#bytes -= memoryUsage(row);
     return rows;
   }
 }
@@ -192,33 +192,33 @@ export class PendingChanges {
  * Groups rows with one commitTs into transactions, deduplicates them, and drops those at or before
  * `startPosition`.
  */
-function transactionsAfter(rows: RowChange[], startPosition: Position): CommittedRows[] {
-  return transactionsOf(rows).filter(({ commitTs, startTs }) =>
+function transactionsAfter(rows: RowChange[], startPosition: FeedPosition): CommittedRows[] {
+  return groupByTxn(rows).filter(({ commitTs, startTs }) =>
     commitTs > startPosition.commitTs ||
     (commitTs === startPosition.commitTs && startTs > startPosition.startTs)
   );
 }
 
 /** Groups rows by startTs: with async commit and 1PC, several transactions can share a commitTs. */
-function transactionsOf(rows: RowChange[]): CommittedRows[] {
+function groupByTxn(rows: RowChange[]): CommittedRows[] {
   rows.sort((a, b) => a.startTs === b.startTs ? compareBytes(a.key, b.key) : a.startTs < b.startTs ? -1 : 1);
   const transactions: (CommittedRows & { readonly rows: RowChange[]; bytes: number })[] = [];
   for (const row of rows) {
-    const { startTs, commitTs, source } = row;
+    const { startTs, commitTs, txnSource } = row;
     let txn = transactions.at(-1);
     if (txn?.startTs !== startTs) {
-      txn = { startTs, commitTs, source, rows: [], bytes: 0 };
+      txn = { startTs, commitTs, txnSource, rows: [], bytes: 0 };
       transactions.push(txn);
     }
-    const last = txn.rows.at(-1);
-    if (last !== undefined && compareBytes(last.key, row.key) === 0) continue;
+    const lastKeptTs = txn.rows.at(-1);
+    if (lastKeptTs !== undefined && compareBytes(lastKeptTs.key, row.key) === 0) continue;
     txn.rows.push(row);
-    txn.bytes += memoryOf(row);
+    txn.bytes += memoryUsage(row);
   }
   return transactions;
 }
 
-function memoryOf({ key, value, oldValue }: RowChange): number {
+function memoryUsage({ key, value, oldValue }: RowChange): number {
   return ROW_OVERHEAD_BYTES + key.length + (value?.length ?? 0) + (oldValue?.length ?? 0);
 }
 

@@ -18,7 +18,7 @@ import {
 import type { Timestamp } from "../types.ts";
 import { type ChangesOptions, checkChangesOptions } from "./changes_options.ts";
 import { LazyIterator, type ScopeGuard } from "./lazy_iterator.ts";
-import type { FeedStart } from "./reader.ts";
+import type { FeedOpener } from "./reader.ts";
 
 /** A transaction's change to one key. */
 export interface Change<K = Uint8Array, V = Uint8Array> {
@@ -63,7 +63,7 @@ export interface Changes<K extends KeyCodec<unknown> = ByteKeys, V extends Codec
 /** Checks the arguments of `client.changes()`. */
 export function createChanges(
   { load, guard }: {
-    readonly load: (mode: ChangesOptions["dataMode"]) => Promise<FeedStart>;
+    readonly load: (mode: ChangesOptions["dataMode"]) => Promise<FeedOpener>;
     readonly guard: ScopeGuard;
   },
   range: RangeInput = {},
@@ -80,7 +80,7 @@ export function createChanges(
 }
 
 interface ChangesViewDependencies {
-  readonly load: () => Promise<FeedStart>;
+  readonly load: () => Promise<FeedOpener>;
   readonly guard: ScopeGuard;
   readonly options: ChangesOptions;
 }

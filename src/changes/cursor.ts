@@ -8,7 +8,7 @@ import { encodeBytes } from "../bytes/memcomparable.ts";
 import { TikvError } from "../errors.ts";
 
 /** A reader's position: it has received all transactions up to this one in (commitTs, startTs) order. */
-export interface Position {
+export interface FeedPosition {
   readonly commitTs: bigint;
   /** `MAX_TS` if all transactions with this commitTs were received. */
   readonly startTs: bigint;
@@ -28,16 +28,18 @@ export class CursorFormat {
 
   constructor({ clusterId, ranges }: FeedCursorScope) {
     const bounds = ranges.flatMap(({ start, end }) => [encodeBytes(start), encodeBytes(end)]);
-    this.#scope = `${FORMAT}-${clusterId.toString(BASE)}-${crc64(concatBytes(...bounds)).toString(BASE)}`;
+    this.#scope = `${FORMAT_VERSION}-${clusterId.toString(BASE)}-${
+      crc64(concatBytes(...bounds)).toString(BASE)
+    }`;
   }
 
-  write({ commitTs, startTs }: Position): string {
+  write({ commitTs, startTs }: FeedPosition): string {
     return `${this.#scope}-${commitTs.toString(BASE)}-${startTs.toString(BASE)}`;
   }
 
-  read(cursor: string): Position {
+  read(cursor: string): FeedPosition {
     const match = /^(\d+)-([0-9a-z]+)-([0-9a-z]+)-([0-9a-z]+)-([0-9a-z]+)$/.exec(cursor);
-    if (match === null || match[1] !== FORMAT) {
+    if (match === null || match[1] !== FORMAT_VERSION) {
       throw new RangeError(`Invalid cursor: ${JSON.stringify(cursor)} is not a change feed cursor`);
     }
     if (!cursor.startsWith(`${this.#scope}-`)) {
@@ -58,5 +60,5 @@ function parseBase36(digits: string = "0"): bigint {
   return number;
 }
 
-const FORMAT = "1";
+const FORMAT_VERSION = "1";
 const BASE = 36;

@@ -36,14 +36,14 @@ import { HAS_REQUEST_SCOPES } from "../async/runtime.ts";
 import { MAX_TS, physicalMsOf, type Timestamp, timestampOf } from "../types.ts";
 import { type BufferOptions, ChangeBuffer, type FeedItem } from "./change_buffer.ts";
 import {
-  crashesOnFeeds,
   type FeedFailure,
+  hasCdcCrashBug,
   historyLostError,
   messageOf,
   OutOfOrderError,
   RAW_KEYS,
 } from "./feed_error.ts";
-import { type FeedHub, hubOf } from "./feed_hub.ts";
+import { type FeedHub, getOrCreateHub } from "./feed_hub.ts";
 import { type FeedDependencies, feedOperation } from "./feed_dependencies.ts";
 import { Frontier, type KeySpan } from "./frontier.ts";
 import type { RowChange } from "./row_matcher.ts";
@@ -69,17 +69,17 @@ export class ChangeFeed {
   readonly #frontier: Frontier;
   readonly #buffer: ChangeBuffer;
   readonly #requestId: bigint;
-  readonly #ended = new AbortController();
+  readonly #abortController = new AbortController();
   readonly #stopListening: () => void;
   /** The feed's resolved timestamp: all changes up to it are available to the reader. */
   #resolvedTs: bigint;
   /** `paused` lasts until the reader drains the buffer. `abandoned` is permanent, and the reader polls. */
   #state: "running" | "paused" | "abandoned" = "running";
-  #isPollDue = false;
+  #needsPoll = false;
   /** Set while the buffer is full: changes after this timestamp are dropped and refetched later. */
-  #horizon: bigint | undefined;
+  #cutoffTs: bigint | undefined;
   /** Spans in a region lookup or an incremental scan. */
-  readonly #scanning = new Set<KeySpan>();
+  readonly #scanningSpans = new Set<KeySpan>();
   #wake: (() => void) | undefined;
   #failure: { readonly error: unknown } | undefined;
   #retryTimer: Timer | undefined;
@@ -94,7 +94,7 @@ export class ChangeFeed {
     const { closing } = deps.session;
     this.#deps = deps;
     this.#options = options;
-    this.#hub = hubOf(deps);
+    this.#hub = getOrCreateHub(deps);
     this.#buffer = new ChangeBuffer(options);
     this.#resolvedTs = startPosition.startTs === MAX_TS
       ? startPosition.commitTs
@@ -123,9 +123,9 @@ export class ChangeFeed {
   async next(): Promise<FeedItem | undefined> {
     for (;;) {
       if (this.#failure !== undefined) throw this.#failure.error;
-      const item = this.#buffer.take();
-      if (item !== undefined || this.#isPollDue) {
-        this.#isPollDue = false;
+      const item = this.#buffer.poll();
+      if (item !== undefined || this.#needsPoll) {
+        this.#needsPoll = false;
         this.#resumeIfDrained();
         return item;
       }
@@ -136,7 +136,7 @@ export class ChangeFeed {
   /** Makes a waiting `next()` return undefined. */
   interrupt(): void {
     if (this.#wake === undefined) return;
-    this.#isPollDue = true;
+    this.#needsPoll = true;
     this.#notify();
   }
 
@@ -144,7 +144,7 @@ export class ChangeFeed {
   close(reason: unknown): void {
     if (this.#failure !== undefined) return;
     this.#failure = { error: reason };
-    this.#ended.abort(reason);
+    this.#abortController.abort(reason);
     this.#stopListening();
     this.#retryTimer?.cancel();
     this.#progressTimer?.cancel();
@@ -169,35 +169,35 @@ export class ChangeFeed {
     this.#retryTimer?.cancel();
     this.#retryTimer = undefined;
     const limit = this.#buffer.usageRatio > 1 / 2 ? 1 : MAX_SCANS;
-    let nextAt = Infinity;
+    let nextRetryAt = Infinity;
     for (const span of this.#frontier.all()) {
       if (span.state !== "idle") continue;
-      if (span.notBefore > now) nextAt = Math.min(nextAt, span.notBefore);
-      else if (this.#scanning.size < limit) void this.#subscribe(span);
+      if (span.retryAt > now) nextRetryAt = Math.min(nextRetryAt, span.retryAt);
+      else if (this.#scanningSpans.size < limit) void this.#subscribe(span);
     }
-    if (nextAt === Infinity) return;
+    if (nextRetryAt === Infinity) return;
     this.#retryTimer = this.#hub.timers.scheduleAt(
-      nextAt,
-      () => this.#subscribeIdleSpans(Math.max(nextAt, this.#now)),
+      nextRetryAt,
+      () => this.#subscribeIdleSpans(Math.max(nextRetryAt, this.#now)),
     );
   }
 
   async #subscribe(span: KeySpan): Promise<void> {
     span.state = "locating";
-    this.#scanning.add(span);
+    this.#scanningSpans.add(span);
     try {
       const { regions } = this.#deps;
-      const { signal } = this.#ended;
+      const { signal } = this.#abortController;
       const region = regions.peek(span.start) ??
         await regions.locate(span.start, feedOperation(this.#deps, signal));
       span.region = region;
       await this.#hub.assertApiVersion(region, span, signal);
       this.#checkStoreVersion(region);
       if (this.#failure !== undefined) return;
-      this.#frontier.fit(span, region);
+      this.#frontier.alignToRegion(span, region);
       // Changes past the horizon would be dropped, so park the span until the buffer drains.
-      const isPastHorizon = this.#horizon !== undefined && span.ts >= this.#horizon;
-      if (isPastHorizon || this.#state !== "running") this.#park(span);
+      const isPastCutoff = this.#cutoffTs !== undefined && span.ts >= this.#cutoffTs;
+      if (isPastCutoff || this.#state !== "running") this.#park(span);
       else this.#register(span, region);
       this.#subscribeIdleSpans();
     } catch (error) {
@@ -205,12 +205,12 @@ export class ChangeFeed {
       if (TikvError.is(error) && error.retry === "never" && error.kind !== "protocol") {
         return this.close(error);
       }
-      this.#retryLater(span, messageOf(error));
+      this.#scheduleRetry(span, messageOf(error));
     }
   }
 
   #checkStoreVersion({ leader: { store: { id, version } } }: Region): void {
-    if (!crashesOnFeeds(version)) return;
+    if (!hasCdcCrashBug(version)) return;
     const { canPoll } = this.#options;
     const message = `A change feed can crash store ${id}, which runs TiKV ${version} (tikv/tikv#18498)` +
       `${canPoll ? ", so watch() polls instead" : ""}: upgrade to a release with the fix, such as 8.5.4`;
@@ -228,11 +228,11 @@ export class ChangeFeed {
       timeoutScale: 2 ** Math.min(span.timeouts, MAX_TIMEOUT_DOUBLINGS),
       onChanges: (changes) => this.#onChanges(changes, region),
       onInitialized: () => {
-        this.#scanning.delete(span);
+        this.#scanningSpans.delete(span);
         this.#needsGcCheck = true;
         this.#subscribeIdleSpans();
       },
-      onResolved: (resolvedTs) => {
+      onResolvedTs: (resolvedTs) => {
         const ts = this.#deps.keys.mode === "raw" ? resolvedTs - RAW_LAG : resolvedTs;
         if (ts <= span.ts) return;
         span.ts = ts;
@@ -240,7 +240,7 @@ export class ChangeFeed {
         span.lastError = undefined;
         span.failures = 0;
         span.timeouts = 0;
-        this.#parkAtHorizon(span);
+        this.#parkAtCutoff(span);
         this.#scheduleAdvance();
       },
       onFailure: (failure) => this.#onFailure(span, region, failure),
@@ -255,9 +255,9 @@ export class ChangeFeed {
           throw new OutOfOrderError({ regionId, commitTs, resolvedTs: this.#resolvedTs });
         }
         this.#options.onCommit?.(change);
-        if (this.#horizon === undefined || commitTs <= this.#horizon) this.#buffer.add(change);
+        if (this.#cutoffTs === undefined || commitTs <= this.#cutoffTs) this.#buffer.add(change);
       }
-      this.#shedIfFull();
+      this.#evictIfFull();
     } catch (error) {
       this.close(error);
     }
@@ -276,18 +276,18 @@ export class ChangeFeed {
     if (failure.kind === "timeout") span.timeouts++;
     // Reset the backoff: if the store resets a subscription frequently, the span advances only if it
     // resubscribes before the next resolved timestamp is sent.
-    if (failure.kind === "stale-region" && !this.#scanning.has(span)) span.failures = 0;
-    this.#retryLater(span, failure.cause, failure.kind === "busy" ? failure.waitMs : 0);
+    if (failure.kind === "stale-region" && !this.#scanningSpans.has(span)) span.failures = 0;
+    this.#scheduleRetry(span, failure.cause, failure.kind === "busy" ? failure.waitMs : 0);
   }
 
   /** Schedules a retry with exponential backoff. */
-  #retryLater(span: KeySpan, cause: string, minWaitMs: number = 0): void {
+  #scheduleRetry(span: KeySpan, cause: string, minWaitMs: number = 0): void {
     const stepMs = Math.min(MIN_BACKOFF_MS * 2 ** span.failures, MAX_BACKOFF_MS) / 2;
     this.#unsubscribe(span);
     span.state = "idle";
     span.lastError = cause;
     span.failures++;
-    span.notBefore = this.#hub.timers.nextTick(stepMs, Math.max(stepMs, minWaitMs));
+    span.retryAt = this.#hub.timers.nextTick(stepMs, Math.max(stepMs, minWaitMs));
     this.#subscribeIdleSpans();
   }
 
@@ -297,7 +297,7 @@ export class ChangeFeed {
   }
 
   #unsubscribe(span: KeySpan): void {
-    this.#scanning.delete(span);
+    this.#scanningSpans.delete(span);
     span.subscription?.cancel();
     span.subscription = undefined;
   }
@@ -328,7 +328,9 @@ export class ChangeFeed {
     this.#isCheckingGc = true;
     this.#needsGcCheck = false;
     try {
-      const safePoint = await this.#options.safePoint(feedOperation(this.#deps, this.#ended.signal));
+      const safePoint = await this.#options.safePoint(
+        feedOperation(this.#deps, this.#abortController.signal),
+      );
       if (this.#failure !== undefined) return;
       if (safePoint > this.#resolvedTs) {
         return this.close(historyLostError(this.#resolvedTs as Timestamp, { safePoint }));
@@ -365,9 +367,9 @@ export class ChangeFeed {
    * When the buffer is full, keeps only the oldest changes and refetches the rest later. Backpressure on the
    * stream would instead exhaust the store's CDC memory quota, which all feeds share.
    */
-  #shedIfFull(): void {
+  #evictIfFull(): void {
     if (this.#buffer.usageRatio <= 1) return;
-    const horizon = this.#buffer.shed(this.#resolvedTs);
+    const cutoffTs = this.#buffer.evict(this.#resolvedTs);
     const message =
       `Change feed backlog exceeds "maxBufferedBytes" (${this.#options.maxBytes}): the excess is ` +
       "fetched repeatedly, and the feed may never catch up. " +
@@ -376,26 +378,26 @@ export class ChangeFeed {
         ? "Raise the limit, or follow a smaller range"
         : 'Set "spillDirectory" or raise the limit');
     if (!this.#options.canPoll) this.#hub.warn("backlog", message);
-    if (this.#horizon !== undefined && this.#horizon <= horizon) return;
-    this.#horizon = horizon;
-    for (const span of this.#frontier.all()) this.#parkAtHorizon(span);
+    if (this.#cutoffTs !== undefined && this.#cutoffTs <= cutoffTs) return;
+    this.#cutoffTs = cutoffTs;
+    for (const span of this.#frontier.all()) this.#parkAtCutoff(span);
     // Parking may have freed scan slots for lagging spans.
     this.#subscribeIdleSpans();
     this.#scheduleAdvance();
   }
 
-  #parkAtHorizon(span: KeySpan): void {
-    if (this.#horizon === undefined || span.ts < this.#horizon) return;
-    span.ts = this.#horizon;
+  #parkAtCutoff(span: KeySpan): void {
+    if (this.#cutoffTs === undefined || span.ts < this.#cutoffTs) return;
+    span.ts = this.#cutoffTs;
     if (span.state !== "locating") this.#park(span);
   }
 
   #resumeIfDrained(): void {
-    const isHorizonReached = this.#horizon !== undefined && this.#resolvedTs >= this.#horizon;
-    const hasRoom = this.#state === "paused"
+    const isCutoffReached = this.#cutoffTs !== undefined && this.#resolvedTs >= this.#cutoffTs;
+    const hasCapacity = this.#state === "paused"
       ? !this.#buffer.hasReady
-      : isHorizonReached && this.#buffer.usageRatio <= 1 / 4;
-    if (hasRoom && !this.isAbandoned) this.#resume();
+      : isCutoffReached && this.#buffer.usageRatio <= 1 / 4;
+    if (hasCapacity && !this.isAbandoned) this.#resume();
   }
 
   #suspend(state: "paused" | "abandoned"): void {
@@ -405,7 +407,7 @@ export class ChangeFeed {
 
   #resume(): void {
     this.#state = "running";
-    this.#horizon = undefined;
+    this.#cutoffTs = undefined;
     for (const span of this.#frontier.all()) {
       if (span.state === "parked") span.state = "idle";
       span.advancedAt = this.#now;
@@ -430,19 +432,20 @@ export class ChangeFeed {
     // TiKV does not resolve the locks of crashed clients, and they block the resolved timestamp.
     for (const { subscription } of blockedSpans) subscription?.resolveBlockingLocks();
     const { minTs } = this.#frontier;
-    const stalled = blockedSpans.filter(({ ts, advancedAt }) =>
+    const stalledSpans = blockedSpans.filter(({ ts, advancedAt }) =>
       ts === minTs && now - advancedAt >= STALL_WARNING_MS
     );
-    reportStall(this.#deps, stalled);
-    this.#isPollDue = this.isAbandoned || stalled.length > 0;
-    if (this.#isPollDue) this.#notify();
+    reportStall(this.#deps, stalledSpans);
+    this.#needsPoll = this.isAbandoned || stalledSpans.length > 0;
+    if (this.#needsPoll) this.#notify();
   }
 }
 
 /** Warns about a stalled feed. Of the slowest spans, reports the one with the most specific cause. */
-function reportStall(deps: FeedDependencies, slowest: readonly KeySpan[]): void {
-  const span = slowest.find(({ lastError }) => lastError !== undefined) ??
-    slowest.find(({ subscription }) => subscription?.diagnose().isTentative === false) ?? slowest[0];
+function reportStall(deps: FeedDependencies, slowestSpans: readonly KeySpan[]): void {
+  const span = slowestSpans.find(({ lastError }) => lastError !== undefined) ??
+    slowestSpans.find(({ subscription }) => subscription?.diagnose().isTentative === false) ??
+    slowestSpans[0];
   if (span === undefined) return;
   const { region, subscription, lastError, advancedAt, ts } = span;
   const { clock } = deps.session.settings.environment;
@@ -459,7 +462,7 @@ function reportStall(deps: FeedDependencies, slowest: readonly KeySpan[]): void 
       'writes to keys that start with "r" interrupt this region\'s feed: isolate them with pd.splitRegions(["r", "s"])',
     );
   }
-  hubOf(deps).warn(
+  getOrCreateHub(deps).warn(
     location,
     `Change feed stalled at ${location} (lag ${Math.round(lagMs / 1_000)} s): ${causes.join("; ")}`,
   );

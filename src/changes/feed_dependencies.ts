@@ -21,8 +21,8 @@ export interface FeedDependencies {
 
 export function feedOperation({ session }: FeedDependencies, signal: AbortSignal): Operation {
   const { environment, observe: observer } = session.settings;
-  const deadline = Deadline.after(environment.clock, STEP_TIMEOUT_MS, signal);
+  const deadline = Deadline.after(environment.clock, OPERATION_TIMEOUT_MS, signal);
   return new Operation("changes", { deadline, environment, observer });
 }
 
-const STEP_TIMEOUT_MS = 20_000;
+const OPERATION_TIMEOUT_MS = 20_000;

@@ -6,7 +6,7 @@ import type { KeyRange } from "../bytes/key_range.ts";
 import { SnapshotTooOldError, TikvError } from "../errors.ts";
 import { CHANGE_FEEDS } from "../rpc/capabilities.ts";
 import { GRPC } from "../rpc/grpc_status.ts";
-import { requirement } from "../rpc/server_version.ts";
+import { describeRequirement } from "../rpc/server_version.ts";
 import type { WireStatus } from "../rpc/transport.ts";
 import type { Timestamp } from "../types.ts";
 
@@ -27,7 +27,7 @@ export type FeedFailure =
   | { readonly kind: "fatal"; readonly error: TikvError };
 
 /** Classifies a `cdcpb.Error`. */
-export function failureOf(error: FeedError): FeedFailure {
+export function classifyFeedError(error: FeedError): FeedFailure {
   if (error.notLeader !== undefined) {
     return { kind: "not-leader", cause: "NotLeader", leader: error.notLeader.leader };
   }
@@ -57,7 +57,7 @@ export function failureOf(error: FeedError): FeedFailure {
 }
 
 /** Classifies the gRPC status of a closed stream. */
-export function failureOfStatus({ code, message }: WireStatus, address: string): FeedFailure {
+export function classifyStatus({ code, message }: WireStatus, address: string): FeedFailure {
   if (code !== GRPC.UNIMPLEMENTED) {
     return {
       kind: "stale-region",
@@ -67,7 +67,7 @@ export function failureOfStatus({ code, message }: WireStatus, address: string):
   const detail = `The store at ${address} does not implement EventFeedV2 ("${message}")`;
   return {
     kind: "fatal",
-    error: new TikvError("unsupported", `${detail}: ${requirement(CHANGE_FEEDS)}`),
+    error: new TikvError("unsupported", `${detail}: ${describeRequirement(CHANGE_FEEDS)}`),
   };
 }
 
@@ -85,7 +85,7 @@ export function historyLostError(
  * Whether a subscription can crash this TiKV version: a prewrite over a stale entry of the lock tracker fails an
  * assertion in `push_lock` (tikv/tikv#18498).
  */
-export function crashesOnFeeds(version: string): boolean {
+export function hasCdcCrashBug(version: string): boolean {
   return /^v?(8\.5\.[0-3]|9\.0\.0-beta\.1)(?!\d)/.test(version);
 }
 

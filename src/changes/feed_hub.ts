@@ -28,7 +28,7 @@ export class FeedHub {
    * Limits the concurrent snapshot reads of watches. Each kind has a separate limit, so that polls of a
    * stalled region do not delay the start of other watches.
    */
-  readonly reads: Readonly<Record<SnapshotReason, Semaphore>> = {
+  readonly readSemaphores: Readonly<Record<SnapshotReason, Semaphore>> = {
     first: new Semaphore(MAX_READS),
     prompt: new Semaphore(MAX_READS),
     poll: new Semaphore(MAX_READS),
@@ -105,7 +105,7 @@ export class FeedHub {
 }
 
 /** The hub of a client's data mode, created on first use. */
-export function hubOf(deps: FeedDependencies): FeedHub {
+export function getOrCreateHub(deps: FeedDependencies): FeedHub {
   const hub = HUBS.get(deps.regions) ?? new FeedHub(deps);
   HUBS.set(deps.regions, hub);
   return hub;

@@ -15,9 +15,9 @@ export interface FeedStreamsOptions {
   readonly clock: Clock;
   readonly clusterId: bigint;
   /** The index of the connection reserved for change feeds. */
-  readonly lane: number;
+  readonly connectionIndex: number;
   /** Aborted when the client is closed. */
-  readonly closing: AbortSignal;
+  readonly closeSignal: AbortSignal;
 }
 
 /** A registration for a key range within one region. */
@@ -38,7 +38,7 @@ export interface FeedRequest {
 export interface FeedListener {
   /** The rows may be views of a shared buffer: copy any bytes that are retained. */
   onRows(rows: readonly Event_Row[]): void;
-  onResolved(ts: bigint): void;
+  onResolvedTs(ts: bigint): void;
   onError(error: FeedError): void;
   /** The stream has ended. */
   onStreamClosed(status: WireStatus): void;
@@ -61,7 +61,7 @@ export class FeedStreams {
   /**
    * Registers a range. The returned function deregisters it, and is a no-op if the registration has ended.
    */
-  open(requestId: bigint, request: FeedRequest, listener: FeedListener): () => void {
+  register(requestId: bigint, request: FeedRequest, listener: FeedListener): () => void {
     const { address } = request;
     let stream = this.#streams.get(address);
     if (stream === undefined) {
@@ -93,28 +93,33 @@ class FeedStream {
   #idleTimer: Timer | undefined;
 
   constructor(options: FeedStreamsOptions, address: string, onEnd: () => void) {
-    const { transport, clock, lane, closing } = options;
+    const { transport, clock, connectionIndex, closeSignal } = options;
     this.#options = options;
     this.#onEnd = onEnd;
     const { name, parent } = compact.ChangeData_EventFeedV2;
-    this.#stream = transport.stream({ address, kind: "store", lane }, `/${parent.typeName}/${name}`, {
-      onMessage: (message) => this.#onMessage(message),
-      onClose: (status) => this.#onClose(status),
-    }, {
-      deadline: new Deadline(clock, Infinity, closing),
-      metadata: { features: "stream-multiplexing" },
-      maxMessageBytes: MAX_MESSAGE_BYTES,
-    });
+    this.#stream = transport.stream(
+      { address, kind: "store", lane: connectionIndex },
+      `/${parent.typeName}/${name}`,
+      {
+        onMessage: (message) => this.#onMessage(message),
+        onClose: (status) => this.#onClose(status),
+      },
+      {
+        deadline: new Deadline(clock, Infinity, closeSignal),
+        metadata: { features: "stream-multiplexing" },
+        maxMessageBytes: MAX_MESSAGE_BYTES,
+      },
+    );
   }
 
   has(requestId: bigint, regionId: bigint): boolean {
-    return this.#registrations.has(idOf(requestId, regionId));
+    return this.#registrations.has(registrationKey(requestId, regionId));
   }
 
   add(requestId: bigint, request: FeedRequest, listener: FeedListener): () => void {
     const { regionId, version, confVer, range, checkpointTs, isRaw } = request;
     const registration: StreamRegistration = { requestId, regionId, listener };
-    this.#registrations.set(idOf(requestId, regionId), registration);
+    this.#registrations.set(registrationKey(requestId, regionId), registration);
     this.#idleTimer?.cancel();
     this.#idleTimer = undefined;
     this.#send({
@@ -152,7 +157,7 @@ class FeedStream {
   #onMessage(message: Uint8Array): void {
     const { events, resolvedTs } = fromBinary(compact.cdcpb_ChangeDataEvent, message);
     for (const { requestId, regionId, event } of events) {
-      const registration = this.#registrations.get(idOf(requestId, regionId));
+      const registration = this.#registrations.get(registrationKey(requestId, regionId));
       if (event.case === "entries") registration?.listener?.onRows(event.value.entries);
       if (event.case !== "error" || registration === undefined) continue;
       this.#remove(registration);
@@ -162,7 +167,9 @@ class FeedStream {
     }
     if (resolvedTs === undefined) return;
     const { requestId, regions, ts } = resolvedTs;
-    for (const id of regions) this.#registrations.get(idOf(requestId, id))?.listener?.onResolved(ts);
+    for (const id of regions) {
+      this.#registrations.get(registrationKey(requestId, id))?.listener?.onResolvedTs(ts);
+    }
   }
 
   #onClose(status: WireStatus): void {
@@ -178,21 +185,21 @@ class FeedStream {
   }
 
   #remove({ requestId, regionId }: StreamRegistration): void {
-    this.#registrations.delete(idOf(requestId, regionId));
+    this.#registrations.delete(registrationKey(requestId, regionId));
     this.#endIfIdle();
   }
 
   /** Closes an idle stream after a delay, because regions often resubscribe after an error. */
   #endIfIdle(): void {
     for (const { listener } of this.#registrations.values()) if (listener !== undefined) return;
-    this.#idleTimer ??= this.#options.clock.timer(IDLE_MS, () => {
+    this.#idleTimer ??= this.#options.clock.timer(IDLE_TIMEOUT_MS, () => {
       this.#onEnd();
       this.#stream.cancel(undefined);
     }, { background: true });
   }
 }
 
-function idOf(requestId: bigint, regionId: bigint): string {
+function registrationKey(requestId: bigint, regionId: bigint): string {
   return `${requestId}/${regionId}`;
 }
 
@@ -203,4 +210,4 @@ function idOf(requestId: bigint, regionId: bigint): string {
 const TICDC_VERSION = "8.5.0";
 /** gRPC's maximum. TiKV chooses the batch size, so a lower limit would fail on every retry. */
 const MAX_MESSAGE_BYTES = 2 ** 31 - 1;
-const IDLE_MS = 2_000;
+const IDLE_TIMEOUT_MS = 2_000;

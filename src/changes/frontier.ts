@@ -26,7 +26,7 @@ export class KeySpan {
   /** The number of timeouts among `failures`. */
   timeouts = 0;
   /** The end of the backoff, on the local clock. */
-  notBefore = 0;
+  retryAt = 0;
   /** When `ts` last advanced or the span was resumed. */
   advancedAt = 0;
   /** The last failure; cleared when `ts` advances. */
@@ -67,7 +67,7 @@ export class Frontier {
    * Aligns a span with its region: splits off the part past the region's end, and merges idle successors
    * within the region, keeping the smaller timestamp.
    */
-  fit(span: KeySpan, region: KeyRange): void {
+  alignToRegion(span: KeySpan, region: KeyRange): void {
     const index = this.#spans.indexOf(span);
     this.#splitAt(index, region.end);
     for (;;) {

@@ -17,7 +17,7 @@ export interface ItemSource<T> {
 export class LazyIterator<S, T> implements AsyncIterableIterator<T> {
   readonly #guard: ScopeGuard;
   readonly #open: (signal: AbortSignal) => Promise<ItemSource<S>>;
-  readonly #closed = new AbortController();
+  readonly #abortController = new AbortController();
   readonly #map: (item: S) => T;
   #source: Promise<ItemSource<S>> | undefined;
   /** The previous `next()` call. Never rejects. */
@@ -48,7 +48,7 @@ export class LazyIterator<S, T> implements AsyncIterableIterator<T> {
   async return(): Promise<IteratorResult<T>> {
     this.#guard.assertInScope();
     this.#isDone = true;
-    this.#closed.abort();
+    this.#abortController.abort();
     // A failure to open was already reported by `next()`.
     const source = await this.#source?.catch(() => undefined);
     await source?.close();
@@ -58,7 +58,7 @@ export class LazyIterator<S, T> implements AsyncIterableIterator<T> {
   async #next(): Promise<IteratorResult<T>> {
     if (this.#isDone) return DONE;
     try {
-      const source = await (this.#source ??= this.#open(this.#closed.signal));
+      const source = await (this.#source ??= this.#open(this.#abortController.signal));
       return { done: false, value: this.#map(await source.next()) };
     } catch (error) {
       if (this.#isDone) return DONE;

@@ -11,10 +11,10 @@ import type { GcBarrierHandle, GcBarrierOptions } from "../admin/gc/history.ts";
 import type { SafePointQuery } from "../admin/gc/safe_point_query.ts";
 import { memoryDefault } from "../async/runtime.ts";
 import type { ChangesOptions } from "./changes_options.ts";
-import { CursorFormat, type Position } from "./cursor.ts";
+import { CursorFormat, type FeedPosition } from "./cursor.ts";
 import { ChangeFeed } from "./feed.ts";
 import { historyLostError, RAW_KEYS } from "./feed_error.ts";
-import { hubOf, type SnapshotReason } from "./feed_hub.ts";
+import { getOrCreateHub, type SnapshotReason } from "./feed_hub.ts";
 import type { FeedDependencies } from "./feed_dependencies.ts";
 import type { ItemSource } from "./lazy_iterator.ts";
 import type { RowChange } from "./row_matcher.ts";
@@ -55,13 +55,13 @@ export interface ReaderOptions extends ChangesOptions {
    * The caller manages a GC barrier, so the feed acquires none if `since` is set. The feed still fails if GC
    * passes its position.
    */
-  readonly hasOwnBarrier?: boolean | undefined;
+  readonly hasExternalBarrier?: boolean | undefined;
 }
 
 type FeedBarrier = Pick<GcBarrierHandle, "ts" | "signal" | "advance" | typeof Symbol.asyncDispose>;
 
 /** The entry point of the lazily loaded change feed code. */
-export interface FeedStart {
+export interface FeedOpener {
   /** `ranges` must be sorted and disjoint. `startSignal` cancels only the start, not later reads. */
   startReader(
     ranges: readonly KeyRange[],
@@ -70,7 +70,7 @@ export interface FeedStart {
   ): Promise<ChangeReader>;
 }
 
-export function feedStartOf(context: ChangesContext): FeedStart {
+export function createFeedOpener(context: ChangesContext): FeedOpener {
   return {
     startReader: (ranges, options, startSignal) => startReader(context, { ranges, options, startSignal }),
   };
@@ -90,7 +90,7 @@ async function startReader(
   if (signal?.aborted) throw signal.reason;
   assertSupported(feed, ranges);
   // Fail now if the directory is unusable, not at the first large backlog.
-  spillFilesOf(feed, options)?.().close();
+  spillFileFactory(feed, options)?.().close();
   // Use encoded keys, so that a cursor is specific to its keyspace and data mode.
   const format = new CursorFormat({ clusterId, ranges: ranges.map((range) => feed.keys.encodeRange(range)) });
   const position = typeof since === "string"
@@ -100,7 +100,7 @@ async function startReader(
     : { commitTs: checkpointBefore(feed, since), startTs: MAX_TS };
   const ts = position === undefined ? undefined : checkpointOf(position) as Timestamp;
   const { background, settings: { environment } } = feed.session;
-  const pendingBarrier = options.hasOwnBarrier && ts !== undefined
+  const pendingBarrier = options.hasExternalBarrier && ts !== undefined
     ? noBarrier(ts)
     : acquireBarrier({ ts, ttlMs });
   const startAbort = anySignal(signal, startSignal);
@@ -113,8 +113,9 @@ async function startReader(
   } catch (error) {
     if (startAbort?.aborted) {
       // The request may still reach PD, so release the GC barrier once it is acquired.
-      const drop = async (barrier: FeedBarrier): Promise<void> => await barrier[Symbol.asyncDispose]();
-      background.start("release the history of changes", () => pendingBarrier.then(drop, () => {}));
+      const releaseBarrier = async (barrier: FeedBarrier): Promise<void> =>
+        await barrier[Symbol.asyncDispose]();
+      background.start("release the history of changes", () => pendingBarrier.then(releaseBarrier, () => {}));
     }
     throw toReaderError(error);
   }
@@ -141,8 +142,8 @@ export class ChangeReader implements ItemSource<ReaderEvent> {
   /** The timestamp of the base snapshot, to which the changes apply. */
   readonly startTs: Timestamp;
   /** The position of the last event returned. */
-  #position: Position;
-  #released: Promise<void> | undefined;
+  #position: FeedPosition;
+  #releasePromise: Promise<void> | undefined;
 
   constructor({ context, gcBarrier, format, signal, options, ranges, startPosition }: {
     readonly context: ChangesContext;
@@ -151,7 +152,7 @@ export class ChangeReader implements ItemSource<ReaderEvent> {
     readonly signal: AbortSignal | undefined;
     readonly options: ReaderOptions;
     readonly ranges: readonly KeyRange[];
-    readonly startPosition: Position;
+    readonly startPosition: FeedPosition;
   }) {
     const { exceptSource, maxBufferedBytes: maxBytes = DEFAULT_BUFFER_BYTES, canPoll = false, onCommit } =
       options;
@@ -162,7 +163,7 @@ export class ChangeReader implements ItemSource<ReaderEvent> {
     this.#position = startPosition;
     this.startTs = gcBarrier.ts;
     const { safePoint } = context;
-    const createSpillFile = spillFilesOf(context.feed, options);
+    const createSpillFile = spillFileFactory(context.feed, options);
     this.#feed = new ChangeFeed(context.feed, {
       ranges,
       startPosition,
@@ -212,8 +213,8 @@ export class ChangeReader implements ItemSource<ReaderEvent> {
           cursor: this.#format.write(this.#position),
         };
       }
-      const { commitTs, startTs, source, rows } = item.txn;
-      if (source === this.#exceptSource && source !== 0n) continue;
+      const { commitTs, startTs, txnSource, rows } = item.txn;
+      if (txnSource === this.#exceptSource && txnSource !== 0n) continue;
       this.#position = { commitTs, startTs };
       const { keys } = this.#context.feed;
       return {
@@ -239,31 +240,31 @@ export class ChangeReader implements ItemSource<ReaderEvent> {
       Infinity,
       anySignal(this.#signal, signal),
     );
-    return hubOf(feed).reads[kind].acquire(deadline, "read the watched keys");
+    return getOrCreateHub(feed).readSemaphores[kind].acquire(deadline, "read the watched keys");
   }
 
   /** Emits a rate-limited warning. */
   warn(message: string, cause: unknown): void {
-    hubOf(this.#context.feed).warn(message, message, cause);
+    getOrCreateHub(this.#context.feed).warn(message, message, cause);
   }
 
   async close(): Promise<void> {
     this.#stopListening?.();
     this.#feed.close(new TikvError("closed", "The change feed was closed"));
     const { environment } = this.#context.feed.session.settings;
-    const released = this.#release();
+    const releasePromise = this.#release();
     if (this.#signal?.aborted) return;
     // Wait briefly, so that GC is unblocked on return, but do not hang if PD is unavailable.
     const deadline = Deadline.after(environment.clock, RELEASE_TIMEOUT_MS);
-    await deadline.race(released, "release the history of changes").catch(() => {});
+    await deadline.race(releasePromise, "release the history of changes").catch(() => {});
   }
 
   #release(): Promise<void> {
-    if (this.#released !== undefined) return this.#released;
+    if (this.#releasePromise !== undefined) return this.#releasePromise;
     this.#gcBarrier.signal.removeEventListener("abort", this.#onBarrierLost);
-    const released = this.#released = Promise.resolve(this.#gcBarrier[Symbol.asyncDispose]());
-    this.#context.feed.session.background.start("release the history of changes", () => released);
-    return released;
+    const releasePromise = this.#releasePromise = Promise.resolve(this.#gcBarrier[Symbol.asyncDispose]());
+    this.#context.feed.session.background.start("release the history of changes", () => releasePromise);
+    return releasePromise;
   }
 
   readonly #onBarrierLost = (): void => this.#feed.close(toReaderError(this.#gcBarrier.signal.reason));
@@ -275,7 +276,7 @@ function noBarrier(ts: Timestamp): Promise<FeedBarrier> {
   return Promise.resolve({ ts, signal, advance: () => {}, [Symbol.asyncDispose]: () => Promise.resolve() });
 }
 
-function spillFilesOf(
+function spillFileFactory(
   { session }: FeedDependencies,
   { spillDirectory }: ChangesOptions,
 ): (() => SpillFile) | undefined {
@@ -295,7 +296,7 @@ function checkpointBefore({ keys }: FeedDependencies, ts: bigint): bigint {
 }
 
 /** Returns the checkpoint for a position. A partly delivered commitTs is fetched again. */
-function checkpointOf({ commitTs, startTs }: Position): bigint {
+function checkpointOf({ commitTs, startTs }: FeedPosition): bigint {
   return startTs === MAX_TS ? commitTs : commitTs - 1n;
 }
 

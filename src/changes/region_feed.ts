@@ -14,7 +14,7 @@ import type { Region } from "../region/cache/region.ts";
 import type { CachedStore } from "../region/cache/store.ts";
 import { MAX_TS, timestampOf } from "../types.ts";
 import type { AlignedTimers } from "./aligned_timers.ts";
-import { failureOf, failureOfStatus, type FeedFailure, messageOf, RAW_KEYS } from "./feed_error.ts";
+import { classifyFeedError, classifyStatus, type FeedFailure, messageOf, RAW_KEYS } from "./feed_error.ts";
 import { type FeedDependencies, feedOperation } from "./feed_dependencies.ts";
 import { RangeIndex } from "./range_index.ts";
 import { type MemoryQuota, type RowChange, RowMatcher } from "./row_matcher.ts";
@@ -41,9 +41,9 @@ export interface Subscriber {
   /** A multiplier of the timeouts for an unresponsive store. */
   readonly timeoutScale: number;
   onChanges(changes: readonly RowChange[]): void;
-  /** The incremental scan has finished. Precedes `onResolved`. */
+  /** The incremental scan has finished. Precedes `onResolvedTs`. */
   onInitialized(): void;
-  onResolved(ts: bigint): void;
+  onResolvedTs(ts: bigint): void;
   onFailure(failure: FeedFailure): void;
 }
 
@@ -68,13 +68,13 @@ export interface RegionFeedOptions {
 }
 
 /** A subscriber, with its range in encoded keys. */
-interface Member extends KeyRange {
+interface SubscriberState extends KeyRange {
   readonly subscriber: Subscriber;
   isInitialized: boolean;
 }
 
 interface Registration {
-  readonly members: Set<Member>;
+  readonly members: Set<SubscriberState>;
   readonly matcher: RowMatcher;
   readonly timeoutScale: number;
   readonly cancel: () => void;
@@ -86,22 +86,22 @@ export class RegionFeed {
   readonly #deps: FeedDependencies;
   readonly #options: RegionFeedOptions;
   readonly #store: CachedStore;
-  readonly #members = new Set<Member>();
-  readonly #index = new RangeIndex<Member>();
+  readonly #members = new Set<SubscriberState>();
+  readonly #index = new RangeIndex<SubscriberState>();
   /** Waiting for a backfill slot. */
-  readonly #waiting = new Set<Member>();
+  readonly #pendingBackfills = new Set<SubscriberState>();
   readonly #backfills = new Set<Registration>();
-  readonly #ended = new AbortController();
+  readonly #abortController = new AbortController();
   #liveRegistration: Registration | undefined;
   /**
    * The first subscriber, if its range covers the region. It needs no backfill, because the live registration
    * scans from its checkpoint.
    */
-  #initialMember: Member | undefined;
+  #initialMember: SubscriberState | undefined;
   #timer: Timer | undefined;
   #resolvedTs = 0n;
   /** The lowest commitTs of any transaction that a registration dropped for exceeding the memory quota. */
-  #missedTs: bigint = MAX_TS;
+  #minDroppedCommitTs: bigint = MAX_TS;
   #advancedAt = Infinity;
   #nextLockScanAt = -Infinity;
   /** The result of the last lock scan; cleared when the resolved timestamp advances. */
@@ -115,11 +115,11 @@ export class RegionFeed {
 
   subscribe(subscriber: Subscriber): RegionSubscription {
     const { start, end } = this.#deps.keys.encodeRange(subscriber.range);
-    const member: Member = { start, end, subscriber, isInitialized: false };
+    const member: SubscriberState = { start, end, subscriber, isInitialized: false };
     this.#members.add(member);
     this.#index.add(member);
     if (this.#liveRegistration === undefined) this.#start(member);
-    if (member !== this.#initialMember) this.#waiting.add(member);
+    if (member !== this.#initialMember) this.#pendingBackfills.add(member);
     this.#startBackfills();
     return {
       cancel: () => this.#remove([member]),
@@ -132,7 +132,7 @@ export class RegionFeed {
     return this.#deps.session.settings.environment.clock.now();
   }
 
-  #start(member: Member): void {
+  #start(member: SubscriberState): void {
     const { region } = this.#options;
     const { subscriber } = member;
     if (covers(subscriber.range, region)) this.#initialMember = member;
@@ -145,11 +145,11 @@ export class RegionFeed {
 
   /** If more subscribers are waiting than there are slots, those with similar checkpoints share a scan. */
   #startBackfills(): void {
-    for (const first of this.#waiting) {
+    for (const first of this.#pendingBackfills) {
       if (this.#backfills.size >= MAX_BACKFILLS) return;
       let { range: { start, end }, checkpointTs } = first.subscriber;
-      const members = new Set<Member>();
-      for (const member of this.#waiting.size > MAX_BACKFILLS ? this.#waiting : [first]) {
+      const members = new Set<SubscriberState>();
+      for (const member of this.#pendingBackfills.size > MAX_BACKFILLS ? this.#pendingBackfills : [first]) {
         const { range, checkpointTs: ts } = member.subscriber;
         const distance = ts - first.subscriber.checkpointTs;
         if (distance > MAX_CHECKPOINT_DISTANCE || -distance > MAX_CHECKPOINT_DISTANCE) continue;
@@ -157,7 +157,7 @@ export class RegionFeed {
         if (compareEnds(range.end, end) > 0) end = range.end;
         if (ts < checkpointTs) checkpointTs = ts;
         members.add(member);
-        this.#waiting.delete(member);
+        this.#pendingBackfills.delete(member);
       }
       const { timeoutScale } = first.subscriber;
       this.#backfills.add(this.#register(members, { range: { start, end }, checkpointTs, timeoutScale }));
@@ -165,7 +165,7 @@ export class RegionFeed {
   }
 
   #register(
-    members: Set<Member>,
+    members: Set<SubscriberState>,
     request: Pick<Subscriber, "range" | "checkpointTs" | "timeoutScale"> & { readonly requestId?: bigint },
   ): Registration {
     const { streams, keys, stores, session } = this.#deps;
@@ -180,7 +180,7 @@ export class RegionFeed {
       (change) => changes.push(change),
       this.#options.memoryQuota,
     );
-    const deregister = streams.open(requestId, {
+    const deregister = streams.register(requestId, {
       address,
       regionId,
       version,
@@ -191,7 +191,7 @@ export class RegionFeed {
     }, {
       onRows: (rows) => {
         registration.receivedAt = this.#now;
-        const outcomes = rows.map((row) => matcher.take(row));
+        const outcomes = rows.map((row) => matcher.processRow(row));
         if (outcomes.includes("lost-prewrite")) {
           return this.#fail(members, {
             kind: "busy",
@@ -199,24 +199,24 @@ export class RegionFeed {
             cause: "a commit arrived without its prewrite",
           });
         }
-        const { missedTs = MAX_TS } = matcher;
-        if (missedTs < this.#missedTs) this.#missedTs = missedTs;
+        const { minDroppedCommitTs = MAX_TS } = matcher;
+        if (minDroppedCommitTs < this.#minDroppedCommitTs) this.#minDroppedCommitTs = minDroppedCommitTs;
         this.#deliver(changes.splice(0), members);
         if (!outcomes.includes("initialized")) return;
         if (isLive) this.#advancedAt = this.#now;
         this.#finishScans();
       },
-      onResolved: (ts) => {
+      onResolvedTs: (ts) => {
         registration.receivedAt = this.#now;
         if (isLive && matcher.isInitialized) this.#onResolvedTs(ts);
       },
-      onError: (error) => this.#fail(members, failureOf(error)),
+      onError: (error) => this.#fail(members, classifyFeedError(error)),
       onStreamClosed: (status) => {
         // Trigger a health check of the store, so that its regions are reloaded if it is down.
         stores.onSendFailure(this.#store, feedOperation(this.#deps, session.closing).deadline).catch(
           () => {},
         );
-        this.#fail(this.#members, failureOfStatus(status, address));
+        this.#fail(this.#members, classifyStatus(status, address));
       },
     });
     const cancel = (): void => {
@@ -237,14 +237,14 @@ export class RegionFeed {
    * Filters changes by each subscriber's range. TiKV's range filter is insufficient: it is off for an
    * unbounded range and for raw scans.
    */
-  #deliver(changes: readonly RowChange[], members: ReadonlySet<Member>): void {
-    const batches = new Map<Member, RowChange[]>();
+  #deliver(changes: readonly RowChange[], members: ReadonlySet<SubscriberState>): void {
+    const batches = new Map<SubscriberState, RowChange[]>();
     for (const change of changes) {
       let needsCopy = false;
       for (const member of this.#index.containing(change.key)) {
         if (!members.has(member) || change.commitTs <= member.subscriber.checkpointTs) continue;
         const batch = batches.get(member) ?? [];
-        batch.push(needsCopy ? copyOf(change) : change);
+        batch.push(needsCopy ? copyChange(change) : change);
         batches.set(member, batch);
         needsCopy = true;
       }
@@ -279,9 +279,9 @@ export class RegionFeed {
       this.#advancedAt = this.#now;
       this.#stallReason = undefined;
     }
-    const completeTs = ts < this.#missedTs ? ts : this.#missedTs - 1n;
+    const completeTs = ts < this.#minDroppedCommitTs ? ts : this.#minDroppedCommitTs - 1n;
     for (const { isInitialized, subscriber } of this.#members) {
-      if (isInitialized) subscriber.onResolved(completeTs);
+      if (isInitialized) subscriber.onResolvedTs(completeTs);
     }
     // The resolved timestamp has passed the missed transaction, so its locks are gone. Resubscribe: the new
     // scan returns it as committed rows, which need no matching.
@@ -290,17 +290,17 @@ export class RegionFeed {
     }
   }
 
-  #fail(members: ReadonlySet<Member>, failure: FeedFailure): void {
-    const failed = [...members];
-    this.#remove(failed);
-    for (const { subscriber } of failed) subscriber.onFailure(failure);
+  #fail(members: ReadonlySet<SubscriberState>, failure: FeedFailure): void {
+    const failedMembers = [...members];
+    this.#remove(failedMembers);
+    for (const { subscriber } of failedMembers) subscriber.onFailure(failure);
   }
 
-  #remove(members: readonly Member[]): void {
-    if (this.#ended.signal.aborted) return;
+  #remove(members: readonly SubscriberState[]): void {
+    if (this.#abortController.signal.aborted) return;
     for (const member of members) {
       this.#members.delete(member);
-      this.#waiting.delete(member);
+      this.#pendingBackfills.delete(member);
       this.#index.delete(member);
       for (const backfill of this.#backfills) {
         if (backfill.members.delete(member) && backfill.members.size === 0) this.#endBackfill(backfill);
@@ -309,7 +309,7 @@ export class RegionFeed {
     if (this.#members.size > 0) return this.#startBackfills();
     this.#liveRegistration?.cancel();
     this.#timer?.cancel();
-    this.#ended.abort();
+    this.#abortController.abort();
     this.#options.onEnd();
   }
 
@@ -346,9 +346,12 @@ export class RegionFeed {
     const { clock } = this.#deps.session.settings.environment;
     let permit: Permit | undefined;
     try {
-      permit = await lockScans.acquire(new Deadline(clock, Infinity, this.#ended.signal), "scan locks");
-      const operation = feedOperation(this.#deps, this.#ended.signal);
-      const oldestLockTs = await clearLocksIn(
+      permit = await lockScans.acquire(
+        new Deadline(clock, Infinity, this.#abortController.signal),
+        "scan locks",
+      );
+      const operation = feedOperation(this.#deps, this.#abortController.signal);
+      const oldestLockTs = await resolveRegionLocks(
         this.#deps,
         { range: region, prewrites: matcher.pending() },
         operation,
@@ -364,7 +367,7 @@ export class RegionFeed {
     }
   }
 
-  #diagnose({ isInitialized }: Member): ReturnType<RegionSubscription["diagnose"]> {
+  #diagnose({ isInitialized }: SubscriberState): ReturnType<RegionSubscription["diagnose"]> {
     const isUnresponsive = this.#resolvedTs === 0n ||
       this.#now - (this.#liveRegistration?.receivedAt ?? 0) > 2 * CHECK_INTERVAL_MS;
     if (!isInitialized) return { cause: "the incremental scan has not finished", isTentative: false };
@@ -374,7 +377,7 @@ export class RegionFeed {
 }
 
 /** Deep-copies a change, so that readers never share buffers. */
-function copyOf(change: RowChange): RowChange {
+function copyChange(change: RowChange): RowChange {
   return {
     ...change,
     key: change.key.slice(),
@@ -384,7 +387,7 @@ function copyOf(change: RowChange): RowChange {
 }
 
 /** A region whose resolved timestamp is blocked. */
-export interface StuckRegion {
+export interface StalledRegion {
   readonly range: KeyRange;
   /** Prewrites for which the feed has seen neither a commit nor a rollback. */
   readonly prewrites: Iterable<Pick<RowChange, "key" | "startTs">>;
@@ -394,9 +397,9 @@ export interface StuckRegion {
  * Resolves the locks of finished or expired transactions, and clears stale entries from the store's lock tracker.
  * Returns the start timestamp of the oldest write lock found, or `MAX_TS`.
  */
-async function clearLocksIn(
+async function resolveRegionLocks(
   { session, locks, keys }: FeedDependencies,
-  { range, prewrites }: StuckRegion,
+  { range, prewrites }: StalledRegion,
   operation: Operation,
 ): Promise<bigint> {
   const { routing, settings: { revealKeys } } = session;

@@ -17,7 +17,7 @@ export interface RowChange {
   readonly oldValue: Uint8Array | undefined;
   readonly startTs: bigint;
   readonly commitTs: bigint;
-  readonly source: bigint;
+  readonly txnSource: bigint;
 }
 
 /** The result of processing a row. After `lost-prewrite` the region must be rescanned. */
@@ -43,7 +43,7 @@ export class RowMatcher {
   /** Start timestamps of transactions that exceeded the memory quota. None of their rows are kept. */
   readonly #droppedTxns = new Set<bigint>();
   /** The earliest commitTs of a dropped transaction. Changes from that timestamp need another scan. */
-  missedTs: bigint | undefined;
+  minDroppedCommitTs: bigint | undefined;
 
   /** @param emit receives each change after the checkpoint, at least once */
   constructor(
@@ -69,16 +69,16 @@ export class RowMatcher {
   }
 
   /** Processes one row, whose bytes may be views of a shared buffer. */
-  take(row: Event_Row): RowOutcome {
+  processRow(row: Event_Row): RowOutcome {
     const isTwoPhase = row.type === Event_LogType.PREWRITE || row.type === Event_LogType.COMMIT ||
       row.type === Event_LogType.ROLLBACK;
     if (isTwoPhase && this.#droppedTxns.has(row.startTs)) {
-      this.#recordMissedCommit(row);
+      this.#recordDroppedCommit(row);
       return "ok";
     }
-    const previous = this.#bytes;
+    const previousBytes = this.#bytes;
     const outcome = this.#process(row);
-    if (this.#bytes > previous && this.#quota.freeBytes < 0) this.#drop(row.startTs);
+    if (this.#bytes > previousBytes && this.#quota.freeBytes < 0) this.#drop(row.startTs);
     return outcome;
   }
 
@@ -134,14 +134,14 @@ export class RowMatcher {
       this.#prewrites.set(row.startTs, txnRows);
     }
     // TiKV resends a rewritten lock without its long value, for example after a heartbeat.
-    const previous = txnRows.get(row.key);
-    if (previous !== undefined && isValueMissing(row)) return;
+    const previousBytes = txnRows.get(row.key);
+    if (previousBytes !== undefined && isValueMissing(row)) return;
     // A pipelined transaction can rewrite a key, and scan rows can arrive after newer live rows, so the order
     // is unknown.
-    const isAmbiguous = this.#deferredRows !== undefined && previous !== undefined &&
-      !isValueMissing(previous) &&
-      !isSameWrite(previous, row);
-    if (previous !== undefined) this.#charge(-sizeOf(previous));
+    const isAmbiguous = this.#deferredRows !== undefined && previousBytes !== undefined &&
+      !isValueMissing(previousBytes) &&
+      !isSameWrite(previousBytes, row);
+    if (previousBytes !== undefined) this.#charge(-sizeOf(previousBytes));
     txnRows.set(row.key, this.#chargeRow(isAmbiguous ? AMBIGUOUS : copyRow(row, true)));
   }
 
@@ -152,14 +152,16 @@ export class RowMatcher {
     this.#deferredRows = this.#deferredRows?.filter((row) => {
       if (row.startTs !== startTs) return true;
       this.#charge(-sizeOf(row));
-      this.#recordMissedCommit(row);
+      this.#recordDroppedCommit(row);
       return false;
     });
   }
 
-  #recordMissedCommit({ type, commitTs }: Event_Row): void {
+  #recordDroppedCommit({ type, commitTs }: Event_Row): void {
     if (type !== Event_LogType.COMMIT || commitTs <= this.#checkpointTs) return;
-    if (this.missedTs === undefined || commitTs < this.missedTs) this.missedTs = commitTs;
+    if (this.minDroppedCommitTs === undefined || commitTs < this.minDroppedCommitTs) {
+      this.minDroppedCommitTs = commitTs;
+    }
   }
 
   #chargeRow(row: Event_Row): Event_Row {
@@ -197,7 +199,7 @@ export class RowMatcher {
       oldValue: oldValue.length === 0 ? undefined : oldValue.slice(),
       startTs,
       commitTs,
-      source: txnSource,
+      txnSource,
     });
   }
 }

@@ -34,14 +34,16 @@ export class SpilledChanges {
   write(groups: readonly (readonly RowChange[])[]): void {
     const commitTs = groups[0]?.[0]?.commitTs;
     if (commitTs === undefined) return;
-    const lengths = groups.map((rows) => rows.reduce((sum, row) => sum + lengthOf(row), LINK_BYTES));
+    const lengths = groups.map((rows) =>
+      rows.reduce((sum, row) => sum + encodedLength(row), RECORD_TRAILER_BYTES)
+    );
     const bytes = new Uint8Array(lengths.reduce((sum, length) => sum + length));
     const view = new DataView(bytes.buffer);
     let offset = 0;
     for (const [index, rows] of groups.entries()) {
-      for (const { startTs, source, key, value, oldValue } of rows) {
+      for (const { startTs, txnSource, key, value, oldValue } of rows) {
         view.setBigUint64(offset, startTs);
-        view.setBigUint64(offset + 8, source);
+        view.setBigUint64(offset + 8, txnSource);
         offset += 16;
         for (const field of [key, value, oldValue]) {
           view.setInt32(offset, field?.length ?? -1);
@@ -51,10 +53,10 @@ export class SpilledChanges {
       }
       view.setBigUint64(offset, groups[index + 1]?.[0]?.commitTs ?? 0n);
       view.setFloat64(offset + 8, lengths[index + 1] ?? 0);
-      offset += LINK_BYTES;
+      offset += RECORD_TRAILER_BYTES;
     }
-    const last = [...this.#files].at(-1);
-    const file = last !== undefined && last.size < MAX_FILE_BYTES ? last : this.#createFile();
+    const lastFile = [...this.#files].at(-1);
+    const file = lastFile !== undefined && lastFile.size < MAX_FILE_BYTES ? lastFile : this.#createFile();
     this.#files.add(file);
     const position = file.size;
     file.append(bytes);
@@ -98,7 +100,7 @@ export class SpilledChanges {
   }
 }
 
-function lengthOf({ key, value, oldValue }: RowChange): number {
+function encodedLength({ key, value, oldValue }: RowChange): number {
   return ROW_HEADER_BYTES + key.length + (value?.length ?? 0) + (oldValue?.length ?? 0);
 }
 
@@ -112,7 +114,7 @@ function readRecord({ file, position, length, commitTs }: SpilledRun, rows: RowC
     offset += 4;
     return size < 0 ? undefined : bytes.slice(offset, offset += size);
   };
-  while (offset < length - LINK_BYTES) {
+  while (offset < length - RECORD_TRAILER_BYTES) {
     const startTs = view.getBigUint64(offset);
     const source = view.getBigUint64(offset + 8);
     offset += 16;
@@ -122,7 +124,7 @@ function readRecord({ file, position, length, commitTs }: SpilledRun, rows: RowC
       oldValue: field(),
       startTs,
       commitTs,
-      source,
+      txnSource: source,
     });
   }
   return {
@@ -214,5 +216,5 @@ export class SpillFile {
 }
 
 const ROW_HEADER_BYTES = 2 * 8 + 3 * 4;
-const LINK_BYTES = 2 * 8;
+const RECORD_TRAILER_BYTES = 2 * 8;
 const MAX_FILE_BYTES = 1024 * 1024 * 1024;

@@ -20,7 +20,7 @@ import type { Timestamp } from "../types.ts";
 import type { Snapshot } from "../txn/snapshot/snapshot.ts";
 import type { SnapshotReason } from "./feed_hub.ts";
 import { type ItemSource, LazyIterator, type ScopeGuard } from "./lazy_iterator.ts";
-import type { ChangeReader, FeedStart } from "./reader.ts";
+import type { ChangeReader, FeedOpener } from "./reader.ts";
 import type { RowChange } from "./row_matcher.ts";
 
 /** Options of `client.watch()`. */
@@ -42,7 +42,7 @@ export interface WatchedState<V = Uint8Array> {
 }
 
 export interface WatchContext {
-  readonly load: () => Promise<FeedStart>;
+  readonly load: () => Promise<FeedOpener>;
   readonly guard: ScopeGuard;
   readonly snapshot: (
     options: { readonly ts: Timestamp | undefined; readonly signal?: AbortSignal | undefined },
@@ -119,14 +119,14 @@ interface WatchDependencies<V> {
 class Watch<V> implements ItemSource<WatchedState<V>> {
   readonly #options: WatchDependencies<V>;
   readonly #entries = new KeyMap<V>();
-  readonly #closed = new AbortController();
+  readonly #abortController = new AbortController();
   /** The undecoded values, for comparison with the next snapshot. */
   readonly #encodedValues = new KeyMap<Uint8Array>();
-  #changed = new KeyMap<true>();
+  #changedKeys = new KeyMap<true>();
   #storedBytes = 0;
   /** The commitTs of each key's latest unresolved commit that the state does not include yet. */
   readonly #hints = new KeyMap<bigint>();
-  #isReadDue = false;
+  #needsRead = false;
   /** The timestamp of the last snapshot or resolved event; the state includes all commits up to it. */
   #ts: Timestamp | undefined;
 
@@ -139,7 +139,7 @@ class Watch<V> implements ItemSource<WatchedState<V>> {
     if (this.#ts === undefined) return this.#state(await this.#read("first"));
     for (;;) {
       // Drain buffered events before a snapshot read: that frees the buffer and advances the GC barrier.
-      const event = this.#isReadDue && !reader.hasMore ? undefined : await reader.nextOrStall();
+      const event = this.#needsRead && !reader.hasMore ? undefined : await reader.nextOrStall();
       if (event === undefined) await this.#poll();
       else if (event.ts > this.#ts) {
         for (const { key, value } of event.rows) this.#apply(key, value);
@@ -147,8 +147,8 @@ class Watch<V> implements ItemSource<WatchedState<V>> {
         this.#advance(event.ts as Timestamp);
       }
       // Return only the latest state: a slow consumer skips intermediate ones.
-      const isLatest = event === undefined || (!reader.hasMore && !this.#isReadDue);
-      if (isLatest && this.#changed.size > 0) return this.#state(this.#ts);
+      const isLatest = event === undefined || (!reader.hasMore && !this.#needsRead);
+      if (isLatest && this.#changedKeys.size > 0) return this.#state(this.#ts);
     }
   }
 
@@ -158,18 +158,18 @@ class Watch<V> implements ItemSource<WatchedState<V>> {
     if (isLarge || commitTs <= (this.#ts ?? 0n)) return;
     const isNewest = commitTs > (this.#hints.get(key) ?? 0n);
     if (isNewest && this.#hints.size < MAX_HINTED_ENTRIES) this.#hints.set(key.slice(), commitTs);
-    this.#isReadDue = true;
+    this.#needsRead = true;
     this.#options.reader.interrupt();
   }
 
   close(): Promise<void> {
-    this.#closed.abort();
+    this.#abortController.abort();
     return this.#options.reader.close();
   }
 
   async #poll(): Promise<void> {
-    const kind = this.#isReadDue ? "prompt" : "poll";
-    this.#isReadDue = false;
+    const kind = this.#needsRead ? "prompt" : "poll";
+    this.#needsRead = false;
     try {
       await this.#read(kind);
     } catch (error) {
@@ -182,9 +182,9 @@ class Watch<V> implements ItemSource<WatchedState<V>> {
   async #read(kind: SnapshotReason): Promise<Timestamp> {
     const { reader, watchTarget: { keys, ranges }, context, signal } = this.#options;
     const ts = kind === "first" ? reader.startTs : undefined;
-    const snapshot = await context.snapshot({ ts, signal: anySignal(signal, this.#closed.signal) });
+    const snapshot = await context.snapshot({ ts, signal: anySignal(signal, this.#abortController.signal) });
     const values = new KeyMap<Uint8Array>();
-    const permit = await reader.admitRead(kind, this.#closed.signal);
+    const permit = await reader.admitRead(kind, this.#abortController.signal);
     try {
       if (keys !== undefined) {
         for (const [key, value] of await snapshot.batchGet(keys)) values.set(key, value);
@@ -209,14 +209,14 @@ class Watch<V> implements ItemSource<WatchedState<V>> {
       if (commitTs > ts) continue;
       this.#hints.delete(key);
       // Mark the key as changed here, because a snapshot diff cannot detect a write of the same value.
-      this.#changed.set(key, true);
+      this.#changedKeys.set(key, true);
     }
-    this.#isReadDue &&= this.#hints.size > 0;
+    this.#needsRead &&= this.#hints.size > 0;
     return this.#ts = ts;
   }
 
   #apply(key: Uint8Array, value: Uint8Array | undefined): void {
-    this.#changed.set(key.slice(), true);
+    this.#changedKeys.set(key.slice(), true);
     this.#storedBytes += (value?.length ?? 0) - (this.#encodedValues.get(key)?.length ?? 0);
     if (value === undefined) {
       this.#entries.delete(key);
@@ -228,8 +228,8 @@ class Watch<V> implements ItemSource<WatchedState<V>> {
   }
 
   #state(ts: Timestamp): WatchedState<V> {
-    const changed = [...this.#changed.keys()].sort(compareBytes);
-    this.#changed = new KeyMap();
+    const changed = [...this.#changedKeys.keys()].sort(compareBytes);
+    this.#changedKeys = new KeyMap();
     return withJson({ ts, entries: this.#entries, changed });
   }
 }

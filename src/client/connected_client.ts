@@ -15,7 +15,7 @@ import type { Command } from "../rpc/commands/table.ts";
 import { createRanges, type Ranges } from "../admin/ranges.ts";
 import { type Changes, createChanges } from "../changes/changes.ts";
 import type { ChangesOptions } from "../changes/changes_options.ts";
-import type { FeedStart } from "../changes/reader.ts";
+import type { FeedOpener } from "../changes/reader.ts";
 import { createWatch, type WatchedState, type WatchOptions } from "../changes/watch.ts";
 import { collectGarbage, type GcOptions, type GcResult, type GcRetention } from "../admin/gc/collect.ts";
 import { acquireGcBarrier, type GcBarrierHandle, type GcBarrierOptions } from "../admin/gc/history.ts";
@@ -61,7 +61,7 @@ export class ConnectedClient extends ConnectedTxnClient implements Client {
   }
 
   changes(range?: RangeInput, options?: ChangesOptions): Changes {
-    const load = (mode: ChangesOptions["dataMode"]): Promise<FeedStart> => this.#startFeeds(mode);
+    const load = (mode: ChangesOptions["dataMode"]): Promise<FeedOpener> => this.#startFeeds(mode);
     return createChanges({ load, guard: this.#layers.running }, range, options);
   }
 
@@ -108,7 +108,7 @@ export class ConnectedClient extends ConnectedTxnClient implements Client {
     return { ...this.#layers.txn(), defaults: this.#defaults };
   }
 
-  #startFeeds(mode: ChangesOptions["dataMode"]): Promise<FeedStart> {
+  #startFeeds(mode: ChangesOptions["dataMode"]): Promise<FeedOpener> {
     return startFeeds(this.#layers, { mode, defaults: this.#defaults });
   }
 
@@ -123,9 +123,12 @@ export class ConnectedClient extends ConnectedTxnClient implements Client {
 async function startFeeds(
   layers: ClientLayers,
   { mode, defaults }: { readonly mode: ChangesOptions["dataMode"]; readonly defaults: CallOptions },
-): Promise<FeedStart> {
+): Promise<FeedOpener> {
   const { clusterId, session: { settings } } = layers;
-  const { feedStartOf } = await loadModule(settings.environment.clock, import("../changes/reader.ts"));
+  const { createFeedOpener: feedStartOf } = await loadModule(
+    settings.environment.clock,
+    import("../changes/reader.ts"),
+  );
   const feed = await layers.feeds(mode ?? (settings.dataMode === "raw" ? "raw" : "txn"));
   const txn = layers.txn();
   const context = {

@@ -13,7 +13,7 @@ import { loadEnabledKeyspace } from "../pd/api/keyspaces.ts";
 import type { PdMeta } from "../pd/metadata/meta.ts";
 import { parsePdAddresses } from "../pd/connection/address.ts";
 import { openPdCore, type PdCore, PdService } from "../pd/service.ts";
-import { runnerOf } from "../pd/runner.ts";
+import { createPdRunner } from "../pd/runner.ts";
 import type { RequestSender, Routing, Session } from "../plan/dispatch.ts";
 import type { StoreTargets } from "../plan/plan.ts";
 import { withDefaultResourceGroup } from "../plan/resource_group.ts";
@@ -23,7 +23,7 @@ import { startRefresh } from "../region/cache/refresher.ts";
 import { RegionLoader, type SharedRegions } from "../region/cache/loader.ts";
 import { RegionSender } from "../region/send.ts";
 import { type SharedStores, StoreCache } from "../region/cache/stores.ts";
-import { type ApiCodec, type ApiOf, createApiCodec } from "../rpc/commands/keyspace_codec.ts";
+import { type ApiCodec, type ApiCodecSelector, createApiCodec } from "../rpc/commands/keyspace_codec.ts";
 import { openTransport } from "../rpc/http2/settings_transport.ts";
 import { HEALTH_FEEDBACK } from "../rpc/capabilities.ts";
 import { supports } from "../rpc/server_version.ts";
@@ -114,13 +114,13 @@ type SharedMetadata = SharedServiceMode & SharedStores & SharedRegions;
  */
 function sharedCacheOf(
   { metadataCache }: CachingTransport,
-  { link, settings }: PdCore,
+  { conn, settings }: PdCore,
   scope = "",
 ): SharedMetadata {
   // Clusters restored from one disk image have the same ID and URLs, so the cache key includes `addressMap`.
   // A `resolveAddress` callback cannot be part of the key, so it disables sharing.
   if (metadataCache === undefined || settings.resolveAddress !== undefined) return {};
-  const { clusterId, leader } = link.members.current;
+  const { clusterId, leader } = conn.members.current;
   return metadataCache.get<SharedMetadata>(
     `${clusterId} ${leader.url} ${[...settings.addressMap]} ${scope}`,
     settings.environment.clock,
@@ -136,10 +136,10 @@ async function lookUpKeyspace(
   if (name === undefined) return undefined;
   deadline.throwIfExpired("look up the keyspace");
   const options = { timeoutMs: deadline.remainingMs(), signal: deadline.signal };
-  return await runnerOf(core, { isInternal: true })(
+  return await createPdRunner(core, { isInternal: true })(
     "pd.keyspaces.getEnabled",
     options,
-    (call) => loadEnabledKeyspace(core.link, name, call),
+    (call) => loadEnabledKeyspace(core.conn, name, call),
   );
 }
 
@@ -165,7 +165,7 @@ interface ConnectedOptions extends CoreOptions {
 
 function storeLayersOf(
   { settings, transport, running: { idleDetector } }: ConnectedOptions,
-  { pd, apiOf }: { readonly pd: PdService; readonly apiOf: ApiOf },
+  { pd, apiOf }: { readonly pd: PdService; readonly apiOf: ApiCodecSelector },
 ): StoreLayers {
   const { environment, observe } = settings;
   const { meta } = pd;

@@ -3,7 +3,7 @@
 
 import { type Environment, systemEnvironment } from "../async/time/clock.ts";
 import { admittedSession } from "../observe/lifecycle.ts";
-import type { FeedStart } from "../changes/reader.ts";
+import type { FeedOpener } from "../changes/reader.ts";
 import { Transactions } from "../txn/transactions.ts";
 import type { WriteQueueClient } from "../txn/write_queue.ts";
 import { physicalMsOf } from "../types.ts";
@@ -16,7 +16,7 @@ export interface ClientInternals {
    */
   readonly draining?: WriteQueueClient | undefined;
   /** The change feed of transactional data, for readers that can fall back to polling. */
-  readonly feeds?: (() => Promise<FeedStart>) | undefined;
+  readonly feeds?: (() => Promise<FeedOpener>) | undefined;
   /** Reports a background failure to the client's `logger` and `observe`. Never throws. */
   warn(message: string, cause?: unknown): void;
   /**

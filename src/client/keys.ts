@@ -4,7 +4,7 @@
 import { EMPTY } from "../bytes/concat.ts";
 import { type ApiKeyCodec, type KeyMode, v1Codec, v1TtlCodec, v2Codec } from "../codec/keyspace.ts";
 import { TikvError } from "../errors.ts";
-import { type ApiCodec, type ApiOf, createApiCodec } from "../rpc/commands/keyspace_codec.ts";
+import { type ApiCodec, type ApiCodecSelector, createApiCodec } from "../rpc/commands/keyspace_codec.ts";
 import type { BodyOf } from "../rpc/commands/table.ts";
 import type { Settings } from "../config/settings.ts";
 import type { ModeGuard } from "./mode_guard.ts";
@@ -31,7 +31,7 @@ export function storeCodecSelector(
   raw: ApiCodec,
   keyspace: KeyspaceIdentity | undefined,
   guard: ModeGuard,
-): ApiOf {
+): ApiCodecSelector {
   if (keyspace === undefined) {
     const destroyRangeCodec: ApiCodec = {
       ...raw,

@@ -91,7 +91,7 @@ function withGc(core: CoreLayers): TxnLayers {
   const layers = core.txn();
   const { closing, background, settings: { environment, observe } } = layers.session;
   const { pd } = core.layersFor("txn");
-  const gc = createScopedGcClient(pd.core.link, pd.keys);
+  const gc = createScopedGcClient(pd.core.conn, pd.keys);
   const hasOwnGc = core.keyspace?.hasOwnGc ?? false;
   const options = { gc, hasOwnGc, closing, background, environment, observe };
   return { ...layers, gc, barriers: new GcBarriers(options), gcSafePoint: createSafePointQuery(options) };
@@ -111,7 +111,7 @@ function feedsOf(core: CoreLayers): ClientLayers["feeds"] {
   const { environment: { clock }, connectionsPerStore: lane } = settings;
   const openStreams = async (): Promise<FeedDependencies["streams"]> => {
     const { FeedStreams } = await loadModule(clock, import("../changes/feed_streams.ts"));
-    return new FeedStreams({ transport, clock, clusterId, lane, closing });
+    return new FeedStreams({ transport, clock, clusterId, connectionIndex: lane, closeSignal: closing });
   };
   let streams: ReturnType<typeof openStreams> | undefined;
   return async (mode) => {
@@ -129,12 +129,12 @@ function feedsOf(core: CoreLayers): ClientLayers["feeds"] {
 
 function createGcSpace(core: CoreLayers, state: PdGcState): GcSpace {
   const { locks, locksOf } = core.txn();
-  const { pd: { core: { link, support } }, routing } = core.layersFor("txn");
+  const { pd: { core: { conn, features } }, routing } = core.layersFor("txn");
   return gcSpaceOf({
     hasKeyspace: core.keyspace !== undefined,
     clientSpace: { routing, locks },
     open: (keys) => {
-      const keyspaceRouting = core.routingOf(keys, new PdMeta(link, keys, support));
+      const keyspaceRouting = core.routingOf(keys, new PdMeta(conn, keys, features));
       return {
         routing: keyspaceRouting,
         locks: locksOf(keyspaceRouting),

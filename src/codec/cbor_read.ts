@@ -21,9 +21,9 @@ class CborReader {
   #pos = 0;
   #depth = 0;
   // The additional information (low 5 bits) and the argument of the last item head.
-  #info = 0;
+  #additionalInfo = 0;
   #argument = 0;
-  readonly #shared: unknown[] = [];
+  readonly #sharedValues: unknown[] = [];
   /** The shared-object slot of the next object, if a `shared` tag precedes it. */
   #pendingSlot: number | undefined;
 
@@ -57,10 +57,10 @@ class CborReader {
       case MAJOR.text:
         return this.#text(argument);
       case MAJOR.simple:
-        return this.#simple(this.#info);
+        return this.#simple(this.#additionalInfo);
     }
     // Bigints and sharing tags do not count toward the nesting depth.
-    if (major === MAJOR.tag && DEPTHLESS_TAGS.has(argument)) return this.#tagged(argument);
+    if (major === MAJOR.tag && NON_NESTING_TAGS.has(argument)) return this.#tagged(argument);
     if (++this.#depth > MAX_DEPTH) throw this.#malformed(`nested more than ${MAX_DEPTH} levels`);
     const value = major === MAJOR.array
       ? this.#items(argument, this.#register([]))
@@ -96,15 +96,15 @@ class CborReader {
     switch (tag) {
       case TAG.shared: {
         if (this.#pendingSlot !== undefined) throw this.#malformed("an object is marked as shared twice");
-        const slot = this.#shared.push(PENDING) - 1;
+        const slot = this.#sharedValues.push(PENDING) - 1;
         this.#pendingSlot = slot;
         const value = this.#value();
         this.#pendingSlot = undefined;
-        this.#shared[slot] = value;
+        this.#sharedValues[slot] = value;
         return value;
       }
       case TAG.reference: {
-        const value = this.#shared[this.#expectHead(MAJOR.unsigned)] ?? PENDING;
+        const value = this.#sharedValues[this.#expectHead(MAJOR.unsigned)] ?? PENDING;
         if (value === PENDING) throw this.#malformed("reference to a missing object");
         return value;
       }
@@ -113,9 +113,9 @@ class CborReader {
       case TAG.dateText:
         return this.#register(this.#textDate());
       case TAG.bigint:
-        return bigintOf(this.#readBytes(this.#expectHead(MAJOR.bytes)));
+        return bytesToBigInt(this.#readBytes(this.#expectHead(MAJOR.bytes)));
       case TAG.negativeBigint:
-        return -1n - bigintOf(this.#readBytes(this.#expectHead(MAJOR.bytes)));
+        return -1n - bytesToBigInt(this.#readBytes(this.#expectHead(MAJOR.bytes)));
       case TAG.set: {
         const set = this.#register(new Set());
         for (const item of this.#items(this.#expectHead(MAJOR.array), [])) set.add(item);
@@ -193,8 +193,8 @@ class CborReader {
     const seconds = this.#value();
     if (typeof seconds !== "number") throw this.#malformed("non-numeric date");
     const ms = Math.round(seconds * 1_000);
-    const exact = [ms, ms - 1, ms + 1].find((candidate) => candidate / 1_000 === seconds);
-    return new Date(exact ?? ms);
+    const exactMs = [ms, ms - 1, ms + 1].find((candidate) => candidate / 1_000 === seconds);
+    return new Date(exactMs ?? ms);
   }
 
   #regExp(): RegExp {
@@ -249,7 +249,7 @@ class CborReader {
 
   /** Registers a shared object before its contents are decoded, because they may reference it. */
   #register<T>(value: T): T {
-    if (this.#pendingSlot !== undefined) this.#shared[this.#pendingSlot] = value;
+    if (this.#pendingSlot !== undefined) this.#sharedValues[this.#pendingSlot] = value;
     this.#pendingSlot = undefined;
     return value;
   }
@@ -283,7 +283,7 @@ class CborReader {
   #head(): number {
     const first = this.#byte();
     const info = first & 0x1f;
-    this.#info = info;
+    this.#additionalInfo = info;
     if (info < 24) {
       this.#argument = info;
       return first >> 5;
@@ -330,7 +330,7 @@ class CborReader {
   }
 }
 
-function bigintOf(bytes: Uint8Array): bigint {
+function bytesToBigInt(bytes: Uint8Array): bigint {
   if (bytes.length === 0) return 0n;
   return BigInt(`0x${hex(bytes)}`);
 }
@@ -351,7 +351,7 @@ const NAMES_BY_TAG: ReadonlyMap<number, string> = new Map(
   Object.entries(ARRAY_TAGS).map(([name, tag]) => [tag, name]),
 );
 
-const DEPTHLESS_TAGS: ReadonlySet<number> = new Set([
+const NON_NESTING_TAGS: ReadonlySet<number> = new Set([
   TAG.bigint,
   TAG.negativeBigint,
   TAG.shared,

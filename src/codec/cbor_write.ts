@@ -11,7 +11,7 @@ export function writeCbor(value: unknown): Uint8Array {
 
 /** The offset of a repeated occurrence of an object. */
 interface Reference {
-  readonly at: number;
+  readonly offset: number;
   readonly target: object;
 }
 
@@ -69,12 +69,12 @@ class CborWriter {
       );
       this.#pos += 2;
     } else {
-      const isSingle = Math.fround(value) === value;
+      const isFloat32 = Math.fround(value) === value;
       this.#reserve(9);
-      this.#buf[this.#pos++] = MAJOR.simple << 5 | (isSingle ? SIMPLE.single : SIMPLE.double);
-      if (isSingle) this.#view.setFloat32(this.#pos, value);
+      this.#buf[this.#pos++] = MAJOR.simple << 5 | (isFloat32 ? SIMPLE.single : SIMPLE.double);
+      if (isFloat32) this.#view.setFloat32(this.#pos, value);
       else this.#view.setFloat64(this.#pos, value);
-      this.#pos += isSingle ? 4 : 8;
+      this.#pos += isFloat32 ? 4 : 8;
     }
   }
 
@@ -89,7 +89,7 @@ class CborWriter {
   #object(value: object): void {
     if (this.#objectOffsets.has(value)) {
       this.#head(MAJOR.tag, TAG.reference);
-      this.#references.push({ at: this.#pos, target: value });
+      this.#references.push({ offset: this.#pos, target: value });
       return;
     }
     this.#objectOffsets.set(value, this.#pos);
@@ -97,7 +97,7 @@ class CborWriter {
       throw new RangeError(`Cannot encode the value: it has more than ${MAX_DEPTH} levels`);
     }
     if (Array.isArray(value)) this.#array(value);
-    else if (isPlain(value)) this.#fields(value);
+    else if (isPlainObject(value)) this.#fields(value);
     else this.#builtIn(value);
     this.#depth--;
   }
@@ -257,8 +257,8 @@ class CborWriter {
     const indexes = new Map(targets.map((target, i) => [target, i]));
     // At equal offsets, a reference's index must precede the next object's `shared` tag; the sort is stable.
     const insertions = [
-      ...this.#references.map(({ at, target }) => ({
-        at,
+      ...this.#references.map(({ offset, target }) => ({
+        at: offset,
         major: MAJOR.unsigned,
         argument: indexes.get(target) ?? 0,
       })),
@@ -313,7 +313,7 @@ function writeHead(view: DataView, pos: number, major: number, argument: number)
 }
 
 /** Whether the object is a plain object of any realm, or has a null prototype. */
-function isPlain(value: object): boolean {
+function isPlainObject(value: object): boolean {
   const prototype: unknown = Object.getPrototypeOf(value);
   if (prototype === null || prototype === Object.prototype) return true;
   return Object.getPrototypeOf(prototype) === null && Object.hasOwn(prototype as object, "isPrototypeOf");

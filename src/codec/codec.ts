@@ -70,10 +70,10 @@ export function toKeyRange<C extends KeyCodec<unknown>>(codec: C, input: RangeIn
     }
     return copyRange(keys.rangeOfPrefix(input.prefix));
   }
-  return orderedRange(boundOf(keys, input.start), boundOf(keys, input.end));
+  return orderedRange(encodeBound(keys, input.start), encodeBound(keys, input.end));
 }
 
-function boundOf(
+function encodeBound(
   keys: KeyCodec<unknown> & Partial<PrefixKeyCodec<unknown, unknown>>,
   bound: unknown,
 ): Uint8Array {

@@ -116,10 +116,10 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
 
   /** Encodes a key, including the view's prefix. */
   encodeKey(key: KeyIn<K>): Uint8Array {
-    const relative = this.#encodeRelativeKey(key);
+    const relativeKey = this.#encodeRelativeKey(key);
     return this.#hasByteKeys && typeof key === "string"
-      ? this.addPrefix(relative)
-      : concatBytes(this.prefix, relative);
+      ? this.addPrefix(relativeKey)
+      : concatBytes(this.prefix, relativeKey);
   }
 
   /** Like `encodeKey()`, but uses a pooled buffer, which must not outlive the call. */
@@ -138,8 +138,8 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   }
 
   /** Converts a relative key to a full key. */
-  addPrefix(relative: Uint8Array): Uint8Array {
-    return this.prefix.length === 0 ? relative : concatBytes(this.prefix, relative);
+  addPrefix(relativeKey: Uint8Array): Uint8Array {
+    return this.prefix.length === 0 ? relativeKey : concatBytes(this.prefix, relativeKey);
   }
 
   encodeValue(value: ValueIn<V>): Uint8Array {
@@ -208,7 +208,10 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
 
   /** Decodes stored entries. A byte view without a prefix returns them without copying. */
   decodeEntries(entries: readonly Entry[]): readonly Entry<KeyOut<K>, ValueOut<V>>[] {
-    if (this.#hasByteKeys && this.#hasByteValues && this.prefix.length === 0 && !entries.some(hasEmptyPart)) {
+    if (
+      this.#hasByteKeys && this.#hasByteValues && this.prefix.length === 0 &&
+      !entries.some(hasEmptyKeyOrValue)
+    ) {
       return entries as readonly Entry<KeyOut<K>, ValueOut<V>>[];
     }
     return entries.map(({ key, value }) => ({
@@ -219,10 +222,10 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
 
   /** Encodes a range, including the view's prefix. */
   encodeRange(range: ViewRange<K>): KeyRange {
-    const relative = this.#hasByteKeys
+    const relativeKey = this.#hasByteKeys
       ? toRange(range as RangeInput)
       : toKeyRange(this.keys, range as RangeInputOf<K>);
-    return this.prefix.length === 0 ? relative : underPrefix(this.prefix, relative);
+    return this.prefix.length === 0 ? relativeKey : underPrefix(this.prefix, relativeKey);
   }
 
   /**
@@ -234,13 +237,13 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
     decode: (value: T, key: Uint8Array) => U,
     clock: Clock,
   ): Promise<ReadonlyKeyMap<U, KeyOut<K>>> {
-    const yielder = new TimeSlicer(clock);
+    const timeSlicer = new TimeSlicer(clock);
     const { table, values } = entriesOf<unknown>(storedEntries);
     for (let index = 0; index < values.length; index++) {
       const value = values[index];
       if (value === undefined) table.remove(index);
       else values[index] = decode(value as T, table.keys[index] ?? EMPTY);
-      if (yielder.isExpired()) await yielder.next();
+      if (timeSlicer.isExpired()) await timeSlicer.next();
     }
     return new TypedKeyMap(this.#mapKeys, storedEntries as KeyMap<unknown> as KeyMap<U>);
   }
@@ -277,7 +280,7 @@ export const ROOT_CODING: Coding<ByteKeys, ByteValues> = new Coding<ByteKeys, By
 
 /** Creates the coding of a nested view. */
 export function subCoding<K extends KeyCodec<unknown>, V extends Codec<unknown>>(
-  outer: Coding<KeyCodec<unknown>, Codec<unknown>>,
+  parent: Coding<KeyCodec<unknown>, Codec<unknown>>,
   prefix: KeyInput,
   codecs: ViewCodecs<K, V>,
 ): Coding<K, V> {
@@ -286,13 +289,13 @@ export function subCoding<K extends KeyCodec<unknown>, V extends Codec<unknown>>
   checkMethods("value", codecs.value, ["encode", "decode"]);
   // An omitted codec is inherited. The cast is safe because `K` and `V` default to the outer view's codec
   // types.
-  const keys = codecs.key ?? outer.keys as K;
-  const values = codecs.value ?? outer.values as V;
+  const keys = codecs.key ?? parent.keys as K;
+  const values = codecs.value ?? parent.values as V;
   // `concatBytes` copies the prefix, which the caller may modify later.
-  return new Coding(concatBytes(outer.prefix, toBytes(prefix)), keys, values);
+  return new Coding(concatBytes(parent.prefix, toBytes(prefix)), keys, values);
 }
 
-function hasEmptyPart({ key, value }: Entry): boolean {
+function hasEmptyKeyOrValue({ key, value }: Entry): boolean {
   return key.length === 0 || value.length === 0;
 }
 

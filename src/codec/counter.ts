@@ -16,19 +16,19 @@ export type CountOf<V> = Extract<ValueOf<V>, bigint | number>;
  *
  * @param encode the codec's encoder, which throws for an unsupported type
  */
-export function resolveStep(delta: unknown, encode: (value: never) => unknown): bigint | number {
+export function resolveDelta(delta: unknown, encode: (value: never) => unknown): bigint | number {
   if (typeof delta === "bigint" || (typeof delta === "number" && Number.isFinite(delta))) return delta;
   if (delta !== undefined) {
     throw new TypeError(`Cannot increment by ${nameOf(delta)}: expected a finite number`);
   }
-  const [step, secondStep] = [1n, 1].filter((candidate) => canEncode(candidate, encode));
+  const [step, alternative] = [1n, 1].filter((candidate) => canEncode(candidate, encode));
   if (step === undefined) {
     throw new TypeError(
       "Cannot increment: the values of this view are not numbers, " +
         'expected a view with a codec such as "uint64"',
     );
   }
-  if (secondStep !== undefined) {
+  if (alternative !== undefined) {
     throw new TypeError(
       "Cannot increment: the codec accepts both 1 and 1n, pass one of them as the second argument",
     );

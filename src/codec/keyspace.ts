@@ -65,12 +65,12 @@ export const MAX_KEYSPACE_ID = 0xff_ffff;
 
 /** The API V1 codec, which leaves keys unchanged. */
 export function v1Codec(mode: KeyMode): ApiKeyCodec {
-  return plainCodec("v1", mode);
+  return unprefixedCodec("v1", mode);
 }
 
 /** The API V1TTL codec. Keys are those of V1, and only raw mode is supported. */
 export function v1TtlCodec(): ApiKeyCodec {
-  return plainCodec("v1ttl", "raw");
+  return unprefixedCodec("v1ttl", "raw");
 }
 
 /**
@@ -161,7 +161,7 @@ export function v2Codec(mode: KeyMode, keyspaceId: number): ApiKeyCodec {
 }
 
 // In API V1, region boundaries are plain keys for raw data and memcomparable keys for transactional data.
-function plainCodec(apiVersion: "v1" | "v1ttl", mode: KeyMode): ApiKeyCodec {
+function unprefixedCodec(apiVersion: "v1" | "v1ttl", mode: KeyMode): ApiKeyCodec {
   const encodeRegionKey = mode === "raw" ? identity : encodeBytes;
   const decodeRegionKey = mode === "raw" ? identity : decodeBoundary;
   return Object.freeze({

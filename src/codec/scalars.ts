@@ -35,7 +35,7 @@ export const uint64: KeyCodec<bigint> = Object.freeze({
   ordered: true,
   encode: (value: bigint) => {
     assertBigInt(value, 0n, 2n ** 64n - 1n);
-    return encode8((view) => view.setBigUint64(0, value));
+    return encodeFixed64((view) => view.setBigUint64(0, value));
   },
   decode: (encoded: Uint8Array) => viewOf(encoded, 8).getBigUint64(0),
 });
@@ -45,9 +45,9 @@ export const int64: KeyCodec<bigint> = Object.freeze({
   ordered: true,
   encode: (value: bigint) => {
     assertBigInt(value, -(2n ** 63n), 2n ** 63n - 1n);
-    return encode8((view) => view.setBigInt64(0, value ^ SIGN));
+    return encodeFixed64((view) => view.setBigInt64(0, value ^ SIGN_BIT));
   },
-  decode: (encoded: Uint8Array) => viewOf(encoded, 8).getBigInt64(0) ^ SIGN,
+  decode: (encoded: Uint8Array) => viewOf(encoded, 8).getBigInt64(0) ^ SIGN_BIT,
 });
 
 /**
@@ -57,8 +57,8 @@ export const int64: KeyCodec<bigint> = Object.freeze({
 export const float64: KeyCodec<number> = Object.freeze({
   ordered: true,
   encode: (value: number) => {
-    if (typeof value !== "number") throw wrongType(value, "a number");
-    return encode8((view) => setOrderedFloat64(view, 0, value));
+    if (typeof value !== "number") throw typeError(value, "a number");
+    return encodeFixed64((view) => setOrderedFloat64(view, 0, value));
   },
   decode: (encoded: Uint8Array) => getOrderedFloat64(viewOf(encoded, 8), 0),
 });
@@ -67,7 +67,7 @@ export const float64: KeyCodec<number> = Object.freeze({
 export const boolean: KeyCodec<boolean> = Object.freeze({
   ordered: true,
   encode: (value: boolean) => {
-    if (typeof value !== "boolean") throw wrongType(value, "a boolean");
+    if (typeof value !== "boolean") throw typeError(value, "a boolean");
     return Uint8Array.of(value ? 1 : 0);
   },
   decode: (encoded: Uint8Array) => {
@@ -83,36 +83,36 @@ export function setOrderedFloat64(view: DataView, offset: number, value: number)
   if (Number.isNaN(value)) view.setBigInt64(offset, NAN_BITS);
   else view.setFloat64(offset, value);
   const bits = view.getBigInt64(offset);
-  view.setBigInt64(offset, bits < 0n ? ~bits : bits ^ SIGN);
+  view.setBigInt64(offset, bits < 0n ? ~bits : bits ^ SIGN_BIT);
 }
 
 /** Reverses {@linkcode setOrderedFloat64}. */
 export function getOrderedFloat64(view: DataView, offset: number): number {
   const bits = view.getBigInt64(offset);
   const scratch = new DataView(new ArrayBuffer(8));
-  scratch.setBigInt64(0, bits < 0n ? bits ^ SIGN : ~bits);
+  scratch.setBigInt64(0, bits < 0n ? bits ^ SIGN_BIT : ~bits);
   return scratch.getFloat64(0);
 }
 
 function encodeString(value: string): Uint8Array {
-  if (typeof value !== "string") throw wrongType(value, "a string");
+  if (typeof value !== "string") throw typeError(value, "a string");
   return utf8Encode(value);
 }
 
 function assertBytes(value: Uint8Array): Uint8Array {
   const result = asBytes(value);
-  if (result === undefined) throw wrongType(value, "a Uint8Array");
+  if (result === undefined) throw typeError(value, "a Uint8Array");
   return result;
 }
 
 function assertBigInt(value: bigint, min: bigint, max: bigint): void {
-  if (typeof value !== "bigint") throw wrongType(value, "a bigint");
+  if (typeof value !== "bigint") throw typeError(value, "a bigint");
   if (value < min || value > max) {
     throw new RangeError(`Cannot encode ${value} in 8 bytes: expected ${min} to ${max}`);
   }
 }
 
-function encode8(write: (view: DataView) => void): Uint8Array {
+function encodeFixed64(write: (view: DataView) => void): Uint8Array {
   const view = new DataView(new ArrayBuffer(8));
   write(view);
   return new Uint8Array(view.buffer);
@@ -125,9 +125,9 @@ function viewOf(encoded: Uint8Array, length: number): DataView {
   return new DataView(encoded.buffer, encoded.byteOffset, length);
 }
 
-function wrongType(value: unknown, expected: string): TypeError {
+function typeError(value: unknown, expected: string): TypeError {
   return new TypeError(`Cannot encode ${nameOf(value)}: expected ${expected}`);
 }
 
-const SIGN = -(2n ** 63n);
+const SIGN_BIT = -(2n ** 63n);
 const NAN_BITS = 0x7ff8n << 48n;

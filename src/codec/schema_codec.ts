@@ -53,14 +53,14 @@ export function schemaCodec<I, O>(
   const version = upgrades.length + 1;
 
   function* decodeVersions(encoded: Uint8Array): Iterable<unknown> {
-    const stored = versionOf(encoded);
-    if (stored > version) {
-      const message = `Cannot decode version ${stored}: this release reads up to ${version}`;
+    const storedVersion = versionOf(encoded);
+    if (storedVersion > version) {
+      const message = `Cannot decode version ${storedVersion}: this release reads up to ${version}`;
       throw Object.defineProperty(new TikvError("codec", message), NEWER_VERSION, { value: true });
     }
-    let value = format.decode(stored === 1 ? encoded : encoded.subarray(`v${stored}:`.length));
+    let value = format.decode(storedVersion === 1 ? encoded : encoded.subarray(`v${storedVersion}:`.length));
     yield value;
-    for (const upgrade of upgrades.slice(stored - 1)) {
+    for (const upgrade of upgrades.slice(storedVersion - 1)) {
       yield value = assertSynchronous(upgrade(value as never), "An upgrade");
     }
   }
@@ -131,7 +131,9 @@ export function newerVersionError(codec: Codec<unknown>, encoded: Uint8Array): u
   try {
     codec.decode(copyBytes(encoded));
   } catch (error) {
-    if (error instanceof Error && [error, error.cause].some((link) => NEWER_VERSION in Object(link))) {
+    if (
+      error instanceof Error && [error, error.cause].some((candidate) => NEWER_VERSION in Object(candidate))
+    ) {
       return error;
     }
   }
@@ -142,7 +144,7 @@ export function newerVersionError(codec: Codec<unknown>, encoded: Uint8Array): u
  * Whether the bytes are a version header followed by JSON or a structured value. The payload is checked
  * because other formats can also start with "v2:", for example as an encryption key ID.
  */
-export function isLaterVersion(encoded: Uint8Array): boolean {
+export function hasVersionHeader(encoded: Uint8Array): boolean {
   if (versionOf(encoded) === 1) return false;
   const payload = encoded.subarray(encoded.indexOf(0x3a) + 1);
   try {

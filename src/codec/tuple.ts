@@ -96,22 +96,22 @@ function packEscaped(out: number[], code: number, bytes: Uint8Array): void {
 
 // Negative integers store the one's complement of their magnitude, so that larger magnitudes sort first.
 function packInteger(out: number[], value: bigint): void {
-  const negative = value < 0n;
-  const magnitude = bytesOf(negative ? -value : value);
+  const isNegative = value < 0n;
+  const magnitude = bigIntToBytes(isNegative ? -value : value);
   const length = magnitude.length;
   if (length > MAX_INTEGER_BYTES) {
     throw new RangeError(
       `Cannot encode an integer of ${length} bytes: expected at most ${MAX_INTEGER_BYTES}`,
     );
   }
-  const flip = negative ? 0xff : 0;
-  if (length <= 8) out.push(negative ? ZERO - length : ZERO + length);
-  else out.push(negative ? BIG_NEGATIVE : BIG_POSITIVE, length ^ flip);
-  for (const byte of magnitude) out.push(byte ^ flip);
+  const xorMask = isNegative ? 0xff : 0;
+  if (length <= 8) out.push(isNegative ? INT_ZERO - length : INT_ZERO + length);
+  else out.push(isNegative ? BIG_NEGATIVE : BIG_POSITIVE, length ^ xorMask);
+  for (const byte of magnitude) out.push(byte ^ xorMask);
 }
 
 // Big endian, without leading zeros; no bytes for zero.
-function bytesOf(magnitude: bigint): Uint8Array {
+function bigIntToBytes(magnitude: bigint): Uint8Array {
   if (magnitude < 1n << 64n) {
     const bytes = new Uint8Array(8);
     new DataView(bytes.buffer).setBigUint64(0, magnitude);
@@ -154,9 +154,9 @@ class TupleReader {
       case NESTED:
         return this.#nested(depth + 1);
       case BIG_NEGATIVE:
-        return -this.#integer(this.#bigLength(0xff), 0xff);
+        return -this.#integer(this.#bigIntLength(0xff), 0xff);
       case BIG_POSITIVE:
-        return this.#integer(this.#bigLength(0), 0);
+        return this.#integer(this.#bigIntLength(0), 0);
       case DOUBLE: {
         const bytes = this.#readBytes(8);
         return getOrderedFloat64(new DataView(bytes.buffer, bytes.byteOffset, 8), 0);
@@ -166,8 +166,8 @@ class TupleReader {
       case TRUE:
         return true;
     }
-    if (code >= ZERO && code <= ZERO + 8) return this.#integer(code - ZERO, 0);
-    if (code < ZERO && code >= ZERO - 8) return -this.#integer(ZERO - code, 0xff);
+    if (code >= INT_ZERO && code <= INT_ZERO + 8) return this.#integer(code - INT_ZERO, 0);
+    if (code < INT_ZERO && code >= INT_ZERO - 8) return -this.#integer(INT_ZERO - code, 0xff);
     throw this.#malformed(`type code 0x${code.toString(16)} at byte ${offset}`);
   }
 
@@ -207,17 +207,17 @@ class TupleReader {
     return unescaped;
   }
 
-  #bigLength(flip: number): number {
-    const length = this.#byte() ^ flip;
+  #bigIntLength(xorMask: number): number {
+    const length = this.#byte() ^ xorMask;
     if (length <= 8) throw this.#malformed(`an integer of ${length} bytes has the code of a longer one`);
     return length;
   }
 
-  #integer(length: number, flip: number): bigint {
+  #integer(length: number, xorMask: number): bigint {
     const bytes = this.#readBytes(length);
-    if (length > 0 && bytes[0] === flip) throw this.#malformed("an integer has leading zeros");
+    if (length > 0 && bytes[0] === xorMask) throw this.#malformed("an integer has leading zeros");
     let value = 0n;
-    for (const byte of bytes) value = (value << 8n) | BigInt(byte ^ flip);
+    for (const byte of bytes) value = (value << 8n) | BigInt(byte ^ xorMask);
     return value;
   }
 
@@ -245,7 +245,7 @@ const BYTES = 0x01;
 const STRING = 0x02;
 const NESTED = 0x05;
 const BIG_NEGATIVE = 0x0b;
-const ZERO = 0x14; // plus or minus the number of bytes
+const INT_ZERO = 0x14; // plus or minus the number of bytes
 const BIG_POSITIVE = 0x1d;
 const DOUBLE = 0x21;
 const FALSE = 0x26;

@@ -93,12 +93,12 @@ export function defineCollection<
     );
   }
   const coding = subCoding<K, V>(ROOT_CODING, "", { key, value });
-  return new DefinedCollection<K, V>(
+  return new CollectionDefinition<K, V>(
     new Layout({ name, prefix, indexPrefix, coding, specs }),
   );
 }
 
-class DefinedCollection<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
+class CollectionDefinition<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   readonly #layout: Layout<K, V>;
 
   constructor(layout: Layout<K, V>) {

@@ -17,7 +17,7 @@ import { type AnyLayout, StoredRecord } from "./stored_record.ts";
 export interface RecordWrite {
   readonly id: Uint8Array;
   /** The encoded value; undefined for a delete. */
-  readonly next: Uint8Array | undefined;
+  readonly newValue: Uint8Array | undefined;
   readonly options: UpdateOptions | undefined;
 }
 
@@ -33,22 +33,24 @@ export class IndexUpdate {
   readonly #txn: Transaction;
   readonly #layout: AnyLayout;
   readonly #id: Uint8Array;
-  readonly #desired: DerivedEntries;
+  readonly #desiredEntries: DerivedEntries;
   readonly #reads: ReadCache;
   readonly #searchHits = new Map<IndexSpec, IndexEntry[]>();
   #searches: { readonly spec: IndexSpec; readonly old: StoredRecord }[] = [];
 
-  constructor(txn: Transaction, layout: AnyLayout, { id, next, options }: RecordWrite) {
+  constructor(txn: Transaction, layout: AnyLayout, { id, newValue, options }: RecordWrite) {
     this.#txn = txn;
     this.#layout = layout;
     this.#id = id;
-    this.#desired = layout.deriveEntries(id, next);
+    this.#desiredEntries = layout.deriveEntries(id, newValue);
     this.#reads = new ReadCache(txn, options);
   }
 
   /** Reads the new entries in the same BatchGet as the record. */
   async prefetch(): Promise<void> {
-    const entries = this.#desired.entries.filter(({ spec }) => spec.isUnique || !this.#layout.isPlain);
+    const entries = this.#desiredEntries.entries.filter(({ spec }) =>
+      spec.isUnique || !this.#layout.isSchemaless
+    );
     if (entries.length === 0) return;
     await this.#reads.load([this.#layout.keyOf(this.#id), ...entries.map(({ key }) => key)]);
   }
@@ -61,17 +63,17 @@ export class IndexUpdate {
   }
 
   plan(current: Uint8Array | undefined): IndexChanges | undefined {
-    const [reads, { entries: desiredEntries, failures }] = [this.#reads, this.#desired];
+    const [reads, { entries: desiredEntries, failures }] = [this.#reads, this.#desiredEntries];
     const old = new StoredRecord(this.#layout, this.#id, current);
     // A record that predates an index must stay writable, so an index function may fail on the new value if it
     // also fails on the stored one.
     for (const { spec, error } of failures) {
-      if (spec === undefined || !old.isDecodable || !old.fails(spec)) throw error;
+      if (spec === undefined || !old.isDecodable || !old.hasFailure(spec)) throw error;
     }
     const derivedEntries = old.derived.entries;
     // A built-in, schemaless codec never transforms values, so assume that non-unique entries exist without
     // reading them.
-    const isAssumedPresent = this.#layout.isPlain && old.isDecodable &&
+    const isAssumedPresent = this.#layout.isSchemaless && old.isDecodable &&
       derivedEntries.every((entry) =>
         !(entry.spec.isUnique || reads.isLoaded(entry.key)) || reads.has(entry)
       );
@@ -82,7 +84,9 @@ export class IndexUpdate {
     const added = desiredEntries.filter((entry) =>
       !hasEntry(derivedEntries, entry) || !hasEntry(presentEntries, entry)
     );
-    const conflicts = added.filter((entry) => entry.spec.isUnique && this.#ownerOf(entry) !== undefined);
+    const conflicts = added.filter((entry) =>
+      entry.spec.isUnique && this.#findConflictingRecord(entry) !== undefined
+    );
     if (!reads.isComplete) return undefined;
     if (!isAssumedPresent) {
       // A missing derived entry suggests that another codec indexed the record, possibly also in indexes for
@@ -90,7 +94,9 @@ export class IndexUpdate {
       const isOutdated = derivedEntries.some((entry) => !hasEntry(presentEntries, entry));
       this.#searches = this.#layout.specs
         .filter((spec) => !hasPresentEntry(spec) && !this.#searchHits.has(spec))
-        .filter((spec) => isOutdated || old.hasCandidate(spec) || old.fails(spec) || old.isOpaque(spec))
+        .filter((spec) =>
+          isOutdated || old.hasCandidate(spec) || old.hasFailure(spec) || old.mayHaveUnknownEntries(spec)
+        )
         .map((spec) => ({ spec, old }));
       if (this.#searches.length > 0) return undefined;
     }
@@ -98,7 +104,7 @@ export class IndexUpdate {
       // A duplicate record that predates the index has no entry. Allow the write if its indexed value is
       // unchanged.
       if (!hasPresentEntry(entry.spec) && hasEntry(derivedEntries, entry)) continue;
-      const owner = this.#ownerOf(entry);
+      const owner = this.#findConflictingRecord(entry);
       throw this.#layout.uniqueViolation(
         entry,
         owner?.failures.length === 0 && !hasEntry(owner.entries, entry),
@@ -129,7 +135,7 @@ export class IndexUpdate {
   }
 
   /** Returns the derived entries of the other live record that a unique key points to, if there is one. */
-  #ownerOf({ spec, key }: IndexEntry): DerivedEntries | undefined {
+  #findConflictingRecord({ spec, key }: IndexEntry): DerivedEntries | undefined {
     const value = this.#reads.get(key);
     const id = value && this.#layout.recordIdOf(spec, [], value);
     if (id === undefined || equalBytes(id, this.#id)) return undefined;
@@ -139,12 +145,12 @@ export class IndexUpdate {
 
   async #search(spec: IndexSpec, old: StoredRecord): Promise<IndexEntry[]> {
     const layout = this.#layout;
-    const mayHaveUnknownEntries = old.isOpaque(spec);
-    const isStrict = mayHaveUnknownEntries && old.hasCandidate(spec);
+    const mayHaveUnknownEntries = old.mayHaveUnknownEntries(spec);
+    const mustFindEntry = mayHaveUnknownEntries && old.hasCandidate(spec);
     // reindex() and migrate() cannot repair an undecodable value, so search the whole index for its entries.
     const limit = mayHaveUnknownEntries && !old.isDecodable
       ? Infinity
-      : isStrict
+      : mustFindEntry
       ? STRICT_SEARCH_LIMIT
       : BEST_EFFORT_SEARCH_LIMIT;
     const hits: IndexEntry[] = [];
@@ -152,10 +158,10 @@ export class IndexUpdate {
     for await (const { key, value } of this.#reads.scan(layout.prefixOf(spec), limit + 1)) {
       entries++;
       // Skips entries left by a former unique index of the same name.
-      const hit = value.length > 1 && !spec.isUnique ? undefined : layout.parseEntry(key, value);
-      if (hit !== undefined && equalBytes(hit.id, this.#id)) hits.push({ spec, key, value });
+      const parsedEntry = value.length > 1 && !spec.isUnique ? undefined : layout.parseEntry(key, value);
+      if (parsedEntry !== undefined && equalBytes(parsedEntry.id, this.#id)) hits.push({ spec, key, value });
     }
-    if (entries <= limit || hits.length > 0 || !isStrict) return hits;
+    if (entries <= limit || hits.length > 0 || !mustFindEntry) return hits;
     throw new TikvError(
       "misuse",
       `Cannot find the record in index "${spec.name}" of "${layout.name}": its value may predate the codec, and ` +

@@ -8,7 +8,7 @@ import type { Codec, KeyCodec, PrefixKeyCodec } from "../codec/codec.ts";
 import type { Coding } from "../codec/coding.ts";
 import { json } from "../codec/json.ts";
 import { boolean, bytes, float64, int64, uint64, utf8 } from "../codec/scalars.ts";
-import { isLaterVersion, type Versioning, versioningOf } from "../codec/schema_codec.ts";
+import { hasVersionHeader, type Versioning, versioningOf } from "../codec/schema_codec.ts";
 import { structured } from "../codec/structured.ts";
 import { tuple, type TupleItem, type TuplePrefix } from "../codec/tuple.ts";
 import { TikvError } from "../errors.ts";
@@ -51,7 +51,7 @@ export class Layout<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   readonly coding: Coding<K, V>;
   readonly specs: readonly IndexSpec[];
   /** Whether the value codec is built in and has no schema, so that decoding never transforms a value. */
-  readonly isPlain: boolean;
+  readonly isSchemaless: boolean;
   /**
    * Whether the value codec is a scalar codec. Scalars are never versioned, so writes skip the version check.
    */
@@ -73,7 +73,7 @@ export class Layout<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
     this.specs = specs;
     const { decode } = coding.values;
     this.isScalar = [bytes, utf8, uint64, int64, float64, boolean].some((scalar) => scalar.decode === decode);
-    this.isPlain = this.isScalar || decode === json().decode || decode === structured().decode;
+    this.isSchemaless = this.isScalar || decode === json().decode || decode === structured().decode;
     this.versioning = versioningOf(coding.values);
   }
 
@@ -89,14 +89,14 @@ export class Layout<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
 
   /** Throws a `DecodeError` if a later release wrote the record. Also works for a codec without a schema. */
   assertNotNewer(encoded: Uint8Array, id: Uint8Array): void {
-    if (this.versioning === undefined && isLaterVersion(encoded)) {
+    if (this.versioning === undefined && hasVersionHeader(encoded)) {
       this.coding.decodeValue(copyBytes(encoded), id);
-    } else if (!this.isPlain) this.coding.assertNotNewer(encoded, id);
+    } else if (!this.isSchemaless) this.coding.assertNotNewer(encoded, id);
   }
 
   /** Returns a record's entry in an index, or undefined if the index function returns undefined. */
   indexEntry(spec: IndexSpec, id: Uint8Array, value: unknown): IndexEntry | undefined {
-    const parts = partsOf(spec, spec.extract(value));
+    const parts = toTuple(spec, spec.extract(value));
     if (parts === undefined) return undefined;
     const prefix = this.prefixOf(spec);
     return spec.isUnique
@@ -173,7 +173,7 @@ export class Layout<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
 /**
  * Converts the result of an index function to tuple items. Undefined means that the record is not indexed.
  */
-export function partsOf({ name }: IndexSpec, value: unknown): readonly TupleItem[] | undefined {
+export function toTuple({ name }: IndexSpec, value: unknown): readonly TupleItem[] | undefined {
   if (value === undefined) return undefined;
   if (!Array.isArray(value)) return [value as TupleItem];
   if (value.length > 0) return value;

@@ -76,8 +76,8 @@ export class ReadCache {
       ? reads.forUpdateSnapshot()
       : reads.snapshot;
     const scan = { ...checkScanOptions(options), name, range, limit, isKeysOnly: false };
-    const calls = pageCallsOf(txn.session, { name, options, defaults });
-    for await (const page of source.scanPages(scan, calls)) {
+    const scanContext = pageCallsOf(txn.session, { name, options, defaults });
+    for await (const page of source.scanPages(scan, scanContext)) {
       core.assertActive(name);
       for (const { key, value } of page) yield { key: key.subarray(viewPrefix.length), value };
     }

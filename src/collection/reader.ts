@@ -13,7 +13,7 @@ import type { ScanResult } from "../plan/scan_result.ts";
 import { countKeys, type ReaderLike } from "../txn/snapshot/reader.ts";
 import { runComposed } from "../txn/transaction/composed_call.ts";
 import type { CallOptions, Entry } from "../types.ts";
-import { type IndexKeyCodec, type IndexSpec, type Layout, partsOf, TUPLE } from "./layout.ts";
+import { type IndexKeyCodec, type IndexSpec, type Layout, toTuple, TUPLE } from "./layout.ts";
 import type { EntryReader, IndexRange, UniqueIndexReader } from "./types.ts";
 
 /**
@@ -85,16 +85,16 @@ class BoundIndex<K extends KeyCodec<unknown>, V extends Codec<unknown>>
 
   get(value: TupleItem, options?: CallOptions): Promise<Entry<KeyOut<K>, ValueOut<V>> | undefined> {
     return runComposed(this.#root, { name: `${this.#spec.name}.get`, parts: NESTED_CALLS }, async () => {
-      const parts = copyTree(this.#parts(value));
+      const parts = copyTree(this.#toTuple(value));
       const stored = await this.#index.get(parts, options);
       if (stored === undefined) return undefined;
-      const [entry] = await this.#loadRecords([this.#hitOf({ key: parts, value: stored })], options);
+      const [entry] = await this.#loadRecords([this.#toHit({ key: parts, value: stored })], options);
       return entry;
     });
   }
 
   find(value: TupleItem, options?: ScanOptions): ScanResult<Entry<KeyOut<K>, ValueOut<V>>> {
-    const parts = this.#parts(value);
+    const parts = this.#toTuple(value);
     const { isUnique } = this.#spec;
     // Tuple items sort as null, bytes, strings. So a unique range ends before any longer tuple, and a non-unique
     // range covers the tuples whose next item is bytes (the record's key).
@@ -118,15 +118,15 @@ class BoundIndex<K extends KeyCodec<unknown>, V extends Codec<unknown>>
 
   scanKeys(range: IndexRange<AnyIndex>, options?: ScanOptions): ScanResult<KeyOut<K>> {
     return this.#index.scan(range as ViewRange<IndexKeyCodec>, options)
-      .mapPages((page) => page.map((entry) => this.#layout.coding.decodeKey(this.#hitOf(entry).id)));
+      .mapPages((page) => page.map((entry) => this.#layout.coding.decodeKey(this.#toHit(entry).id)));
   }
 
   count(range: IndexRange<AnyIndex>, options?: CallOptions): Promise<number> {
     return countKeys(this.#index, range as ViewRange<IndexKeyCodec>, options);
   }
 
-  #parts(value: TupleItem): readonly TupleItem[] {
-    const parts = partsOf(this.#spec, value);
+  #toTuple(value: TupleItem): readonly TupleItem[] {
+    const parts = toTuple(this.#spec, value);
     if (parts !== undefined) return parts;
     throw new TypeError(`Lookup value for index "${this.#spec.name}" is undefined`);
   }
@@ -140,11 +140,11 @@ class BoundIndex<K extends KeyCodec<unknown>, V extends Codec<unknown>>
     const call = { signal: options?.signal, timeoutMs: options?.timeoutMs };
     return this.#index.scan(range, options).mapPages((page) => {
       const matches = page.filter(({ key }) => length === undefined || key.length === length);
-      return this.#loadRecords(matches.map((entry) => this.#hitOf(entry)), call);
+      return this.#loadRecords(matches.map((entry) => this.#toHit(entry)), call);
     });
   }
 
-  #hitOf({ key, value }: Entry<readonly TupleItem[], Uint8Array>): IndexHit {
+  #toHit({ key, value }: Entry<readonly TupleItem[], Uint8Array>): IndexHit {
     const id = this.#layout.recordIdOf(this.#spec, key, value);
     return { id, indexKey: concatBytes(this.#layout.prefixOf(this.#spec), TUPLE.encode(key)) };
   }

@@ -12,7 +12,7 @@ import { bytes } from "../codec/scalars.ts";
 import { kindOf, TikvError } from "../errors.ts";
 import * as schema from "../config/schema.ts";
 import { decodeCursor, encodeCursor } from "../plan/cursor.ts";
-import { Reservations } from "./reservations.ts";
+import { UniqueKeyReservations } from "./reservations.ts";
 import { type IndexEntry, Layout } from "./layout.ts";
 import { PageResult, removeStale, repairRecords } from "./repair.ts";
 import type { AnyLayout } from "./stored_record.ts";
@@ -38,7 +38,7 @@ export async function reindex<K extends KeyCodec<unknown>, V extends Codec<unkno
   let duplicate: IndexEntry | undefined;
   for await (const { page, totals: { entries, added, removed } } of repair(layout, client, job)) {
     skipped.push(...skippedRecords(layout, page));
-    duplicate ??= page.problems.find((problem) => problem.duplicate !== undefined)?.duplicate;
+    duplicate ??= page.failures.find((failure) => failure.duplicate !== undefined)?.duplicate;
     progress = { entries, added, removed };
     onProgress?.(progress);
   }
@@ -64,7 +64,7 @@ export async function migrate<K extends KeyCodec<unknown>, V extends Codec<unkno
   const { onProgress, ...job } = MIGRATE_OPTIONS.ofCall(options as MigrateOptions);
   let result = ZERO_TOTALS;
   const firstSkipped: SkippedRecord<KeyOut<K>>[] = [];
-  for await (const { page, totals, cursor } of repair(layout, client, { ...job, rewrites: true })) {
+  for await (const { page, totals, cursor } of repair(layout, client, { ...job, shouldReencode: true })) {
     const skipped = skippedRecords(layout, page);
     firstSkipped.push(...skipped.slice(0, MAX_SKIPPED - firstSkipped.length));
     result = totals;
@@ -84,15 +84,15 @@ type Totals = Omit<MigrateResult, "skipped">;
 async function* repair(
   layout: AnyLayout,
   client: TransactionRunner,
-  job: Omit<MigrateOptions, "onProgress"> & { readonly rewrites?: boolean },
+  job: Omit<MigrateOptions, "onProgress"> & { readonly shouldReencode?: boolean },
 ): AsyncGenerator<{ readonly page: PageResult; readonly totals: Totals; readonly cursor: string }> {
-  const { within: viewPrefix = "", signal, timeoutMs, dryRun = false, rewrites = false } = job;
+  const { within: viewPrefix = "", signal, timeoutMs, dryRun = false, shouldReencode = false } = job;
   const call = { signal, timeoutMs };
   const onFull = (): void =>
     internalsOf(client).warn(
       `The dry run of "${layout.name}" has too many new unique values to find all duplicates among them`,
     );
-  const reservations = dryRun ? new Reservations(onFull) : undefined;
+  const reservations = dryRun ? new UniqueKeyReservations(onFull) : undefined;
   // `isReverse` only tags the cursor, so that a real run rejects the cursor of a dry run.
   const range = toRange({ prefix: concatBytes(toBytes(viewPrefix), layout.prefix) });
   const scope = { range, isReverse: dryRun };
@@ -104,9 +104,12 @@ async function* repair(
     client.transaction(async (root) => {
       const txn = root.sub(viewPrefix, BYTES);
       const savepoint = dryRun ? txn.savepoint() : undefined;
-      const page = await repairStep({ layout: new Layout(layout, txn), txn, rewrites, reservations }, keys);
+      const page = await repairStep(
+        { layout: new Layout(layout, txn), txn, shouldReencode, reservations },
+        keys,
+      );
       if (savepoint !== undefined) txn.rollbackTo(savepoint);
-      else if (page.changed.length > 0) await txn.lock(page.changed);
+      else if (page.changedKeys.length > 0) await txn.lock(page.changedKeys);
       return page;
     }, {
       ...call,
@@ -139,17 +142,17 @@ async function* repair(
             continue;
           }
           if (!isTooLarge || repairStep !== repairRecords) throw error;
-          page.entries++;
+          page.scanned++;
           const id = keys[0].subarray(prefix.length);
-          page.problems.push({ id, index: undefined, reason: String(error) });
+          page.failures.push({ id, index: undefined, reason: String(error) });
         }
         for (const entry of page.added) reservations?.add(entry);
         totals = {
-          entries: totals.entries + page.entries,
+          entries: totals.entries + page.scanned,
           rewritten: totals.rewritten + page.rewritten,
           added: totals.added + page.added.length,
           removed: totals.removed + page.removed,
-          failed: totals.failed + page.problems.length,
+          failed: totals.failed + page.failures.length,
         };
         const cursor = encodeCursor(scope, concatBytes(Uint8Array.of(pass), keys.at(-1) ?? keys[0]));
         yield { page, totals, cursor };
@@ -160,9 +163,9 @@ async function* repair(
 
 function skippedRecords<K extends KeyCodec<unknown>, V extends Codec<unknown>>(
   { coding }: Layout<K, V>,
-  { problems }: PageResult,
+  { failures }: PageResult,
 ): SkippedRecord<KeyOut<K>>[] {
-  return problems.map(({ id, index, reason }) => ({ key: coding.decodeKey(id), index, reason }));
+  return failures.map(({ id, index, reason }) => ({ key: coding.decodeKey(id), index, reason }));
 }
 
 const BYTES = { key: bytes, value: bytes };

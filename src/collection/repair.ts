@@ -6,7 +6,7 @@ import { equalBytes } from "../bytes/compare.ts";
 import { copyBytes } from "../bytes/concat.ts";
 import { writeCbor } from "../codec/cbor_write.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
-import type { Reservations } from "./reservations.ts";
+import type { UniqueKeyReservations } from "./reservations.ts";
 import { type DerivedEntries, hasEntry, type IndexEntry } from "./layout.ts";
 import { ReadCache } from "./read_cache.ts";
 import { type AnyLayout, StoredRecord } from "./stored_record.ts";
@@ -15,9 +15,9 @@ export interface RepairContext {
   readonly layout: AnyLayout;
   readonly txn: Transaction;
   /** Whether to re-encode each record with the current codec. */
-  readonly rewrites: boolean;
+  readonly shouldReencode: boolean;
   /** Set only in a dry run. */
-  readonly reservations: Reservations | undefined;
+  readonly reservations: UniqueKeyReservations | undefined;
 }
 
 /** A record that could not be indexed or rewritten. */
@@ -30,13 +30,13 @@ export interface RecordFailure {
 
 /** The counters and failures of one transaction. */
 export class PageResult {
-  entries = 0;
+  scanned = 0;
   rewritten = 0;
   removed = 0;
   readonly added: IndexEntry[] = [];
-  readonly problems: RecordFailure[] = [];
+  readonly failures: RecordFailure[] = [];
   /** The keys of the records whose index entries changed. */
-  readonly changed: Uint8Array[] = [];
+  readonly changedKeys: Uint8Array[] = [];
 }
 
 /**
@@ -44,54 +44,58 @@ export class PageResult {
  * schema versions.
  */
 export async function repairRecords(
-  { layout, txn, rewrites, reservations }: RepairContext,
+  { layout, txn, shouldReencode, reservations }: RepairContext,
   keys: readonly Uint8Array[],
 ): Promise<PageResult> {
   const reads = new ReadCache(txn);
   const page = new PageResult();
-  const isAvailable = (entry: IndexEntry): boolean => {
+  const hasNoUniqueConflict = (entry: IndexEntry): boolean => {
     const value = reads.get(entry.key);
     if (reservations?.isOwner(entry) === false) return false;
     if (value === undefined || !entry.spec.isUnique || reads.has(entry)) return true;
     const id = layout.recordIdOf(entry.spec, [], value);
     const owner = new StoredRecord(layout, id, reads.get(layout.keyOf(id)));
-    return !owner.fails(entry.spec) && !hasEntry(owner.derived.entries, entry);
+    return !owner.hasFailure(entry.spec) && !hasEntry(owner.derived.entries, entry);
   };
   await reads.load(keys);
   const records = keys.flatMap((key) => {
     const [id, encoded] = [key.subarray(layout.prefix.length), reads.get(key)];
     if (encoded === undefined) return [];
-    const old = new StoredRecord(layout, id, encoded);
-    const { next, error } = rewrites ? reencode(layout, encoded) : {};
-    if (error !== undefined && old.isDecodable) page.problems.push({ id, index: undefined, reason: error });
-    const desired = next && layout.deriveEntries(id, next);
-    return [{ key, id, encoded, old, next, desired }];
+    const oldRecord = new StoredRecord(layout, id, encoded);
+    const { newValue, error } = shouldReencode ? reencode(layout, encoded) : {};
+    if (error !== undefined && oldRecord.isDecodable) {
+      page.failures.push({ id, index: undefined, reason: error });
+    }
+    const desired = newValue && layout.deriveEntries(id, newValue);
+    return [{ key, id, encoded, old: oldRecord, next: newValue, desired }];
   });
-  const entries = records.flatMap(({ old, desired }) => [...old.candidates, ...desired?.entries ?? []]);
+  const entries = records.flatMap((
+    { old: oldRecord, desired },
+  ) => [...oldRecord.candidates, ...desired?.entries ?? []]);
   await reads.load(entries.map(({ key }) => key));
-  entries.forEach(isAvailable);
+  entries.forEach(hasNoUniqueConflict);
   await reads.load();
-  for (const { key, id, encoded, old, next, desired } of records) {
-    page.entries++;
+  for (const { key, id, encoded, old: oldRecord, next: newValue, desired } of records) {
+    page.scanned++;
     const reportDuplicate = (duplicate: IndexEntry): number =>
-      page.problems.push({ id, index: duplicate.spec.name, reason: DUPLICATE_REASON, duplicate });
-    const duplicates = desired?.entries.filter((entry) => !isAvailable(entry)) ?? [];
+      page.failures.push({ id, index: duplicate.spec.name, reason: DUPLICATE_REASON, duplicate });
+    const duplicates = desired?.entries.filter((entry) => !hasNoUniqueConflict(entry)) ?? [];
     duplicates.forEach(reportDuplicate);
     // Leave a record that violates a unique index unchanged, so that the previous application version can
     // still compute and delete its index entries.
     if (duplicates.length > 0) continue;
-    if (next !== undefined) {
-      txn.put(key, next);
+    if (newValue !== undefined) {
+      txn.put(key, newValue);
       page.rewritten++;
     }
-    const target = desired ?? deterministicEntries(old.derived, layout.deriveEntries(id, encoded));
+    const target = desired ?? deterministicEntries(oldRecord.derived, layout.deriveEntries(id, encoded));
     for (const { spec, error } of target.failures) {
-      page.problems.push({ id, index: spec?.name, reason: formatError(error) });
+      page.failures.push({ id, index: spec?.name, reason: formatError(error) });
     }
     const changeCount = page.added.length + page.removed;
     for (const entry of target.entries) {
       if (!reads.has(entry)) {
-        if (!isAvailable(entry)) {
+        if (!hasNoUniqueConflict(entry)) {
           reportDuplicate(entry);
           continue;
         }
@@ -99,7 +103,7 @@ export async function repairRecords(
         txn.put(entry.key, entry.value);
         page.added.push(entry);
       }
-      for (const candidate of old.candidates) {
+      for (const candidate of oldRecord.candidates) {
         if (candidate.spec !== entry.spec || equalBytes(candidate.key, entry.key) || !reads.has(candidate)) {
           continue;
         }
@@ -107,7 +111,7 @@ export async function repairRecords(
         page.removed++;
       }
     }
-    if (page.added.length + page.removed > changeCount) page.changed.push(key);
+    if (page.added.length + page.removed > changeCount) page.changedKeys.push(key);
   }
   // A dry run rolls these deletes back, so `removeStale()` would count them a second time.
   if (reservations !== undefined) page.removed = 0;
@@ -126,15 +130,19 @@ export async function removeStale(
     const value = reads.get(key);
     return value === undefined ? [] : [{ key, hit: layout.parseEntry(key, value) }];
   });
-  await reads.load(parsedEntries.flatMap(({ hit }) => hit === undefined ? [] : [layout.keyOf(hit.id)]));
-  const staleEntries: { key: Uint8Array; owner?: Uint8Array; successor?: IndexEntry | undefined }[] = [];
-  for (const { key, hit } of parsedEntries) {
-    const encoded = hit && reads.get(layout.keyOf(hit.id));
-    if (hit === undefined || encoded === undefined) {
+  await reads.load(
+    parsedEntries.flatMap(({ hit: parsedEntry }) =>
+      parsedEntry === undefined ? [] : [layout.keyOf(parsedEntry.id)]
+    ),
+  );
+  const staleEntries: { key: Uint8Array; owner?: Uint8Array; replacement?: IndexEntry | undefined }[] = [];
+  for (const { key, hit: parsedEntry } of parsedEntries) {
+    const encoded = parsedEntry && reads.get(layout.keyOf(parsedEntry.id));
+    if (parsedEntry === undefined || encoded === undefined) {
       staleEntries.push({ key });
       continue;
     }
-    const { spec, id } = hit;
+    const { spec, id } = parsedEntry;
     const { entries, failures } = layout.deriveEntries(id, encoded);
     // The entry is kept if the record's index value cannot be computed. Otherwise a stale entry is deleted
     // only after the entry for the current value (its successor) exists.
@@ -145,22 +153,25 @@ export async function removeStale(
     staleEntries.push({
       key,
       owner: layout.keyOf(id),
-      successor: entries.find((entry) => entry.spec === spec),
+      replacement: entries.find((entry) => entry.spec === spec),
     });
   }
-  await reads.load(staleEntries.flatMap(({ successor }) => successor === undefined ? [] : [successor.key]));
-  for (const { key, owner, successor } of staleEntries) {
-    if (successor !== undefined && !reads.has(successor)) {
+  await reads.load(
+    staleEntries.flatMap(({ replacement }) => replacement === undefined ? [] : [replacement.key]),
+  );
+  for (const { key, owner, replacement } of staleEntries) {
+    if (replacement !== undefined && !reads.has(replacement)) {
       // A dry run has rolled back the successor entries, so check the reservations instead.
       if (
-        reservations === undefined || (successor.spec.isUnique && reservations.isOwner(successor) !== true)
+        reservations === undefined ||
+        (replacement.spec.isUnique && reservations.isOwner(replacement) !== true)
       ) {
         continue;
       }
     }
     txn.delete(key);
     page.removed++;
-    if (owner !== undefined) page.changed.push(owner);
+    if (owner !== undefined) page.changedKeys.push(owner);
   }
   return page;
 }
@@ -169,21 +180,21 @@ export async function removeStale(
  * Returns the re-encoded value if it differs from the stored one, or the reason why it cannot be rewritten.
  */
 function reencode(
-  { coding, isPlain }: AnyLayout,
+  { coding, isSchemaless }: AnyLayout,
   encoded: Uint8Array,
-): { next?: Uint8Array; error?: string } {
+): { newValue?: Uint8Array; error?: string } {
   const decode = (bytes: Uint8Array): unknown => coding.values.decode(copyBytes(bytes));
   try {
     const value = decode(encoded);
-    const next = coding.encodeValue(value);
+    const newValue = coding.encodeValue(value);
     // Skip built-in, schemaless codecs: re-encoding gains nothing and could lose the precision of numbers
     // written by clients in other languages.
-    if (isPlain || equalBytes(next, encoded)) return {};
-    const roundTripped = decode(next);
+    if (isSchemaless || equalBytes(newValue, encoded)) return {};
+    const roundTripped = decode(newValue);
     // A randomized encoding, such as encryption, never reproduces its bytes, so the values are compared.
-    const isStable = equalBytes(coding.encodeValue(roundTripped), next) ||
+    const isStable = equalBytes(coding.encodeValue(roundTripped), newValue) ||
       equalBytes(writeCbor(roundTripped), writeCbor(value));
-    return isStable ? { next } : { error: "The codec changes the value on each rewrite" };
+    return isStable ? { newValue } : { error: "The codec changes the value on each rewrite" };
   } catch (error) {
     return { error: formatError(error) };
   }

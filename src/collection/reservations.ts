@@ -7,7 +7,7 @@ import type { IndexEntry } from "./layout.ts";
  * The unique entries that earlier pages of a dry run would have written: an open-addressing hash table of
  * CRC-64 checksums, with a fixed size.
  */
-export class Reservations {
+export class UniqueKeyReservations {
   readonly #keys: BigUint64Array;
   /** Zero marks a free slot. */
   readonly #owners: Uint32Array;

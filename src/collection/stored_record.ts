@@ -29,7 +29,7 @@ export class StoredRecord {
     this.#encoded = encoded;
     this.derived = layout.deriveEntries(id, encoded);
     this.isDecodable = this.derived.failures.every(({ spec }) => spec !== undefined);
-    if (encoded !== undefined && layout.specs.length > 0 && !(layout.isPlain && this.isDecodable)) {
+    if (encoded !== undefined && layout.specs.length > 0 && !(layout.isSchemaless && this.isDecodable)) {
       try {
         for (const version of layout.versioning?.decodeVersions(encoded) ?? [json().decode(encoded)]) {
           (this.#unvalidatedEntries ??= []).push(...layout.deriveFromValue(id, version).entries);
@@ -50,7 +50,7 @@ export class StoredRecord {
   }
 
   /** Whether the value is undecodable, or no valid entry of this index can be computed from it. */
-  fails(spec: IndexSpec): boolean {
+  hasFailure(spec: IndexSpec): boolean {
     return !this.isDecodable || this.derived.failures.some((failure) => failure.spec === spec);
   }
 
@@ -58,14 +58,16 @@ export class StoredRecord {
    * Whether an earlier codec may have derived an entry that is not among the candidates: the value is
    * undecodable, or a custom codec re-encodes it to different bytes.
    */
-  isOpaque(spec: IndexSpec): boolean {
-    const { versioning, isPlain, coding } = this.#layout;
+  mayHaveUnknownEntries(spec: IndexSpec): boolean {
+    const { versioning, isSchemaless, coding } = this.#layout;
     if (this.#encoded === undefined || (versioning !== undefined && this.#unvalidatedEntries !== undefined)) {
       return false;
     }
     if (!this.isDecodable) return true;
     const entry = this.derived.entries.find((entry) => entry.spec === spec);
-    if (isPlain || (entry !== undefined && hasEntry(this.#unvalidatedEntries ?? [], entry))) return false;
+    if (isSchemaless || (entry !== undefined && hasEntry(this.#unvalidatedEntries ?? [], entry))) {
+      return false;
+    }
     try {
       const value = coding.values.decode(copyBytes(this.#encoded));
       const reencoded = coding.encodeValue(value);

@@ -18,7 +18,7 @@ interface ConditionalWrite extends RecordWrite {
   /** Called with the stored value. Returning false skips the write. */
   readonly precondition?: ((current: Uint8Array | undefined) => boolean) | undefined;
   /** Whether the record has already been read, so that index reads cannot be batched with it. */
-  readonly isRead?: boolean;
+  readonly isRecordLoaded?: boolean;
 }
 
 /** A collection bound to a transaction. */
@@ -36,7 +36,7 @@ export class BoundWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
   put(key: KeyIn<K>, value: ValueIn<V>, options?: UpdateOptions): Promise<void> {
     return this.#call("put", async () => {
       const { coding } = this.#layout;
-      await this.#write({ id: coding.encodeKey(key), next: coding.encodeValue(value), options });
+      await this.#write({ id: coding.encodeKey(key), newValue: coding.encodeValue(value), options });
     });
   }
 
@@ -49,7 +49,7 @@ export class BoundWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
         const message = `Key already exists in collection "${name}"`;
         throw new KeyExistsError(message, { key: this.#layout.keyOf(id) });
       };
-      await this.#write({ id, next: coding.encodeValue(value), precondition, options });
+      await this.#write({ id, newValue: coding.encodeValue(value), precondition, options });
     });
   }
 
@@ -63,7 +63,7 @@ export class BoundWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
 
   delete(key: KeyIn<K>, options?: UpdateOptions): Promise<void> {
     return this.#call("delete", async () => {
-      await this.#write({ id: this.#layout.coding.encodeKey(key), next: undefined, options });
+      await this.#write({ id: this.#layout.coding.encodeKey(key), newValue: undefined, options });
     });
   }
 
@@ -90,7 +90,7 @@ export class BoundWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
       const decode = (): ValueOut<V> | undefined => current && coding.decodeValue(copyBytes(current), id);
       const value = await change(decode());
       if (value === undefined) return decode();
-      const next = coding.encodeValue(value);
+      const newValue = coding.encodeValue(value);
       let hasChanged = false;
       const precondition = (latest: Uint8Array | undefined): boolean => {
         hasChanged = latest === undefined || current === undefined
@@ -98,8 +98,8 @@ export class BoundWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
           : !equalBytes(latest, current);
         return !hasChanged;
       };
-      await this.#write({ id, next, precondition, isRead: true, options });
-      if (!hasChanged) return coding.decodeValue(next, id);
+      await this.#write({ id, newValue, precondition, isRecordLoaded: true, options });
+      if (!hasChanged) return coding.decodeValue(newValue, id);
     }
     throw new TikvError(
       "misuse",
@@ -108,21 +108,21 @@ export class BoundWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
   }
 
   async #write(write: ConditionalWrite): Promise<void> {
-    const { id, next, precondition, isRead = false, options } = write;
+    const { id, newValue, precondition, isRecordLoaded = false, options } = write;
     const [txn, layout] = [this.#txn, this.#layout];
     const key = layout.keyOf(id);
     const { specs, versioning, isScalar } = layout;
     if (specs.length === 0 && precondition === undefined && versioning === undefined) {
-      checkCallOptions(options, UPDATE_NAMES);
-      if (next === undefined) txn.delete(key);
-      else txn.put(key, next);
+      checkCallOptions(options, UPDATE_OPTION_NAMES);
+      if (newValue === undefined) txn.delete(key);
+      else txn.put(key, newValue);
       if (isScalar) return;
       // Write without reading. The commit checks the stored schema versions in batches.
       const { core, prefix } = viewInternalsOf(txn);
       return core.guard(concatBytes(prefix, key), (stored) => layout.assertNotNewer(stored, id));
     }
     const indexUpdate = new IndexUpdate(txn, layout, write);
-    if (!isRead) await indexUpdate.prefetch();
+    if (!isRecordLoaded) await indexUpdate.prefetch();
     for (;;) {
       let isDone = true;
       // The callback is synchronous, so concurrent calls of this transaction cannot interleave with it.
@@ -135,8 +135,8 @@ export class BoundWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
         const savepoint = txn.savepoint();
         try {
           indexUpdate.apply(changes);
-          if (next === undefined) txn.delete(key);
-          else txn.put(key, next);
+          if (newValue === undefined) txn.delete(key);
+          else txn.put(key, newValue);
         } catch (error) {
           txn.rollbackTo(savepoint);
           throw error;
@@ -149,7 +149,7 @@ export class BoundWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
   }
 }
 
-const UPDATE_NAMES: ReadonlySet<string> = namesOf<UpdateOptions>({
+const UPDATE_OPTION_NAMES: ReadonlySet<string> = namesOf<UpdateOptions>({
   signal: true,
   timeoutMs: true,
   waitMs: true,

@@ -39,10 +39,10 @@ import type { Expiring, ExpiringOptions } from "./types.ts";
 export function defineExpiring<K extends KeyCodec<unknown>, V extends Codec<unknown>>(
   options: ExpiringOptions<K, V>,
 ): Expiring<K, V> {
-  return new ExpiringDefinition(layoutOf(options));
+  return new ExpiringDefinition(createLayout(options));
 }
 
-export function layoutOf<K extends KeyCodec<unknown>, V extends Codec<unknown>>(
+export function createLayout<K extends KeyCodec<unknown>, V extends Codec<unknown>>(
   options: ExpiringOptions<K, V>,
 ): ExpiringLayout<K, V> {
   checkNames("the options of the definition", options, OPTION_NAMES);

@@ -15,10 +15,10 @@ import { viewInternalsOf } from "../txn/transaction/composed_call.ts";
 import { type CallOptions, physicalMsOf, type Timestamp } from "../types.ts";
 import {
   decodeExpiring,
-  dueMsOf,
   encodeExpiring,
   type ExpiringLayout,
   type ExpiringValue,
+  expiryBucketMs,
   INDEX_VALUE,
   indexKeyOf,
   shardOf,
@@ -113,7 +113,7 @@ export class ExpiringTxnView<K extends KeyCodec<unknown>, V extends Codec<unknow
   put(key: KeyIn<K>, value: ValueIn<V>, options: ExpiryOptions = {}): void {
     checkNames("the options of the entry", options, EXPIRY_NAMES);
     const { coding } = this.layout;
-    const expiresAtMs = this.#expiryOf(options);
+    const expiresAtMs = this.#resolveExpiry(options);
     const entryKey = coding.encodeKey(key);
     this.#write(entryKey, { value: coding.encodeValue(value), expiresAtMs });
     this.#guardVersion(entryKey);
@@ -121,8 +121,8 @@ export class ExpiringTxnView<K extends KeyCodec<unknown>, V extends Codec<unknow
 
   async touch(key: KeyIn<K>, options: ExpiryOptions & CallOptions): Promise<boolean> {
     checkNames("the options of the call", options, TOUCH_NAMES);
-    const { ttlMs, expiresAtMs: atMs, ...callOptions } = options;
-    const expiresAtMs = this.#expiryOf({ ttlMs, expiresAtMs: atMs });
+    const { ttlMs, expiresAtMs: requestedExpiryMs, ...callOptions } = options;
+    const expiresAtMs = this.#resolveExpiry({ ttlMs, expiresAtMs: requestedExpiryMs });
     const entryKey = this.layout.coding.encodeKey(key);
     const liveEntry = await this.read(entryKey, callOptions);
     if (liveEntry === undefined) return false;
@@ -138,7 +138,7 @@ export class ExpiringTxnView<K extends KeyCodec<unknown>, V extends Codec<unknow
   async replace(key: KeyIn<K>, value: ValueIn<V>, options: ExpiryOptions): Promise<void> {
     const { coding } = this.layout;
     const entryKey = coding.encodeKey(key);
-    const entry = { value: coding.encodeValue(value), expiresAtMs: this.#expiryOf(options) };
+    const entry = { value: coding.encodeValue(value), expiresAtMs: this.#resolveExpiry(options) };
     this.#write(entryKey, entry, (await this.read(entryKey))?.expiresAtMs);
     this.#guardVersion(entryKey);
   }
@@ -169,18 +169,18 @@ export class ExpiringTxnView<K extends KeyCodec<unknown>, V extends Codec<unknow
 
   /** `previousMs` is the expiry time of the live entry that is replaced, if it is known. */
   #write(entryKey: Uint8Array, entry: ExpiringValue, previousMs: number = Infinity): void {
-    const dueMs = dueMsOf(entry.expiresAtMs);
-    const isIndexChanged = dueMs !== dueMsOf(previousMs);
+    const bucketMs = expiryBucketMs(entry.expiresAtMs);
+    const isIndexChanged = bucketMs !== expiryBucketMs(previousMs);
     // Write the index key first, since either put may throw on a size limit. An orphaned index key is
     // harmless, but an entry without one is never swept.
-    if (isIndexChanged && dueMs !== Infinity) this.#index.put(indexKeyOf(entryKey, dueMs), INDEX_VALUE);
+    if (isIndexChanged && bucketMs !== Infinity) this.#index.put(indexKeyOf(entryKey, bucketMs), INDEX_VALUE);
     this.#entries.put(entryKey, encodeExpiring(entry));
     if (!isIndexChanged) return;
     if (previousMs !== Infinity) this.#index.delete(indexKeyOf(entryKey, previousMs));
-    if (dueMs < this.nowMs) this.layout.backdatedAtMs.set(shardOf(entryKey), this.nowMs);
+    if (bucketMs < this.nowMs) this.layout.backdatedAtMs.set(shardOf(entryKey), this.nowMs);
   }
 
-  #expiryOf({ ttlMs, expiresAtMs }: ExpiryOptions): number {
+  #resolveExpiry({ ttlMs, expiresAtMs }: ExpiryOptions): number {
     if (ttlMs !== undefined && expiresAtMs !== undefined) {
       throw new TypeError('Cannot use "ttlMs" together with "expiresAtMs": expected one of them');
     }

@@ -28,13 +28,13 @@ export interface ExpiringValue<T = Uint8Array> {
 /** Prepends the expiry header to a value. */
 export function encodeExpiring({ value, expiresAtMs }: ExpiringValue): Uint8Array {
   if (expiresAtMs === Infinity) return concatBytes(Uint8Array.of(NO_EXPIRY), value);
-  return concatBytes(Uint8Array.of(EXPIRES), timeBytes(expiresAtMs), value);
+  return concatBytes(Uint8Array.of(HAS_EXPIRY), timeBytes(expiresAtMs), value);
 }
 
 /** Reads what {@linkcode encodeExpiring} wrote, without copying the value. */
 export function decodeExpiring(stored: Uint8Array): ExpiringValue {
   if (stored[0] === NO_EXPIRY) return { value: stored.subarray(1), expiresAtMs: Infinity };
-  if (stored[0] === EXPIRES && stored.length > TIME_BYTES) {
+  if (stored[0] === HAS_EXPIRY && stored.length > TIME_BYTES) {
     const view = new DataView(stored.buffer, stored.byteOffset + 1, TIME_BYTES);
     return { value: stored.subarray(1 + TIME_BYTES), expiresAtMs: Number(view.getBigUint64(0)) };
   }
@@ -47,7 +47,7 @@ export function decodeExpiring(stored: Uint8Array): ExpiringValue {
 
 /** Returns an entry's index key, without the index prefix. */
 export function indexKeyOf(entryKey: Uint8Array, expiresAtMs: number): Uint8Array {
-  return concatBytes(Uint8Array.of(shardOf(entryKey)), timeBytes(dueMsOf(expiresAtMs)), entryKey);
+  return concatBytes(Uint8Array.of(shardOf(entryKey)), timeBytes(expiryBucketMs(expiresAtMs)), entryKey);
 }
 
 export function shardOf(entryKey: Uint8Array): number {
@@ -57,12 +57,12 @@ export function shardOf(entryKey: Uint8Array): number {
 }
 
 /** Rounds an expiry time up to the index granularity. */
-export function dueMsOf(expiresAtMs: number): number {
+export function expiryBucketMs(expiresAtMs: number): number {
   return Math.ceil(expiresAtMs / GRANULARITY_MS) * GRANULARITY_MS;
 }
 
 /** Returns the exclusive end of a shard's index keys that are due at `nowMs`. */
-export function dueRangeEnd(shard: number, nowMs: number): Uint8Array {
+export function expiredRangeEnd(shard: number, nowMs: number): Uint8Array {
   return concatBytes(Uint8Array.of(shard), timeBytes(nowMs + 1));
 }
 
@@ -85,4 +85,4 @@ export const INDEX_VALUE: Uint8Array = Uint8Array.of(1);
 const GRANULARITY_MS = 30_000;
 const TIME_BYTES = 8;
 const NO_EXPIRY = 0;
-const EXPIRES = 1;
+const HAS_EXPIRY = 1;

@@ -23,7 +23,14 @@ import {
 } from "../plan/typed_reader.ts";
 import { countKeys, type ReaderLike } from "../txn/snapshot/reader.ts";
 import { type CallOptions, type Entry, MAX_TS, physicalMsOf, type Timestamp } from "../types.ts";
-import { decodeExpiring, dueMsOf, dueRangeEnd, entryKeyOf, type ExpiringValue, SHARDS } from "./layout.ts";
+import {
+  decodeExpiring,
+  entryKeyOf,
+  expiredRangeEnd,
+  type ExpiringValue,
+  expiryBucketMs,
+  SHARDS,
+} from "./layout.ts";
 import type { AnyExpiringLayout } from "./sweep.ts";
 import { compareBytes } from "../bytes/compare.ts";
 import type { KeyInput } from "../bytes/utf8.ts";
@@ -143,10 +150,10 @@ export async function liveKeys(
   const entries = snapshot.sub(layout.prefix);
   const nowMs = physicalMsOf(snapshot.ts);
   const keys = await entries.scanKeys({ prefix }).toArray();
-  const dueSet = keys.length <= INDEX_SCAN_THRESHOLD
+  const candidateSet = keys.length <= INDEX_SCAN_THRESHOLD
     ? undefined
-    : await dueKeys(snapshot.sub(layout.indexPrefix), { range: ALL_KEYS, nowMs });
-  const candidates = keys.filter((key) => dueSet?.has(key) ?? true);
+    : await scanExpiryCandidates(snapshot.sub(layout.indexPrefix), { range: ALL_KEYS, nowMs });
+  const candidates = keys.filter((key) => candidateSet?.has(key) ?? true);
   const expired = await filterExpired(entries, candidates, { nowMs });
   return keys.filter((key) => !expired.has(key));
 }
@@ -165,7 +172,7 @@ async function countLive(
 ): Promise<number | undefined> {
   const stored = await countKeys(entries, query.range, query.options);
   if (stored <= PAGE_KEYS) return stored === 0 ? 0 : undefined;
-  return stored - (await filterExpired(entries, [...await dueKeys(index, query)], query)).size;
+  return stored - (await filterExpired(entries, [...await scanExpiryCandidates(index, query)], query)).size;
 }
 
 async function filterExpired(
@@ -186,19 +193,25 @@ async function filterExpired(
  * Returns the keys of entries that may have expired. Uses a skip scan: one request for a small index, about
  * one per shard for a large one.
  */
-async function dueKeys(index: ReaderLike, { range, nowMs, options }: ExpiryQuery): Promise<KeySet> {
-  const dueMs = dueMsOf(nowMs);
-  const isDue = (key: Uint8Array): boolean => compareBytes(key, dueRangeEnd(key[0] ?? 0, dueMs)) < 0;
+async function scanExpiryCandidates(
+  index: ReaderLike,
+  { range, nowMs, options }: ExpiryQuery,
+): Promise<KeySet> {
+  const bucketMs = expiryBucketMs(nowMs);
+  const mayBeExpired = (key: Uint8Array): boolean =>
+    compareBytes(key, expiredRangeEnd(key[0] ?? 0, bucketMs)) < 0;
   const end = Uint8Array.of(SHARDS);
-  const dueSet = new KeySet();
+  const candidateSet = new KeySet();
   for (let start: Uint8Array = Uint8Array.of(0); compareBytes(start, end) < 0;) {
     const page = await index.scanKeys({ start, end }, { ...options, limit: PAGE_KEYS }).toArray();
-    for (const key of page) if (isDue(key) && contains(range, entryKeyOf(key))) dueSet.add(entryKeyOf(key));
+    for (const key of page) {
+      if (mayBeExpired(key) && contains(range, entryKeyOf(key))) candidateSet.add(entryKeyOf(key));
+    }
     const lastKey = page[PAGE_KEYS - 1];
     if (lastKey === undefined) break;
-    start = isDue(lastKey) ? keyAfter(lastKey) : Uint8Array.of((lastKey[0] ?? 0) + 1);
+    start = mayBeExpired(lastKey) ? keyAfter(lastKey) : Uint8Array.of((lastKey[0] ?? 0) + 1);
   }
-  return dueSet;
+  return candidateSet;
 }
 
 /** Up to this many keys, reading their values is cheaper than scanning the index. */

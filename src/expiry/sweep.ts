@@ -13,7 +13,7 @@ import { checkMethods, checkSignalAndTimeout } from "../config/checks.ts";
 import * as schema from "../config/schema.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
 import { type CallOptions, physicalMsOf } from "../types.ts";
-import { decodeExpiring, dueRangeEnd, entryKeyOf, type ExpiringLayout, SHARDS } from "./layout.ts";
+import { decodeExpiring, entryKeyOf, expiredRangeEnd, type ExpiringLayout, SHARDS } from "./layout.ts";
 import type { SweepClient, Sweeper, SweeperOptions, SweepOptions, SweepResult } from "./types.ts";
 
 export type AnyExpiringLayout = ExpiringLayout<KeyCodec<unknown>, Codec<unknown>>;
@@ -100,8 +100,8 @@ export class IndexSweep {
         (this.#layout.backdatedAtMs.get(shard) ?? 0) > watermark.emptyUpToMs;
       return {
         shard,
-        start: isFullScan ? Uint8Array.of(shard) : dueRangeEnd(shard, watermark.emptyUpToMs),
-        end: dueRangeEnd(shard, nowMs),
+        start: isFullScan ? Uint8Array.of(shard) : expiredRangeEnd(shard, watermark.emptyUpToMs),
+        end: expiredRangeEnd(shard, nowMs),
         next: {
           emptyUpToMs: Math.max(nowMs - COMMIT_LAG_MS, 0),
           fullScanAtMs: isFullScan ? nowMs : watermark.fullScanAtMs,

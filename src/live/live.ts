@@ -44,7 +44,7 @@ export function live<T>(
   callback: (reader: Reader) => Promise<T> | T,
   options: LiveOptions = {},
 ): AsyncIterable<LiveResult<T>> {
-  const { key, minIntervalMs, signal } = OPTIONS.read("the options of the live query", options);
+  const { key, minIntervalMs, signal } = OPTIONS_SCHEMA.read("the options of the live query", options);
   const { feeds, assertInScope = () => {} } = internalsOf(client ?? {});
   if (feeds === undefined) {
     throw new TypeError(`Cannot run a live query on ${nameOf(client)}: expected a client of connect()`);
@@ -60,7 +60,14 @@ export function live<T>(
     const queries = QUERIES.get(client) ?? new Map<string | symbol, SharedQuery<unknown>>();
     QUERIES.set(client, queries);
     const query = queries.get(id) ??
-      new SharedQuery({ client, feeds, ranges, callback, minIntervalMs, onEnd: () => queries.delete(id) });
+      new SharedQuery({
+        client,
+        loadFeedOpener: feeds,
+        ranges,
+        callback,
+        minIntervalMs,
+        onEnd: () => queries.delete(id),
+      });
     queries.set(id, query);
     if (equalRanges(query.ranges, ranges)) return query as SharedQuery<T>;
     throw new TikvError("misuse", 'Cannot share the live query: its "key" is in use with another range');
@@ -83,7 +90,7 @@ function equalRanges(a: readonly KeyRange[], b: readonly KeyRange[]): boolean {
 /** The running queries of each client. */
 const QUERIES = new WeakMap<Client, Map<string | symbol, SharedQuery<unknown>>>();
 
-const OPTIONS = schema.object<LiveOptions>({
+const OPTIONS_SCHEMA = schema.object<LiveOptions>({
   key: schema.text,
   minIntervalMs: schema.number(0, 3_600_000).default(50),
   signal: schema.signal,

@@ -42,7 +42,7 @@ export function runQuery<T>(
     } finally {
       source.throwIfFailed();
     }
-    return { value, ts: core.reads.ts, reads: readsOf(core) };
+    return { value, ts: core.reads.ts, reads: collectReads(core) };
   });
 }
 
@@ -56,8 +56,15 @@ export async function revalidate(
 ): Promise<Timestamp | undefined> {
   try {
     return await inTransaction(call, async (core) => {
-      const { txn, validationSource: sourceAt } = core;
-      const validation = { ...reads, txn, sourceAt, sizeBytes: 0, sentinelRanges: [], holdsSentinels: false };
+      const { txn, validationSource } = core;
+      const validation = {
+        ...reads,
+        txn,
+        sourceAt: validationSource,
+        sizeBytes: 0,
+        sentinelRanges: [],
+        holdsSentinels: false,
+      };
       await core.run("live", undefined, (operation) => validate(validation, txn.startTs, operation));
       return txn.startTs;
     });
@@ -77,7 +84,7 @@ function inTransaction<T>(
   );
 }
 
-function readsOf({ reads: { readSet }, settings }: TransactionCore): Reads {
+function collectReads({ reads: { readSet }, settings }: TransactionCore): Reads {
   if (readSet !== undefined && readSet.sizeBytes <= settings.maxReadSetBytes) return readSet.reads();
   throw new TikvError("too-large", `The live query has read more than ${settings.maxReadSetBytes} bytes`);
 }
@@ -120,10 +127,10 @@ class GuardedSource implements ByteSource {
 
   scan(request: ScanRequest): ScanPass {
     this.#checkRange(request.range);
-    const [pass, fail] = [this.#inner.scan(request), this.#fail];
+    const [innerScan, fail] = [this.#inner.scan(request), this.#fail];
     return async function* (limit, timing): ReturnType<ScanPass> {
       try {
-        yield* pass(limit, timing);
+        yield* innerScan(limit, timing);
       } catch (error) {
         fail(error);
       }
@@ -166,8 +173,8 @@ class GuardedSource implements ByteSource {
 export class ReadSetIndex {
   readonly reads: Reads;
   readonly #ts: bigint;
-  readonly #keys = new KeyMap<RowCheck[]>();
-  readonly #ranges = new RangeIndex<KeyRange & { readonly isChangedBy: RowCheck }>();
+  readonly #keys = new KeyMap<RowPredicate[]>();
+  readonly #ranges = new RangeIndex<KeyRange & { readonly isChangedBy: RowPredicate }>();
 
   constructor(reads: Reads, ts: bigint) {
     this.reads = reads;
@@ -177,7 +184,7 @@ export class ReadSetIndex {
     }
     for (const { range, rows, scan: { isKeysOnly } } of reads.ranges) {
       let entries: Entry[] | undefined;
-      const isChangedBy: RowCheck = (row) => {
+      const isChangedBy: RowPredicate = (row) => {
         entries ??= rows.unpack();
         const next = entries[countBefore(entries, row.key)];
         const exists = next !== undefined && equalBytes(next.key, row.key);
@@ -187,7 +194,7 @@ export class ReadSetIndex {
     }
     // The feed does not distinguish an empty old value from a missing one, so treat every delete as changing
     // the count.
-    const changesCount: RowCheck = ({ value, oldValue }) => value === undefined || oldValue === undefined;
+    const changesCount: RowPredicate = ({ value, oldValue }) => value === undefined || oldValue === undefined;
     for (const { range } of reads.counts) this.#ranges.add({ ...range, isChangedBy: changesCount });
   }
 
@@ -199,7 +206,7 @@ export class ReadSetIndex {
   }
 }
 
-type RowCheck = (row: RowChange) => boolean;
+type RowPredicate = (row: RowChange) => boolean;
 
 /** Whether a change invalidates a read. A read without a value depends only on whether the key exists. */
 function invalidatesRead(

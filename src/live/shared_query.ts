@@ -9,7 +9,7 @@ import { Pause } from "../async/time/pause.ts";
 import { withJson } from "../bytes/json_form.ts";
 import type { KeyRange } from "../bytes/key_range.ts";
 import type { ItemSource } from "../changes/lazy_iterator.ts";
-import type { FeedStart } from "../changes/reader.ts";
+import type { FeedOpener } from "../changes/reader.ts";
 import type { RowChange } from "../changes/row_matcher.ts";
 import { internalsOf } from "../client/internals.ts";
 import { retrying, type Task } from "../client/retrying.ts";
@@ -26,7 +26,7 @@ export interface LiveResult<T> {
 }
 
 export interface SharedQueryOptions<T> extends Query<T> {
-  readonly feeds: () => Promise<FeedStart>;
+  readonly loadFeedOpener: () => Promise<FeedOpener>;
   readonly minIntervalMs: number;
   /** Called when the last subscriber leaves or the query fails. */
   readonly onEnd: () => void;
@@ -49,7 +49,7 @@ export class SharedQuery<T> {
   /** The highest commitTs that the feed has reported, or the feed's startTs if that is higher. */
   #maxCommitTs = 0n;
   /** Changes received during a run. They are checked once its read set is known. */
-  #pending: { readonly rows: RowChange[]; sizeBytes: number } | undefined;
+  #bufferedChanges: { readonly rows: RowChange[]; sizeBytes: number } | undefined;
 
   constructor(options: SharedQueryOptions<T>) {
     this.#options = options;
@@ -67,13 +67,13 @@ export class SharedQuery<T> {
   }
 
   subscribe(signal: AbortSignal | undefined): ItemSource<LiveResult<T>> {
-    const pause = new Pause(this.#clock);
-    this.#subscribers.add(pause);
+    const notifier = new Pause(this.#clock);
+    this.#subscribers.add(notifier);
     let lastDelivered: LiveResult<T> | undefined;
     const close = async (): Promise<void> => {
       stopListening?.();
-      this.#subscribers.delete(pause);
-      pause.wake();
+      this.#subscribers.delete(notifier);
+      notifier.wake();
       if (this.#subscribers.size > 0) return;
       this.#end(closedError());
       await this.#feedTask;
@@ -83,9 +83,9 @@ export class SharedQuery<T> {
       for (;;) {
         signal?.throwIfAborted();
         if (this.#failure !== undefined) throw this.#failure.error;
-        if (!this.#subscribers.has(pause)) throw closedError();
+        if (!this.#subscribers.has(notifier)) throw closedError();
         if (this.#result !== undefined && this.#result !== lastDelivered) return lastDelivered = this.#result;
-        await pause.wait(Infinity);
+        await notifier.wait(Infinity);
       }
     };
     return { next, close };
@@ -97,7 +97,7 @@ export class SharedQuery<T> {
 
   async #consumeFeed(): Promise<void> {
     const { signal } = this.#abortController;
-    const { startReader } = await this.#options.feeds();
+    const { startReader } = await this.#options.loadFeedOpener();
     const onCommit = (row: RowChange): void => this.#onRow(row);
     const reader = await startReader(this.ranges, { signal, canPoll: true, onCommit }, signal);
     try {
@@ -113,11 +113,11 @@ export class SharedQuery<T> {
 
   #onRow(row: RowChange): void {
     if (row.commitTs > this.#maxCommitTs) this.#maxCommitTs = row.commitTs;
-    const pending = this.#pending;
-    if (pending !== undefined) {
-      pending.sizeBytes += ROW_OVERHEAD_BYTES + row.key.length + (row.value?.length ?? 0) +
+    const buffered = this.#bufferedChanges;
+    if (buffered !== undefined) {
+      buffered.sizeBytes += ROW_OVERHEAD_BYTES + row.key.length + (row.value?.length ?? 0) +
         (row.oldValue?.length ?? 0);
-      if (pending.sizeBytes <= MAX_PENDING_BYTES) pending.rows.push(row);
+      if (buffered.sizeBytes <= MAX_PENDING_BYTES) buffered.rows.push(row);
       else this.#requestValidation();
     } else if (this.#readSetIndex?.isChangedBy(row) === true) {
       this.#readSetIndex = undefined;
@@ -138,10 +138,10 @@ export class SharedQuery<T> {
       !signal.aborted;
       await this.#refreshSignal.wait(Infinity, signal)
     ) {
-      const nextAt = this.#clock.now() + this.#options.minIntervalMs;
+      const nextRunAt = this.#clock.now() + this.#options.minIntervalMs;
       if (this.#needsValidation) await this.#validate(task);
       if (this.#readSetIndex === undefined) await retrying(task, () => this.#run());
-      await new Pause(this.#clock).wait(Math.max(0, nextAt - this.#clock.now()), signal);
+      await new Pause(this.#clock).wait(Math.max(0, nextRunAt - this.#clock.now()), signal);
     }
   }
 
@@ -159,10 +159,10 @@ export class SharedQuery<T> {
 
   async #run(): Promise<void> {
     const maxCommitTs = this.#maxCommitTs;
-    const { rows } = this.#pending = { rows: [] as RowChange[], sizeBytes: 0 };
+    const { rows } = this.#bufferedChanges = { rows: [] as RowChange[], sizeBytes: 0 };
     this.#needsValidation = false;
     const { value, ts, reads } = await runQuery(this.#options, this.#abortController.signal);
-    this.#pending = undefined;
+    this.#bufferedChanges = undefined;
     this.#readSetIndex = new ReadSetIndex(reads, ts);
     this.#result = withJson({ value, ts });
     for (const subscriber of this.#subscribers) subscriber.wake();

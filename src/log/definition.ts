@@ -65,9 +65,9 @@ export function defineLog<V extends Codec<unknown>>(options: LogOptions<V>): Log
   };
 }
 
-const KEY = schema.custom((_, key: KeyInput) => toBytes(key));
+const KEY_OPTION = schema.custom((_, key: KeyInput) => toBytes(key));
 const DEFINITION_SCHEMA = schema.object<LogOptions<Codec<unknown>>, { prefix: Uint8Array }>({
-  prefix: KEY.required(),
+  prefix: KEY_OPTION.required(),
   value: schema.asGiven<Codec<unknown>>((name, value) =>
     checkMethods(name, value ?? null, ["encode", "decode"])
   ).required(),
@@ -78,7 +78,7 @@ interface StartOptions {
   readonly within: Uint8Array;
   readonly after: string | undefined;
 }
-const START_FIELDS = { within: KEY.default(EMPTY), after: POSITION_OPTION };
+const START_FIELDS = { within: KEY_OPTION.default(EMPTY), after: POSITION_OPTION };
 const READ_SCHEMA = schema.call<LogReadOptions, StartOptions>({
   ...START_FIELDS,
   limit: schema.integer(1).default(1_000),

@@ -43,9 +43,9 @@ export async function readLog<V extends Codec<unknown>>(
   log: StoredLog<V>,
   request: LogPageRequest,
 ): Promise<LogEntry<ValueOut<V>>[]> {
-  const { rows, trimmed } = await readPage(log, request);
-  assertNotTrimmed(request.after, trimmed);
-  return rows.map((row) => entryOf(log, row));
+  const { rows, trimPosition } = await readPage(log, request);
+  assertNotTrimmed(request.after, trimPosition);
+  return rows.map((row) => toLogEntry(log, row));
 }
 
 /** Polls for the next entries until the signal aborts. */
@@ -55,7 +55,7 @@ export function followLog<V extends Codec<unknown>>(
 ): ItemSource<LogEntry<ValueOut<V>>> {
   const { client } = log;
   const { pollMs, signal } = options;
-  const pause = new Pause(internalsOf(client).environment.clock);
+  const sleeper = new Pause(internalsOf(client).environment.clock);
   let { after } = options;
   let bufferedRows: Entry[] = [];
   let isAtEnd = false;
@@ -64,17 +64,17 @@ export function followLog<V extends Codec<unknown>>(
       for (;;) {
         signal.throwIfAborted();
         const row = bufferedRows.pop();
-        if (row !== undefined) return entryOf(log, row);
-        if (isAtEnd) await pause.wait(pollMs, signal);
+        if (row !== undefined) return toLogEntry(log, row);
+        if (isAtEnd) await sleeper.wait(pollMs, signal);
         const page = await retrying(
           { client, name: "Reading a log", signal },
           () => readPage(log, { after, limit: PAGE_ENTRIES, signal }),
         );
         if (page === undefined) continue;
-        assertNotTrimmed(after, page.trimmed);
+        assertNotTrimmed(after, page.trimPosition);
         isAtEnd = page.rows.length < PAGE_ENTRIES;
         bufferedRows = page.rows.reverse();
-        after = bufferedRows[0] === undefined ? after ?? page.trimmed : positionOf(bufferedRows[0].key);
+        after = bufferedRows[0] === undefined ? after ?? page.trimPosition : positionOf(bufferedRows[0].key);
       }
     },
     close: () => Promise.resolve(),
@@ -92,7 +92,10 @@ export async function trimLog<V extends Codec<unknown>>(
     const count = await client.transaction(async (txn) => {
       const view = txn.sub(prefix);
       const lastReadable = lastPositionAt(txn.readTs);
-      const range = rangeOf(await readTrimMarker(view), through < lastReadable ? through : lastReadable);
+      const range = positionRange(
+        await readTrimMarker(view),
+        through < lastReadable ? through : lastReadable,
+      );
       const keys = await view.scanKeys(range, { limit: PAGE_ENTRIES }).toArray();
       for (const key of keys) view.delete(key);
       const last = keys.at(-1);
@@ -107,12 +110,15 @@ export async function trimLog<V extends Codec<unknown>>(
 async function readPage<V extends Codec<unknown>>(
   { client, prefix }: StoredLog<V>,
   { after, limit, signal, timeoutMs }: LogPageRequest,
-): Promise<{ readonly rows: Entry[]; readonly trimmed: string }> {
+): Promise<{ readonly rows: Entry[]; readonly trimPosition: string }> {
   const view = (await client.snapshot({ signal, timeoutMs })).sub(prefix);
-  const trimmed = await readTrimMarker(view);
+  const trimPosition = await readTrimMarker(view);
   // Start at the trim marker, to skip the MVCC tombstones of trimmed entries.
-  const range = rangeOf(after !== undefined && after > trimmed ? after : trimmed, lastPositionAt(view.ts));
-  return { rows: await view.scan(range, { limit }).toArray(), trimmed };
+  const range = positionRange(
+    after !== undefined && after > trimPosition ? after : trimPosition,
+    lastPositionAt(view.ts),
+  );
+  return { rows: await view.scan(range, { limit }).toArray(), trimPosition };
 }
 
 /** Returns the position of the last trimmed entry. */
@@ -121,21 +127,24 @@ export async function readTrimMarker(view: Reader): Promise<string> {
   return stored === undefined ? FIRST_POSITION : hex(stored);
 }
 
-function assertNotTrimmed(after: string | undefined, trimmed: string): void {
-  if (after === undefined || after >= trimmed) return;
-  throw new SnapshotTooOldError(`Cannot read the log after ${after}: it was trimmed through ${trimmed}`, {
-    ts: timestampAt(after),
-    safePoint: timestampAt(trimmed),
-  });
+function assertNotTrimmed(after: string | undefined, trimPosition: string): void {
+  if (after === undefined || after >= trimPosition) return;
+  throw new SnapshotTooOldError(
+    `Cannot read the log after ${after}: it was trimmed through ${trimPosition}`,
+    {
+      ts: timestampAt(after),
+      safePoint: timestampAt(trimPosition),
+    },
+  );
 }
 
 /** Returns the key range of the positions in (`after`, `through`]. */
-export function rangeOf(after: string, through: string): KeyRange {
+export function positionRange(after: string, through: string): KeyRange {
   const bound = (position: string): Uint8Array => keyAfter(concatBytes(ENTRY_PREFIX, parseHex(position)));
   return { start: bound(after), end: bound(through > after ? through : after) };
 }
 
-function entryOf<V extends Codec<unknown>>(
+function toLogEntry<V extends Codec<unknown>>(
   { layout, prefix }: StoredLog<V>,
   { key, value }: Entry,
 ): LogEntry<ValueOut<V>> {

@@ -22,7 +22,7 @@ import {
   type LogLayout,
   timestampAt,
 } from "./layout.ts";
-import { positionOf, rangeOf, readTrimMarker } from "./reader.ts";
+import { positionOf, positionRange, readTrimMarker } from "./reader.ts";
 import type { LogWriter } from "./types.ts";
 
 /** Creates per-transaction writers for one log, and validates its header once per client and prefix. */
@@ -89,7 +89,7 @@ async function openLog(view: Transaction, windowMs: number): Promise<void> {
   const [header, trimMarker, [futureKey]] = await Promise.all([
     view.get(HEADER_KEY),
     readTrimMarker(view),
-    view.scanKeys(rangeOf(newEntryPosition, LAST_POSITION), { reverse: true, limit: 1 }).toArray(),
+    view.scanKeys(positionRange(newEntryPosition, LAST_POSITION), { reverse: true, limit: 1 }).toArray(),
   ]);
   // Writers with different windows would not lose entries, but could violate causal order.
   const storedWindowMs = header === undefined ? windowMs : decodeHeader(header);

@@ -8,7 +8,7 @@ export interface FamilyOptions {
   readonly labels: readonly string[];
 }
 
-type Kind = "counter" | "gauge" | "histogram" | "summary";
+type MetricType = "counter" | "gauge" | "histogram" | "summary";
 
 /** A node in a trie of label values, which is cheaper to look up than a concatenated key. */
 interface TrieNode<S> {
@@ -19,13 +19,13 @@ interface TrieNode<S> {
 
 /** A metric family: one series per combination of label values. */
 abstract class Family<S> {
-  readonly #kind: Kind;
+  readonly #kind: MetricType;
   readonly #options: FamilyOptions;
   readonly #root: TrieNode<S> = { children: new Map(), parentEdge: undefined, series: undefined };
   /** The nodes that hold a series, in creation order. */
   readonly #leaves = new Set<TrieNode<S>>();
 
-  constructor(kind: Kind, options: FamilyOptions) {
+  constructor(kind: MetricType, options: FamilyOptions) {
     this.#kind = kind;
     this.#options = options;
   }
@@ -112,7 +112,7 @@ export class NumberFamily extends Family<{ value: number }> {
   }
 
   protected samples(name: string, labels: readonly string[], { value }: { value: number }): string[] {
-    return [sample(name, labels, value)];
+    return [formatSample(name, labels, value)];
   }
 }
 
@@ -136,7 +136,7 @@ export class SummaryFamily extends Family<{ count: number; sum: number }> {
     labels: readonly string[],
     { count, sum }: { readonly count: number; readonly sum: number },
   ): string[] {
-    return [sample(`${name}_sum`, labels, sum), sample(`${name}_count`, labels, count)];
+    return [formatSample(`${name}_sum`, labels, sum), formatSample(`${name}_count`, labels, count)];
   }
 }
 
@@ -172,9 +172,9 @@ export class HistogramFamily extends Family<HistogramState> {
       total += count;
       const bound = this.#bounds[index];
       const le = formatLabel("le", bound === undefined ? "+Inf" : String(bound));
-      return sample(`${name}_bucket`, [...labels, le], total);
+      return formatSample(`${name}_bucket`, [...labels, le], total);
     });
-    return [...lines, sample(`${name}_sum`, labels, sum), sample(`${name}_count`, labels, total)];
+    return [...lines, formatSample(`${name}_sum`, labels, sum), formatSample(`${name}_count`, labels, total)];
   }
 }
 
@@ -184,6 +184,6 @@ export function formatLabel(name: string, value: string): string {
   return `${name}="${escaped}"`;
 }
 
-function sample(name: string, labels: readonly string[], value: number): string {
+function formatSample(name: string, labels: readonly string[], value: number): string {
   return `${name}${labels.length === 0 ? "" : `{${labels.join(",")}}`} ${value}`;
 }

@@ -84,17 +84,17 @@ class ClientFamilies {
   /** Families by name, in creation order. */
   readonly #families = new Map<string, AnyFamily>();
   readonly #prefix: string;
-  readonly #measure: Observer;
+  readonly #metricsObserver: Observer;
   /** Addresses of the stores that were removed or moved since the last scrape. */
   readonly #removedAddresses = new Set<string>();
 
   constructor(prefix: string) {
     this.#prefix = prefix;
-    this.#measure = metricsObserver((spec) => this.#createInstrument(spec));
+    this.#metricsObserver = metricsObserver((spec) => this.#createInstrument(spec));
   }
 
   record(event: ClientEvent): void {
-    this.#measure(event);
+    this.#metricsObserver(event);
     if (event.type !== "store") return;
     // The address is no longer in use, so its series would stay in the output with stale values.
     if (event.state === "removed") this.#deleteStoreSeries(event.address);
@@ -122,7 +122,7 @@ class ClientFamilies {
     if (baseName === undefined) return () => {};
     for (const label of labels) this.labels.add(label);
     const name = prefix + baseName;
-    const family = this.#families.get(name) ?? familyOf(spec, { name, help, labels });
+    const family = this.#families.get(name) ?? createFamily(spec, { name, help, labels });
     this.#families.set(name, family);
     if (!(family instanceof NumberFamily)) {
       return (value, ...labelValues) => family.observe(value, ...labelValues);
@@ -135,7 +135,7 @@ class ClientFamilies {
 
 type AnyFamily = HistogramFamily | NumberFamily | SummaryFamily;
 
-function familyOf({ kind, bounds = [] }: InstrumentSpec, options: FamilyOptions): AnyFamily {
+function createFamily({ kind, bounds = [] }: InstrumentSpec, options: FamilyOptions): AnyFamily {
   if (kind === "histogram") return new HistogramFamily({ ...options, bounds });
   return kind === "summary" ? new SummaryFamily(options) : new NumberFamily(kind, options);
 }

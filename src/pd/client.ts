@@ -16,11 +16,11 @@ import { openTransport } from "../rpc/http2/settings_transport.ts";
 import { createHttp2Transport } from "../rpc/http2/transport.ts";
 import type { ClusterTime } from "../rpc/store/preflight.ts";
 import type { CallOptions, RegionId, StoreId, Timestamp } from "../types.ts";
-import { ClusterState, PdConfig } from "./api/cluster_state.ts";
-import { createScopedGcClient, GcCalls, type GcSteps, PdGc } from "./api/gc.ts";
-import { HttpCalls, type PdHotRegion, PdLabels, PdPlacement } from "./api/http.ts";
+import { ClusterStateClient, PdConfig } from "./api/cluster_state.ts";
+import { createScopedGcClient, GcClient, PdGc, type ScopedGcClient } from "./api/gc.ts";
+import { type PdHotRegion, PdHttpClient, PdLabels, PdPlacement } from "./api/http.ts";
 import { assertRawCluster, hasTransactionalKeys, type KeyModeCheck } from "./metadata/key_mode.ts";
-import { KeyspaceCalls, PdKeyspaces } from "./api/keyspaces.ts";
+import { KeyspaceClient, PdKeyspaces } from "./api/keyspaces.ts";
 import type { PdMember } from "./connection/members.ts";
 import {
   type PdMeta,
@@ -32,14 +32,14 @@ import {
 import { checkUpdate, type PdDynamicOptions, type PdOptions, resolvePdSettings } from "./options.ts";
 import { openPdCore, type PdCore, PdService } from "./service.ts";
 import { parsePdAddresses } from "./connection/address.ts";
-import type { PdRun } from "./connection/link.ts";
-import { runnerOf } from "./runner.ts";
+import type { PdOperationRunner } from "./connection/link.ts";
+import { createPdRunner } from "./runner.ts";
 import type { PdRegion, PdStore } from "./metadata/region.ts";
 import {
   createGroupsController,
   type ResourceGroupsController,
 } from "./resource_control/resource_groups_controller.ts";
-import { groupCallsOf, PdResourceGroups } from "./api/resource_groups.ts";
+import { createResourceGroupClient, PdResourceGroups } from "./api/resource_groups.ts";
 import { loadClusterInfo, type PdClusterInfo } from "./microservices/service_mode.ts";
 import type { SnapshotBound } from "./api/safe_points.ts";
 import { splitAndScatter, splitAtKeys, type StoreSplit } from "./metadata/split.ts";
@@ -131,9 +131,9 @@ export class Pd {
   readonly #service: PdService;
   readonly #hooks: PdHooks;
   readonly #meta: PdMeta;
-  readonly #http: HttpCalls;
-  readonly #run: PdRun;
-  readonly #state: ClusterState;
+  readonly #http: PdHttpClient;
+  readonly #run: PdOperationRunner;
+  readonly #state: ClusterStateClient;
   /** The keyspaces of the cluster. */
   readonly keyspaces: PdKeyspaces;
   /** The global configuration, which components of a cluster share. */
@@ -161,17 +161,17 @@ export class Pd {
     this.#hooks = hooks;
     this.#core = core;
     this.#meta = service.meta;
-    const run = this.#run = runnerOf(core);
-    this.keyspaces = new PdKeyspaces(new KeyspaceCalls(core.link), run);
+    const run = this.#run = createPdRunner(core);
+    this.keyspaces = new PdKeyspaces(new KeyspaceClient(core.conn), run);
     const watch = this.#watch.bind(this);
-    this.#state = new ClusterState(core.link);
+    this.#state = new ClusterStateClient(core.conn);
     this.config = new PdConfig(this.#state, run, watch);
     this.storage = new PdStorage(core.storage, run, watch);
-    this.safePoints = this.gc = new PdGc(new GcCalls(core.link), run, keys.keyspaceId);
-    this.#http = new HttpCalls(core.link, keys, hooks.checkMode);
+    this.safePoints = this.gc = new PdGc(new GcClient(core.conn), run, keys.keyspaceId);
+    this.#http = new PdHttpClient(core.conn, keys, hooks.checkMode);
     this.placement = new PdPlacement(this.#http, run);
     this.labels = new PdLabels(this.#http, run);
-    this.resourceGroups = new PdResourceGroups(groupCallsOf(core), run, keys.keyspaceId);
+    this.resourceGroups = new PdResourceGroups(createResourceGroupClient(core), run, keys.keyspaceId);
   }
 
   /**
@@ -213,7 +213,7 @@ export class Pd {
     const core = await openPdCore(coreOptions, deadline);
     const service = new PdService(core, options.keys ?? v1Codec("raw"));
     if (options.keys !== undefined) return new Pd(service);
-    return new Pd(service, { checkMode: (call) => assertRawCluster(core.link, service.meta, call) });
+    return new Pd(service, { checkMode: (call) => assertRawCluster(core.conn, service.meta, call) });
   }
 
   /** The cluster ID, which never changes. */
@@ -223,7 +223,7 @@ export class Pd {
 
   /** Whether {@linkcode Pd.close} was called. */
   get isClosed(): boolean {
-    return this.#core.link.scope.isClosed;
+    return this.#core.conn.scope.isClosed;
   }
 
   /** Returns a view with a different key encoding. Closing the view closes the client, and vice versa. */
@@ -248,8 +248,8 @@ export class Pd {
    * ```
    */
   updateOptions(options: PdDynamicOptions): void {
-    const { link } = this.#core;
-    link.options = { ...link.options, ...checkUpdate(options) };
+    const { conn } = this.#core;
+    conn.options = { ...conn.options, ...checkUpdate(options) };
   }
 
   /**
@@ -259,7 +259,7 @@ export class Pd {
    * @internal
    */
   hasTransactionalKeys(region: PdRegion): Promise<boolean | undefined> {
-    const deps = { link: this.#core.link, meta: this.#meta };
+    const deps = { conn: this.#core.conn, meta: this.#meta };
     return this.#run("pd.hasTransactionalKeys", {}, (call) => hasTransactionalKeys(deps, region, call));
   }
 
@@ -303,7 +303,7 @@ export class Pd {
   /** Sets the external timestamp. Lowering it, or setting a future one, is a `misuse` error. */
   setExternalTimestamp(timestamp: Timestamp, options: CallOptions = {}): Promise<void> {
     return this.#run("pd.setExternalTimestamp", options, (call) => {
-      checkId("timestamp", timestamp);
+      checkUint64("timestamp", timestamp);
       return this.#state.setExternalTimestamp(timestamp, call);
     });
   }
@@ -313,19 +313,19 @@ export class Pd {
     return this.#run(
       "pd.members",
       options,
-      async (call) => (await this.#core.link.loadMembers(call)).members,
+      async (call) => (await this.#core.conn.loadMembers(call)).members,
     );
   }
 
   /** Returns the cluster info, including PD's service mode. */
   clusterInfo(options: CallOptions = {}): Promise<PdClusterInfo> {
-    return this.#run("pd.clusterInfo", options, (call) => loadClusterInfo(this.#core.link, call));
+    return this.#run("pd.clusterInfo", options, (call) => loadClusterInfo(this.#core.conn, call));
   }
 
   /** Looks up the region that contains the key; undefined if PD has no such region yet. */
   region(key: KeyInput, options: PdRegionOptions = {}): Promise<PdRegion | undefined> {
     return this.#run("pd.region", options, (call, { withBuckets }) => {
-      const members = options.members === undefined ? undefined : this.#addressesOf(options.members);
+      const members = options.members === undefined ? undefined : this.#parseMemberAddresses(options.members);
       return this.#meta.regionByKey(toOwnBytes(key), { ...call, members, needBuckets: withBuckets });
     }, REGION_OPTIONS);
   }
@@ -341,7 +341,7 @@ export class Pd {
 
   /** Looks up a region by ID; undefined if it does not exist or is outside this client's keyspace. */
   regionById(id: RegionId, options: CallOptions = {}): Promise<PdRegion | undefined> {
-    return this.#run("pd.regionById", options, (call) => this.#meta.regionById(checkId("id", id), call));
+    return this.#run("pd.regionById", options, (call) => this.#meta.regionById(checkUint64("id", id), call));
   }
 
   /**
@@ -377,7 +377,7 @@ export class Pd {
 
   /** Looks up a store; undefined when it was removed or never existed. */
   store(id: StoreId, options: CallOptions = {}): Promise<PdStore | undefined> {
-    return this.#run("pd.store", options, (call) => this.#meta.store(checkId("id", id), call));
+    return this.#run("pd.store", options, (call) => this.#meta.store(checkUint64("id", id), call));
   }
 
   /** Lists the stores. */
@@ -431,7 +431,7 @@ export class Pd {
   /** Scatters regions, so that their leaders are spread across stores. */
   scatterRegions(ids: readonly RegionId[], options: PdScatterOptions = {}): Promise<PdScatter> {
     return this.#run("pd.scatter", options, (call, { group, retryLimit, skipStoreLimit }) => {
-      for (const id of ids) checkId("id", id);
+      for (const id of ids) checkUint64("id", id);
       return this.#meta.scatterRegions(ids, { ...call, isWrite: true, group, retryLimit, skipStoreLimit });
     }, SCATTER_OPTIONS);
   }
@@ -446,7 +446,7 @@ export class Pd {
     return this.#run(
       "pd.operator",
       options,
-      (call) => this.#meta.operator(checkId("regionId", regionId), call),
+      (call) => this.#meta.operator(checkUint64("regionId", regionId), call),
     );
   }
 
@@ -479,8 +479,8 @@ export class Pd {
     return this.#run("pd.mergeRegions", options, (call) =>
       this.#http.addOperator({
         name: "merge-region",
-        source_region_id: checkId("source", source),
-        target_region_id: checkId("target", target),
+        source_region_id: checkUint64("source", source),
+        target_region_id: checkUint64("target", target),
       }, call));
   }
 
@@ -489,8 +489,8 @@ export class Pd {
     return this.#run("pd.moveLeader", options, (call) =>
       this.#http.addOperator({
         name: "transfer-leader",
-        region_id: checkId("regionId", regionId),
-        to_store_id: checkId("storeId", storeId),
+        region_id: checkUint64("regionId", regionId),
+        to_store_id: checkUint64("storeId", storeId),
       }, call));
   }
 
@@ -566,13 +566,13 @@ export class Pd {
   }
 
   /** @internal */
-  get gcSteps(): GcSteps {
-    return createScopedGcClient(this.#core.link, this.#service.keys);
+  get gcSteps(): ScopedGcClient {
+    return createScopedGcClient(this.#core.conn, this.#service.keys);
   }
 
-  #addressesOf(members: string | readonly string[]): readonly string[] {
+  #parseMemberAddresses(members: string | readonly string[]): readonly string[] {
     const { addresses, isTls } = parsePdAddresses(members);
-    const { isTls: clientIsTls } = this.#core.link.options;
+    const { isTls: clientIsTls } = this.#core.conn.options;
     if (isTls === undefined || isTls === clientIsTls) return addresses;
     const scheme = clientIsTls ? "https" : "http";
     throw new TypeError(`Cannot use PD members at ${members}: this client is configured for ${scheme}`);
@@ -620,14 +620,14 @@ export class Pd {
   }
 
   async *#watch(watch: StorageWatch): AsyncGenerator<PdStorageRevision, void> {
-    const { link, running, storage } = this.#core;
+    const { conn, running, storage } = this.#core;
     // A watch is not counted as in flight, or `close()` would wait for it forever.
     running?.assertOpen(watch.name);
-    yield* watchStorage(link, storage, watch);
+    yield* watchStorage(conn, storage, watch);
   }
 }
 
-function checkId<T extends bigint>(name: string, value: T): T {
+function checkUint64<T extends bigint>(name: string, value: T): T {
   if (typeof value !== "bigint") {
     throw new TypeError(`Cannot use ${nameOf(value)} as "${name}": expected a bigint`);
   }

@@ -141,7 +141,7 @@ export type PdMessageKind =
 
 interface MessageRule {
   /** Alternative patterns; a pattern matches if the message contains all of its substrings. */
-  readonly words: readonly (readonly string[])[];
+  readonly patterns: readonly (readonly string[])[];
   readonly action: PdAction;
   /** PD may have applied the request. */
   readonly mayBeApplied?: boolean | undefined;
@@ -156,7 +156,7 @@ const MESSAGE_RULES: Readonly<Record<PdMessageKind, MessageRule>> = {
   // The resource manager returns `ErrKeyspaceNotExists` for a keyspace that has no groups. The last pattern
   // is from PD before 2025.
   "resource-group-not-found": {
-    words: [
+    patterns: [
       ["[PD:resourcemanager:ErrGroupNotExists]"],
       ["[PD:resourcemanager:ErrKeyspaceNotExists]"],
       ["resource group not found"],
@@ -164,7 +164,7 @@ const MESSAGE_RULES: Readonly<Record<PdMessageKind, MessageRule>> = {
     action: "fail",
   },
   "leader-changed": {
-    words: [
+    patterns: [
       ["no leader"],
       ["not leader"],
       ["is not served"],
@@ -176,36 +176,38 @@ const MESSAGE_RULES: Readonly<Record<PdMessageKind, MessageRule>> = {
     action: "follow",
   },
   // A stale load balancer or DNS entry: the address now belongs to another server.
-  "wrong-server": { words: [["mismatch callee id"]], action: "follow" },
+  "wrong-server": { patterns: [["mismatch callee id"]], action: "follow" },
   // The member lost its leadership, or a concurrent update conflicted.
-  "rolled-back": { words: [["ErrEtcdTxnConflict"]], action: "follow" },
+  "rolled-back": { patterns: [["ErrEtcdTxnConflict"]], action: "follow" },
   // Permanent errors of PD's embedded etcd.
-  "storage-compacted": { words: [["required revision has been compacted"]], action: "fail" },
+  "storage-compacted": { patterns: [["required revision has been compacted"]], action: "fail" },
   "storage-rejected": {
-    words: [["etcdserver: mvcc:"], ["requested lease not found"], ["request is too large"]],
+    patterns: [["etcdserver: mvcc:"], ["requested lease not found"], ["request is too large"]],
     action: "fail",
   },
   // etcd is electing a leader or is slow.
   "storage-unavailable": {
-    words: [["[PD:etcd:"], ["etcdserver:"], ["context deadline exceeded"], ["context canceled"]],
+    patterns: [["[PD:etcd:"], ["etcdserver:"], ["context deadline exceeded"], ["context canceled"]],
     action: "follow",
     mayBeApplied: true,
   },
   // The TSO or scheduling microservice has no primary.
   "service-unavailable": {
-    words: [["[PD:tso:"], ["not found tso address"], ["not found scheduling address"]],
+    patterns: [["[PD:tso:"], ["not found tso address"], ["not found scheduling address"]],
     action: "wait",
   },
-  "store-not-found": { words: [["invalid store ID", "not found"]], action: "fail" },
+  "store-not-found": { patterns: [["invalid store ID", "not found"]], action: "fail" },
   // Before 2024 PD sent this with the type UNKNOWN.
-  "keyspace-not-found": { words: [["keyspace does not exist"]], action: "fail" },
+  "keyspace-not-found": { patterns: [["keyspace does not exist"]], action: "fail" },
 };
 
 /** Whether an error without a specific code matches a message pattern. */
 export function hasPdMessage(error: unknown, context: PdMessageKind): boolean {
   const text = ambiguousMessage(error);
   return text !== "" &&
-    MESSAGE_RULES[context].words.some((words) => words.every((substring) => text.includes(substring)));
+    MESSAGE_RULES[context].patterns.some((patterns) =>
+      patterns.every((substring) => text.includes(substring))
+    );
 }
 
 /** Whether PD returned only a generic error code. */
@@ -214,7 +216,7 @@ export function hasGenericCode(error: unknown): boolean {
 }
 
 /** Returns the first message rule that matches the error, if any. */
-function messageRuleOf(error: unknown): MessageRule | undefined {
+function findMessageRule(error: unknown): MessageRule | undefined {
   const name = (Object.keys(MESSAGE_RULES) as PdMessageKind[]).find((context) =>
     hasPdMessage(error, context)
   );
@@ -242,7 +244,7 @@ const CODE_BY_TYPE: ReadonlyMap<number, PdErrorCode> = new Map(
 );
 
 /** Converts a header error to a `PdError`; undefined if the response succeeded. */
-export function errorOfHeader(
+export function headerToError(
   error: PdHeaderError | undefined,
   context: { readonly method: string; readonly address: string },
 ): PdError | undefined {
@@ -284,7 +286,7 @@ export function parseHttpResponse(
 
 /** Classifies the error of one attempt. */
 export function actionOf(error: unknown): PdAction {
-  const text = messageRuleOf(error);
+  const text = findMessageRule(error);
   if (text !== undefined) return text.action;
   if (error instanceof PdError) return error.action;
   if (error instanceof PdHttpError) return ACTION_BY_STATUS[error.status] ?? "fail";
@@ -317,7 +319,7 @@ export function isUnreachable(error: unknown): boolean {
 
 /** Whether a write that failed with this error may still have been applied. */
 export function mayHaveApplied(error: unknown): boolean {
-  if (messageRuleOf(error)?.mayBeApplied === true) return true;
+  if (findMessageRule(error)?.mayBeApplied === true) return true;
   if (error instanceof PdHttpError) return error.status === 502 || error.status === 504;
   if (!(error instanceof RpcError)) return false;
   if (error.origin !== "peer") return error.isMaybeExecuted;

@@ -4,7 +4,7 @@ import { withNestedJson } from "../bytes/json_form.ts";
 import * as schema from "../config/schema.ts";
 import { type CallEnvironment, runOperation, spanOf } from "../observe/lifecycle.ts";
 import type { CallOptions } from "../types.ts";
-import type { PdOperationCall, PdRun } from "./connection/link.ts";
+import type { PdOperationCall, PdOperationRunner } from "./connection/link.ts";
 import type { PdCore } from "./service.ts";
 import type { Operation } from "../async/operation/operation.ts";
 
@@ -12,10 +12,10 @@ import type { Operation } from "../async/operation/operation.ts";
  * Returns the function that runs top-level PD calls. An `isInternal` call is a step of another call, and
  * emits no `call` event.
  */
-export function runnerOf(
-  { settings, link, running }: PdCore,
+export function createPdRunner(
+  { settings, conn, running }: PdCore,
   { isInternal = false }: { readonly isInternal?: boolean } = {},
-): PdRun {
+): PdOperationRunner {
   // PD calls have no keyspace in their spans, and are not published on the diagnostics channel.
   const tracer = settings.tracer?.nested;
   const client: CallEnvironment = {
@@ -33,7 +33,7 @@ export function runnerOf(
     // Without a schema, `S` is `CallOptions`.
     const checked = (optionsSchema ?? CALL_OPTIONS).ofCall(options) as S;
     const result = await runOperation(client, { name, options, defaults: {} }, (operation) => {
-      link.scope.throwIfClosed();
+      conn.scope.throwIfClosed();
       return work({ deadline: operation.deadline, operation }, checked);
     });
     return withNestedJson(result);
@@ -44,19 +44,22 @@ export function runnerOf(
  * Runs one PD call of a long operation, with a separate timeout. The call must be idempotent: a lost response
  * leaves the operation undetermined only if no retry succeeds.
  */
-export async function pdStep<T>(
+export async function runPdSubOperation<T>(
   operation: Operation,
   timeoutMs: number,
   work: (call: PdOperationCall) => Promise<T>,
 ): Promise<T> {
-  const step = operation.fork({ deadline: operation.deadline.within(timeoutMs), isolatesUndetermined: true });
+  const subOperation = operation.fork({
+    deadline: operation.deadline.within(timeoutMs),
+    isolatesUndetermined: true,
+  });
   try {
-    return await work({ operation: step, deadline: step.deadline });
+    return await work({ operation: subOperation, deadline: subOperation.deadline });
   } catch (error) {
-    if (step.uncertainty !== undefined) operation.markUndetermined(step.uncertainty);
+    if (subOperation.uncertainty !== undefined) operation.markUndetermined(subOperation.uncertainty);
     throw error;
   } finally {
-    operation.join(step);
+    operation.join(subOperation);
   }
 }
 

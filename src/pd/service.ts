@@ -6,13 +6,13 @@ import type { Deadline } from "../async/time/deadline.ts";
 import type { InFlightCalls } from "../async/operation/in_flight_calls.ts";
 import type { Transport } from "../rpc/transport.ts";
 import { discover } from "./connection/members.ts";
-import { PdMeta, type PdSupport } from "./metadata/meta.ts";
+import { type PdFeatures, PdMeta } from "./metadata/meta.ts";
 import type { PdSettings } from "./options.ts";
 import type { PdAddresses } from "./connection/address.ts";
-import { StorageCalls } from "./api/storage_calls.ts";
-import { headerOf, PdLink } from "./connection/link.ts";
+import { MetaStorageClient } from "./api/storage_calls.ts";
+import { PdConnection, requestHeader } from "./connection/link.ts";
 import { ServiceModeCache } from "./microservices/service_mode.ts";
-import { RESOURCE_MANAGERS, ROUTERS, ServiceNodes } from "./microservices/service_nodes.ts";
+import { MicroserviceClient, RESOURCE_MANAGERS, ROUTERS } from "./microservices/service_nodes.ts";
 import { TsoSource } from "./tso/source.ts";
 import { SafePointLoader, type SnapshotBound } from "./api/safe_points.ts";
 import { Tso } from "./tso/tso.ts";
@@ -34,16 +34,16 @@ export interface PdCoreOptions {
 /** The state that all views of one PD client share. */
 export interface PdCore {
   readonly settings: PdSettings;
-  readonly link: PdLink;
+  readonly conn: PdConnection;
   readonly mode: ServiceModeCache;
   /** Returns the keyspace's TSO client, which its views share. */
-  timestampsOf(keyspaceId: number): Tso;
-  readonly bounds: SafePointLoader;
+  getTso(keyspaceId: number): Tso;
+  readonly safePoints: SafePointLoader;
   readonly running: InFlightCalls | undefined;
-  readonly storage: StorageCalls;
+  readonly storage: MetaStorageClient;
   /** The resource manager microservice, if deployed. */
-  readonly resourceManagers: ServiceNodes;
-  readonly support: PdSupport;
+  readonly resourceManagers: MicroserviceClient;
+  readonly features: PdFeatures;
   close(): Promise<void>;
 }
 
@@ -56,7 +56,7 @@ export async function openPdCore(options: PdCoreOptions, deadline: Deadline): Pr
     throw new TypeError('Cannot use "tls" with http:// addresses of PD: expected https:// or no scheme');
   }
   const idleDetector = options.running?.idleDetector;
-  const link = new PdLink({
+  const conn = new PdConnection({
     ...settings,
     endpoints,
     isTls,
@@ -65,48 +65,48 @@ export async function openPdCore(options: PdCoreOptions, deadline: Deadline): Pr
     environment: idleDetector?.environment ?? settings.environment,
     tracing: settings.tracer?.nested,
   });
-  const operation = link.operation("connect", deadline);
+  const operation = conn.operation("connect", deadline);
   try {
     deadline.throwIfExpired("connect to PD");
-    prefetch(link, options, deadline);
-    link.members.start(await discover(link.members, operation, settings));
+    prefetch(conn, options, deadline);
+    conn.members.start(await discover(conn.members, operation, settings));
     // If discovery was retried, the prefetched responses may predate the leader's election.
-    if (operation.attempts > 1) link.prefetched.clear();
+    if (operation.attempts > 1) conn.prefetched.clear();
   } catch (error) {
-    link.close();
+    conn.close();
     await options.onClose?.();
     throw withCallerFrames(operation.fail(error));
   }
   idleDetector?.touch();
-  const mode = new ServiceModeCache(link);
-  const storage = new StorageCalls(link);
-  const resourceManagers = new ServiceNodes(link, { mode, storage, kind: RESOURCE_MANAGERS });
+  const mode = new ServiceModeCache(conn);
+  const storage = new MetaStorageClient(conn);
+  const resourceManagers = new MicroserviceClient(conn, { mode, storage, kind: RESOURCE_MANAGERS });
   const tsoClients = new Map<number, Tso>();
-  const timestampsOf = (keyspaceId: number): Tso => {
-    const tso = tsoClients.get(keyspaceId) ?? new Tso(link, new TsoSource(link, mode, keyspaceId));
+  const getTso = (keyspaceId: number): Tso => {
+    const tso = tsoClients.get(keyspaceId) ?? new Tso(conn, new TsoSource(conn, mode, keyspaceId));
     tsoClients.set(keyspaceId, tso);
     return tso;
   };
   let closing: Promise<void> | undefined;
   return {
     settings,
-    link,
+    conn,
     mode,
-    timestampsOf,
-    bounds: new SafePointLoader(link),
+    getTso,
+    safePoints: new SafePointLoader(conn),
     running: options.running,
     storage,
-    support: {
+    features: {
       hasBatchScan: true,
       queryRegionAt: 0,
-      routers: new ServiceNodes(link, { mode, storage, kind: ROUTERS }),
+      routers: new MicroserviceClient(conn, { mode, storage, kind: ROUTERS }),
     },
     resourceManagers,
     close: () =>
       closing ??= (async () => {
         // Reject the TSO waiters before closing the link that they wait on.
         for (const tso of tsoClients.values()) tso.close();
-        link.close();
+        conn.close();
         await options.onClose?.();
       })(),
   };
@@ -117,12 +117,16 @@ export async function openPdCore(options: PdCoreOptions, deadline: Deadline): Pr
  * `LoadKeyspace` requires the cluster ID (`server/keyspace_service.go` of PD at a186e0cc). The HTTP API needs
  * no ID, but it also returns keyspaces whose regions are not split yet, which the gRPC API hides.
  */
-function prefetch(link: PdLink, options: PdCoreOptions, deadline: Deadline): void {
+function prefetch(conn: PdConnection, options: PdCoreOptions, deadline: Deadline): void {
   const { prefetchKeyspace: name, endpoints, settings: { expectClusterId, pdTimeoutMs } } = options;
   if (name === undefined || expectClusterId === undefined) return;
   const target = { seeds: endpoints.addresses, deadline: deadline.within(pdTimeoutMs) };
-  link.prefetched.send(compact.PD_GetClusterInfo, {}, target);
-  link.prefetched.send(compact.Keyspace_LoadKeyspace, { header: headerOf(expectClusterId), name }, target);
+  conn.prefetched.send(compact.PD_GetClusterInfo, {}, target);
+  conn.prefetched.send(
+    compact.Keyspace_LoadKeyspace,
+    { header: requestHeader(expectClusterId), name },
+    target,
+  );
 }
 
 /**
@@ -138,16 +142,19 @@ export class PdService {
   constructor(core: PdCore, keys: ApiKeyCodec) {
     this.core = core;
     this.keys = keys;
-    this.meta = new PdMeta(core.link, keys, core.support);
-    this.tso = core.timestampsOf(keys.keyspaceId);
+    this.meta = new PdMeta(core.conn, keys, core.features);
+    this.tso = core.getTso(keys.keyspaceId);
   }
 
   get clusterId(): bigint {
-    return this.core.link.members.current.clusterId;
+    return this.core.conn.members.current.clusterId;
   }
 
   /** The oldest timestamp at which snapshots of the keyspace may read. */
   txnSafePoint(operation: Operation): Promise<SnapshotBound> {
-    return this.core.bounds.txnSafePoint(this.keys.keyspaceId, { deadline: operation.deadline, operation });
+    return this.core.safePoints.txnSafePoint(this.keys.keyspaceId, {
+      deadline: operation.deadline,
+      operation,
+    });
   }
 }

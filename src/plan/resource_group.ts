@@ -7,13 +7,13 @@ import type { ExecDetailsV2 } from "../../gen/kvrpcpb_pb.ts";
 import * as compact from "../../gen/compact.ts";
 import {
   type Consumption,
+  consumptionToProto,
   costOfResponse,
   requestCost,
-  type RequestSize,
-  type ResponseSize,
+  type RequestCostInput,
+  type ResponseCostInput,
   ruV2Of,
   sumCosts,
-  wireConsumption,
 } from "../pd/resource_control/request_units.ts";
 import type { ResourceGroupsController } from "../pd/resource_control/resource_groups_controller.ts";
 import type { Version2Weights } from "../config/client_options.ts";
@@ -21,7 +21,7 @@ import { noopObserver, type Observer } from "../observe/events.ts";
 import type { Region } from "../region/cache/region.ts";
 import { type RegionRequest, STALE } from "../region/send.ts";
 import { trafficOf, ZONE_LABEL } from "../region/traffic.ts";
-import { measuredOf } from "../rpc/attempt_record.ts";
+import { findAttemptRecord } from "../rpc/attempt_record.ts";
 import { execDetailsOf, type MeasuredResponse } from "../rpc/commands/exec_details.ts";
 import type { RequestSender } from "./dispatch.ts";
 
@@ -88,10 +88,10 @@ export function withResourceControl(
       const units = { read: cost.rRU, write: cost.wRU, version2: 0, waitMs: clock.now() - startedAt };
       request.units = units;
       const { storeId } = region.leader;
-      const penalty = groupController.penaltyAt(storeId);
+      const penalty = groupController.penalty(storeId);
       request.penalty = penalty === undefined ? undefined : toBinary(
         compact.resource_manager_Consumption,
-        create(compact.resource_manager_Consumption, wireConsumption(penalty)),
+        create(compact.resource_manager_Consumption, consumptionToProto(penalty)),
       );
       const records = request.records ??= [];
       const firstRecordIndex = records.length;
@@ -102,7 +102,7 @@ export function withResourceControl(
         return response;
       }
       const traffic = trafficOf(records.slice(firstRecordIndex));
-      const details = execDetailsOf(measuredOf(response as MeasuredResponse, records));
+      const details = execDetailsOf(findAttemptRecord(response as MeasuredResponse, records));
       const responseCost: Consumption = costOfResponse(weights, size, {
         ...sizeOfResponse(response as ResponseData, { details, weights: ruV2Weights, isWrite: size.isWrite }),
         otherZoneBytes: traffic.otherZoneSentBytes + traffic.otherZoneReceivedBytes,
@@ -120,7 +120,7 @@ function sizeOfRequest<I, O>(
   { peers, leader }: Region,
   { command, body }: RegionRequest<I, O>,
   zone: string | undefined,
-): RequestSize {
+): RequestCostInput {
   const hasZone = zone !== undefined && leader.store.labels.has(ZONE_LABEL);
   if (!command.isWrite) return { isWrite: false, writtenBytes: 0, replicas: 1, hasZone };
   const replicas = peers.filter(({ role }) => role === "voter" || role === "learner").length;
@@ -165,7 +165,7 @@ function sizeOfResponse(
     readonly weights: Version2Weights;
     readonly isWrite: boolean;
   },
-): Omit<ResponseSize, "otherZoneBytes"> {
+): Omit<ResponseCostInput, "otherZoneBytes"> {
   const { scanDetailV2, timeDetailV2, timeDetail } = details ?? {};
   const data = sizeOf(response.value) + sizeOf(response.previousValue) + sizeOf(response.data) +
     sizeOfPairs(response.pairs) + sizeOfPairs(response.kvs);
@@ -174,7 +174,7 @@ function sizeOfResponse(
     processMs: timeDetailV2 === undefined
       ? Number(timeDetail?.processWallTimeMs ?? 0n)
       : Number(timeDetailV2.processWallTimeNs) / 1_000_000,
-    version2: details === undefined ? 0 : ruV2Of(details, weights, { isWrite }),
+    ruV2: details === undefined ? 0 : ruV2Of(details, weights, { isWrite }),
   };
 }
 

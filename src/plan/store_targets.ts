@@ -5,7 +5,7 @@ import type { ActiveSpan, Tracing } from "../async/operation/tracing.ts";
 import { TikvError } from "../errors.ts";
 import { attributesOfServer } from "../observe/tracer.ts";
 import { isTiFlash, type PdStore } from "../pd/metadata/region.ts";
-import type { ApiOf } from "../rpc/commands/keyspace_codec.ts";
+import type { ApiCodecSelector } from "../rpc/commands/keyspace_codec.ts";
 import { encodeRegionContext } from "../rpc/commands/context.ts";
 import type { StoreClient } from "../rpc/store/client.ts";
 import type { PlanStore, PlanStoreRequest, StoreTargets } from "./plan.ts";
@@ -13,7 +13,7 @@ import type { PlanStore, PlanStoreRequest, StoreTargets } from "./plan.ts";
 export interface StoreTargetsOptions {
   readonly client: Pick<StoreClient, "call">;
   /** Selects the key codec for a command's data mode. */
-  readonly apiOf: ApiOf;
+  readonly apiOf: ApiCodecSelector;
   readonly clusterId: bigint;
   /** Timeout of one request, which may have to scan the whole store. */
   readonly attemptTimeoutMs: number;

@@ -14,15 +14,15 @@ import { admit, begin, spanFor } from "../observe/lifecycle.ts";
 import { RegionSender, STALE, type Stale } from "../region/send.ts";
 import type { RawGetResponse } from "../rpc/commands/bodies.ts";
 import type { CallOptions } from "../types.ts";
-import { getRequestOf, valueOf } from "./point.ts";
+import { createGetRequest, valueOf } from "./point.ts";
 import type { RawScope } from "./scope.ts";
 
-const NAME = "raw.get";
+const OPERATION_NAME = "raw.get";
 
 /** Whether no observer, tracer or resource group wraps the call. */
 export function canGetDirectly(session: Session): boolean {
   return session.settings.observe === noopObserver && session.routing.sender instanceof RegionSender &&
-    spanFor(session, NAME) === undefined;
+    spanFor(session, OPERATION_NAME) === undefined;
 }
 
 /** Requires {@linkcode canGetDirectly}. */
@@ -38,12 +38,12 @@ export async function getDirectly<K extends KeyCodec<unknown>, V extends Codec<u
   checkCallOptions(options);
   assertKeySize(session.settings, key);
   let value: Uint8Array | undefined;
-  const permit = admit(session, NAME);
+  const permit = admit(session, OPERATION_NAME);
   try {
     if (permit !== undefined) await permit;
-    const operation = begin(session, { name: NAME, options, defaults });
+    const operation = begin(session, { name: OPERATION_NAME, options, defaults });
     try {
-      const request = getRequestOf(scope, key);
+      const request = createGetRequest(scope, key);
       const region = routing.regions.peek(key);
       const response = region && sender.sendToLeader(region, request, operation);
       let reply: RawGetResponse | Stale = STALE;

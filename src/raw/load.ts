@@ -43,12 +43,12 @@ export function checkLoadOptions(options: LoadOptions | undefined): void {
  * Writes batches sequentially, so the last of duplicate keys wins and the reported progress is always a
  * prefix of the source.
  */
-export async function loadEntries<T, E extends EncodedEntry>(load: LoadJob<T, E>): Promise<LoadProgress> {
-  return await new Loader(load).run();
+export async function loadEntries<T, E extends EncodedEntry>(job: LoadJob<T, E>): Promise<LoadProgress> {
+  return await new Loader(job).run();
 }
 
 class Loader<T, E extends EncodedEntry> {
-  readonly #load: LoadJob<T, E>;
+  readonly #job: LoadJob<T, E>;
   readonly #source: AsyncIterator<T> | Iterator<T>;
   readonly #failure: Promise<never>;
   #fail: (error: unknown) => void = () => {};
@@ -60,14 +60,14 @@ class Loader<T, E extends EncodedEntry> {
   #progress: LoadProgress = { entries: 0, bytes: 0 };
   #pendingWrite: Promise<void> | undefined;
 
-  constructor(load: LoadJob<T, E>) {
-    this.#load = load;
-    this.#source = iteratorOf(load.source);
+  constructor(job: LoadJob<T, E>) {
+    this.#job = job;
+    this.#source = iteratorOf(job.source);
     this.#failure = new Promise((_, reject) => this.#fail = reject);
   }
 
   async run(): Promise<LoadProgress> {
-    const { signal } = this.#load;
+    const { signal } = this.#job;
     // An in-flight write is aborted by the same signal, and its error reports whether it is undetermined.
     const onAbort = (): void => {
       if (this.#pendingWrite === undefined) this.#fail(signal?.reason);
@@ -91,10 +91,10 @@ class Loader<T, E extends EncodedEntry> {
 
   async #pump(): Promise<LoadProgress> {
     for (;;) {
-      const step = this.#source.next();
-      const { done, value } = isPromise(step) ? await this.#awaitNext(step) : step;
+      const nextResult = this.#source.next();
+      const { done, value } = isPromise(nextResult) ? await this.#awaitNext(nextResult) : nextResult;
       if (done === true || this.#isFinished) break;
-      const entry = this.#load.encode(value);
+      const entry = this.#job.encode(value);
       this.#entries.push(entry);
       this.#bytes += entry.key.length + entry.value.length;
       while (this.#isFull && !this.#isFinished) {
@@ -116,11 +116,11 @@ class Loader<T, E extends EncodedEntry> {
   }
 
   /** Flushes a partial batch instead of waiting for a slow source to fill it. */
-  async #awaitNext(step: Promise<IteratorResult<T>>): Promise<IteratorResult<T>> {
+  async #awaitNext(nextResult: Promise<IteratorResult<T>>): Promise<IteratorResult<T>> {
     this.#isWaiting = true;
     this.#flush();
     try {
-      return await step;
+      return await nextResult;
     } finally {
       this.#isWaiting = false;
     }
@@ -138,12 +138,12 @@ class Loader<T, E extends EncodedEntry> {
   }
 
   async #write(entries: readonly E[], bytes: number): Promise<void> {
-    await this.#load.write(entries);
+    await this.#job.write(entries);
     this.#pendingWrite = undefined;
-    if (this.#load.signal?.aborted) throw this.#load.signal.reason;
+    if (this.#job.signal?.aborted) throw this.#job.signal.reason;
     const { entries: count, bytes: size } = this.#progress;
     this.#progress = { entries: count + entries.length, bytes: size + bytes };
-    this.#load.onProgress?.(this.#progress);
+    this.#job.onProgress?.(this.#progress);
     if (this.#isWaiting) this.#flush();
   }
 }

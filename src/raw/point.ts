@@ -18,14 +18,17 @@ export async function getValue(
   operation: Operation,
 ): Promise<Uint8Array | undefined> {
   const { routing } = scope.session;
-  const request = getRequestOf(scope, key);
+  const request = createGetRequest(scope, key);
   const firstResponse = await sendToCached(routing, key, request, operation);
   return valueOf(
     firstResponse === STALE ? await sendToKey(routing, key, { request, operation }) : firstResponse,
   );
 }
 
-export function getRequestOf(scope: RawScope, key: Uint8Array): RegionRequest<RawGetBody, RawGetResponse> {
+export function createGetRequest(
+  scope: RawScope,
+  key: Uint8Array,
+): RegionRequest<RawGetBody, RawGetResponse> {
   return scope.session.routing.sender.request(COMMANDS.RawGet, { ...EMPTY_GET, key, cf: scope.columnFamily });
 }
 

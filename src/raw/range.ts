@@ -49,7 +49,7 @@ export interface RawChecksum {
   readonly totalBytes: bigint;
 }
 
-export async function checksumOf(
+export async function computeChecksum(
   scope: RawScope,
   range: KeyRange,
   operation: Operation,
@@ -78,7 +78,7 @@ export interface PluginRequest {
   readonly plugin: string;
   readonly version: string;
   readonly ranges: readonly KeyRange[];
-  readonly dataOf: (ranges: readonly KeyRange[]) => Uint8Array;
+  readonly encodePayload: (ranges: readonly KeyRange[]) => Uint8Array;
 }
 
 export interface PluginResponse {
@@ -89,7 +89,7 @@ export interface PluginResponse {
 /** Sends one RawCoprocessor request per region. */
 export async function callPlugin(
   scope: RawScope,
-  { plugin, version, ranges, dataOf }: PluginRequest,
+  { plugin, version, ranges, encodePayload }: PluginRequest,
   operation: Operation,
 ): Promise<PluginResponse[]> {
   const { routing } = scope.session;
@@ -102,7 +102,7 @@ export async function callPlugin(
       coprName: plugin,
       coprVersionReq: version,
       ranges: shard.ranges.map(({ start, end }) => ({ startKey: start, endKey: end })),
-      data: dataOf(shard.ranges),
+      data: encodePayload(shard.ranges),
     });
     const response = await sender.send(shard.region, request, batchOperation);
     if (response === STALE) return await groupByRegion(shard.ranges, routing, batchOperation);

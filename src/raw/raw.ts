@@ -16,7 +16,7 @@ import {
   type ValueOut,
   type ViewCodecs,
 } from "../codec/coding.ts";
-import { addToCounter, type Changed, type CountOf, resolveStep } from "../codec/counter.ts";
+import { addToCounter, type Changed, type CountOf, resolveDelta } from "../codec/counter.ts";
 import { isVersioned } from "../codec/schema_codec.ts";
 import { checkCallOptions, checkNames, namesOf } from "../config/checks.ts";
 import { kindOf } from "../errors.ts";
@@ -27,14 +27,14 @@ import { ViewEncoder } from "./encode.ts";
 import { checkPutOptions, checkTtl, type PutOptions } from "./options.ts";
 import { compareAndSwap, touchValue, updateValue } from "./point.ts";
 import { callPlugin } from "./range.ts";
-import { narrowScope, type RawScope, rootScope, runCall, type ViewOptions } from "./scope.ts";
+import { deriveScope, type RawScope, rootScope, runCall, type ViewOptions } from "./scope.ts";
 import { BaseView } from "./view.ts";
 
 export function createRaw(session: Session, defaults: CallOptions = {}): Raw {
-  return new PlainView<ByteKeys, ByteValues>(rootScope(session, defaults), ROOT_CODING);
+  return new NonAtomicView<ByteKeys, ByteValues>(rootScope(session, defaults), ROOT_CODING);
 }
 
-class PlainView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends BaseView<K, V>
+class NonAtomicView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends BaseView<K, V>
   implements Raw<K, V> {
   readonly #scope: RawScope;
   readonly #coding: Coding<K, V>;
@@ -53,11 +53,11 @@ class PlainView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends B
     prefix: KeyInput,
     codecs: ViewCodecs<K2, V2> = {},
   ): Raw<K2, V2> {
-    return new PlainView(this.#scope, subCoding<K2, V2>(this.#coding, prefix, codecs));
+    return new NonAtomicView(this.#scope, subCoding<K2, V2>(this.#coding, prefix, codecs));
   }
 
   with(options: ViewOptions): Raw<K, V> {
-    return new PlainView(narrowScope(this.#scope, options), this.#coding);
+    return new NonAtomicView(deriveScope(this.#scope, options), this.#coding);
   }
 
   columnFamily(name: string): Raw<K, V> {
@@ -84,11 +84,11 @@ class PlainView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends B
       (range) => this.#coding.encodeRange(range),
     );
     const dataCopy = copyTree(data);
-    const dataOf = (regionRanges: readonly KeyRange[]): Uint8Array =>
+    const encodePayload = (regionRanges: readonly KeyRange[]): Uint8Array =>
       typeof dataCopy === "function" ? copyTree(dataCopy(copyTree(regionRanges))) : dataCopy;
     return await runCall(this.#scope, "raw.coprocessor", {
       options,
-      work: (operation) => callPlugin(this.#scope, { plugin, version, ranges, dataOf }, operation),
+      work: (operation) => callPlugin(this.#scope, { plugin, version, ranges, encodePayload }, operation),
     });
   }
 }
@@ -144,7 +144,7 @@ class AtomicView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends 
 
   async increment(key: KeyIn<K>, by?: CountOf<V>, options?: PutOptions): Promise<CountOf<V>> {
     const ttl = checkPutOptions(options, this.#scope.ttl);
-    const step = resolveStep(by, (value) => this.#coding.encodeValue(value));
+    const step = resolveDelta(by, (value) => this.#coding.encodeValue(value));
     const change = (value: ValueOut<V> | undefined): ValueIn<V> => addToCounter(value, step) as ValueIn<V>;
     return await this.#update("raw.increment", { key, ttl, change }, options) as CountOf<V>;
   }
@@ -170,7 +170,7 @@ class AtomicView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends 
   }
 
   with(options: ViewOptions): AtomicRaw<K, V> {
-    return new AtomicView(narrowScope(this.#scope, options), this.#coding);
+    return new AtomicView(deriveScope(this.#scope, options), this.#coding);
   }
 
   columnFamily(name: string): AtomicRaw<K, V> {

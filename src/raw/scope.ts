@@ -50,7 +50,7 @@ export function rootScope(session: Session, defaults: CallOptions): RawScope {
   return { session, defaults, columnFamily: undefined, isAtomic: false, ttl: 0n };
 }
 
-export function narrowScope(scope: RawScope, options: ViewOptions): RawScope {
+export function deriveScope(scope: RawScope, options: ViewOptions): RawScope {
   const { columnFamily, resourceGroup } = VIEW_SCHEMA.read("the options of a view", options);
   return {
     ...scope,
@@ -131,9 +131,9 @@ const NON_IDEMPOTENT_COMMANDS = Object.fromEntries(
   Object.entries(IDEMPOTENT_COMMANDS).map(([name, command]) => [name, { ...command, isIdempotent: false }]),
 ) as WriteCommands;
 
-const DEFAULT_FAMILY = "default";
+const DEFAULT_CF = "default";
 const VIEW_SCHEMA = schema.call<ViewOptions, Pick<ViewOptions, "ttlSeconds">>({
-  columnFamily: schema.text.map((family) => family === DEFAULT_FAMILY ? "" : family),
+  columnFamily: schema.text.map((cf) => cf === DEFAULT_CF ? "" : cf),
   ttlSeconds: schema.any(),
   resourceGroup: schema.text,
 });

@@ -23,7 +23,7 @@ import { SCAN_RAW_ENTRIES } from "../rpc/commands/entry_scans.ts";
 import type { CallOptions, Entry } from "../types.ts";
 import { getValues } from "./batch.ts";
 import { getValue } from "./point.ts";
-import { checksumOf } from "./range.ts";
+import { computeChecksum } from "./range.ts";
 import { type RawScope, runCall, scanScope } from "./scope.ts";
 import { assertNoPairError } from "./server_error.ts";
 
@@ -82,7 +82,7 @@ export class RawSource implements ByteSource {
     if ((scope.columnFamily ?? "") !== "") return undefined;
     const { totalKeys } = await runCall(scope, NAMES.count, {
       options,
-      work: (operation) => checksumOf(scope, range, operation),
+      work: (operation) => computeChecksum(scope, range, operation),
     });
     return Number(totalKeys);
   }

@@ -27,7 +27,7 @@ import {
   type PutOptions,
 } from "./options.ts";
 import { deleteKey, getTtl, putValue } from "./point.ts";
-import { checksumOf, deleteRange, type RawChecksum } from "./range.ts";
+import { computeChecksum, deleteRange, type RawChecksum } from "./range.ts";
 import { ViewEncoder } from "./encode.ts";
 import { type RawScope, runCall } from "./scope.ts";
 import { RawSource, scanRanges } from "./source.ts";
@@ -83,7 +83,7 @@ export class BaseView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
   ): Promise<LoadProgress> {
     checkLoadOptions(options);
     const ttl = checkTtl(options?.ttlSeconds, this.#scope.ttl);
-    const source = sourceOf(entries);
+    const source = checkEntrySource(entries);
     const name = "raw.load";
     const { onProgress, timeoutMs, signal } = options ?? {};
     return await runCompound(this.#scope.session, name, async (session) => {
@@ -149,7 +149,7 @@ export class BaseView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
     const encoded = this.#coding.encodeRange(range);
     return await runCall(this.#scope, "raw.checksum", {
       options,
-      work: (operation) => checksumOf(this.#scope, encoded, operation),
+      work: (operation) => computeChecksum(this.#scope, encoded, operation),
     });
   }
 
@@ -180,7 +180,7 @@ export class BaseView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
   }
 }
 
-function sourceOf<T>(entries: AsyncIterable<T> | Iterable<T>): AsyncIterable<T> | Iterable<T> {
+function checkEntrySource<T>(entries: AsyncIterable<T> | Iterable<T>): AsyncIterable<T> | Iterable<T> {
   const isAsync = typeof entries === "object" && entries !== null && Symbol.asyncIterator in entries;
   return isAsync ? entries : checkIterable(entries, "entries");
 }

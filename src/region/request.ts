@@ -10,10 +10,10 @@ import { concatBytes } from "../bytes/concat.ts";
 import type { Observer } from "../observe/events.ts";
 import type { RequestTraceFields, RequestTracer } from "../observe/request_trace.ts";
 import type { RequestUnits } from "../pd/resource_control/request_units.ts";
-import { type AttemptRecord, measuredOf } from "../rpc/attempt_record.ts";
+import { type AttemptRecord, findAttemptRecord } from "../rpc/attempt_record.ts";
 import type { ApiCodec } from "../rpc/commands/keyspace_codec.ts";
 import type { Descriptor } from "../rpc/commands/descriptor.ts";
-import { URGENT } from "../rpc/batch/lane.ts";
+import { HIGH_TASK_PRIORITY } from "../rpc/batch/lane.ts";
 import {
   type ContextFields,
   encodeFields,
@@ -183,7 +183,7 @@ export function attempt<I, O>(
     signal: deadline.signal,
     operation: operation.name,
     attempt: operation.attempts,
-    priority: request.options.context?.priority === HIGH_PRIORITY ? URGENT : 0,
+    priority: request.options.context?.priority === HIGH_PRIORITY ? HIGH_TASK_PRIORITY : 0,
     forwardedHost: proxy === undefined ? undefined : address,
     region,
     regionId: region.id,
@@ -373,7 +373,7 @@ async function annotate<I, O>(
   if (!span.isRecorded) return reply;
   const regionError = regionErrorOf(reply, request.command);
   if (regionError !== undefined) span.describe({ "tikv.region_error": fieldOf(regionError, "unknown") });
-  const details = execDetailsOf(measuredOf(reply as MeasuredResponse, request.records));
+  const details = execDetailsOf(findAttemptRecord(reply as MeasuredResponse, request.records));
   const time = details && storeTimeOf(details, options.settings.environment.clock.now());
   if (time !== undefined) span.add(time);
   return reply;

@@ -33,7 +33,7 @@ export class AttemptRecord implements MeasuredResponse {
  * Returns a response's record, so that its details are decoded once for all consumers. Falls back to the
  * response itself, for example if an interceptor supplied it.
  */
-export function measuredOf(
+export function findAttemptRecord(
   response: MeasuredResponse,
   records: readonly AttemptRecord[] = [],
 ): MeasuredResponse {
@@ -42,7 +42,7 @@ export function measuredOf(
 }
 
 /** Attributes of a request for events, spans and accounting. */
-export interface RequestPurpose {
+export interface RequestTrace {
   /** Name of the public operation, such as `raw.get`. */
   readonly operation?: string | undefined;
   readonly storeId?: bigint | undefined;

@@ -50,7 +50,7 @@ export function createConnectTransport(
     const deadline = timeoutMs === undefined
       ? new Deadline(clock, Infinity, signal)
       : Deadline.after(clock, timeoutMs, signal);
-    return { deadline, metadata: metadataOf(header), maxMessageBytes };
+    return { deadline, metadata: toMetadata(header), maxMessageBytes };
   };
   return {
     async unary<I extends DescMessage, O extends DescMessage>(
@@ -155,7 +155,7 @@ class StreamCall<I extends DescMessage, O extends DescMessage> {
       },
       onDrain: () => this.#onDrain?.(),
       onClose: (status) => {
-        const error = this.#errorOf(status);
+        const error = this.#toError(status);
         for (const [name, value] of Object.entries(status.trailers)) this.#trailer.append(name, value);
         if (error === undefined) open({});
         else responseResolvers.reject(error);
@@ -200,7 +200,7 @@ class StreamCall<I extends DescMessage, O extends DescMessage> {
     this.#wakeReader?.();
   }
 
-  #errorOf(status: WireStatus): unknown {
+  #toError(status: WireStatus): unknown {
     if (status.code === GRPC.OK) return undefined;
     if (this.#end?.error !== undefined) return this.#end.error;
     if (status.origin === "caller" && this.#deadline.isAborted) return this.#deadline.signal?.reason;
@@ -269,7 +269,7 @@ function decode<O extends DescMessage>(desc: O, bytes: Uint8Array, endpoint: End
   }
 }
 
-function metadataOf(header: HeadersInit | undefined): Metadata {
+function toMetadata(header: HeadersInit | undefined): Metadata {
   const metadata: Record<string, string> = {};
   if (header !== undefined) {
     new Headers(header).forEach((value, name) => {

@@ -7,10 +7,10 @@ import type { Gzip } from "./grpc_gzip.ts";
 
 export const FRAME_HEADER_BYTES = 5;
 
-const COMPRESSED = 1;
+const COMPRESSED_FLAG = 1;
 
 /**
- * The number of bytes by which a compressed message may exceed the size limit when `onLarge` is set. Such a
+ * The number of bytes by which a compressed message may exceed the size limit when `onLargeMessage` is set. Such a
  * message cannot be streamed, because decompression needs all of it in memory.
  */
 const LARGE_COMPRESSED_BYTES = 256 * 1024 * 1024;
@@ -25,14 +25,14 @@ export function frameHeader(length: number): Uint8Array {
 export function encodeFrame(message: Uint8Array, gzip?: Gzip): Uint8Array {
   const body = gzip?.compress(message) ?? message;
   const frame = pooledArray(FRAME_HEADER_BYTES + body.byteLength);
-  frame[0] = body === message ? 0 : COMPRESSED;
+  frame[0] = body === message ? 0 : COMPRESSED_FLAG;
   writeLength(frame, body.byteLength);
   frame.set(body, FRAME_HEADER_BYTES);
   return frame;
 }
 
 /** Returns a sink for the bytes of an oversized message. */
-export type LargeHandler = (size: number) => (chunk: Uint8Array) => void;
+export type LargeMessageHandler = (size: number) => (chunk: Uint8Array) => void;
 
 /**
  * Splits a byte stream into messages. Checks each length prefix against the size limit before buffering, and
@@ -43,7 +43,7 @@ export class FrameDecoder {
   allocate: (size: number) => Uint8Array = (size) => new Uint8Array(size);
   readonly #maxMessageBytes: number;
   readonly #onMessage: (message: Uint8Array) => void;
-  readonly #onLarge: LargeHandler | undefined;
+  readonly #onLargeMessage: LargeMessageHandler | undefined;
   readonly #gzip: Gzip | undefined;
   #isCompressed = false;
   // Buffers a header that spans chunks.
@@ -58,18 +58,18 @@ export class FrameDecoder {
 
   /**
    * @param onMessage receives a view into the chunk, or a buffer from `allocate` if the message spans chunks
-   * @param onLarge streams messages over the limit; without it they are rejected
+   * @param onLargeMessage streams messages over the limit; without it they are rejected
    * @param gzip decompresses messages; without it compressed ones are rejected
    */
   constructor(
     maxMessageBytes: number,
     onMessage: (message: Uint8Array) => void,
-    onLarge?: LargeHandler,
+    onLargeMessage?: LargeMessageHandler,
     gzip?: Gzip,
   ) {
     this.#maxMessageBytes = maxMessageBytes;
     this.#onMessage = onMessage;
-    this.#onLarge = onLarge;
+    this.#onLargeMessage = onLargeMessage;
     this.#gzip = gzip;
   }
 
@@ -102,7 +102,7 @@ export class FrameDecoder {
         this.#headerBytes = 0;
       }
       if (length > this.#maxMessageBytes && !this.#isCompressed) {
-        this.#largeSink = this.#onLarge?.(length);
+        this.#largeSink = this.#onLargeMessage?.(length);
         this.#largeBytesRemaining = length;
       } else if (end - offset >= length) {
         this.#deliver(chunk.subarray(offset, offset + length));
@@ -135,13 +135,13 @@ export class FrameDecoder {
   }
 
   get #maxBufferedBytes(): number {
-    return this.#maxMessageBytes + (this.#onLarge === undefined ? 0 : LARGE_COMPRESSED_BYTES);
+    return this.#maxMessageBytes + (this.#onLargeMessage === undefined ? 0 : LARGE_COMPRESSED_BYTES);
   }
 
   #deliver(body: Uint8Array): void {
     if (!this.#isCompressed || this.#gzip === undefined) return this.#onMessage(body);
     const message = this.#gzip.decompress(body, this.#maxBufferedBytes);
-    if (message.length > this.#maxMessageBytes) this.#onLarge?.(message.length)(message);
+    if (message.length > this.#maxMessageBytes) this.#onLargeMessage?.(message.length)(message);
     else this.#onMessage(message);
   }
 
@@ -176,18 +176,18 @@ export class FrameDecoder {
     const flags = bytes[offset] ?? 0;
     const length = (bytes[offset + 1] ?? 0) * 0x1000000 +
       (((bytes[offset + 2] ?? 0) << 16) | ((bytes[offset + 3] ?? 0) << 8) | (bytes[offset + 4] ?? 0));
-    this.#isCompressed = flags === COMPRESSED;
+    this.#isCompressed = flags === COMPRESSED_FLAG;
     if (this.#isCompressed && this.#gzip === undefined) {
       throw new TikvError(
         "protocol",
         'Cannot read the message: it is compressed, and only the encoding "identity" was offered',
       );
     }
-    if (flags > COMPRESSED) {
+    if (flags > COMPRESSED_FLAG) {
       throw new TikvError("protocol", `Cannot read the message: unknown frame flags ${flags}`);
     }
     const limit = this.#maxBufferedBytes;
-    if (length > limit && (this.#isCompressed || this.#onLarge === undefined)) {
+    if (length > limit && (this.#isCompressed || this.#onLargeMessage === undefined)) {
       throw new TikvError(
         "too-large",
         `Cannot read the message: it has ${length} bytes, the limit is ${limit}`,

@@ -25,7 +25,7 @@ export function loadGzip(): Gzip {
   }
   return {
     compress(message): Uint8Array | undefined {
-      if (message.length < MIN_BYTES) return undefined;
+      if (message.length < MIN_COMPRESS_BYTES) return undefined;
       const compressed = gzipSync(message, { level: GZIP_LEVEL });
       return compressed.length < message.length ? compressed : undefined;
     },
@@ -47,7 +47,7 @@ export function loadGzip(): Gzip {
 }
 
 /** Smaller messages are not compressed, since they fit in one packet anyway. */
-const MIN_BYTES = 1024;
+const MIN_COMPRESS_BYTES = 1024;
 
 /** TiKV's default `grpc-gzip-compression-level`. */
 const GZIP_LEVEL = 2;

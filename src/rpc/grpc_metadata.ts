@@ -13,7 +13,7 @@ export interface GrpcStatus {
 }
 
 /** Converts headers to metadata, omitting pseudo-headers. */
-export function metadataOfHeaders(fields: HeaderFields): Metadata {
+export function headersToMetadata(fields: HeaderFields): Metadata {
   const metadata: Record<string, string> = {};
   for (const name of Object.keys(fields)) {
     const value = fields[name];
@@ -30,21 +30,21 @@ export function metadataOfHeaders(fields: HeaderFields): Metadata {
  */
 export function assertMetadata(metadata: Metadata): void {
   for (const name of Object.keys(metadata)) {
-    if (!NAME.test(name)) {
+    if (!NAME_PATTERN.test(name)) {
       throw new TypeError(`Cannot send the metadata: "${name}" is not a lower-case header name`);
     }
-    if (name.startsWith("grpc-") || RESERVED.has(name)) {
+    if (name.startsWith("grpc-") || RESERVED_HEADERS.has(name)) {
       throw new TypeError(`Cannot send the metadata: the name "${name}" is reserved`);
     }
     const value = metadata[name];
-    if (typeof value !== "string" || !VALUE.test(value)) {
+    if (typeof value !== "string" || !VALUE_PATTERN.test(value)) {
       throw new TypeError(`Cannot send the metadata: the value of "${name}" is not printable ASCII`);
     }
   }
 }
 
 /** Returns the status in trailers or in a trailers-only response, if any. */
-export function statusOfHeaders(fields: HeaderFields): GrpcStatus | undefined {
+export function parseGrpcStatus(fields: HeaderFields): GrpcStatus | undefined {
   const text = fields["grpc-status"];
   if (text === undefined) return undefined;
   const code = DIGITS.test(String(text)) ? Number(text) : GRPC.UNKNOWN;
@@ -63,8 +63,8 @@ export function decodeGrpcMessage(text: string): string {
       index += 2;
     } else {
       // Headers must be ASCII; replace anything else with "?".
-      const unit = text.charCodeAt(index);
-      bytes.push(unit < 0x80 ? unit : 0x3f);
+      const codeUnit = text.charCodeAt(index);
+      bytes.push(codeUnit < 0x80 ? codeUnit : 0x3f);
     }
   }
   return new TextDecoder().decode(Uint8Array.from(bytes));
@@ -72,7 +72,7 @@ export function decodeGrpcMessage(text: string): string {
 
 /** Percent-encodes "%" and all bytes outside printable ASCII, for `grpc-message`. */
 export function encodeGrpcMessage(message: string): string {
-  if (PLAIN.test(message)) return message;
+  if (UNESCAPED_PATTERN.test(message)) return message;
   let text = "";
   for (const byte of new TextEncoder().encode(message)) {
     text += byte >= 0x20 && byte <= 0x7e && byte !== PERCENT
@@ -93,19 +93,19 @@ export function formatGrpcTimeout(ms: number): string {
 
 /** Parses `grpc-timeout` into milliseconds; undefined if it is absent or invalid. */
 export function parseGrpcTimeout(text: string | undefined): number | undefined {
-  if (text === undefined || !TIMEOUT.test(text)) return undefined;
-  const unit = UNIT_MS[text.slice(-1)];
-  return unit === undefined ? undefined : Number(text.slice(0, -1)) * unit;
+  if (text === undefined || !TIMEOUT_PATTERN.test(text)) return undefined;
+  const codeUnit = UNIT_MS[text.slice(-1)];
+  return codeUnit === undefined ? undefined : Number(text.slice(0, -1)) * codeUnit;
 }
 
 const COLON = 0x3a;
 const PERCENT = 0x25;
-const NAME = /^[0-9a-z_.-]+$/;
-const VALUE = /^[\x20-\x7e]*$/;
-const PLAIN = /^[\x20-\x24\x26-\x7e]*$/;
+const NAME_PATTERN = /^[0-9a-z_.-]+$/;
+const VALUE_PATTERN = /^[\x20-\x7e]*$/;
+const UNESCAPED_PATTERN = /^[\x20-\x24\x26-\x7e]*$/;
 const DIGITS = /^[0-9]{1,9}$/;
 const HEX_PAIR = /^[0-9a-fA-F]{2}$/;
-const TIMEOUT = /^[0-9]{1,8}[HMSmun]$/;
+const TIMEOUT_PATTERN = /^[0-9]{1,8}[HMSmun]$/;
 const MAX_TIMEOUT_VALUE = 99_999_999;
 const UNIT_MS: Readonly<Record<string, number>> = {
   H: 3_600_000,
@@ -117,7 +117,7 @@ const UNIT_MS: Readonly<Record<string, number>> = {
 };
 
 /** Header names that the transport sets or that HTTP/2 forbids (RFC 9113 8.2.2). */
-const RESERVED: ReadonlySet<string> = new Set([
+const RESERVED_HEADERS: ReadonlySet<string> = new Set([
   "te",
   "content-type",
   "user-agent",

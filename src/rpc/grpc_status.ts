@@ -29,7 +29,7 @@ export const GRPC = {
 /**
  * Error kinds of statuses sent by the peer. Transport failures default to `connection`; see `kindOfStatus()`.
  */
-const KIND_OF_CODE: Readonly<Record<number, ErrorKind>> = {
+const KIND_BY_CODE: Readonly<Record<number, ErrorKind>> = {
   [GRPC.CANCELLED]: "connection",
   [GRPC.UNKNOWN]: "server",
   [GRPC.INVALID_ARGUMENT]: "server",
@@ -94,8 +94,8 @@ export function errorOfStatus(status: WireStatus, path: string, address: string)
   const method = path.startsWith("/") ? path.slice(path.lastIndexOf("/") + 1) : path.replace(/\?.*/, "");
   const reason = status.message === "" ? `status ${status.code}` : status.message;
   const kind = kindOfStatus(status);
-  const advice = kind === "too-large" && status.origin === "transport" ? '; raise "maxResponseBytes"' : "";
-  return new RpcError(kind, `RPC error (${method} to ${address}): ${reason}${advice}`, {
+  const hint = kind === "too-large" && status.origin === "transport" ? '; raise "maxResponseBytes"' : "";
+  return new RpcError(kind, `RPC error (${method} to ${address}): ${reason}${hint}`, {
     code: status.code,
     origin: status.origin,
     isMaybeExecuted: status.isMaybeExecuted && !isRejectedBeforeExecution(status),
@@ -125,5 +125,5 @@ function kindOfStatus(status: WireStatus): ErrorKind {
   if (TikvError.is(status.cause) && status.origin !== "peer") return status.cause.kind;
   if (status.origin === "transport") return "connection";
   if (status.origin === "peer" && isClusterIdMismatch(status)) return "cluster-mismatch";
-  return KIND_OF_CODE[status.code] ?? "server";
+  return KIND_BY_CODE[status.code] ?? "server";
 }

@@ -37,7 +37,7 @@ export function supports(version: string | undefined, { since, scope }: Capabili
  * Formats an error message such as `TiKV 8.5.6 or later is required for shared locks, but store 4 runs
  * 8.5.5`.
  */
-export function requirement(
+export function describeRequirement(
   { server, name, since }: Capability,
   actual?: { readonly node: string; readonly version: string | undefined },
 ): string {

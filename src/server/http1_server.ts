@@ -8,7 +8,7 @@ import type { Socket } from "node:net";
 import type { Readable } from "node:stream";
 import { joinBytes } from "../bytes/concat.ts";
 import { TikvError } from "../errors.ts";
-import { metadataOfHeaders } from "../rpc/grpc_metadata.ts";
+import { headersToMetadata } from "../rpc/grpc_metadata.ts";
 import { GRPC } from "../rpc/grpc_status.ts";
 import { HTTP_STATUS, type ServerCall, type ServerStatus } from "../rpc/server.ts";
 import type { Metadata } from "../rpc/transport.ts";
@@ -22,7 +22,7 @@ export function http1Acceptor(config: () => ServeConfig): (socket: Socket) => vo
       target: request.url ?? "/",
       fields: request.headers,
     };
-    servePlain(config(), requestHead, {
+    serveHttp(config(), requestHead, {
       body: request,
       isOpen: () => !response.destroyed && !response.writableEnded,
       respond: ({ status, type, body }) => {
@@ -35,13 +35,13 @@ export function http1Acceptor(config: () => ServeConfig): (socket: Socket) => vo
 }
 
 /** Serves a non-gRPC request over HTTP/2, which TLS clients negotiate through ALPN. */
-export function servePlainStream(
+export function serveHttpStream(
   config: ServeConfig,
   stream: ServerHttp2Stream,
   fields: IncomingHttpHeaders,
 ): void {
   const requestHead = { method: String(fields[":method"]), target: String(fields[":path"] ?? "/"), fields };
-  servePlain(config, requestHead, {
+  serveHttp(config, requestHead, {
     body: stream,
     isOpen: () => !stream.destroyed && !stream.headersSent,
     respond: ({ status, type, body }) => {
@@ -51,7 +51,7 @@ export function servePlainStream(
   });
 }
 
-interface PlainResponse {
+interface BufferedResponse {
   readonly status: number;
   readonly type: string;
   readonly body: Uint8Array;
@@ -60,15 +60,15 @@ interface PlainResponse {
 interface Exchange {
   readonly body: Readable;
   isOpen(): boolean;
-  respond(response: PlainResponse): void;
+  respond(response: BufferedResponse): void;
 }
 
-function servePlain(
+function serveHttp(
   config: ServeConfig,
   requestHead: { readonly method: string; readonly target: string; readonly fields: IncomingHttpHeaders },
   exchange: Exchange,
 ): void {
-  const call = new PlainCall(
+  const call = new HttpServerCall(
     config,
     `${requestHead.method} ${requestHead.target}`,
     requestHead.fields,
@@ -90,7 +90,7 @@ function servePlain(
   });
 }
 
-class PlainCall implements ServerCall {
+class HttpServerCall implements ServerCall {
   readonly path: string;
   readonly metadata: Metadata;
   readonly localAddress: string;
@@ -101,7 +101,7 @@ class PlainCall implements ServerCall {
 
   constructor(config: ServeConfig, path: string, fields: IncomingHttpHeaders, exchange: Exchange) {
     this.path = path;
-    this.metadata = metadataOfHeaders(fields);
+    this.metadata = headersToMetadata(fields);
     this.localAddress = config.localAddress;
     this.#exchange = exchange;
   }
@@ -127,7 +127,7 @@ class PlainCall implements ServerCall {
           body: this.#body,
         }
         : {
-          status: STATUS_OF_CODE[code] ?? 500,
+          status: HTTP_STATUS_BY_CODE[code] ?? 500,
           type: "text/plain",
           body: new TextEncoder().encode(status?.message),
         },
@@ -140,7 +140,7 @@ class PlainCall implements ServerCall {
   }
 }
 
-const STATUS_OF_CODE: Readonly<Record<number, number>> = {
+const HTTP_STATUS_BY_CODE: Readonly<Record<number, number>> = {
   [GRPC.UNIMPLEMENTED]: 404,
   [GRPC.UNAVAILABLE]: 503,
 };

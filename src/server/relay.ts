@@ -11,7 +11,7 @@ import { RELAY_CLOSE, RELAY_PROTOCOL, TOKEN_PREFIX } from "../rpc/edge/relay_pro
 import { toConnectionLost } from "../rpc/http2/connection_lost.ts";
 import type { TlsSource } from "../rpc/http2/tls.ts";
 import { Tunnel } from "./relay_tunnel.ts";
-import { addressOf, bind } from "./server.ts";
+import { bind, formatAddress } from "./server.ts";
 import { parseUpgrade, type Upgrade } from "./websocket.ts";
 
 /** Options of {@linkcode listenRelay}. */
@@ -53,8 +53,8 @@ export interface Relay {
 /** Starts a relay; resolves when the port is bound. */
 export async function listenRelay(options: RelayOptions): Promise<Relay> {
   const { route, tls, warn, maxConnections = 1024, idleMs = 300_000, clock = systemClock } = options;
-  const expectedDigest = digestOf(TOKEN_PREFIX + options.token);
-  const unauthenticated = new Set<Socket>();
+  const expectedDigest = sha256(TOKEN_PREFIX + options.token);
+  const unauthenticatedSockets = new Set<Socket>();
   const tunnels = new Set<Tunnel>();
   // Unauthenticated clients can trigger these warnings, so they are rate-limited.
   const warnThrottled = throttleMessages({ clock, intervalMs: 60_000 }, (message) => warn?.(message));
@@ -63,7 +63,7 @@ export async function listenRelay(options: RelayOptions): Promise<Relay> {
 
   const admit = (socket: Socket, { query, subprotocols }: Upgrade): void => {
     const offeredToken = subprotocols.find((name) => name.startsWith(TOKEN_PREFIX)) ?? "";
-    const isAuthenticated = timingSafeEqual(digestOf(offeredToken), expectedDigest);
+    const isAuthenticated = timingSafeEqual(sha256(offeredToken), expectedDigest);
     const address = query.get("address") ?? "";
     const protocol = query.get("protocol") === "http/1.1" ? "http/1.1" : "h2";
     const onFailure = (reason: string): void =>
@@ -73,7 +73,7 @@ export async function listenRelay(options: RelayOptions): Promise<Relay> {
     if (tunnels.size >= maxConnections) {
       return tunnel.close(RELAY_CLOSE.failed, `it has reached its limit of ${maxConnections} connections`);
     }
-    unauthenticated.delete(socket);
+    unauthenticatedSockets.delete(socket);
     tunnels.add(tunnel);
     socket.once("close", () => tunnels.delete(tunnel));
     route(address).then(async (target) => {
@@ -87,13 +87,13 @@ export async function listenRelay(options: RelayOptions): Promise<Relay> {
     socket.on("error", () => {});
     socket.setNoDelay(true);
     // Evict the oldest unauthenticated connections, so that idle ones cannot lock out legitimate clients.
-    for (const oldest of unauthenticated) {
-      if (unauthenticated.size < maxConnections) break;
-      unauthenticated.delete(oldest);
+    for (const oldest of unauthenticatedSockets) {
+      if (unauthenticatedSockets.size < maxConnections) break;
+      unauthenticatedSockets.delete(oldest);
       oldest.destroy();
     }
-    unauthenticated.add(socket);
-    socket.once("close", () => unauthenticated.delete(socket));
+    unauthenticatedSockets.add(socket);
+    socket.once("close", () => unauthenticatedSockets.delete(socket));
     readUpgrade(socket, {
       clock,
       onUpgrade: (upgrade) => admit(socket, upgrade),
@@ -105,7 +105,7 @@ export async function listenRelay(options: RelayOptions): Promise<Relay> {
   const drain = async (timeoutMs: number): Promise<void> => {
     const closed = new Promise<void>((resolve) => void server.close(() => resolve()));
     const timer = clock.timer(timeoutMs, () => {
-      for (const socket of unauthenticated) socket.destroy();
+      for (const socket of unauthenticatedSockets) socket.destroy();
       for (const tunnel of tunnels) tunnel.close(RELAY_CLOSE.failed, "it is shutting down");
     });
     await closed;
@@ -113,7 +113,7 @@ export async function listenRelay(options: RelayOptions): Promise<Relay> {
   };
   let closePromise: Promise<void> | undefined;
   return {
-    address: addressOf(server.address() as AddressInfo),
+    address: formatAddress(server.address() as AddressInfo),
     get connections(): number {
       return tunnels.size;
     },
@@ -153,7 +153,7 @@ function readUpgrade(
   socket.on("data", onData);
 }
 
-function digestOf(text: string): Uint8Array {
+function sha256(text: string): Uint8Array {
   return createHash("sha256").update(text).digest();
 }
 

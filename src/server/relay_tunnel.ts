@@ -9,7 +9,7 @@ import { codeOf, isNetworkCode, toConnectionLost } from "../rpc/http2/connection
 import {
   describeTlsFailure,
   describeValidity,
-  isLateRejection,
+  isPostHandshakeRejection,
   type PemMaterial,
   tlsConnectOptions,
 } from "../rpc/http2/tls.ts";
@@ -68,7 +68,8 @@ export class Tunnel {
     server.on("error", (error) => {
       // The TLS close code guarantees to the client that the server has read no request.
       if (
-        credentials !== undefined && (isConnected ? isLateRejection(error) : !isNetworkCode(codeOf(error)))
+        credentials !== undefined &&
+        (isConnected ? isPostHandshakeRejection(error) : !isNetworkCode(codeOf(error)))
       ) {
         const { message } = describeTlsFailure(error, target, {
           credentials,

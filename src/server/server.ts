@@ -12,7 +12,7 @@ import { systemClock } from "../async/time/clock.ts";
 import type { Listener, Service } from "../rpc/server.ts";
 import { guardAgainstGoaway } from "../rpc/http2/goaway_guard.ts";
 import { codeOf } from "../rpc/http2/connection_lost.ts";
-import { http1Acceptor, servePlainStream } from "./http1_server.ts";
+import { http1Acceptor, serveHttpStream } from "./http1_server.ts";
 import { serveStream } from "./server_call.ts";
 import type { ServeConfig } from "./server_call.ts";
 import type { TransportTlsMaterial } from "../rpc/http2/tls.ts";
@@ -69,13 +69,13 @@ export async function listenHttp2(service: Service, options: ListenOptions = {})
   server.on("sessionError", () => {});
   server.on("session", (session) => guardAgainstGoaway(session.on("error", () => {})));
   await bind(acceptor, host, port);
-  const address = addressOf(acceptor.address() as AddressInfo);
+  const address = formatAddress(acceptor.address() as AddressInfo);
   const config: ServeConfig = {
     service,
     localAddress: address,
     clock: options.clock ?? systemClock,
     maxMessageBytes: options.maxMessageBytes ?? 256 * 1024 * 1024,
-    servePlain: options.allowHttp1 === true ? servePlainStream : undefined,
+    serveHttp: options.allowHttp1 === true ? serveHttpStream : undefined,
   };
   server.on("stream", (stream, headers) => serveStream(config, stream, headers));
   const disconnectAll = (): void => {
@@ -96,28 +96,32 @@ export async function listenHttp2(service: Service, options: ListenOptions = {})
 }
 
 /** The HTTP/2 server and the listening server in front of it, which may be the same. */
-export interface Servers {
+export interface ServerPair {
   readonly server: Http2Server;
   readonly acceptor: Server;
 }
 
-function createServer(options: ListenOptions): Servers {
+function createServer(options: ListenOptions): ServerPair {
   const server = options.tls === undefined
-    ? http2.createServer(settingsOf(options))
-    : http2.createSecureServer({ ...settingsOf(options), allowHTTP1: false, ...tlsOptionsOf(options.tls) });
+    ? http2.createServer(toServerOptions(options))
+    : http2.createSecureServer({
+      ...toServerOptions(options),
+      allowHTTP1: false,
+      ...toTlsOptions(options.tls),
+    });
   return { server, acceptor: server };
 }
 
 /** Dispatches each socket to HTTP/2 or HTTP/1.1: by ALPN with TLS, otherwise by the HTTP/2 preface. */
-export function createMixedServer(options: ListenOptions, acceptHttp1: (socket: Socket) => void): Servers {
-  const server = http2.createServer(settingsOf(options));
+export function createMixedServer(options: ListenOptions, acceptHttp1: (socket: Socket) => void): ServerPair {
+  const server = http2.createServer(toServerOptions(options));
   const accept = (socket: Socket, isHttp2: boolean): void => {
     if (isHttp2) server.emit("connection", socket);
     else acceptHttp1(socket);
   };
   if (options.tls !== undefined) {
     const acceptor = tls.createServer(
-      { ...tlsOptionsOf(options.tls), ALPNProtocols: ["h2", "http/1.1"] },
+      { ...toTlsOptions(options.tls), ALPNProtocols: ["h2", "http/1.1"] },
       (socket) => accept(socket, socket.alpnProtocol === "h2"),
     );
     acceptor.on("tlsClientError", () => {});
@@ -135,7 +139,7 @@ export function createMixedServer(options: ListenOptions, acceptHttp1: (socket: 
   return { server, acceptor };
 }
 
-function settingsOf(options: ListenOptions): ServerOptions {
+function toServerOptions(options: ListenOptions): ServerOptions {
   return {
     settings: {
       maxConcurrentStreams: options.maxConcurrentStreams ?? 1024,
@@ -148,7 +152,7 @@ function settingsOf(options: ListenOptions): ServerOptions {
   };
 }
 
-function tlsOptionsOf(options: ListenTlsOptions): TlsOptions {
+function toTlsOptions(options: ListenTlsOptions): TlsOptions {
   const { ca, cert, key } = readTlsMaterial(options);
   return {
     ...(ca === undefined ? {} : { ca }),
@@ -175,7 +179,7 @@ export function bind(server: Server, host: string, port: number): Promise<void> 
   });
 }
 
-export function addressOf({ address, port, family }: AddressInfo): string {
+export function formatAddress({ address, port, family }: AddressInfo): string {
   return String(family).endsWith("6") ? `[${address}]:${port}` : `${address}:${port}`;
 }
 

@@ -5,7 +5,7 @@ import type { Clock, Timer } from "../async/time/clock.ts";
 import { TikvError } from "../errors.ts";
 import { encodeFrame, FrameDecoder } from "../rpc/grpc_frame.ts";
 import { type Gzip, loadGzip } from "../rpc/grpc_gzip.ts";
-import { encodeGrpcMessage, metadataOfHeaders, parseGrpcTimeout } from "../rpc/grpc_metadata.ts";
+import { encodeGrpcMessage, headersToMetadata, parseGrpcTimeout } from "../rpc/grpc_metadata.ts";
 import { GRPC } from "../rpc/grpc_status.ts";
 import type { ServerCall, ServerHandlers, ServerStatus, Service } from "../rpc/server.ts";
 import type { Metadata } from "../rpc/transport.ts";
@@ -16,7 +16,7 @@ export interface ServeConfig {
   readonly clock: Clock;
   readonly maxMessageBytes: number;
   /** Serves non-gRPC requests, which otherwise get status 415. */
-  readonly servePlain?:
+  readonly serveHttp?:
     | ((config: ServeConfig, stream: ServerHttp2Stream, headers: IncomingHttpHeaders) => void)
     | undefined;
 }
@@ -32,7 +32,7 @@ export function serveStream(
   // Errors are handled by the "close" event that follows.
   stream.on("error", () => {});
   if (headers[":method"] !== "POST" || type === undefined || !type.startsWith("application/grpc")) {
-    if (config.servePlain !== undefined) return config.servePlain(config, stream, headers);
+    if (config.serveHttp !== undefined) return config.serveHttp(config, stream, headers);
     stream.respond({ ":status": 415 }, { endStream: true });
     return;
   }
@@ -41,7 +41,7 @@ export function serveStream(
   try {
     handlers = config.service(call);
   } catch (error) {
-    call.end(statusOfError(error));
+    call.end(errorToStatus(error));
     return;
   }
   if (handlers === undefined) {
@@ -74,7 +74,7 @@ class Http2ServerCall implements ServerCall {
   constructor(config: ServeConfig, stream: ServerHttp2Stream, path: string, headers: IncomingHttpHeaders) {
     this.path = path;
     this.localAddress = config.localAddress;
-    this.timeoutMs = parseGrpcTimeout(stringOf(headers["grpc-timeout"]));
+    this.timeoutMs = parseGrpcTimeout(headerValue(headers["grpc-timeout"]));
     this.#config = config;
     this.#stream = stream;
     this.#headers = headers;
@@ -84,7 +84,7 @@ class Http2ServerCall implements ServerCall {
   }
 
   get metadata(): Metadata {
-    this.#metadata ??= metadataOfHeaders(this.#headers);
+    this.#metadata ??= headersToMetadata(this.#headers);
     return this.#metadata;
   }
 
@@ -114,7 +114,7 @@ class Http2ServerCall implements ServerCall {
         // not.
         decoder.push(new Uint8Array(chunk.buffer, chunk.byteOffset, chunk.byteLength));
       } catch (error) {
-        this.end(statusOfError(error));
+        this.end(errorToStatus(error));
       }
     });
     stream.on("end", () => {
@@ -124,7 +124,7 @@ class Http2ServerCall implements ServerCall {
         decoder.finish();
         handlers.onEnd?.();
       } catch (error) {
-        this.end(statusOfError(error));
+        this.end(errorToStatus(error));
       }
     });
   }
@@ -188,13 +188,13 @@ function cancelledError(): TikvError {
   return new TikvError("connection", "Cannot serve the call: the caller cancelled it or disconnected");
 }
 
-function statusOfError(error: unknown): ServerStatus {
+function errorToStatus(error: unknown): ServerStatus {
   const message = error instanceof Error ? error.message : String(error);
   if (!TikvError.is(error)) return { code: GRPC.UNKNOWN, message };
   return { code: error.kind === "too-large" ? GRPC.RESOURCE_EXHAUSTED : GRPC.INTERNAL, message };
 }
 
-function stringOf(value: string | readonly string[] | undefined): string | undefined {
+function headerValue(value: string | readonly string[] | undefined): string | undefined {
   return typeof value === "string" ? value : undefined;
 }
 

@@ -4,7 +4,7 @@
 import http from "node:http";
 import type { AddressInfo, Socket } from "node:net";
 import type { Listener } from "../rpc/server.ts";
-import { addressOf, bind } from "./server.ts";
+import { bind, formatAddress } from "./server.ts";
 
 /** Returns the JSON value for a path, or undefined for 404. */
 export type StatusPages = (path: string) => unknown;
@@ -31,7 +31,7 @@ export async function listenStatus(
     for (const socket of sockets) socket.destroy();
   };
   return {
-    address: addressOf(server.address() as AddressInfo),
+    address: formatAddress(server.address() as AddressInfo),
     disconnectAll,
     close: () => {
       const closed = new Promise<void>((resolve) => server.close(() => resolve()));

@@ -51,8 +51,8 @@ export class WalFile {
     const bytesAt = bufferedReader(fd, size);
     this.#snapshotEnd = this.#readHeader(bytesAt(0, HEADER_BYTES));
     let position = HEADER_BYTES;
-    while (size - position >= FRAME_BYTES) {
-      const frame = viewOf(bytesAt(position, FRAME_BYTES));
+    while (size - position >= FRAME_HEADER_BYTES) {
+      const frame = viewOf(bytesAt(position, FRAME_HEADER_BYTES));
       const [length, checksum] = [frame.getUint32(0, true), frame.getUint32(4, true)];
       // The length is checksummed separately, because a corrupt one would look like a torn tail.
       if (frame.getUint32(8, true) !== frameChecksum(position, length, checksum)) {
@@ -60,13 +60,13 @@ export class WalFile {
         if (isZeroFrom(bytesAt, position, size)) break;
         throw this.#corruptionError(position, "a record header does not match its checksum");
       }
-      if (length > size - position - FRAME_BYTES) break;
-      const record = bytesAt(position + FRAME_BYTES, length);
+      if (length > size - position - FRAME_HEADER_BYTES) break;
+      const record = bytesAt(position + FRAME_HEADER_BYTES, length);
       if (crc32(record) !== checksum) {
         throw this.#corruptionError(position, "a record does not match its checksum");
       }
       yield record;
-      position += FRAME_BYTES + length;
+      position += FRAME_HEADER_BYTES + length;
     }
     // The snapshot was synced before the rename, so a crash cannot have torn it.
     if (position < this.#snapshotEnd) {
@@ -91,7 +91,7 @@ export class WalFile {
     let end = HEADER_BYTES;
     try {
       for (const record of records) end = writeRecord(fd, record, end);
-      writeFully(fd, headerOf(end), 0);
+      writeFully(fd, encodeHeader(end), 0);
       // Sync before the rename; otherwise a power loss could replace the old log with an incomplete file.
       fsyncSync(fd);
       this.#assertAtPath();
@@ -183,10 +183,10 @@ function bufferedReader(fd: number, size: number): OffsetReader {
     if (offset + length > chunkOffset + chunk.length) {
       chunk = new Uint8Array(Math.min(Math.max(length, CHUNK_BYTES), size - offset));
       chunkOffset = offset;
-      for (let progress = 0; progress < chunk.length;) {
-        const count = readSync(fd, chunk, progress, chunk.length - progress, offset + progress);
+      for (let bytesRead = 0; bytesRead < chunk.length;) {
+        const count = readSync(fd, chunk, bytesRead, chunk.length - bytesRead, offset + bytesRead);
         if (count === 0) throw new Error("the log was truncated while it was being read");
-        progress += count;
+        bytesRead += count;
       }
     }
     return chunk.subarray(offset - chunkOffset, offset - chunkOffset + length);
@@ -215,18 +215,18 @@ function frameChecksum(offset: number, length: number, checksum: number): number
 
 /** Returns the record's end offset. */
 function writeRecord(fd: number, record: Uint8Array, offset: number): number {
-  const bytes = new Uint8Array(FRAME_BYTES + record.length);
+  const bytes = new Uint8Array(FRAME_HEADER_BYTES + record.length);
   const view = viewOf(bytes);
   const checksum = crc32(record);
   view.setUint32(0, record.length, true);
   view.setUint32(4, checksum, true);
   view.setUint32(8, frameChecksum(offset, record.length, checksum), true);
-  bytes.set(record, FRAME_BYTES);
+  bytes.set(record, FRAME_HEADER_BYTES);
   writeFully(fd, bytes, offset);
   return offset + bytes.length;
 }
 
-function headerOf(snapshotEnd: number): Uint8Array {
+function encodeHeader(snapshotEnd: number): Uint8Array {
   const header = new Uint8Array(HEADER_BYTES);
   const view = viewOf(header);
   header.set(MAGIC);
@@ -238,8 +238,8 @@ function headerOf(snapshotEnd: number): Uint8Array {
 
 /** Loops on short writes, which a nearly full disk causes before it returns an error. */
 function writeFully(fd: number, bytes: Uint8Array, offset: number): void {
-  for (let progress = 0; progress < bytes.length;) {
-    progress += writeSync(fd, bytes, progress, bytes.length - progress, offset + progress);
+  for (let bytesRead = 0; bytesRead < bytes.length;) {
+    bytesRead += writeSync(fd, bytes, bytesRead, bytes.length - bytesRead, offset + bytesRead);
   }
 }
 
@@ -251,6 +251,6 @@ const MAGIC: Uint8Array = utf8Encode("TIKVPLAY");
 /** The format version, which covers the framing and the tables of `playground/disk/`. */
 const VERSION = 1;
 const HEADER_BYTES = 24;
-const FRAME_BYTES = 12;
+const FRAME_HEADER_BYTES = 12;
 const CHUNK_BYTES = 1 << 20;
 const MIN_COMPACTION_BYTES = 1 << 20;

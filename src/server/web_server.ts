@@ -7,7 +7,7 @@ import type { AddressInfo, Socket } from "node:net";
 import { type Clock, systemClock, type Timer } from "../async/time/clock.ts";
 import { joinBytes } from "../bytes/concat.ts";
 import { guardAgainstGoaway } from "../rpc/http2/goaway_guard.ts";
-import { addressOf, bind, createMixedServer, type ListenOptions } from "./server.ts";
+import { bind, createMixedServer, formatAddress, type ListenOptions } from "./server.ts";
 
 /** Handles a request. Its signal aborts when the client disconnects or the server shuts down. */
 export type WebHandler = (request: Request) => Promise<Response>;
@@ -45,9 +45,9 @@ export async function listenWeb(handler: WebHandler, options: WebListenOptions):
   const serve = (request: AnyRequest, response: AnyResponse): void => {
     const exchangeOptions = { handler, maxBodyBytes, reject, idle, ending: ending.signal };
     // After the response headers, an error can only be signalled by aborting the response.
-    const handled = exchange(request, response, exchangeOptions).catch(() => void response.destroy())
-      .finally(() => inFlight.delete(handled));
-    inFlight.add(handled);
+    const handling = exchange(request, response, exchangeOptions).catch(() => void response.destroy())
+      .finally(() => inFlight.delete(handling));
+    inFlight.add(handling);
   };
   const http1 = http.createServer(serve);
   const { server: http2, acceptor } = createMixedServer(
@@ -91,7 +91,7 @@ export async function listenWeb(handler: WebHandler, options: WebListenOptions):
   };
   let closePromise: Promise<void> | undefined;
   return {
-    address: addressOf(acceptor.address() as AddressInfo),
+    address: formatAddress(acceptor.address() as AddressInfo),
     close: (timeoutMs) => closePromise ??= shutDown(timeoutMs),
   };
 }
@@ -120,7 +120,7 @@ async function exchange(
   request.on("error", () => {});
   response.on("error", () => {});
   const signal = AbortSignal.any([disconnect.signal, exchangeOptions.ending]);
-  const head = headOf(request);
+  const head = toRequestHead(request);
   const rejection = exchangeOptions.reject?.(head);
   // Read and discard a rejected request's body, so that the connection can be reused.
   const body = await readBody(request, rejection === undefined ? exchangeOptions.maxBodyBytes : 0);
@@ -137,7 +137,7 @@ async function exchange(
     ? new Response("The server is shutting down", { status: 503 })
     : body === "too large"
     ? new Response(`The body has more than ${exchangeOptions.maxBodyBytes} bytes`, { status: 413 })
-    : await responseOf(() => exchangeOptions.handler(webRequest(request, { ...head, body, signal })));
+    : await runHandler(() => exchangeOptions.handler(toWebRequest(request, { ...head, body, signal })));
   if (disconnect.signal.aborted) return void await result.body?.cancel();
   const responseHeaders: Record<string, string> = Object.fromEntries(result.headers);
   // Only HTTP/1.1 announces the close in a header.
@@ -152,7 +152,7 @@ async function exchange(
   await closed;
 }
 
-async function responseOf(handle: () => Promise<Response>): Promise<Response> {
+async function runHandler(handle: () => Promise<Response>): Promise<Response> {
   try {
     return await handle();
   } catch (error) {
@@ -207,7 +207,7 @@ function readBody(request: AnyRequest, maxBytes: number): Promise<Uint8Array | "
   });
 }
 
-function headOf(request: AnyRequest): RequestHead {
+function toRequestHead(request: AnyRequest): RequestHead {
   const headers = new Headers();
   for (const [name, value] of Object.entries(request.headers as IncomingHttpHeaders)) {
     if (name.startsWith(":") || value === undefined) continue;
@@ -216,7 +216,7 @@ function headOf(request: AnyRequest): RequestHead {
   return { method: request.method ?? "GET", headers };
 }
 
-function webRequest(
+function toWebRequest(
   request: AnyRequest,
   { method, headers, body, signal }: RequestHead & {
     readonly body: Uint8Array;
@@ -256,7 +256,7 @@ class IdleSockets {
 
   /** Starts the timeout of an accepted socket. */
   add(socket: Socket): void {
-    const peer = peerOf(socket);
+    const peer = peerAddress(socket);
     const connection: WebConnection = { socket, activeRequests: 0 };
     this.#connections.set(peer, connection);
     this.#arm(connection);
@@ -268,7 +268,7 @@ class IdleSockets {
 
   /** Suspends the timeout until the returned function is called. */
   suspendTimeout(socket: Socket): () => void {
-    const connection = this.#connections.get(peerOf(socket));
+    const connection = this.#connections.get(peerAddress(socket));
     if (connection === undefined) return () => {};
     connection.activeRequests++;
     connection.timer?.cancel();
@@ -284,7 +284,7 @@ class IdleSockets {
   }
 }
 
-function peerOf({ remoteAddress, remotePort }: Socket): string {
+function peerAddress({ remoteAddress, remotePort }: Socket): string {
   return `${remoteAddress} ${remotePort}`;
 }
 

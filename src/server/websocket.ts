@@ -19,20 +19,20 @@ export interface Upgrade {
 /** Parses the head of a request; undefined if it is not a WebSocket handshake. */
 export function parseUpgrade(head: string): Upgrade | undefined {
   const [requestLine = "", ...lines] = head.split("\r\n");
-  const valuesOf = (name: string): string[] =>
+  const headerValues = (name: string): string[] =>
     lines.filter((line) => line.toLowerCase().startsWith(`${name}:`))
       .flatMap((line) => line.slice(name.length + 1).split(",")).map((value) => value.trim());
   const target = /^GET [^ ?]+(\?[^ ]*)? HTTP\/1\.1$/.exec(requestLine);
-  const [key = ""] = valuesOf("sec-websocket-key");
+  const [key = ""] = headerValues("sec-websocket-key");
   // RFC 6455 4.2.1. The key is 16 bytes in base64.
-  const isWebSocket = valuesOf("upgrade")[0]?.toLowerCase() === "websocket" &&
-    valuesOf("connection").some((value) => value.toLowerCase() === "upgrade") &&
-    valuesOf("host").length > 0 &&
-    valuesOf("sec-websocket-version")[0] === "13" && /^[A-Za-z0-9+/]{22}==$/.test(key);
+  const isWebSocket = headerValues("upgrade")[0]?.toLowerCase() === "websocket" &&
+    headerValues("connection").some((value) => value.toLowerCase() === "upgrade") &&
+    headerValues("host").length > 0 &&
+    headerValues("sec-websocket-version")[0] === "13" && /^[A-Za-z0-9+/]{22}==$/.test(key);
   if (target === null || !isWebSocket) return undefined;
   return {
     query: new URLSearchParams(target[1]),
-    subprotocols: valuesOf("sec-websocket-protocol"),
+    subprotocols: headerValues("sec-websocket-protocol"),
     accept: (subprotocol) =>
       "HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n" +
       `Sec-WebSocket-Accept: ${createHash("sha1").update(key + GUID).digest("base64")}\r\n` +

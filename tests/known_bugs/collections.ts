@@ -12,7 +12,7 @@ export const COLLECTIONS: readonly KnownBug[] = [
     from: "f15b5da",
     patches: [{
       file: "src/collection/index_update.ts",
-      text: "const isAssumedPresent = this.#layout.isPlain && old.isDecodable &&",
+      text: "const isAssumedPresent = this.#layout.isSchemaless && old.isDecodable &&",
       replacement: "const isAssumedPresent = old.isDecodable ||",
     }],
     caughtBy: { file, filter: "from JSON to a schema", failure: "wrong index entries" },

@@ -226,7 +226,7 @@ export const OWN: readonly KnownBug[] = [
     from: "a943799",
     patches: [{
       file: "src/rpc/batch/large_batch.ts",
-      text: "this.#keepsField = tag !== RESPONSES || length <= this.#maxResponseBytes;",
+      text: "this.#shouldCopyField = tag !== RESPONSES_TAG || length <= this.#maxResponseBytes;",
       replacement:
         'if (tag === RESPONSES && length > this.#maxResponseBytes) throw malformedError("it is too large");',
     }],

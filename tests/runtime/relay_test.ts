@@ -14,7 +14,7 @@ import { Pd } from "../../src/pd/mod.ts";
 import { ManualClock, Playground } from "../../src/playground/mod.ts";
 import { type Duplex, streamTransport, webSocketDialer } from "../../src/rpc/edge/mod.ts";
 import { parseAddress } from "../../src/rpc/http2/address.ts";
-import { tlsSourceOf } from "../../src/rpc/http2/tls.ts";
+import { createTlsSource } from "../../src/rpc/http2/tls.ts";
 import { listenRelay, type Relay, type RelayOptions } from "../../src/server/relay.ts";
 import { type FramePart, OPCODE, WebSocketReader } from "../../src/server/websocket.ts";
 import { startBrokenTlsServer, startTcpProxy } from "../helpers/network_faults.ts";
@@ -142,7 +142,7 @@ test("a client without certificates reaches a cluster with mTLS and microservice
 
 test("a request is reported as possibly executed if the relay's TLS connection fails after the handshake", async () => {
   await using server = await startBrokenTlsServer();
-  await using relay = await relayTo(server.address, { tls: tlsSourceOf({ ca: server.ca }) });
+  await using relay = await relayTo(server.address, { tls: createTlsSource({ ca: server.ca }) });
   const transport = streamTransport(webSocketDialer(`ws://${relay.address}`, { token: RELAY_TOKEN }))();
   const call = transport.http?.(
     { address: server.address, kind: "pd" },

@@ -4,7 +4,7 @@
 import { isDeepStrictEqual } from "node:util";
 import { type Client, codec, type Reader, type Timestamp, type TransactionOptions } from "../../mod.ts";
 import { utf8Decode } from "../../src/bytes/utf8.ts";
-import type { FeedStart } from "../../src/changes/reader.ts";
+import type { FeedOpener } from "../../src/changes/reader.ts";
 import { INTERNALS, internalsOf } from "../../src/client/internals.ts";
 import { defineCollection } from "../../src/collection/mod.ts";
 import { live } from "../../src/live/mod.ts";
@@ -135,8 +135,8 @@ export class LiveWorkload {
 
 function withoutDeletes(client: Client): Client {
   const internals = internalsOf(client);
-  const feeds = async (): Promise<FeedStart> => {
-    const { startReader } = await internals.feeds?.() as FeedStart;
+  const feeds = async (): Promise<FeedOpener> => {
+    const { startReader } = await internals.feeds?.() as FeedOpener;
     return {
       startReader: (ranges, options, leaving) =>
         startReader(ranges, { ...options, onCommit: (row) => row.value && options.onCommit?.(row) }, leaving),

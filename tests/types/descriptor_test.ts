@@ -5,16 +5,21 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as pb from "../../gen/kvrpcpb_pb.ts";
 import { TIKV_BASELINE } from "../../src/rpc/capabilities.ts";
-import { define, type Definition, type Generated, schemas } from "../../src/rpc/commands/descriptor.ts";
-import { identity, manyKeys, oneError, oneKey } from "../../src/rpc/commands/keyspace_fields.ts";
+import {
+  type CommandDefinition,
+  define,
+  type GeneratedDescriptor,
+  schemas,
+} from "../../src/rpc/commands/descriptor.ts";
+import { decodeError, encodeKey, encodeKeyList, identity } from "../../src/rpc/commands/keyspace_fields.ts";
 
-type Cleanup = Generated<pb.CleanupRequest, pb.CleanupResponse>;
-type CleanupDefinition = Definition<Parameters<Cleanup["encode"]>[0], pb.CleanupResponse>;
+type Cleanup = GeneratedDescriptor<pb.CleanupRequest, pb.CleanupResponse>;
+type CleanupDefinition = CommandDefinition<Parameters<Cleanup["encode"]>[0], pb.CleanupResponse>;
 
 const definition: CleanupDefinition = {
   codec: schemas(pb.CleanupRequestSchema, pb.CleanupResponseSchema),
   call: { batchTag: 6, effect: "write", isLong: false, needs: TIKV_BASELINE },
-  keys: { mode: "txn", encode: oneKey, decode: oneError },
+  keys: { mode: "txn", encode: encodeKey, decode: decodeError },
   timestamp: undefined,
   guard: undefined,
   cost: { writesData: false, endsLocks: true },
@@ -32,7 +37,7 @@ function mustNotCompile(): Cleanup[] {
     // @ts-expect-error no translation of the response's keys
     define("KvCleanup", { ...definition, keys: { mode: "txn", encode: identity } }),
     // @ts-expect-error the request has no `keys`
-    define("KvCleanup", { ...definition, keys: { ...definition.keys, encode: manyKeys } }),
+    define("KvCleanup", { ...definition, keys: { ...definition.keys, encode: encodeKeyList } }),
     // @ts-expect-error the request has no `version`
     define("KvCleanup", { ...definition, timestamp: ({ version }) => version }),
     // @ts-expect-error the messages of another RPC

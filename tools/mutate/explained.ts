@@ -44,7 +44,7 @@ export const EXPLAINED: readonly Explained[] = [
   {
     why: "changes a memory estimate by one byte",
     file: "src/changes/change_buffer.ts",
-    code: "txn = { startTs, commitTs, source, rows: [], bytes: 0 };",
+    code: "txn = { startTs, commitTs, txnSource, rows: [], bytes: 0 };",
     change: "0 → 1",
   },
   {
@@ -172,7 +172,7 @@ export const EXPLAINED: readonly Explained[] = [
   {
     why: "an empty integer has no first byte, so the second condition is false",
     file: "src/codec/tuple.ts",
-    code: 'if (length > 0 && bytes[0] === flip) throw this.#malformed("an integer has leading zeros");',
+    code: 'if (length > 0 && bytes[0] === xorMask) throw this.#malformed("an integer has leading zeros");',
     change: "length > 0 → length >= 0",
   },
   {

@@ -10,11 +10,11 @@ import { runDetached } from "../../async/context.ts";
 import { Semaphore } from "../../async/sync/semaphore.ts";
 import { SnapshotTooOldError } from "../../errors.ts";
 import type { Observer } from "../../observe/events.ts";
-import { type GcScope, type GcSteps, UNIFIED_GC_SCOPE } from "../../pd/api/gc.ts";
+import { type GcScope, type ScopedGcClient, UNIFIED_GC_SCOPE } from "../../pd/api/gc.ts";
 import { MAX_TS, type Timestamp } from "../../types.ts";
 
 export interface GcBarriersOptions {
-  readonly gc: GcSteps;
+  readonly gc: ScopedGcClient;
   readonly hasOwnGc: boolean;
   readonly closing: AbortSignal;
   readonly background: Pick<Background, "start">;

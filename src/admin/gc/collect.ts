@@ -29,9 +29,9 @@ import { ALL_KEYS, type KeyRange } from "../../bytes/key_range.ts";
 import { nameOf, utf8Encode } from "../../bytes/utf8.ts";
 import { assertValidTs } from "../../config/checks.ts";
 import * as schema from "../../config/schema.ts";
-import { assertNotBehind, type GcSteps, type PdGcBarrier, type PdGcState } from "../../pd/api/gc.ts";
+import { assertMonotonic, type PdGcBarrier, type PdGcState, type ScopedGcClient } from "../../pd/api/gc.ts";
 import type { PdOperationCall } from "../../pd/connection/link.ts";
-import { pdStep } from "../../pd/runner.ts";
+import { runPdSubOperation } from "../../pd/runner.ts";
 import { runSubranges } from "../../plan/range_task.ts";
 import { runOperation, startOfLongCall } from "../../observe/lifecycle.ts";
 import { type CallOptions, physicalMsOf, type Timestamp, timestampOf } from "../../types.ts";
@@ -116,7 +116,7 @@ export async function collectGarbage(
   return await runOperation(session, start, async (operation) => {
     const { deadline } = operation;
     const callPd = <T>(work: (call: PdOperationCall) => Promise<T>): Promise<T> =>
-      pdStep(operation, session.settings.timeoutMs, work);
+      runPdSubOperation(operation, session.settings.timeoutMs, work);
     // PD does not validate the target, and a future safe point would invalidate new transactions.
     if (typeof gcTarget === "bigint") await clock.assertPast(gcTarget, operation, ACTION);
     const state = await callPd((call) => calls.stateForGcRun(scope, call));
@@ -124,7 +124,7 @@ export async function collectGarbage(
       subtractMs(await session.oracle.timestamp(operation), gcTarget.keepMs),
       state.txnSafePoint,
     );
-    assertNotBehind(target, state.txnSafePoint);
+    assertMonotonic(target, state.txnSafePoint);
     await callPd((call) => barriers.flush(call.operation));
     const clusterState = await callPd((call) => calls.statesOrEmpty(call));
     await clearExpiredBarriers(
@@ -227,7 +227,7 @@ export interface ExpiredBarriers {
  * permanently.
  */
 async function clearExpiredBarriers(
-  { calls, scope: ownScope }: GcSteps,
+  { calls, scope: ownScope }: ScopedGcClient,
   { scoped, global }: ExpiredBarriers,
   callPd: <T>(work: (call: PdOperationCall) => Promise<T>) => Promise<T>,
 ): Promise<void> {

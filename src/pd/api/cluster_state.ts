@@ -4,8 +4,8 @@
 import * as compact from "../../../gen/compact.ts";
 import { EventType } from "../../../gen/pdpb_pb.ts";
 import { type CallOptions, type Timestamp, timestampOf } from "../../types.ts";
-import { errorOfHeader, isUnimplemented } from "../errors.ts";
-import type { PdCall, PdLink, PdRun } from "../connection/link.ts";
+import { headerToError, isUnimplemented } from "../errors.ts";
+import type { PdCall, PdConnection, PdOperationRunner } from "../connection/link.ts";
 import type { Tso } from "../tso/tso.ts";
 import { prefixEnd } from "../../bytes/key_range.ts";
 import { nameOf, utf8Encode } from "../../bytes/utf8.ts";
@@ -30,12 +30,12 @@ export interface PdConfigChange {
   readonly value?: Uint8Array | undefined;
 }
 
-export class ClusterState {
-  readonly #link: PdLink;
-  #hasMinTs = true;
+export class ClusterStateClient {
+  readonly #conn: PdConnection;
+  #supportsMinTs = true;
 
-  constructor(link: PdLink) {
-    this.#link = link;
+  constructor(conn: PdConnection) {
+    this.#conn = conn;
   }
 
   /**
@@ -43,16 +43,16 @@ export class ClusterState {
    * `GetMinTS`.
    */
   async minTimestamp(tso: Tso, call: PdCall): Promise<Timestamp> {
-    if (this.#hasMinTs) {
+    if (this.#supportsMinTs) {
       try {
-        const { timestamp } = await this.#link.call(compact.PD_GetMinTS, { header: this.#link.header }, call);
+        const { timestamp } = await this.#conn.call(compact.PD_GetMinTS, { header: this.#conn.header }, call);
         // PD returns a zero timestamp if it failed to allocate one (`server/grpc_service.go` at a186e0cc).
         if (timestamp !== undefined && timestamp.physical > 0n) {
           return timestampOf(timestamp.physical, timestamp.logical);
         }
       } catch (error) {
         if (!isUnimplemented(error)) throw error;
-        this.#hasMinTs = false;
+        this.#supportsMinTs = false;
       }
     }
     return await tso.timestamp(call.deadline, call.operation);
@@ -60,9 +60,9 @@ export class ClusterState {
 
   /** Returns the timestamp set by an external coordinator, or 0. */
   async externalTimestamp(call: PdCall): Promise<Timestamp> {
-    const response = await this.#link.call(
+    const response = await this.#conn.call(
       compact.PD_GetExternalTimestamp,
-      { header: this.#link.header },
+      { header: this.#conn.header },
       call,
     );
     return response.timestamp as Timestamp;
@@ -70,8 +70,8 @@ export class ClusterState {
 
   /** PD rejects a value below the current external timestamp or ahead of its TSO. */
   async setExternalTimestamp(timestamp: Timestamp, call: PdCall): Promise<void> {
-    const request = { header: this.#link.header, timestamp };
-    await this.#link.call(compact.PD_SetExternalTimestamp, request, { ...call, isWrite: true });
+    const request = { header: this.#conn.header, timestamp };
+    await this.#conn.call(compact.PD_SetExternalTimestamp, request, { ...call, isWrite: true });
   }
 
   /** Loads the named entries under a path, or all of them. Missing entries are omitted. */
@@ -81,11 +81,11 @@ export class ClusterState {
     call: PdCall,
   ): Promise<{ items: PdConfigItem[]; revision: bigint }> {
     const request = { names: [...names ?? []], configPath: path };
-    const response = await this.#link.call(compact.PD_LoadGlobalConfig, request, call);
+    const response = await this.#conn.call(compact.PD_LoadGlobalConfig, request, call);
     const prefix = `${path.replace(/\/+$/, "")}/`;
     const items: PdConfigItem[] = [];
     for (const item of response.items) {
-      const error = errorOfHeader(item.error, { method: "LoadGlobalConfig", address: "PD" });
+      const error = headerToError(item.error, { method: "LoadGlobalConfig", address: "PD" });
       if (error?.code === "GLOBAL_CONFIG_NOT_FOUND") continue;
       if (error !== undefined) throw error;
       // When loading a whole path, PD returns full keys as names.
@@ -106,7 +106,7 @@ export class ClusterState {
         value === undefined ? { name, kind: EventType.DELETE } : { name, kind: EventType.PUT, payload: value }
       ),
     };
-    await this.#link.call(compact.PD_StoreGlobalConfig, request, { ...call, isWrite: true });
+    await this.#conn.call(compact.PD_StoreGlobalConfig, request, { ...call, isWrite: true });
   }
 }
 
@@ -141,12 +141,12 @@ export interface PdConfigRevision {
  * configuration of PD itself.
  */
 export class PdConfig {
-  readonly #state: ClusterState;
-  readonly #run: PdRun;
+  readonly #state: ClusterStateClient;
+  readonly #run: PdOperationRunner;
   readonly #watch: StorageWatcher;
 
   /** @internal */
-  constructor(state: ClusterState, run: PdRun, watch: StorageWatcher) {
+  constructor(state: ClusterStateClient, run: PdOperationRunner, watch: StorageWatcher) {
     this.#state = state;
     this.#run = run;
     this.#watch = watch;

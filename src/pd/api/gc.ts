@@ -12,10 +12,10 @@ import { GC_STATES } from "../../rpc/capabilities.ts";
 import { GRPC, RpcError } from "../../rpc/grpc_status.ts";
 import type { CallOptions, Timestamp } from "../../types.ts";
 import { loadSafePoints, publishSafePoint } from "./safe_points.ts";
-import { KeyspaceCalls } from "./keyspaces.ts";
+import { KeyspaceClient } from "./keyspaces.ts";
 import { withLeaderVersion } from "./leader_version.ts";
 import { isUnimplemented, PdError } from "../errors.ts";
-import type { PdCall, PdLink, PdRun } from "../connection/link.ts";
+import type { PdCall, PdConnection, PdOperationRunner } from "../connection/link.ts";
 import { assertPdSupports, withRequiredVersion } from "../connection/rpc_versions.ts";
 import {
   advanceGcWorkerSafePoint,
@@ -89,32 +89,32 @@ interface StateScope extends GcScope {
 }
 
 /** The GC RPCs, bound to a keyspace. */
-export interface GcSteps {
-  readonly calls: GcCalls;
+export interface ScopedGcClient {
+  readonly calls: GcClient;
   readonly scope: GcScope;
 }
 
-export function createScopedGcClient(link: PdLink, { keyspaceId }: GcScope): GcSteps {
-  return { calls: new GcCalls(link), scope: { keyspaceId } };
+export function createScopedGcClient(conn: PdConnection, { keyspaceId }: GcScope): ScopedGcClient {
+  return { calls: new GcClient(conn), scope: { keyspaceId } };
 }
 
-export class GcCalls {
-  readonly #link: PdLink;
+export class GcClient {
+  readonly #conn: PdConnection;
 
-  constructor(link: PdLink) {
-    this.#link = link;
+  constructor(conn: PdConnection) {
+    this.#conn = conn;
   }
 
   /** Returns a keyspace's effective GC state: keyspace-level or unified. */
   state({ keyspaceId }: GcScope, call: PdCall): Promise<PdGcState> {
     return withFallback(() => this.#loadState({ keyspaceId, excludeGcBarriers: false }, call), async () => ({
       ...await this.#legacyState(call),
-      ...readBarriers(await listServiceSafePoints(this.#link, call)),
+      ...barriersFromProto(await listServiceSafePoints(this.#conn, call)),
     }));
   }
 
   /**
-   * Like {@linkcode GcCalls.state}, but omits barriers before PD 9. A GC run needs them only to delete the
+   * Like {@linkcode GcClient.state}, but omits barriers before PD 9. A GC run needs them only to delete the
    * expired ones, which those versions do automatically.
    */
   stateForGcRun({ keyspaceId }: GcScope, call: PdCall): Promise<PdGcState> {
@@ -141,15 +141,15 @@ export class GcCalls {
   }
 
   async #loadState({ keyspaceId, excludeGcBarriers = true }: StateScope, call: PdCall): Promise<PdGcState> {
-    const { header } = this.#link;
-    const request = { header, keyspaceScope: scopeOf(keyspaceId), excludeGcBarriers };
-    const { gcState } = await this.#link.call(compact.PD_GetGCState, request, call);
+    const { header } = this.#conn;
+    const request = { header, keyspaceScope: toKeyspaceScope(keyspaceId), excludeGcBarriers };
+    const { gcState } = await this.#conn.call(compact.PD_GetGCState, request, call);
     if (gcState === undefined) throw new TikvError("protocol", "Cannot read the GC state: PD sent none");
-    return readState(gcState);
+    return gcStateFromProto(gcState);
   }
 
   async #legacyState(call: PdCall): Promise<PdGcState> {
-    return { keyspaceId: undefined, ...await loadSafePoints(this.#link, call), barriers: [] };
+    return { keyspaceId: undefined, ...await loadSafePoints(this.#conn, call), barriers: [] };
   }
 
   /** Returns the unified GC state and all keyspace-level states. */
@@ -158,17 +158,17 @@ export class GcCalls {
   }
 
   async #loadStates(call: PdCall): Promise<PdGcStates> {
-    const { header } = this.#link;
-    const response = await this.#link.call(compact.PD_GetAllKeyspacesGCStates, { header }, call);
+    const { header } = this.#conn;
+    const response = await this.#conn.call(compact.PD_GetAllKeyspacesGCStates, { header }, call);
     return {
       // PD also returns empty entries for keyspaces that use unified GC.
       states: response.gcStates.filter((state) => state.isKeyspaceLevelGc || keyspaceOf(state) === undefined)
-        .map(readState),
-      ...readBarriers(response.globalGcBarriers),
+        .map(gcStateFromProto),
+      ...barriersFromProto(response.globalGcBarriers),
     };
   }
 
-  /** Like {@linkcode GcCalls.states}, but returns an empty result if PD lacks the RPC. */
+  /** Like {@linkcode GcClient.states}, but returns an empty result if PD lacks the RPC. */
   statesOrEmpty(call: PdCall): Promise<PdGcStates> {
     return withFallback(() => this.#loadStates(call), () => Promise.resolve({ states: [], barriers: [] }));
   }
@@ -181,7 +181,7 @@ export class GcCalls {
     { keyspaceId, isGlobal = false }: GcScope,
     call: PdCall,
   ): Promise<PdGcBarrier> {
-    const { header } = this.#link;
+    const { header } = this.#conn;
     const writeCall = { ...call, isWrite: true };
     // Round up, so that the barrier never expires early.
     const seconds = Math.ceil(ttlMs / 1000);
@@ -189,13 +189,13 @@ export class GcCalls {
     const request = { header, barrierId: name, barrierTs: ts, ttlSeconds };
     if (isGlobal) {
       try {
-        const { newBarrierInfo } = await this.#link.call(compact.PD_SetGlobalGCBarrier, request, writeCall)
+        const { newBarrierInfo } = await this.#conn.call(compact.PD_SetGlobalGCBarrier, request, writeCall)
           .catch(
             this.#rethrowWithVersion("SetGlobalGCBarrier", call),
           );
-        return newBarrierInfo === undefined ? { name, ts, ttlMs } : readBarrier(newBarrierInfo);
+        return newBarrierInfo === undefined ? { name, ts, ttlMs } : barrierFromProto(newBarrierInfo);
       } catch (error) {
-        if (!isRejection(error)) throw error;
+        if (!isUnknownPdError(error)) throw error;
         // A global barrier must not precede the safe point of any keyspace.
         const { states } = await this.states(call);
         const advancedState = states.find(({ txnSafePoint }) => ts < txnSafePoint);
@@ -206,12 +206,12 @@ export class GcCalls {
     }
     return await withFallback(async () => {
       try {
-        const scopedRequest = { ...request, keyspaceScope: scopeOf(keyspaceId) };
-        const { newBarrierInfo } = await this.#link.call(compact.PD_SetGCBarrier, scopedRequest, writeCall);
-        return newBarrierInfo === undefined ? { name, ts, ttlMs } : readBarrier(newBarrierInfo);
+        const scopedRequest = { ...request, keyspaceScope: toKeyspaceScope(keyspaceId) };
+        const { newBarrierInfo } = await this.#conn.call(compact.PD_SetGCBarrier, scopedRequest, writeCall);
+        return newBarrierInfo === undefined ? { name, ts, ttlMs } : barrierFromProto(newBarrierInfo);
       } catch (error) {
         // PD has no error code for a barrier before the safe point, so check the state.
-        if (!isRejection(error)) throw error;
+        if (!isUnknownPdError(error)) throw error;
         const { txnSafePoint } = await this.#state({ keyspaceId }, call);
         throw ts < txnSafePoint
           ? barrierTooOldError(name, { ts, safePoint: txnSafePoint, cause: error })
@@ -222,8 +222,8 @@ export class GcCalls {
       // so check the safe point here.
       const { txnSafePoint } = await this.#legacyState(call);
       if (txnSafePoint > ts) throw barrierTooOldError(name, { ts, safePoint: txnSafePoint });
-      const minimum = await setServiceSafePoint(this.#link, request, call);
-      if (minimum > ts) throw barrierTooOldError(name, { ts, safePoint: minimum });
+      const minSafePoint = await setServiceSafePoint(this.#conn, request, call);
+      if (minSafePoint > ts) throw barrierTooOldError(name, { ts, safePoint: minSafePoint });
       return { name, ts, ttlMs };
     });
   }
@@ -234,25 +234,27 @@ export class GcCalls {
     { keyspaceId, isGlobal = false }: GcScope,
     call: PdCall,
   ): Promise<PdGcBarrier | undefined> {
-    const { header } = this.#link;
+    const { header } = this.#conn;
     const writeCall = { ...call, isWrite: true };
     const request = { header, barrierId: name };
     if (isGlobal) {
-      const response = await this.#link.call(compact.PD_DeleteGlobalGCBarrier, request, writeCall).catch(
+      const response = await this.#conn.call(compact.PD_DeleteGlobalGCBarrier, request, writeCall).catch(
         this.#rethrowWithVersion("DeleteGlobalGCBarrier", call),
       );
-      return response.deletedBarrierInfo === undefined ? undefined : readBarrier(response.deletedBarrierInfo);
+      return response.deletedBarrierInfo === undefined
+        ? undefined
+        : barrierFromProto(response.deletedBarrierInfo);
     }
     return await withFallback(async () => {
-      const scopedRequest = { ...request, keyspaceScope: scopeOf(keyspaceId) };
-      const { deletedBarrierInfo } = await this.#link.call(
+      const scopedRequest = { ...request, keyspaceScope: toKeyspaceScope(keyspaceId) };
+      const { deletedBarrierInfo } = await this.#conn.call(
         compact.PD_DeleteGCBarrier,
         scopedRequest,
         writeCall,
       );
-      return deletedBarrierInfo === undefined ? undefined : readBarrier(deletedBarrierInfo);
+      return deletedBarrierInfo === undefined ? undefined : barrierFromProto(deletedBarrierInfo);
     }, async () => {
-      await deleteServiceSafePoint(this.#link, name, call);
+      await deleteServiceSafePoint(this.#conn, name, call);
       return undefined;
     });
   }
@@ -263,27 +265,27 @@ export class GcCalls {
     { keyspaceId, allowsStaleTarget = false }: AdvanceScope,
     call: PdCall,
   ): Promise<PdSafePointAdvance> {
-    const { header } = this.#link;
-    const isAlreadyPast = (current: Timestamp): boolean => {
-      if (!allowsStaleTarget) assertNotBehind(target, current);
+    const { header } = this.#conn;
+    const isBeyondTarget = (current: Timestamp): boolean => {
+      if (!allowsStaleTarget) assertMonotonic(target, current);
       return current > target;
     };
     const writeCall = { ...call, isWrite: true };
     return await withFallback(async () => {
-      const request = { header, keyspaceScope: await this.#ownerScopeOf(keyspaceId, call), target };
+      const request = { header, keyspaceScope: await this.#loadOwnerScope(keyspaceId, call), target };
       try {
-        const response = await this.#link.call(compact.PD_AdvanceTxnSafePoint, request, writeCall);
+        const response = await this.#conn.call(compact.PD_AdvanceTxnSafePoint, request, writeCall);
         return {
           before: response.oldTxnSafePoint as Timestamp,
           now: response.newTxnSafePoint as Timestamp,
           blocker: response.newTxnSafePoint === target ? undefined : response.blockerDescription,
         };
       } catch (error) {
-        if (!isRejection(error)) throw error;
+        if (!isUnknownPdError(error)) throw error;
         // Another GC worker may have just advanced the safe point. PD has no error code for that, so check
         // the state.
         const { txnSafePoint } = await this.#state({ keyspaceId }, call);
-        if (isAlreadyPast(txnSafePoint)) {
+        if (isBeyondTarget(txnSafePoint)) {
           return { before: txnSafePoint, now: txnSafePoint, blocker: undefined };
         }
         throw error;
@@ -293,9 +295,9 @@ export class GcCalls {
       for (let before = (await this.#legacyState(call)).txnSafePoint;;) {
         // PD does not check barriers against the published safe point. So if that safe point is already past
         // the target, register it as the `gc_worker` service safe point instead of the target.
-        const requestedTs = isAlreadyPast(before) ? before : target;
+        const requestedTs = isBeyondTarget(before) ? before : target;
         const [advanceResult] = await Promise.allSettled([
-          advanceGcWorkerSafePoint(this.#link, requestedTs, call),
+          advanceGcWorkerSafePoint(this.#conn, requestedTs, call),
         ]);
         if (advanceResult.status === "rejected" && !isLegacyRejection(advanceResult.reason)) {
           throw advanceResult.reason;
@@ -308,7 +310,7 @@ export class GcCalls {
         }
         if (advanceResult.status === "rejected") throw advanceResult.reason;
         const { ts, blocker } = advanceResult.value;
-        if (ts > txnSafePoint) await publishSafePoint(this.#link, ts, call);
+        if (ts > txnSafePoint) await publishSafePoint(this.#conn, ts, call);
         return { before, now: ts > gcSafePoint ? ts : gcSafePoint, blocker };
       }
     });
@@ -320,7 +322,7 @@ export class GcCalls {
    */
   async restoreTxnSafePoint(safePoint: Timestamp, { keyspaceId }: GcScope, call: PdCall): Promise<boolean> {
     if ((await this.#state({ keyspaceId }, call)).txnSafePoint >= safePoint) return false;
-    await publishSafePoint(this.#link, safePoint, call);
+    await publishSafePoint(this.#conn, safePoint, call);
     return true;
   }
 
@@ -329,15 +331,15 @@ export class GcCalls {
    * which is past the target if another GC worker is ahead.
    */
   async advanceGcSafePoint(target: Timestamp, { keyspaceId }: GcScope, call: PdCall): Promise<Timestamp> {
-    const { header } = this.#link;
+    const { header } = this.#conn;
     const writeCall = { ...call, isWrite: true };
     return await withFallback(async () => {
-      const request = { header, keyspaceScope: await this.#ownerScopeOf(keyspaceId, call), target };
+      const request = { header, keyspaceScope: await this.#loadOwnerScope(keyspaceId, call), target };
       try {
-        const { newGcSafePoint } = await this.#link.call(compact.PD_AdvanceGCSafePoint, request, writeCall);
+        const { newGcSafePoint } = await this.#conn.call(compact.PD_AdvanceGCSafePoint, request, writeCall);
         return newGcSafePoint as Timestamp;
       } catch (error) {
-        if (!isRejection(error)) throw error;
+        if (!isUnknownPdError(error)) throw error;
         const { txnSafePoint, gcSafePoint } = await this.#state({ keyspaceId }, call);
         if (target <= gcSafePoint) return gcSafePoint;
         assertWithinTxnSafePoint(target, txnSafePoint);
@@ -348,7 +350,7 @@ export class GcCalls {
       // Before version 9, PD accepts any value, even one past a barrier.
       assertWithinTxnSafePoint(target, (await this.#legacyState(call)).txnSafePoint);
       const request = { header, safePoint: target };
-      const { newSafePoint } = await this.#link.call(compact.PD_UpdateGCSafePoint, request, writeCall);
+      const { newSafePoint } = await this.#conn.call(compact.PD_UpdateGCSafePoint, request, writeCall);
       return newSafePoint as Timestamp;
     });
   }
@@ -357,10 +359,10 @@ export class GcCalls {
    * Returns the scope that owns a keyspace's GC state. If the keyspace uses unified GC, PD rejects an advance
    * requested with the keyspace's ID (`redirectKeyspace`).
    */
-  async #ownerScopeOf(keyspaceId: number, call: PdCall): Promise<ReturnType<typeof scopeOf>> {
+  async #loadOwnerScope(keyspaceId: number, call: PdCall): Promise<ReturnType<typeof toKeyspaceScope>> {
     const { keyspaceId: owner } = await this.#loadState({ keyspaceId }, call);
     if (owner === undefined) await this.#assertUnifiedGc(keyspaceId, call);
-    return scopeOf(owner ?? NULL_KEYSPACE_ID);
+    return toKeyspaceScope(owner ?? NULL_KEYSPACE_ID);
   }
 
   /**
@@ -370,17 +372,17 @@ export class GcCalls {
   #rethrowWithVersion(method: string, call: PdCall): (error: unknown) => Promise<never> {
     return async (error) => {
       if (!isUnimplemented(error)) throw error;
-      throw withRequiredVersion(error, method, await withLeaderVersion(this.#link, call));
+      throw withRequiredVersion(error, method, await withLeaderVersion(this.#conn, call));
     };
   }
 
   /** A keyspace configured for keyspace-level GC must not advance the unified GC safe point. */
   async #assertUnifiedGc(keyspaceId: number, call: PdCall): Promise<void> {
     if (keyspaceId === NULL_KEYSPACE_ID) return;
-    const keyspace = await new KeyspaceCalls(this.#link).byId(keyspaceId, call);
+    const keyspace = await new KeyspaceClient(this.#conn).byId(keyspaceId, call);
     if (keyspace?.hasOwnGc !== true) return;
     const name = `GC of keyspace "${keyspace.name}" alone (keyspace-level GC)`;
-    assertPdSupports(await withLeaderVersion(this.#link, call), { ...GC_STATES, name });
+    assertPdSupports(await withLeaderVersion(this.#conn, call), { ...GC_STATES, name });
     throw new TikvError(
       "unsupported",
       `Cannot run ${name}: PD keeps no GC state for it, which needs PD 9.0 or later and ` +
@@ -390,7 +392,7 @@ export class GcCalls {
 }
 
 /** Throws if the target would move a safe point backwards. */
-export function assertNotBehind(target: Timestamp, current: Timestamp): void {
+export function assertMonotonic(target: Timestamp, current: Timestamp): void {
   if (target >= current) return;
   const detail = `the safe point is ${current} already`;
   throw new RangeError(`Cannot collect garbage up to ${target}: ${detail}, expected a later one`);
@@ -433,7 +435,7 @@ async function withFallback<T>(call: () => Promise<T>, fallback: () => Promise<T
   }
 }
 
-function isRejection(error: unknown): boolean {
+function isUnknownPdError(error: unknown): boolean {
   return error instanceof PdError && error.code === "UNKNOWN";
 }
 
@@ -461,7 +463,7 @@ function barrierTooOldError(
   });
 }
 
-function scopeOf(keyspaceId: number): { keyspace: { case: "keyspaceId"; value: number } } {
+function toKeyspaceScope(keyspaceId: number): { keyspace: { case: "keyspaceId"; value: number } } {
   return { keyspace: { case: "keyspaceId", value: keyspaceId } };
 }
 
@@ -471,12 +473,12 @@ function keyspaceOf({ keyspaceScope }: GCState): number | undefined {
   return id === undefined || id > MAX_KEYSPACE_ID ? undefined : id;
 }
 
-function readState(state: GCState): PdGcState {
+function gcStateFromProto(state: GCState): PdGcState {
   return {
     keyspaceId: state.isKeyspaceLevelGc ? keyspaceOf(state) : undefined,
     txnSafePoint: state.txnSafePoint as Timestamp,
     gcSafePoint: state.gcSafePoint as Timestamp,
-    ...readBarriers(state.gcBarriers),
+    ...barriersFromProto(state.gcBarriers),
   };
 }
 
@@ -484,16 +486,16 @@ function readState(state: GCState): PdGcState {
  * Separates active and expired barriers. PD lists expired ones until the next advance, but they no longer
  * block GC (`gc_state_manager.go`).
  */
-function readBarriers(
+function barriersFromProto(
   infos: readonly ServiceSafePoint[],
 ): Pick<PdGcState, "barriers" | "expiredBarriers"> {
-  const allBarriers = infos.map(readBarrier);
+  const allBarriers = infos.map(barrierFromProto);
   const barriers = allBarriers.filter(({ ttlMs }) => ttlMs > 0);
   const expiredBarriers = allBarriers.filter(({ ttlMs }) => ttlMs <= 0);
   return expiredBarriers.length === 0 ? { barriers } : { barriers, expiredBarriers };
 }
 
-function readBarrier({ barrierId, barrierTs, ttlSeconds }: ServiceSafePoint): PdGcBarrier {
+function barrierFromProto({ barrierId, barrierTs, ttlSeconds }: ServiceSafePoint): PdGcBarrier {
   return {
     name: barrierId,
     ts: barrierTs as Timestamp,
@@ -516,25 +518,25 @@ export interface PdGcBarrierOptions extends CallOptions {
 
 /** The GC state of the client's keyspace: keyspace-level or unified. */
 export class PdGc {
-  readonly #calls: GcCalls;
-  readonly #run: PdRun;
+  readonly #client: GcClient;
+  readonly #run: PdOperationRunner;
   readonly #keyspaceId: number;
 
   /** @internal */
-  constructor(calls: GcCalls, run: PdRun, keyspaceId: number) {
-    this.#calls = calls;
+  constructor(calls: GcClient, run: PdOperationRunner, keyspaceId: number) {
+    this.#client = calls;
     this.#run = run;
     this.#keyspaceId = keyspaceId;
   }
 
   /** Returns the safe points and barriers. */
   state(options: CallOptions = {}): Promise<PdGcState> {
-    return this.#run("pd.gc.state", options, (call) => this.#calls.state(this.#scope(), call));
+    return this.#run("pd.gc.state", options, (call) => this.#client.state(this.#scope(), call));
   }
 
   /** Returns all GC states and the global barriers. `unsupported` before PD 9. */
   states(options: CallOptions = {}): Promise<PdGcStates> {
-    return this.#run("pd.gc.states", options, (call) => this.#calls.states(call));
+    return this.#run("pd.gc.states", options, (call) => this.#client.states(call));
   }
 
   /**
@@ -548,7 +550,7 @@ export class PdGc {
       "pd.gc.setBarrier",
       options,
       (call, { isGlobal }) =>
-        this.#calls.setBarrier(BARRIER.read("the barrier", barrier), this.#scope(isGlobal), call),
+        this.#client.setBarrier(BARRIER_SCHEMA.read("the barrier", barrier), this.#scope(isGlobal), call),
       BARRIER_OPTIONS,
     );
   }
@@ -558,7 +560,7 @@ export class PdGc {
     return this.#run(
       "pd.gc.deleteBarrier",
       options,
-      (call, { isGlobal }) => this.#calls.deleteBarrier(checkBarrierName(name), this.#scope(isGlobal), call),
+      (call, { isGlobal }) => this.#client.deleteBarrier(checkBarrierName(name), this.#scope(isGlobal), call),
       BARRIER_OPTIONS,
     );
   }
@@ -572,7 +574,7 @@ export class PdGc {
     return this.#run(
       "pd.gc.advanceTxnSafePoint",
       options,
-      (call) => this.#calls.advanceTxnSafePoint(checkGcTs("target", target), this.#scope(), call),
+      (call) => this.#client.advanceTxnSafePoint(checkGcTs("target", target), this.#scope(), call),
     );
   }
 
@@ -584,7 +586,7 @@ export class PdGc {
     return this.#run(
       "pd.gc.advanceGcSafePoint",
       options,
-      (call) => this.#calls.advanceGcSafePoint(checkGcTs("target", target), this.#scope(), call),
+      (call) => this.#client.advanceGcSafePoint(checkGcTs("target", target), this.#scope(), call),
     );
   }
 
@@ -593,7 +595,7 @@ export class PdGc {
   }
 }
 
-const BARRIER = schema.object<PdGcBarrier>({
+const BARRIER_SCHEMA = schema.object<PdGcBarrier>({
   name: schema.asGiven<string>((_, name) => checkBarrierName(name)).required(),
   ts: schema.asGiven<Timestamp>(checkGcTs).required(),
   ttlMs: schema.asGiven<number>((name, ttlMs) => ttlMs === Infinity || checkTimeout(name, ttlMs)).required(),

@@ -10,7 +10,7 @@ import { TikvError } from "../../errors.ts";
 import { checkNames, namesOf } from "../../config/checks.ts";
 import type { KeyModeCheck } from "../metadata/key_mode.ts";
 import { PdHttpError } from "../errors.ts";
-import type { PdLink, PdOperationCall, PdRun } from "../connection/link.ts";
+import type { PdConnection, PdOperationCall, PdOperationRunner } from "../connection/link.ts";
 import type { CallOptions } from "../../types.ts";
 
 /** A hot region, as reported by its leader. */
@@ -88,20 +88,20 @@ export interface PdLabelRuleInput extends Omit<PdLabelRule, "labels" | "ranges">
 }
 
 /** Calls to PD's HTTP API, for one key encoding. */
-export class HttpCalls {
-  readonly #link: PdLink;
+export class PdHttpClient {
+  readonly #conn: PdConnection;
   readonly #keys: ApiKeyCodec;
   readonly #checkMode: KeyModeCheck | undefined;
 
-  constructor(link: PdLink, keys: ApiKeyCodec, checkMode?: KeyModeCheck) {
+  constructor(conn: PdConnection, keys: ApiKeyCodec, checkMode?: KeyModeCheck) {
     this.#checkMode = checkMode;
-    this.#link = link;
+    this.#conn = conn;
     this.#keys = keys;
   }
 
   send(method: string, target: string, call: PdOperationCall, body?: unknown): Promise<unknown> {
     const bytes = body === undefined ? undefined : new TextEncoder().encode(formatBigJson(body));
-    return this.#link.http({ method, target, body: bytes }, { ...call, isWrite: method !== "GET" });
+    return this.#conn.http({ method, target, body: bytes }, { ...call, isWrite: method !== "GET" });
   }
 
   async hotRegions(kind: "read" | "write", call: PdOperationCall): Promise<PdHotRegion[]> {
@@ -263,18 +263,18 @@ interface LabelJson {
 
 /** The placement rules of a cluster, which control the number and location of replicas. */
 export class PdPlacement {
-  readonly #calls: HttpCalls;
-  readonly #run: PdRun;
+  readonly #client: PdHttpClient;
+  readonly #run: PdOperationRunner;
 
   /** @internal */
-  constructor(calls: HttpCalls, run: PdRun) {
-    this.#calls = calls;
+  constructor(client: PdHttpClient, run: PdOperationRunner) {
+    this.#client = client;
     this.#run = run;
   }
 
   /** Lists the rules that overlap this client's keyspace, in the order in which PD applies them. */
   list(options: CallOptions = {}): Promise<PdPlacementRule[]> {
-    return this.#run("pd.placement.list", options, (call) => this.#calls.rules(call));
+    return this.#run("pd.placement.list", options, (call) => this.#client.rules(call));
   }
 
   /**
@@ -297,29 +297,29 @@ export class PdPlacement {
    * ```
    */
   set(rule: PdPlacementRuleInput, options: CallOptions = {}): Promise<void> {
-    return this.#run("pd.placement.set", options, (call) => this.#calls.setRule(rule, call));
+    return this.#run("pd.placement.set", options, (call) => this.#client.setRule(rule, call));
   }
 
   /** Deletes a rule if it exists. Fails with a `server` error if that would leave keys without a rule. */
   delete(group: string, id: string, options: CallOptions = {}): Promise<void> {
-    return this.#run("pd.placement.delete", options, (call) => this.#calls.deleteRule(group, id, call));
+    return this.#run("pd.placement.delete", options, (call) => this.#client.deleteRule(group, id, call));
   }
 }
 
 /** The region label rules of a cluster. */
 export class PdLabels {
-  readonly #calls: HttpCalls;
-  readonly #run: PdRun;
+  readonly #client: PdHttpClient;
+  readonly #run: PdOperationRunner;
 
   /** @internal */
-  constructor(calls: HttpCalls, run: PdRun) {
-    this.#calls = calls;
+  constructor(client: PdHttpClient, run: PdOperationRunner) {
+    this.#client = client;
     this.#run = run;
   }
 
   /** Lists the rules that overlap this client's keyspace. */
   list(options: CallOptions = {}): Promise<PdLabelRule[]> {
-    return this.#run("pd.labels.list", options, (call) => this.#calls.labels(call));
+    return this.#run("pd.labels.list", options, (call) => this.#client.labels(call));
   }
 
   /**
@@ -338,12 +338,12 @@ export class PdLabels {
    * ```
    */
   set(rule: PdLabelRuleInput, options: CallOptions = {}): Promise<void> {
-    return this.#run("pd.labels.set", options, (call) => this.#calls.setLabels(rule, call));
+    return this.#run("pd.labels.set", options, (call) => this.#client.setLabels(rule, call));
   }
 
   /** Deletes a rule. Returns whether it existed. */
   delete(id: string, options: CallOptions = {}): Promise<boolean> {
-    return this.#run("pd.labels.delete", options, (call) => this.#calls.deleteLabels(id, call));
+    return this.#run("pd.labels.delete", options, (call) => this.#client.deleteLabels(id, call));
   }
 }
 

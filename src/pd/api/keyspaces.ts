@@ -4,7 +4,7 @@ import * as compact from "../../../gen/compact.ts";
 import { type KeyspaceMeta, KeyspaceState } from "../../../gen/keyspacepb_pb.ts";
 import { TikvError } from "../../errors.ts";
 import { hasPdMessage, isUnimplemented, PdError } from "../errors.ts";
-import type { PdCall, PdLink, PdRun } from "../connection/link.ts";
+import type { PdCall, PdConnection, PdOperationRunner } from "../connection/link.ts";
 import { checkNumber } from "../../config/checks.ts";
 import type { CallOptions } from "../../types.ts";
 
@@ -29,25 +29,25 @@ export interface PdKeyspace {
   readonly hasOwnGc: boolean;
 }
 
-export class KeyspaceCalls {
-  readonly link: PdLink;
-  #hasLoadById = true;
+export class KeyspaceClient {
+  readonly conn: PdConnection;
+  #supportsLoadById = true;
 
-  constructor(link: PdLink) {
-    this.link = link;
+  constructor(conn: PdConnection) {
+    this.conn = conn;
   }
 
   /** Loads a keyspace in any state; undefined if it does not exist. */
   async byId(id: number, call: PdCall): Promise<PdKeyspace | undefined> {
-    if (this.#hasLoadById) {
+    if (this.#supportsLoadById) {
       const keyspace = { case: "id", value: id } as const;
-      const request = { header: this.link.header, keyspace };
+      const request = { header: this.conn.header, keyspace };
       try {
-        return await loadIfExists(() => this.link.call(compact.Keyspace_LoadKeyspaceByID, request, call));
+        return await loadIfExists(() => this.conn.call(compact.Keyspace_LoadKeyspaceByID, request, call));
       } catch (error) {
         // PD 8.1 lacks this RPC, but can list keyspaces starting at an ID.
         if (!isUnimplemented(error)) throw error;
-        this.#hasLoadById = false;
+        this.#supportsLoadById = false;
       }
     }
     const [first] = await this.page(id, 1, call);
@@ -57,19 +57,19 @@ export class KeyspaceCalls {
   /** Lists up to `limit` keyspaces in ID order, starting at `startId`. */
   async page(startId: number, limit: number, call: PdCall): Promise<PdKeyspace[]> {
     const startKeyspace = { case: "startId", value: startId } as const;
-    const request = { header: this.link.header, startKeyspace, limit };
-    const response = await this.link.call(compact.Keyspace_GetAllKeyspaces, request, call);
-    return response.keyspaces.map(readKeyspace);
+    const request = { header: this.conn.header, startKeyspace, limit };
+    const response = await this.conn.call(compact.Keyspace_GetAllKeyspaces, request, call);
+    return response.keyspaces.map(keyspaceFromProto);
   }
 
   async update(id: number, state: PdKeyspaceState, call: PdCall): Promise<PdKeyspace> {
     const request = {
-      header: this.link.header,
+      header: this.conn.header,
       keyspace: { case: "id", value: id } as const,
       state: STATES.indexOf(state) as KeyspaceState,
     };
     const updated = await loadIfExists(() =>
-      this.link.call(compact.Keyspace_UpdateKeyspaceState, request, { ...call, isWrite: true })
+      this.conn.call(compact.Keyspace_UpdateKeyspaceState, request, { ...call, isWrite: true })
     );
     if (updated !== undefined) return updated;
     throw new TikvError("keyspace-not-found", `Keyspace ${id} does not exist`);
@@ -80,8 +80,12 @@ export class KeyspaceCalls {
  * Loads an enabled keyspace, or fails with `keyspace-not-found`. Not a method, so that `connect()` does not
  * bundle the class.
  */
-export async function loadEnabledKeyspace(link: PdLink, name: string, call: PdCall): Promise<PdKeyspace> {
-  const keyspace = await keyspaceByName(link, name, call);
+export async function loadEnabledKeyspace(
+  conn: PdConnection,
+  name: string,
+  call: PdCall,
+): Promise<PdKeyspace> {
+  const keyspace = await keyspaceByName(conn, name, call);
   if (keyspace?.state === "enabled") return keyspace;
   const detail = keyspace === undefined
     ? "it does not exist"
@@ -89,8 +93,8 @@ export async function loadEnabledKeyspace(link: PdLink, name: string, call: PdCa
   throw new TikvError("keyspace-not-found", `Cannot use keyspace "${name}": ${detail}`);
 }
 
-function keyspaceByName(link: PdLink, name: string, call: PdCall): Promise<PdKeyspace | undefined> {
-  return loadIfExists(() => link.call(compact.Keyspace_LoadKeyspace, { header: link.header, name }, call));
+function keyspaceByName(conn: PdConnection, name: string, call: PdCall): Promise<PdKeyspace | undefined> {
+  return loadIfExists(() => conn.call(compact.Keyspace_LoadKeyspace, { header: conn.header, name }, call));
 }
 
 async function loadIfExists(
@@ -98,7 +102,7 @@ async function loadIfExists(
 ): Promise<PdKeyspace | undefined> {
   try {
     const { keyspace } = await load();
-    return keyspace === undefined ? undefined : readKeyspace(keyspace);
+    return keyspace === undefined ? undefined : keyspaceFromProto(keyspace);
   } catch (error) {
     const isNotFound = error instanceof PdError && error.code === "ENTRY_NOT_FOUND";
     if (isNotFound || hasPdMessage(error, "keyspace-not-found")) return undefined;
@@ -106,7 +110,7 @@ async function loadIfExists(
   }
 }
 
-function readKeyspace(meta: KeyspaceMeta): PdKeyspace {
+function keyspaceFromProto(meta: KeyspaceMeta): PdKeyspace {
   // API V3 identifies keyspaces by a structure instead of a number.
   if (meta.keyspace.case === "keyspaceIdentity") {
     throw new TikvError(
@@ -138,23 +142,23 @@ function hasOwnGc(
  * or a `server` error.
  */
 export class PdKeyspaces {
-  readonly #calls: KeyspaceCalls;
-  readonly #run: PdRun;
+  readonly #client: KeyspaceClient;
+  readonly #run: PdOperationRunner;
 
   /** @internal */
-  constructor(calls: KeyspaceCalls, run: PdRun) {
-    this.#calls = calls;
+  constructor(client: KeyspaceClient, run: PdOperationRunner) {
+    this.#client = client;
     this.#run = run;
   }
 
   /** Looks up a keyspace by name, in any state; undefined if it does not exist. */
   get(name: string, options: CallOptions = {}): Promise<PdKeyspace | undefined> {
-    return this.#run("pd.keyspaces.get", options, (call) => keyspaceByName(this.#calls.link, name, call));
+    return this.#run("pd.keyspaces.get", options, (call) => keyspaceByName(this.#client.conn, name, call));
   }
 
   /** Looks up a keyspace by ID, in any state; undefined if it does not exist. */
   getById(id: number, options: CallOptions = {}): Promise<PdKeyspace | undefined> {
-    return this.#run("pd.keyspaces.getById", options, (call) => this.#calls.byId(checkKeyspaceId(id), call));
+    return this.#run("pd.keyspaces.getById", options, (call) => this.#client.byId(checkKeyspaceId(id), call));
   }
 
   /** Looks up an enabled keyspace; fails with `keyspace-not-found` if it is missing or in another state. */
@@ -162,18 +166,18 @@ export class PdKeyspaces {
     return this.#run(
       "pd.keyspaces.getEnabled",
       options,
-      (call) => loadEnabledKeyspace(this.#calls.link, name, call),
+      (call) => loadEnabledKeyspace(this.#client.conn, name, call),
     );
   }
 
   /** Lists all keyspaces in ID order, with one request per page; `timeoutMs` applies per page. */
   async *list(options: CallOptions = {}): AsyncGenerator<PdKeyspace, void> {
-    for (let startId = 0; startId <= MAX_ID;) {
+    for (let startId = 0; startId <= MAX_KEYSPACE_ID;) {
       const pageStartId = startId;
       const page = await this.#run(
         "pd.keyspaces.list",
         options,
-        (call) => this.#calls.page(pageStartId, PAGE_SIZE, call),
+        (call) => this.#client.page(pageStartId, PAGE_SIZE, call),
       );
       yield* page;
       const last = page.at(-1);
@@ -188,16 +192,16 @@ export class PdKeyspaces {
       if (!STATES.includes(state)) {
         throw new RangeError(`Cannot use "${state}" as a state: expected one of ${STATES.join(", ")}`);
       }
-      return this.#calls.update(checkKeyspaceId(id), state, call);
+      return this.#client.update(checkKeyspaceId(id), state, call);
     });
   }
 }
 
 function checkKeyspaceId(id: number): number {
-  return checkNumber("id", id, { min: 0, max: MAX_ID, isWhole: true });
+  return checkNumber("id", id, { min: 0, max: MAX_KEYSPACE_ID, isWhole: true });
 }
 
-const MAX_ID = 0xff_ffff;
+const MAX_KEYSPACE_ID = 0xff_ffff;
 const PAGE_SIZE = 100;
 
 /** In the order of `keyspacepb.KeyspaceState`. */

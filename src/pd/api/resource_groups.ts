@@ -18,12 +18,12 @@ import { TikvError } from "../../errors.ts";
 import { GROUP_CONSUMPTION, MODERATED_BURST } from "../../rpc/capabilities.ts";
 import type { Capability } from "../../rpc/server_version.ts";
 import { hasPdMessage } from "../errors.ts";
-import type { PdCall, PdLink, PdOperationCall, PdRun } from "../connection/link.ts";
-import { CONTROLLER_KEY, unitVersionOf } from "../resource_control/request_units.ts";
+import type { PdCall, PdConnection, PdOperationCall, PdOperationRunner } from "../connection/link.ts";
+import { CONTROLLER_KEY, parseRuVersion } from "../resource_control/request_units.ts";
 import { withLeaderVersion } from "./leader_version.ts";
 import { assertPdSupports } from "../connection/rpc_versions.ts";
-import type { ServiceNodes } from "../microservices/service_nodes.ts";
-import type { StorageCalls } from "./storage_calls.ts";
+import type { MicroserviceClient } from "../microservices/service_nodes.ts";
+import type { MetaStorageClient } from "./storage_calls.ts";
 import type { PdCore } from "../service.ts";
 import { checkNames, checkNumber, checkOneOf, namesOf } from "../../config/checks.ts";
 import * as schema from "../../config/schema.ts";
@@ -98,20 +98,22 @@ export interface PdResourceGroupSettings {
   readonly backgroundJobs?: readonly string[] | undefined;
 }
 
-export function groupCallsOf({ link, storage, resourceManagers: managers }: PdCore): ResourceGroupCalls {
-  return new ResourceGroupCalls(link, { storage, managers });
+export function createResourceGroupClient(
+  { conn, storage, resourceManagers: managers }: PdCore,
+): ResourceGroupClient {
+  return new ResourceGroupClient(conn, { storage, managers });
 }
 
-export class ResourceGroupCalls {
-  readonly #link: PdLink;
-  readonly #storage: StorageCalls;
-  readonly #managers: ServiceNodes;
+export class ResourceGroupClient {
+  readonly #conn: PdConnection;
+  readonly #storage: MetaStorageClient;
+  readonly #managers: MicroserviceClient;
 
   constructor(
-    link: PdLink,
-    { storage, managers }: { readonly storage: StorageCalls; readonly managers: ServiceNodes },
+    conn: PdConnection,
+    { storage, managers }: { readonly storage: MetaStorageClient; readonly managers: MicroserviceClient },
   ) {
-    this.#link = link;
+    this.#conn = conn;
     this.#storage = storage;
     this.#managers = managers;
   }
@@ -120,13 +122,13 @@ export class ResourceGroupCalls {
     const { withRuStats = false } = scope;
     if (withRuStats) await this.#assertSupports(GROUP_CONSUMPTION, call);
     const request = { keyspaceId: keyspaceOf(scope), withRuStats };
-    const { groups } = await this.#link.call(compact.ResourceManager_ListResourceGroups, request, call);
-    return groups.map((group) => readGroup(group, withRuStats));
+    const { groups } = await this.#conn.call(compact.ResourceManager_ListResourceGroups, request, call);
+    return groups.map((group) => groupFromProto(group, withRuStats));
   }
 
   async get(name: string, scope: GroupScope, call: PdOperationCall): Promise<PdResourceGroup | undefined> {
     const group = await this.#load(name, scope, call);
-    return group === undefined ? undefined : readGroup(group, scope.withRuStats === true);
+    return group === undefined ? undefined : groupFromProto(group, scope.withRuStats === true);
   }
 
   /** Creates a group; a `misuse` error if it exists. */
@@ -147,11 +149,11 @@ export class ResourceGroupCalls {
       keyspaceId: keyspaceOf(scope),
     });
     applySettings(group, settings);
-    await this.#link.call(compact.ResourceManager_AddResourceGroup, { group }, { ...call, isWrite: true });
+    await this.#conn.call(compact.ResourceManager_AddResourceGroup, { group }, { ...call, isWrite: true });
   }
 
   /** Updates the given settings; a `misuse` error if the group does not exist. */
-  async change(
+  async update(
     name: string,
     { settings, scope }: { readonly settings: Partial<PdResourceGroupSettings>; readonly scope: GroupScope },
     call: PdOperationCall,
@@ -166,8 +168,8 @@ export class ResourceGroupCalls {
     group.keyspaceId = create(compact.resource_manager_KeyspaceIDValue, keyspaceOf(scope));
     group.RUStats = undefined;
     // Clear the token count, or PD would add it to the group's balance (`GroupTokenBucket.patch()`).
-    bucketOf(group).bucket.tokens = 0;
-    await this.#link.call(compact.ResourceManager_ModifyResourceGroup, { group }, { ...call, isWrite: true });
+    ensureTokenBucket(group).bucket.tokens = 0;
+    await this.#conn.call(compact.ResourceManager_ModifyResourceGroup, { group }, { ...call, isWrite: true });
   }
 
   /** Returns whether the group existed. */
@@ -176,7 +178,7 @@ export class ResourceGroupCalls {
     // PD 8 reports success when it deletes a missing group.
     if (await this.#load(name, scope, call) === undefined) return false;
     try {
-      await this.#link.call(compact.ResourceManager_DeleteResourceGroup, request, { ...call, isWrite: true });
+      await this.#conn.call(compact.ResourceManager_DeleteResourceGroup, request, { ...call, isWrite: true });
       return true;
     } catch (error) {
       if (!hasPdMessage(error, "resource-group-not-found")) throw error;
@@ -188,16 +190,16 @@ export class ResourceGroupCalls {
   /** Adds to a group's consumption; a `misuse` error if the group does not exist. */
   async report(
     name: string,
-    { used, scope }: { readonly used: Partial<PdConsumption>; readonly scope: GroupScope },
+    { usage, scope }: { readonly usage: Partial<PdConsumption>; readonly scope: GroupScope },
     call: PdOperationCall,
   ): Promise<void> {
-    const responses = await acquireTokens({ link: this.#link, managers: this.#managers }, {
+    const responses = await acquireTokens({ conn: this.#conn, managers: this.#managers }, {
       requests: [{
         resourceGroupName: name,
         keyspaceId: keyspaceOf(scope),
         // Report only; request no tokens.
         request: { case: "ruItems", value: { requestRU: [] } },
-        consumptionSinceLastRequest: encodeConsumption(used),
+        consumptionSinceLastRequest: encodeConsumption(usage),
       }],
       targetRequestPeriodMs: BigInt(PERIOD_MS),
       clientUniqueId: 0n,
@@ -210,7 +212,7 @@ export class ResourceGroupCalls {
   /** Returns the RU version that PD uses to account for a keyspace's consumption. */
   async unitVersion({ keyspaceId }: GroupScope, call: PdOperationCall): Promise<number> {
     const config = await this.controllerConfig(call);
-    return unitVersionOf(config === undefined ? undefined : JSON.parse(config), keyspaceId);
+    return parseRuVersion(config === undefined ? undefined : JSON.parse(config), keyspaceId);
   }
 
   /** Returns the resource controller's JSON configuration from MetaStorage, if any. */
@@ -221,7 +223,7 @@ export class ResourceGroupCalls {
   }
 
   async #assertSupports(capability: Capability, call: PdOperationCall): Promise<void> {
-    assertPdSupports(await withLeaderVersion(this.#link, call), capability);
+    assertPdSupports(await withLeaderVersion(this.#conn, call), capability);
   }
 
   async #load(
@@ -233,7 +235,7 @@ export class ResourceGroupCalls {
     if (withRuStats) await this.#assertSupports(GROUP_CONSUMPTION, call);
     const request = { resourceGroupName: name, keyspaceId: keyspaceOf(scope), withRuStats };
     try {
-      const { group } = await this.#link.call(compact.ResourceManager_GetResourceGroup, request, call);
+      const { group } = await this.#conn.call(compact.ResourceManager_GetResourceGroup, request, call);
       return group;
     } catch (error) {
       if (hasPdMessage(error, "resource-group-not-found")) return undefined;
@@ -252,7 +254,7 @@ function keyspaceOf({ keyspaceId }: GroupScope): { readonly keyspace: KeyspaceID
   return { keyspace: { case: "value", value: keyspaceId } };
 }
 
-function readGroup(group: ResourceGroup, withConsumption: boolean): PdResourceGroup {
+function groupFromProto(group: ResourceGroup, withConsumption: boolean): PdResourceGroup {
   const settings = group.rUSettings?.rU?.settings;
   const burst = Number(settings?.burstLimit ?? 0n);
   return {
@@ -261,11 +263,11 @@ function readGroup(group: ResourceGroup, withConsumption: boolean): PdResourceGr
     burst: burst === MODERATED_BURST_LIMIT ? "moderated" : burst < 0 ? "unlimited" : burst,
     priority: group.priority,
     backgroundJobs: group.backgroundSettings?.jobTypes ?? [],
-    ...(withConsumption ? { consumption: readConsumption(group.RUStats) } : {}),
+    ...(withConsumption ? { consumption: consumptionFromProto(group.RUStats) } : {}),
   };
 }
 
-function readConsumption(stats: Consumption | undefined): PdConsumption {
+function consumptionFromProto(stats: Consumption | undefined): PdConsumption {
   return {
     readUnits: stats?.rRU ?? 0,
     writeUnits: stats?.wRU ?? 0,
@@ -281,20 +283,20 @@ function readConsumption(stats: Consumption | undefined): PdConsumption {
   };
 }
 
-function encodeConsumption(used: Partial<PdConsumption>): MessageInitShape<typeof ConsumptionSchema> {
-  const { readUnits, writeUnits, readBytes, writeBytes, cpuMs, reads, writes } = used;
+function encodeConsumption(usage: Partial<PdConsumption>): MessageInitShape<typeof ConsumptionSchema> {
+  const { readUnits, writeUnits, readBytes, writeBytes, cpuMs, reads, writes } = usage;
   return {
     ...{ rRU: readUnits ?? 0, wRU: writeUnits ?? 0, readBytes: readBytes ?? 0, writeBytes: writeBytes ?? 0 },
     ...{ totalCpuTimeMs: cpuMs ?? 0, kvReadRpcCount: reads ?? 0, kvWriteRpcCount: writes ?? 0 },
-    readCrossAzTrafficBytes: BigInt(Math.round(used.otherZoneBytes ?? 0)),
-    tikvRUV2: used.version2Units ?? 0,
+    readCrossAzTrafficBytes: BigInt(Math.round(usage.otherZoneBytes ?? 0)),
+    tikvRUV2: usage.version2Units ?? 0,
   };
 }
 
 /** Applies the given settings and keeps the others. */
 function applySettings(group: ResourceGroup, settings: Partial<PdResourceGroupSettings>): void {
   const { unitsPerSecond, burst, priority, backgroundJobs } = settings;
-  const { limits } = bucketOf(group);
+  const { limits } = ensureTokenBucket(group);
   // If the burst limit equals the fill rate (one second of tokens), keep them equal when the rate changes.
   const burstFollowsRate = limits.burstLimit === limits.fillRate;
   if (unitsPerSecond !== undefined) limits.fillRate = BigInt(unitsPerSecond);
@@ -308,7 +310,7 @@ function applySettings(group: ResourceGroup, settings: Partial<PdResourceGroupSe
 }
 
 /** Returns a group's RU token bucket, creating it if absent. */
-function bucketOf(
+function ensureTokenBucket(
   group: ResourceGroup,
 ): { readonly bucket: TokenBucket; readonly limits: TokenLimitSettings } {
   group.rUSettings ??= create(compact.resource_manager_GroupRequestUnitSettings);
@@ -332,13 +334,13 @@ export interface PdResourceGroupOptions extends CallOptions {
  * a group belong to `"default"`, which always exists.
  */
 export class PdResourceGroups {
-  readonly #calls: ResourceGroupCalls;
-  readonly #run: PdRun;
+  readonly #client: ResourceGroupClient;
+  readonly #run: PdOperationRunner;
   readonly #keyspaceId: number;
 
   /** @internal */
-  constructor(calls: ResourceGroupCalls, run: PdRun, keyspaceId: number) {
-    this.#calls = calls;
+  constructor(client: ResourceGroupClient, run: PdOperationRunner, keyspaceId: number) {
+    this.#client = client;
     this.#run = run;
     this.#keyspaceId = keyspaceId;
   }
@@ -348,7 +350,7 @@ export class PdResourceGroups {
     return this.#run(
       "pd.resourceGroups.list",
       options,
-      (call, { consumption }) => this.#calls.list(this.#scope(consumption), call),
+      (call, { consumption }) => this.#client.list(this.#scope(consumption), call),
       GROUP_OPTIONS,
     );
   }
@@ -358,7 +360,7 @@ export class PdResourceGroups {
     return this.#run(
       "pd.resourceGroups.get",
       options,
-      (call, { consumption }) => this.#calls.get(checkGroupName(name), this.#scope(consumption), call),
+      (call, { consumption }) => this.#client.get(checkGroupName(name), this.#scope(consumption), call),
       GROUP_OPTIONS,
     );
   }
@@ -386,7 +388,7 @@ export class PdResourceGroups {
       checkGroupName(name);
       checkSettings(settings);
       checkUnits(settings.unitsPerSecond);
-      return this.#calls.add(name, { settings, scope: this.#scope() }, call);
+      return this.#client.add(name, { settings, scope: this.#scope() }, call);
     });
   }
 
@@ -403,7 +405,7 @@ export class PdResourceGroups {
     return this.#run("pd.resourceGroups.change", options, (call) => {
       checkGroupName(name);
       checkSettings(settings);
-      return this.#calls.change(name, { settings, scope: this.#scope() }, call);
+      return this.#client.update(name, { settings, scope: this.#scope() }, call);
     });
   }
 
@@ -413,7 +415,7 @@ export class PdResourceGroups {
       if (checkGroupName(name) === "default") {
         throw new RangeError('Cannot delete resource group "default": it belongs to every keyspace');
       }
-      return this.#calls.delete(name, this.#scope(), call);
+      return this.#client.delete(name, this.#scope(), call);
     });
   }
 
@@ -421,14 +423,14 @@ export class PdResourceGroups {
    * Adds external usage, such as that of a cache, to a group's `consumption` without throttling it. An
    * unknown group is a `misuse` error.
    */
-  report(name: string, used: Partial<PdConsumption>, options: CallOptions = {}): Promise<void> {
+  report(name: string, usage: Partial<PdConsumption>, options: CallOptions = {}): Promise<void> {
     return this.#run("pd.resourceGroups.report", options, (call) => {
       checkGroupName(name);
-      checkNames("the use of a resource group", used, CONSUMPTION_NAMES);
-      for (const [field, amount] of Object.entries(used)) {
+      checkNames("the use of a resource group", usage, CONSUMPTION_NAMES);
+      for (const [field, amount] of Object.entries(usage)) {
         if (amount !== undefined) checkNumber(field, amount, AMOUNT_RANGE);
       }
-      return this.#calls.report(name, { used, scope: this.#scope() }, call);
+      return this.#client.report(name, { usage, scope: this.#scope() }, call);
     });
   }
 
@@ -440,7 +442,7 @@ export class PdResourceGroups {
     return this.#run(
       "pd.resourceGroups.unitVersion",
       options,
-      (call) => this.#calls.unitVersion(this.#scope(), call),
+      (call) => this.#client.unitVersion(this.#scope(), call),
     );
   }
 
@@ -487,7 +489,7 @@ function checkUnits(unitsPerSecond: number): void {
  * from its response. Versions of the microservice before 2026 load new groups only when they become primary.
  */
 export async function acquireTokens(
-  { link, managers }: { readonly link: PdLink; readonly managers: ServiceNodes },
+  { conn, managers }: { readonly conn: PdConnection; readonly managers: MicroserviceClient },
   init: MessageInitShape<typeof compact.resource_manager_TokenBucketsRequest>,
   deadline: Deadline,
 ): Promise<readonly TokenBucketResponse[]> {
@@ -499,7 +501,7 @@ export async function acquireTokens(
     !servedGroups.has(resourceGroupName)
   );
   if (remainingRequests.length === 0) return response?.responses ?? [];
-  const { responses } = await link.exchange(method, { ...request, requests: remainingRequests }, {
+  const { responses } = await conn.exchange(method, { ...request, requests: remainingRequests }, {
     deadline,
   });
   return [...response?.responses ?? [], ...responses];

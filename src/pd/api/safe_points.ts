@@ -4,7 +4,7 @@ import * as compact from "../../../gen/compact.ts";
 import type { Timestamp } from "../../types.ts";
 import { NULL_KEYSPACE_ID } from "../../codec/keyspace.ts";
 import { isUnimplemented } from "../errors.ts";
-import type { PdCall, PdLink } from "../connection/link.ts";
+import type { PdCall, PdConnection } from "../connection/link.ts";
 import { utf8Encode } from "../../bytes/utf8.ts";
 
 /** The lower bound of readable snapshots. */
@@ -20,35 +20,35 @@ export interface SnapshotBound {
 
 /** Reads the safe point that limits snapshots. */
 export class SafePointLoader {
-  readonly #link: PdLink;
+  readonly #conn: PdConnection;
   /**
    * After UNIMPLEMENTED, `GetGCState` is skipped until this time. PD may be upgraded while the client runs.
    */
   #nextProbeAt = -Infinity;
 
-  constructor(link: PdLink) {
-    this.#link = link;
+  constructor(conn: PdConnection) {
+    this.#conn = conn;
   }
 
   /** Returns the oldest timestamp at which the keyspace may be read. */
   async txnSafePoint(keyspaceId: number, call: PdCall): Promise<SnapshotBound> {
-    const { header, environment: { clock } } = this.#link;
+    const { header, environment: { clock } } = this.#conn;
     if (clock.now() >= this.#nextProbeAt) {
       try {
         const keyspaceScope = { keyspace: { case: "keyspaceId", value: keyspaceId } } as const;
         const request = { header, keyspaceScope, excludeGcBarriers: true };
-        const { gcState } = await this.#link.call(compact.PD_GetGCState, request, call);
-        const keyspaceBound = { ts: (gcState?.txnSafePoint ?? 0n) as Timestamp, isCollecting: false };
-        if (!gcState?.isKeyspaceLevelGc || keyspaceId === NULL_KEYSPACE_ID) return keyspaceBound;
+        const { gcState } = await this.#conn.call(compact.PD_GetGCState, request, call);
+        const keyspaceSafePoint = { ts: (gcState?.txnSafePoint ?? 0n) as Timestamp, isCollecting: false };
+        if (!gcState?.isKeyspaceLevelGc || keyspaceId === NULL_KEYSPACE_ID) return keyspaceSafePoint;
         // TiKV applies the unified GC safe point to every keyspace.
-        const shared = await this.txnSafePoint(NULL_KEYSPACE_ID, call);
-        return shared.ts > keyspaceBound.ts ? shared : keyspaceBound;
+        const unified = await this.txnSafePoint(NULL_KEYSPACE_ID, call);
+        return unified.ts > keyspaceSafePoint.ts ? unified : keyspaceSafePoint;
       } catch (error) {
         if (!isUnimplemented(error)) throw error;
         this.#nextProbeAt = clock.now() + PROBE_INTERVAL_MS;
       }
     }
-    return { ts: (await loadSafePoints(this.#link, call)).txnSafePoint, isCollecting: true };
+    return { ts: (await loadSafePoints(this.#conn, call)).txnSafePoint, isCollecting: true };
   }
 }
 
@@ -65,11 +65,11 @@ export interface SafePoints {
  * Loads both safe points. Some GC workers do not publish a transaction safe point, so the GC safe point is
  * used if it is later.
  */
-export async function loadSafePoints(link: PdLink, call: PdCall): Promise<SafePoints> {
-  const { safePoint } = await link.call(compact.PD_GetGCSafePoint, { header: link.header }, call);
-  const published = await loadPublished(link, call);
+export async function loadSafePoints(conn: PdConnection, call: PdCall): Promise<SafePoints> {
+  const { safePoint } = await conn.call(compact.PD_GetGCSafePoint, { header: conn.header }, call);
+  const savedSafePoint = await loadSavedSafePoint(conn, call);
   return {
-    txnSafePoint: (published > safePoint ? published : safePoint) as Timestamp,
+    txnSafePoint: (savedSafePoint > safePoint ? savedSafePoint : safePoint) as Timestamp,
     gcSafePoint: safePoint as Timestamp,
   };
 }
@@ -78,16 +78,16 @@ export async function loadSafePoints(link: PdLink, call: PdCall): Promise<SafePo
  * Publishes a transaction safe point. PD has no conditional put, so if the put overwrites a later safe point,
  * the later one is restored.
  */
-export async function publishSafePoint(link: PdLink, ts: bigint, call: PdCall): Promise<void> {
-  const request = { ...keyRequest(link), value: utf8Encode(String(ts)), prevKv: true };
-  const { prevKv } = await link.call(compact.MetaStorage_Put, request, { ...call, isWrite: true });
+export async function publishSafePoint(conn: PdConnection, ts: bigint, call: PdCall): Promise<void> {
+  const request = { ...keyRequest(conn), value: utf8Encode(String(ts)), prevKv: true };
+  const { prevKv } = await conn.call(compact.MetaStorage_Put, request, { ...call, isWrite: true });
   const previous = parseSafePoint(prevKv?.value);
-  if (previous > ts) await publishSafePoint(link, previous, call);
+  if (previous > ts) await publishSafePoint(conn, previous, call);
 }
 
-async function loadPublished(link: PdLink, call: PdCall): Promise<bigint> {
+async function loadSavedSafePoint(conn: PdConnection, call: PdCall): Promise<bigint> {
   try {
-    const { kvs } = await link.call(compact.MetaStorage_Get, keyRequest(link), call);
+    const { kvs } = await conn.call(compact.MetaStorage_Get, keyRequest(conn), call);
     return parseSafePoint(kvs[0]?.value);
   } catch (error) {
     // Without the MetaStorage service, readers fall back to the GC safe point.
@@ -97,7 +97,7 @@ async function loadPublished(link: PdLink, call: PdCall): Promise<bigint> {
 }
 
 function keyRequest(
-  { header: { clusterId, callerId } }: PdLink,
+  { header: { clusterId, callerId } }: PdConnection,
 ): { readonly header: { readonly clusterId: bigint; readonly source: string }; readonly key: Uint8Array } {
   return { header: { clusterId, source: callerId }, key: utf8Encode(SAVED_SAFE_POINT_KEY) };
 }

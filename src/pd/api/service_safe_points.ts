@@ -8,7 +8,7 @@ import { utf8Encode } from "../../bytes/utf8.ts";
 import { TikvError } from "../../errors.ts";
 import type { Timestamp } from "../../types.ts";
 import { actionOf, PdHttpError } from "../errors.ts";
-import type { PdCall, PdLink } from "../connection/link.ts";
+import type { PdCall, PdConnection } from "../connection/link.ts";
 
 /** A service safe point, with the fields of a PD 9 barrier. */
 export interface ServiceSafePoint {
@@ -22,35 +22,35 @@ export interface ServiceSafePoint {
  * requested timestamp, PD has ignored the update.
  */
 export async function setServiceSafePoint(
-  link: PdLink,
-  point: ServiceSafePoint,
+  conn: PdConnection,
+  safePoint: ServiceSafePoint,
   call: PdCall,
 ): Promise<Timestamp> {
-  return (await update(link, { ...point, barrierId: escapeId(point.barrierId) }, call)).ts;
+  return (await update(conn, { ...safePoint, barrierId: escapeId(safePoint.barrierId) }, call)).ts;
 }
 
 /** Deletes a service safe point, if it exists. */
-export async function deleteServiceSafePoint(link: PdLink, name: string, call: PdCall): Promise<void> {
+export async function deleteServiceSafePoint(conn: PdConnection, name: string, call: PdCall): Promise<void> {
   const remove = (barrierId: string): Promise<unknown> =>
-    update(link, { barrierId, barrierTs: 0n, ttlSeconds: 0n }, call);
+    update(conn, { barrierId, barrierTs: 0n, ttlSeconds: 0n }, call);
   const id = escapeId(name);
   await remove(id);
   // Another client may have stored the name unescaped. Delete the unescaped ID only if PD lists it: its etcd
   // path could otherwise resolve to a different key.
-  if (id !== name && (await list(link, call)).some(({ service_id }) => service_id === name)) {
+  if (id !== name && (await list(conn, call)).some(({ service_id }) => service_id === name)) {
     await remove(name);
   }
 }
 
 /** Lists the service safe points other than `gc_worker`, including expired ones. */
-export async function listServiceSafePoints(link: PdLink, call: PdCall): Promise<ServiceSafePoint[]> {
-  const points = (await list(link, call)).filter(({ service_id }) => service_id !== GC_WORKER);
+export async function listServiceSafePoints(conn: PdConnection, call: PdCall): Promise<ServiceSafePoint[]> {
+  const services = (await list(conn, call)).filter(({ service_id }) => service_id !== GC_WORKER);
   let currentSeconds: bigint | undefined;
   const safePoints: ServiceSafePoint[] = [];
-  for (const { service_id, safe_point, expired_at } of points) {
+  for (const { service_id, safe_point, expired_at } of services) {
     let ttlSeconds = BigInt(expired_at);
     if (ttlSeconds < FOREVER_SECONDS) {
-      currentSeconds ??= await nowSeconds(link, call);
+      currentSeconds ??= await nowSeconds(conn, call);
       ttlSeconds = ttlSeconds > currentSeconds ? ttlSeconds - currentSeconds : 0n;
     }
     safePoints.push({ barrierId: unescapeId(service_id), barrierTs: BigInt(safe_point), ttlSeconds });
@@ -63,39 +63,39 @@ export async function listServiceSafePoints(link: PdLink, call: PdCall): Promise
  * returned timestamp.
  */
 export async function advanceGcWorkerSafePoint(
-  link: PdLink,
+  conn: PdConnection,
   target: Timestamp,
   call: PdCall,
 ): Promise<{ readonly ts: Timestamp; readonly blocker: string | undefined }> {
   const updateGcWorker = (barrierTs: bigint): ReturnType<typeof update> =>
-    update(link, { barrierId: GC_WORKER, barrierTs, ttlSeconds: FOREVER_SECONDS }, call);
+    update(conn, { barrierId: GC_WORKER, barrierTs, ttlSeconds: FOREVER_SECONDS }, call);
   let blocker: string | undefined;
   // If a barrier blocks the target and `gc_worker` stayed there, it would become the minimum once the barrier
   // is removed. PD would then reject barriers for MVCC versions that still exist. So move `gc_worker` back
   // until it equals the minimum.
   for (let ts = target;;) {
-    const minimum = await updateGcWorker(ts);
+    const minSafePoint = await updateGcWorker(ts);
     // Return the target even if the minimum is later: another GC worker set that value, and may itself have
     // been blocked by a barrier.
-    if (minimum.ts >= target) return { ts: target, blocker: undefined };
-    if (minimum.id !== GC_WORKER) blocker = unescapeId(minimum.id);
-    if (minimum.ts === ts) return { ts, blocker };
-    ts = minimum.ts;
+    if (minSafePoint.ts >= target) return { ts: target, blocker: undefined };
+    if (minSafePoint.id !== GC_WORKER) blocker = unescapeId(minSafePoint.id);
+    if (minSafePoint.ts === ts) return { ts, blocker };
+    ts = minSafePoint.ts;
   }
 }
 
 async function update(
-  link: PdLink,
+  conn: PdConnection,
   { barrierId, barrierTs, ttlSeconds }: ServiceSafePoint,
   call: PdCall,
 ): Promise<{ readonly id: string; readonly ts: Timestamp }> {
   const request = {
-    header: link.header,
+    header: conn.header,
     serviceId: utf8Encode(barrierId),
     TTL: ttlSeconds,
     safePoint: barrierTs,
   };
-  const response = await link.call(compact.PD_UpdateServiceGCSafePoint, request, { ...call, isWrite: true });
+  const response = await conn.call(compact.PD_UpdateServiceGCSafePoint, request, { ...call, isWrite: true });
   return { id: new TextDecoder().decode(response.serviceId), ts: response.minSafePoint as Timestamp };
 }
 
@@ -109,9 +109,9 @@ interface ServiceJson {
  * Lists the service safe points through the HTTP API, since there is no gRPC method. Returns none if a custom
  * transport or a proxy lacks that API.
  */
-async function list(link: PdLink, call: PdCall): Promise<readonly ServiceJson[]> {
+async function list(conn: PdConnection, call: PdCall): Promise<readonly ServiceJson[]> {
   try {
-    const response = await link.http({ method: "GET", target: "/pd/api/v1/gc/safepoint" }, call);
+    const response = await conn.http({ method: "GET", target: "/pd/api/v1/gc/safepoint" }, call);
     return (response as { service_gc_safe_points?: ServiceJson[] | null }).service_gc_safe_points ?? [];
   } catch (cause) {
     const isUnavailable = cause instanceof PdHttpError
@@ -119,14 +119,14 @@ async function list(link: PdLink, call: PdCall): Promise<readonly ServiceJson[]>
       : TikvError.is(cause) && cause.kind === "unsupported";
     if (!isUnavailable) throw cause;
     const message = "Cannot list GC barriers: before version 9, this needs the HTTP API of PD";
-    link.observe({ type: "warning", message, cause });
+    conn.observe({ type: "warning", message, cause });
     return [];
   }
 }
 
 /** PD expires service safe points by its TSO, which can differ from the local clock. */
-async function nowSeconds(link: PdLink, call: PdCall): Promise<bigint> {
-  const { timestamp } = await link.call(compact.PD_GetMinTS, { header: link.header }, call);
+async function nowSeconds(conn: PdConnection, call: PdCall): Promise<bigint> {
+  const { timestamp } = await conn.call(compact.PD_GetMinTS, { header: conn.header }, call);
   return (timestamp?.physical ?? 0n) / 1000n;
 }
 

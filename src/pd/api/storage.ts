@@ -5,12 +5,12 @@ import { toOwnBytes } from "../../bytes/ownership.ts";
 import type { KeyInput } from "../../bytes/utf8.ts";
 import * as schema from "../../config/schema.ts";
 import type { CallOptions } from "../../types.ts";
-import type { PdRun } from "../connection/link.ts";
+import type { PdOperationRunner } from "../connection/link.ts";
 import {
+  type MetaStorageClient,
   type PdStorageEntries,
   type PdStorageRevision,
   type PdStorageWrite,
-  type StorageCalls,
   storageKey,
   storageRange,
 } from "./storage_calls.ts";
@@ -103,13 +103,13 @@ export type StorageWatcher = (watch: StorageWatch) => AsyncIterable<PdStorageRev
  * ```
  */
 export class PdStorage {
-  readonly #calls: StorageCalls;
-  readonly #run: PdRun;
+  readonly #client: MetaStorageClient;
+  readonly #run: PdOperationRunner;
   readonly #watch: StorageWatcher;
 
   /** @internal */
-  constructor(calls: StorageCalls, run: PdRun, watch: StorageWatcher) {
-    this.#calls = calls;
+  constructor(client: MetaStorageClient, run: PdOperationRunner, watch: StorageWatcher) {
+    this.#client = client;
     this.#run = run;
     this.#watch = watch;
   }
@@ -118,7 +118,7 @@ export class PdStorage {
   get(key: KeyInput, options: PdStorageGetOptions = {}): Promise<Uint8Array | undefined> {
     return this.#run("pd.storage.get", options, async (call, { revision = 0n }) => {
       const range = { key: storageKey(key), rangeEnd: new Uint8Array(0) };
-      return (await this.#calls.load(range, { limit: 0, revision }, call)).entries[0]?.value;
+      return (await this.#client.load(range, { limit: 0, revision }, call)).entries[0]?.value;
     }, GET_OPTIONS);
   }
 
@@ -127,7 +127,7 @@ export class PdStorage {
     return this.#run(
       "pd.storage.list",
       options,
-      (call, { limit, revision = 0n }) => this.#calls.load(storageRange(range), { limit, revision }, call),
+      (call, { limit, revision = 0n }) => this.#client.load(storageRange(range), { limit, revision }, call),
       LIST_OPTIONS,
     );
   }
@@ -138,7 +138,7 @@ export class PdStorage {
       "pd.storage.put",
       options,
       (call, { leaseId = 0n, withPrevious }) =>
-        this.#calls.put(storageKey(key), { value: toOwnBytes(value), leaseId, withPrevious }, call),
+        this.#client.put(storageKey(key), { value: toOwnBytes(value), leaseId, withPrevious }, call),
       PUT_OPTIONS,
     );
   }
@@ -148,7 +148,7 @@ export class PdStorage {
     return this.#run(
       "pd.storage.delete",
       options,
-      (call, { withPrevious }) => this.#calls.delete(storageKey(key), withPrevious, call),
+      (call, { withPrevious }) => this.#client.delete(storageKey(key), withPrevious, call),
       WRITE_OPTIONS,
     );
   }

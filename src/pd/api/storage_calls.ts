@@ -8,7 +8,7 @@ import { type KeyInput } from "../../bytes/utf8.ts";
 import { TikvError } from "../../errors.ts";
 import type { Entry } from "../../types.ts";
 import { hasPdMessage, PdCompactedError } from "../errors.ts";
-import type { PdCall, PdLink, PdOperationCall } from "../connection/link.ts";
+import type { PdCall, PdConnection, PdOperationCall } from "../connection/link.ts";
 
 /** Entries of PD's storage at one revision. */
 export interface PdStorageEntries {
@@ -52,11 +52,11 @@ export interface StorageRange {
   readonly rangeEnd: Uint8Array;
 }
 
-export class StorageCalls {
-  readonly #link: PdLink;
+export class MetaStorageClient {
+  readonly #conn: PdConnection;
 
-  constructor(link: PdLink) {
-    this.#link = link;
+  constructor(conn: PdConnection) {
+    this.#conn = conn;
   }
 
   /** Loads a range. A limit of 0 is unlimited, and revision 0 is the latest. */
@@ -67,7 +67,7 @@ export class StorageCalls {
   ): Promise<PdStorageEntries> {
     const request = { header: this.#header(), ...range, limit: BigInt(limit), revision };
     try {
-      const response = await this.#link.call(compact.MetaStorage_Get, request, call);
+      const response = await this.#conn.call(compact.MetaStorage_Get, request, call);
       return {
         entries: response.kvs.map(({ key, value }) => copyTree({ key, value })),
         hasMore: response.more,
@@ -91,18 +91,18 @@ export class StorageCalls {
   ): Promise<PdStorageWrite> {
     const { value, leaseId: lease, withPrevious: prevKv } = write;
     const request = { header: this.#header(), key, value, lease, prevKv };
-    const response = await this.#link.call(compact.MetaStorage_Put, request, { ...call, isWrite: true });
+    const response = await this.#conn.call(compact.MetaStorage_Put, request, { ...call, isWrite: true });
     return toWriteResult(response.header?.revision, prevKv ? [response.prevKv] : undefined, call);
   }
 
   async delete(key: Uint8Array, withPrevious: boolean, call: PdOperationCall): Promise<PdStorageWrite> {
     const request = { header: this.#header(), key, prevKv: withPrevious };
-    const response = await this.#link.call(compact.MetaStorage_Delete, request, { ...call, isWrite: true });
+    const response = await this.#conn.call(compact.MetaStorage_Delete, request, { ...call, isWrite: true });
     return toWriteResult(response.header?.revision, withPrevious ? response.prevKvs : undefined, call);
   }
 
   #header(): { readonly clusterId: bigint; readonly source: string } {
-    const { clusterId, callerId } = this.#link.header;
+    const { clusterId, callerId } = this.#conn.header;
     return { clusterId, source: callerId };
   }
 }

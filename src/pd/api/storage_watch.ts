@@ -11,8 +11,8 @@ import { copyTree } from "../../bytes/ownership.ts";
 import { TikvError } from "../../errors.ts";
 import { fromConnectError, singleMessage } from "../connection/channel.ts";
 import { actionOf, hasGenericCode, PdCompactedError, waitBeforeRetry } from "../errors.ts";
-import type { PdLink } from "../connection/link.ts";
-import type { PdStorageChange, PdStorageRevision, StorageCalls, StorageRange } from "./storage_calls.ts";
+import type { PdConnection } from "../connection/link.ts";
+import type { MetaStorageClient, PdStorageChange, PdStorageRevision, StorageRange } from "./storage_calls.ts";
 
 export interface StorageWatch {
   /** The name of the public call, such as `"pd.storage.watch"`. */
@@ -25,42 +25,46 @@ export interface StorageWatch {
 
 /** Yields a range's changes by revision, until the signal aborts or the client closes. */
 export async function* watchStorage(
-  link: PdLink,
-  calls: StorageCalls,
+  conn: PdConnection,
+  client: MetaStorageClient,
   watch: StorageWatch,
 ): AsyncGenerator<PdStorageRevision, void> {
-  const { clock } = link.environment;
-  const parent = link.operation(watch.name, new Deadline(clock, Infinity, watch.signal));
-  let cancelScope: ReturnType<typeof link.scope.track> | undefined;
-  link.options.idleDetector?.hold();
+  const { clock } = conn.environment;
+  const parent = conn.operation(watch.name, new Deadline(clock, Infinity, watch.signal));
+  let cancelScope: ReturnType<typeof conn.scope.track> | undefined;
+  conn.options.idleDetector?.hold();
   try {
-    cancelScope = link.scope.track(parent.deadline.signal);
+    cancelScope = conn.scope.track(parent.deadline.signal);
     const deadline = new Deadline(clock, Infinity, cancelScope.signal);
-    let after = watch.afterRevision;
+    let lastRevision = watch.afterRevision;
     for (;;) {
       // Reset the backoff for each stream.
       const operation = parent.fork({ deadline });
       // Reading the current revision also locates a reachable PD leader for the stream.
-      const currentRevision = await calls.revision({ deadline, operation });
-      const stream = new WatchStream(link, calls, { watch, deadline, after: after ?? currentRevision });
+      const currentRevision = await client.revision({ deadline, operation });
+      const stream = new WatchStream(conn, client, {
+        watch,
+        deadline,
+        lastRevision: lastRevision ?? currentRevision,
+      });
       try {
         for (;;) {
           const response = await next(stream, operation);
           if (response === undefined) break;
-          yield* revisionsOf(response, watch.withPrevious);
+          yield* groupByRevision(response, watch.withPrevious);
           // Advance only after the caller has consumed the revisions.
           stream.lastRevision = response.events.at(-1)?.kv?.modRevision ?? stream.lastRevision;
         }
       } finally {
         stream.close();
       }
-      after = stream.lastRevision;
+      lastRevision = stream.lastRevision;
     }
   } catch (error) {
     throw withCallerFrames(parent.fail(error));
   } finally {
     cancelScope?.release();
-    link.options.idleDetector?.release();
+    conn.options.idleDetector?.release();
   }
 }
 
@@ -87,7 +91,7 @@ function canResume(error: unknown): boolean {
 interface WatchStreamOptions {
   readonly watch: StorageWatch;
   readonly deadline: Deadline;
-  readonly after: bigint;
+  readonly lastRevision: bigint;
 }
 
 /** A watch stream to the member that was PD leader when the stream was opened. */
@@ -96,24 +100,28 @@ class WatchStream {
   lastRevision: bigint;
   leaderChanged = false;
   hasResponded = false;
-  readonly #link: PdLink;
-  readonly #calls: StorageCalls;
+  readonly #conn: PdConnection;
+  readonly #client: MetaStorageClient;
   readonly #address: string;
   readonly #deadline: Deadline;
   readonly #controller = new AbortController();
   readonly #cleanups: (() => void)[];
   readonly #responses: AsyncIterator<WatchResponse>;
 
-  constructor(link: PdLink, calls: StorageCalls, { watch, deadline, after }: WatchStreamOptions) {
-    this.lastRevision = after;
-    this.#link = link;
-    this.#calls = calls;
-    this.#address = link.members.current.leader.address;
+  constructor(
+    conn: PdConnection,
+    client: MetaStorageClient,
+    { watch, deadline, lastRevision }: WatchStreamOptions,
+  ) {
+    this.lastRevision = lastRevision;
+    this.#conn = conn;
+    this.#client = client;
+    this.#address = conn.members.current.leader.address;
     this.#deadline = new Deadline(deadline.clock, Infinity, this.#controller.signal);
     this.#cleanups = [
       deadline.onExpired(ACTION, (reason) => this.#controller.abort(reason)),
       // Reopen on a leader change: the old leader may be partitioned, and would then send no more events.
-      link.members.onLeader(({ address }) => {
+      conn.members.onLeader(({ address }) => {
         this.leaderChanged = true;
         this.#controller.abort(
           new TikvError("connection", `Cannot ${ACTION}: the PD leader is now ${address}`),
@@ -145,7 +153,7 @@ class WatchStream {
   }
 
   async *#open({ range, withPrevious }: StorageWatch): AsyncGenerator<WatchResponse, void> {
-    const { clusterId } = this.#link.header;
+    const { clusterId } = this.#conn.header;
     const request = {
       header: { clusterId },
       key: range.key,
@@ -153,7 +161,7 @@ class WatchStream {
       startRevision: this.lastRevision + 1n,
       prevKv: withPrevious,
     };
-    const { message } = await this.#link.channel.connect(this.#address).stream(
+    const { message } = await this.#conn.channel.connect(this.#address).stream(
       compact.MetaStorage_Watch,
       this.#controller.signal,
       undefined,
@@ -169,7 +177,7 @@ class WatchStream {
    * now.
    */
   #trackRevision(): () => void {
-    const { clock } = this.#link.environment;
+    const { clock } = this.#conn.environment;
     let polledRevision: bigint | undefined;
     const schedule = (): ReturnType<typeof clock.timer> =>
       clock.timer(REVISION_POLL_MS, () => {
@@ -177,7 +185,7 @@ class WatchStream {
           this.lastRevision = polledRevision;
         }
         polledRevision = undefined;
-        this.#calls.revision({ deadline: this.#deadline.within(REVISION_POLL_MS / 2) }).then((revision) => {
+        this.#client.revision({ deadline: this.#deadline.within(REVISION_POLL_MS / 2) }).then((revision) => {
           polledRevision = revision;
         }, () => {
           // Keep the old resume revision and retry in the next interval.
@@ -192,10 +200,10 @@ class WatchStream {
     const error = response.header?.error;
     if (error === undefined || error.type === ErrorType.OK) return response;
     if (error.type === ErrorType.DATA_COMPACTED) {
-      const { compactRevision: oldest } = response;
+      const { compactRevision } = response;
       const detail =
-        `history before revision ${oldest} was compacted, but the watch needs everything after ${this.lastRevision}`;
-      throw new PdCompactedError(`Cannot ${ACTION} at ${this.#address}: ${detail}`, oldest);
+        `history before revision ${compactRevision} was compacted, but the watch needs everything after ${this.lastRevision}`;
+      throw new PdCompactedError(`Cannot ${ACTION} at ${this.#address}: ${detail}`, compactRevision);
     }
     // The member's etcd watch failed; the request itself is valid.
     throw this.#connectionError(`PD returned ${error.message}`);
@@ -207,7 +215,10 @@ class WatchStream {
 }
 
 /** Groups events by revision. A revision never spans two responses. */
-function* revisionsOf({ events }: WatchResponse, withPrevious: boolean): Generator<PdStorageRevision, void> {
+function* groupByRevision(
+  { events }: WatchResponse,
+  withPrevious: boolean,
+): Generator<PdStorageRevision, void> {
   let revision: bigint | undefined;
   let changes: PdStorageChange[] = [];
   for (const { type, kv, prevKv } of events) {

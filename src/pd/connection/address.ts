@@ -76,12 +76,12 @@ export function schemeError(
   member: { readonly name: string; readonly clientUrls: readonly string[] },
   isTls: boolean,
 ): TikvError {
-  const advice = isTls
+  const hint = isTls
     ? "it serves without TLS: use http:// addresses and no TLS options"
     : 'it serves with TLS: use https:// addresses, and "tls" for its certificates unless a relay has them';
   return new TikvError(
     "tls",
-    `Cannot use PD member "${member.name}" at ${member.clientUrls.join(", ")}: ${advice}`,
+    `Cannot use PD member "${member.name}" at ${member.clientUrls.join(", ")}: ${hint}`,
   );
 }
 

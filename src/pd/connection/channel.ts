@@ -19,15 +19,15 @@ import { attributesOfServer } from "../../observe/tracer.ts";
 import { createConnectTransport } from "../../rpc/connect_transport.ts";
 import { errorOfStatus } from "../../rpc/grpc_status.ts";
 import type { HttpRequest, Metadata, Transport } from "../../rpc/transport.ts";
-import { errorOfHeader, parseHttpResponse, type PdHeaderError, withPdKind } from "../errors.ts";
+import { headerToError, parseHttpResponse, type PdHeaderError, withPdKind } from "../errors.ts";
 import { generatedMethod } from "../../../gen/lazy.ts";
 import type { CallScope } from "./call_scope.ts";
 
 /** A Connect transport for PD calls, or a function that returns one per address. */
 export type ControlTransport = ConnectTransport | ((address: string) => ConnectTransport);
 
-/** The settings and dependencies shared by `PdLink`, `PdChannel` and `Members`. */
-export interface PdLinkOptions extends Settings {
+/** The settings and dependencies shared by `PdConnection`, `PdChannel` and `Members`. */
+export interface PdConnectionConfig extends Settings {
   readonly endpoints: PdAddresses;
   readonly isTls: boolean;
   /** Carries gRPC calls unless `controlTransport` is set, and all HTTP requests. */
@@ -51,10 +51,10 @@ interface ConnectCall {
 
 /** Sends single requests to a given PD member, without retries or routing. */
 export class PdChannel {
-  readonly #options: PdLinkOptions;
+  readonly #options: PdConnectionConfig;
   readonly #connectTransports = new Map<string, ConnectTransport>();
 
-  constructor(options: PdLinkOptions) {
+  constructor(options: PdConnectionConfig) {
     this.#options = options;
   }
 
@@ -117,7 +117,7 @@ export class PdChannel {
         const remainingMs = deadline.remainingMs();
         const timeoutMs = remainingMs === Infinity ? undefined : remainingMs;
         const message = await call({ signal: deadline.signal, timeoutMs, metadata });
-        const headerError = errorOfHeader(responseErrorOf(message), { method: method.name, address });
+        const headerError = headerToError(responseErrorOf(message), { method: method.name, address });
         if (headerError !== undefined) throw headerError;
         return message;
       } catch (error) {

@@ -18,7 +18,7 @@ import type { CallOptions } from "../../types.ts";
 import type { Observer } from "../../observe/events.ts";
 import type { HttpRequest, Metadata } from "../../rpc/transport.ts";
 import { CallScope } from "./call_scope.ts";
-import { httpMethodLabel, PdChannel, type PdLinkOptions, PrefetchedResponses } from "./channel.ts";
+import { httpMethodLabel, PdChannel, type PdConnectionConfig, PrefetchedResponses } from "./channel.ts";
 import { Members, type Membership } from "./members.ts";
 import type { MemberUrl } from "./address.ts";
 import {
@@ -51,7 +51,7 @@ export interface PdCall {
 /**
  * Runs one public call: validates its options with `schema`, sets the deadline and adds context to errors.
  */
-export type PdRun = <T, O extends CallOptions, S extends CallOptions = CallOptions>(
+export type PdOperationRunner = <T, O extends CallOptions, S extends CallOptions = CallOptions>(
   name: string,
   options: O,
   work: (call: PdOperationCall, checked: S) => Promise<T>,
@@ -94,7 +94,7 @@ export interface PdHeader {
   readonly callerId: string;
 }
 
-export function headerOf(clusterId: bigint): PdHeader {
+export function requestHeader(clusterId: bigint): PdHeader {
   return { clusterId, callerId: CALLER_ID };
 }
 
@@ -102,7 +102,7 @@ export function headerOf(clusterId: bigint): PdHeader {
  * Calls the PD leader, retrying across leader changes and lost connections until the deadline. Every call is
  * safe to retry, because PD's writes set absolute values.
  */
-export class PdLink {
+export class PdConnection {
   readonly channel: PdChannel;
   readonly members: Members;
   readonly scope: CallScope = new CallScope();
@@ -110,7 +110,7 @@ export class PdLink {
   readonly environment: Environment;
   readonly observe: Observer;
   /** Replaced by `Pd.updateOptions()`, so read it for each request. */
-  options: PdLinkOptions;
+  options: PdConnectionConfig;
   /** Guards region lookups. */
   readonly regionBreaker: CircuitBreaker | undefined;
   /** The time until which each failed follower is skipped, by address. */
@@ -119,7 +119,7 @@ export class PdLink {
   /** The timer of the next probe of an unreachable leader. Calls are forwarded while it is set. */
   #probeTimer: Timer | undefined;
 
-  constructor(options: PdLinkOptions) {
+  constructor(options: PdConnectionConfig) {
     this.options = options;
     this.environment = options.environment;
     this.observe = options.observe;
@@ -136,7 +136,7 @@ export class PdLink {
   }
 
   get header(): PdHeader {
-    return headerOf(this.members.current.clusterId);
+    return requestHeader(this.members.current.clusterId);
   }
 
   /** Makes a unary call with retries. Rejects at the deadline or on a permanent error. */
@@ -183,7 +183,7 @@ export class PdLink {
     });
   }
 
-  /** Sends one message on a stream and returns the first response. Retries like {@linkcode PdLink.call}. */
+  /** Sends one message on a stream and returns the first response. Retries like {@linkcode PdConnection.call}. */
   exchange<I extends DescMessage, O extends DescMessage>(
     method: DescMethodBiDiStreaming<I, O>,
     request: MessageInitShape<I>,
@@ -197,7 +197,7 @@ export class PdLink {
     }, call);
   }
 
-  /** Sends an HTTP request. Retries like {@linkcode PdLink.call}. */
+  /** Sends an HTTP request. Retries like {@linkcode PdConnection.call}. */
   http(request: HttpRequest, call: PdCall): Promise<unknown> {
     // Followers proxy HTTP requests to the leader without a forwarding header.
     const send = ({ address }: PdRoute, deadline: Deadline) =>
@@ -265,9 +265,9 @@ export class PdLink {
     if (!this.options.tsoFollowerProxy || this.isForwarding) return this.leaderRoute();
     const { leader } = this.members.current;
     const followers = this.#usableFollowers();
-    const chosen = followers[Math.floor(this.environment.random.next() * (followers.length + 1))];
+    const follower = followers[Math.floor(this.environment.random.next() * (followers.length + 1))];
     return {
-      ...chosen === undefined ? this.leaderRoute() : forwardedRoute(chosen.address, leader),
+      ...follower === undefined ? this.leaderRoute() : forwardedRoute(follower.address, leader),
       isRandom: true,
     };
   }
@@ -410,8 +410,8 @@ export class PdLink {
 
   /** Picks a follower round-robin, skipping those that failed recently. */
   #pickFollower(): string | undefined {
-    const usable = this.#usableFollowers();
-    return usable.length === 0 ? undefined : usable[this.#nextFollower++ % usable.length]?.address;
+    const followers = this.#usableFollowers();
+    return followers.length === 0 ? undefined : followers[this.#nextFollower++ % followers.length]?.address;
   }
 
   #usableFollowers(): readonly MemberUrl[] {

@@ -7,7 +7,7 @@ import { Deadline } from "../../async/time/deadline.ts";
 import { SingleFlight } from "../../async/sync/single_flight.ts";
 import { type ErrorKind, TikvError, TimeoutError } from "../../errors.ts";
 import { type MemberUrl, memberUrl, schemeError } from "./address.ts";
-import type { PdChannel, PdLinkOptions } from "./channel.ts";
+import type { PdChannel, PdConnectionConfig } from "./channel.ts";
 import type { Operation } from "../../async/operation/operation.ts";
 import { RpcError } from "../../rpc/grpc_status.ts";
 import type { Settings } from "../../config/settings.ts";
@@ -50,14 +50,14 @@ export interface SeedResult {
  */
 export class Members {
   readonly #channel: PdChannel;
-  readonly #options: PdLinkOptions;
-  readonly #flights = new SingleFlight<"members", Membership>();
+  readonly #options: PdConnectionConfig;
+  readonly #singleFlight = new SingleFlight<"members", Membership>();
   readonly #listeners = new Set<(leader: MemberUrl) => void>();
   #current: Membership | undefined;
   #timer: Timer | undefined;
   readonly #closing = new AbortController();
 
-  constructor(channel: PdChannel, options: PdLinkOptions) {
+  constructor(channel: PdChannel, options: PdConnectionConfig) {
     this.#channel = channel;
     this.#options = options;
   }
@@ -123,7 +123,7 @@ export class Members {
    * `failedAddress` as the leader is used only as a last resort.
    */
   async refresh(deadline: Deadline, failedAddress?: string): Promise<Membership> {
-    return await this.#flights.run("members", {
+    return await this.#singleFlight.run("members", {
       deadline,
       action: "load the PD members",
       run: (signal) => this.#queryAll(signal, failedAddress),
@@ -147,7 +147,7 @@ export class Members {
     try {
       const response = await this.#getMembers(address, deadline);
       clusterId = response.header?.clusterId;
-      return { address, clusterId, membership: this.#membershipOf(response, address) };
+      return { address, clusterId, membership: this.#toMembership(response, address) };
     } catch (error) {
       return { address, clusterId, error };
     }
@@ -170,7 +170,7 @@ export class Members {
   }
 
   async #queryMember(address: string, deadline: Deadline): Promise<Membership> {
-    const response = this.#membershipOf(await this.#getMembers(address, deadline), address);
+    const response = this.#toMembership(await this.#getMembers(address, deadline), address);
     const { clusterId } = this.current;
     if (response.clusterId === clusterId) return response;
     throw new TikvError(
@@ -183,7 +183,7 @@ export class Members {
     return this.#channel.unary(address, compact.PD_GetMembers, {}, { deadline });
   }
 
-  #membershipOf(response: GetMembersResponse, address: string): Membership {
+  #toMembership(response: GetMembersResponse, address: string): Membership {
     const { isTls } = this.#options;
     const clusterId = response.header?.clusterId ?? 0n;
     const { leader } = response;

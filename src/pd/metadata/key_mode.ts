@@ -8,7 +8,7 @@ import { EMPTY } from "../../bytes/concat.ts";
 import { decodeBytes } from "../../bytes/memcomparable.ts";
 import { TikvError } from "../../errors.ts";
 import type { PdMeta } from "./meta.ts";
-import type { PdLink, PdOperationCall } from "../connection/link.ts";
+import type { PdConnection, PdOperationCall } from "../connection/link.ts";
 import type { PdRegion } from "./region.ts";
 
 /** Rejects unless the view's key encoding is known to match the cluster's data mode. */
@@ -18,8 +18,12 @@ export type KeyModeCheck = (call: PdOperationCall) => Promise<void>;
  * Rejects if the cluster holds transactional data. Used by a PD client without `keys`, which defaults to the
  * raw encoding.
  */
-export async function assertRawCluster(link: PdLink, meta: PdMeta, call: PdOperationCall): Promise<void> {
-  if (!await isTransactional(link, meta, call)) return;
+export async function assertRawCluster(
+  conn: PdConnection,
+  meta: PdMeta,
+  call: PdOperationCall,
+): Promise<void> {
+  if (!await isTransactional(conn, meta, call)) return;
   throw new TikvError(
     "misuse",
     `${call.operation.name} would write raw keys to a cluster with transactional data or keyspaces; ` +
@@ -42,13 +46,13 @@ export function isEncodedBoundary(key: Uint8Array): boolean {
  * Detects transactional data from the encoding of the first region boundary that is not a keyspace prefix.
  * Regions before that boundary are probed with a one-key scan.
  */
-async function isTransactional(link: PdLink, meta: PdMeta, call: PdOperationCall): Promise<boolean> {
+async function isTransactional(conn: PdConnection, meta: PdMeta, call: PdOperationCall): Promise<boolean> {
   for (let key: Uint8Array = EMPTY;;) {
     const region = await meta.regionByKey(key, call);
     if (region === undefined) return false;
     const { id, end } = region;
     if (end.length > 0 && !isKeyspaceBoundary(end)) return isEncodedBoundary(end);
-    const hasTxnKeys = await hasTransactionalKeys({ link, meta }, region, call);
+    const hasTxnKeys = await hasTransactionalKeys({ conn, meta }, region, call);
     if (hasTxnKeys === undefined) {
       const cause = new TikvError("region-unavailable", `Region ${id} has no available leader`);
       await call.operation.backoffs.wait("regionMiss", cause);
@@ -70,7 +74,7 @@ function isKeyspaceBoundary(key: Uint8Array): boolean {
  * decoded. Returns undefined if the leader cannot serve the scan.
  */
 export async function hasTransactionalKeys(
-  { link, meta }: { readonly link: PdLink; readonly meta: PdMeta },
+  { conn, meta }: { readonly conn: PdConnection; readonly meta: PdMeta },
   { id: regionId, start, leader, version, confVer }: PdRegion,
   call: PdOperationCall,
 ): Promise<boolean | undefined> {
@@ -79,7 +83,7 @@ export async function hasTransactionalKeys(
   const context = { regionId, regionEpoch: { version, confVer }, peer: { id: leader.id, storeId: store.id } };
   const startKey = isEncodedBoundary(start) ? decodeBytes(start) : start;
   const request = { context, startKey, limit: 1, keyOnly: true, version: MAX_TS };
-  const { regionError, pairs, error } = await link.channel.unary(
+  const { regionError, pairs, error } = await conn.channel.unary(
     store.address,
     compact.Tikv_KvScan,
     request,

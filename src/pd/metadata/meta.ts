@@ -7,9 +7,9 @@ import { isEmptyRange, type KeyRange } from "../../bytes/key_range.ts";
 import type { ApiKeyCodec } from "../../codec/keyspace.ts";
 import { hasPdMessage, isUnimplemented, PdError } from "../errors.ts";
 import type { CallOptions } from "../../types.ts";
-import type { PdCall, PdLink } from "../connection/link.ts";
-import type { ServiceNodes } from "../microservices/service_nodes.ts";
-import { type PdRegion, type PdStore, readRegion, readStore, withStoreStats } from "./region.ts";
+import type { PdCall, PdConnection } from "../connection/link.ts";
+import type { MicroserviceClient } from "../microservices/service_nodes.ts";
+import { type PdRegion, type PdStore, regionFromProto, storeFromProto, withStoreStats } from "./region.ts";
 
 export interface PdMetaCall extends PdCall {
   readonly needBuckets?: boolean | undefined;
@@ -18,12 +18,12 @@ export interface PdMetaCall extends PdCall {
 }
 
 /** Which optional region RPCs this PD supports, and the client of its router microservice. */
-export interface PdSupport {
+export interface PdFeatures {
   /** Whether PD supports `BatchScanRegions`. */
   hasBatchScan: boolean;
   /** The earliest time to use `QueryRegion` (`BATCH_REGION_LOOKUPS`); `Infinity` if unsupported. */
   queryRegionAt: number;
-  readonly routers: ServiceNodes;
+  readonly routers: MicroserviceClient;
 }
 
 /** Options for `BatchScanRegions`. */
@@ -83,22 +83,22 @@ export interface PdOperator {
 
 /** Region and store metadata for one API version and keyspace. Accepts and returns user keys. */
 export class PdMeta {
-  readonly #link: PdLink;
+  readonly #conn: PdConnection;
   readonly #keys: ApiKeyCodec;
   /** Shared by all views, so that each RPC is probed once per client. */
-  readonly #support: PdSupport;
+  readonly #features: PdFeatures;
 
-  constructor(link: PdLink, keys: ApiKeyCodec, support: PdSupport) {
-    this.#link = link;
+  constructor(conn: PdConnection, keys: ApiKeyCodec, features: PdFeatures) {
+    this.#conn = conn;
     this.#keys = keys;
-    this.#support = support;
+    this.#features = features;
   }
 
   /** Returns the region that contains the key; undefined if PD has none yet. */
   async regionByKey(key: Uint8Array, call: PdMetaCall): Promise<PdRegion | undefined> {
-    return this.#regionOf(
+    return this.#decodeRegion(
       await this.#queryRegions(compact.PD_GetRegion, {
-        header: this.#link.header,
+        header: this.#conn.header,
         regionKey: this.#keys.encodeRegionKey(key),
         needBuckets: call.needBuckets === true,
       }, call),
@@ -111,27 +111,27 @@ export class PdMeta {
    * after a failure.
    */
   async regionsByKeys(keys: readonly Uint8Array[], call: PdMetaCall): Promise<PdRegion[]> {
-    const { clock } = this.#link.environment;
+    const { clock } = this.#conn.environment;
     const request = {
-      header: this.#link.header,
+      header: this.#conn.header,
       keys: keys.map((key) => this.#keys.encodeRegionKey(key)),
       needBuckets: call.needBuckets === true,
     };
-    const routed = await this.#support.routers.call(compact.Router_QueryRegion, request, call);
-    if (routed !== undefined) return this.#regionsOf(Object.values(routed.regionsById));
+    const routerResponse = await this.#features.routers.call(compact.Router_QueryRegion, request, call);
+    if (routerResponse !== undefined) return this.#decodeRegions(Object.values(routerResponse.regionsById));
     // Followers do not forward this RPC.
-    if (clock.now() < this.#support.queryRegionAt || this.#link.isForwarding) return [];
+    if (clock.now() < this.#features.queryRegionAt || this.#conn.isForwarding) return [];
     try {
       const options = {
         ...call,
         allowFollower: true,
-        breaker: this.#link.regionBreaker,
+        breaker: this.#conn.regionBreaker,
         isSingleAttempt: true,
       };
-      const response = await this.#link.exchange(compact.PD_QueryRegion, request, options);
-      return this.#regionsOf(Object.values(response.regionsById));
+      const response = await this.#conn.exchange(compact.PD_QueryRegion, request, options);
+      return this.#decodeRegions(Object.values(response.regionsById));
     } catch (error) {
-      this.#support.queryRegionAt = isUnimplemented(error)
+      this.#features.queryRegionAt = isUnimplemented(error)
         ? Infinity
         : clock.now() + QUERY_REGION_COOLDOWN_MS;
       if (isUnimplemented(error)) return [];
@@ -141,9 +141,9 @@ export class PdMeta {
 
   /** Returns the region before the one that contains the key, if any. */
   async previousRegion(key: Uint8Array, call: PdMetaCall): Promise<PdRegion | undefined> {
-    return this.#regionOf(
+    return this.#decodeRegion(
       await this.#queryRegions(compact.PD_GetPrevRegion, {
-        header: this.#link.header,
+        header: this.#conn.header,
         regionKey: this.#keys.encodeRegionKey(key),
         needBuckets: call.needBuckets === true,
       }, call),
@@ -152,9 +152,9 @@ export class PdMeta {
 
   /** Returns undefined if the region does not exist or is outside the keyspace. */
   async regionById(id: bigint, call: PdMetaCall): Promise<PdRegion | undefined> {
-    return this.#regionOf(
+    return this.#decodeRegion(
       await this.#queryRegions(compact.PD_GetRegionByID, {
-        header: this.#link.header,
+        header: this.#conn.header,
         regionId: id,
         needBuckets: call.needBuckets === true,
       }, call),
@@ -166,12 +166,12 @@ export class PdMeta {
     if (isEmptyRange(range)) return [];
     const { start, end } = this.#keys.encodeRegionRange(range);
     const response = await this.#queryRegions(compact.PD_ScanRegions, {
-      header: this.#link.header,
+      header: this.#conn.header,
       startKey: start,
       endKey: end,
       limit: Math.min(limit, MAX_INT32),
     }, call);
-    return this.#regionsOf(response.regions);
+    return this.#decodeRegions(response.regions);
   }
 
   /**
@@ -185,10 +185,10 @@ export class PdMeta {
   ): Promise<PdRegion[]> {
     const nonEmptyRanges = ranges.filter((range) => !isEmptyRange(range));
     if (nonEmptyRanges.length === 0) return [];
-    if (this.#support.hasBatchScan) {
+    if (this.#features.hasBatchScan) {
       try {
         const response = await this.#queryRegions(compact.PD_BatchScanRegions, {
-          header: this.#link.header,
+          header: this.#conn.header,
           ranges: nonEmptyRanges.map((range) => {
             const { start, end } = this.#keys.encodeRegionRange(range);
             return { startKey: start, endKey: end };
@@ -197,10 +197,10 @@ export class PdMeta {
           needBuckets: scan.needBuckets === true,
           containAllKeyRange: scan.containAllKeyRange === true,
         }, call);
-        return this.#regionsOf(response.regions);
+        return this.#decodeRegions(response.regions);
       } catch (error) {
         if (!isUnimplemented(error)) throw error;
-        this.#support.hasBatchScan = false;
+        this.#features.hasBatchScan = false;
       }
     }
     return await this.#scanEachRange(nonEmptyRanges, scan.limit ?? 0, call);
@@ -211,7 +211,7 @@ export class PdMeta {
    */
   async listRegions(ranges: readonly KeyRange[], scan: PdBatchScan, call: PdMetaCall): Promise<PdRegion[]> {
     const regions = await this.batchScanRegions(ranges, scan, call);
-    if (scan.needBuckets !== true || this.#support.hasBatchScan) return regions;
+    if (scan.needBuckets !== true || this.#features.hasBatchScan) return regions;
     for (const [index, { id, version }] of regions.entries()) {
       const loaded = await this.regionById(id, { ...call, needBuckets: true });
       // Skip a region that has since split or merged, because its bounds would no longer match its
@@ -224,10 +224,10 @@ export class PdMeta {
   /** Returns undefined if the store was removed or never existed. */
   async store(id: bigint, call: PdMetaCall): Promise<PdStore | undefined> {
     try {
-      const request = { header: this.#link.header, storeId: id };
-      const response = await this.#link.call(compact.PD_GetStore, request, call);
+      const request = { header: this.#conn.header, storeId: id };
+      const response = await this.#conn.call(compact.PD_GetStore, request, call);
       if (response.store === undefined) return undefined;
-      const store = readStore(response.store);
+      const store = storeFromProto(response.store);
       return store.state === "tombstone" ? undefined : withStoreStats(store, response.stats);
     } catch (error) {
       if (isStoreRemoved(error)) return undefined;
@@ -238,9 +238,9 @@ export class PdMeta {
   /** All stores; tombstones only with `includeRemoved`. */
   async stores(call: PdMetaCall & { readonly includeRemoved?: boolean }): Promise<PdStore[]> {
     const { includeRemoved = false } = call;
-    const request = { header: this.#link.header, excludeTombstoneStores: !includeRemoved };
-    const response = await this.#link.call(compact.PD_GetAllStores, request, call);
-    return response.stores.map(readStore).filter(({ state }) => includeRemoved || state !== "tombstone");
+    const request = { header: this.#conn.header, excludeTombstoneStores: !includeRemoved };
+    const response = await this.#conn.call(compact.PD_GetAllStores, request, call);
+    return response.stores.map(storeFromProto).filter(({ state }) => includeRemoved || state !== "tombstone");
   }
 
   /** Splits regions at the keys, and scatters the new regions if `scatter` is set. */
@@ -252,18 +252,18 @@ export class PdMeta {
     // does not encode them for that RPC.
     const splitKeys = keys.map((key) => this.#keys.encodeRegionKey(key));
     const splitCall = { ...call, attemptTimeoutMs: call.attemptTimeoutMs ?? SPLIT_TIMEOUT_MS };
-    const header = this.#link.header;
+    const header = this.#conn.header;
     const group = call.group ?? "";
     const response = call.scatter === true
-      ? await this.#link.call(compact.PD_SplitAndScatterRegions, {
+      ? await this.#conn.call(compact.PD_SplitAndScatterRegions, {
         header,
         splitKeys,
         group,
-        retryLimit: PD_RETRIES,
+        retryLimit: PD_RETRY_LIMIT,
       }, splitCall)
-      : await this.#link.call(
+      : await this.#conn.call(
         compact.PD_SplitRegions,
-        { header, splitKeys, retryLimit: PD_RETRIES },
+        { header, splitKeys, retryLimit: PD_RETRY_LIMIT },
         splitCall,
       );
     const percentage = "splitFinishedPercentage" in response
@@ -277,10 +277,10 @@ export class PdMeta {
     ids: readonly bigint[],
     call: PdMetaCall & Omit<PdScatterOptions, keyof CallOptions>,
   ): Promise<PdScatter> {
-    const { group = "", retryLimit = Number(PD_RETRIES), skipStoreLimit = false } = call;
+    const { group = "", retryLimit = Number(PD_RETRY_LIMIT), skipStoreLimit = false } = call;
     if (ids.length === 0) return { finishedPercentage: 100, failedRegionIds: [] };
-    const response = await this.#link.call(compact.PD_ScatterRegion, {
-      header: this.#link.header,
+    const response = await this.#conn.call(compact.PD_ScatterRegion, {
+      header: this.#conn.header,
       regionsId: [...ids],
       group,
       retryLimit: BigInt(retryLimit),
@@ -295,9 +295,9 @@ export class PdMeta {
   /** Returns the region's current or most recent operator, if any. */
   async operator(regionId: bigint, call: PdMetaCall): Promise<PdOperator | undefined> {
     try {
-      const response = await this.#link.call(
+      const response = await this.#conn.call(
         compact.PD_GetOperator,
-        { header: this.#link.header, regionId },
+        { header: this.#conn.header, regionId },
         call,
       );
       return {
@@ -317,26 +317,30 @@ export class PdMeta {
     request: MessageInitShape<I>,
     call: PdMetaCall,
   ): Promise<MessageShape<O>> {
-    if (call.members !== undefined) return await this.#link.callMembers(call.members, method, request, call);
+    if (call.members !== undefined) return await this.#conn.callMembers(call.members, method, request, call);
     // Only callers that tolerate stale regions set `leaderOnly: false`.
-    const routed = call.leaderOnly === false ? ROUTER_METHODS.get(method) : undefined;
-    if (routed !== undefined) {
-      const response = await this.#support.routers.call(routed as DescMethodUnary<I, O>, request, call);
+    const routerResponse = call.leaderOnly === false ? ROUTER_METHODS.get(method) : undefined;
+    if (routerResponse !== undefined) {
+      const response = await this.#features.routers.call(
+        routerResponse as DescMethodUnary<I, O>,
+        request,
+        call,
+      );
       if (response !== undefined && hasRegion(response)) return response;
     }
-    return await this.#link.call(method, request, {
+    return await this.#conn.call(method, request, {
       ...call,
       allowFollower: true,
-      breaker: this.#link.regionBreaker,
+      breaker: this.#conn.regionBreaker,
     });
   }
 
-  #regionOf(response: GetRegionResponse): PdRegion | undefined {
-    return readRegion(response, this.#keys);
+  #decodeRegion(response: GetRegionResponse): PdRegion | undefined {
+    return regionFromProto(response, this.#keys);
   }
 
-  #regionsOf(wireRegions: Parameters<typeof readRegion>[0][]): PdRegion[] {
-    return wireRegions.map((wireRegion) => readRegion(wireRegion, this.#keys)).filter((region) =>
+  #decodeRegions(wireRegions: Parameters<typeof regionFromProto>[0][]): PdRegion[] {
+    return wireRegions.map((wireRegion) => regionFromProto(wireRegion, this.#keys)).filter((region) =>
       region !== undefined
     );
   }
@@ -385,7 +389,7 @@ const MAX_INT32 = 0x7fff_ffff;
 /** PD responds only after the splits, which take a Raft round per region. */
 const SPLIT_TIMEOUT_MS = 30_000;
 /** The number of times PD retries a failed split or scatter. For splits this is also PD's maximum. */
-const PD_RETRIES = 5n;
+const PD_RETRY_LIMIT = 5n;
 const OPERATOR_STATUSES: Readonly<Record<number, PdOperator["status"]>> = {
   0: "success",
   1: "timeout",

@@ -105,7 +105,7 @@ export interface WireRegion {
  * Decodes a region; undefined if the response has none or it is outside the codec's keyspace. Undecodable
  * boundaries are a permanent error.
  */
-export function readRegion(wire: WireRegion, keys: ApiKeyCodec): PdRegion | undefined {
+export function regionFromProto(wire: WireRegion, keys: ApiKeyCodec): PdRegion | undefined {
   const { region, leader, buckets } = wire;
   if (region === undefined) return undefined;
   const range = decodeBoundaries(region, keys);
@@ -117,9 +117,9 @@ export function readRegion(wire: WireRegion, keys: ApiKeyCodec): PdRegion | unde
     // Copy the keys, which would otherwise retain the whole response.
     start: range.start.slice(),
     end: range.end.slice(),
-    peers: region.peers.map(readPeer),
+    peers: region.peers.map(peerFromProto),
     // PD sends an empty peer if the leader is unknown.
-    leader: leader === undefined || leader.id === 0n ? undefined : readPeer(leader),
+    leader: leader === undefined || leader.id === 0n ? undefined : peerFromProto(leader),
     downPeers: wire.downPeers.map(({ peer }) => peer?.id ?? 0n).filter((id) => id !== 0n),
     pendingPeers: wire.pendingPeers.map(({ id }) => id),
     buckets: buckets === undefined || buckets.keys.length === 0 ? undefined : {
@@ -135,7 +135,7 @@ export function isTiFlash({ labels }: Pick<PdStore, "labels">): boolean {
   return engine === "tiflash" || engine === "tiflash_compute";
 }
 
-export function readStore(store: Store): PdStore {
+export function storeFromProto(store: Store): PdStore {
   return {
     id: store.id,
     address: store.address,
@@ -186,14 +186,14 @@ function decodeBoundaries(
     const message = `Cannot read the boundaries of region ${region.id}: ${cause.message}`;
     if (keys.apiVersion === "v1" && keys.mode === "txn") {
       // Raw data splits regions at plain keys, and transactional data at memcomparable-encoded keys.
-      const advice = "raw and transactional data were mixed in one cluster of API version 1";
-      throw new TikvError("mixed-mode", `${message}; ${advice}`, { cause, context: { regionId: region.id } });
+      const hint = "raw and transactional data were mixed in one cluster of API version 1";
+      throw new TikvError("mixed-mode", `${message}; ${hint}`, { cause, context: { regionId: region.id } });
     }
     throw new TikvError("codec", message, { cause, context: { regionId: region.id } });
   }
 }
 
-function readPeer(peer: Peer): PdPeer {
+function peerFromProto(peer: Peer): PdPeer {
   return {
     id: peer.id,
     storeId: peer.storeId,

@@ -4,7 +4,7 @@ import { Deadline } from "../../async/time/deadline.ts";
 import { runDetached } from "../../async/context.ts";
 import { SingleFlight } from "../../async/sync/single_flight.ts";
 import { serverAddress } from "../connection/address.ts";
-import type { PdCall, PdLink } from "../connection/link.ts";
+import type { PdCall, PdConnection } from "../connection/link.ts";
 import * as compact from "../../../gen/compact.ts";
 import { ServiceMode } from "../../../gen/pdpb_pb.ts";
 import { isUnimplemented } from "../errors.ts";
@@ -27,13 +27,13 @@ export interface SharedServiceMode {
  * client sends no requests.
  */
 export class ServiceModeCache {
-  readonly #link: PdLink;
-  readonly #flights = new SingleFlight<"mode", ServiceModeInfo>();
+  readonly #conn: PdConnection;
+  readonly #singleFlight = new SingleFlight<"mode", ServiceModeInfo>();
   #shared: SharedServiceMode = {};
   #requestedAt = -Infinity;
 
-  constructor(link: PdLink) {
-    this.#link = link;
+  constructor(conn: PdConnection) {
+    this.#conn = conn;
   }
 
   /** Shares the cached mode with other clients. Must be called before the first refresh. */
@@ -49,12 +49,12 @@ export class ServiceModeCache {
 
   /** Time since the last response. */
   get ageMs(): number {
-    return this.#link.environment.clock.now() - (this.#shared.mode?.loadedAt ?? -Infinity);
+    return this.#conn.environment.clock.now() - (this.#shared.mode?.loadedAt ?? -Infinity);
   }
 
   /** Refreshes in the background if the last request is older than `maxAgeMs`. */
   refreshIfStale(maxAgeMs: number): void {
-    const { scope, environment: { clock }, options } = this.#link;
+    const { scope, environment: { clock }, options } = this.#conn;
     if (clock.now() - this.#requestedAt < maxAgeMs || scope.isClosed) return;
     runDetached(() => this.refresh(Deadline.after(clock, options.pdTimeoutMs))).catch(() => {
       // Keep the cached mode until the next refresh.
@@ -62,9 +62,9 @@ export class ServiceModeCache {
   }
 
   refresh(deadline: Deadline): Promise<ServiceModeInfo> {
-    const { environment: { clock }, options } = this.#link;
+    const { environment: { clock }, options } = this.#conn;
     this.#requestedAt = clock.now();
-    return this.#flights.run("mode", {
+    return this.#singleFlight.run("mode", {
       deadline,
       action: "discover the PD services",
       run: (signal) => this.#load(Deadline.after(clock, options.pdTimeoutMs, signal)),
@@ -72,9 +72,9 @@ export class ServiceModeCache {
   }
 
   async #load(deadline: Deadline): Promise<ServiceModeInfo> {
-    const { serviceModes: [mode], tsoUrls } = await loadClusterInfo(this.#link, { deadline });
-    const loadedAt = this.#link.environment.clock.now();
-    const tsoAddresses = tsoUrls.flatMap((url) => serverAddress(url, this.#link.options.isTls) ?? []);
+    const { serviceModes: [mode], tsoUrls } = await loadClusterInfo(this.#conn, { deadline });
+    const loadedAt = this.#conn.environment.clock.now();
+    const tsoAddresses = tsoUrls.flatMap((url) => serverAddress(url, this.#conn.options.isTls) ?? []);
     this.#shared.mode = { isMicroservice: mode === "api", tsoAddresses, loadedAt };
     return this.#shared.mode;
   }
@@ -89,9 +89,9 @@ export interface PdClusterInfo {
 }
 
 /** Calls `GetClusterInfo`. A PD that lacks the RPC has no microservices. */
-export async function loadClusterInfo(link: PdLink, call: PdCall): Promise<PdClusterInfo> {
+export async function loadClusterInfo(conn: PdConnection, call: PdCall): Promise<PdClusterInfo> {
   try {
-    const response = await link.call(compact.PD_GetClusterInfo, {}, call);
+    const response = await conn.call(compact.PD_GetClusterInfo, {}, call);
     return {
       serviceModes: response.serviceModes.map((mode) => MODES[mode] ?? "unknown"),
       tsoUrls: response.tsoUrls,

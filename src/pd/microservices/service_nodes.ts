@@ -14,8 +14,8 @@ import { runDetached } from "../../async/context.ts";
 import { EMPTY } from "../../bytes/concat.ts";
 import { utf8Decode } from "../../bytes/utf8.ts";
 import { serverAddress } from "../connection/address.ts";
-import type { PdCall, PdLink } from "../connection/link.ts";
-import { type StorageCalls, storageKey, storageRange } from "../api/storage_calls.ts";
+import type { PdCall, PdConnection } from "../connection/link.ts";
+import { type MetaStorageClient, storageKey, storageRange } from "../api/storage_calls.ts";
 import type { ServiceModeCache } from "./service_mode.ts";
 
 /** A PD microservice whose servers register in MetaStorage. */
@@ -25,31 +25,32 @@ export interface MicroserviceKind {
   /** Whether the path is a single key or a prefix. */
   readonly isKey: boolean;
   /** Extracts the server's URL from a registry entry. */
-  readonly urlOf: (value: Uint8Array) => string | undefined;
+  readonly parseUrl: (value: Uint8Array) => string | undefined;
 }
 
 /** The router service. Any of its servers can serve region lookups. */
 export const ROUTERS: MicroserviceKind = {
   path: "router/registry/",
   isKey: false,
-  urlOf: (value) => (JSON.parse(utf8Decode(value)) as { readonly "service-addr"?: string })["service-addr"],
+  parseUrl: (value) =>
+    (JSON.parse(utf8Decode(value)) as { readonly "service-addr"?: string })["service-addr"],
 };
 
 /** The resource manager service. Only its primary grants tokens. */
 export const RESOURCE_MANAGERS: MicroserviceKind = {
   path: "resource_manager/primary",
   isKey: true,
-  urlOf: (value) => fromBinary(compact.resource_manager_Participant, value).listenUrls[0],
+  parseUrl: (value) => fromBinary(compact.resource_manager_Participant, value).listenUrls[0],
 };
 
 /**
  * The servers of one microservice, discovered from MetaStorage. Callers can fall back to PD, so discovery
  * never blocks a call: it runs in the background, triggered by use.
  */
-export class ServiceNodes {
-  readonly #link: PdLink;
+export class MicroserviceClient {
+  readonly #conn: PdConnection;
   readonly #mode: ServiceModeCache;
-  readonly #storage: StorageCalls;
+  readonly #storage: MetaStorageClient;
   readonly #kind: MicroserviceKind;
   #addresses: readonly string[] = [];
   #refreshedAt = -Infinity;
@@ -57,12 +58,12 @@ export class ServiceNodes {
   readonly #skipUntil = new Map<string, number>();
   #nextIndex = 0;
 
-  constructor(link: PdLink, { mode, storage, kind }: {
+  constructor(conn: PdConnection, { mode, storage, kind }: {
     readonly mode: ServiceModeCache;
-    readonly storage: StorageCalls;
+    readonly storage: MetaStorageClient;
     readonly kind: MicroserviceKind;
   }) {
-    this.#link = link;
+    this.#conn = conn;
     this.#mode = mode;
     this.#storage = storage;
     this.#kind = kind;
@@ -79,7 +80,7 @@ export class ServiceNodes {
   ): Promise<MessageShape<O> | undefined> {
     const address = this.#pickAddress();
     if (address === undefined) return undefined;
-    const { channel, scope, options: { pdTimeoutMs } } = this.#link;
+    const { channel, scope, options: { pdTimeoutMs } } = this.#conn;
     const action = `call ${method.name} at ${address}`;
     if (operation !== undefined) operation.attempts++;
     // Let this request probe the failed server, and renew the cooldown so that concurrent requests keep
@@ -108,22 +109,24 @@ export class ServiceNodes {
   }
 
   #markFailed(address: string): void {
-    this.#skipUntil.set(address, this.#link.environment.clock.now() + COOLDOWN_MS);
+    this.#skipUntil.set(address, this.#conn.environment.clock.now() + COOLDOWN_MS);
   }
 
   /** Picks a server round-robin, skipping those that failed recently. */
   #pickAddress(): string | undefined {
-    const now = this.#link.environment.clock.now();
+    const now = this.#conn.environment.clock.now();
     this.#mode.refreshIfStale(REFRESH_MS);
     if (this.#mode.current?.isMicroservice !== true) return undefined;
     if (now - this.#refreshedAt >= REFRESH_MS) this.#refresh();
-    const usable = this.#addresses.filter((address) => (this.#skipUntil.get(address) ?? -Infinity) <= now);
-    return usable[this.#nextIndex++ % usable.length];
+    const candidates = this.#addresses.filter((address) =>
+      (this.#skipUntil.get(address) ?? -Infinity) <= now
+    );
+    return candidates[this.#nextIndex++ % candidates.length];
   }
 
   /** Reloads the registry in the background. */
   #refresh(): void {
-    const { scope, environment: { clock }, options: { pdTimeoutMs } } = this.#link;
+    const { scope, environment: { clock }, options: { pdTimeoutMs } } = this.#conn;
     if (scope.isClosed) return;
     this.#refreshedAt = clock.now();
     runDetached(() => this.#load(Deadline.after(clock, pdTimeoutMs))).then((addresses) => {
@@ -134,14 +137,14 @@ export class ServiceNodes {
   }
 
   async #load(deadline: Deadline): Promise<string[]> {
-    const { header: { clusterId }, options: { isTls } } = this.#link;
-    const { path, isKey, urlOf } = this.#kind;
+    const { header: { clusterId }, options: { isTls } } = this.#conn;
+    const { path, isKey, parseUrl } = this.#kind;
     const fullPath = `/ms/${clusterId}/${path}`;
     const range = isKey ? { key: storageKey(fullPath), rangeEnd: EMPTY } : storageRange({ prefix: fullPath });
     const { entries } = await this.#storage.load(range, { limit: 0, revision: 0n }, { deadline });
     return entries.flatMap(({ value }) => {
       try {
-        return serverAddress(urlOf(value) ?? "", isTls) ?? [];
+        return serverAddress(parseUrl(value) ?? "", isTls) ?? [];
       } catch {
         // Skip a malformed entry.
         return [];

@@ -21,7 +21,7 @@ export interface TokenRequest {
   /** RUs needed for the next period. */
   readonly units: number;
   /** Consumption since the last acknowledged report. */
-  readonly used: Consumption;
+  readonly usage: Consumption;
 }
 
 interface TokenWaiter {
@@ -68,7 +68,7 @@ export class GroupController {
    * The total cost of completed requests. `#storeCounters` has the part of it that is already accounted for
    * at each store.
    */
-  readonly #completed = zeroConsumption();
+  readonly #globalCounter = zeroConsumption();
   readonly #storeCounters = new Map<bigint, Consumption>();
 
   constructor(group: PdResourceGroup, options: GroupControllerOptions) {
@@ -128,18 +128,18 @@ export class GroupController {
    * local usage, and uses this penalty to deprioritize heavy groups (`onRequestWaitImpl()` of PD's Go
    * client).
    */
-  penaltyAt(storeId: bigint): Consumption | undefined {
+  penalty(storeId: bigint): Consumption | undefined {
     const storeCounter = this.#storeCounters.get(storeId);
-    this.#storeCounters.set(storeId, { ...this.#completed });
+    this.#storeCounters.set(storeId, { ...this.#globalCounter });
     if (storeCounter === undefined) return undefined;
-    const penalty = { ...this.#completed };
+    const penalty = { ...this.#globalCounter };
     addTo(penalty, storeCounter, -1);
     return unitsOf(penalty) > 0 ? penalty : undefined;
   }
 
   /** Records the total cost of a request that a store has served. */
   onResponse(storeId: bigint, cost: Consumption): void {
-    addTo(this.#completed, cost);
+    addTo(this.#globalCounter, cost);
     const storeCounter = this.#storeCounters.get(storeId);
     if (storeCounter !== undefined) addTo(storeCounter, cost);
   }
@@ -153,30 +153,30 @@ export class GroupController {
   /** Returns the next token request; undefined if none is due. */
   nextRequest(now: number): TokenRequest | undefined {
     this.#sampleRate(now);
-    const unreported = this.#unreportedUnits();
+    const unreportedUnits = this.#unreportedUnits();
     const elapsedMs = now - this.#reportedAt;
-    const isDue = elapsedMs >= PERIOD_MS * MAX_PERIODS ||
-      (elapsedMs >= PERIOD_MS && unreported >= REPORT_THRESHOLD_UNITS);
-    if (!this.isLow && !isDue) return undefined;
-    const used = zeroConsumption();
+    const shouldReport = elapsedMs >= PERIOD_MS * MAX_PERIODS ||
+      (elapsedMs >= PERIOD_MS && unreportedUnits >= REPORT_THRESHOLD_UNITS);
+    if (!this.isLow && !shouldReport) return undefined;
+    const usage = zeroConsumption();
     // PD's counters cannot decrease, so a refund after a report is offset against later consumption.
-    for (const name of Object.keys(used) as (keyof Consumption)[]) {
-      used[name] = Math.max(0, this.#consumption[name] - this.#reported[name]);
+    for (const name of Object.keys(usage) as (keyof Consumption)[]) {
+      usage[name] = Math.max(0, this.#consumption[name] - this.#reported[name]);
     }
     const waitingUnits = this.#waiters.reduce((sum, { units }) => sum + units, 0);
     // Request slightly more than the recent rate, since the grant limits how fast usage can grow.
     const neededTokens = Math.max(this.#avgRuPerMs * PERIOD_MS * REQUEST_HEADROOM, waitingUnits) -
       this.#refill();
-    return { units: this.#isUnlimited ? 0 : Math.max(0, neededTokens), used };
+    return { units: this.#isUnlimited ? 0 : Math.max(0, neededTokens), usage };
   }
 
   /** Applies PD's response to a token request. */
-  grant({ units, trickleMs, isUnlimited }: TokenGrant, { used }: TokenRequest): void {
+  grant({ units, trickleMs, isUnlimited }: TokenGrant, { usage }: TokenRequest): void {
     const now = this.#options.clock.now();
     this.#reportedAt = now;
-    if (unitsOf(used) >= MIN_UNITS) this.#lastActiveAt = now;
+    if (unitsOf(usage) >= MIN_UNITS) this.#lastActiveAt = now;
     const reported = { ...this.#reported };
-    addTo(reported, used);
+    addTo(reported, usage);
     this.#reported = reported;
     this.#refill();
     // Add the unused tokens of the previous trickle to the new grant.

@@ -14,7 +14,7 @@ export interface RequestUnits {
 }
 
 /** The RU cost coefficients, which PD configures for all clients. */
-export interface UnitWeights {
+export interface RuWeights {
   readonly read: number;
   readonly readBatch: number;
   readonly readByte: number;
@@ -25,7 +25,7 @@ export interface UnitWeights {
 }
 
 /** The cost inputs that are known before a request is sent. */
-export interface RequestSize {
+export interface RequestCostInput {
   readonly isWrite: boolean;
   readonly writtenBytes: number;
   /** Number of replicas; the write is charged once for each. */
@@ -34,14 +34,14 @@ export interface RequestSize {
   readonly hasZone: boolean;
 }
 
-export interface ResponseSize {
+export interface ResponseCostInput {
   readonly readBytes: number;
   /** The store's processing time. */
   readonly processMs: number;
   /** Request plus response size, if the store is in another zone. */
   readonly otherZoneBytes: number;
   /** Version 2 RUs. */
-  readonly version2: number;
+  readonly ruV2: number;
 }
 
 /** Cumulative consumption as reported to PD, with the field names of `resource_manager.Consumption`. */
@@ -59,7 +59,7 @@ export interface Consumption {
   tikvRUV2: number;
 }
 
-export function wireConsumption(consumption: Consumption): MessageInitShape<typeof ConsumptionSchema> {
+export function consumptionToProto(consumption: Consumption): MessageInitShape<typeof ConsumptionSchema> {
   return {
     ...consumption,
     readCrossAzTrafficBytes: BigInt(Math.round(consumption.readCrossAzTrafficBytes)),
@@ -83,8 +83,8 @@ export function zeroConsumption(): Consumption {
 }
 
 export function requestCost(
-  weights: UnitWeights,
-  { isWrite, writtenBytes, replicas, hasZone }: RequestSize,
+  weights: RuWeights,
+  { isWrite, writtenBytes, replicas, hasZone }: RequestCostInput,
 ): Consumption {
   const cost = zeroConsumption();
   if (!isWrite) {
@@ -104,14 +104,14 @@ export function requestCost(
 
 /** Returns the additional cost charged from the response. */
 export function costOfResponse(
-  weights: UnitWeights,
-  { isWrite }: Pick<RequestSize, "isWrite">,
-  { readBytes, processMs, otherZoneBytes, version2 }: ResponseSize,
+  weights: RuWeights,
+  { isWrite }: Pick<RequestCostInput, "isWrite">,
+  { readBytes, processMs, otherZoneBytes, ruV2 }: ResponseCostInput,
 ): Consumption {
   const cost = zeroConsumption();
   cost.readBytes = readBytes;
   cost.rRU = weights.readByte * readBytes;
-  cost.tikvRUV2 = version2;
+  cost.tikvRUV2 = ruV2;
   cost[isWrite ? "writeCrossAzTrafficBytes" : "readCrossAzTrafficBytes"] = otherZoneBytes;
   // Writes are not charged for CPU time, since most of their time is spent waiting for the Raft log.
   if (isWrite) return cost;
@@ -133,21 +133,21 @@ export const CONTROLLER_KEY = "resource_group/controller";
  * Returns the RU version that PD uses to account for a keyspace's consumption (`ru-version-policy` in its
  * configuration).
  */
-export function unitVersionOf(config: unknown, keyspaceId: number): number {
+export function parseRuVersion(config: unknown, keyspaceId: number): number {
   const policy = fieldOf(config, "ru-version-policy");
   const version = fieldOf(fieldOf(policy, "overrides"), `${keyspaceId}`) ?? fieldOf(policy, "default");
   return typeof version === "number" && version > 0 ? version : 1;
 }
 
 /** Reads the coefficients from PD's configuration, with defaults for missing ones. */
-export function weightsOf(config: unknown): UnitWeights {
+export function parseWeights(config: unknown): RuWeights {
   const units = fieldOf(config, "request-unit");
   const weights: Record<string, number> = { ...DEFAULT_WEIGHTS };
   for (const [name, field] of Object.entries(WEIGHT_FIELDS)) {
     const value = fieldOf(units, field);
     if (typeof value === "number" && value >= 0) weights[name] = value;
   }
-  return weights as unknown as UnitWeights;
+  return weights as unknown as RuWeights;
 }
 
 function fieldOf(value: unknown, name: string): unknown {
@@ -162,9 +162,9 @@ const WEIGHT_FIELDS = {
   writeBatch: "write-per-batch-base-cost",
   writeByte: "write-cost-per-byte",
   cpuMs: "read-cpu-ms-cost",
-} satisfies Record<keyof UnitWeights, string>;
+} satisfies Record<keyof RuWeights, string>;
 
-export const DEFAULT_WEIGHTS: UnitWeights = {
+export const DEFAULT_WEIGHTS: RuWeights = {
   read: 1 / 8,
   readBatch: 1 / 2,
   readByte: 1 / (64 * 1024),

@@ -4,29 +4,34 @@ import type { Timer } from "../../async/time/clock.ts";
 import { Deadline } from "../../async/time/deadline.ts";
 import type { Operation } from "../../async/operation/operation.ts";
 import { TikvError } from "../../errors.ts";
-import type { PdLink } from "../connection/link.ts";
+import type { PdConnection } from "../connection/link.ts";
 import {
   acquireTokens,
-  groupCallsOf,
+  createResourceGroupClient,
   type PdResourceGroup,
-  type ResourceGroupCalls,
+  type ResourceGroupClient,
 } from "../api/resource_groups.ts";
-import type { ServiceNodes } from "../microservices/service_nodes.ts";
+import type { MicroserviceClient } from "../microservices/service_nodes.ts";
 import { GroupController, PERIOD_MS, type TokenRequest } from "./group_controller.ts";
-import { DEFAULT_WEIGHTS, type UnitWeights, weightsOf, wireConsumption } from "./request_units.ts";
+import { consumptionToProto, DEFAULT_WEIGHTS, parseWeights, type RuWeights } from "./request_units.ts";
 import type { PdService } from "../service.ts";
 
 export interface ResourceGroupsControllerOptions {
-  readonly link: PdLink;
-  readonly calls: ResourceGroupCalls;
-  readonly managers: ServiceNodes;
+  readonly conn: PdConnection;
+  readonly client: ResourceGroupClient;
+  readonly managers: MicroserviceClient;
   readonly keyspaceId: number;
 }
 
 /** Creates the resource groups controller. It must be closed before the `PdCore`. */
 export function createGroupsController({ core, keys: { keyspaceId } }: PdService): ResourceGroupsController {
-  const { link, resourceManagers: managers } = core;
-  return new ResourceGroupsController({ link, calls: groupCallsOf(core), managers, keyspaceId });
+  const { conn, resourceManagers: managers } = core;
+  return new ResourceGroupsController({
+    conn,
+    client: createResourceGroupClient(core),
+    managers,
+    keyspaceId,
+  });
 }
 
 /**
@@ -38,7 +43,7 @@ export class ResourceGroupsController {
   readonly #clientId: bigint;
   readonly #controllers = new Map<string, GroupController>();
   readonly #loading = new Map<string, Promise<GroupController | undefined>>();
-  #weights: UnitWeights = DEFAULT_WEIGHTS;
+  #weights: RuWeights = DEFAULT_WEIGHTS;
   /** The default group's background job types, for groups that define none. */
   #backgroundJobs: readonly string[] = [];
   #isClosed = false;
@@ -53,11 +58,11 @@ export class ResourceGroupsController {
 
   constructor(options: ResourceGroupsControllerOptions) {
     this.#options = options;
-    this.#clientId = BigInt(Math.floor(options.link.environment.random.next() * Number.MAX_SAFE_INTEGER)) +
+    this.#clientId = BigInt(Math.floor(options.conn.environment.random.next() * Number.MAX_SAFE_INTEGER)) +
       1n;
   }
 
-  get weights(): UnitWeights {
+  get weights(): RuWeights {
     return this.#weights;
   }
 
@@ -71,7 +76,7 @@ export class ResourceGroupsController {
    * that requests proceed unthrottled.
    */
   async load(name: string, operation: Operation): Promise<GroupController | undefined> {
-    const { scope, environment: { clock } } = this.#options.link;
+    const { scope, environment: { clock } } = this.#options.conn;
     // Requests during shutdown are not throttled.
     if (this.#isClosed || clock.now() < this.#pausedUntil) return undefined;
     let loading = this.#loading.get(name);
@@ -106,13 +111,13 @@ export class ResourceGroupsController {
   }
 
   async #load(name: string): Promise<GroupController | undefined> {
-    const { environment: { clock }, observe } = this.#options.link;
+    const { environment: { clock }, observe } = this.#options.conn;
     let group: PdResourceGroup | undefined;
     try {
       if (this.#settingsLoadedAt === -Infinity) await this.#loadSharedSettings();
       group = await this.#fetchGroup(name);
     } catch (cause) {
-      if (this.#options.link.scope.isClosed) throw cause;
+      if (this.#options.conn.scope.isClosed) throw cause;
       this.#pausedUntil = clock.now() + PERIOD_MS;
       observe({
         type: "warning",
@@ -135,15 +140,15 @@ export class ResourceGroupsController {
   }
 
   #deadline(): Deadline {
-    const { environment, options } = this.#options.link;
+    const { environment, options } = this.#options.conn;
     return Deadline.after(environment.clock, options.pdTimeoutMs);
   }
 
   async #fetchGroup(name: string): Promise<PdResourceGroup | undefined> {
-    const { link, calls, keyspaceId } = this.#options;
+    const { conn, client, keyspaceId } = this.#options;
     const deadline = this.#deadline();
-    const operation = link.operation("pd.resourceGroups.get", deadline);
-    return await calls.get(name, { keyspaceId }, { deadline, operation });
+    const operation = conn.operation("pd.resourceGroups.get", deadline);
+    return await client.get(name, { keyspaceId }, { deadline, operation });
   }
 
   /** Loads the settings that apply to all groups. */
@@ -153,14 +158,14 @@ export class ResourceGroupsController {
   }
 
   async #loadWeights(): Promise<void> {
-    const { link, calls } = this.#options;
-    const config = await calls.controllerConfig({ deadline: this.#deadline() });
-    this.#settingsLoadedAt = link.environment.clock.now();
+    const { conn, client } = this.#options;
+    const config = await client.controllerConfig({ deadline: this.#deadline() });
+    this.#settingsLoadedAt = conn.environment.clock.now();
     if (config === undefined) return;
     try {
-      this.#weights = weightsOf(JSON.parse(config));
+      this.#weights = parseWeights(JSON.parse(config));
     } catch (cause) {
-      link.observe({
+      conn.observe({
         type: "warning",
         message: "PD returned invalid JSON for request unit costs",
         cause,
@@ -170,7 +175,7 @@ export class ResourceGroupsController {
 
   /** Schedules a tick in `ms`, unless an earlier one is scheduled or no group is in use. */
   #schedule(ms: number): void {
-    const { environment: { clock }, scope } = this.#options.link;
+    const { environment: { clock }, scope } = this.#options.conn;
     if (this.#isClosed || scope.isClosed || this.#controllers.size === 0) return;
     const at = Math.max(clock.now() + ms, this.#requestedAt + MIN_REQUEST_INTERVAL_MS);
     if (this.#timer !== undefined) {
@@ -197,8 +202,8 @@ export class ResourceGroupsController {
   }
 
   async #requestTokens(): Promise<void> {
-    const { link, keyspaceId } = this.#options;
-    const now = link.environment.clock.now();
+    const { conn, keyspaceId } = this.#options;
+    const now = conn.environment.clock.now();
     const pending = new Map<
       string,
       { readonly controller: GroupController; readonly report: TokenRequest }
@@ -211,11 +216,11 @@ export class ResourceGroupsController {
     if (pending.size === 0) return;
     this.#requestedAt = now;
     const keyspace = { case: "value", value: keyspaceId } as const;
-    const requests = Array.from(pending, ([resourceGroupName, { report: { units: value, used } }]) => ({
+    const requests = Array.from(pending, ([resourceGroupName, { report: { units: value, usage } }]) => ({
       resourceGroupName,
       keyspaceId: { keyspace },
       request: { case: "ruItems" as const, value: { requestRU: [{ value }] } },
-      consumptionSinceLastRequest: wireConsumption(used),
+      consumptionSinceLastRequest: consumptionToProto(usage),
     }));
     try {
       const responses = await acquireTokens(this.#options, {
@@ -224,23 +229,23 @@ export class ResourceGroupsController {
         clientUniqueId: this.#clientId,
       }, this.#deadline());
       this.#isDegraded = false;
-      for (const { resourceGroupName, grantedRUTokens: [granted] } of responses) {
+      for (const { resourceGroupName, grantedRUTokens: [grant] } of responses) {
         const entry = pending.get(resourceGroupName);
         pending.delete(resourceGroupName);
         entry?.controller.grant({
-          units: granted?.grantedTokens?.tokens ?? 0,
-          trickleMs: Number(granted?.trickleTimeMs ?? 0n),
-          isUnlimited: (granted?.grantedTokens?.settings?.burstLimit ?? 0n) < 0n,
+          units: grant?.grantedTokens?.tokens ?? 0,
+          trickleMs: Number(grant?.trickleTimeMs ?? 0n),
+          isUnlimited: (grant?.grantedTokens?.settings?.burstLimit ?? 0n) < 0n,
         }, entry.report);
       }
       // PD omits groups that no longer exist, so reload the settings.
       if (pending.size > 0) this.#settingsLoadedAt = 0;
     } catch (cause) {
-      if (link.scope.isClosed) return;
+      if (conn.scope.isClosed) return;
       for (const { controller } of pending.values()) controller.enterDegradedMode();
       if (this.#isDegraded) return;
       this.#isDegraded = true;
-      link.observe({
+      conn.observe({
         type: "warning",
         message: "Failed to get request units from PD; resource groups fall back to their configured rate",
         cause,
@@ -250,8 +255,8 @@ export class ResourceGroupsController {
 
   /** Reloads the group settings periodically. */
   async #reloadSettings(): Promise<void> {
-    const { link } = this.#options;
-    if (link.environment.clock.now() - this.#settingsLoadedAt < RELOAD_MS || link.scope.isClosed) return;
+    const { conn } = this.#options;
+    if (conn.environment.clock.now() - this.#settingsLoadedAt < RELOAD_MS || conn.scope.isClosed) return;
     try {
       await this.#loadSharedSettings();
       for (const [name, controller] of [...this.#controllers]) {

@@ -5,7 +5,7 @@ import { runDetached } from "../../async/context.ts";
 import { DEFAULT_KEYSPACE_ID, NULL_KEYSPACE_ID } from "../../codec/keyspace.ts";
 import { TikvError } from "../../errors.ts";
 import { hasPdMessage } from "../errors.ts";
-import type { PdLink, PdRoute } from "../connection/link.ts";
+import type { PdConnection, PdRoute } from "../connection/link.ts";
 import type { ServiceModeCache } from "../microservices/service_mode.ts";
 import * as compact from "../../../gen/compact.ts";
 import { firstMatching } from "../connection/members.ts";
@@ -21,10 +21,10 @@ export interface TsoRoute extends PdRoute {
  * between the two modes at runtime.
  */
 export class TsoSource {
-  readonly #link: PdLink;
+  readonly #conn: PdConnection;
   readonly #mode: ServiceModeCache;
   readonly #keyspaceId: number;
-  readonly #finder: TsoGroupFinder;
+  readonly #groupFinder: TsoGroupFinder;
   #group: TsoGroupWithPrimary | undefined;
   #isDiscovering = false;
   /** The primary whose last request failed. */
@@ -34,11 +34,11 @@ export class TsoSource {
    */
   #proxyUntil = -Infinity;
 
-  constructor(link: PdLink, mode: ServiceModeCache, keyspaceId: number) {
-    this.#link = link;
+  constructor(conn: PdConnection, mode: ServiceModeCache, keyspaceId: number) {
+    this.#conn = conn;
     this.#mode = mode;
     this.#keyspaceId = keyspaceId;
-    this.#finder = new TsoGroupFinder(link, keyspaceId);
+    this.#groupFinder = new TsoGroupFinder(conn, keyspaceId);
   }
 
   /**
@@ -54,7 +54,7 @@ export class TsoSource {
   /** Refreshes the service mode and the group in the background, if they are stale. */
   refreshIfStale(): void {
     this.#mode.refreshIfStale(this.#isDefaultGroup ? REFRESH_MS : KEYSPACE_REFRESH_MS);
-    const isProxied = this.#link.environment.clock.now() < this.#proxyUntil;
+    const isProxied = this.#conn.environment.clock.now() < this.#proxyUntil;
     if (this.#mode.current?.isMicroservice === true && this.#group === undefined && !isProxied) {
       this.#discover();
     }
@@ -62,7 +62,7 @@ export class TsoSource {
 
   route(): TsoRoute {
     const group = this.#usableGroup();
-    if (group === undefined) return this.#link.timestampRoute();
+    if (group === undefined) return this.#conn.timestampRoute();
     const { id: groupId, primary } = group;
     const service = { keyspaceId: this.#keyspaceId, groupId };
     return { address: primary, leader: primary, isFollower: false, service };
@@ -72,7 +72,7 @@ export class TsoSource {
   isOutdated({ service, address, isFollower, isRandom = false }: TsoRoute): boolean {
     const group = this.#usableGroup();
     if (group !== undefined) return service?.groupId !== group.id || address !== group.primary;
-    const { isForwarding, options: { tsoFollowerProxy } } = this.#link;
+    const { isForwarding, options: { tsoFollowerProxy } } = this.#conn;
     return service !== undefined || (!isForwarding && (tsoFollowerProxy ? !isRandom : isFollower));
   }
 
@@ -85,9 +85,9 @@ export class TsoSource {
   }
 
   recordFailure(route: TsoRoute, error: unknown): void {
-    if (route.service === undefined) this.#link.recordFailure(route, error);
+    if (route.service === undefined) this.#conn.recordFailure(route, error);
     // Reconnect, so that the address is resolved again.
-    else if (hasPdMessage(error, "wrong-server")) this.#link.options.transport.closeAddress(route.address);
+    else if (hasPdMessage(error, "wrong-server")) this.#conn.options.transport.closeAddress(route.address);
     // Mark the primary as failed now, so that `refresh()` can fall back to the PD proxy after one timeout
     // instead of two.
     else if (TikvError.is(error) && error.kind === "timeout") this.#failedPrimary = route.address;
@@ -98,13 +98,13 @@ export class TsoSource {
     if (failedRoute?.service !== undefined) {
       return await this.#rediscoverPrimary(deadline, failedRoute.address);
     }
-    if (failedRoute !== undefined) await this.#link.members.refresh(deadline, failedRoute.leader);
+    if (failedRoute !== undefined) await this.#conn.members.refresh(deadline, failedRoute.leader);
     // For the default group, PD finds the new primary when it proxies the request.
     if (!this.#isDefaultGroup) {
       const { isMicroservice } = await this.#mode.refresh(deadline);
       if (isMicroservice) await this.#find(deadline);
     }
-    return failedRoute === undefined || this.#link.members.current.leader.address !== failedRoute.leader;
+    return failedRoute === undefined || this.#conn.members.current.leader.address !== failedRoute.leader;
   }
 
   /** The keyspace group that serves TSO requests; undefined if they go to PD. */
@@ -115,15 +115,15 @@ export class TsoSource {
   async #rediscoverPrimary(deadline: Deadline, failedAddress: string): Promise<boolean> {
     // PD may have left microservice mode. Its response also lists any new TSO servers.
     const mode = this.#mode.refresh(deadline);
-    const find = this.#find(deadline, failedAddress).then(({ primary }) =>
+    const discovery = this.#find(deadline, failedAddress).then(({ primary }) =>
       primary !== failedAddress || this.#onPrimaryFailure(primary)
     );
     // Avoid an unhandled rejection: the result is unused if PD has left microservice mode.
-    find.catch(() => {});
+    discovery.catch(() => {});
     try {
       return await Promise.race([
-        find,
-        mode.then(({ isMicroservice }) => isMicroservice ? find : true, () => find),
+        discovery,
+        mode.then(({ isMicroservice }) => isMicroservice ? discovery : true, () => discovery),
       ]);
     } catch (error) {
       if (this.#proxyThroughPd()) return true;
@@ -147,24 +147,24 @@ export class TsoSource {
    */
   #proxyThroughPd(): boolean {
     if (!this.#isDefaultGroup) return false;
-    this.#proxyUntil = this.#link.environment.clock.now() + PD_PROXY_DURATION_MS;
+    this.#proxyUntil = this.#conn.environment.clock.now() + PD_PROXY_DURATION_MS;
     this.#group = undefined;
     return true;
   }
 
   async #find(deadline: Deadline, failedAddress?: string): Promise<TsoGroupWithPrimary> {
     const servers = [...this.#group?.members ?? [], ...this.#mode.current?.tsoAddresses ?? []];
-    const group = await this.#finder.find([...new Set(servers)], { deadline, failedAddress });
+    const group = await this.#groupFinder.discovery([...new Set(servers)], { deadline, failedAddress });
     // Other servers report the primary even if this client cannot reach it. So if it failed before, query it
     // directly to check that it is reachable.
     const hasPrimaryFailed = failedAddress === undefined && group.primary === this.#failedPrimary;
-    if (hasPrimaryFailed) await this.#finder.find([group.primary], { deadline, failedAddress });
+    if (hasPrimaryFailed) await this.#groupFinder.discovery([group.primary], { deadline, failedAddress });
     return this.#group = group;
   }
 
   /** Discovers the group in the background. */
   #discover(): void {
-    const { scope, environment: { clock }, options } = this.#link;
+    const { scope, environment: { clock }, options } = this.#conn;
     if (this.#isDiscovering || scope.isClosed) return;
     this.#isDiscovering = true;
     const deadline = Deadline.after(clock, options.pdTimeoutMs);
@@ -197,12 +197,12 @@ export type TsoGroupWithPrimary = TsoGroup & { readonly primary: string };
 
 /** Finds a keyspace's group with `FindGroupByKeyspaceID`. */
 export class TsoGroupFinder {
-  readonly #link: PdLink;
+  readonly #conn: PdConnection;
   readonly #keyspaceId: number;
   #revision = 0n;
 
-  constructor(link: PdLink, keyspaceId: number) {
-    this.#link = link;
+  constructor(conn: PdConnection, keyspaceId: number) {
+    this.#conn = conn;
     this.#keyspaceId = keyspaceId;
   }
 
@@ -210,7 +210,7 @@ export class TsoGroupFinder {
    * Queries all servers in parallel. A response that still reports `failedAddress` as the primary is used
    * only as a last resort. Rejects if no server reports a primary.
    */
-  async find(
+  async discovery(
     addresses: readonly string[],
     { deadline, failedAddress }: { readonly deadline: Deadline; readonly failedAddress: string | undefined },
   ): Promise<TsoGroupWithPrimary> {
@@ -229,7 +229,7 @@ export class TsoGroupFinder {
   }
 
   async #query(address: string, deadline: Deadline): Promise<TsoGroup> {
-    const { channel, header: { clusterId }, options: { isTls } } = this.#link;
+    const { channel, header: { clusterId }, options: { isTls } } = this.#conn;
     const keyspace = { case: "keyspaceId", value: this.#keyspaceId } as const;
     const modRevision = this.#revision;
     const response = await channel.unary(address, compact.TSO_FindGroupByKeyspaceID, {

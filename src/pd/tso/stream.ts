@@ -15,8 +15,8 @@ import { Queue } from "../../async/sync/queue.ts";
 import { TikvError } from "../../errors.ts";
 import { errorOfStatus, GRPC } from "../../rpc/grpc_status.ts";
 import { fromConnectError } from "../connection/channel.ts";
-import { errorOfHeader, type PdHeaderError, withPdKind } from "../errors.ts";
-import type { PdHeader, PdLink } from "../connection/link.ts";
+import { headerToError, type PdHeaderError, withPdKind } from "../errors.ts";
+import type { PdConnection, PdHeader } from "../connection/link.ts";
 import type { TsoRoute } from "./source.ts";
 import { ProtoReader } from "../../bytes/reader.ts";
 import { ProtoWriter } from "../../bytes/writer.ts";
@@ -37,7 +37,7 @@ export interface TsoStream {
 }
 
 /** Opens a TSO stream. The stream has no deadline; each waiter enforces its own. */
-export function openTsoStream(link: PdLink, route: TsoRoute, handlers: TsoHandlers): TsoStream {
+export function openTsoStream(conn: PdConnection, route: TsoRoute, handlers: TsoHandlers): TsoStream {
   let isClosed = false;
   let isEnded = false;
   const close = (error: unknown): void => {
@@ -49,14 +49,14 @@ export function openTsoStream(link: PdLink, route: TsoRoute, handlers: TsoHandle
     onClose: close,
     onResponse: (response) => {
       if (isClosed) return;
-      const error = errorOfHeader(response.error, { method: "Tso", address: route.address });
+      const error = headerToError(response.error, { method: "Tso", address: route.address });
       if (error === undefined) return handlers.onResponse(response);
       stream.cancel(error);
       close(error);
     },
   };
-  const open = link.options.controlTransport === undefined ? openNativeStream : openConnectStream;
-  const stream = open(link, route, guardedHandlers);
+  const open = conn.options.controlTransport === undefined ? openNativeStream : openConnectStream;
+  const stream = open(conn, route, guardedHandlers);
   return {
     request: (count) => stream.request(count),
     end: () => {
@@ -70,10 +70,10 @@ export function openTsoStream(link: PdLink, route: TsoRoute, handlers: TsoHandle
   };
 }
 
-function openNativeStream(link: PdLink, route: TsoRoute, handlers: TsoHandlers): TsoStream {
+function openNativeStream(conn: PdConnection, route: TsoRoute, handlers: TsoHandlers): TsoStream {
   const { address, metadata, service } = route;
   const path = service === undefined ? PATH : SERVICE_PATH;
-  const grpcStream = link.options.transport.stream({ address, kind: "pd" }, path, {
+  const grpcStream = conn.options.transport.stream({ address, kind: "pd" }, path, {
     onMessage: (message) => {
       let response: DecodedTso;
       try {
@@ -86,11 +86,11 @@ function openNativeStream(link: PdLink, route: TsoRoute, handlers: TsoHandlers):
     },
     onClose: (status) =>
       handlers.onClose(status.code === GRPC.OK ? endedError(address) : errorOfStatus(status, path, address)),
-  }, { deadline: Deadline.never(link.environment.clock), metadata });
+  }, { deadline: Deadline.never(conn.environment.clock), metadata });
   return {
     // Only a few small messages are in flight, so no flow control is needed.
     request: (count) => {
-      const { header } = link;
+      const { header } = conn;
       grpcStream.send(
         service === undefined
           ? encodeTsoRequest(header, count)
@@ -102,29 +102,29 @@ function openNativeStream(link: PdLink, route: TsoRoute, handlers: TsoHandlers):
   };
 }
 
-function openConnectStream(link: PdLink, route: TsoRoute, handlers: TsoHandlers): TsoStream {
+function openConnectStream(conn: PdConnection, route: TsoRoute, handlers: TsoHandlers): TsoStream {
   const { address, service } = route;
   if (service === undefined) {
-    return runConnectStream(link, route, {
+    return runConnectStream(conn, route, {
       ...handlers,
       method: compact.PD_Tso,
-      request: (count) => ({ header: link.header, count }),
-      responseOf,
+      request: (count) => ({ header: conn.header, count }),
+      decode,
     });
   }
   const { keyspaceId: value, groupId: keyspaceGroupId } = service;
-  const { clusterId } = link.header;
+  const { clusterId } = conn.header;
   const header = {
     clusterId,
     keyspace: { case: "keyspaceId", value },
     keyspaceGroupId,
     calleeId: address,
   } as const;
-  return runConnectStream(link, route, {
+  return runConnectStream(conn, route, {
     ...handlers,
     method: compact.TSO_Tso,
     request: (count) => ({ header, count }),
-    responseOf,
+    decode,
   });
 }
 
@@ -132,11 +132,11 @@ function openConnectStream(link: PdLink, route: TsoRoute, handlers: TsoHandlers)
 interface TsoProtocol<I extends DescMessage, O extends DescMessage> extends TsoHandlers {
   readonly method: DescMethodBiDiStreaming<I, O>;
   readonly request: (count: number) => MessageInitShape<I>;
-  readonly responseOf: (response: MessageShape<O>) => DecodedTso;
+  readonly decode: (response: MessageShape<O>) => DecodedTso;
 }
 
 function runConnectStream<I extends DescMessage, O extends DescMessage>(
-  link: PdLink,
+  conn: PdConnection,
   { address, metadata }: TsoRoute,
   protocol: TsoProtocol<I, O>,
 ): TsoStream {
@@ -148,9 +148,9 @@ function runConnectStream<I extends DescMessage, O extends DescMessage>(
     for await (const count of counts) yield protocol.request(count);
   }
   const read = async (): Promise<void> => {
-    const connect = link.channel.connect(address);
+    const connect = conn.channel.connect(address);
     const { message } = await connect.stream(method, controller.signal, undefined, metadata, requests());
-    for await (const response of message) protocol.onResponse(protocol.responseOf(response));
+    for await (const response of message) protocol.onResponse(protocol.decode(response));
     throw endedError(address);
   };
   read().catch((error) => {
@@ -167,7 +167,7 @@ function runConnectStream<I extends DescMessage, O extends DescMessage>(
   };
 }
 
-function responseOf({ header, count, timestamp }: TsoResponse | ServiceTsoResponse): DecodedTso {
+function decode({ header, count, timestamp }: TsoResponse | ServiceTsoResponse): DecodedTso {
   return {
     clusterId: header?.clusterId ?? 0n,
     groupId: header !== undefined && "keyspaceGroupId" in header ? header.keyspaceGroupId : 0,
@@ -248,7 +248,7 @@ export function decodeTsoResponse(bytes: Uint8Array): DecodedTso {
   };
   while (reader.pos < reader.end) {
     const tag = reader.tag();
-    if (tag === HEADER) {
+    if (tag === HEADER_TAG) {
       const outerLimit = reader.enter();
       while (reader.pos < reader.end) {
         const innerTag = reader.tag();
@@ -258,9 +258,9 @@ export function decodeTsoResponse(bytes: Uint8Array): DecodedTso {
         else reader.skip(innerTag);
       }
       reader.leave(outerLimit);
-    } else if (tag === COUNT) {
+    } else if (tag === COUNT_TAG) {
       response.count = reader.varint32();
-    } else if (tag === TIMESTAMP) {
+    } else if (tag === TIMESTAMP_TAG) {
       const outerLimit = reader.enter();
       while (reader.pos < reader.end) {
         const innerTag = reader.tag();
@@ -293,9 +293,9 @@ function readHeaderError(reader: ProtoReader): PdHeaderError {
 
 const VARINT = 0;
 const LENGTH_DELIMITED = 2;
-const HEADER = 1 << 3 | LENGTH_DELIMITED;
-const COUNT = 2 << 3 | VARINT;
-const TIMESTAMP = 3 << 3 | LENGTH_DELIMITED;
+const HEADER_TAG = 1 << 3 | LENGTH_DELIMITED;
+const COUNT_TAG = 2 << 3 | VARINT;
+const TIMESTAMP_TAG = 3 << 3 | LENGTH_DELIMITED;
 
 const PATH = "/pdpb.PD/Tso";
 const SERVICE_PATH = "/tsopb.TSO/Tso";

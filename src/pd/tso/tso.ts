@@ -37,7 +37,7 @@ import { TikvError } from "../../errors.ts";
 import { attributesOfServer } from "../../observe/tracer.ts";
 import { type Timestamp, timestampOf } from "../../types.ts";
 import { actionOf, hasGenericCode } from "../errors.ts";
-import type { PdLink } from "../connection/link.ts";
+import type { PdConnection } from "../connection/link.ts";
 import type { TsoRoute, TsoSource } from "./source.ts";
 import { type DecodedTso, openTsoStream, type TsoStream } from "./stream.ts";
 import { noopObserver, type Observer } from "../../observe/events.ts";
@@ -62,14 +62,14 @@ interface Batch {
 }
 
 interface OpenStream {
-  readonly wire: TsoStream;
+  readonly rpc: TsoStream;
   readonly route: TsoRoute;
   hasResponded: boolean;
 }
 
 /** Allocates strictly increasing timestamps, batching concurrent callers into one request. */
 export class Tso {
-  readonly #link: PdLink;
+  readonly #conn: PdConnection;
   readonly #source: TsoSource;
   readonly #stopListening: () => void;
   readonly #latency: TsoLatencyRecorder;
@@ -92,13 +92,13 @@ export class Tso {
   #lastAllocator = "";
   #isClosed = false;
 
-  constructor(link: PdLink, source: TsoSource) {
-    this.#link = link;
+  constructor(conn: PdConnection, source: TsoSource) {
+    this.#conn = conn;
     this.#source = source;
-    this.#latency = new TsoLatencyRecorder(link.observe, link.environment.clock);
-    this.#deadlines = new SharedDeadlines(link.environment.clock, ACTION);
-    this.#stopListening = link.members.onLeader((leader) => this.#onLeaderChange(leader.address));
-    link.options.idleDetector?.onIdle(() => this.#suspend());
+    this.#latency = new TsoLatencyRecorder(conn.observe, conn.environment.clock);
+    this.#deadlines = new SharedDeadlines(conn.environment.clock, ACTION);
+    this.#stopListening = conn.members.onLeader((leader) => this.#onLeaderChange(leader.address));
+    conn.options.idleDetector?.onIdle(() => this.#suspend());
   }
 
   /** The largest timestamp returned so far; 0 before the first. */
@@ -108,7 +108,7 @@ export class Tso {
 
   /** Returns a timestamp larger than all earlier ones. */
   timestamp(deadline: Deadline, operation?: Operation): Promise<Timestamp> {
-    const { tracing } = this.#link.options;
+    const { tracing } = this.#conn.options;
     if (tracing === undefined) return this.#wait(deadline, operation);
     const attributes = { "rpc.method": "Tso" };
     return tracing.run("Tso", {
@@ -131,7 +131,7 @@ export class Tso {
         resolve,
         reject,
         operation,
-        startedAt: this.#link.environment.clock.now(),
+        startedAt: this.#conn.environment.clock.now(),
         stop: () => {},
         isDone: false,
         isSent: false,
@@ -165,7 +165,7 @@ export class Tso {
    * request opens a new stream.
    */
   #suspend(): void {
-    if (this.#batches.length > 0 || this.#waiters.size > 0) return this.#link.options.idleDetector?.touch();
+    if (this.#batches.length > 0 || this.#waiters.size > 0) return this.#conn.options.idleDetector?.touch();
     this.#endStream();
     this.#dropStream(new TikvError("connection", "The client is idle"));
     this.#deadlines.close();
@@ -173,14 +173,14 @@ export class Tso {
 
   /** Half-closes the stream if the transport supports it, because PD logs a canceled stream as a failure. */
   #endStream(): void {
-    const { transport, controlTransport } = this.#link.options;
-    if (controlTransport === undefined && transport.waitsForEnds === true) this.#stream?.wire.end();
+    const { transport, controlTransport } = this.#conn.options;
+    if (controlTransport === undefined && transport.waitsForEnds === true) this.#stream?.rpc.end();
   }
 
   #schedule(): void {
     // Drain an outdated stream before switching routes.
     const isDraining = this.#stream !== undefined && this.#source.isOutdated(this.#stream.route);
-    const { tsoBatchWaitMs, tsoFollowerProxy, tsoConcurrency } = this.#link.options;
+    const { tsoBatchWaitMs, tsoFollowerProxy, tsoConcurrency } = this.#conn.options;
     // Allow only one batch in flight with batch waiting or follower proxying, since both exist to reduce the
     // request rate (`checkTSORPCConcurrency` of PD's Go client).
     const isSerial = isDraining || tsoBatchWaitMs > 0 || tsoFollowerProxy;
@@ -190,7 +190,7 @@ export class Tso {
     if (this.#isRecovering || this.#isClosed) return;
     if (this.#waiters.size === 0) return;
     if (tsoBatchWaitMs > 0) {
-      this.#flush = this.#link.environment.clock.timer(tsoBatchWaitMs, () => this.#send());
+      this.#flush = this.#conn.environment.clock.timer(tsoBatchWaitMs, () => this.#send());
     } else {
       this.#flush = "microtask";
       microtask(() => this.#send());
@@ -208,14 +208,14 @@ export class Tso {
       if (waiter.operation !== undefined) waiter.operation.attempts++;
     }
     const stream = this.#currentStream() ?? this.#open();
-    const timer = this.#link.environment.clock.timer(this.#link.options.pdTimeoutMs, () => {
-      const detail = `no response after ${this.#link.options.pdTimeoutMs} ms`;
+    const timer = this.#conn.environment.clock.timer(this.#conn.options.pdTimeoutMs, () => {
+      const detail = `no response after ${this.#conn.options.pdTimeoutMs} ms`;
       const error = new TikvError("timeout", `Cannot get timestamps from ${stream.route.address}: ${detail}`);
       this.#source.recordFailure(stream.route, error);
       this.#onStreamError(error);
     });
-    this.#batches.push({ waiters, timer, sentAt: this.#link.environment.clock.now() });
-    stream.wire.request(waiters.length);
+    this.#batches.push({ waiters, timer, sentAt: this.#conn.environment.clock.now() });
+    stream.rpc.request(waiters.length);
     this.#schedule();
   }
 
@@ -231,12 +231,12 @@ export class Tso {
   }
 
   #open(): OpenStream {
-    this.#link.options.idleDetector?.touch();
+    this.#conn.options.idleDetector?.touch();
     const route = this.#source.route();
     const stream: OpenStream = {
       route,
       hasResponded: false,
-      wire: openTsoStream(this.#link, route, {
+      rpc: openTsoStream(this.#conn, route, {
         onResponse: (response) => this.#receive(response, stream),
         onClose: (error) => {
           this.#stream = undefined;
@@ -254,7 +254,7 @@ export class Tso {
     if (batch === undefined) {
       return this.#onStreamError(protocolError(stream, "it sent an unsolicited response"));
     }
-    const { clusterId } = this.#link.header;
+    const { clusterId } = this.#conn.header;
     if (response.clusterId !== 0n && response.clusterId !== clusterId) {
       const detail = `it belongs to cluster ${response.clusterId}, expected ${clusterId}`;
       const error = new TikvError("cluster-mismatch", `Cannot use PD at ${stream.route.address}: ${detail}`);
@@ -299,7 +299,7 @@ export class Tso {
    * retries are unlimited, because the new allocator eventually catches up.
    */
   #onRegression(batch: Batch, stream: OpenStream, error: TikvError): void {
-    this.#link.observe({ type: "warning", message: error.message, cause: error });
+    this.#conn.observe({ type: "warning", message: error.message, cause: error });
     if (allocatorOf(stream) !== this.#lastAllocator || ++this.#regressions <= MAX_REGRESSIONS) {
       return this.#onStreamError(error, undefined, true);
     }
@@ -343,7 +343,7 @@ export class Tso {
    */
   #recover(failedRoute: TsoRoute | undefined): void {
     this.#isRecovering = true;
-    const { environment, scope, observe } = this.#link;
+    const { environment, scope, observe } = this.#conn;
     const attempt = ++this.#failures;
     const refresh = async (deadline: Deadline): Promise<void> => {
       let skipsBackoff = false;
@@ -392,7 +392,7 @@ export class Tso {
   #dropStream(cause: unknown): void {
     const stream = this.#stream;
     this.#stream = undefined;
-    stream?.wire.cancel(cause);
+    stream?.rpc.cancel(cause);
   }
 
   #rejectAll(error: () => unknown): void {

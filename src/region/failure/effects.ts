@@ -8,7 +8,7 @@ import type { RegionErrorContext, RegionErrorEffect } from "./region_error.ts";
 import type { Replica, ReplicaSelector } from "../replica/selector.ts";
 import type { SenderOptions } from "../request.ts";
 import { v1Codec } from "../../codec/keyspace.ts";
-import { readRegion } from "../../pd/metadata/region.ts";
+import { regionFromProto } from "../../pd/metadata/region.ts";
 
 export interface FailedAttempt {
   readonly region: Region;
@@ -110,7 +110,7 @@ async function cacheCurrentRegions(
   { region, error, storeId, operation }: EpochUpdate,
 ): Promise<void> {
   const metas = (error.epochNotMatch?.currentRegions ?? []).flatMap((proto) =>
-    readRegion({ region: proto, downPeers: [], pendingPeers: [] }, IDENTITY_CODEC) ?? []
+    regionFromProto({ region: proto, downPeers: [], pendingPeers: [] }, IDENTITY_CODEC) ?? []
   );
   if (!metas.some((meta) => region.isSameVersion(meta))) regions.invalidate(region, "epoch-not-match");
   for (const meta of metas) {

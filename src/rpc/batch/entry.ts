@@ -5,7 +5,7 @@ import type { Deadline } from "../../async/time/deadline.ts";
 import type { EncodedMessage } from "../../bytes/chunks.ts";
 import { GRPC, RpcError } from "../grpc_status.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
-import type { RequestPurpose } from "../attempt_record.ts";
+import type { RequestTrace } from "../attempt_record.ts";
 import type { BatchItem } from "./wire.ts";
 
 /** Notified when an entry settles. */
@@ -16,7 +16,7 @@ export interface EntryOwner {
 }
 
 /** The queue or stream that holds a pending entry. */
-export interface EntryHolder {
+export interface EntryContainer {
   /** Called when the entry settles without a response. */
   abandon(entry: BatchEntry): void;
 }
@@ -29,7 +29,7 @@ export interface EntryRequest {
   readonly deadline: Deadline;
   /** Priority in the queue; higher goes first. */
   readonly priority: number;
-  readonly purpose?: RequestPurpose | undefined;
+  readonly trace?: RequestTrace | undefined;
 }
 
 /**
@@ -48,8 +48,8 @@ export class BatchEntry implements BatchItem, AbortListener {
   readonly deadline: Deadline;
   readonly priority: number;
   readonly startedAt: number;
-  readonly purpose: RequestPurpose | undefined;
-  holder: EntryHolder | undefined;
+  readonly trace: RequestTrace | undefined;
+  container: EntryContainer | undefined;
   /** Whether it was written to a stream. */
   isSent = false;
   sentAt = 0;
@@ -77,7 +77,7 @@ export class BatchEntry implements BatchItem, AbortListener {
     this.deadline = request.deadline;
     this.priority = request.priority;
     this.startedAt = init.now;
-    this.purpose = request.purpose;
+    this.trace = request.trace;
     this.#owner = init.owner;
     this.#resolve = resolve;
     this.#reject = reject;
@@ -183,7 +183,7 @@ export class BatchEntry implements BatchItem, AbortListener {
     this.#reject = noop;
     if (this.#signal !== undefined) onListenerDone(this.#signal);
     // On success, the stream already removed the entry before decoding.
-    if (isError) this.holder?.abandon(this);
+    if (isError) this.container?.abandon(this);
     this.#owner.onSettled(this, isError, outcome);
   }
 }
@@ -279,7 +279,7 @@ function emptySlots(count: number): (BatchEntry | undefined)[] {
  * A priority queue of unsent commands, FIFO within a priority. Settled entries are removed lazily, and
  * compacted once they make up half of the queue.
  */
-export class EntryQueue implements EntryHolder {
+export class EntryQueue implements EntryContainer {
   #entries: BatchEntry[] = [];
   #head = 0;
   #pendingCount = 0;
@@ -296,7 +296,7 @@ export class EntryQueue implements EntryHolder {
   }
 
   push(entry: BatchEntry): void {
-    entry.holder = this;
+    entry.container = this;
     this.#pendingCount++;
     this.#bytes += entry.size;
     const entries = this.#entries;
@@ -334,25 +334,25 @@ export class EntryQueue implements EntryHolder {
   abandon(entry: BatchEntry): void {
     this.#pendingCount--;
     this.#bytes -= entry.size;
-    const waiting = this.#entries.length - this.#head;
-    if (waiting < MIN_COMPACTION_LENGTH || waiting < 2 * this.#pendingCount) return;
-    this.#entries = this.#entries.slice(this.#head).filter((other) => !other.isSettled);
+    const queuedCount = this.#entries.length - this.#head;
+    if (queuedCount < MIN_COMPACTION_LENGTH || queuedCount < 2 * this.#pendingCount) return;
+    this.#entries = this.#entries.slice(this.#head).filter((queued) => !queued.isSettled);
     this.#head = 0;
   }
 
   /** Returns the unsettled entries, in order. */
-  waiting(): BatchEntry[] {
+  queuedCount(): BatchEntry[] {
     return this.#entries.slice(this.#head).filter((entry) => !entry.isSettled);
   }
 
   /** Removes and returns the unsettled entries, in order. */
-  takeAll(): BatchEntry[] {
-    const waiting = this.waiting();
-    for (const entry of waiting) entry.holder = undefined;
+  drain(): BatchEntry[] {
+    const queuedCount = this.queuedCount();
+    for (const entry of queuedCount) entry.container = undefined;
     this.#pendingCount = 0;
     this.#bytes = 0;
     this.#reset();
-    return waiting;
+    return queuedCount;
   }
 
   #reset(): void {

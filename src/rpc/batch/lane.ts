@@ -7,13 +7,13 @@ import { errorOfStatus, GRPC, type RpcError } from "../grpc_status.ts";
 import type { Metadata, Transport, WireStatus } from "../transport.ts";
 import { DeadlineTimer } from "../../async/time/deadline_timer.ts";
 import { BatchEntry, type EntryOwner, EntryQueue, type EntryRequest } from "./entry.ts";
-import { BATCH_COMMANDS_PATH, BatchStream, type BatchStreamOwner, type InFlight } from "./stream.ts";
-import { BatchWait, type BatchWaitSettings } from "./wait.ts";
+import { BATCH_COMMANDS_PATH, BatchStream, type BatchStreamOwner, type InFlightEntries } from "./stream.ts";
+import { BatchWaitPolicy, type BatchWaitSettings } from "./wait.ts";
 import { type BatchResponses, messageSize } from "./wire.ts";
 
-export interface LaneLimits {
+export interface BatchLimits {
   /** Number of streams, each on a separate connection. */
-  readonly lanes: number;
+  readonly poolSize: number;
   /** Maximum commands per message. */
   readonly maxBatchSize: number;
   /** Maximum commands in flight; further ones are queued. */
@@ -25,12 +25,12 @@ export interface LaneLimits {
   readonly wait?: BatchWaitSettings | undefined;
 }
 
-export interface LanesOwner {
+export interface StreamPoolOwner {
   onResponses(responses: BatchResponses): void;
   /** A batch was sent; `waiting` commands remain queued. */
-  onBatch(commands: number, waiting: number): void;
+  onBatch(commands: number, queued: number): void;
   /** Called when `waiting` queued commands are blocked by flow control or the in-flight limit. */
-  onBlocked?(waiting: number): void;
+  onBlocked?(queued: number): void;
   onLateResponse(): void;
   onUnknownId(id: number): void;
   onSettled(entry: BatchEntry, isError: boolean, outcome: unknown): void;
@@ -49,10 +49,10 @@ export interface LanesOwner {
 export interface AmbiguousClose {
   readonly forwardedHost: string | undefined;
   /** The error to use if no more specific cause is found. */
-  readonly errorFor: (entry: BatchEntry) => RpcError;
+  readonly toError: (entry: BatchEntry) => RpcError;
 }
 
-export interface LanesTarget {
+export interface StreamPoolTarget {
   readonly address: string;
   readonly transport: Transport;
   readonly clock: Clock;
@@ -67,17 +67,17 @@ export interface LanesTarget {
  * A lane is one connection. Each is filled before the next is used, because round-robin would split every
  * batch and lose the CPU savings on both sides.
  */
-export class BatchLanes implements EntryOwner, BatchStreamOwner {
+export class BatchStreamPool implements EntryOwner, BatchStreamOwner {
   readonly address: string;
-  readonly #target: LanesTarget;
-  readonly #limits: LaneLimits;
-  readonly #owner: LanesOwner;
+  readonly #target: StreamPoolTarget;
+  readonly #limits: BatchLimits;
+  readonly #owner: StreamPoolOwner;
   readonly #streams: (BatchStream | undefined)[] = [];
   // Replaced streams that still have commands in flight.
   readonly #drainingStreams = new Set<BatchStream>();
   readonly #queue = new EntryQueue();
   readonly #deadlineTimer: DeadlineTimer;
-  readonly #wait: BatchWait | undefined;
+  readonly #wait: BatchWaitPolicy | undefined;
   readonly #writer = new ProtoWriter(64 * 1024);
   // Unique across streams, so that a response on the wrong stream is detected.
   #lastId = 0;
@@ -88,17 +88,17 @@ export class BatchLanes implements EntryOwner, BatchStreamOwner {
   /** Total commands sent. */
   commands = 0;
 
-  constructor(target: LanesTarget, limits: LaneLimits, owner: LanesOwner) {
+  constructor(target: StreamPoolTarget, limits: BatchLimits, owner: StreamPoolOwner) {
     this.address = target.address;
     this.#target = target;
     this.#limits = limits;
     this.#owner = owner;
     this.#deadlineTimer = new DeadlineTimer(target.clock, (now) => this.#expire(now));
-    this.#wait = limits.wait && new BatchWait(limits.wait, target.clock, () => this.#flush());
+    this.#wait = limits.wait && new BatchWaitPolicy(limits.wait, target.clock, () => this.#flush());
   }
 
   /** Number of unsettled commands. */
-  get live(): number {
+  get size(): number {
     return this.#pendingCount;
   }
 
@@ -126,7 +126,7 @@ export class BatchLanes implements EntryOwner, BatchStreamOwner {
   }
 
   /** Whether the queue accepts a command with a context and body of this size. */
-  hasRoomFor(bytes: number): boolean {
+  canQueue(bytes: number): boolean {
     return this.#queue.bytes + bytes + 2 * ENVELOPE_BYTES <= this.#limits.maxQueuedBytes;
   }
 
@@ -157,7 +157,7 @@ export class BatchLanes implements EntryOwner, BatchStreamOwner {
     this.#queue.push(entry);
     this.#deadlineTimer.arm(request.deadline.at);
     if (!this.#isFlushing) this.#wait?.recordArrival(now);
-    this.#flushSoon();
+    this.#scheduleFlush();
   }
 
   /** Half-closes the streams. All commands must have settled. */
@@ -187,13 +187,13 @@ export class BatchLanes implements EntryOwner, BatchStreamOwner {
     if (this.#pendingCount === 0) {
       this.#deadlineTimer.pause();
       this.#wait?.cancel();
-    } else if (isError && this.#queue.length > 0) this.#flushSoon();
+    } else if (isError && this.#queue.length > 0) this.#scheduleFlush();
     this.#owner.onSettled(entry, isError, outcome);
   }
 
   onResponses(responses: BatchResponses): void {
     if (this.#wait !== undefined) this.#wait.load = responses.transportLayerLoad;
-    if (this.#queue.length > 0) this.#flushSoon();
+    if (this.#queue.length > 0) this.#scheduleFlush();
     this.#owner.onResponses(responses);
   }
 
@@ -206,56 +206,56 @@ export class BatchLanes implements EntryOwner, BatchStreamOwner {
   }
 
   onDrain(): void {
-    if (this.#queue.length > 0) this.#flushSoon();
+    if (this.#queue.length > 0) this.#scheduleFlush();
   }
 
   onOutdated(stream: BatchStream): void {
-    const lane = this.#streams.indexOf(stream);
-    if (lane < 0) return;
-    this.#streams[lane] = undefined;
+    const connIndex = this.#streams.indexOf(stream);
+    if (connIndex < 0) return;
+    this.#streams[connIndex] = undefined;
     this.#drainingStreams.add(stream);
-    if (this.#queue.length > 0) this.#flushSoon();
+    if (this.#queue.length > 0) this.#scheduleFlush();
   }
 
-  onBroken(stream: BatchStream, status: WireStatus, { entries, isSingle }: InFlight): void {
+  onClosed(stream: BatchStream, status: WireStatus, { entries, isSingle }: InFlightEntries): void {
     this.#drainingStreams.delete(stream);
-    const lane = this.#streams.indexOf(stream);
-    if (lane >= 0) this.#streams[lane] = undefined;
-    const errorFor = streamErrorFactory(status, stream);
+    const connIndex = this.#streams.indexOf(stream);
+    if (connIndex >= 0) this.#streams[connIndex] = undefined;
+    const toError = streamErrorFactory(status, stream);
     if (status.code === GRPC.UNIMPLEMENTED && status.origin === "peer") {
       // If only one command was in flight, it caused the error and was not executed. Otherwise some may have
       // been executed, so resend only the idempotent ones.
       const resendable: BatchEntry[] = [];
       for (const entry of entries) {
         if (isSingle || entry.command.isIdempotent) resendable.push(entry);
-        else entry.reject(errorFor(entry, this.address));
+        else entry.reject(toError(entry, this.address));
       }
-      if (!stream.hasResponded) resendable.push(...this.#queue.takeAll());
+      if (!stream.hasResponded) resendable.push(...this.#queue.drain());
       const { hasResponded } = stream;
       this.#owner.onUnimplemented(resendable, { hasResponded, forwardedHost: this.#target.forwardedHost });
     } else if (entries.length > 0 && !stream.hasResponded && isAmbiguousStatus(status)) {
       const { forwardedHost } = this.#target;
       this.#owner.onAmbiguousClose(entries, {
         forwardedHost,
-        errorFor: (entry) => errorFor(entry, this.address),
+        toError: (entry) => toError(entry, this.address),
       });
     } else {
-      for (const entry of entries) entry.reject(errorFor(entry, this.address));
+      for (const entry of entries) entry.reject(toError(entry, this.address));
     }
-    if (this.#queue.length > 0) this.#flushSoon();
+    if (this.#queue.length > 0) this.#scheduleFlush();
   }
 
-  #flushSoon(): void {
+  #scheduleFlush(): void {
     if (this.#isFlushing) return;
     this.#isFlushing = true;
-    void this.#gatherAndFlush();
+    void this.#deferredFlush();
   }
 
   /**
    * Waits a few microtasks before flushing. Callers woken by the same response submit their next commands a
    * few microtasks apart, so flushing after the first would make the batches smaller in every round.
    */
-  async #gatherAndFlush(): Promise<void> {
+  async #deferredFlush(): Promise<void> {
     for (let step = 0; step < FLUSH_DELAY_MICROTASKS; step++) await undefined;
     this.#isFlushing = false;
     this.#flush();
@@ -266,7 +266,7 @@ export class BatchLanes implements EntryOwner, BatchStreamOwner {
     for (let next = this.#queue.peek(); next !== undefined; next = this.#queue.peek()) {
       const stream = this.#pickStream();
       if (stream === undefined) return this.#owner.onBlocked?.(this.#queue.length);
-      const batch = this.#takeBatch(next, this.#capacity());
+      const batch = this.#buildBatch(next, this.#capacity());
       if (batch.length === 0) return this.#owner.onBlocked?.(this.#queue.length);
       this.batches++;
       this.commands += batch.length;
@@ -276,10 +276,10 @@ export class BatchLanes implements EntryOwner, BatchStreamOwner {
     }
   }
 
-  #shouldWait(wait: BatchWait): boolean {
-    const isUrgent = (this.#queue.peek()?.priority ?? 0) >= URGENT;
+  #shouldWait(wait: BatchWaitPolicy): boolean {
+    const isHighPriority = (this.#queue.peek()?.priority ?? 0) >= HIGH_TASK_PRIORITY;
     const isFull = this.#queue.bytes >= MAX_BATCH_BYTES;
-    return wait.shouldWait(isUrgent || isFull ? Infinity : this.#queue.length, this.#countInFlight());
+    return wait.shouldWait(isHighPriority || isFull ? Infinity : this.#queue.length, this.#countInFlight());
   }
 
   #countInFlight(): number {
@@ -309,13 +309,13 @@ export class BatchLanes implements EntryOwner, BatchStreamOwner {
   }
 
   /** Dequeues as many commands as the message limits and `capacity` allow. */
-  #takeBatch(first: BatchEntry, capacity: number): BatchEntry[] {
+  #buildBatch(first: BatchEntry, capacity: number): BatchEntry[] {
     const batch: BatchEntry[] = [];
     let bytes = 0;
     for (let next: BatchEntry | undefined = first; next !== undefined; next = this.#queue.peek()) {
       if (batch.length === this.#limits.maxBatchSize) break;
       // Urgent commands bypass the in-flight limit.
-      if (batch.length >= capacity && next.priority < URGENT) break;
+      if (batch.length >= capacity && next.priority < HIGH_TASK_PRIORITY) break;
       if (batch.length > 0 && bytes + next.size > MAX_BATCH_BYTES) break;
       this.#queue.shift();
       batch.push(next);
@@ -324,28 +324,28 @@ export class BatchLanes implements EntryOwner, BatchStreamOwner {
     return batch;
   }
 
-  /** Returns the first stream below `LANE_CAPACITY`, or else the least loaded; undefined if none is ready. */
+  /** Returns the first stream below `STREAM_CAPACITY`, or else the least loaded; undefined if none is ready. */
   #pickStream(): BatchStream | undefined {
     let leastLoaded: BatchStream | undefined;
-    for (let lane = 0; lane < this.#limits.lanes; lane++) {
-      const stream = this.#streams[lane] ?? this.#open(lane);
+    for (let connIndex = 0; connIndex < this.#limits.poolSize; connIndex++) {
+      const stream = this.#streams[connIndex] ?? this.#open(connIndex);
       if (!stream.isReady) continue;
-      if (stream.inFlight < LANE_CAPACITY) return stream;
+      if (stream.inFlight < STREAM_CAPACITY) return stream;
       if (leastLoaded === undefined || stream.inFlight < leastLoaded.inFlight) leastLoaded = stream;
     }
     return leastLoaded;
   }
 
-  #open(lane: number): BatchStream {
+  #open(connIndex: number): BatchStream {
     const { address, forwardedHost, transport, clock } = this.#target;
     const metadata: Metadata = {
-      "tikv-batch-conn-index": String(lane),
+      "tikv-batch-conn-index": String(connIndex),
       ...(forwardedHost === undefined ? {} : { "tikv-forwarded-host": forwardedHost }),
     };
     const { maxMessageBytes } = this.#limits;
-    const endpoint = { address, kind: "store", lane } as const;
+    const endpoint = { address, kind: "store", lane: connIndex } as const;
     const stream = new BatchStream({ transport, clock, endpoint, metadata, maxMessageBytes }, this);
-    this.#streams[lane] = stream;
+    this.#streams[connIndex] = stream;
     return stream;
   }
 
@@ -355,12 +355,12 @@ export class BatchLanes implements EntryOwner, BatchStreamOwner {
       if (entry.deadline.at <= now) entry.expire(now);
       else if (entry.deadline.at < next) next = entry.deadline.at;
     }
-    if (this.#queue.length > 0) this.#flushSoon();
+    if (this.#queue.length > 0) this.#scheduleFlush();
     return next;
   }
 
   #entries(): BatchEntry[] {
-    const entries = this.#queue.waiting();
+    const entries = this.#queue.queuedCount();
     for (const stream of [...this.#streams, ...this.#drainingStreams]) {
       if (stream !== undefined) { for (const entry of stream.pending()) entries.push(entry); }
     }
@@ -401,13 +401,13 @@ function isAmbiguousStatus({ origin, code }: WireStatus): boolean {
 }
 
 /** Commands with at least this priority bypass the in-flight limit. */
-export const URGENT = 10;
+export const HIGH_TASK_PRIORITY = 10;
 
 /** Microtasks to wait for more commands: about 1 µs, within the same event loop turn. */
 const FLUSH_DELAY_MICROTASKS = 16;
 
 /** The next lane is used once a lane has this many commands in flight (eight full batches). */
-const LANE_CAPACITY = 1024;
+const STREAM_CAPACITY = 1024;
 
 /** Bounds head-of-line blocking. A larger command is sent alone. */
 export const MAX_BATCH_BYTES = 1024 * 1024;

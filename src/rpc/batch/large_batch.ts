@@ -4,7 +4,7 @@ import { TikvError } from "../../errors.ts";
 import { ProtoWriter } from "../../bytes/writer.ts";
 
 /** A `BatchCommandsResponse` with its oversized responses removed. */
-export interface ReducedBatch {
+export interface FilteredBatch {
   /** Oversized responses are replaced by empty ones. */
   readonly message: Uint8Array;
   /** Sizes of the oversized responses, by index. */
@@ -16,9 +16,9 @@ export interface ReducedBatch {
  * the message, so it is not rejected as a whole: responses within the limit are kept, and larger ones are
  * skipped without being buffered.
  */
-export class LargeBatch {
+export class OversizedBatchFilter {
   readonly #maxResponseBytes: number;
-  readonly #onEnd: (batch: ReducedBatch) => void;
+  readonly #onEnd: (batch: FilteredBatch) => void;
   readonly #output = new ProtoWriter(64 * 1024);
   readonly #skipped = new Map<number, number>();
   #responseCount = 0;
@@ -28,9 +28,9 @@ export class LargeBatch {
   #fieldHeader: number[] = [];
   /** Remaining payload bytes of the current field. */
   #fieldRemaining = 0;
-  #keepsField = true;
+  #shouldCopyField = true;
 
-  constructor(size: number, maxResponseBytes: number, onEnd: (batch: ReducedBatch) => void) {
+  constructor(size: number, maxResponseBytes: number, onEnd: (batch: FilteredBatch) => void) {
     this.#remainingBytes = size;
     this.#maxResponseBytes = maxResponseBytes;
     this.#onEnd = onEnd;
@@ -46,7 +46,7 @@ export class LargeBatch {
         continue;
       }
       const end = Math.min(chunk.length, pos + this.#fieldRemaining);
-      if (this.#keepsField) this.#output.raw(chunk.subarray(pos, end));
+      if (this.#shouldCopyField) this.#output.raw(chunk.subarray(pos, end));
       this.#fieldRemaining -= end - pos;
       pos = end;
     }
@@ -61,32 +61,32 @@ export class LargeBatch {
   /** Starts a field once its tag and length are complete. */
   #readFieldHeader(): void {
     const header = this.#fieldHeader;
-    const last = header[header.length - 1] as number;
-    if (last >= 0x80) {
-      if (header.length > 2 * MAX_VARINT) throw malformedError("unterminated varint");
+    const lastByte = header[header.length - 1] as number;
+    if (lastByte >= 0x80) {
+      if (header.length > 2 * MAX_VARINT_BYTES) throw malformedError("unterminated varint");
       return;
     }
     const tagBytes = header.findIndex((byte) => byte < 0x80) + 1;
     const tag = decodeVarint(header.slice(0, tagBytes));
     const wireType = tag & 7;
-    const hasNumber = header.length > tagBytes;
+    const hasVarint = header.length > tagBytes;
     if (wireType === FIXED64 || wireType === FIXED32) this.#beginField(wireType === FIXED64 ? 8 : 4);
     else if (wireType !== VARINT && wireType !== BYTES) {
       throw malformedError(`it has a field of type ${wireType}`);
-    } else if (hasNumber) {
+    } else if (hasVarint) {
       this.#beginField(wireType === BYTES ? decodeVarint(header.slice(tagBytes)) : 0, tag);
     }
   }
 
   #beginField(length: number, tag?: number): void {
     this.#fieldRemaining = length;
-    this.#keepsField = tag !== RESPONSES || length <= this.#maxResponseBytes;
-    if (this.#keepsField) this.#output.raw(Uint8Array.from(this.#fieldHeader));
+    this.#shouldCopyField = tag !== RESPONSES_TAG || length <= this.#maxResponseBytes;
+    if (this.#shouldCopyField) this.#output.raw(Uint8Array.from(this.#fieldHeader));
     else {
       this.#skipped.set(this.#responseCount, length);
-      this.#output.varint(RESPONSES).varint(0);
+      this.#output.varint(RESPONSES_TAG).varint(0);
     }
-    if (tag === RESPONSES) this.#responseCount++;
+    if (tag === RESPONSES_TAG) this.#responseCount++;
     this.#fieldHeader = [];
   }
 }
@@ -103,6 +103,6 @@ const VARINT = 0;
 const FIXED64 = 1;
 const BYTES = 2;
 const FIXED32 = 5;
-const MAX_VARINT = 10;
+const MAX_VARINT_BYTES = 10;
 /** Field 1 of `BatchCommandsResponse`. */
-const RESPONSES = 1 << 3 | BYTES;
+const RESPONSES_TAG = 1 << 3 | BYTES;

@@ -7,8 +7,8 @@ import { ProtoReader } from "../../bytes/reader.ts";
 import type { ProtoWriter } from "../../bytes/writer.ts";
 import { TikvError } from "../../errors.ts";
 import type { Endpoint, Metadata, Transport, WireStatus, WireStream } from "../transport.ts";
-import { type BatchEntry, type EntryHolder, EntryTable } from "./entry.ts";
-import { LargeBatch } from "./large_batch.ts";
+import { type BatchEntry, type EntryContainer, EntryTable } from "./entry.ts";
+import { OversizedBatchFilter } from "./large_batch.ts";
 import { BatchResponses, writeBatchRequest } from "./wire.ts";
 
 export interface BatchStreamOwner {
@@ -23,11 +23,11 @@ export interface BatchStreamOwner {
   /** The stream accepts no new commands; in-flight ones continue. */
   onOutdated(stream: BatchStream): void;
   /** The stream has closed, and the owner must settle its commands. */
-  onBroken(stream: BatchStream, status: WireStatus, inFlight: InFlight): void;
+  onClosed(stream: BatchStream, status: WireStatus, inFlight: InFlightEntries): void;
 }
 
 /** The commands in flight when a stream closed. */
-export interface InFlight {
+export interface InFlightEntries {
   readonly entries: BatchEntry[];
   /**
    * Whether at most one command was in flight, counting abandoned ones. If so, that command caused the
@@ -53,7 +53,7 @@ export const BATCH_COMMANDS_PATH = "/tikvpb.Tikv/BatchCommands";
  * When the stream breaks, all its commands fail immediately. (client-go does so for only one stream per
  * connection; commands on its other streams time out.)
  */
-export class BatchStream implements EntryHolder {
+export class BatchStream implements EntryContainer {
   readonly #clock: Clock;
   readonly #owner: BatchStreamOwner;
   readonly #maxResponseBytes: number;
@@ -80,7 +80,7 @@ export class BatchStream implements EntryHolder {
     this.#maxResponseBytes = target.maxMessageBytes;
     this.#stream = target.transport.stream(target.endpoint, BATCH_COMMANDS_PATH, {
       onMessage: (message) => this.#receive(message),
-      allocate: (size) => this.#assemblyBuffer = takeBuffer(size),
+      allocate: (size) => this.#assemblyBuffer = acquireBuffer(size),
       onLargeMessage: (size) => this.#receiveLarge(size),
       onDrain: () => {
         this.#isBlocked = false;
@@ -129,10 +129,10 @@ export class BatchStream implements EntryHolder {
   send(entries: readonly BatchEntry[], writer: ProtoWriter): void {
     const now = this.#clock.now();
     for (const entry of entries) {
-      entry.holder = this;
+      entry.container = this;
       entry.isSent = true;
       entry.sentAt = now;
-      entry.purpose?.onSent?.();
+      entry.trace?.onSent?.();
       this.#pending.add(entry);
     }
     this.#isBlocked = !sendMessage(this.#stream, writeBatchRequest(writer, entries, this.#clock.wallNow()));
@@ -163,7 +163,7 @@ export class BatchStream implements EntryHolder {
 
   /** Returns a sink for a message that exceeds the limit for one response. */
   #receiveLarge(size: number): (chunk: Uint8Array) => void {
-    const batch = new LargeBatch(size, this.#maxResponseBytes, ({ message, skipped }) => {
+    const batch = new OversizedBatchFilter(size, this.#maxResponseBytes, ({ message, skipped }) => {
       this.#receive(message, skipped);
     });
     return (chunk) => {
@@ -212,11 +212,11 @@ export class BatchStream implements EntryHolder {
       else deferredResponses.push(new PendingResponse(entry, reader));
     }
     if (deferredResponses !== undefined) {
-      void deliverInSlices(deferredResponses, reader).then(() => returnBuffer(message));
+      void deliverInSlices(deferredResponses, reader).then(() => releaseBuffer(message));
     }
     this.#endIfDone();
     this.#owner.onResponses(responses);
-    if (isPooledBuffer && deferredResponses === undefined) returnBuffer(message);
+    if (isPooledBuffer && deferredResponses === undefined) releaseBuffer(message);
   }
 
   // A malformed message may have contained any pending response, so the whole stream must fail.
@@ -239,10 +239,10 @@ export class BatchStream implements EntryHolder {
   #close(status: WireStatus): void {
     this.#isClosed = true;
     const entries = this.#pending.values();
-    const inFlight: InFlight = { entries, isSingle: entries.length + this.#abandoned.total <= 1 };
+    const inFlight: InFlightEntries = { entries, isSingle: entries.length + this.#abandoned.total <= 1 };
     this.#pending.clear();
     this.#abandoned.clear();
-    this.#owner.onBroken(this, this.#effectiveStatus(status), inFlight);
+    this.#owner.onClosed(this, this.#effectiveStatus(status), inFlight);
   }
 
   // Cancelling the stream after a malformed message yields `origin: "caller"`; report it as a transport
@@ -288,7 +288,7 @@ async function deliverInSlices(responses: readonly PendingResponse[], reader: Pr
   let sliceStart = 0;
   for (const { entry, start, end } of responses) {
     if (start - sliceStart >= SLICE_BYTES) {
-      for (let step = 0; step < RESUME_STEPS; step++) await undefined;
+      for (let step = 0; step < YIELD_MICROTASKS; step++) await undefined;
       sliceStart = start;
     }
     reader.pos = start;
@@ -398,14 +398,14 @@ const MAX_POOLED_BYTES = 4 * 1024 * 1024;
 const bufferPool: ArrayBufferLike[] = [];
 
 /** Returns a buffer of `size` bytes from the pool, or a new one. Pooled buffers are not zeroed. */
-export function takeBuffer(size: number): Uint8Array {
+export function acquireBuffer(size: number): Uint8Array {
   const index = bufferPool.findLastIndex(({ byteLength }) => byteLength >= size);
   const [pooledBuffer] = index < 0 ? [] : bufferPool.splice(index, 1);
   return pooledBuffer === undefined ? new Uint8Array(size) : new Uint8Array(pooledBuffer, 0, size);
 }
 
-/** Returns a buffer from `takeBuffer()` to the pool. It must not be read afterwards. */
-export function returnBuffer({ buffer }: Uint8Array): void {
+/** Returns a buffer from `acquireBuffer()` to the pool. It must not be read afterwards. */
+export function releaseBuffer({ buffer }: Uint8Array): void {
   if (buffer.byteLength > MAX_POOLED_BYTES) return;
   bufferPool.push(buffer);
   bufferPool.sort((a, b) => b.byteLength - a.byteLength).splice(MAX_POOLED_BUFFERS);
@@ -424,4 +424,4 @@ const MAX_EXPIRED_IDS = 16_384;
 const BYTES = 2;
 
 /** Approximate number of microtasks from resolving a scan response until its caller resumes. */
-const RESUME_STEPS = 24;
+const YIELD_MICROTASKS = 24;

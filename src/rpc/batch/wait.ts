@@ -13,7 +13,7 @@ export interface BatchWaitSettings {
 }
 
 /** Decides whether a store's queued commands wait for a larger batch, and flushes when the wait expires. */
-export class BatchWait {
+export class BatchWaitPolicy {
   /** CPU usage of the store's gRPC threads in percent, from its latest response. */
   load = 0;
   readonly #settings: BatchWaitSettings;
@@ -21,9 +21,9 @@ export class BatchWait {
   readonly #flush: () => void;
   #timer: Timer | undefined;
   #hasExpired = false;
-  #arrivedAt = -Infinity;
+  #lastArrivalAt = -Infinity;
   /** Set only for policies based on arrival intervals. */
-  readonly #policy: Policy | undefined;
+  readonly #policy: ResolvedPolicy | undefined;
   /** Moving average of the time between arrivals, in units of `maxBatchWaitMs`. */
   #interval: number;
   /** Moving average of the fraction of arrivals within `maxBatchWaitMs` of the previous one. */
@@ -35,8 +35,8 @@ export class BatchWait {
     this.#clock = clock;
     this.#flush = flush;
     const { batchPolicy } = settings;
-    if (typeof batchPolicy === "object") this.#policy = policyOf(batchPolicy);
-    else if (batchPolicy === "adaptive") this.#policy = policyOf({ strategy: "interval" });
+    if (typeof batchPolicy === "object") this.#policy = resolvePolicy(batchPolicy);
+    else if (batchPolicy === "adaptive") this.#policy = resolvePolicy({ strategy: "interval" });
     this.#interval = this.#policy?.maxInterval ?? 0;
     this.#avgBatchSize = settings.batchWaitSize;
   }
@@ -45,10 +45,10 @@ export class BatchWait {
   recordArrival(now: number): void {
     if (this.#policy === undefined) return;
     const { weight, maxInterval } = this.#policy;
-    const interval = (now - this.#arrivedAt) / this.#settings.maxBatchWaitMs;
+    const interval = (now - this.#lastArrivalAt) / this.#settings.maxBatchWaitMs;
     this.#interval += weight * (Math.min(interval, maxInterval) - this.#interval);
     this.#probability += weight * ((interval < 1 ? 1 : 0) - this.#probability);
-    this.#arrivedAt = now;
+    this.#lastArrivalAt = now;
   }
 
   /** Returns whether to keep waiting. If so, `flush` is called when the wait expires. */
@@ -91,16 +91,19 @@ export class BatchWait {
   }
 }
 
-interface Policy extends CustomBatchPolicy {
+interface ResolvedPolicy extends CustomBatchPolicy {
   readonly threshold: number;
   readonly weight: number;
   readonly maxInterval: number;
 }
 
-function policyOf(custom: CustomBatchPolicy): Policy {
-  const { threshold = custom.strategy === "interval" ? 1 : 0.5, weight = EWMA_WEIGHT, maxInterval = 5 } =
-    custom;
-  return { ...custom, threshold, weight, maxInterval };
+function resolvePolicy(customPolicy: CustomBatchPolicy): ResolvedPolicy {
+  const {
+    threshold = customPolicy.strategy === "interval" ? 1 : 0.5,
+    weight = EWMA_WEIGHT,
+    maxInterval = 5,
+  } = customPolicy;
+  return { ...customPolicy, threshold, weight, maxInterval };
 }
 
 /** The weight of the latest sample in a moving average, as in client-go. */

@@ -26,7 +26,7 @@ export function messageSize(context: Uint8Array, body: EncodedMessage): number {
 export function encodeUnaryRequest(context: Uint8Array, body: EncodedMessage): Uint8Array {
   if (context.length === 0) return flatten(body);
   const prefix = new ProtoWriter(1 + 10 + context.length);
-  prefix.varint(CONTEXT).bytes(context);
+  prefix.varint(CONTEXT_TAG).bytes(context);
   return concatBytes(prefix.finish(), ...chunksOf(body));
 }
 
@@ -46,26 +46,28 @@ export function writeBatchRequest(
   for (const { id, tag, context, body } of items) {
     const size = messageSize(context, body);
     const field = (tag << 3 | BYTES) >>> 0;
-    writer.varint(REQUESTS).varint(varintSize(field) + varintSize(size) + size).varint(field).varint(size);
-    if (context.length > 0) writer.varint(CONTEXT).bytes(context);
-    if (isCopied(body)) writer.raw(body);
+    writer.varint(REQUESTS_TAG).varint(varintSize(field) + varintSize(size) + size).varint(field).varint(
+      size,
+    );
+    if (context.length > 0) writer.varint(CONTEXT_TAG).bytes(context);
+    if (shouldCopy(body)) writer.raw(body);
     else chunks.push(writer.finish(), ...chunksOf(body));
     idBytes += varintSize(id);
   }
   if (items.length > 0) {
-    writer.varint(REQUEST_IDS).varint(idBytes);
+    writer.varint(PACKED_IDS_TAG).varint(idBytes);
     for (const { id } of items) writer.varint(id);
   }
-  if (wallMs > 0) writer.varint(SEND_TIME).varint64(BigInt(wallMs) * 1_000_000n);
+  if (wallMs > 0) writer.varint(SEND_TIME_TAG).varint64(BigInt(wallMs) * 1_000_000n);
   return chunks.length === 0 ? writer.finish() : new Chunks([...chunks, writer.finish()]);
 }
 
-function isCopied(body: EncodedMessage): body is Uint8Array {
+function shouldCopy(body: EncodedMessage): body is Uint8Array {
   return body.length < MIN_CHUNK_BYTES && !(body instanceof Chunks);
 }
 
 function copiedBytes({ context, body }: BatchItem): number {
-  return ITEM_BYTES + context.length + (isCopied(body) ? body.length : 0);
+  return ITEM_BYTES + context.length + (shouldCopy(body) ? body.length : 0);
 }
 
 /** A decoded `HealthFeedback`. */
@@ -100,19 +102,19 @@ export class BatchResponses {
     this.health = undefined;
     while (reader.pos < reader.end) {
       const tag = reader.tag();
-      if (tag === RESPONSES) {
+      if (tag === RESPONSES_TAG) {
         const outerEnd = reader.enter();
         this.starts[responses] = reader.pos;
         this.ends[responses++] = reader.end;
         reader.leave(outerEnd);
-      } else if (tag === REQUEST_IDS) {
+      } else if (tag === PACKED_IDS_TAG) {
         const outerEnd = reader.enter();
         // The client never issues IDs above 2^53, so reject them instead of rounding.
         while (reader.pos < reader.end) this.ids[ids++] = reader.varintNumber();
         reader.leave(outerEnd);
-      } else if (tag === REQUEST_ID) this.ids[ids++] = reader.varintNumber();
-      else if (tag === LOAD) this.transportLayerLoad = reader.varintNumber();
-      else if (tag === HEALTH) this.health = reader.bytes();
+      } else if (tag === REQUEST_ID_TAG) this.ids[ids++] = reader.varintNumber();
+      else if (tag === LOAD_TAG) this.transportLayerLoad = reader.varintNumber();
+      else if (tag === HEALTH_TAG) this.health = reader.bytes();
       else reader.skip(tag);
     }
     if (ids !== responses) {
@@ -144,11 +146,11 @@ const ITEM_BYTES = 48;
 const VARINT = 0;
 const BYTES = 2;
 
-const CONTEXT = 1 << 3 | BYTES;
-const REQUESTS = 1 << 3 | BYTES;
-const RESPONSES = 1 << 3 | BYTES;
-const REQUEST_IDS = 2 << 3 | BYTES;
-const REQUEST_ID = 2 << 3 | VARINT;
-const SEND_TIME = 3 << 3 | VARINT;
-const LOAD = 3 << 3 | VARINT;
-const HEALTH = 4 << 3 | BYTES;
+const CONTEXT_TAG = 1 << 3 | BYTES;
+const REQUESTS_TAG = 1 << 3 | BYTES;
+const RESPONSES_TAG = 1 << 3 | BYTES;
+const PACKED_IDS_TAG = 2 << 3 | BYTES;
+const REQUEST_ID_TAG = 2 << 3 | VARINT;
+const SEND_TIME_TAG = 3 << 3 | VARINT;
+const LOAD_TAG = 3 << 3 | VARINT;
+const HEALTH_TAG = 4 << 3 | BYTES;

@@ -28,7 +28,7 @@ export interface MessageCodec<I, O> {
 }
 
 /** The public properties of a store RPC. */
-export interface CommandFacts<I, O> extends MessageCodec<I, O> {
+export interface CommandInfo<I, O> extends MessageCodec<I, O> {
   /** The gRPC path for a unary call; empty if the command exists only in batches. */
   readonly path: string;
   /** Its field number in `BatchCommandsRequest.Request`; undefined if it cannot be batched. */
@@ -61,14 +61,14 @@ export interface CommandFacts<I, O> extends MessageCodec<I, O> {
 }
 
 /** A store RPC, as the client's layers use it. */
-export interface Descriptor<I, O> extends CommandFacts<I, O>, Policies<I> {
+export interface Descriptor<I, O> extends CommandInfo<I, O>, CommandPolicies<I> {
   /** For errors, events and interceptors. Behavior depends on the other properties, never on the name. */
   readonly name: string;
   /** Adds the keyspace prefix to the keys of a request. Does not modify its argument. */
   encodeKeys(body: I, keys: ApiKeyCodec): I;
   /** Removes the keyspace prefix from the keys of a response, except in a region error. */
   decodeKeys(response: O, keys: ApiKeyCodec): O;
-  readonly quirks: Quirks<I, O>;
+  readonly quirks: CommandTraits<I, O>;
   /**
    * Returns the capability that the RPC or a field of this request needs beyond `TIKV_BASELINE`. Absent if it
    * never needs one.
@@ -77,14 +77,14 @@ export interface Descriptor<I, O> extends CommandFacts<I, O>, Policies<I> {
 }
 
 /** The declaration of a store RPC. A property that does not apply is an explicit `undefined`. */
-export interface Definition<I, O> extends Policies<I> {
+export interface CommandDefinition<I, O> extends CommandPolicies<I> {
   readonly codec: MessageCodec<I, O>;
   readonly call: {
     readonly batchTag: number | undefined;
     /** The kind of operation. Any replica may serve a `replica-read`; a `write-once` is not idempotent. */
     readonly effect: "read" | "replica-read" | "write" | "write-once";
     readonly isLong: boolean;
-    /** The capability that the RPC requires. For individual fields, see {@linkcode Quirks.fieldNeeds}. */
+    /** The capability that the RPC requires. For individual fields, see {@linkcode CommandTraits.fieldNeeds}. */
     readonly needs: Capability;
   };
   readonly keys: {
@@ -93,12 +93,12 @@ export interface Definition<I, O> extends Policies<I> {
     readonly decode: (response: O, keys: ApiKeyCodec) => O;
   };
   readonly quirks?:
-    & Quirks<I, O>
-    & Partial<Pick<CommandFacts<I, O>, "path" | "hasContext" | "unsupportedReason" | "maySeeOwnWrite">>;
+    & CommandTraits<I, O>
+    & Partial<Pick<CommandInfo<I, O>, "path" | "hasContext" | "unsupportedReason" | "maySeeOwnWrite">>;
 }
 
 /** An RPC's pre-send checks and resource accounting. */
-export interface Policies<I> {
+export interface CommandPolicies<I> {
   /**
    * Returns the largest timestamp in the request, which PD must have issued already; see
    * `store/preflight.ts`.
@@ -129,7 +129,7 @@ export interface Policies<I> {
 }
 
 /** Special cases, each of which applies to one or two RPCs. */
-export interface Quirks<I, O> {
+export interface CommandTraits<I, O> {
   /** The RPC is sent as a unary call although it has a batch tag. */
   readonly isUnary?: boolean;
   /** The RPC crashes a store that has TTL disabled; see `store/preflight.ts`. */
@@ -164,13 +164,13 @@ export interface Quirks<I, O> {
 export type Init<D extends DescMessage> = Omit<MessageInitShape<D>, "$typeName" | "$unknown" | "context">;
 
 /** The descriptor of an RPC that uses the generated messages. */
-export type Generated<I extends Message, O extends Message> = Descriptor<Init<GenMessage<I>>, O>;
+export type GeneratedDescriptor<I extends Message, O extends Message> = Descriptor<Init<GenMessage<I>>, O>;
 
 /** Bivariant like a method, so that code for any RPC can take a `Descriptor<unknown, unknown>`. */
 type Callback<A extends unknown[], R> = { call(...parameters: A): R }["call"];
 
 /** Creates a descriptor. All have the same shape, which keeps the request path monomorphic. */
-export function define<I, O>(name: string, definition: NoInfer<Definition<I, O>>): Descriptor<I, O> {
+export function define<I, O>(name: string, definition: NoInfer<CommandDefinition<I, O>>): Descriptor<I, O> {
   const { codec, call: { batchTag, effect, isLong, needs }, keys, timestamp, guard, cost, origin } =
     definition;
   const { path = `/tikvpb.Tikv/${name}`, hasContext = true, unsupportedReason, maySeeOwnWrite, ...quirks } =

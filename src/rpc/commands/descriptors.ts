@@ -8,9 +8,9 @@ import type * as pb from "../../../gen/kvrpcpb_pb.ts";
 import type * as tikv from "../../../gen/tikvpb_pb.ts";
 import { EMPTY } from "../../bytes/concat.ts";
 import * as capability from "../capabilities.ts";
-import type * as hot from "./bodies.ts";
+import type * as bodies from "./bodies.ts";
 import * as descriptor from "./descriptor.ts";
-import type { Descriptor, Generated } from "./descriptor.ts";
+import type { Descriptor, GeneratedDescriptor } from "./descriptor.ts";
 import * as check from "./guards.ts";
 import * as field from "./keyspace_fields.ts";
 import * as raw from "./wire_raw.ts";
@@ -25,10 +25,10 @@ const schemas: typeof descriptor.schemas = (request, response) => descriptor.sch
 
 const OBSOLETE_REASON = "only old TiKV versions support this request; GC no longer uses it";
 
-export const KvGet: Descriptor<hot.GetBody, hot.GetResponse> = define("KvGet", {
+export const KvGet: Descriptor<bodies.GetBody, bodies.GetResponse> = define("KvGet", {
   codec: txn.get,
   call: { batchTag: 1, effect: "replica-read", isLong: false, needs: capability.TIKV_BASELINE },
-  keys: { mode: "txn", encode: field.oneKey, decode: field.oneError },
+  keys: { mode: "txn", encode: field.encodeKey, decode: field.decodeError },
   timestamp: check.readTs,
   guard: undefined,
   cost: { writesData: false, endsLocks: false },
@@ -39,10 +39,10 @@ export const KvGet: Descriptor<hot.GetBody, hot.GetResponse> = define("KvGet", {
   },
 });
 
-export const KvBatchGet: Descriptor<hot.BatchGetBody, hot.BatchGetResponse> = define("KvBatchGet", {
+export const KvBatchGet: Descriptor<bodies.BatchGetBody, bodies.BatchGetResponse> = define("KvBatchGet", {
   codec: txn.batchGet,
   call: { batchTag: 7, effect: "replica-read", isLong: false, needs: capability.TIKV_BASELINE },
-  keys: { mode: "txn", encode: field.manyKeys, decode: field.pairsAndError },
+  keys: { mode: "txn", encode: field.encodeKeyList, decode: field.decodePairsAndError },
   timestamp: check.readTs,
   guard: undefined,
   cost: { writesData: false, endsLocks: false },
@@ -50,33 +50,34 @@ export const KvBatchGet: Descriptor<hot.BatchGetBody, hot.BatchGetResponse> = de
   quirks: { fieldNeeds: check.commitTsCapability, keysRead: ({ pairs }) => pairs.length },
 });
 
-export const KvScan: Descriptor<hot.ScanBody, hot.ScanResponse> = define("KvScan", {
+export const KvScan: Descriptor<bodies.ScanBody, bodies.ScanResponse> = define("KvScan", {
   codec: txn.scan,
   call: { batchTag: 2, effect: "replica-read", isLong: false, needs: capability.TIKV_BASELINE },
-  keys: { mode: "txn", encode: field.scanBounds, decode: field.pairsAndError },
+  keys: { mode: "txn", encode: field.encodeScanBounds, decode: field.decodePairsAndError },
   timestamp: check.readTs,
   guard: ({ limit }) => check.boundedLimit(limit),
   cost: { writesData: false, endsLocks: false },
   origin: undefined,
 });
 
-export const KvBufferBatchGet: Generated<pb.BufferBatchGetRequest, pb.BufferBatchGetResponse> = define(
-  "KvBufferBatchGet",
-  {
-    codec: schemas(compact.kvrpcpb_BufferBatchGetRequest, compact.kvrpcpb_BufferBatchGetResponse),
-    call: { batchTag: 38, effect: "read", isLong: false, needs: capability.PIPELINED_TRANSACTIONS },
-    keys: { mode: "txn", encode: field.manyKeys, decode: field.pairsAndError },
-    timestamp: check.readTs,
-    guard: undefined,
-    cost: { writesData: false, endsLocks: false },
-    origin: undefined,
-  },
-);
+export const KvBufferBatchGet: GeneratedDescriptor<pb.BufferBatchGetRequest, pb.BufferBatchGetResponse> =
+  define(
+    "KvBufferBatchGet",
+    {
+      codec: schemas(compact.kvrpcpb_BufferBatchGetRequest, compact.kvrpcpb_BufferBatchGetResponse),
+      call: { batchTag: 38, effect: "read", isLong: false, needs: capability.PIPELINED_TRANSACTIONS },
+      keys: { mode: "txn", encode: field.encodeKeyList, decode: field.decodePairsAndError },
+      timestamp: check.readTs,
+      guard: undefined,
+      cost: { writesData: false, endsLocks: false },
+      origin: undefined,
+    },
+  );
 
-export const KvPrewrite: Descriptor<hot.PrewriteBody, hot.PrewriteResponse> = define("KvPrewrite", {
+export const KvPrewrite: Descriptor<bodies.PrewriteBody, bodies.PrewriteResponse> = define("KvPrewrite", {
   codec: txn.prewrite,
   call: { batchTag: 3, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
-  keys: { mode: "txn", encode: field.lockKeys, decode: field.manyErrors },
+  keys: { mode: "txn", encode: field.encodeLockKeys, decode: field.decodeErrors },
   timestamp: (body) => check.maxTsToValidate([body.startVersion], [body.forUpdateTs, body.minCommitTs]),
   guard: check.validPrewrite,
   cost: { writesData: true, endsLocks: false },
@@ -84,13 +85,13 @@ export const KvPrewrite: Descriptor<hot.PrewriteBody, hot.PrewriteResponse> = de
   quirks: { fieldNeeds: check.sharedLockCapability },
 });
 
-export const KvCommit: Descriptor<hot.CommitBody, hot.CommitResponse> = define("KvCommit", {
+export const KvCommit: Descriptor<bodies.CommitBody, bodies.CommitResponse> = define("KvCommit", {
   codec: txn.commit,
   call: { batchTag: 4, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
   keys: {
     mode: "txn",
-    encode: (body, keys) => field.primary(field.manyKeys(body, keys), keys),
-    decode: field.oneError,
+    encode: (body, keys) => field.encodePrimaryKey(field.encodeKeyList(body, keys), keys),
+    decode: field.decodeError,
   },
   timestamp: ({ startVersion, commitVersion }) => check.maxTsToValidate([startVersion], [commitVersion]),
   guard: ({ keys }) => check.notEmpty(keys),
@@ -98,14 +99,14 @@ export const KvCommit: Descriptor<hot.CommitBody, hot.CommitResponse> = define("
   origin: undefined,
 });
 
-export const KvFlush: Generated<pb.FlushRequest, pb.FlushResponse> = define("KvFlush", {
+export const KvFlush: GeneratedDescriptor<pb.FlushRequest, pb.FlushResponse> = define("KvFlush", {
   codec: schemas(compact.kvrpcpb_FlushRequest, compact.kvrpcpb_FlushResponse),
   call: { batchTag: 37, effect: "write", isLong: false, needs: capability.PIPELINED_TRANSACTIONS },
   keys: {
     mode: "txn",
     encode: (body, keys) =>
-      field.primary({ ...body, mutations: field.encodeEach(body.mutations ?? [], keys) }, keys),
-    decode: field.manyErrors,
+      field.encodePrimaryKey({ ...body, mutations: field.encodeEach(body.mutations ?? [], keys) }, keys),
+    decode: field.decodeErrors,
   },
   timestamp: ({ startTs }) => check.maxTsToValidate([startTs]),
   guard: ({ mutations, startTs }) => check.validStartTs(startTs) ?? check.validWrites(mutations),
@@ -114,22 +115,22 @@ export const KvFlush: Generated<pb.FlushRequest, pb.FlushResponse> = define("KvF
   quirks: { fieldNeeds: check.sharedLockCapability },
 });
 
-export const KvCleanup: Generated<pb.CleanupRequest, pb.CleanupResponse> = define("KvCleanup", {
+export const KvCleanup: GeneratedDescriptor<pb.CleanupRequest, pb.CleanupResponse> = define("KvCleanup", {
   codec: schemas(compact.kvrpcpb_CleanupRequest, compact.kvrpcpb_CleanupResponse),
   call: { batchTag: 6, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
-  keys: { mode: "txn", encode: field.oneKey, decode: field.oneError },
+  keys: { mode: "txn", encode: field.encodeKey, decode: field.decodeError },
   timestamp: ({ startVersion, currentTs }) => check.maxTsToValidate([startVersion, currentTs]),
   guard: ({ startVersion }) => check.validStartTs(startVersion),
   cost: { writesData: false, endsLocks: true },
   origin: "tidb",
 });
 
-export const KvBatchRollback: Generated<pb.BatchRollbackRequest, pb.BatchRollbackResponse> = define(
+export const KvBatchRollback: GeneratedDescriptor<pb.BatchRollbackRequest, pb.BatchRollbackResponse> = define(
   "KvBatchRollback",
   {
     codec: schemas(compact.kvrpcpb_BatchRollbackRequest, compact.kvrpcpb_BatchRollbackResponse),
     call: { batchTag: 8, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
-    keys: { mode: "txn", encode: field.manyKeys, decode: field.oneError },
+    keys: { mode: "txn", encode: field.encodeKeyList, decode: field.decodeError },
     timestamp: ({ startVersion }) => check.maxTsToValidate([startVersion]),
     guard: ({ keys, startVersion }) => check.validStartTs(startVersion) ?? check.notEmpty(keys),
     cost: { writesData: false, endsLocks: true },
@@ -137,33 +138,36 @@ export const KvBatchRollback: Generated<pb.BatchRollbackRequest, pb.BatchRollbac
   },
 );
 
-export const KvPessimisticLock: Descriptor<hot.PessimisticLockBody, hot.PessimisticLockResponse> = define(
-  "KvPessimisticLock",
-  {
-    codec: txn.pessimisticLock,
-    call: { batchTag: 23, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
-    keys: { mode: "txn", encode: field.lockKeys, decode: field.manyErrors },
-    timestamp: ({ startVersion, forUpdateTs }) => check.maxTsToValidate([startVersion, forUpdateTs]),
-    guard: check.validPessimisticLock,
-    cost: { writesData: false, endsLocks: false },
-    origin: undefined,
-    quirks: { fieldNeeds: check.sharedLockCapability },
-  },
-);
+export const KvPessimisticLock: Descriptor<bodies.PessimisticLockBody, bodies.PessimisticLockResponse> =
+  define(
+    "KvPessimisticLock",
+    {
+      codec: txn.pessimisticLock,
+      call: { batchTag: 23, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
+      keys: { mode: "txn", encode: field.encodeLockKeys, decode: field.decodeErrors },
+      timestamp: ({ startVersion, forUpdateTs }) => check.maxTsToValidate([startVersion, forUpdateTs]),
+      guard: check.validPessimisticLock,
+      cost: { writesData: false, endsLocks: false },
+      origin: undefined,
+      quirks: { fieldNeeds: check.sharedLockCapability },
+    },
+  );
 
-export const KVPessimisticRollback: Generated<pb.PessimisticRollbackRequest, pb.PessimisticRollbackResponse> =
-  define("KVPessimisticRollback", {
-    codec: schemas(compact.kvrpcpb_PessimisticRollbackRequest, compact.kvrpcpb_PessimisticRollbackResponse),
-    call: { batchTag: 24, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
-    keys: { mode: "txn", encode: field.manyKeys, decode: field.manyErrors },
-    timestamp: undefined,
-    guard: undefined,
-    cost: { writesData: false, endsLocks: true },
-    origin: undefined,
-    quirks: { fieldNeeds: ({ keys = [] }) => keys.length === 0 ? capability.REGION_ROLLBACK : undefined },
-  });
+export const KVPessimisticRollback: GeneratedDescriptor<
+  pb.PessimisticRollbackRequest,
+  pb.PessimisticRollbackResponse
+> = define("KVPessimisticRollback", {
+  codec: schemas(compact.kvrpcpb_PessimisticRollbackRequest, compact.kvrpcpb_PessimisticRollbackResponse),
+  call: { batchTag: 24, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
+  keys: { mode: "txn", encode: field.encodeKeyList, decode: field.decodeErrors },
+  timestamp: undefined,
+  guard: undefined,
+  cost: { writesData: false, endsLocks: true },
+  origin: undefined,
+  quirks: { fieldNeeds: ({ keys = [] }) => keys.length === 0 ? capability.REGION_ROLLBACK : undefined },
+});
 
-export const KvTxnHeartBeat: Generated<pb.TxnHeartBeatRequest, pb.TxnHeartBeatResponse> = define(
+export const KvTxnHeartBeat: GeneratedDescriptor<pb.TxnHeartBeatRequest, pb.TxnHeartBeatResponse> = define(
   "KvTxnHeartBeat",
   {
     codec: schemas(compact.kvrpcpb_TxnHeartBeatRequest, compact.kvrpcpb_TxnHeartBeatResponse),
@@ -171,7 +175,7 @@ export const KvTxnHeartBeat: Generated<pb.TxnHeartBeatRequest, pb.TxnHeartBeatRe
     keys: {
       mode: "txn",
       encode: (body, keys) => ({ ...body, primaryLock: keys.encodeKey(body.primaryLock ?? EMPTY) }),
-      decode: field.oneError,
+      decode: field.decodeError,
     },
     timestamp: ({ minCommitTs }) => check.maxTsToValidate([], [minCommitTs]),
     guard: undefined,
@@ -180,54 +184,61 @@ export const KvTxnHeartBeat: Generated<pb.TxnHeartBeatRequest, pb.TxnHeartBeatRe
   },
 );
 
-export const KvCheckTxnStatus: Generated<pb.CheckTxnStatusRequest, pb.CheckTxnStatusResponse> = define(
-  "KvCheckTxnStatus",
-  {
-    codec: schemas(compact.kvrpcpb_CheckTxnStatusRequest, compact.kvrpcpb_CheckTxnStatusResponse),
-    // A write, because it can roll back the transaction that it checks.
-    call: { batchTag: 25, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
-    keys: {
-      mode: "txn",
-      encode: (body, keys) => ({ ...body, primaryKey: keys.encodeKey(body.primaryKey ?? EMPTY) }),
-      decode: (response, keys) =>
-        field.optional(field.oneError(response, keys), "lockInfo", (lock) => field.decodeLock(lock, keys)),
+export const KvCheckTxnStatus: GeneratedDescriptor<pb.CheckTxnStatusRequest, pb.CheckTxnStatusResponse> =
+  define(
+    "KvCheckTxnStatus",
+    {
+      codec: schemas(compact.kvrpcpb_CheckTxnStatusRequest, compact.kvrpcpb_CheckTxnStatusResponse),
+      // A write, because it can roll back the transaction that it checks.
+      call: { batchTag: 25, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
+      keys: {
+        mode: "txn",
+        encode: (body, keys) => ({ ...body, primaryKey: keys.encodeKey(body.primaryKey ?? EMPTY) }),
+        decode: (response, keys) =>
+          field.mapOptionalField(
+            field.decodeError(response, keys),
+            "lockInfo",
+            (lock) => field.decodeLock(lock, keys),
+          ),
+      },
+      timestamp: ({ lockTs, currentTs, callerStartTs }) =>
+        check.maxTsToValidate([lockTs, currentTs, callerStartTs]),
+      guard: ({ lockTs }) => check.validStartTs(lockTs),
+      cost: { writesData: false, endsLocks: true },
+      origin: "tidb",
     },
-    timestamp: ({ lockTs, currentTs, callerStartTs }) =>
-      check.maxTsToValidate([lockTs, currentTs, callerStartTs]),
-    guard: ({ lockTs }) => check.validStartTs(lockTs),
-    cost: { writesData: false, endsLocks: true },
-    origin: "tidb",
-  },
-);
+  );
 
-export const KvCheckSecondaryLocks: Generated<pb.CheckSecondaryLocksRequest, pb.CheckSecondaryLocksResponse> =
-  define("KvCheckSecondaryLocks", {
-    codec: schemas(compact.kvrpcpb_CheckSecondaryLocksRequest, compact.kvrpcpb_CheckSecondaryLocksResponse),
-    // A write, because it can roll back the transaction that it checks.
-    call: { batchTag: 33, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
-    keys: { mode: "txn", encode: field.manyKeys, decode: field.locksAndError },
-    timestamp: ({ startVersion }) => check.maxTsToValidate([startVersion]),
-    guard: ({ keys, startVersion }) => check.validStartTs(startVersion) ?? check.notEmpty(keys),
-    cost: { writesData: false, endsLocks: true },
-    origin: "tidb",
-  });
+export const KvCheckSecondaryLocks: GeneratedDescriptor<
+  pb.CheckSecondaryLocksRequest,
+  pb.CheckSecondaryLocksResponse
+> = define("KvCheckSecondaryLocks", {
+  codec: schemas(compact.kvrpcpb_CheckSecondaryLocksRequest, compact.kvrpcpb_CheckSecondaryLocksResponse),
+  // A write, because it can roll back the transaction that it checks.
+  call: { batchTag: 33, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
+  keys: { mode: "txn", encode: field.encodeKeyList, decode: field.decodeLocksAndError },
+  timestamp: ({ startVersion }) => check.maxTsToValidate([startVersion]),
+  guard: ({ keys, startVersion }) => check.validStartTs(startVersion) ?? check.notEmpty(keys),
+  cost: { writesData: false, endsLocks: true },
+  origin: "tidb",
+});
 
-export const KvScanLock: Generated<pb.ScanLockRequest, pb.ScanLockResponse> = define("KvScanLock", {
+export const KvScanLock: GeneratedDescriptor<pb.ScanLockRequest, pb.ScanLockResponse> = define("KvScanLock", {
   codec: schemas(compact.kvrpcpb_ScanLockRequest, compact.kvrpcpb_ScanLockResponse),
   call: { batchTag: 9, effect: "read", isLong: true, needs: capability.TIKV_BASELINE },
-  keys: { mode: "txn", encode: field.bounds, decode: field.locksAndError },
+  keys: { mode: "txn", encode: field.encodeBounds, decode: field.decodeLocksAndError },
   timestamp: ({ maxVersion }) => check.maxTsToValidate([maxVersion]),
   guard: ({ limit }) => check.boundedLimit(limit),
   cost: { writesData: false, endsLocks: false },
   origin: "tidb",
 });
 
-export const KvResolveLock: Generated<pb.ResolveLockRequest, pb.ResolveLockResponse> = define(
+export const KvResolveLock: GeneratedDescriptor<pb.ResolveLockRequest, pb.ResolveLockResponse> = define(
   "KvResolveLock",
   {
     codec: schemas(compact.kvrpcpb_ResolveLockRequest, compact.kvrpcpb_ResolveLockResponse),
     call: { batchTag: 10, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
-    keys: { mode: "txn", encode: field.manyKeys, decode: field.oneError },
+    keys: { mode: "txn", encode: field.encodeKeyList, decode: field.decodeError },
     timestamp: ({ commitVersion, txnInfos = [] }) =>
       check.maxTsToValidate([], [commitVersion, ...txnInfos.map(({ status }) => status)]),
     // TiKV panics on this; see `From<ResolveLockRequest>` in `src/storage/txn/commands/mod.rs`.
@@ -248,10 +259,10 @@ export const KvResolveLock: Generated<pb.ResolveLockRequest, pb.ResolveLockRespo
   },
 );
 
-export const KvGC: Generated<pb.GCRequest, pb.GCResponse> = define("KvGC", {
+export const KvGC: GeneratedDescriptor<pb.GCRequest, pb.GCResponse> = define("KvGC", {
   codec: schemas(compact.kvrpcpb_GCRequest, compact.kvrpcpb_GCResponse),
   call: { batchTag: 11, effect: "write", isLong: true, needs: capability.TIKV_BASELINE },
-  keys: { mode: "txn", encode: field.identity, decode: field.oneError },
+  keys: { mode: "txn", encode: field.identity, decode: field.decodeError },
   timestamp: undefined,
   guard: undefined,
   cost: { writesData: false, endsLocks: false },
@@ -260,12 +271,12 @@ export const KvGC: Generated<pb.GCRequest, pb.GCResponse> = define("KvGC", {
   quirks: { unsupportedReason: OBSOLETE_REASON, isUnary: true },
 });
 
-export const KvDeleteRange: Generated<pb.DeleteRangeRequest, pb.DeleteRangeResponse> = define(
+export const KvDeleteRange: GeneratedDescriptor<pb.DeleteRangeRequest, pb.DeleteRangeResponse> = define(
   "KvDeleteRange",
   {
     codec: schemas(compact.kvrpcpb_DeleteRangeRequest, compact.kvrpcpb_DeleteRangeResponse),
     call: { batchTag: 12, effect: "write", isLong: true, needs: capability.TIKV_BASELINE },
-    keys: { mode: "txn", encode: field.bounds, decode: field.identity },
+    keys: { mode: "txn", encode: field.encodeBounds, decode: field.identity },
     timestamp: undefined,
     guard: undefined,
     cost: { writesData: false, endsLocks: false },
@@ -273,7 +284,7 @@ export const KvDeleteRange: Generated<pb.DeleteRangeRequest, pb.DeleteRangeRespo
   },
 );
 
-export const KvPrepareFlashbackToVersion: Generated<
+export const KvPrepareFlashbackToVersion: GeneratedDescriptor<
   pb.PrepareFlashbackToVersionRequest,
   pb.PrepareFlashbackToVersionResponse
 > = define("KvPrepareFlashbackToVersion", {
@@ -282,48 +293,53 @@ export const KvPrepareFlashbackToVersion: Generated<
     compact.kvrpcpb_PrepareFlashbackToVersionResponse,
   ),
   call: { batchTag: 36, effect: "write", isLong: true, needs: capability.TIKV_BASELINE },
-  keys: { mode: "txn", encode: field.bounds, decode: field.identity },
+  keys: { mode: "txn", encode: field.encodeBounds, decode: field.identity },
   timestamp: ({ startTs, version }) => check.maxTsToValidate([startTs, version]),
   guard: undefined,
   cost: { writesData: false, endsLocks: false },
   origin: undefined,
 });
 
-export const KvFlashbackToVersion: Generated<pb.FlashbackToVersionRequest, pb.FlashbackToVersionResponse> =
-  define("KvFlashbackToVersion", {
-    codec: schemas(compact.kvrpcpb_FlashbackToVersionRequest, compact.kvrpcpb_FlashbackToVersionResponse),
-    call: { batchTag: 35, effect: "write", isLong: true, needs: capability.TIKV_BASELINE },
-    keys: { mode: "txn", encode: field.bounds, decode: field.identity },
-    timestamp: ({ startTs, commitTs, version }) => check.maxTsToValidate([startTs, commitTs, version]),
+export const KvFlashbackToVersion: GeneratedDescriptor<
+  pb.FlashbackToVersionRequest,
+  pb.FlashbackToVersionResponse
+> = define("KvFlashbackToVersion", {
+  codec: schemas(compact.kvrpcpb_FlashbackToVersionRequest, compact.kvrpcpb_FlashbackToVersionResponse),
+  call: { batchTag: 35, effect: "write", isLong: true, needs: capability.TIKV_BASELINE },
+  keys: { mode: "txn", encode: field.encodeBounds, decode: field.identity },
+  timestamp: ({ startTs, commitTs, version }) => check.maxTsToValidate([startTs, commitTs, version]),
+  guard: undefined,
+  cost: { writesData: false, endsLocks: false },
+  origin: undefined,
+});
+
+export const RawGet: Descriptor<bodies.RawGetBody, bodies.RawGetResponse> = define("RawGet", {
+  codec: raw.rawGet,
+  call: { batchTag: 13, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
+  keys: { mode: "raw", encode: field.encodeKey, decode: field.identity },
+  timestamp: undefined,
+  guard: undefined,
+  cost: { writesData: false, endsLocks: false },
+  origin: undefined,
+});
+
+export const RawBatchGet: Descriptor<bodies.RawBatchGetBody, bodies.RawBatchGetResponse> = define(
+  "RawBatchGet",
+  {
+    codec: raw.rawBatchGet,
+    call: { batchTag: 14, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
+    keys: { mode: "raw", encode: field.encodeKeyList, decode: field.pairs },
+    timestamp: undefined,
     guard: undefined,
     cost: { writesData: false, endsLocks: false },
     origin: undefined,
-  });
+  },
+);
 
-export const RawGet: Descriptor<hot.RawGetBody, hot.RawGetResponse> = define("RawGet", {
-  codec: raw.rawGet,
-  call: { batchTag: 13, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
-  keys: { mode: "raw", encode: field.oneKey, decode: field.identity },
-  timestamp: undefined,
-  guard: undefined,
-  cost: { writesData: false, endsLocks: false },
-  origin: undefined,
-});
-
-export const RawBatchGet: Descriptor<hot.RawBatchGetBody, hot.RawBatchGetResponse> = define("RawBatchGet", {
-  codec: raw.rawBatchGet,
-  call: { batchTag: 14, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
-  keys: { mode: "raw", encode: field.manyKeys, decode: field.pairs },
-  timestamp: undefined,
-  guard: undefined,
-  cost: { writesData: false, endsLocks: false },
-  origin: undefined,
-});
-
-export const RawPut: Descriptor<hot.RawPutBody, hot.RawResponse> = define("RawPut", {
+export const RawPut: Descriptor<bodies.RawPutBody, bodies.RawResponse> = define("RawPut", {
   codec: raw.rawPut,
   call: { batchTag: 15, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
-  keys: { mode: "raw", encode: field.oneKey, decode: field.identity },
+  keys: { mode: "raw", encode: field.encodeKey, decode: field.identity },
   timestamp: undefined,
   guard: undefined,
   cost: { writesData: true, endsLocks: false },
@@ -334,7 +350,7 @@ export const RawPut: Descriptor<hot.RawPutBody, hot.RawResponse> = define("RawPu
   },
 });
 
-export const RawBatchPut: Descriptor<hot.RawBatchPutBody, hot.RawResponse> = define("RawBatchPut", {
+export const RawBatchPut: Descriptor<bodies.RawBatchPutBody, bodies.RawResponse> = define("RawBatchPut", {
   codec: raw.rawBatchPut,
   call: { batchTag: 16, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
   keys: {
@@ -348,42 +364,45 @@ export const RawBatchPut: Descriptor<hot.RawBatchPutBody, hot.RawResponse> = def
   origin: undefined,
 });
 
-export const RawDelete: Descriptor<hot.RawDeleteBody, hot.RawResponse> = define("RawDelete", {
+export const RawDelete: Descriptor<bodies.RawDeleteBody, bodies.RawResponse> = define("RawDelete", {
   codec: raw.rawDelete,
   call: { batchTag: 17, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
-  keys: { mode: "raw", encode: field.oneKey, decode: field.identity },
+  keys: { mode: "raw", encode: field.encodeKey, decode: field.identity },
   timestamp: undefined,
   guard: undefined,
   cost: { writesData: true, endsLocks: false },
   origin: undefined,
 });
 
-export const RawBatchDelete: Descriptor<hot.RawBatchDeleteBody, hot.RawResponse> = define("RawBatchDelete", {
-  codec: raw.rawBatchDelete,
-  call: { batchTag: 18, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
-  keys: { mode: "raw", encode: field.manyKeys, decode: field.identity },
-  timestamp: undefined,
-  guard: ({ keys, forCas }) => forCas === true ? check.notEmpty(keys) : undefined,
-  cost: { writesData: true, endsLocks: false },
-  origin: undefined,
-});
+export const RawBatchDelete: Descriptor<bodies.RawBatchDeleteBody, bodies.RawResponse> = define(
+  "RawBatchDelete",
+  {
+    codec: raw.rawBatchDelete,
+    call: { batchTag: 18, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
+    keys: { mode: "raw", encode: field.encodeKeyList, decode: field.identity },
+    timestamp: undefined,
+    guard: ({ keys, forCas }) => forCas === true ? check.notEmpty(keys) : undefined,
+    cost: { writesData: true, endsLocks: false },
+    origin: undefined,
+  },
+);
 
-export const RawScan: Descriptor<hot.RawScanBody, hot.RawScanResponse> = define("RawScan", {
+export const RawScan: Descriptor<bodies.RawScanBody, bodies.RawScanResponse> = define("RawScan", {
   codec: raw.rawScan,
   call: { batchTag: 19, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
-  keys: { mode: "raw", encode: field.scanBounds, decode: field.kvs },
+  keys: { mode: "raw", encode: field.encodeScanBounds, decode: field.kvs },
   timestamp: undefined,
   guard: undefined,
   cost: { writesData: false, endsLocks: false },
   origin: undefined,
 });
 
-export const RawBatchScan: Generated<pb.RawBatchScanRequest, pb.RawBatchScanResponse> = define(
+export const RawBatchScan: GeneratedDescriptor<pb.RawBatchScanRequest, pb.RawBatchScanResponse> = define(
   "RawBatchScan",
   {
     codec: schemas(compact.kvrpcpb_RawBatchScanRequest, compact.kvrpcpb_RawBatchScanResponse),
     call: { batchTag: 21, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
-    keys: { mode: "raw", encode: field.manyRanges, decode: field.kvs },
+    keys: { mode: "raw", encode: field.encodeRanges, decode: field.kvs },
     timestamp: undefined,
     guard: undefined,
     cost: { writesData: false, endsLocks: false },
@@ -391,25 +410,26 @@ export const RawBatchScan: Generated<pb.RawBatchScanRequest, pb.RawBatchScanResp
   },
 );
 
-export const RawDeleteRange: Generated<pb.RawDeleteRangeRequest, pb.RawDeleteRangeResponse> = define(
-  "RawDeleteRange",
-  {
-    codec: schemas(compact.kvrpcpb_RawDeleteRangeRequest, compact.kvrpcpb_RawDeleteRangeResponse),
-    call: { batchTag: 20, effect: "write", isLong: true, needs: capability.TIKV_BASELINE },
-    keys: { mode: "raw", encode: field.bounds, decode: field.identity },
-    timestamp: undefined,
-    guard: undefined,
-    cost: { writesData: false, endsLocks: false },
-    origin: undefined,
-  },
-);
+export const RawDeleteRange: GeneratedDescriptor<pb.RawDeleteRangeRequest, pb.RawDeleteRangeResponse> =
+  define(
+    "RawDeleteRange",
+    {
+      codec: schemas(compact.kvrpcpb_RawDeleteRangeRequest, compact.kvrpcpb_RawDeleteRangeResponse),
+      call: { batchTag: 20, effect: "write", isLong: true, needs: capability.TIKV_BASELINE },
+      keys: { mode: "raw", encode: field.encodeBounds, decode: field.identity },
+      timestamp: undefined,
+      guard: undefined,
+      cost: { writesData: false, endsLocks: false },
+      origin: undefined,
+    },
+  );
 
-export const RawGetKeyTTL: Generated<pb.RawGetKeyTTLRequest, pb.RawGetKeyTTLResponse> = define(
+export const RawGetKeyTTL: GeneratedDescriptor<pb.RawGetKeyTTLRequest, pb.RawGetKeyTTLResponse> = define(
   "RawGetKeyTTL",
   {
     codec: schemas(compact.kvrpcpb_RawGetKeyTTLRequest, compact.kvrpcpb_RawGetKeyTTLResponse),
     call: { batchTag: undefined, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
-    keys: { mode: "raw", encode: field.oneKey, decode: field.identity },
+    keys: { mode: "raw", encode: field.encodeKey, decode: field.identity },
     timestamp: undefined,
     guard: (_, apiVersion) => check.ttlSupported(apiVersion),
     cost: { writesData: false, endsLocks: false },
@@ -418,75 +438,88 @@ export const RawGetKeyTTL: Generated<pb.RawGetKeyTTLRequest, pb.RawGetKeyTTLResp
   },
 );
 
-export const RawCompareAndSwap: Generated<pb.RawCASRequest, pb.RawCASResponse> = define("RawCompareAndSwap", {
-  codec: schemas(compact.kvrpcpb_RawCASRequest, compact.kvrpcpb_RawCASResponse),
-  // Not idempotent: a retry would see the value that the first attempt wrote, and report a mismatch.
-  call: { batchTag: undefined, effect: "write-once", isLong: false, needs: capability.TIKV_BASELINE },
-  keys: { mode: "raw", encode: field.oneKey, decode: field.identity },
-  timestamp: undefined,
-  guard: undefined,
-  cost: { writesData: true, endsLocks: false },
-  origin: undefined,
-  quirks: {
-    fieldNeeds: (body) => body.delete === true ? capability.COMPARE_AND_DELETE : undefined,
-    maySeeOwnWrite: ({ succeed }) => !succeed,
-  },
-});
-
-export const RawChecksum: Generated<pb.RawChecksumRequest, pb.RawChecksumResponse> = define("RawChecksum", {
-  codec: schemas(compact.kvrpcpb_RawChecksumRequest, compact.kvrpcpb_RawChecksumResponse),
-  call: { batchTag: undefined, effect: "read", isLong: true, needs: capability.TIKV_BASELINE },
-  keys: { mode: "raw", encode: field.manyRanges, decode: field.identity },
-  timestamp: undefined,
-  guard: undefined,
-  cost: { writesData: false, endsLocks: false },
-  origin: undefined,
-});
-
-export const RawCoprocessor: Generated<pb.RawCoprocessorRequest, pb.RawCoprocessorResponse> = define(
-  "RawCoprocessor",
+export const RawCompareAndSwap: GeneratedDescriptor<pb.RawCASRequest, pb.RawCASResponse> = define(
+  "RawCompareAndSwap",
   {
-    codec: schemas(compact.kvrpcpb_RawCoprocessorRequest, compact.kvrpcpb_RawCoprocessorResponse),
-    // A plugin may write and may run for a long time, so assume both.
-    call: { batchTag: 34, effect: "write-once", isLong: true, needs: capability.TIKV_BASELINE },
-    keys: { mode: "raw", encode: field.manyRanges, decode: field.identity },
+    codec: schemas(compact.kvrpcpb_RawCASRequest, compact.kvrpcpb_RawCASResponse),
+    // Not idempotent: a retry would see the value that the first attempt wrote, and report a mismatch.
+    call: { batchTag: undefined, effect: "write-once", isLong: false, needs: capability.TIKV_BASELINE },
+    keys: { mode: "raw", encode: field.encodeKey, decode: field.identity },
+    timestamp: undefined,
+    guard: undefined,
+    cost: { writesData: true, endsLocks: false },
+    origin: undefined,
+    quirks: {
+      fieldNeeds: (body) => body.delete === true ? capability.COMPARE_AND_DELETE : undefined,
+      maySeeOwnWrite: ({ succeed }) => !succeed,
+    },
+  },
+);
+
+export const RawChecksum: GeneratedDescriptor<pb.RawChecksumRequest, pb.RawChecksumResponse> = define(
+  "RawChecksum",
+  {
+    codec: schemas(compact.kvrpcpb_RawChecksumRequest, compact.kvrpcpb_RawChecksumResponse),
+    call: { batchTag: undefined, effect: "read", isLong: true, needs: capability.TIKV_BASELINE },
+    keys: { mode: "raw", encode: field.encodeRanges, decode: field.identity },
     timestamp: undefined,
     guard: undefined,
     cost: { writesData: false, endsLocks: false },
     origin: undefined,
-    quirks: { isUnary: true, hasOpaqueErrors: true },
   },
 );
 
-export const Coprocessor: Generated<coprocessor.Request, coprocessor.Response> = define("Coprocessor", {
-  codec: schemas(compact.coprocessor_Request, compact.coprocessor_Response),
-  call: { batchTag: 22, effect: "replica-read", isLong: true, needs: capability.TIKV_BASELINE },
-  keys: { mode: "txn", encode: field.coprocessorRequest, decode: field.coprocessorResponse },
-  // If `startTs` is unset, TiKV uses the timestamp inside `data`, which is opaque to this client.
-  timestamp: ({ startTs }) => check.maxTsToValidate([startTs]),
-  guard: undefined,
-  cost: { writesData: false, endsLocks: false },
-  origin: undefined,
-  quirks: { returnsBucketsVersion: true },
-});
+export const RawCoprocessor: GeneratedDescriptor<pb.RawCoprocessorRequest, pb.RawCoprocessorResponse> =
+  define(
+    "RawCoprocessor",
+    {
+      codec: schemas(compact.kvrpcpb_RawCoprocessorRequest, compact.kvrpcpb_RawCoprocessorResponse),
+      // A plugin may write and may run for a long time, so assume both.
+      call: { batchTag: 34, effect: "write-once", isLong: true, needs: capability.TIKV_BASELINE },
+      keys: { mode: "raw", encode: field.encodeRanges, decode: field.identity },
+      timestamp: undefined,
+      guard: undefined,
+      cost: { writesData: false, endsLocks: false },
+      origin: undefined,
+      quirks: { isUnary: true, hasOpaqueErrors: true },
+    },
+  );
 
-export const SplitRegion: Generated<pb.SplitRegionRequest, pb.SplitRegionResponse> = define("SplitRegion", {
-  codec: schemas(compact.kvrpcpb_SplitRegionRequest, compact.kvrpcpb_SplitRegionResponse),
-  call: { batchTag: undefined, effect: "write", isLong: true, needs: capability.TIKV_BASELINE },
-  keys: { mode: "any", encode: field.splitRequest, decode: field.splitResponse },
-  timestamp: undefined,
-  guard: undefined,
-  cost: { writesData: false, endsLocks: false },
-  origin: undefined,
-  quirks: { returnsRegions: true },
-});
+export const Coprocessor: GeneratedDescriptor<coprocessor.Request, coprocessor.Response> = define(
+  "Coprocessor",
+  {
+    codec: schemas(compact.coprocessor_Request, compact.coprocessor_Response),
+    call: { batchTag: 22, effect: "replica-read", isLong: true, needs: capability.TIKV_BASELINE },
+    keys: { mode: "txn", encode: field.encodeCoprocessorRequest, decode: field.decodeCoprocessorResponse },
+    // If `startTs` is unset, TiKV uses the timestamp inside `data`, which is opaque to this client.
+    timestamp: ({ startTs }) => check.maxTsToValidate([startTs]),
+    guard: undefined,
+    cost: { writesData: false, endsLocks: false },
+    origin: undefined,
+    quirks: { returnsBucketsVersion: true },
+  },
+);
 
-export const MvccGetByKey: Generated<pb.MvccGetByKeyRequest, pb.MvccGetByKeyResponse> = define(
+export const SplitRegion: GeneratedDescriptor<pb.SplitRegionRequest, pb.SplitRegionResponse> = define(
+  "SplitRegion",
+  {
+    codec: schemas(compact.kvrpcpb_SplitRegionRequest, compact.kvrpcpb_SplitRegionResponse),
+    call: { batchTag: undefined, effect: "write", isLong: true, needs: capability.TIKV_BASELINE },
+    keys: { mode: "any", encode: field.encodeSplitRequest, decode: field.decodeSplitResponse },
+    timestamp: undefined,
+    guard: undefined,
+    cost: { writesData: false, endsLocks: false },
+    origin: undefined,
+    quirks: { returnsRegions: true },
+  },
+);
+
+export const MvccGetByKey: GeneratedDescriptor<pb.MvccGetByKeyRequest, pb.MvccGetByKeyResponse> = define(
   "MvccGetByKey",
   {
     codec: schemas(compact.kvrpcpb_MvccGetByKeyRequest, compact.kvrpcpb_MvccGetByKeyResponse),
     call: { batchTag: undefined, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
-    keys: { mode: "txn", encode: field.oneKey, decode: field.mvcc },
+    keys: { mode: "txn", encode: field.encodeKey, decode: field.decodeMvccResponse },
     timestamp: undefined,
     guard: undefined,
     cost: { writesData: false, endsLocks: false },
@@ -494,45 +527,49 @@ export const MvccGetByKey: Generated<pb.MvccGetByKeyRequest, pb.MvccGetByKeyResp
   },
 );
 
-export const MvccGetByStartTs: Generated<pb.MvccGetByStartTsRequest, pb.MvccGetByStartTsResponse> = define(
-  "MvccGetByStartTs",
-  {
-    codec: schemas(compact.kvrpcpb_MvccGetByStartTsRequest, compact.kvrpcpb_MvccGetByStartTsResponse),
-    call: { batchTag: undefined, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
-    keys: {
-      mode: "txn",
-      encode: field.identity,
-      decode: (response, keys) => field.withKey(field.mvcc(response, keys), keys),
+export const MvccGetByStartTs: GeneratedDescriptor<pb.MvccGetByStartTsRequest, pb.MvccGetByStartTsResponse> =
+  define(
+    "MvccGetByStartTs",
+    {
+      codec: schemas(compact.kvrpcpb_MvccGetByStartTsRequest, compact.kvrpcpb_MvccGetByStartTsResponse),
+      call: { batchTag: undefined, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
+      keys: {
+        mode: "txn",
+        encode: field.identity,
+        decode: (response, keys) => field.withDecodedKey(field.decodeMvccResponse(response, keys), keys),
+      },
+      timestamp: undefined,
+      guard: undefined,
+      cost: { writesData: false, endsLocks: false },
+      origin: undefined,
     },
-    timestamp: undefined,
-    guard: undefined,
-    cost: { writesData: false, endsLocks: false },
-    origin: undefined,
-  },
-);
+  );
 
-export const UnsafeDestroyRange: Generated<pb.UnsafeDestroyRangeRequest, pb.UnsafeDestroyRangeResponse> =
-  define("UnsafeDestroyRange", {
-    codec: schemas(compact.kvrpcpb_UnsafeDestroyRangeRequest, compact.kvrpcpb_UnsafeDestroyRangeResponse),
-    call: { batchTag: undefined, effect: "write", isLong: true, needs: capability.TIKV_BASELINE },
-    keys: { mode: "any", encode: field.bounds, decode: field.identity },
-    timestamp: undefined,
-    // `unsafe_destroy_range` in `src/server/service/kv.rs` asserts that both bounds are set.
-    guard: ({ startKey = EMPTY, endKey = EMPTY }) =>
-      startKey.length === 0 || endKey.length === 0 ? "its range must have a start and an end" : undefined,
-    cost: { writesData: false, endsLocks: false },
-    origin: undefined,
-    quirks: { destroysRange: true },
-  });
+export const UnsafeDestroyRange: GeneratedDescriptor<
+  pb.UnsafeDestroyRangeRequest,
+  pb.UnsafeDestroyRangeResponse
+> = define("UnsafeDestroyRange", {
+  codec: schemas(compact.kvrpcpb_UnsafeDestroyRangeRequest, compact.kvrpcpb_UnsafeDestroyRangeResponse),
+  call: { batchTag: undefined, effect: "write", isLong: true, needs: capability.TIKV_BASELINE },
+  keys: { mode: "any", encode: field.encodeBounds, decode: field.identity },
+  timestamp: undefined,
+  // `unsafe_destroy_range` in `src/server/service/kv.rs` asserts that both bounds are set.
+  guard: ({ startKey = EMPTY, endKey = EMPTY }) =>
+    startKey.length === 0 || endKey.length === 0 ? "its range must have a start and an end" : undefined,
+  cost: { writesData: false, endsLocks: false },
+  origin: undefined,
+  quirks: { destroysRange: true },
+});
 
-export const GetStoreSafeTS: Generated<pb.StoreSafeTSRequest, pb.StoreSafeTSResponse> = define(
+export const GetStoreSafeTS: GeneratedDescriptor<pb.StoreSafeTSRequest, pb.StoreSafeTSResponse> = define(
   "GetStoreSafeTS",
   {
     codec: schemas(compact.kvrpcpb_StoreSafeTSRequest, compact.kvrpcpb_StoreSafeTSResponse),
     call: { batchTag: undefined, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
     keys: {
       mode: "any",
-      encode: (body, keys) => field.optional(body, "keyRange", (range) => field.bounds(range, keys)),
+      encode: (body, keys) =>
+        field.mapOptionalField(body, "keyRange", (range) => field.encodeBounds(range, keys)),
       decode: field.identity,
     },
     timestamp: undefined,
@@ -543,20 +580,24 @@ export const GetStoreSafeTS: Generated<pb.StoreSafeTSRequest, pb.StoreSafeTSResp
   },
 );
 
-export const GetLockWaitInfo: Generated<pb.GetLockWaitInfoRequest, pb.GetLockWaitInfoResponse> = define(
-  "GetLockWaitInfo",
-  {
-    codec: schemas(compact.kvrpcpb_GetLockWaitInfoRequest, compact.kvrpcpb_GetLockWaitInfoResponse),
-    call: { batchTag: undefined, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
-    keys: { mode: "any", encode: field.identity, decode: field.keyspaceWaits },
-    timestamp: undefined,
-    guard: undefined,
-    cost: { writesData: false, endsLocks: false },
-    origin: undefined,
-  },
-);
+export const GetLockWaitInfo: GeneratedDescriptor<pb.GetLockWaitInfoRequest, pb.GetLockWaitInfoResponse> =
+  define(
+    "GetLockWaitInfo",
+    {
+      codec: schemas(compact.kvrpcpb_GetLockWaitInfoRequest, compact.kvrpcpb_GetLockWaitInfoResponse),
+      call: { batchTag: undefined, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
+      keys: { mode: "any", encode: field.identity, decode: field.decodeKeyspaceWaits },
+      timestamp: undefined,
+      guard: undefined,
+      cost: { writesData: false, endsLocks: false },
+      origin: undefined,
+    },
+  );
 
-export const GetHealthFeedback: Generated<pb.GetHealthFeedbackRequest, pb.GetHealthFeedbackResponse> = define(
+export const GetHealthFeedback: GeneratedDescriptor<
+  pb.GetHealthFeedbackRequest,
+  pb.GetHealthFeedbackResponse
+> = define(
   "GetHealthFeedback",
   {
     codec: schemas(compact.kvrpcpb_GetHealthFeedbackRequest, compact.kvrpcpb_GetHealthFeedbackResponse),
@@ -569,24 +610,26 @@ export const GetHealthFeedback: Generated<pb.GetHealthFeedbackRequest, pb.GetHea
   },
 );
 
-export const BroadcastTxnStatus: Generated<pb.BroadcastTxnStatusRequest, pb.BroadcastTxnStatusResponse> =
-  define("BroadcastTxnStatus", {
-    codec: schemas(compact.kvrpcpb_BroadcastTxnStatusRequest, compact.kvrpcpb_BroadcastTxnStatusResponse),
-    call: { batchTag: 40, effect: "write", isLong: false, needs: capability.STATUS_BROADCAST },
-    keys: { mode: "any", encode: field.identity, decode: field.identity },
-    timestamp: undefined,
-    // TiKV asserts this; see `update_txn_status_cache` in `src/storage/mod.rs`.
-    guard: ({ txnStatus = [] }) =>
-      txnStatus.some(({ isCompleted, rolledBack, commitTs = 0n }) =>
-          isCompleted && !rolledBack && commitTs === 0n
-        )
-        ? "a transaction that is completed must be committed or rolled back"
-        : undefined,
-    cost: { writesData: false, endsLocks: false },
-    origin: undefined,
-  });
+export const BroadcastTxnStatus: GeneratedDescriptor<
+  pb.BroadcastTxnStatusRequest,
+  pb.BroadcastTxnStatusResponse
+> = define("BroadcastTxnStatus", {
+  codec: schemas(compact.kvrpcpb_BroadcastTxnStatusRequest, compact.kvrpcpb_BroadcastTxnStatusResponse),
+  call: { batchTag: 40, effect: "write", isLong: false, needs: capability.STATUS_BROADCAST },
+  keys: { mode: "any", encode: field.identity, decode: field.identity },
+  timestamp: undefined,
+  // TiKV asserts this; see `update_txn_status_cache` in `src/storage/mod.rs`.
+  guard: ({ txnStatus = [] }) =>
+    txnStatus.some(({ isCompleted, rolledBack, commitTs = 0n }) =>
+        isCompleted && !rolledBack && commitTs === 0n
+      )
+      ? "a transaction that is completed must be committed or rolled back"
+      : undefined,
+  cost: { writesData: false, endsLocks: false },
+  origin: undefined,
+});
 
-export const RegisterLockObserver: Generated<
+export const RegisterLockObserver: GeneratedDescriptor<
   pb.RegisterLockObserverRequest,
   pb.RegisterLockObserverResponse
 > = define("RegisterLockObserver", {
@@ -600,12 +643,15 @@ export const RegisterLockObserver: Generated<
   quirks: { unsupportedReason: OBSOLETE_REASON },
 });
 
-export const CheckLockObserver: Generated<pb.CheckLockObserverRequest, pb.CheckLockObserverResponse> = define(
+export const CheckLockObserver: GeneratedDescriptor<
+  pb.CheckLockObserverRequest,
+  pb.CheckLockObserverResponse
+> = define(
   "CheckLockObserver",
   {
     codec: schemas(compact.kvrpcpb_CheckLockObserverRequest, compact.kvrpcpb_CheckLockObserverResponse),
     call: { batchTag: undefined, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
-    keys: { mode: "any", encode: field.identity, decode: field.keyspaceLocks },
+    keys: { mode: "any", encode: field.identity, decode: field.decodeKeyspaceLocks },
     timestamp: undefined,
     guard: undefined,
     cost: { writesData: false, endsLocks: false },
@@ -614,37 +660,40 @@ export const CheckLockObserver: Generated<pb.CheckLockObserverRequest, pb.CheckL
   },
 );
 
-export const RemoveLockObserver: Generated<pb.RemoveLockObserverRequest, pb.RemoveLockObserverResponse> =
-  define("RemoveLockObserver", {
-    codec: schemas(compact.kvrpcpb_RemoveLockObserverRequest, compact.kvrpcpb_RemoveLockObserverResponse),
-    call: { batchTag: undefined, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
-    keys: { mode: "any", encode: field.identity, decode: field.identity },
-    timestamp: undefined,
-    guard: undefined,
-    cost: { writesData: false, endsLocks: false },
-    origin: undefined,
-    quirks: { unsupportedReason: OBSOLETE_REASON },
-  });
+export const RemoveLockObserver: GeneratedDescriptor<
+  pb.RemoveLockObserverRequest,
+  pb.RemoveLockObserverResponse
+> = define("RemoveLockObserver", {
+  codec: schemas(compact.kvrpcpb_RemoveLockObserverRequest, compact.kvrpcpb_RemoveLockObserverResponse),
+  call: { batchTag: undefined, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
+  keys: { mode: "any", encode: field.identity, decode: field.identity },
+  timestamp: undefined,
+  guard: undefined,
+  cost: { writesData: false, endsLocks: false },
+  origin: undefined,
+  quirks: { unsupportedReason: OBSOLETE_REASON },
+});
 
-export const PhysicalScanLock: Generated<pb.PhysicalScanLockRequest, pb.PhysicalScanLockResponse> = define(
-  "PhysicalScanLock",
-  {
-    codec: schemas(compact.kvrpcpb_PhysicalScanLockRequest, compact.kvrpcpb_PhysicalScanLockResponse),
-    call: { batchTag: undefined, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
-    keys: {
-      mode: "any",
-      encode: (body, keys) => ({ ...body, startKey: keys.encodeKey(body.startKey ?? EMPTY) }),
-      decode: field.keyspaceLocks,
+export const PhysicalScanLock: GeneratedDescriptor<pb.PhysicalScanLockRequest, pb.PhysicalScanLockResponse> =
+  define(
+    "PhysicalScanLock",
+    {
+      codec: schemas(compact.kvrpcpb_PhysicalScanLockRequest, compact.kvrpcpb_PhysicalScanLockResponse),
+      call: { batchTag: undefined, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
+      keys: {
+        mode: "any",
+        encode: (body, keys) => ({ ...body, startKey: keys.encodeKey(body.startKey ?? EMPTY) }),
+        decode: field.decodeKeyspaceLocks,
+      },
+      timestamp: undefined,
+      guard: undefined,
+      cost: { writesData: false, endsLocks: false },
+      origin: undefined,
+      quirks: { unsupportedReason: OBSOLETE_REASON },
     },
-    timestamp: undefined,
-    guard: undefined,
-    cost: { writesData: false, endsLocks: false },
-    origin: undefined,
-    quirks: { unsupportedReason: OBSOLETE_REASON },
-  },
-);
+  );
 
-export const Compact: Generated<pb.CompactRequest, pb.CompactResponse> = define("Compact", {
+export const Compact: GeneratedDescriptor<pb.CompactRequest, pb.CompactResponse> = define("Compact", {
   codec: schemas(compact.kvrpcpb_CompactRequest, compact.kvrpcpb_CompactResponse),
   call: { batchTag: undefined, effect: "write", isLong: true, needs: capability.TIKV_BASELINE },
   // The start key comes from an earlier response, so it is not encoded again.
@@ -656,16 +705,17 @@ export const Compact: Generated<pb.CompactRequest, pb.CompactResponse> = define(
   quirks: { unsupportedReason: "only TiFlash supports this request", hasContext: false },
 });
 
-export const Empty: Generated<tikv.BatchCommandsEmptyRequest, tikv.BatchCommandsEmptyResponse> = define(
-  "Empty",
-  {
-    codec: schemas(compact.tikvpb_BatchCommandsEmptyRequest, compact.tikvpb_BatchCommandsEmptyResponse),
-    call: { batchTag: 255, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
-    keys: { mode: "any", encode: field.identity, decode: field.identity },
-    timestamp: undefined,
-    guard: undefined,
-    cost: { writesData: false, endsLocks: false },
-    origin: undefined,
-    quirks: { path: "", hasContext: false },
-  },
-);
+export const Empty: GeneratedDescriptor<tikv.BatchCommandsEmptyRequest, tikv.BatchCommandsEmptyResponse> =
+  define(
+    "Empty",
+    {
+      codec: schemas(compact.tikvpb_BatchCommandsEmptyRequest, compact.tikvpb_BatchCommandsEmptyResponse),
+      call: { batchTag: 255, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
+      keys: { mode: "any", encode: field.identity, decode: field.identity },
+      timestamp: undefined,
+      guard: undefined,
+      cost: { writesData: false, endsLocks: false },
+      origin: undefined,
+      quirks: { path: "", hasContext: false },
+    },
+  );

@@ -5,7 +5,7 @@
 import { ProtoReader } from "../../bytes/reader.ts";
 import type { RawScanBody, RawScanResponse, ScanBody, ScannedEntry, ScanResponse } from "./bodies.ts";
 import type { Descriptor } from "./descriptor.ts";
-import { kvs, pairsAndError } from "./keyspace_fields.ts";
+import { decodePairsAndError, kvs } from "./keyspace_fields.ts";
 import * as COMMANDS from "./descriptors.ts";
 import { readKvs, readPairs } from "./wire_fields.ts";
 
@@ -24,5 +24,5 @@ export const SCAN_ENTRIES: Descriptor<ScanBody, EntriesResponse> = {
   ...COMMANDS.KvScan,
   decode: (bytes) => readPairs(new ProtoReader(bytes), "entry"),
   decodeFrom: (reader) => readPairs(reader, "entry"),
-  decodeKeys: pairsAndError,
+  decodeKeys: decodePairsAndError,
 };

@@ -24,12 +24,12 @@ export function execDetailsOf(response: MeasuredResponse): ExecDetailsV2 | undef
  * Returns the RPC's total wall time on the store, if reported. Reads only that field instead of decoding the
  * message's roughly 60 fields.
  */
-export function storeMsOf(response: unknown): number | undefined {
+export function serverTimeMsOf(response: unknown): number | undefined {
   if (typeof response !== "object" || response === null) return undefined;
   const { execDetailsV2Bytes: bytes, execDetailsV2: details } = response as MeasuredResponse;
   const ns = bytes === undefined
     ? Number(details?.timeDetailV2?.totalRpcWallTimeNs ?? details?.timeDetail?.totalRpcWallTimeNs ?? 0n)
-    : readNestedVarint(bytes, TOTAL_NS) || readNestedVarint(bytes, OLD_TOTAL_NS);
+    : readNestedVarint(bytes, TOTAL_NS) || readNestedVarint(bytes, LEGACY_TOTAL_NS);
   return ns === 0 ? undefined : ns / NS_PER_MS;
 }
 
@@ -38,7 +38,7 @@ export function readCostOf(
   { execDetailsV2Bytes: bytes }: MeasuredResponse,
 ): { readonly readMs: number; readonly readBytes: number } | undefined {
   if (bytes === undefined) return undefined;
-  const readMs = readNestedVarint(bytes, READ_NS) / NS_PER_MS || readNestedVarint(bytes, OLD_READ_MS);
+  const readMs = readNestedVarint(bytes, READ_NS) / NS_PER_MS || readNestedVarint(bytes, LEGACY_READ_MS);
   return { readMs, readBytes: readNestedVarint(bytes, READ_BYTES) };
 }
 
@@ -65,9 +65,9 @@ const VARINT = 0;
 const BYTES = 2;
 /** The total RPC time and KV read time fields, in `time_detail_v2` and in the older `time_detail`. */
 const TOTAL_NS: FieldPath = [4, 5];
-const OLD_TOTAL_NS: FieldPath = [1, 4];
+const LEGACY_TOTAL_NS: FieldPath = [1, 4];
 const READ_NS: FieldPath = [4, 4];
-const OLD_READ_MS: FieldPath = [1, 3];
+const LEGACY_READ_MS: FieldPath = [1, 3];
 /** `scan_detail_v2.processed_versions_size` */
 const READ_BYTES: FieldPath = [2, 8];
 const NS_PER_MS = 1_000_000;

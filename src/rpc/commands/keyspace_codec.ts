@@ -27,7 +27,7 @@ export interface ApiCodec {
 }
 
 /** Selects the codec for a store-level request. */
-export type ApiOf = (command: Descriptor<unknown, unknown>) => ApiCodec;
+export type ApiCodecSelector = (command: Descriptor<unknown, unknown>) => ApiCodec;
 
 export function createApiCodec(keys: ApiKeyCodec, keyspaceName?: string): ApiCodec {
   const context: ApiContext = {
@@ -35,10 +35,10 @@ export function createApiCodec(keys: ApiKeyCodec, keyspaceName?: string): ApiCod
     keyspaceId: keys.keyspaceId,
     ...(keyspaceName === undefined ? {} : { keyspaceName }),
   };
-  return keys.apiVersion === "v2" ? v2Api(keys, context) : v1Api(keys, context);
+  return keys.apiVersion === "v2" ? createV2Codec(keys, context) : createV1Codec(keys, context);
 }
 
-function v2Api(keys: ApiKeyCodec, context: ApiContext): ApiCodec {
+function createV2Codec(keys: ApiKeyCodec, context: ApiContext): ApiCodec {
   return {
     keys,
     context,
@@ -49,7 +49,7 @@ function v2Api(keys: ApiKeyCodec, context: ApiContext): ApiCodec {
 }
 
 // API V1 keys have no prefix, so only region boundaries may need decoding.
-function v1Api(keys: ApiKeyCodec, context: ApiContext): ApiCodec {
+function createV1Codec(keys: ApiKeyCodec, context: ApiContext): ApiCodec {
   return {
     keys,
     context,

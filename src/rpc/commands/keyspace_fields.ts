@@ -29,7 +29,7 @@ export function identity<T>(message: T): T {
 }
 
 /** Applies `map` to a field if it is set. */
-export function optional<T, F extends keyof T>(
+export function mapOptionalField<T, F extends keyof T>(
   message: T,
   field: F,
   map: (value: NonNullable<T[F]>) => T[F],
@@ -38,20 +38,20 @@ export function optional<T, F extends keyof T>(
   return value === undefined || value === null ? message : { ...message, [field]: map(value) };
 }
 
-export function oneKey<B extends { readonly key?: Key }>(body: B, keys: ApiKeyCodec): B {
+export function encodeKey<B extends { readonly key?: Key }>(body: B, keys: ApiKeyCodec): B {
   return { ...body, key: keys.encodeKey(body.key ?? EMPTY) };
 }
 
-export function manyKeys<B extends { readonly keys?: Keys }>(body: B, keys: ApiKeyCodec): B {
+export function encodeKeyList<B extends { readonly keys?: Keys }>(body: B, keys: ApiKeyCodec): B {
   return { ...body, keys: encodeKeys(body.keys ?? [], keys) };
 }
 
 /** Encodes the primary key. An empty one means "no primary key" and is left empty. */
-export function primary<B extends { readonly primaryKey?: Key }>(body: B, keys: ApiKeyCodec): B {
+export function encodePrimaryKey<B extends { readonly primaryKey?: Key }>(body: B, keys: ApiKeyCodec): B {
   return isSet(body.primaryKey) ? { ...body, primaryKey: keys.encodeKey(body.primaryKey) } : body;
 }
 
-export function lockKeys<B extends PessimisticLockBody & { readonly secondaries?: Keys }>(
+export function encodeLockKeys<B extends PessimisticLockBody & { readonly secondaries?: Keys }>(
   body: B,
   keys: ApiKeyCodec,
 ): B {
@@ -64,73 +64,79 @@ export function lockKeys<B extends PessimisticLockBody & { readonly secondaries?
 }
 
 /** Encodes `startKey` and `endKey`. An unbounded end becomes the end of the keyspace. */
-export function bounds<B extends Bounds>(body: B, keys: ApiKeyCodec): B {
+export function encodeBounds<B extends Bounds>(body: B, keys: ApiKeyCodec): B {
   const { start, end } = keys.encodeRange({ start: body.startKey ?? EMPTY, end: body.endKey ?? EMPTY });
   return { ...body, startKey: start, endKey: end };
 }
 
-export function scanBounds<B extends Bounds & Reversible>(body: B, keys: ApiKeyCodec): B {
-  return body.reverse === true ? reversedBounds(body, keys) : bounds(body, keys);
+export function encodeScanBounds<B extends Bounds & Reversible>(body: B, keys: ApiKeyCodec): B {
+  return body.reverse === true ? encodeReverseBounds(body, keys) : encodeBounds(body, keys);
 }
 
-export function manyRanges<B extends { readonly ranges?: readonly Bounds[] | undefined }>(
+export function encodeRanges<B extends { readonly ranges?: readonly Bounds[] | undefined }>(
   body: B & Reversible,
   keys: ApiKeyCodec,
 ): B {
-  const encode = body.reverse === true ? reversedBounds : bounds;
+  const encode = body.reverse === true ? encodeReverseBounds : encodeBounds;
   return { ...body, ranges: (body.ranges ?? []).map((range) => encode(range, keys)) };
 }
 
-export function oneError<R extends WithKeyError>(response: R, keys: ApiKeyCodec): R {
+export function decodeError<R extends WithKeyError>(response: R, keys: ApiKeyCodec): R {
   return response.error === undefined
     ? response
     : { ...response, error: decodeKeyError(response.error, keys) };
 }
 
-export function manyErrors<R extends { errors: KeyError[] }>(response: R, keys: ApiKeyCodec): R {
+export function decodeErrors<R extends { errors: KeyError[] }>(response: R, keys: ApiKeyCodec): R {
   if (response.errors.length === 0) return response;
   return { ...response, errors: response.errors.map((error) => decodeKeyError(error, keys)) };
 }
 
-export function locksAndError<R extends WithKeyError & { locks: LockInfo[] }>(
+export function decodeLocksAndError<R extends WithKeyError & { locks: LockInfo[] }>(
   response: R,
   keys: ApiKeyCodec,
 ): R {
-  return { ...oneError(response, keys), locks: response.locks.map((lock) => decodeLock(lock, keys)) };
+  return { ...decodeError(response, keys), locks: response.locks.map((lock) => decodeLock(lock, keys)) };
 }
 
 export function pairs<R extends { pairs: KeyedResult[] }>(response: R, keys: ApiKeyCodec): R {
   return { ...response, pairs: decodePairs(response.pairs, keys) };
 }
 
-export function pairsAndError<R extends WithKeyError & { pairs: KeyedResult[] }>(
+export function decodePairsAndError<R extends WithKeyError & { pairs: KeyedResult[] }>(
   response: R,
   keys: ApiKeyCodec,
 ): R {
-  return pairs(oneError(response, keys), keys);
+  return pairs(decodeError(response, keys), keys);
 }
 
 export function kvs<R extends { kvs: KeyedResult[] }>(response: R, keys: ApiKeyCodec): R {
   return { ...response, kvs: decodePairs(response.kvs, keys) };
 }
 
-export function mvcc<R extends { info?: MvccInfo | undefined }>(response: R, keys: ApiKeyCodec): R {
+export function decodeMvccResponse<R extends { info?: MvccInfo | undefined }>(
+  response: R,
+  keys: ApiKeyCodec,
+): R {
   return response.info === undefined ? response : { ...response, info: decodeMvcc(response.info, keys) };
 }
 
 /** Decodes the locks in this keyspace and drops the rest, since a store reports locks from all keyspaces. */
-export function keyspaceLocks<R extends { locks: LockInfo[] }>(response: R, keys: ApiKeyCodec): R {
+export function decodeKeyspaceLocks<R extends { locks: LockInfo[] }>(response: R, keys: ApiKeyCodec): R {
   const inKeyspace = response.locks.filter(({ key }) => isInKeyspace(key, keys));
   return { ...response, locks: inKeyspace.map((lock) => decodeLock(lock, keys)) };
 }
 
-/** Like {@linkcode keyspaceLocks}, for lock waits. */
-export function keyspaceWaits<R extends { entries: WaitForEntry[] }>(response: R, keys: ApiKeyCodec): R {
+/** Like {@linkcode decodeKeyspaceLocks}, for lock waits. */
+export function decodeKeyspaceWaits<R extends { entries: WaitForEntry[] }>(
+  response: R,
+  keys: ApiKeyCodec,
+): R {
   const inKeyspace = response.entries.filter(({ key }) => isInKeyspace(key, keys));
-  return { ...response, entries: inKeyspace.map((entry) => withKey(entry, keys)) };
+  return { ...response, entries: inKeyspace.map((entry) => withDecodedKey(entry, keys)) };
 }
 
-export function coprocessorRequest<B extends Init<typeof compact.coprocessor_Request>>(
+export function encodeCoprocessorRequest<B extends Init<typeof compact.coprocessor_Request>>(
   body: B,
   keys: ApiKeyCodec,
 ): B {
@@ -138,17 +144,24 @@ export function coprocessorRequest<B extends Init<typeof compact.coprocessor_Req
     ...range,
     ...keys.encodeRange(range),
   });
-  const rangesOf = (source: Pick<B, "ranges" | "versionedRanges">): object => ({
+  const encodeTaskRanges = (source: Pick<B, "ranges" | "versionedRanges">): object => ({
     ranges: (source.ranges ?? []).map((range) => encode(create(compact.coprocessor_KeyRange, range))),
     versionedRanges: (source.versionedRanges ?? []).map((item) =>
-      optional(create(compact.coprocessor_VersionedKeyRange, item), "range", encode)
+      mapOptionalField(create(compact.coprocessor_VersionedKeyRange, item), "range", encode)
     ),
   });
   const tasks = (body.tasks ?? []).map((task) => create(compact.coprocessor_StoreBatchTask, task));
-  return { ...body, ...rangesOf(body), tasks: tasks.map((task) => ({ ...task, ...rangesOf(task) })) };
+  return {
+    ...body,
+    ...encodeTaskRanges(body),
+    tasks: tasks.map((task) => ({ ...task, ...encodeTaskRanges(task) })),
+  };
 }
 
-export function coprocessorResponse(response: coprocessor.Response, keys: ApiKeyCodec): coprocessor.Response {
+export function decodeCoprocessorResponse(
+  response: coprocessor.Response,
+  keys: ApiKeyCodec,
+): coprocessor.Response {
   const lock = (item: LockInfo): LockInfo => decodeLock(item, keys);
   // The range is empty when all of it is outside the keyspace.
   const range = (item: coprocessor.KeyRange): coprocessor.KeyRange => ({
@@ -156,15 +169,19 @@ export function coprocessorResponse(response: coprocessor.Response, keys: ApiKey
     ...(keys.decodeRange(item) ?? { start: EMPTY, end: EMPTY }),
   });
   return {
-    ...optional(optional(response, "locked", lock), "range", range),
+    ...mapOptionalField(mapOptionalField(response, "locked", lock), "range", range),
     // Unlike client-go, also decode the responses to batched tasks.
     batchResponses: response.batchResponses.map((item) =>
-      optional(optional(item, "locked", lock), "regionError", (error) => decodeRegionError(error, keys))
+      mapOptionalField(
+        mapOptionalField(item, "locked", lock),
+        "regionError",
+        (error) => decodeRegionError(error, keys),
+      )
     ),
   };
 }
 
-export function splitRequest<B extends Init<typeof pb.SplitRegionRequestSchema>>(
+export function encodeSplitRequest<B extends Init<typeof pb.SplitRegionRequestSchema>>(
   body: B,
   keys: ApiKeyCodec,
 ): B {
@@ -175,8 +192,11 @@ export function splitRequest<B extends Init<typeof pb.SplitRegionRequestSchema>>
   };
 }
 
-export function splitResponse(response: pb.SplitRegionResponse, keys: ApiKeyCodec): pb.SplitRegionResponse {
-  const { left, right, ...otherFields } = manyErrors(response, keys);
+export function decodeSplitResponse(
+  response: pb.SplitRegionResponse,
+  keys: ApiKeyCodec,
+): pb.SplitRegionResponse {
+  const { left, right, ...otherFields } = decodeErrors(response, keys);
   const [newLeft, newRight] = [left, right].map((item) => item && decodeRegion(item, keys));
   return {
     ...otherFields,
@@ -205,7 +225,7 @@ export function decodeLock(lock: LockInfo, keys: ApiKeyCodec): LockInfo {
     key: keys.decodeKey(lock.key),
     primaryLock: keys.decodeKey(lock.primaryLock),
     secondaries: decodeKeys(lock.secondaries, keys),
-    sharedLockInfos: lock.sharedLockInfos.map((shared) => decodeLock(shared, keys)),
+    sharedLockInfos: lock.sharedLockInfos.map((sharedLock) => decodeLock(sharedLock, keys)),
   };
 }
 
@@ -213,10 +233,16 @@ function decodeKeyError(error: KeyError, keys: ApiKeyCodec): KeyError {
   const decoded: KeyError = { ...error };
   if (error.locked !== undefined) decoded.locked = decodeLock(error.locked, keys);
   if (error.conflict !== undefined) decoded.conflict = decodeConflict(error.conflict, keys);
-  if (error.alreadyExist !== undefined) decoded.alreadyExist = withKey(error.alreadyExist, keys);
-  if (error.commitTsExpired !== undefined) decoded.commitTsExpired = withKey(error.commitTsExpired, keys);
-  if (error.assertionFailed !== undefined) decoded.assertionFailed = withKey(error.assertionFailed, keys);
-  if (error.txnLockNotFound !== undefined) decoded.txnLockNotFound = withKey(error.txnLockNotFound, keys);
+  if (error.alreadyExist !== undefined) decoded.alreadyExist = withDecodedKey(error.alreadyExist, keys);
+  if (error.commitTsExpired !== undefined) {
+    decoded.commitTsExpired = withDecodedKey(error.commitTsExpired, keys);
+  }
+  if (error.assertionFailed !== undefined) {
+    decoded.assertionFailed = withDecodedKey(error.assertionFailed, keys);
+  }
+  if (error.txnLockNotFound !== undefined) {
+    decoded.txnLockNotFound = withDecodedKey(error.txnLockNotFound, keys);
+  }
   if (error.txnNotFound !== undefined) {
     decoded.txnNotFound = { ...error.txnNotFound, primaryKey: keys.decodeKey(error.txnNotFound.primaryKey) };
   }
@@ -225,7 +251,7 @@ function decodeKeyError(error: KeyError, keys: ApiKeyCodec): KeyError {
       ...error.deadlock,
       lockKey: keys.decodeKey(error.deadlock.lockKey),
       deadlockKey: keys.decodeKey(error.deadlock.deadlockKey),
-      waitChain: error.deadlock.waitChain.map((entry) => withKey(entry, keys)),
+      waitChain: error.deadlock.waitChain.map((entry) => withDecodedKey(entry, keys)),
     };
   }
   const lockInfo = error.primaryMismatch?.lockInfo;
@@ -299,7 +325,7 @@ function decodeConflict(conflict: WriteConflict, keys: ApiKeyCodec): WriteConfli
   return { ...conflict, key: keys.decodeKey(conflict.key), primary: keys.decodeKey(conflict.primary) };
 }
 
-export function withKey<T extends { key: Uint8Array }>(message: T, keys: ApiKeyCodec): T {
+export function withDecodedKey<T extends { key: Uint8Array }>(message: T, keys: ApiKeyCodec): T {
   return { ...message, key: keys.decodeKey(message.key) };
 }
 
@@ -314,7 +340,7 @@ function isInKeyspace(key: Uint8Array, keys: ApiKeyCodec): boolean {
 }
 
 /** In a reverse scan, `startKey` is the upper bound. */
-function reversedBounds<B extends Bounds>(body: B, keys: ApiKeyCodec): B {
+function encodeReverseBounds<B extends Bounds>(body: B, keys: ApiKeyCodec): B {
   const { start, end } = keys.encodeRange({ start: body.endKey ?? EMPTY, end: body.startKey ?? EMPTY });
   return { ...body, startKey: end, endKey: start };
 }

@@ -3,7 +3,7 @@
 // `descriptors.ts` as a namespace instead: importing `COMMANDS` from here prevents esbuild from dropping
 // unused descriptors.
 
-import type { CommandFacts } from "./descriptor.ts";
+import type { CommandInfo } from "./descriptor.ts";
 import * as COMMANDS from "./descriptors.ts";
 
 export { COMMANDS };
@@ -21,7 +21,7 @@ export type BodyOf<C extends CommandName> = Parameters<Descriptors[C]["encode"]>
 export type ResponseOf<C extends CommandName> = ReturnType<Descriptors[C]["decode"]>;
 
 /** A store RPC. */
-export interface Command<I, O> extends CommandFacts<I, O> {
+export interface Command<I, O> extends CommandInfo<I, O> {
   /** The RPC's name, as in errors, events and interceptors: the last segment of its path. */
   readonly name: CommandName;
 }

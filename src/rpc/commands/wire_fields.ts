@@ -23,7 +23,7 @@ import type { MessageCodec } from "./descriptor.ts";
 export const VARINT = 0;
 export const BYTES = 2;
 
-interface PairShapes {
+interface PairTypes {
   pair: DecodedKvPair;
   entry: ScannedEntry;
 }
@@ -32,7 +32,7 @@ interface PairShapes {
 const SCRATCH = new ProtoWriter(64 * 1024);
 
 /* @__NO_SIDE_EFFECTS__ */
-export function manualCodec<I, O>(
+export function handWrittenCodec<I, O>(
   write: (writer: ProtoWriter, body: I) => void,
   read: (reader: ProtoReader) => O,
 ): MessageCodec<I, O> {
@@ -124,7 +124,7 @@ export function writeMutations(writer: ProtoWriter, tag: number, mutations: read
  * the pairs of one response share memory blocks. The `"entry"` shape has only the fields that a scan returns
  * to its caller.
  */
-export function readPair<S extends keyof PairShapes>(reader: ProtoReader, shape: S): PairShapes[S] {
+export function readPair<S extends keyof PairTypes>(reader: ProtoReader, pairType: S): PairTypes[S] {
   const outerEnd = reader.enter();
   let error: KeyError | undefined;
   let key = EMPTY;
@@ -139,22 +139,22 @@ export function readPair<S extends keyof PairShapes>(reader: ProtoReader, shape:
     else reader.skip(tag);
   }
   reader.leave(outerEnd);
-  if (shape === "pair") return { error, key, value, commitTs };
-  return (error === undefined ? { key, value } : { key, value, error }) as PairShapes[S];
+  if (pairType === "pair") return { error, key, value, commitTs };
+  return (error === undefined ? { key, value } : { key, value, error }) as PairTypes[S];
 }
 
 /** Reads a scan or raw batch get response: region_error = 1, pairs = 2, error = 3 (`ScanResponse` only). */
-export function readPairs<S extends keyof PairShapes>(
+export function readPairs<S extends keyof PairTypes>(
   reader: ProtoReader,
-  shape: S,
-): ScanResponse<PairShapes[S]> {
+  pairType: S,
+): ScanResponse<PairTypes[S]> {
   let regionError: RegionError | undefined;
   let error: KeyError | undefined;
-  const pairs: PairShapes[S][] = [];
+  const pairs: PairTypes[S][] = [];
   reader.startSharing();
   while (reader.pos < reader.end) {
     const tag = reader.tag();
-    if (tag === (2 << 3 | BYTES)) pairs.push(readPair(reader, shape));
+    if (tag === (2 << 3 | BYTES)) pairs.push(readPair(reader, pairType));
     else if (tag === (1 << 3 | BYTES)) regionError = readRegionError(reader);
     else if (tag === (3 << 3 | BYTES)) error = readKeyError(reader);
     else reader.skip(tag);
@@ -163,11 +163,11 @@ export function readPairs<S extends keyof PairShapes>(
 }
 
 /** Like {@linkcode readPairs}, with the field name of `RawScanResponse`. */
-export function readKvs<S extends keyof PairShapes>(
+export function readKvs<S extends keyof PairTypes>(
   reader: ProtoReader,
-  shape: S,
-): RawScanResponse<PairShapes[S]> {
-  const { regionError, pairs } = readPairs(reader, shape);
+  pairType: S,
+): RawScanResponse<PairTypes[S]> {
+  const { regionError, pairs } = readPairs(reader, pairType);
   return { regionError, kvs: pairs };
 }
 

@@ -6,11 +6,11 @@ import { Chunks, MIN_CHUNK_BYTES } from "../../bytes/chunks.ts";
 import { EMPTY } from "../../bytes/concat.ts";
 import type { ProtoReader } from "../../bytes/reader.ts";
 import type { ProtoWriter } from "../../bytes/writer.ts";
-import type * as hot from "./bodies.ts";
+import type * as bodies from "./bodies.ts";
 import type { MessageCodec } from "./descriptor.ts";
 import {
   BYTES,
-  manualCodec,
+  handWrittenCodec,
   readKvs,
   readPairs,
   readRegionError,
@@ -25,14 +25,20 @@ import {
   writeUint64,
 } from "./wire_fields.ts";
 
-export const rawGet: MessageCodec<hot.RawGetBody, hot.RawGetResponse> = manualCodec((writer, body) => {
-  writeBytes(writer, 2 << 3 | BYTES, body.key);
-  writeString(writer, 3 << 3 | BYTES, body.cf);
-}, readRawGet);
+export const rawGet: MessageCodec<bodies.RawGetBody, bodies.RawGetResponse> = handWrittenCodec(
+  (writer, body) => {
+    writeBytes(writer, 2 << 3 | BYTES, body.key);
+    writeString(writer, 3 << 3 | BYTES, body.cf);
+  },
+  readRawGet,
+);
 
-export const rawPut: MessageCodec<hot.RawPutBody, hot.RawResponse> = manualCodec(writePut, readRawResponse);
+export const rawPut: MessageCodec<bodies.RawPutBody, bodies.RawResponse> = handWrittenCodec(
+  writePut,
+  readRawResponse,
+);
 
-function writePut(writer: ProtoWriter, body: hot.RawPutBody): void {
+function writePut(writer: ProtoWriter, body: bodies.RawPutBody): void {
   writeBytes(writer, 2 << 3 | BYTES, body.key);
   writeBytes(writer, 3 << 3 | BYTES, body.value);
   writeString(writer, 4 << 3 | BYTES, body.cf);
@@ -41,24 +47,30 @@ function writePut(writer: ProtoWriter, body: hot.RawPutBody): void {
 }
 
 /** Encodes a large RawPut with the value last, as a separate chunk. Protobuf allows any field order. */
-export function encodeLargePut(body: hot.RawPutBody): Chunks | undefined {
+export function encodeLargePut(body: bodies.RawPutBody): Chunks | undefined {
   const { value = EMPTY } = body;
   if (value.length < MIN_CHUNK_BYTES) return undefined;
   return new Chunks([putPrefixCodec.encode(body), value]);
 }
 
-const putPrefixCodec: MessageCodec<hot.RawPutBody, hot.RawResponse> = manualCodec((writer, body) => {
-  writePut(writer, { ...body, value: EMPTY });
-  writer.varint(3 << 3 | BYTES).varint(body.value?.length ?? 0);
-}, readRawResponse);
+const putPrefixCodec: MessageCodec<bodies.RawPutBody, bodies.RawResponse> = handWrittenCodec(
+  (writer, body) => {
+    writePut(writer, { ...body, value: EMPTY });
+    writer.varint(3 << 3 | BYTES).varint(body.value?.length ?? 0);
+  },
+  readRawResponse,
+);
 
-export const rawDelete: MessageCodec<hot.RawDeleteBody, hot.RawResponse> = manualCodec((writer, body) => {
-  writeBytes(writer, 2 << 3 | BYTES, body.key);
-  writeString(writer, 3 << 3 | BYTES, body.cf);
-  writeBool(writer, 4 << 3 | VARINT, body.forCas);
-}, readRawResponse);
+export const rawDelete: MessageCodec<bodies.RawDeleteBody, bodies.RawResponse> = handWrittenCodec(
+  (writer, body) => {
+    writeBytes(writer, 2 << 3 | BYTES, body.key);
+    writeString(writer, 3 << 3 | BYTES, body.cf);
+    writeBool(writer, 4 << 3 | VARINT, body.forCas);
+  },
+  readRawResponse,
+);
 
-export const rawBatchGet: MessageCodec<hot.RawBatchGetBody, hot.RawBatchGetResponse> = manualCodec(
+export const rawBatchGet: MessageCodec<bodies.RawBatchGetBody, bodies.RawBatchGetResponse> = handWrittenCodec(
   (writer, body) => {
     writeRepeatedBytes(writer, 2 << 3 | BYTES, body.keys);
     writeString(writer, 3 << 3 | BYTES, body.cf);
@@ -69,15 +81,18 @@ export const rawBatchGet: MessageCodec<hot.RawBatchGetBody, hot.RawBatchGetRespo
   },
 );
 
-export const rawBatchPut: MessageCodec<hot.RawBatchPutBody, hot.RawResponse> = manualCodec((writer, body) => {
-  writePairs(writer, 2 << 3 | BYTES, body.pairs);
-  writeString(writer, 3 << 3 | BYTES, body.cf);
-  writeUint64(writer, 4 << 3 | VARINT, body.ttl);
-  writeBool(writer, 5 << 3 | VARINT, body.forCas);
-  writePacked(writer, 6 << 3 | BYTES, body.ttls);
-}, readRawResponse);
+export const rawBatchPut: MessageCodec<bodies.RawBatchPutBody, bodies.RawResponse> = handWrittenCodec(
+  (writer, body) => {
+    writePairs(writer, 2 << 3 | BYTES, body.pairs);
+    writeString(writer, 3 << 3 | BYTES, body.cf);
+    writeUint64(writer, 4 << 3 | VARINT, body.ttl);
+    writeBool(writer, 5 << 3 | VARINT, body.forCas);
+    writePacked(writer, 6 << 3 | BYTES, body.ttls);
+  },
+  readRawResponse,
+);
 
-export const rawBatchDelete: MessageCodec<hot.RawBatchDeleteBody, hot.RawResponse> = manualCodec(
+export const rawBatchDelete: MessageCodec<bodies.RawBatchDeleteBody, bodies.RawResponse> = handWrittenCodec(
   (writer, body) => {
     writeRepeatedBytes(writer, 2 << 3 | BYTES, body.keys);
     writeString(writer, 3 << 3 | BYTES, body.cf);
@@ -86,17 +101,20 @@ export const rawBatchDelete: MessageCodec<hot.RawBatchDeleteBody, hot.RawRespons
   readRawResponse,
 );
 
-export const rawScan: MessageCodec<hot.RawScanBody, hot.RawScanResponse> = manualCodec((writer, body) => {
-  writeBytes(writer, 2 << 3 | BYTES, body.startKey);
-  writeUint32(writer, 3 << 3 | VARINT, body.limit);
-  writeBool(writer, 4 << 3 | VARINT, body.keyOnly);
-  writeString(writer, 5 << 3 | BYTES, body.cf);
-  writeBool(writer, 6 << 3 | VARINT, body.reverse);
-  writeBytes(writer, 7 << 3 | BYTES, body.endKey);
-}, (reader) => readKvs(reader, "pair"));
+export const rawScan: MessageCodec<bodies.RawScanBody, bodies.RawScanResponse> = handWrittenCodec(
+  (writer, body) => {
+    writeBytes(writer, 2 << 3 | BYTES, body.startKey);
+    writeUint32(writer, 3 << 3 | VARINT, body.limit);
+    writeBool(writer, 4 << 3 | VARINT, body.keyOnly);
+    writeString(writer, 5 << 3 | BYTES, body.cf);
+    writeBool(writer, 6 << 3 | VARINT, body.reverse);
+    writeBytes(writer, 7 << 3 | BYTES, body.endKey);
+  },
+  (reader) => readKvs(reader, "pair"),
+);
 
 /** Fields: region_error = 1, error = 2, value = 3, not_found = 4. */
-function readRawGet(reader: ProtoReader): hot.RawGetResponse {
+function readRawGet(reader: ProtoReader): bodies.RawGetResponse {
   let regionError: RegionError | undefined;
   let error = "";
   let value = EMPTY;
@@ -113,7 +131,7 @@ function readRawGet(reader: ProtoReader): hot.RawGetResponse {
 }
 
 /** Reads a raw put or delete response, single or batch: region_error = 1, error = 2. */
-function readRawResponse(reader: ProtoReader): hot.RawResponse {
+function readRawResponse(reader: ProtoReader): bodies.RawResponse {
   let regionError: RegionError | undefined;
   let error = "";
   while (reader.pos < reader.end) {

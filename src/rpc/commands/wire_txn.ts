@@ -7,11 +7,11 @@ import type { KeyError, PessimisticLockKeyResultType } from "../../../gen/kvrpcp
 import { EMPTY } from "../../bytes/concat.ts";
 import type { ProtoReader } from "../../bytes/reader.ts";
 import type { ProtoWriter } from "../../bytes/writer.ts";
-import type * as hot from "./bodies.ts";
+import type * as bodies from "./bodies.ts";
 import type { MessageCodec } from "./descriptor.ts";
 import {
   BYTES,
-  manualCodec,
+  handWrittenCodec,
   readKeyError,
   readPair,
   readPairs,
@@ -28,19 +28,22 @@ import {
 } from "./wire_fields.ts";
 import type { LockKeyResult, PessimisticLockResponse } from "./bodies.ts";
 
-export const get: MessageCodec<hot.GetBody, hot.GetResponse> = manualCodec((writer, body) => {
+export const get: MessageCodec<bodies.GetBody, bodies.GetResponse> = handWrittenCodec((writer, body) => {
   writeBytes(writer, 2 << 3 | BYTES, body.key);
   writeUint64(writer, 3 << 3 | VARINT, body.version);
   writeBool(writer, 4 << 3 | VARINT, body.needCommitTs);
 }, readGet);
 
-export const batchGet: MessageCodec<hot.BatchGetBody, hot.BatchGetResponse> = manualCodec((writer, body) => {
-  writeRepeatedBytes(writer, 2 << 3 | BYTES, body.keys);
-  writeUint64(writer, 3 << 3 | VARINT, body.version);
-  writeBool(writer, 4 << 3 | VARINT, body.needCommitTs);
-}, readBatchGet);
+export const batchGet: MessageCodec<bodies.BatchGetBody, bodies.BatchGetResponse> = handWrittenCodec(
+  (writer, body) => {
+    writeRepeatedBytes(writer, 2 << 3 | BYTES, body.keys);
+    writeUint64(writer, 3 << 3 | VARINT, body.version);
+    writeBool(writer, 4 << 3 | VARINT, body.needCommitTs);
+  },
+  readBatchGet,
+);
 
-export const scan: MessageCodec<hot.ScanBody, hot.ScanResponse> = manualCodec((writer, body) => {
+export const scan: MessageCodec<bodies.ScanBody, bodies.ScanResponse> = handWrittenCodec((writer, body) => {
   writeBytes(writer, 2 << 3 | BYTES, body.startKey);
   writeUint32(writer, 3 << 3 | VARINT, body.limit);
   writeUint64(writer, 4 << 3 | VARINT, body.version);
@@ -50,28 +53,31 @@ export const scan: MessageCodec<hot.ScanBody, hot.ScanResponse> = manualCodec((w
   writeUint32(writer, 8 << 3 | VARINT, body.sampleStep);
 }, (reader) => readPairs(reader, "pair"));
 
-export const prewrite: MessageCodec<hot.PrewriteBody, hot.PrewriteResponse> = manualCodec(
+export const prewrite: MessageCodec<bodies.PrewriteBody, bodies.PrewriteResponse> = handWrittenCodec(
   writePrewrite,
   readPrewrite,
 );
 
-export const commit: MessageCodec<hot.CommitBody, hot.CommitResponse> = manualCodec((writer, body) => {
-  writeUint64(writer, 2 << 3 | VARINT, body.startVersion);
-  writeRepeatedBytes(writer, 3 << 3 | BYTES, body.keys);
-  writeUint64(writer, 4 << 3 | VARINT, body.commitVersion);
-  writeEnum(writer, 6 << 3 | VARINT, body.commitRole);
-  writeBytes(writer, 7 << 3 | BYTES, body.primaryKey);
-  writeBool(writer, 8 << 3 | VARINT, body.useAsyncCommit);
-  writeBool(writer, 100 << 3 | VARINT, body.isTxnFile);
-}, readCommit);
+export const commit: MessageCodec<bodies.CommitBody, bodies.CommitResponse> = handWrittenCodec(
+  (writer, body) => {
+    writeUint64(writer, 2 << 3 | VARINT, body.startVersion);
+    writeRepeatedBytes(writer, 3 << 3 | BYTES, body.keys);
+    writeUint64(writer, 4 << 3 | VARINT, body.commitVersion);
+    writeEnum(writer, 6 << 3 | VARINT, body.commitRole);
+    writeBytes(writer, 7 << 3 | BYTES, body.primaryKey);
+    writeBool(writer, 8 << 3 | VARINT, body.useAsyncCommit);
+    writeBool(writer, 100 << 3 | VARINT, body.isTxnFile);
+  },
+  readCommit,
+);
 
-export const pessimisticLock: MessageCodec<hot.PessimisticLockBody, hot.PessimisticLockResponse> =
-  manualCodec(
+export const pessimisticLock: MessageCodec<bodies.PessimisticLockBody, bodies.PessimisticLockResponse> =
+  handWrittenCodec(
     writePessimisticLock,
     readPessimisticLock,
   );
 
-function writePrewrite(writer: ProtoWriter, body: hot.PrewriteBody): void {
+function writePrewrite(writer: ProtoWriter, body: bodies.PrewriteBody): void {
   writeMutations(writer, 2 << 3 | BYTES, body.mutations);
   writeBytes(writer, 3 << 3 | BYTES, body.primaryLock);
   writeUint64(writer, 4 << 3 | VARINT, body.startVersion);
@@ -100,7 +106,7 @@ function writePrewrite(writer: ProtoWriter, body: hot.PrewriteBody): void {
   writePacked(writer, 100 << 3 | BYTES, body.txnFileChunks);
 }
 
-function writePessimisticLock(writer: ProtoWriter, body: hot.PessimisticLockBody): void {
+function writePessimisticLock(writer: ProtoWriter, body: bodies.PessimisticLockBody): void {
   writeMutations(writer, 2 << 3 | BYTES, body.mutations);
   writeBytes(writer, 3 << 3 | BYTES, body.primaryLock);
   writeUint64(writer, 4 << 3 | VARINT, body.startVersion);
@@ -119,7 +125,7 @@ function writePessimisticLock(writer: ProtoWriter, body: hot.PessimisticLockBody
 }
 
 /** Fields: region_error = 1, error = 2, value = 3, not_found = 4, exec_details_v2 = 6, commit_ts = 7. */
-function readGet(reader: ProtoReader): hot.GetResponse {
+function readGet(reader: ProtoReader): bodies.GetResponse {
   let regionError: RegionError | undefined;
   let error: KeyError | undefined;
   let value = EMPTY;
@@ -140,11 +146,11 @@ function readGet(reader: ProtoReader): hot.GetResponse {
 }
 
 /** Fields: region_error = 1, pairs = 2, exec_details_v2 = 4, error = 5. */
-function readBatchGet(reader: ProtoReader): hot.BatchGetResponse {
+function readBatchGet(reader: ProtoReader): bodies.BatchGetResponse {
   let regionError: RegionError | undefined;
   let error: KeyError | undefined;
   let execDetailsV2Bytes: Uint8Array | undefined;
-  const pairs: hot.DecodedKvPair[] = [];
+  const pairs: bodies.DecodedKvPair[] = [];
   reader.startSharing();
   while (reader.pos < reader.end) {
     const tag = reader.tag();
@@ -158,7 +164,7 @@ function readBatchGet(reader: ProtoReader): hot.BatchGetResponse {
 }
 
 /** Fields: region_error = 1, errors = 2, min_commit_ts = 3, one_pc_commit_ts = 4, exec_details_v2 = 5. */
-function readPrewrite(reader: ProtoReader): hot.PrewriteResponse {
+function readPrewrite(reader: ProtoReader): bodies.PrewriteResponse {
   let regionError: RegionError | undefined;
   const errors: KeyError[] = [];
   let minCommitTs = 0n;
@@ -177,7 +183,7 @@ function readPrewrite(reader: ProtoReader): hot.PrewriteResponse {
 }
 
 /** Fields: region_error = 1, error = 2, commit_version = 3, exec_details_v2 = 4. */
-function readCommit(reader: ProtoReader): hot.CommitResponse {
+function readCommit(reader: ProtoReader): bodies.CommitResponse {
   let regionError: RegionError | undefined;
   let error: KeyError | undefined;
   let commitVersion = 0n;

@@ -2,7 +2,7 @@
 
 import type { Http2SessionManager } from "@connectrpc/connect-node";
 import { TikvError } from "../../errors.ts";
-import type { Http2Link } from "../http2/dial.ts";
+import type { SessionHandle } from "../http2/dial.ts";
 import type { SessionManagerFactory } from "../http2/transport.ts";
 
 type ManagedStream = Awaited<ReturnType<Http2SessionManager["request"]>>;
@@ -14,7 +14,7 @@ type ManagedStream = Awaited<ReturnType<Http2SessionManager["request"]>>;
 export async function loadSessionManagerFactory(): Promise<SessionManagerFactory> {
   const { Http2SessionManager } = await loadLibrary();
   return ({ pingIntervalMs, pingTimeoutMs }) => (authority, { createConnection, ...http2Options }) => {
-    let isUsed = false;
+    let hasConnected = false;
     // Disable the manager's idle timeout, which closes connections silently. The transport closes them and
     // emits an event.
     const keepAlive = { pingIntervalMs, pingTimeoutMs, idleConnectionTimeoutMs: Infinity };
@@ -23,13 +23,13 @@ export async function loadSessionManagerFactory(): Promise<SessionManagerFactory
       createConnection: (...args) => {
         // Keep the manager from reconnecting: a `ConnectionId` must identify exactly one connection, so each
         // gets a new manager.
-        if (isUsed || createConnection === undefined) throw new Error("The connection is closed");
-        isUsed = true;
+        if (hasConnected || createConnection === undefined) throw new Error("The connection is closed");
+        hasConnected = true;
         return createConnection(...args);
       },
     });
     return {
-      session: sessionOf(manager),
+      session: openSession(manager),
       request: (headers) => manager.request("POST", String(headers[":path"]), headers, {}),
       recordRead: (stream) => manager.notifyResponseByteRead(stream as ManagedStream),
       destroy: (connectionError) => manager.abort(connectionError),
@@ -63,14 +63,14 @@ async function loadLibrary(): Promise<{ readonly Http2SessionManager: typeof Htt
  * request would be sent before the peer is known to speak HTTP/2, and its outcome would be undetermined if
  * the handshake failed.
  */
-async function sessionOf(manager: Http2SessionManager): Promise<Awaited<Http2Link["session"]>> {
+async function openSession(manager: Http2SessionManager): Promise<Awaited<SessionHandle["session"]>> {
   const headers = { "content-type": "application/grpc", "te": "trailers" };
   const stream = await manager.request("POST", "/grpc.health.v1.Health/Check", headers, {});
   const { session } = stream;
   stream.on("error", () => {});
   stream.close(CANCEL);
   if (session === undefined) throw new Error("The connection was closed as soon as it was made");
-  return session as Awaited<Http2Link["session"]>;
+  return session as Awaited<SessionHandle["session"]>;
 }
 
 /** The HTTP/2 CANCEL error code (RFC 9113, section 7). */

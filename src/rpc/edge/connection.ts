@@ -13,12 +13,12 @@ import {
   FrameReader,
   MAX_PAYLOAD_BYTES,
   ProtocolViolation,
+  stripPadding,
   uint31At,
   uint32At,
   uint32Bytes,
-  unpadded,
 } from "./frames.ts";
-import { assertHeadersWithin, encodeHeaders, HpackDecoder, MAX_HEADER_BYTES } from "./hpack.ts";
+import { assertHeaderListSize, encodeHeaders, HpackDecoder, MAX_HEADER_BYTES } from "./hpack.ts";
 import { Stream, type StreamHost } from "./stream.ts";
 
 interface ConnectionListeners {
@@ -44,7 +44,7 @@ export class Connection implements Http2Peer, StreamHost {
   readonly #hpack = new HpackDecoder();
   readonly #streams = new Map<number, Stream>();
   /** Streams that may have DATA to send, in round-robin order. */
-  readonly #sending = new Set<Stream>();
+  readonly #sendingStreams = new Set<Stream>();
   /** Frames that are not flow-controlled. They precede all queued DATA. */
   #controlFrames: Uint8Array[] = [new TextEncoder().encode("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")];
   #queuedAcks = 0;
@@ -53,7 +53,7 @@ export class Connection implements Http2Peer, StreamHost {
   #nextStreamId = 1;
   #sendWindow = INITIAL_WINDOW_BYTES;
   #unacknowledgedBytes = 0;
-  #onPong: ((error: null) => void) | undefined;
+  #onPingAck: ((error: null) => void) | undefined;
 
   /** @param onOutput called when output may be available from `takeOutput()`; not called for the preface */
   constructor(windowBytes: number, onOutput: () => void) {
@@ -94,7 +94,7 @@ export class Connection implements Http2Peer, StreamHost {
 
   /** Sends a PING. Only one may be outstanding. */
   ping(callback: (error: null) => void): void {
-    this.#onPong = callback;
+    this.#onPingAck = callback;
     this.#send({ type: FRAME.PING, flags: 0, streamId: 0, payload: new Uint8Array(8) });
   }
 
@@ -112,13 +112,13 @@ export class Connection implements Http2Peer, StreamHost {
   }
 
   wake(stream: Stream): void {
-    this.#sending.add(stream);
+    this.#sendingStreams.add(stream);
     this.#onOutput();
   }
 
   remove(stream: Stream, resetCode: number | undefined): void {
     this.#streams.delete(stream.id);
-    this.#sending.delete(stream);
+    this.#sendingStreams.delete(stream);
     if (resetCode === undefined) return;
     this.#send({ type: FRAME.RST_STREAM, flags: 0, streamId: stream.id, payload: uint32Bytes(resetCode) });
   }
@@ -130,14 +130,14 @@ export class Connection implements Http2Peer, StreamHost {
     this.#queuedAcks = 0;
     let budget = MAX_WRITE_BYTES;
     // Re-adding a stream moves it to the end of this iteration.
-    for (const stream of this.#sending) {
+    for (const stream of this.#sendingStreams) {
       if (budget <= 0) break;
-      this.#sending.delete(stream);
+      this.#sendingStreams.delete(stream);
       const size = stream.takeFrame(out, this.#sendWindow);
       if (size === undefined) continue;
       this.#sendWindow -= size;
       budget -= FRAME_HEADER_BYTES + size;
-      if (stream.writableLength > 0) this.#sending.add(stream);
+      if (stream.writableLength > 0) this.#sendingStreams.add(stream);
     }
     return out.length === 0 ? undefined : joinBytes(out);
   }
@@ -186,7 +186,7 @@ export class Connection implements Http2Peer, StreamHost {
         return isAck ? undefined : this.#onSettings(payload);
       case FRAME.PING:
         if (!isAck) return this.#sendAck({ ...frame, flags: FLAG.ACK, payload: payload.slice() });
-        return this.#onPong?.(null);
+        return this.#onPingAck?.(null);
       case FRAME.GOAWAY:
         return this.#onGoaway(uint32At(payload, 4), uint31At(payload, 0));
       case FRAME.WINDOW_UPDATE:
@@ -200,15 +200,15 @@ export class Connection implements Http2Peer, StreamHost {
    */
   #onData(frame: Frame): void {
     const { streamId, flags, payload: { length } } = frame;
-    const data = unpadded(frame);
-    this.#unacknowledgedBytes = this.#replenish(0, this.#unacknowledgedBytes + length);
+    const data = stripPadding(frame);
+    this.#unacknowledgedBytes = this.#replenishWindow(0, this.#unacknowledgedBytes + length);
     const stream = this.#streams.get(streamId);
     if (stream === undefined) return;
-    stream.unacknowledgedBytes = this.#replenish(streamId, stream.unacknowledgedBytes + length);
+    stream.unacknowledgedBytes = this.#replenishWindow(streamId, stream.unacknowledgedBytes + length);
     stream.receiveData(data, flags);
   }
 
-  #replenish(streamId: number, bytes: number): number {
+  #replenishWindow(streamId: number, bytes: number): number {
     if (bytes < this.#windowBytes / 4) return bytes;
     this.#sendWindowUpdate(streamId, bytes);
     return 0;
@@ -221,16 +221,16 @@ export class Connection implements Http2Peer, StreamHost {
   #onHeaders(frame: Frame): void {
     let fragment = frame.payload;
     if (frame.type === FRAME.HEADERS) {
-      const skipped = (frame.flags & FLAG.PRIORITY) === 0 ? 0 : 5;
-      fragment = unpadded(frame);
-      if (fragment.length < skipped) {
+      const priorityBytes = (frame.flags & FLAG.PRIORITY) === 0 ? 0 : 5;
+      fragment = stripPadding(frame);
+      if (fragment.length < priorityBytes) {
         throw new ProtocolViolation("HEADERS is truncated", H2_ERROR.FRAME_SIZE_ERROR);
       }
-      fragment = fragment.subarray(skipped);
+      fragment = fragment.subarray(priorityBytes);
     }
     const block = this.#block ??= { first: frame, parts: [], bytes: 0 };
     // Count frame headers toward the limit too, so that a flood of empty CONTINUATION frames is bounded.
-    assertHeadersWithin(block.bytes += FRAME_HEADER_BYTES + fragment.length);
+    assertHeaderListSize(block.bytes += FRAME_HEADER_BYTES + fragment.length);
     block.parts.push(fragment.slice());
     if ((frame.flags & FLAG.END_HEADERS) === 0) return;
     this.#block = undefined;

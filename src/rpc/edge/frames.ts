@@ -54,34 +54,34 @@ export class FrameReader {
    * known.
    */
   #partial: Uint8Array | undefined;
-  #filled = 0;
+  #filledBytes = 0;
 
   /** Yields the frames that the chunk completes. Throws a {@linkcode ProtocolViolation} for an oversized one. */
   *read(chunk: Uint8Array): Generator<Frame> {
     let remaining = chunk;
     while (remaining.length > 0) {
       const size = this.#partial === undefined && remaining.length >= FRAME_HEADER_BYTES
-        ? sizeOf(remaining)
+        ? frameSize(remaining)
         : Infinity;
       if (size <= remaining.length) {
-        yield frameOf(remaining.subarray(0, size));
+        yield parseFrame(remaining.subarray(0, size));
         remaining = remaining.subarray(size);
         continue;
       }
       const partial = this.#partial ??= new Uint8Array(FRAME_HEADER_BYTES);
-      const piece = remaining.subarray(0, partial.length - this.#filled);
-      partial.set(piece, this.#filled);
-      this.#filled += piece.length;
-      remaining = remaining.subarray(piece.length);
-      if (this.#filled < partial.length) return;
-      if (sizeOf(partial) > partial.length) {
-        this.#partial = new Uint8Array(sizeOf(partial));
+      const fragment = remaining.subarray(0, partial.length - this.#filledBytes);
+      partial.set(fragment, this.#filledBytes);
+      this.#filledBytes += fragment.length;
+      remaining = remaining.subarray(fragment.length);
+      if (this.#filledBytes < partial.length) return;
+      if (frameSize(partial) > partial.length) {
+        this.#partial = new Uint8Array(frameSize(partial));
         this.#partial.set(partial);
         continue;
       }
       this.#partial = undefined;
-      this.#filled = 0;
-      yield frameOf(partial);
+      this.#filledBytes = 0;
+      yield parseFrame(partial);
     }
   }
 }
@@ -95,7 +95,7 @@ export function encodeFrameHeader(
 }
 
 /** Returns a payload without its padding (RFC 9113 6.1). */
-export function unpadded({ flags, payload }: Frame): Uint8Array {
+export function stripPadding({ flags, payload }: Frame): Uint8Array {
   if ((flags & FLAG.PADDED) === 0) return payload;
   const padding = payload[0] ?? 0;
   if (padding >= payload.length) throw new ProtocolViolation("the padding exceeds its frame");
@@ -116,13 +116,13 @@ export function uint32Bytes(value: number): Uint8Array {
   return Uint8Array.of(value >>> 24, value >>> 16, value >>> 8, value);
 }
 
-function sizeOf(header: Uint8Array): number {
+function frameSize(header: Uint8Array): number {
   const length = uint32At(header, 0) >>> 8;
   if (length <= MAX_PAYLOAD_BYTES) return FRAME_HEADER_BYTES + length;
   throw new ProtocolViolation(`a frame has ${length} bytes`, H2_ERROR.FRAME_SIZE_ERROR);
 }
 
-function frameOf(bytes: Uint8Array): Frame {
+function parseFrame(bytes: Uint8Array): Frame {
   const payload = bytes.subarray(FRAME_HEADER_BYTES);
   return { type: bytes[3] ?? 0, flags: bytes[4] ?? 0, streamId: uint31At(bytes, 5), payload };
 }

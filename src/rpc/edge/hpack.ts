@@ -14,23 +14,23 @@ export const MAX_HEADER_BYTES: number = 256 * 1024;
 
 export function encodeHeaders(headers: Metadata): Uint8Array {
   // A table size of 0 satisfies any SETTINGS_HEADER_TABLE_SIZE that the peer may send (4.2).
-  let pseudo = "\x20";
-  let regular = "";
+  let pseudoHeaders = "\x20";
+  let regularHeaders = "";
   for (const name in headers) {
-    const field = `\0${literal(name)}${literal(headers[name] ?? "")}`;
+    const field = `\0${encodeLiteral(name)}${encodeLiteral(headers[name] ?? "")}`;
     // Pseudo-headers must come first. Insertion order is not enough, because objects enumerate integer keys
     // first.
-    if (name.startsWith(":")) pseudo += field;
-    else regular += field;
+    if (name.startsWith(":")) pseudoHeaders += field;
+    else regularHeaders += field;
   }
-  const text = pseudo + regular;
+  const text = pseudoHeaders + regularHeaders;
   const block = new Uint8Array(text.length);
   for (let i = 0; i < block.length; i++) block[i] = text.charCodeAt(i);
   return block;
 }
 
 /** Encodes a string literal (RFC 7541 5.2), with one character per byte. */
-function literal(text: string): string {
+function encodeLiteral(text: string): string {
   const bytes = /[^ -~]/.test(text)
     ? Array.from(new TextEncoder().encode(text), (byte) => String.fromCharCode(byte)).join("")
     : text;
@@ -79,7 +79,7 @@ export class HpackDecoder {
       // A one-byte index can expand to a large table entry, so the encoded size does not bound the decoded
       // size.
       listBytes += sizeOf(field);
-      assertHeadersWithin(listBytes);
+      assertHeaderListSize(listBytes);
       fields.push(field);
     }
     return fields;
@@ -131,7 +131,7 @@ export class HpackDecoder {
 }
 
 /** Throws a {@linkcode ProtocolViolation} above {@linkcode MAX_HEADER_BYTES}. */
-export function assertHeadersWithin(bytes: number): void {
+export function assertHeaderListSize(bytes: number): void {
   if (bytes <= MAX_HEADER_BYTES) return;
   throw new ProtocolViolation(`its headers exceed ${MAX_HEADER_BYTES} bytes`, H2_ERROR.ENHANCE_YOUR_CALM);
 }

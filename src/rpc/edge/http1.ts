@@ -4,37 +4,37 @@
 import { concatBytes, joinBytes } from "../../bytes/concat.ts";
 import { ConnectionLost } from "../http2/connection_lost.ts";
 import type { ExchangeConfig } from "../http2/connector.ts";
-import { assertBodyWithin } from "../http2/http1_call.ts";
+import { assertBodySize } from "../http2/http1_call.ts";
 import type { HttpRequest, HttpResponse } from "../transport.ts";
 import { type Channel, type Dialer, openChannel } from "./dialer.ts";
 
 /** Sends a request on a new connection and reads the whole response. */
 export async function exchangeOverStreams(
   dial: Dialer,
-  { plan, request }: { readonly plan: ExchangeConfig; readonly request: HttpRequest },
+  { config, request }: { readonly config: ExchangeConfig; readonly request: HttpRequest },
 ): Promise<HttpResponse> {
   const { method, target, body = new Uint8Array(0) } = request;
   const lines = [
     `${method} ${target} HTTP/1.1`,
-    ...Object.entries(plan.headers).map((field) => field.join(": ")),
+    ...Object.entries(config.headers).map((field) => field.join(": ")),
   ];
   if (/[^!-~]/.test(method + target) || /[\r\n]/.test(lines.join(""))) {
     throw new ConnectionLost("the request line or a header contains an invalid character");
   }
   const controller = new AbortController();
   const aborted = Promise.withResolvers<never>();
-  const onAbort = (): void => aborted.reject(plan.signal.reason);
+  const onAbort = (): void => aborted.reject(config.signal.reason);
   const exchange = async (): Promise<HttpResponse> => {
-    const channel = await openChannel(dial, { ...plan, protocol: "http/1.1", signal: controller.signal });
+    const channel = await openChannel(dial, { ...config, protocol: "http/1.1", signal: controller.signal });
     await channel.write(concatBytes(new TextEncoder().encode(`${lines.join("\r\n")}\r\n\r\n`), body));
-    return await new ResponseReader(channel, plan.maxBodyBytes).read();
+    return await new ResponseReader(channel, config.maxBodyBytes).read();
   };
-  plan.signal.throwIfAborted();
-  plan.signal.addEventListener("abort", onAbort);
+  config.signal.throwIfAborted();
+  config.signal.addEventListener("abort", onAbort);
   try {
     return await Promise.race([exchange(), aborted.promise]);
   } finally {
-    plan.signal.removeEventListener("abort", onAbort);
+    config.signal.removeEventListener("abort", onAbort);
     controller.abort();
   }
 }
@@ -44,7 +44,7 @@ class ResponseReader {
   readonly #maxBodyBytes: number;
   readonly #body: Uint8Array[] = [];
   #bodyBytes = 0;
-  #unread: Uint8Array = new Uint8Array(0);
+  #buffered: Uint8Array = new Uint8Array(0);
 
   constructor(channel: Channel, maxBodyBytes: number) {
     this.#channel = channel;
@@ -54,8 +54,8 @@ class ResponseReader {
   async read(): Promise<HttpResponse> {
     let status = 0;
     let head = "";
-    for (let heads = 0; status < 200; heads++) {
-      if (heads > MAX_INFORMATIONAL_RESPONSES) throw invalidResponseError();
+    for (let responseCount = 0; status < 200; responseCount++) {
+      if (responseCount > MAX_INFORMATIONAL_RESPONSES) throw invalidResponseError();
       status = Number(await this.#matchLine(/^HTTP\/1\.[01] (\d{3})\b/));
       head = "";
       for (let line; (line = await this.#readLine()) !== "";) {
@@ -77,15 +77,15 @@ class ResponseReader {
   /** Reads `size` bytes into the body. With `Infinity`, reads until the connection closes. */
   async #readBody(size: number): Promise<void> {
     for (let remaining = size; remaining > 0;) {
-      const chunk = this.#unread.length > 0 ? this.#unread : await this.#channel.read();
+      const chunk = this.#buffered.length > 0 ? this.#buffered : await this.#channel.read();
       if (chunk === undefined && size === Infinity) return;
       if (chunk === undefined) throw truncatedResponseError();
-      const piece = chunk.subarray(0, remaining);
-      this.#unread = chunk.subarray(piece.length);
-      assertBodyWithin(this.#bodyBytes += piece.length, this.#maxBodyBytes);
+      const fragment = chunk.subarray(0, remaining);
+      this.#buffered = chunk.subarray(fragment.length);
+      assertBodySize(this.#bodyBytes += fragment.length, this.#maxBodyBytes);
       // Copy: a view would retain the whole chunk, and the size limit counts only the body.
-      this.#body.push(piece.slice());
-      remaining -= piece.length;
+      this.#body.push(fragment.slice());
+      remaining -= fragment.length;
     }
   }
 
@@ -97,14 +97,14 @@ class ResponseReader {
 
   async #readLine(): Promise<string> {
     let end: number;
-    while ((end = this.#unread.indexOf(0x0a)) < 0) {
-      if (this.#unread.length > MAX_HEAD_BYTES) throw invalidResponseError();
+    while ((end = this.#buffered.indexOf(0x0a)) < 0) {
+      if (this.#buffered.length > MAX_HEAD_BYTES) throw invalidResponseError();
       const chunk = await this.#channel.read();
       if (chunk === undefined) throw truncatedResponseError();
-      this.#unread = concatBytes(this.#unread, chunk);
+      this.#buffered = concatBytes(this.#buffered, chunk);
     }
-    const line = new TextDecoder().decode(this.#unread.subarray(0, end));
-    this.#unread = this.#unread.subarray(end + 1);
+    const line = new TextDecoder().decode(this.#buffered.subarray(0, end));
+    this.#buffered = this.#buffered.subarray(end + 1);
     return line.trimEnd();
   }
 }

@@ -26,7 +26,7 @@ export const RELAY_CLOSE = {
 } as const;
 
 /** The token format, for error messages. */
-export const RELAY_TOKEN_FORM = '16 to 512 characters of A-Z, a-z, 0-9, ".", "_", "~" and "-"';
+export const RELAY_TOKEN_FORMAT = '16 to 512 characters of A-Z, a-z, 0-9, ".", "_", "~" and "-"';
 
 export function isRelayToken(value: unknown): value is string {
   return typeof value === "string" && /^[\w.~-]{16,512}$/.test(value);

@@ -1,6 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { createTransportOver, type Http2Transport, type Http2TransportOptions } from "../http2/transport.ts";
+import {
+  createPooledTransport,
+  type Http2Transport,
+  type Http2TransportOptions,
+} from "../http2/transport.ts";
 import { MetadataCache } from "../metadata_cache.ts";
 import type { Transport } from "../transport.ts";
 import { type Channel, type Dialer, openChannel } from "./dialer.ts";
@@ -33,9 +37,9 @@ export function streamTransport(dial: Dialer): (options?: Http2TransportOptions)
 }
 
 export function createStreamTransport(dial: Dialer, options: Http2TransportOptions): Http2Transport {
-  return createTransportOver({
-    dial: (plan, listener) => new StreamDial(dial, { plan, listener }),
-    exchange: (plan, request) => exchangeOverStreams(dial, { plan, request }),
+  return createPooledTransport({
+    dial: (dialConfig, listener) => new StreamDial(dial, { dialConfig, listener }),
+    exchange: (dialConfig, request) => exchangeOverStreams(dial, { config: dialConfig, request }),
   }, options);
 }
 
@@ -53,10 +57,10 @@ class StreamDial implements PendingDial {
 
   constructor(
     dial: Dialer,
-    { plan, listener }: { readonly plan: DialConfig; readonly listener: DialListener },
+    { dialConfig, listener }: { readonly dialConfig: DialConfig; readonly listener: DialListener },
   ) {
-    this.#config = plan;
-    this.#connection = new Connection(plan.limits.windowBytes, () => this.#flushSoon());
+    this.#config = dialConfig;
+    this.#connection = new Connection(dialConfig.limits.windowBytes, () => this.#scheduleFlush());
     this.#listener = listener;
     this.#connection.on("remoteSettings", () => this.#onSettings());
     this.#run(dial).catch((error) => this.#fail(error));
@@ -81,7 +85,7 @@ class StreamDial implements PendingDial {
     if (signal.aborted) return;
     this.#channel = channel;
     this.#stage = "settings";
-    this.#flushSoon();
+    this.#scheduleFlush();
     for (let chunk = await channel.read(); chunk !== undefined; chunk = await channel.read()) {
       if (signal.aborted) return;
       const freeBytes = SNIFF_BYTES - this.#firstBytes.length;
@@ -96,9 +100,9 @@ class StreamDial implements PendingDial {
     this.#stage = "connected";
     const h2 = this.#connection;
     const destroy = (): void => this.#end(H2_ERROR.NO_ERROR);
-    this.#listener.connected({
+    this.#listener.onConnected({
       h2,
-      link: {
+      opener: {
         request: (headers) => h2.request(headers),
         recordRead: () => {},
         destroy,
@@ -109,7 +113,7 @@ class StreamDial implements PendingDial {
     });
   }
 
-  #flushSoon(): void {
+  #scheduleFlush(): void {
     const channel = this.#channel;
     if (this.#isFlushing || channel === undefined) return;
     this.#isFlushing = true;
@@ -136,7 +140,7 @@ class StreamDial implements PendingDial {
       ? toConnectionLost(error)
       : new ConnectionLost(diagnosis, { cause: new TikvError("protocol", diagnosis, { cause: error }) });
     this.#end(error instanceof ProtocolViolation ? error.errorCode : H2_ERROR.NO_ERROR);
-    this.#listener.lost(lostError);
+    this.#listener.onLost(lostError);
   }
 
   #end(code: number): void {

@@ -9,7 +9,7 @@ import {
   isRelayToken,
   RELAY_CLOSE,
   RELAY_PROTOCOL,
-  RELAY_TOKEN_FORM,
+  RELAY_TOKEN_FORMAT,
   TOKEN_PREFIX,
 } from "./relay_protocol.ts";
 
@@ -30,7 +30,7 @@ export interface WebSocketDialerOptions {
 export function webSocketDialer(url: string | URL, options: WebSocketDialerOptions): Dialer {
   checkNames("the options of the dialer", options, OPTION_NAMES);
   const { token } = options;
-  if (!isRelayToken(token)) throw new TypeError(`Cannot use "token": expected ${RELAY_TOKEN_FORM}`);
+  if (!isRelayToken(token)) throw new TypeError(`Cannot use "token": expected ${RELAY_TOKEN_FORMAT}`);
   if (!/^wss?:\/\/[^#]+$/i.test(String(url)) || !URL.canParse(url)) {
     throw new TypeError('Cannot use the URL of the relay: expected "ws://host:port" or "wss://host"');
   }
@@ -47,12 +47,12 @@ export function webSocketDialer(url: string | URL, options: WebSocketDialerOptio
     target.searchParams.set("address", address);
     target.searchParams.set("protocol", protocol);
     const socket = new WebSocket(target.href, [RELAY_PROTOCOL, TOKEN_PREFIX + token]);
-    return streamsOf(socket, { relay: target.host, signal });
+    return toDuplex(socket, { relay: target.host, signal });
   };
 }
 
 /** Resolves when the socket is open, and closes it when the signal aborts. */
-function streamsOf(
+function toDuplex(
   socket: WebSocket,
   { relay, signal }: { readonly relay: string; readonly signal: AbortSignal },
 ): Promise<Duplex> {
@@ -75,11 +75,11 @@ function streamsOf(
         if (typeof data === "string") end(new ConnectionLost(`${relay} is not a TiKV relay: it sent text`));
         else if (!isClosed) controller.enqueue(new Uint8Array(data));
       });
-      socket.addEventListener("close", (event) => end(errorOfClose(relay, event)));
+      socket.addEventListener("close", (event) => end(closeError(relay, event)));
       socket.addEventListener("error", (event) => {
         const detail = "message" in event && event.message ? `: ${event.message}` : "";
-        const problem = isOpen ? "the connection broke to" : "cannot open a WebSocket to";
-        end(new ConnectionLost(`${problem} the relay at ${relay}${detail}`, { isAbsent: !isOpen }));
+        const summary = isOpen ? "the connection broke to" : "cannot open a WebSocket to";
+        end(new ConnectionLost(`${summary} the relay at ${relay}${detail}`, { isAbsent: !isOpen }));
       });
       signal.addEventListener("abort", () => end(undefined));
     },
@@ -101,7 +101,7 @@ function streamsOf(
   return promise;
 }
 
-function errorOfClose(
+function closeError(
   relay: string,
   { code, reason }: { readonly code: number; readonly reason: string },
 ): ConnectionLost | undefined {

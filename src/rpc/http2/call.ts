@@ -6,7 +6,7 @@ import { Chunks, chunksOf, type EncodedMessage, flatten, MIN_CHUNK_BYTES } from 
 import { TikvError } from "../../errors.ts";
 import { encodeFrame, FRAME_HEADER_BYTES, FrameDecoder, frameHeader } from "../grpc_frame.ts";
 import type { Gzip } from "../grpc_gzip.ts";
-import { formatGrpcTimeout, metadataOfHeaders, statusOfHeaders } from "../grpc_metadata.ts";
+import { formatGrpcTimeout, headersToMetadata, parseGrpcStatus } from "../grpc_metadata.ts";
 import { GRPC } from "../grpc_status.ts";
 import type {
   ConnectionId,
@@ -19,7 +19,7 @@ import type {
 import type { ConnectionLost } from "./connection_lost.ts";
 import { toConnectionLost } from "./connection_lost.ts";
 import { END_STREAM, H2_ERROR, type Http2Stream, type ResponseHeaders } from "./connector.ts";
-import type { Lane, LaneWaiter } from "./lane.ts";
+import type { Subchannel, SubchannelWaiter } from "./lane.ts";
 import type { Http2ClientSession, SessionCall } from "./session.ts";
 
 export interface CallConfig {
@@ -34,8 +34,8 @@ export interface CallConfig {
 }
 
 /** One gRPC call. It waits in its lane for a session, then runs on one HTTP/2 stream. */
-export class Http2Call implements WireStream, LaneWaiter, SessionCall {
-  readonly #lane: Lane;
+export class Http2Call implements WireStream, SubchannelWaiter, SessionCall {
+  readonly #subchannel: Subchannel;
   readonly #config: CallConfig;
   readonly #handlers: StreamHandlers;
   readonly #options: WireOptions;
@@ -62,8 +62,8 @@ export class Http2Call implements WireStream, LaneWaiter, SessionCall {
   /** The async context in which to open the stream; by default the current one. */
   #runInContext: ContextRunner | undefined;
 
-  constructor(lane: Lane, config: CallConfig, handlers: StreamHandlers, options: WireOptions) {
-    this.#lane = lane;
+  constructor(subchannel: Subchannel, config: CallConfig, handlers: StreamHandlers, options: WireOptions) {
+    this.#subchannel = subchannel;
     this.#config = config;
     this.#handlers = handlers;
     this.#options = options;
@@ -72,11 +72,11 @@ export class Http2Call implements WireStream, LaneWaiter, SessionCall {
     const onMessage = (message: Uint8Array): void => {
       if (!this.#isFinished) handlers.onMessage(message);
     };
-    const onLarge = handlers.onLargeMessage?.bind(handlers);
+    const onLargeMessage = handlers.onLargeMessage?.bind(handlers);
     this.#decoder = new FrameDecoder(
       options.maxMessageBytes ?? config.maxMessageBytes,
       onMessage,
-      onLarge,
+      onLargeMessage,
       config.gzip,
     );
     if (handlers.allocate !== undefined) this.#decoder.allocate = handlers.allocate.bind(handlers);
@@ -142,7 +142,7 @@ export class Http2Call implements WireStream, LaneWaiter, SessionCall {
     return false;
   }
 
-  opened(stream: Http2Stream): void {
+  onOpen(stream: Http2Stream): void {
     const session = this.#session;
     if (session === undefined) return;
     this.#stream = stream;
@@ -154,11 +154,11 @@ export class Http2Call implements WireStream, LaneWaiter, SessionCall {
     stream.on("trailers", (trailers) => {
       session.recordRead(stream);
       this.#statusHeaders ??= trailers;
-      if (this.#hasEnded) this.#finishByPeer();
+      if (this.#hasEnded) this.#finishWithPeerStatus();
     });
     stream.on("end", () => {
       this.#hasEnded = true;
-      if (this.#statusHeaders !== undefined) this.#finishByPeer();
+      if (this.#statusHeaders !== undefined) this.#finishWithPeerStatus();
     });
     // Ignore "error": "close" always follows, and its handler determines the status.
     stream.on("error", () => {});
@@ -171,19 +171,19 @@ export class Http2Call implements WireStream, LaneWaiter, SessionCall {
   onOpenFailed(): void {
     if (this.#isFinished) return;
     this.#session = undefined;
-    this.#lane.submit(this);
+    this.#subchannel.submit(this);
   }
 
   reject(connectionError: ConnectionLost, connection: ConnectionId | undefined): void {
     this.#finish(connectionError.status(connection, false));
   }
 
-  windowGrew(): void {
+  onWindowUpdate(): void {
     if (!this.#isFinished && !this.#isHalfClosed) this.#handlers.onOutdated?.();
   }
 
-  lost(connectionError: ConnectionLost): void {
-    this.#finish(connectionError.status(this.#session?.id, this.#isMaybeExecuted()));
+  onLost(connectionError: ConnectionLost): void {
+    this.#finish(connectionError.status(this.#session?.id, this.#mayHaveExecuted()));
   }
 
   #headers(address: string): Metadata {
@@ -204,7 +204,7 @@ export class Http2Call implements WireStream, LaneWaiter, SessionCall {
 
   #flushBacklog(stream: Http2Stream): void {
     const backlog = this.#backlog;
-    let hasRoom = true;
+    let isWritable = true;
     const first = backlog[0];
     if (backlog.length === 1 && first !== undefined && this.#isHalfClosed) {
       // A unary call: send headers, message and END_STREAM together.
@@ -214,12 +214,12 @@ export class Http2Call implements WireStream, LaneWaiter, SessionCall {
         stream.end();
       }
     } else {
-      for (const message of backlog) hasRoom = writeFrame(stream, message, this.#config.gzip);
+      for (const message of backlog) isWritable = writeFrame(stream, message, this.#config.gzip);
       if (this.#isHalfClosed) stream.end();
     }
     this.#backlog = [];
     if (!this.#needsDrain) return;
-    if (!hasRoom) this.#listenForDrain(stream);
+    if (!isWritable) this.#listenForDrain(stream);
     else microtask(() => this.#onDrained());
   }
 
@@ -240,21 +240,21 @@ export class Http2Call implements WireStream, LaneWaiter, SessionCall {
     if (this.#isFinished) return;
     if (headers["grpc-status"] !== undefined) {
       this.#statusHeaders = headers;
-      if ((flags & END_STREAM) !== 0) this.#finishByPeer();
+      if ((flags & END_STREAM) !== 0) this.#finishWithPeerStatus();
       return;
     }
     const status = headers[":status"];
     const type = headers["content-type"];
     if (status !== 200 || type === undefined || !type.startsWith("application/grpc")) {
       this.#fail(
-        status === undefined ? GRPC.UNKNOWN : CODE_OF_HTTP_STATUS[status] ?? GRPC.UNKNOWN,
+        status === undefined ? GRPC.UNKNOWN : CODE_BY_HTTP_STATUS[status] ?? GRPC.UNKNOWN,
         `Invalid response: it has HTTP status ${status}, content type "${type ?? ""}" and no gRPC status`,
       );
       return;
     }
     this.#hasHeaders = true;
     if (this.#earlyError) return this.#failWithCause(this.#earlyError);
-    this.#handlers.onHeaders?.(metadataOfHeaders(headers));
+    this.#handlers.onHeaders?.(headersToMetadata(headers));
   }
 
   #onData(chunk: Uint8Array): void {
@@ -268,9 +268,9 @@ export class Http2Call implements WireStream, LaneWaiter, SessionCall {
     }
   }
 
-  #finishByPeer(): void {
+  #finishWithPeerStatus(): void {
     if (this.#isFinished || this.#statusHeaders === undefined) return;
-    const { code, message } = statusOfHeaders(this.#statusHeaders) ?? NO_STATUS;
+    const { code, message } = parseGrpcStatus(this.#statusHeaders) ?? NO_STATUS;
     if (code === NO_STATUS.code) return this.#fail(GRPC.UNKNOWN, MISSING_STATUS);
     if (code === GRPC.OK) {
       try {
@@ -287,7 +287,7 @@ export class Http2Call implements WireStream, LaneWaiter, SessionCall {
     this.#finish({
       code,
       message,
-      trailers: metadataOfHeaders(this.#statusHeaders),
+      trailers: headersToMetadata(this.#statusHeaders),
       origin: "peer",
       isMaybeExecuted: true,
       connection: this.#session?.id,
@@ -299,26 +299,26 @@ export class Http2Call implements WireStream, LaneWaiter, SessionCall {
     if (!this.#isFinished && this.#statusHeaders === undefined) {
       // Wait one event loop turn: the session may report a lost connection just after its streams close.
       this.#options.deadline.clock.timer(0, () => {
-        if (!this.#isFinished) this.#failByReset(session, stream);
+        if (!this.#isFinished) this.#failOnReset(session, stream);
         session.release(this);
       });
       return;
     }
     session.release(this);
-    this.#finishByPeer();
+    this.#finishWithPeerStatus();
   }
 
-  #failByReset(session: Http2ClientSession, stream: Http2Stream): void {
+  #failOnReset(session: Http2ClientSession, stream: Http2Stream): void {
     const { connectionError } = session;
-    if (connectionError !== undefined) return this.lost(connectionError);
+    if (connectionError !== undefined) return this.onLost(connectionError);
     const code = stream.rstCode ?? H2_ERROR.NO_ERROR;
-    if (!session.isIntact()) return this.lost(toConnectionLost("the connection broke"));
+    if (!session.isUsable()) return this.onLost(toConnectionLost("the connection broke"));
     if (code === H2_ERROR.NO_ERROR && this.#hasHeaders) return this.#fail(GRPC.UNKNOWN, MISSING_STATUS);
-    this.lost(toConnectionLost(`the peer reset the stream with ${nameOfReset(code)}`));
+    this.onLost(toConnectionLost(`the peer reset the stream with ${resetCodeName(code)}`));
   }
 
   /** False only if the peer certainly did not process the request. */
-  #isMaybeExecuted(): boolean {
+  #mayHaveExecuted(): boolean {
     const stream = this.#stream;
     if (stream === undefined) return false;
     // Response headers prove that the request was processed, even if a REFUSED_STREAM or GOAWAY follows.
@@ -350,14 +350,14 @@ export class Http2Call implements WireStream, LaneWaiter, SessionCall {
     if (this.#isFinished) return;
     const { deadline } = this.#options;
     const isTimeout = !deadline.isAborted && TikvError.is(cause) && cause.kind === "timeout";
-    const waitsFor = this.#stream === undefined ? this.#lane.waitsFor : undefined;
-    const timeoutMessage = waitsFor === undefined ? "deadline exceeded" : `deadline exceeded, ${waitsFor}`;
+    const dialStage = this.#stream === undefined ? this.#subchannel.dialStage : undefined;
+    const timeoutMessage = dialStage === undefined ? "deadline exceeded" : `deadline exceeded, ${dialStage}`;
     const status: WireStatus = {
       code: isTimeout ? GRPC.DEADLINE_EXCEEDED : GRPC.CANCELLED,
       message: isTimeout ? timeoutMessage : "the caller cancelled the call",
       trailers: {},
       origin: "caller",
-      isMaybeExecuted: this.#isMaybeExecuted(),
+      isMaybeExecuted: this.#mayHaveExecuted(),
       cause,
       connection: this.#session?.id,
     };
@@ -366,7 +366,7 @@ export class Http2Call implements WireStream, LaneWaiter, SessionCall {
   }
 
   #endStream(): void {
-    if (this.#stream === undefined) this.#lane.leave(this);
+    if (this.#stream === undefined) this.#subchannel.dequeue(this);
     else this.#stream.close(H2_ERROR.CANCEL);
   }
 
@@ -388,13 +388,13 @@ function writeFrame(stream: Http2Stream, message: EncodedMessage, gzip: Gzip | u
     return stream.write(encodeFrame(flatten(message), gzip));
   }
   stream.cork();
-  let hasRoom = stream.write(frameHeader(message.length));
-  for (const chunk of chunksOf(message)) hasRoom = stream.write(chunk);
+  let isWritable = stream.write(frameHeader(message.length));
+  for (const chunk of chunksOf(message)) isWritable = stream.write(chunk);
   stream.uncork();
-  return hasRoom;
+  return isWritable;
 }
 
-function nameOfReset(code: number): string {
+function resetCodeName(code: number): string {
   return RESET_NAMES[code] ?? `code ${code}`;
 }
 
@@ -421,7 +421,7 @@ const RESET_NAMES: readonly string[] = [
 ];
 
 /** gRPC's mapping for responses without a gRPC status (doc/http-grpc-status-mapping.md of grpc). */
-const CODE_OF_HTTP_STATUS: Readonly<Record<number, number>> = {
+const CODE_BY_HTTP_STATUS: Readonly<Record<number, number>> = {
   400: GRPC.INTERNAL,
   401: GRPC.UNAUTHENTICATED,
   403: GRPC.PERMISSION_DENIED,

@@ -31,7 +31,7 @@ export interface DialConfig {
   /** The advertised address, for `:authority`. */
   readonly address: string;
   readonly clock: Clock;
-  readonly sockets: SocketCount;
+  readonly sockets: SocketTracker;
   readonly target: () => DialTarget | Promise<DialTarget>;
   readonly tls: TlsSource | undefined;
   readonly limits: SessionLimits;
@@ -49,8 +49,8 @@ export interface ExchangeConfig {
 
 /** Receives the outcome of a dial. `lost` may also be called later, and more than once. */
 export interface DialListener {
-  connected(connected: EstablishedConnection): void;
-  lost(connectionError: ConnectionLost): void;
+  onConnected(connected: EstablishedConnection): void;
+  onLost(connectionError: ConnectionLost): void;
 }
 
 export interface PendingDial {
@@ -63,7 +63,7 @@ export interface PendingDial {
 /** A connection on which the peer's SETTINGS have arrived. */
 export interface EstablishedConnection {
   readonly h2: Http2Peer;
-  readonly link: Http2Streams;
+  readonly opener: StreamOpener;
   readonly socket: { readonly destroyed: boolean; destroy(): void };
 }
 
@@ -80,7 +80,7 @@ export interface Http2Peer {
 }
 
 /** Opens and ends the streams of a connection. */
-export interface Http2Streams {
+export interface StreamOpener {
   /** Opens a stream. If this fails, nothing was sent. */
   request(headers: Metadata): Http2Stream | Promise<Http2Stream>;
   /** Records activity on the stream, for keepalive. */
@@ -134,7 +134,7 @@ export const H2_ERROR = {
 export const END_STREAM = 1;
 
 /** Counts open sockets, so that `close()` can wait for the last one and tests can detect leaks. */
-export class SocketCount {
+export class SocketTracker {
   #count = 0;
   #waiters: (() => void)[] = [];
 
@@ -148,9 +148,9 @@ export class SocketCount {
     socket.once("close", () => {
       this.#count--;
       if (this.#count > 0) return;
-      const waiting = this.#waiters;
+      const waiters = this.#waiters;
       this.#waiters = [];
-      for (const resolve of waiting) resolve();
+      for (const resolve of waiters) resolve();
     });
   }
 

@@ -17,8 +17,8 @@ import {
   type DialConfig,
   type DialListener,
   H2_ERROR,
-  type Http2Streams,
   type PendingDial,
+  type StreamOpener,
 } from "./connector.ts";
 import { sniffPeer } from "./sniff.ts";
 import { describeTlsFailure, describeValidity, type PemMaterial, tlsConnectOptions } from "./tls.ts";
@@ -26,7 +26,7 @@ import { microtask } from "../../async/time/clock.ts";
 import { guardAgainstGoaway } from "./goaway_guard.ts";
 
 export interface SocketDialConfig extends DialConfig {
-  readonly link: LinkFactory;
+  readonly factory: SessionFactory;
 }
 
 export function dial(config: SocketDialConfig, listener: DialListener): PendingDial {
@@ -52,7 +52,7 @@ class DialAttempt implements PendingDial {
   readonly #listener: DialListener;
   #stage: Stage = "preparing";
   #socket: Socket | undefined;
-  #link: Http2Link | undefined;
+  #handle: SessionHandle | undefined;
   #stopSniff: (() => void) | undefined;
 
   constructor(config: SocketDialConfig, listener: DialListener) {
@@ -124,9 +124,9 @@ class DialAttempt implements PendingDial {
     this.#stage = "settings";
     const scheme = credentials === undefined ? "http" : "https";
     coalesceFrames(socket);
-    let link: Http2Link;
+    let link: SessionHandle;
     try {
-      link = this.#config.link(`${scheme}://${this.#config.address}`, {
+      link = this.#config.factory(`${scheme}://${this.#config.address}`, {
         createConnection: () => socket,
         // The stream window must equal the connection window. Bun uses the connection window size for streams
         // too, so it never replenishes a smaller stream window.
@@ -137,9 +137,9 @@ class DialAttempt implements PendingDial {
         strictFieldWhitespaceValidation: false,
       });
     } catch (error) {
-      return this.#fail(toLinkError(error));
+      return this.#fail(toSessionError(error));
     }
-    this.#link = link;
+    this.#handle = link;
     const listen = (h2: ClientHttp2Session): void => {
       h2.on("error", (error) => this.#onClosed(error, target, credentials));
       h2.on("close", () => this.#onClosed(undefined, target, credentials));
@@ -147,7 +147,7 @@ class DialAttempt implements PendingDial {
         if (this.#stage !== "settings") return;
         if (!h2.destroyed) h2.setLocalWindowSize(this.#config.limits.windowBytes);
         this.#stage = "connected";
-        this.#listener.connected({ h2, link, socket });
+        this.#listener.onConnected({ h2, opener: link, socket });
       });
     };
     if (!isPromise(link.session)) listen(link.session);
@@ -159,7 +159,7 @@ class DialAttempt implements PendingDial {
     const stage = this.#stage;
     if (stage === "over") return;
     if (stage === "connected") {
-      this.#listener.lost(error === undefined ? peerClosedError() : toConnectionLost(error));
+      this.#listener.onLost(error === undefined ? peerClosedError() : toConnectionLost(error));
       return;
     }
     if (credentials !== undefined && error !== undefined && !isNetworkCode(codeOf(error))) {
@@ -187,7 +187,7 @@ class DialAttempt implements PendingDial {
       const cause = diagnosis === undefined
         ? closeError.cause
         : new TikvError("protocol", diagnosis, { cause: error });
-      this.#listener.lost(new ConnectionLost(message, { cause }));
+      this.#listener.onLost(new ConnectionLost(message, { cause }));
     });
   }
 
@@ -206,21 +206,21 @@ class DialAttempt implements PendingDial {
     if (this.#stage === "over") return;
     this.#stage = "over";
     this.#discard(connectionError);
-    this.#listener.lost(connectionError);
+    this.#listener.onLost(connectionError);
   }
 
   #discard(connectionError: ConnectionLost): void {
     this.#stopSniff?.();
     // Deferred: destroying a session from one of its event handlers crashes Deno.
     this.#config.clock.timer(0, () => {
-      this.#link?.destroy(connectionError);
+      this.#handle?.destroy(connectionError);
       this.#socket?.destroy();
     });
   }
 }
 
 /** Cloudflare Workers have `node:http2`, but its functions are stubs that throw. */
-function toLinkError(error: unknown): ConnectionLost {
+function toSessionError(error: unknown): ConnectionLost {
   return toConnectionLost(
     /not implemented/i.test(String(error)) ? missingBuiltin("node:http2", error) : error,
   );
@@ -247,15 +247,15 @@ function coalesceFrames(socket: Socket): void {
 }
 
 /** An HTTP/2 implementation bound to one socket: `node:http2` or a library on top of it. */
-export interface Http2Link extends Http2Streams {
+export interface SessionHandle extends StreamOpener {
   readonly session: ClientHttp2Session | Promise<ClientHttp2Session>;
 }
 
 /** Starts HTTP/2 on the socket that `options.createConnection` returns. */
-export type LinkFactory = (authority: string, options: SecureClientSessionOptions) => Http2Link;
+export type SessionFactory = (authority: string, options: SecureClientSessionOptions) => SessionHandle;
 
 /** Starts a session with `node:http2`. */
-export function createNativeLink(authority: string, options: SecureClientSessionOptions): Http2Link {
+export function createNativeSession(authority: string, options: SecureClientSessionOptions): SessionHandle {
   const session = builtin("node:http2").connect(authority, options);
   guardAgainstGoaway(session);
   return {

@@ -14,7 +14,7 @@ import { builtin } from "./builtin.ts";
 import { codeOf, ConnectionLost, isNetworkCode, toConnectionLost } from "./connection_lost.ts";
 import type { Connector, ExchangeConfig } from "./connector.ts";
 import type { PemMaterial, TlsSource } from "./tls.ts";
-import { describeTlsFailure, isLateRejection, tlsConnectOptions } from "./tls.ts";
+import { describeTlsFailure, isPostHandshakeRejection, tlsConnectOptions } from "./tls.ts";
 
 export interface HttpCallConfig {
   readonly address: string;
@@ -49,7 +49,7 @@ export async function callHttp(
   try {
     controller.signal.throwIfAborted();
     endpoint = await callDeadline.race(prepare(config), `call ${name}`);
-    const headers = headersOf(config, request);
+    const headers = requestHeaders(config, request);
     const { maxBodyBytes, connector } = config;
     return await connector.exchange(
       { ...endpoint, headers, maxBodyBytes, signal: controller.signal },
@@ -91,7 +91,7 @@ async function prepare(config: HttpCallConfig): Promise<ResolvedEndpoint> {
   return { target: await config.target(), credentials: await config.tls?.() };
 }
 
-function headersOf({ headers, address }: HttpCallConfig, { body }: HttpRequest): Metadata {
+function requestHeaders({ headers, address }: HttpCallConfig, { body }: HttpRequest): Metadata {
   return {
     ...headers,
     "host": address,
@@ -126,7 +126,7 @@ function open(
     request.once("socket", (socket) => socket.once("secureConnect", () => isSecured = true));
     request.on(
       "error",
-      (error) => reject(isSecured && !isLateRejection(error) ? toConnectionLost(error) : error),
+      (error) => reject(isSecured && !isPostHandshakeRejection(error) ? toConnectionLost(error) : error),
     );
     request.on("response", resolve);
     request.end(body);
@@ -139,14 +139,14 @@ async function read(response: IncomingMessage, maxBytes: number): Promise<Uint8A
   for await (const chunk of response as AsyncIterable<Uint8Array>) {
     size += chunk.length;
     chunks.push(chunk);
-    assertBodyWithin(size, maxBytes);
+    assertBodySize(size, maxBytes);
   }
   if (!response.complete) throw new ConnectionLost("the peer closed the connection during the response");
   return joinBytes(chunks);
 }
 
 /** Throws if a response body exceeds its limit. */
-export function assertBodyWithin(size: number, maxBytes: number): void {
+export function assertBodySize(size: number, maxBytes: number): void {
   if (size <= maxBytes) return;
   const message = `the response is larger than the limit of ${maxBytes} bytes`;
   throw new ConnectionLost(message, { cause: new TikvError("too-large", `Cannot receive: ${message}`) });

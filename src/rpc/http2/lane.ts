@@ -8,7 +8,7 @@ import { ConnectionLost } from "./connection_lost.ts";
 import type { SessionConfig, SessionOwner } from "./session.ts";
 import { Http2ClientSession } from "./session.ts";
 
-export interface LaneWaiter {
+export interface SubchannelWaiter {
   /** Called when the call is queued. `start()` or `reject()` follows later. */
   onQueued?(): void;
   /**
@@ -20,7 +20,7 @@ export interface LaneWaiter {
   reject(connectionError: ConnectionLost, connection: ConnectionId | undefined): void;
 }
 
-export interface LaneConfig {
+export interface SubchannelConfig {
   readonly address: string;
   readonly clock: Clock;
   readonly random: Random;
@@ -39,26 +39,26 @@ export interface LaneConfig {
  * off from 100 ms to 3 s. A call during the backoff fails fast with the last dial's error, so that its caller
  * can decide whether to wait or try another store.
  */
-export class Lane implements SessionOwner {
-  readonly #config: LaneConfig;
+export class Subchannel implements SessionOwner {
+  readonly #config: SubchannelConfig;
   /** In FIFO order. */
-  readonly #waiters: Set<LaneWaiter> = new Set();
+  readonly #waiters: Set<SubchannelWaiter> = new Set();
   readonly #sessions: Set<Http2ClientSession> = new Set();
   /** Callbacks from `watchDial`. */
   readonly #dialCallbacks = new Map<Http2ClientSession, (failure: Error | undefined) => void>();
-  #current: Http2ClientSession | undefined;
+  #currentSession: Http2ClientSession | undefined;
   #failures = 0;
   #retryAt = 0;
   #dialedAt = 0;
-  #lostAt: number | undefined;
+  #disconnectedAt: number | undefined;
   // Set during a client-initiated close, so that `connection` events do not report an error.
   #isClosing = false;
-  readonly #drained = new WeakSet<Http2ClientSession>();
+  readonly #drainedSessions = new WeakSet<Http2ClientSession>();
   #lastFailure: { readonly connectionError: ConnectionLost; readonly id: ConnectionId } | undefined;
   /** The peer's stream window when the latest connection became ready; 0 before the first. */
   firstWindowBytes = 0;
 
-  constructor(config: LaneConfig) {
+  constructor(config: SubchannelConfig) {
     this.#config = config;
   }
 
@@ -67,8 +67,8 @@ export class Lane implements SessionOwner {
   }
 
   /** The pending step of the current dial, if any. */
-  get waitsFor(): string | undefined {
-    return this.#current?.waitsFor;
+  get dialStage(): string | undefined {
+    return this.#currentSession?.dialStage;
   }
 
   get waitingCalls(): number {
@@ -81,8 +81,8 @@ export class Lane implements SessionOwner {
   }
 
   /** Starts the call on the current session, or queues it until one is ready. */
-  submit(waiter: LaneWaiter): void {
-    const session = this.#current;
+  submit(waiter: SubchannelWaiter): void {
+    const session = this.#currentSession;
     if (session !== undefined && this.#waiters.size === 0 && session.canOpen() && waiter.start(session)) {
       return;
     }
@@ -94,7 +94,7 @@ export class Lane implements SessionOwner {
       waiter.reject(new ConnectionLost(error.message, { cause: error }), undefined);
       return;
     }
-    if (this.#current !== undefined) {
+    if (this.#currentSession !== undefined) {
       this.#waiters.add(waiter);
       waiter.onQueued?.();
     } else if (this.#lastFailure !== undefined && this.#now() < this.#retryAt) {
@@ -107,7 +107,7 @@ export class Lane implements SessionOwner {
   }
 
   /** Removes a cancelled call from the queue. */
-  leave(waiter: LaneWaiter): void {
+  dequeue(waiter: SubchannelWaiter): void {
     this.#waiters.delete(waiter);
   }
 
@@ -129,13 +129,13 @@ export class Lane implements SessionOwner {
   }
 
   onCapacity(session: Http2ClientSession): void {
-    if (session !== this.#current) return;
+    if (session !== this.#currentSession) return;
     for (const waiter of this.#waiters) {
       if (!session.canOpen()) return;
       this.#waiters.delete(waiter);
       if (waiter.start(session)) continue;
       this.#waiters.add(waiter);
-      if (this.#current === undefined) this.#dial();
+      if (this.#currentSession === undefined) this.#dial();
       return;
     }
   }
@@ -148,13 +148,13 @@ export class Lane implements SessionOwner {
     if (state === "ready") {
       const now = this.#now();
       const durationMs = now - this.#dialedAt;
-      const outageMs = this.#lostAt === undefined ? undefined : now - this.#lostAt;
-      this.#lostAt = undefined;
+      const outageMs = this.#disconnectedAt === undefined ? undefined : now - this.#disconnectedAt;
+      this.#disconnectedAt = undefined;
       observer({ type: "connection", address, state, connection, durationMs, outageMs });
     } else {
-      const isError = state === "closed" && !this.#isClosing && !this.#drained.has(session);
-      if (state === "draining") this.#drained.add(session);
-      if (isError) this.#lostAt ??= this.#now();
+      const isError = state === "closed" && !this.#isClosing && !this.#drainedSessions.has(session);
+      if (state === "draining") this.#drainedSessions.add(session);
+      if (isError) this.#disconnectedAt ??= this.#now();
       observer({ type: "connection", address, state, reason, connection, isError });
     }
     this.#dialCallbacks.get(session)?.(session.connectionError);
@@ -167,16 +167,16 @@ export class Lane implements SessionOwner {
       return;
     }
     if (state === "closed") this.#sessions.delete(session);
-    if (session !== this.#current) return;
-    this.#current = undefined;
+    if (session !== this.#currentSession) return;
+    this.#currentSession = undefined;
     if (session.connectionError !== undefined && !session.wasReady) {
-      this.#dialFailed(session, session.connectionError);
+      this.#onDialFailed(session, session.connectionError);
     } else if (this.#waiters.size > 0) this.#dial();
   }
 
   #dial(): void {
     const session = new Http2ClientSession(this.#config.sessionConfig(), this);
-    this.#current = session;
+    this.#currentSession = session;
     this.#sessions.add(session);
     this.#dialedAt = this.#now();
     const { address, observer, watchDial } = this.#config;
@@ -184,7 +184,7 @@ export class Lane implements SessionOwner {
     if (watchDial !== undefined) this.#dialCallbacks.set(session, watchDial(address));
   }
 
-  #dialFailed(session: Http2ClientSession, connectionError: ConnectionLost): void {
+  #onDialFailed(session: Http2ClientSession, connectionError: ConnectionLost): void {
     this.#failures++;
     this.#lastFailure = { connectionError, id: session.id };
     this.#retryAt = this.#now() + redialBackoffMs(this.#failures, this.#config.random);
@@ -192,9 +192,9 @@ export class Lane implements SessionOwner {
   }
 
   #rejectAll(connectionError: ConnectionLost, connection: ConnectionId | undefined): void {
-    const waiting = [...this.#waiters];
+    const waiters = [...this.#waiters];
     this.#waiters.clear();
-    for (const waiter of waiting) waiter.reject(connectionError, connection);
+    for (const waiter of waiters) waiter.reject(connectionError, connection);
   }
 
   #now(): number {

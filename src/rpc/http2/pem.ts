@@ -11,19 +11,19 @@ export type PemContent = "certificates" | "private key";
  * the option and never includes its content.
  */
 export function readPem(name: string, value: unknown, content: PemContent): string {
-  const fail: Fail = (problem) => {
-    throw new TypeError(`Cannot use "${name}": ${problem}`);
+  const fail: Fail = (reason) => {
+    throw new TypeError(`Cannot use "${name}": ${reason}`);
   };
-  const text = textOf(name, value);
+  const text = decodeText(name, value);
   if (text.trim() === "") fail(`it is empty, expected PEM: the contents of a file with ${content}`);
   if (!text.includes(BEGIN)) fail(describeNonPem(text));
   if (/-----(\\r)?\\n/.test(text)) fail('its line breaks are written as "\\n", expected real ones');
   const { label: expected, fitting: pattern } = PEM_LABELS[content];
-  const blocks = blocksOf(text, fail);
+  const blocks = parseBlocks(text, fail);
   const matchingBlocks = blocks.filter(({ label }) => pattern.test(label));
   if (matchingBlocks.length === 0) {
-    const problem = blocks.map(({ label }) => `"${label}"`).join(", ");
-    fail(`it has ${problem}, expected "${expected}"`);
+    const reason = blocks.map(({ label }) => `"${label}"`).join(", ");
+    fail(`it has ${reason}, expected "${expected}"`);
   }
   // Like OpenSSL, use the first key.
   const selectedBlocks = content === "private key" ? matchingBlocks.slice(0, 1) : matchingBlocks;
@@ -35,7 +35,7 @@ export function readPem(name: string, value: unknown, content: PemContent): stri
       fail('it is encrypted with a passphrase, expected a plain key, as "openssl pkey -in FILE" writes it');
     }
     const body = firstDerStructure(block.body) ?? fail(`${subject} is damaged`);
-    return pemOf(content === "certificates" ? "CERTIFICATE" : block.label, body);
+    return formatPem(content === "certificates" ? "CERTIFICATE" : block.label, body);
   }).join("");
 }
 
@@ -46,7 +46,7 @@ const PEM_LABELS = {
   "private key": { label: "PRIVATE KEY", fitting: /^((RSA|EC|DSA|ENCRYPTED) )?PRIVATE KEY$/ },
 } as const;
 
-function textOf(name: string, value: unknown): string {
+function decodeText(name: string, value: unknown): string {
   if (typeof value === "string") return value.replace(/^\ufeff/, "");
   const bytes = asBytes(value);
   if (bytes === undefined) {
@@ -72,7 +72,7 @@ function describeNonPem(text: string): string {
     : "it is not PEM but looks like a path, expected the contents of the file";
 }
 
-type Fail = (problem: string) => never;
+type Fail = (reason: string) => never;
 
 interface Block {
   readonly label: string;
@@ -82,21 +82,21 @@ interface Block {
 }
 
 /** Parses the PEM blocks, ignoring explanatory text between them. */
-function blocksOf(text: string, fail: Fail): Block[] {
+function parseBlocks(text: string, fail: Fail): Block[] {
   const blocks: Block[] = [];
   let currentBlock:
     | { readonly label: string; readonly headers: string[]; readonly body: string[] }
     | undefined;
-  const endOf = (label: string): string => `-----END ${label}-----`;
+  const endMarker = (label: string): string => `-----END ${label}-----`;
   for (const line of text.split(/\r\n|\r|\n/).map((rawLine) => rawLine.trim())) {
     if (line.includes(BEGIN)) {
       if (currentBlock !== undefined) {
-        fail(`it has no line "${endOf(currentBlock.label)}" before the next block`);
+        fail(`it has no line "${endMarker(currentBlock.label)}" before the next block`);
       }
       const label = /^-----BEGIN ([A-Z0-9 ]+)-----$/.exec(line)?.[1] ??
         fail("its line breaks are missing, expected one after each line of the file");
       currentBlock = { label, headers: [], body: [] };
-    } else if (currentBlock !== undefined && line === endOf(currentBlock.label)) {
+    } else if (currentBlock !== undefined && line === endMarker(currentBlock.label)) {
       blocks.push({
         label: currentBlock.label,
         headers: currentBlock.headers.join(),
@@ -107,7 +107,7 @@ function blocksOf(text: string, fail: Fail): Block[] {
       currentBlock?.[line.includes(":") ? "headers" : "body"].push(line);
     }
   }
-  if (currentBlock !== undefined) fail(`it ends before the line "${endOf(currentBlock.label)}"`);
+  if (currentBlock !== undefined) fail(`it ends before the line "${endMarker(currentBlock.label)}"`);
   return blocks;
 }
 
@@ -129,7 +129,7 @@ function firstDerStructure(base64: string): string | undefined {
   return end === binary.length ? base64 : btoa(binary.slice(0, end));
 }
 
-function pemOf(label: string, base64: string): string {
+function formatPem(label: string, base64: string): string {
   const lines = base64.match(/.{1,64}/g) ?? [];
   return [`-----BEGIN ${label}-----`, ...lines, `-----END ${label}-----`, ""].join("\n");
 }

@@ -22,13 +22,13 @@ export interface SessionConfig {
 
 export interface SessionCall {
   /** Delivers the stream, possibly synchronously from `Http2ClientSession.open()`. */
-  opened(stream: Http2Stream): void;
+  onOpen(stream: Http2Stream): void;
   /** The stream could not be opened because the session was closing. Nothing was sent. */
   onOpenFailed(): void;
   /** The connection was lost; the stream delivers nothing more. */
-  lost(connectionError: ConnectionLost): void;
+  onLost(connectionError: ConnectionLost): void;
   /** The peer raised its initial window after this stream opened. */
-  windowGrew(): void;
+  onWindowUpdate(): void;
   /** Whether the call is a half-closed stream without a deadline, which the peer is about to end too. */
   readonly isEnding: boolean;
 }
@@ -42,31 +42,31 @@ export interface SessionOwner {
 }
 
 /** Dialing, until the peer's SETTINGS, a failure or the connect timeout. */
-interface Connecting {
+interface ConnectingPhase {
   readonly t: "connecting";
-  readonly dialing: PendingDial;
+  readonly dial: PendingDial;
   readonly timer: Timer;
 }
 
 /**
  * Accepts new streams. Moves to draining on GOAWAY or idle timeout, and to closed if the connection is lost.
  */
-interface Ready extends EstablishedConnection {
+interface ReadyPhase extends EstablishedConnection {
   readonly t: "ready";
 }
 
 /** Rejects new streams while open ones continue. Closes after the last one, or if the connection is lost. */
-interface Draining extends EstablishedConnection {
+interface DrainingPhase extends EstablishedConnection {
   readonly t: "draining";
 }
 
 /** Terminal. */
-interface Closed {
+interface ClosedPhase {
   readonly t: "closed";
   readonly connectionError: ConnectionLost;
 }
 
-type SessionPhase = Connecting | Ready | Draining | Closed;
+type SessionPhase = ConnectingPhase | ReadyPhase | DrainingPhase | ClosedPhase;
 
 export type SessionState = SessionPhase["t"];
 
@@ -94,7 +94,7 @@ export class Http2ClientSession {
   #lastReadAt = 0;
   #lastUsedAt = 0;
   /** Whether new streams must wait for a ping acknowledgement. */
-  #awaitsPingAck = false;
+  #isPingPending = false;
   #pingTimer: Timer | undefined;
   #wakeTimer: Timer | undefined;
   #lingerTimer: Timer | undefined;
@@ -114,8 +114,8 @@ export class Http2ClientSession {
   }
 
   /** The pending step of the dial, if any. */
-  get waitsFor(): string | undefined {
-    return this.#state.t === "connecting" ? this.#state.dialing.describeStage() : undefined;
+  get dialStage(): string | undefined {
+    return this.#state.t === "connecting" ? this.#state.dial.describeStage() : undefined;
   }
 
   get streams(): number {
@@ -142,11 +142,11 @@ export class Http2ClientSession {
    * failing on a connection that died while idle.
    */
   canOpen(): boolean {
-    if (this.#state.t !== "ready" || this.#awaitsPingAck) return false;
+    if (this.#state.t !== "ready" || this.#isPingPending) return false;
     if (this.#calls.size > 0) return this.#calls.size < this.#maxStreams;
     if (this.#maxStreams <= 0) return false;
     if (this.#clock.now() - this.#lastReadAt < this.#config.limits.pingIntervalMs) return true;
-    this.#awaitsPingAck = true;
+    this.#isPingPending = true;
     this.#ping(this.#state.h2);
     return false;
   }
@@ -156,7 +156,7 @@ export class Http2ClientSession {
     if (this.#state.t !== "ready") return false;
     let stream: Http2Stream | Promise<Http2Stream>;
     try {
-      stream = this.#state.link.request(headers);
+      stream = this.#state.opener.request(headers);
     } catch {
       // The runtime detected the close or a GOAWAY before emitting its event.
       this.drain("the connection was about to close");
@@ -165,7 +165,7 @@ export class Http2ClientSession {
     this.#calls.add(call);
     this.#scheduleWake(this.#config.limits.pingIntervalMs);
     if (isPromise(stream)) this.#awaitStream(call, stream);
-    else call.opened(stream);
+    else call.onOpen(stream);
     return true;
   }
 
@@ -184,7 +184,7 @@ export class Http2ClientSession {
   /** Records activity, which postpones the next ping. */
   recordRead(stream: Http2Stream): void {
     this.#lastReadAt = this.#clock.now();
-    if (this.#state.t === "ready" || this.#state.t === "draining") this.#state.link.recordRead(stream);
+    if (this.#state.t === "ready" || this.#state.t === "draining") this.#state.opener.recordRead(stream);
   }
 
   /** Returns whether the peer's GOAWAY shows that it did not process this stream. */
@@ -193,7 +193,7 @@ export class Http2ClientSession {
   }
 
   /** Returns false once the connection is unusable, even before its close event. */
-  isIntact(): boolean {
+  isUsable(): boolean {
     const state = this.#state;
     return (state.t === "ready" || state.t === "draining") && !state.h2.destroyed && !state.socket.destroyed;
   }
@@ -226,34 +226,34 @@ export class Http2ClientSession {
     this.#transition({ t: "closed", connectionError }, connectionError.message);
     if (state.t === "connecting") {
       state.timer.cancel();
-      state.dialing.cancel();
+      state.dial.cancel();
       return;
     }
     const destroy = (): void => {
-      state.link.destroy(connectionError);
+      state.opener.destroy(connectionError);
       state.socket.destroy();
-      for (const call of [...this.#calls]) call.lost(connectionError);
+      for (const call of [...this.#calls]) call.onLost(connectionError);
       this.#calls.clear();
     };
     // Deferred: destroying a session from one of its event handlers crashes Deno.
-    if (state.link.canDestroyInMicrotask) microtask(destroy);
+    if (state.opener.canDestroyInMicrotask) microtask(destroy);
     else this.#clock.timer(0, destroy);
   }
 
-  #startDial(): Connecting {
+  #startDial(): ConnectingPhase {
     const { connectTimeoutMs } = this.#config.limits;
-    const dialing = this.#config.dial({
-      connected: (connected) => this.#onConnected(connected),
-      lost: (connectionError) => this.close(connectionError),
+    const dial = this.#config.dial({
+      onConnected: (connected) => this.#onConnected(connected),
+      onLost: (connectionError) => this.close(connectionError),
     });
     const timer = this.#clock.timer(connectTimeoutMs, () => {
-      this.close(new ConnectionLost(`${dialing.describeStage()} within ${connectTimeoutMs} ms`));
+      this.close(new ConnectionLost(`${dial.describeStage()} within ${connectTimeoutMs} ms`));
     });
-    return { t: "connecting", dialing, timer };
+    return { t: "connecting", dial, timer };
   }
 
-  #awaitStream(call: SessionCall, opening: Promise<Http2Stream>): void {
-    opening.then((stream) => call.opened(stream), () => {
+  #awaitStream(call: SessionCall, pendingStream: Promise<Http2Stream>): void {
+    pendingStream.then((stream) => call.onOpen(stream), () => {
       // If the connection was lost, the call has already been notified.
       if (!this.#calls.has(call)) return;
       this.drain("the connection was about to close");
@@ -262,7 +262,7 @@ export class Http2ClientSession {
     });
   }
 
-  #onConnected({ h2, link, socket }: EstablishedConnection): void {
+  #onConnected({ h2, opener, socket }: EstablishedConnection): void {
     if (this.#state.t !== "connecting") return;
     this.#state.timer.cancel();
     this.#applySettings(h2);
@@ -272,17 +272,17 @@ export class Http2ClientSession {
       this.drain(`the peer sent GOAWAY with code ${code}`);
     });
     this.#lastReadAt = this.#lastUsedAt = this.#clock.now();
-    this.#transition({ t: "ready", h2, link, socket }, undefined);
+    this.#transition({ t: "ready", h2, opener, socket }, undefined);
     this.#scheduleWake(this.#config.limits.idleCloseMs);
   }
 
   #applySettings(h2: Http2Peer): void {
-    const hadRoom = this.#calls.size < this.#maxStreams;
+    const hadCapacity = this.#calls.size < this.#maxStreams;
     this.#maxStreams = h2.remoteSettings.maxConcurrentStreams ?? Infinity;
     const previousWindow = this.#windowBytes;
     this.#windowBytes = h2.remoteSettings.initialWindowSize ?? Infinity;
-    if (this.#windowBytes > previousWindow) { for (const call of [...this.#calls]) call.windowGrew(); }
-    if (!hadRoom && this.#state.t === "ready") this.#owner.onCapacity(this);
+    if (this.#windowBytes > previousWindow) { for (const call of [...this.#calls]) call.onWindowUpdate(); }
+    if (!hadCapacity && this.#state.t === "ready") this.#owner.onCapacity(this);
   }
 
   #transition(next: SessionPhase, reason: string | undefined): void {
@@ -318,7 +318,7 @@ export class Http2ClientSession {
     }
     const remainingMs = this.#lastUsedAt + idleCloseMs - now;
     // A call is waiting for the ping, so the connection is not idle.
-    if (this.#awaitsPingAck) return this.#scheduleWake(pingIntervalMs);
+    if (this.#isPingPending) return this.#scheduleWake(pingIntervalMs);
     if (remainingMs > 0) return this.#scheduleWake(remainingMs);
     this.drain(`it was idle for ${idleCloseMs} ms`);
   }
@@ -347,8 +347,8 @@ export class Http2ClientSession {
     this.#pingTimer?.cancel();
     this.#pingTimer = undefined;
     this.#lastReadAt = this.#clock.now();
-    if (!this.#awaitsPingAck) return;
-    this.#awaitsPingAck = false;
+    if (!this.#isPingPending) return;
+    this.#isPingPending = false;
     if (this.#state.t === "ready") this.#owner.onCapacity(this);
   }
 }

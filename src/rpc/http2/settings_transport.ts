@@ -51,7 +51,7 @@ export async function openTransport(
 ): Promise<ClientTransport> {
   const ownsTransport = typeof transportOrFactory === "function";
   const transport = ownsTransport
-    ? await transportOrFactory(optionsOfSettings(settings, isTls))
+    ? await transportOrFactory(toTransportOptions(settings, isTls))
     : transportOrFactory;
   if (ownsTransport) checkMethods("transport", transport ?? null, METHODS);
   const idleDetector = new IdleDetector(settings.environment, settings.idleCloseMs);
@@ -68,12 +68,12 @@ export async function openTransport(
   return { transport, idleDetector, close };
 }
 
-function optionsOfSettings(settings: TransportSettings, isTls: boolean): Http2TransportOptions {
+function toTransportOptions(settings: TransportSettings, isTls: boolean): Http2TransportOptions {
   return {
     environment: settings.environment,
     observer: settings.observe,
     tls: settings.tls ?? (isTls ? {} : undefined),
-    resolve: (address, context) => dialTargetOf(settings, address, context),
+    resolve: (address, context) => resolveDialTarget(settings, address, context),
     // Use half of the timeout per dial, so that `connect()` has time to try a second address.
     connectTimeoutMs: settings.connectTimeoutMs / 2,
     pingIntervalMs: settings.keepAliveMs,
@@ -112,7 +112,7 @@ function watchDial(
   };
 }
 
-async function dialTargetOf(
+async function resolveDialTarget(
   settings: TransportSettings,
   address: string,
   context: { readonly kind: Endpoint["kind"] },

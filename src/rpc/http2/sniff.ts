@@ -5,7 +5,7 @@
 import type { Clock } from "../../async/time/clock.ts";
 import type { DialTarget } from "../../config/client_options.ts";
 import { builtin } from "./builtin.ts";
-import type { SocketCount } from "./connector.ts";
+import type { SocketTracker } from "./connector.ts";
 import { type PemMaterial, tlsConnectOptions } from "./tls.ts";
 
 /**
@@ -13,7 +13,7 @@ import { type PemMaterial, tlsConnectOptions } from "./tls.ts";
  * function cancels without calling back.
  */
 export function sniffPeer(
-  config: { readonly clock: Clock; readonly sockets: SocketCount },
+  config: { readonly clock: Clock; readonly sockets: SocketTracker },
   target: DialTarget,
   credentials: PemMaterial | undefined,
   callback: (diagnosis: string | undefined) => void,

@@ -64,7 +64,7 @@ function assertKeyMatches(
   { cert, key }: { readonly cert: string; readonly key: string },
   from: string,
 ): void {
-  const [leafMatches, ...chainMatches] = certificatesOf(cert).map((certificate) =>
+  const [leafMatches, ...chainMatches] = parseCertificates(cert).map((certificate) =>
     matchesKey(certificate, key)
   );
   if (leafMatches !== false) return;
@@ -88,7 +88,7 @@ function matchesKey(certificate: X509Certificate | undefined, key: string): bool
   }
 }
 
-function certificatesOf(pem: string): (X509Certificate | undefined)[] {
+function parseCertificates(pem: string): (X509Certificate | undefined)[] {
   return pem.split(/(?<=-----END CERTIFICATE-----\n)/).map((block) => {
     try {
       return new (builtin("node:crypto").X509Certificate)(block);
@@ -99,20 +99,20 @@ function certificatesOf(pem: string): (X509Certificate | undefined)[] {
 }
 
 /** Validates fixed material immediately, and reloaded material on each connection. */
-export function tlsSourceOf({ reload, ...fixed }: TransportTlsOptions): TlsSource {
-  if (reload !== undefined) return () => reloadCredentials(fixed, reload);
-  const credentials = readTlsMaterial(fixed);
+export function createTlsSource({ reload, ...staticMaterial }: TransportTlsOptions): TlsSource {
+  if (reload !== undefined) return () => reloadCredentials(staticMaterial, reload);
+  const credentials = readTlsMaterial(staticMaterial);
   return () => credentials;
 }
 
 async function reloadCredentials(
-  fixed: TransportTlsMaterial,
+  staticMaterial: TransportTlsMaterial,
   reload: () => TransportTlsMaterial | Promise<TransportTlsMaterial>,
 ): Promise<PemMaterial> {
   try {
     const loaded = await reload();
     checkNames('what "tls.reload" returned', loaded, MATERIAL_NAMES);
-    return readTlsMaterial({ ...fixed, ...loaded }, "tls.reload()");
+    return readTlsMaterial({ ...staticMaterial, ...loaded }, "tls.reload()");
   } catch (error) {
     const detail = error instanceof Error ? `: ${error.message}` : "";
     const message = `the TLS material could not be reloaded${detail}`;
@@ -171,27 +171,29 @@ export function describeTlsFailure(
  * 1.3 the alert arrives after the client considers the handshake complete. After any other error, the server
  * may have read the request.
  */
-export function isLateRejection(error: unknown): boolean {
+export function isPostHandshakeRejection(error: unknown): boolean {
   return Object.hasOwn(ALERTS, ALERT.exec(codeOf(error) ?? "")?.[1] ?? "");
 }
 
 /** Describes configured certificates that are expired or not yet valid, which handshake errors often omit. */
 export function describeValidity(credentials: PemMaterial, wallMs: number): string {
-  const notes = (["cert", "ca"] as const).flatMap((name) => {
+  const descriptions = (["cert", "ca"] as const).flatMap((name) => {
     const pem = credentials[name];
-    const certificates = pem === undefined ? [] : certificatesOf(pem);
+    const certificates = pem === undefined ? [] : parseCertificates(pem);
     // For `cert`, check only the leaf. CA bundles often contain expired entries, so report `ca` only if all
     // its certificates are invalid.
-    const problems = (name === "cert" ? certificates.slice(0, 1) : certificates).map((certificate) =>
-      validityProblemOf(certificate, wallMs)
+    const validityErrors = (name === "cert" ? certificates.slice(0, 1) : certificates).map((certificate) =>
+      checkValidity(certificate, wallMs)
     );
-    const [note] = problems;
-    return note === undefined || problems.includes(undefined) ? [] : [`; "tls.${name}" ${note}`];
+    const [firstError] = validityErrors;
+    return firstError === undefined || validityErrors.includes(undefined)
+      ? []
+      : [`; "tls.${name}" ${firstError}`];
   });
-  return notes.join("");
+  return descriptions.join("");
 }
 
-function validityProblemOf(certificate: X509Certificate | undefined, wallMs: number): string | undefined {
+function checkValidity(certificate: X509Certificate | undefined, wallMs: number): string | undefined {
   const [from, to] = [certificate?.validFromDate, certificate?.validToDate];
   if (to !== undefined && to.getTime() < wallMs) return `has expired on ${formatDate(to)}`;
   return from !== undefined && from.getTime() > wallMs
@@ -211,9 +213,9 @@ const UNTRUSTED: ErrorExplainer = (_name, _error, credentials) =>
     // Deno uses the same code for an expired certificate.
     : "the client does not trust the server's certificate, it was not issued by the given CA or has expired";
 
-const WRONG_NAME: ErrorExplainer = (name, error) =>
+const HOSTNAME_MISMATCH: ErrorExplainer = (name, error) =>
   `the client expects the name "${name}", and the server's certificate ${
-    namesOf(error)
+    certificateNames(error)
   }, set "serverName" to a name that it carries`;
 
 const EXPIRED: ErrorExplainer = () => "the server's certificate is not valid at this time";
@@ -233,8 +235,8 @@ const EXPLAINERS_BY_CODE: Readonly<Record<string, ErrorExplainer>> = {
   UNABLE_TO_GET_ISSUER_CERT: UNTRUSTED,
   UNABLE_TO_GET_ISSUER_CERT_LOCALLY: UNTRUSTED,
   CERT_SIGNATURE_FAILURE: UNTRUSTED,
-  ERR_TLS_CERT_ALTNAME_INVALID: WRONG_NAME,
-  HOSTNAME_MISMATCH: WRONG_NAME,
+  ERR_TLS_CERT_ALTNAME_INVALID: HOSTNAME_MISMATCH,
+  HOSTNAME_MISMATCH,
   CERT_HAS_EXPIRED: EXPIRED,
   CERT_NOT_YET_VALID: EXPIRED,
   ERR_SSL_WRONG_VERSION_NUMBER: NOT_TLS,
@@ -261,7 +263,7 @@ const ALERTS: Readonly<Record<string, ErrorExplainer>> = {
 };
 
 /** Describes the certificate's subject alternative names, if the runtime exposes them. */
-function namesOf(error: unknown): string {
+function certificateNames(error: unknown): string {
   if (typeof error === "object" && error !== null && "cert" in error) {
     const { cert } = error;
     if (typeof cert === "object" && cert !== null && "subjectaltname" in cert) {

@@ -24,12 +24,12 @@ import type {
 import { parseAddress } from "./address.ts";
 import { type CallConfig, Http2Call } from "./call.ts";
 import { ConnectionLost } from "./connection_lost.ts";
-import { type Connector, type SessionLimits, SocketCount } from "./connector.ts";
-import { createNativeLink, dial, type LinkFactory } from "./dial.ts";
+import { type Connector, type SessionLimits, SocketTracker } from "./connector.ts";
+import { createNativeSession, dial, type SessionFactory } from "./dial.ts";
 import { callHttp, exchangeOverSocket } from "./http1_call.ts";
-import { Lane } from "./lane.ts";
+import { Subchannel } from "./lane.ts";
 import type { SessionConfig, SessionState } from "./session.ts";
-import { type TlsSource, tlsSourceOf, type TransportTlsOptions } from "./tls.ts";
+import { createTlsSource, type TlsSource, type TransportTlsOptions } from "./tls.ts";
 
 /** Resolves an advertised address to an endpoint. Called for each dial. */
 export type ResolveEndpoint = (
@@ -115,7 +115,7 @@ export interface Http2Transport extends Transport {
 }
 
 /** Plugs in an external HTTP/2 implementation, which sends keepalive pings itself according to `limits`. */
-export type SessionManagerFactory = (limits: SessionLimits) => LinkFactory;
+export type SessionManagerFactory = (limits: SessionLimits) => SessionFactory;
 
 /**
  * Creates the default transport, which connects lazily.
@@ -125,16 +125,16 @@ export function createHttp2Transport(
   options: Http2TransportOptions = {},
   managerFactory?: SessionManagerFactory,
 ): Http2Transport {
-  return createTransportOver({
+  return createPooledTransport({
     dial: (config, listener) =>
-      dial({ ...config, link: managerFactory?.(config.limits) ?? createNativeLink }, listener),
+      dial({ ...config, factory: managerFactory?.(config.limits) ?? createNativeSession }, listener),
     exchange: exchangeOverSocket,
     sendsPings: managerFactory !== undefined,
   }, options);
 }
 
 /** Creates the transport over a custom connector instead of the runtime's sockets. */
-export function createTransportOver(connector: Connector, options: Http2TransportOptions): Http2Transport {
+export function createPooledTransport(connector: Connector, options: Http2TransportOptions): Http2Transport {
   return new PooledTransport(options, connector);
 }
 
@@ -149,8 +149,8 @@ class PooledTransport implements Http2Transport {
   readonly #pdLimits: SessionLimits;
   readonly #callDefaults: Omit<CallConfig, "path">;
   readonly #gzip: Gzip | undefined;
-  readonly #lanes: Map<string, Lane[]> = new Map();
-  readonly #sockets = new SocketCount();
+  readonly #subchannels: Map<string, Subchannel[]> = new Map();
+  readonly #sockets = new SocketTracker();
   /**
    * The last connection version. Shared by all addresses, so that a version is never reused after an
    * address's lanes are dropped.
@@ -164,7 +164,7 @@ class PooledTransport implements Http2Transport {
     this.#connector = connector;
     this.#environment = options.environment ?? systemEnvironment;
     this.#observer = options.observer ?? noopObserver;
-    this.#tls = options.tls === undefined ? undefined : tlsSourceOf(options.tls);
+    this.#tls = options.tls === undefined ? undefined : createTlsSource(options.tls);
     this.#limits = {
       connectTimeoutMs: options.connectTimeoutMs ?? 5000,
       pingIntervalMs: options.pingIntervalMs ?? 10_000,
@@ -201,7 +201,7 @@ class PooledTransport implements Http2Transport {
         onClose(status): void {
           if (status.code === GRPC.OK && response !== undefined && responseCount === 1) {
             resolve({ headers, trailers: status.trailers, message: response });
-          } else reject(errorOfUnary(status, responseCount, path, endpoint.address));
+          } else reject(unaryError(status, responseCount, path, endpoint.address));
         },
       }, options);
       stream.send(message);
@@ -211,11 +211,11 @@ class PooledTransport implements Http2Transport {
 
   stream(endpoint: Endpoint, path: string, handlers: StreamHandlers, options: WireOptions): WireStream {
     if (options.metadata !== undefined) assertMetadata(options.metadata);
-    const lane = this.#laneOf(endpoint);
+    const subchannel = this.#getSubchannel(endpoint);
     const gzip = endpoint.kind === "store" ? this.#gzip : undefined;
-    const call = new Http2Call(lane, { ...this.#callDefaults, path, gzip }, handlers, options);
+    const call = new Http2Call(subchannel, { ...this.#callDefaults, path, gzip }, handlers, options);
     if (this.#closing.signal.aborted) call.reject(clientClosedError(), undefined);
-    else lane.submit(call);
+    else subchannel.submit(call);
     return call;
   }
 
@@ -226,7 +226,7 @@ class PooledTransport implements Http2Transport {
       {
         address,
         clock: this.#environment.clock,
-        target: () => this.#targetOf(address, kind),
+        target: () => this.#resolveTarget(address, kind),
         tls: this.#tls,
         headers: { "user-agent": userAgent, ...options.metadata },
         maxBodyBytes: options.maxMessageBytes ?? maxMessageBytes,
@@ -241,7 +241,7 @@ class PooledTransport implements Http2Transport {
   async connect(endpoint: Endpoint, deadline: Deadline): Promise<void> {
     deadline.throwIfExpired(`connect to ${endpoint.address}`);
     if (this.#closing.signal.aborted) throw closedError();
-    const lane = this.#laneOf(endpoint);
+    const subchannel = this.#getSubchannel(endpoint);
     await new Promise<void>((resolve, reject) => {
       const waiter = {
         start: (): boolean => {
@@ -255,28 +255,29 @@ class PooledTransport implements Http2Transport {
         },
       };
       const stop = deadline.onExpired(`connect to ${endpoint.address}`, (reason) => {
-        lane.leave(waiter);
+        subchannel.dequeue(waiter);
         reject(reason);
       });
-      lane.submit(waiter);
+      subchannel.submit(waiter);
     });
   }
 
   closeAddress(address: string, version: number = Infinity): void {
-    const lanes = this.#lanes.get(address);
-    if (lanes === undefined) return;
+    const subchannels = this.#subchannels.get(address);
+    if (subchannels === undefined) return;
     const connectionError = new ConnectionLost("the connection was closed by this client as unusable");
-    for (const lane of lanes) lane.closeSessions(version, connectionError);
-    if (lanes.every((lane) => lane.isDisposable())) this.#lanes.delete(address);
+    for (const subchannel of subchannels) subchannel.closeSessions(version, connectionError);
+    if (subchannels.every((subchannel) => subchannel.isDisposable())) this.#subchannels.delete(address);
   }
 
   mayStall(address: string): boolean {
-    return "Bun" in globalThis && (this.#lanes.get(address)?.[0]?.firstWindowBytes ?? 0) < SAFE_WINDOW_BYTES;
+    return "Bun" in globalThis &&
+      (this.#subchannels.get(address)?.[0]?.firstWindowBytes ?? 0) < SAFE_WINDOW_BYTES;
   }
 
   drain(): void {
-    for (const lane of [...this.#lanes.values()].flat()) {
-      for (const session of [...lane.sessions]) session.drain("the client is idle");
+    for (const subchannel of [...this.#subchannels.values()].flat()) {
+      for (const session of [...subchannel.sessions]) session.drain("the client is idle");
     }
   }
 
@@ -288,8 +289,10 @@ class PooledTransport implements Http2Transport {
   async close(): Promise<void> {
     const connectionError = clientClosedError();
     this.#closing.abort(connectionError);
-    for (const lanes of this.#lanes.values()) for (const lane of lanes) lane.close(connectionError);
-    this.#lanes.clear();
+    for (const subchannels of this.#subchannels.values()) {
+      for (const subchannel of subchannels) subchannel.close(connectionError);
+    }
+    this.#subchannels.clear();
     await this.#sockets.allClosed();
   }
 
@@ -297,10 +300,10 @@ class PooledTransport implements Http2Transport {
     const connections = { connecting: 0, ready: 0, draining: 0 };
     let streams = 0;
     let waitingCalls = 0;
-    for (const lanes of this.#lanes.values()) {
-      for (const lane of lanes) {
-        waitingCalls += lane.waitingCalls;
-        for (const session of lane.sessions) {
+    for (const subchannels of this.#subchannels.values()) {
+      for (const subchannel of subchannels) {
+        waitingCalls += subchannel.waitingCalls;
+        for (const session of subchannel.sessions) {
           streams += session.streams;
           if (session.state !== "closed") connections[session.state]++;
         }
@@ -309,22 +312,22 @@ class PooledTransport implements Http2Transport {
     return { connections, streams, waitingCalls, sockets: this.#sockets.count };
   }
 
-  #laneOf(endpoint: Endpoint): Lane {
+  #getSubchannel(endpoint: Endpoint): Subchannel {
     const { address } = endpoint;
     const index = endpoint.lane ?? 0;
-    let lanes = this.#lanes.get(address);
-    if (lanes === undefined) {
-      lanes = [];
-      this.#lanes.set(address, lanes);
+    let subchannels = this.#subchannels.get(address);
+    if (subchannels === undefined) {
+      subchannels = [];
+      this.#subchannels.set(address, subchannels);
     }
-    while (lanes.length <= index) lanes.push(this.#newLane(endpoint));
-    return lanes[index] ?? this.#newLane(endpoint);
+    while (subchannels.length <= index) subchannels.push(this.#createSubchannel(endpoint));
+    return subchannels[index] ?? this.#createSubchannel(endpoint);
   }
 
   #sessionConfig({ address, kind }: Endpoint): SessionConfig {
     const { clock } = this.#environment;
     const limits = kind === "pd" ? this.#pdLimits : this.#limits;
-    const target = (): DialTarget | Promise<DialTarget> => this.#targetOf(address, kind);
+    const target = (): DialTarget | Promise<DialTarget> => this.#resolveTarget(address, kind);
     const config = { address, clock, sockets: this.#sockets, target, tls: this.#tls, limits };
     return {
       id: { address, version: ++this.#version },
@@ -334,15 +337,15 @@ class PooledTransport implements Http2Transport {
     };
   }
 
-  #targetOf(address: string, kind: Endpoint["kind"]): DialTarget | Promise<DialTarget> {
+  #resolveTarget(address: string, kind: Endpoint["kind"]): DialTarget | Promise<DialTarget> {
     const { resolve } = this.#options;
     return resolve === undefined ? parseAddress(address) : resolve(address, { kind });
   }
 
-  #newLane(endpoint: Endpoint): Lane {
+  #createSubchannel(endpoint: Endpoint): Subchannel {
     const { address } = endpoint;
     const { clock, random } = this.#environment;
-    return new Lane({
+    return new Subchannel({
       address,
       clock,
       random,
@@ -354,7 +357,7 @@ class PooledTransport implements Http2Transport {
   }
 }
 
-function errorOfUnary(status: WireStatus, responseCount: number, path: string, address: string): unknown {
+function unaryError(status: WireStatus, responseCount: number, path: string, address: string): unknown {
   const { origin, cause, code } = status;
   if (code === GRPC.OK) {
     const error = new TikvError(

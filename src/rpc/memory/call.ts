@@ -15,9 +15,9 @@ import type {
   WireStream,
 } from "../transport.ts";
 
-export interface CallLink {
-  readonly request: PipeLink;
-  readonly response: PipeLink;
+export interface CallNetwork {
+  readonly request: PipeConfig;
+  readonly response: PipeConfig;
   /** `send` returns false once this many messages are undelivered in one direction. */
   readonly windowMessages: number;
   readonly copiesMessages: boolean;
@@ -31,7 +31,7 @@ export interface CallTarget {
   readonly path: string;
   readonly connection: ConnectionId;
   /** The calls on the same connection. */
-  readonly siblings: Set<MemoryCall>;
+  readonly connectionCalls: Set<MemoryCall>;
 }
 
 type ToServer = Uint8Array | "open" | "end" | "cancel";
@@ -41,8 +41,8 @@ const NO_METADATA: Metadata = Object.freeze({});
 
 export class MemoryCall implements WireStream {
   readonly connection: ConnectionId;
-  readonly #siblings: Set<MemoryCall>;
-  readonly #link: CallLink;
+  readonly #connectionCalls: Set<MemoryCall>;
+  readonly #link: CallNetwork;
   readonly #handlers: StreamHandlers;
   readonly #options: WireOptions;
   readonly #toServer: Pipe<ToServer>;
@@ -55,10 +55,10 @@ export class MemoryCall implements WireStream {
   #hasHeaders = false;
   #isClosed = false;
 
-  constructor(target: CallTarget, link: CallLink, handlers: StreamHandlers, options: WireOptions) {
+  constructor(target: CallTarget, link: CallNetwork, handlers: StreamHandlers, options: WireOptions) {
     this.connection = target.connection;
-    this.#siblings = target.siblings;
-    this.#siblings.add(this);
+    this.#connectionCalls = target.connectionCalls;
+    this.#connectionCalls.add(this);
     this.#link = link;
     this.#handlers = handlers;
     this.#options = options;
@@ -94,7 +94,7 @@ export class MemoryCall implements WireStream {
   }
 
   /** Simulates a lost connection: notifies both sides and drops messages in flight. */
-  cut(message: string, cause?: unknown): void {
+  abort(message: string, cause?: unknown): void {
     if (this.#isClosed) return;
     this.#toServer.clear();
     this.#server.disconnect();
@@ -159,7 +159,7 @@ export class MemoryCall implements WireStream {
         const sink = this.#handlers.onLargeMessage(item.length);
         for (let pos = 0; pos < item.length; pos += CHUNK_BYTES) sink(item.subarray(pos, pos + CHUNK_BYTES));
       }
-      this.#server.drained();
+      this.#server.onDrained();
       return;
     }
     const { status } = item;
@@ -206,7 +206,7 @@ export class MemoryCall implements WireStream {
   }
 
   #settle(): void {
-    this.#siblings.delete(this);
+    this.#connectionCalls.delete(this);
     this.#link.onSettled(this);
   }
 
@@ -221,7 +221,7 @@ class MemoryServerCall implements ServerCall {
   readonly metadata: Metadata;
   readonly localAddress: string;
   readonly timeoutMs: number | undefined;
-  readonly #link: CallLink;
+  readonly #link: CallNetwork;
   readonly #toClient: Pipe<ToClient>;
   #handlers: ServerHandlers | undefined;
   // Created lazily, since most services never read the signal.
@@ -230,7 +230,7 @@ class MemoryServerCall implements ServerCall {
   #isDisconnected = false;
   #isBlocked = false;
 
-  constructor(target: CallTarget, options: WireOptions, link: CallLink, toClient: Pipe<ToClient>) {
+  constructor(target: CallTarget, options: WireOptions, link: CallNetwork, toClient: Pipe<ToClient>) {
     this.path = target.path;
     this.localAddress = target.address;
     this.metadata = options.metadata ?? NO_METADATA;
@@ -283,7 +283,7 @@ class MemoryServerCall implements ServerCall {
     this.#controller?.abort(disconnectError());
   }
 
-  drained(): void {
+  onDrained(): void {
     if (!this.#isBlocked || this.#toClient.length > 0 || this.#isFinished) return;
     this.#isBlocked = false;
     this.#guard(() => this.#handlers?.onDrain?.());
@@ -315,9 +315,9 @@ function onExpiredAsync(deadline: Deadline, action: string, callback: (reason: u
   };
 }
 
-export interface PipeLink {
+export interface PipeConfig {
   readonly clock: Clock;
-  /** The next message's latency; with 0 it is delivered through {@linkcode PipeLink.defer}. */
+  /** The next message's latency; with 0 it is delivered through {@linkcode PipeConfig.defer}. */
   delayMs(): number;
   /** Schedules an asynchronous delivery. */
   defer(deliver: () => void): void;
@@ -327,7 +327,7 @@ export interface PipeLink {
 
 /** One direction of an in-memory stream. Delivers items asynchronously and in order. */
 class Pipe<T> {
-  readonly #link: PipeLink;
+  readonly #link: PipeConfig;
   readonly #deliver: (item: T) => void;
   #queue: T[] = [];
   #head = 0;
@@ -337,7 +337,7 @@ class Pipe<T> {
   #isScheduled = false;
   #timer: Timer | undefined;
 
-  constructor(link: PipeLink, deliver: (item: T) => void) {
+  constructor(link: PipeConfig, deliver: (item: T) => void) {
     this.#link = link;
     this.#deliver = deliver;
   }

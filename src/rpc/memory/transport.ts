@@ -6,7 +6,7 @@ import type { Deadline } from "../../async/time/deadline.ts";
 import { EMPTY } from "../../bytes/concat.ts";
 import { TikvError } from "../../errors.ts";
 import { errorOfStatus, GRPC } from "../grpc_status.ts";
-import { type CallLink, MemoryCall } from "./call.ts";
+import { type CallNetwork, MemoryCall } from "./call.ts";
 import { HTTP_STATUS, type Listener, type Service } from "../server.ts";
 import type {
   ConnectionId,
@@ -92,7 +92,7 @@ export class MemoryNetwork {
 
   /** Drops every connection to an address, as a crash would. New connections succeed. */
   cut(address: string): void {
-    for (const call of [...this.#host(address).calls]) call.cut("the connection was lost");
+    for (const call of [...this.#host(address).calls]) call.abort("the connection was lost");
   }
 
   /**
@@ -128,18 +128,18 @@ export class MemoryNetwork {
 
 class MemoryTransport implements Transport {
   readonly #environment: Environment;
-  readonly #hostOf: (address: string) => Host;
+  readonly #getHost: (address: string) => Host;
   readonly #options: MemoryNetworkOptions;
-  readonly #links = new Map<string, CallLink>();
+  readonly #links = new Map<string, CallNetwork>();
   readonly #scheduler: DeliveryScheduler;
   // This transport's calls, by connection.
   readonly #connections = new Map<string, { readonly id: ConnectionId; readonly calls: Set<MemoryCall> }>();
   #isClosed = false;
 
-  constructor(environment: Environment, hostOf: (address: string) => Host, options: MemoryNetworkOptions) {
+  constructor(environment: Environment, getHost: (address: string) => Host, options: MemoryNetworkOptions) {
     this.#environment = environment;
     this.#scheduler = new DeliveryScheduler(environment.clock);
-    this.#hostOf = hostOf;
+    this.#getHost = getHost;
     this.#options = options;
   }
 
@@ -178,13 +178,13 @@ class MemoryTransport implements Transport {
     const { address } = endpoint;
     const connection = this.#connection(endpoint);
     const call = new MemoryCall(
-      { address, path, connection: connection.id, siblings: connection.calls },
+      { address, path, connection: connection.id, connectionCalls: connection.calls },
       this.#link(address),
       handlers,
       options,
     );
-    this.#hostOf(address).calls.add(call);
-    if (this.#isClosed) call.cut("the transport is closed", closedError());
+    this.#getHost(address).calls.add(call);
+    if (this.#isClosed) call.abort("the transport is closed", closedError());
     return call;
   }
 
@@ -212,14 +212,14 @@ class MemoryTransport implements Transport {
     for (const [key, { id, calls }] of [...this.#connections]) {
       if (id.address !== address || id.version > version) continue;
       this.#connections.delete(key);
-      for (const call of [...calls]) call.cut("the connection was closed");
+      for (const call of [...calls]) call.abort("the connection was closed");
     }
   }
 
   close(): Promise<void> {
     this.#isClosed = true;
     for (const { calls } of this.#connections.values()) {
-      for (const call of [...calls]) call.cut("the transport is closed", closedError());
+      for (const call of [...calls]) call.abort("the transport is closed", closedError());
     }
     this.#connections.clear();
     return Promise.resolve();
@@ -230,27 +230,27 @@ class MemoryTransport implements Transport {
     const key = `${lane} ${address}`;
     let connection = this.#connections.get(key);
     if (connection === undefined) {
-      connection = { id: { address, version: ++this.#hostOf(address).versions }, calls: new Set() };
+      connection = { id: { address, version: ++this.#getHost(address).versions }, calls: new Set() };
       this.#connections.set(key, connection);
     }
     return connection;
   }
 
-  #link(address: string): CallLink {
+  #link(address: string): CallNetwork {
     let link = this.#links.get(address);
     if (link !== undefined) return link;
-    const host = this.#hostOf(address);
+    const host = this.#getHost(address);
     const { clock } = this.#environment;
     const { latencyMs = () => 0, copiesMessages = false, windowMessages = Infinity } = this.#options;
     const isHeld = (): boolean => host.state === "silent";
-    const pipeLinkFor = (direction: MemoryLink["direction"]) => {
+    const createPipeConfig = (direction: MemoryLink["direction"]) => {
       const memoryLink: MemoryLink = { address, direction };
       const defer = (deliver: () => void): void => this.#scheduler.defer(deliver);
       return { clock, delayMs: () => latencyMs(memoryLink), defer, isHeld };
     };
     link = {
-      request: pipeLinkFor("request"),
-      response: pipeLinkFor("reply"),
+      request: createPipeConfig("request"),
+      response: createPipeConfig("reply"),
       windowMessages,
       copiesMessages,
       serviceOf: () => host.state === "refusing" ? undefined : serviceWithProbe(host.service),

@@ -6,10 +6,10 @@ import { kindOf, TikvError } from "../../errors.ts";
 import type { BatchEntry } from "../batch/entry.ts";
 import {
   type AmbiguousClose,
-  BatchLanes,
-  type LaneLimits,
-  type LanesOwner,
+  type BatchLimits,
+  BatchStreamPool,
   MAX_BATCH_BYTES,
+  type StreamPoolOwner,
 } from "../batch/lane.ts";
 import {
   type BatchResponses,
@@ -18,7 +18,7 @@ import {
   messageSize,
   readHealthFeedback,
 } from "../batch/wire.ts";
-import { AttemptRecord, type RequestPurpose, type RpcEvent } from "../attempt_record.ts";
+import { AttemptRecord, type RequestTrace, type RpcEvent } from "../attempt_record.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
 import * as COMMANDS from "../commands/descriptors.ts";
 import { GRPC, RpcError, unsentError } from "../grpc_status.ts";
@@ -27,11 +27,11 @@ import { HungRequests, type PendingRequest } from "./hung_requests.ts";
 import type { Clock } from "../../async/time/clock.ts";
 import type { DialTimes } from "../../observe/dial_times.ts";
 import type { Observer } from "../../observe/events.ts";
-import { type MeasuredResponse, readCostOf, storeMsOf } from "../commands/exec_details.ts";
+import { type MeasuredResponse, readCostOf, serverTimeMsOf } from "../commands/exec_details.ts";
 
 export interface ChannelDeps extends Recorders {
   readonly transport: Transport;
-  readonly limits: LaneLimits;
+  readonly limits: BatchLimits;
   readonly maxRequestBytes: number;
   readonly onHealthFeedback: ((address: string, report: HealthFeedback) => void) | undefined;
 }
@@ -45,7 +45,7 @@ export interface ChannelRequest {
   readonly deadline: Deadline;
   readonly priority: number;
   readonly forwardedHost: string | undefined;
-  readonly purpose?: RequestPurpose | undefined;
+  readonly trace?: RequestTrace | undefined;
 }
 
 export interface ChannelStats {
@@ -65,12 +65,12 @@ export interface ChannelStats {
 }
 
 /** The channel to one store address. Routes each command to a batch stream or a unary call. */
-export class StoreChannel implements LanesOwner {
+export class StoreChannel implements StreamPoolOwner {
   readonly address: string;
   readonly #deps: ChannelDeps;
   /** Keyed by size class and forwarded host; "" is for small, direct commands. */
-  readonly #lanes = new Map<string, BatchLanes>();
-  readonly #direct: BatchLanes;
+  readonly #pools = new Map<string, BatchStreamPool>();
+  readonly #directPool: BatchStreamPool;
   #isBatchUnsupported = false;
   // Commands that the store does not implement. They are sent as unary calls, because in a batch they would
   // end the whole stream.
@@ -79,7 +79,7 @@ export class StoreChannel implements LanesOwner {
   #unaryInFlight = 0;
   // In-flight unary calls, tracked only if they are recorded.
   readonly #pendingUnary = new Set<PendingRequest>();
-  readonly #hung = new HungRequests();
+  readonly #hungRequests = new HungRequests();
   #unknownIds = 0;
   #unknownSinceWarning = 0;
   #warnedAt = -Infinity;
@@ -89,7 +89,7 @@ export class StoreChannel implements LanesOwner {
   constructor(address: string, deps: ChannelDeps) {
     this.address = address;
     this.#deps = deps;
-    this.#direct = this.#lanesOf("", undefined);
+    this.#directPool = this.#getOrCreatePool("", undefined);
   }
 
   send(request: ChannelRequest): Promise<unknown> {
@@ -98,23 +98,23 @@ export class StoreChannel implements LanesOwner {
     if (size > this.#deps.maxRequestBytes) return Promise.reject(this.#tooLargeError(request));
     const isBatched = command.batchTag !== undefined && this.#deps.limits.maxBatchSize > 0 &&
       !command.quirks.isUnary && !this.#unaryOnlyCommands.has(command.name);
-    const lanes = isBatched && !this.#isBatchUnsupported ? this.#lanesFor(request, size) : undefined;
-    if (lanes === undefined) return this.#sendUnary(request);
-    return new Promise((resolve, reject) => lanes.submit(request, resolve, reject));
+    const pool = isBatched && !this.#isBatchUnsupported ? this.#selectPool(request, size) : undefined;
+    if (pool === undefined) return this.#sendUnary(request);
+    return new Promise((resolve, reject) => pool.submit(request, resolve, reject));
   }
 
   stats(): ChannelStats {
-    const laneGroups = [...this.#lanes.values()];
-    const sum = (select: (lanes: BatchLanes) => number): number =>
-      laneGroups.reduce((total, lanes) => total + select(lanes), 0);
+    const pools = [...this.#pools.values()];
+    const sum = (select: (pool: BatchStreamPool) => number): number =>
+      pools.reduce((total, pool) => total + select(pool), 0);
     return {
       address: this.address,
-      streams: sum((lanes) => lanes.openStreams),
-      inFlight: sum((lanes) => lanes.inFlight) + this.#unaryInFlight,
-      queued: sum((lanes) => lanes.queued),
-      queuedBytes: sum((lanes) => lanes.queuedBytes),
-      batches: sum((lanes) => lanes.batches),
-      batchedCommands: sum((lanes) => lanes.commands),
+      streams: sum((pool) => pool.openStreams),
+      inFlight: sum((pool) => pool.inFlight) + this.#unaryInFlight,
+      queued: sum((pool) => pool.queued),
+      queuedBytes: sum((pool) => pool.queuedBytes),
+      batches: sum((pool) => pool.batches),
+      batchedCommands: sum((pool) => pool.commands),
       unaryCalls: this.#unaryCalls,
       unknownIds: this.#unknownIds,
       transportLayerLoad: this.#transportLayerLoad,
@@ -133,12 +133,12 @@ export class StoreChannel implements LanesOwner {
 
   /** Half-closes the streams. Requires an idle channel. */
   retire(): void {
-    for (const lanes of this.#lanes.values()) lanes.retire();
+    for (const pool of this.#pools.values()) pool.retire();
   }
 
   /** Fails all batched commands. Unary calls fail when the transport closes. */
   close(cause: TikvError): void {
-    for (const lanes of this.#lanes.values()) lanes.close(cause);
+    for (const pool of this.#pools.values()) pool.close(cause);
   }
 
   onResponses(responses: BatchResponses): void {
@@ -176,8 +176,8 @@ export class StoreChannel implements LanesOwner {
   }
 
   onSettled(entry: BatchEntry, isError: boolean, outcome: unknown): void {
-    const { purpose } = entry;
-    if (!isRecorded(this.#deps, purpose)) return;
+    const { trace } = entry;
+    if (!isRecorded(this.#deps, trace)) return;
     const { command, context, body, plain, startedAt, responseBytes } = entry;
     const sentBytes = context.length + body.length;
     const sentAt = entry.isSent ? entry.sentAt : undefined;
@@ -185,7 +185,7 @@ export class StoreChannel implements LanesOwner {
       address: this.address,
       command,
       plain,
-      purpose,
+      trace,
       startedAt,
       sentAt,
       sentBytes,
@@ -197,12 +197,18 @@ export class StoreChannel implements LanesOwner {
   }
 
   /** Emits `hung-request` events for requests pending longer than the threshold. */
-  emitHung(longerThanMs: number): void {
+  emitHung(thresholdMs: number): void {
     const { observer, clock } = this.#deps;
     if (observer === undefined) return;
     const waiting: PendingRequest[] = [...this.#pendingUnary];
-    for (const lanes of this.#lanes.values()) waiting.push(...lanes.pending());
-    for (const event of this.#hung.find(waiting, { address: this.address, now: clock.now(), longerThanMs })) {
+    for (const pool of this.#pools.values()) waiting.push(...pool.pending());
+    for (
+      const event of this.#hungRequests.find(waiting, {
+        address: this.address,
+        now: clock.now(),
+        thresholdMs,
+      })
+    ) {
       observer(event);
     }
   }
@@ -233,7 +239,7 @@ export class StoreChannel implements LanesOwner {
    */
   async #diagnose(
     entries: readonly BatchEntry[],
-    { errorFor, forwardedHost }: AmbiguousClose,
+    { toError, forwardedHost }: AmbiguousClose,
   ): Promise<void> {
     const { clock } = this.#deps;
     const context = entries.find((entry) => entry.context.length > 0)?.context ?? NO_BYTES;
@@ -248,7 +254,7 @@ export class StoreChannel implements LanesOwner {
       if (error instanceof RpcError && error.kind === "cluster-mismatch") reason = error;
     }
     for (const entry of entries) {
-      entry.reject(reason === undefined ? errorFor(entry) : entry.mismatchError(reason));
+      entry.reject(reason === undefined ? toError(entry) : entry.mismatchError(reason));
     }
   }
 
@@ -272,33 +278,35 @@ export class StoreChannel implements LanesOwner {
   }
 
   /** Selects the batch streams for a request of `size` bytes; undefined if it should be a unary call. */
-  #lanesFor({ command, forwardedHost }: ChannelRequest, size: number): BatchLanes | undefined {
+  #selectPool({ command, forwardedHost }: ChannelRequest, size: number): BatchStreamPool | undefined {
     if (size <= MAX_SMALL_BYTES || command.path === "") {
-      return forwardedHost === undefined ? this.#direct : this.#lanesOf(forwardedHost, forwardedHost);
+      return forwardedHost === undefined
+        ? this.#directPool
+        : this.#getOrCreatePool(forwardedHost, forwardedHost);
     }
     if (size > MAX_BATCH_BYTES || this.#deps.transport.mayStall?.(this.address) === true) return undefined;
     // Large requests have their own streams, so that small ones never queue behind them.
-    const lanes = this.#lanesOf(`large ${forwardedHost ?? ""}`, forwardedHost);
-    return lanes.hasRoomFor(size) ? lanes : undefined;
+    const pool = this.#getOrCreatePool(`large ${forwardedHost ?? ""}`, forwardedHost);
+    return pool.canQueue(size) ? pool : undefined;
   }
 
-  #lanesOf(name: string, forwardedHost: string | undefined): BatchLanes {
-    let lanes = this.#lanes.get(name);
-    if (lanes === undefined) {
+  #getOrCreatePool(name: string, forwardedHost: string | undefined): BatchStreamPool {
+    let pool = this.#pools.get(name);
+    if (pool === undefined) {
       const { transport, clock, limits } = this.#deps;
-      lanes = new BatchLanes({ address: this.address, transport, clock, forwardedHost }, limits, this);
-      this.#lanes.set(name, lanes);
+      pool = new BatchStreamPool({ address: this.address, transport, clock, forwardedHost }, limits, this);
+      this.#pools.set(name, pool);
     }
-    return lanes;
+    return pool;
   }
 
   /** Sends a unary call and records it like a batched command. */
   async #sendUnary(request: ChannelRequest): Promise<unknown> {
     const { clock } = this.#deps;
-    const { command, purpose, context, body } = request;
-    if (!isRecorded(this.#deps, purpose)) return await this.#unary(request);
+    const { command, trace, context, body } = request;
+    if (!isRecorded(this.#deps, trace)) return await this.#unary(request);
     const startedAt = clock.now();
-    const waiting: PendingRequest = { command, purpose, startedAt };
+    const waiting: PendingRequest = { command, trace, startedAt };
     this.#pendingUnary.add(waiting);
     const received = { bytes: 0 };
     let isError = true;
@@ -337,13 +345,13 @@ export class StoreChannel implements LanesOwner {
       );
     }
     // As with batches, fill one connection before using the next.
-    const lane = Math.floor(this.#unaryInFlight / UNARY_LANE_CAPACITY) % limits.lanes;
+    const connIndex = Math.floor(this.#unaryInFlight / UNARY_CALLS_PER_CONNECTION) % limits.poolSize;
     this.#unaryCalls++;
     this.#unaryInFlight++;
-    request.purpose?.onSent?.();
+    request.trace?.onSent?.();
     try {
       const response = await transport.unary(
-        { address: this.address, kind: "store", lane },
+        { address: this.address, kind: "store", lane: connIndex },
         command.path,
         encodeUnaryRequest(context, body),
         {
@@ -396,7 +404,7 @@ interface FinishedAttempt {
   readonly command: Descriptor<unknown, unknown>;
   readonly address: string;
   readonly plain: unknown;
-  readonly purpose: RequestPurpose | undefined;
+  readonly trace: RequestTrace | undefined;
   readonly startedAt: number;
   /** Absent if it was never sent. */
   readonly sentAt: number | undefined;
@@ -420,27 +428,27 @@ export interface Recorders {
 }
 
 /** Whether an observer or the request itself needs an attempt record. */
-export function isRecorded({ observer }: Recorders, purpose: RequestPurpose | undefined): boolean {
-  return observer !== undefined || purpose?.times !== undefined || purpose?.records !== undefined;
+export function isRecorded({ observer }: Recorders, trace: RequestTrace | undefined): boolean {
+  return observer !== undefined || trace?.times !== undefined || trace?.records !== undefined;
 }
 
 /** Creates the record of an attempt and passes it to its consumers. */
 function recordAttempt(end: FinishedAttempt, recorders: Recorders): void {
-  const { address, startedAt, purpose, isError, outcome } = end;
+  const { address, startedAt, trace, isError, outcome } = end;
   const now = recorders.clock.now();
-  const event = eventOf(end, { now, zone: recorders.zone });
-  purpose?.records?.push(new AttemptRecord(event, isError ? undefined : outcome as MeasuredResponse));
-  purpose?.times?.addRequest({ ...event, connectMs: recorders.dials?.dialMs(address, startedAt, now) });
+  const event = createRpcEvent(end, { now, zone: recorders.zone });
+  trace?.records?.push(new AttemptRecord(event, isError ? undefined : outcome as MeasuredResponse));
+  trace?.times?.addRequest({ ...event, connectMs: recorders.dials?.dialMs(address, startedAt, now) });
   recorders.observer?.(event);
 }
 
-function eventOf(
+function createRpcEvent(
   end: FinishedAttempt,
   { now, zone }: { readonly now: number; readonly zone: string | undefined },
 ): RpcEvent {
-  const { command, address, purpose = NO_PURPOSE, startedAt, sentAt = now, isError, outcome } = end;
-  const storeZone = purpose.storeLabels?.get("zone");
-  const { operation, storeId, regionId, forwardedHost, source, reader, isStaleRead } = purpose;
+  const { command, address, trace = EMPTY_TRACE, startedAt, sentAt = now, isError, outcome } = end;
+  const storeZone = trace.storeLabels?.get("zone");
+  const { operation, storeId, regionId, forwardedHost, source, reader, isStaleRead } = trace;
   const readKeys = isError ? undefined : command.quirks.keysRead?.(outcome);
   return {
     type: "rpc",
@@ -454,7 +462,7 @@ function eventOf(
     storeId,
     regionId,
     queueMs: sentAt - startedAt,
-    storeMs: isError ? undefined : storeMsOf(outcome),
+    storeMs: isError ? undefined : serverTimeMsOf(outcome),
     sentBytes: end.sentBytes,
     answerBytes: end.responseBytes,
     forwardedTo: forwardedHost,
@@ -468,10 +476,10 @@ function eventOf(
   };
 }
 
-const NO_PURPOSE: RequestPurpose = {};
+const EMPTY_TRACE: RequestTrace = {};
 
 /** Unary calls per connection before the next is used. Servers often limit concurrent streams to 100. */
-const UNARY_LANE_CAPACITY = 100;
+const UNARY_CALLS_PER_CONNECTION = 100;
 
 const WARNING_INTERVAL_MS = 1_000;
 

@@ -12,7 +12,7 @@ import { GRPC, RpcError, unsentError } from "../grpc_status.ts";
 import type { BatchWaitSettings } from "../batch/wait.ts";
 import type { HealthFeedback } from "../batch/wire.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
-import type { RequestPurpose } from "../attempt_record.ts";
+import type { RequestTrace } from "../attempt_record.ts";
 import type { InterceptedCall, Interceptor } from "../../observe/interceptor.ts";
 import {
   type ChannelDeps,
@@ -73,7 +73,7 @@ export interface StoreRequest<I> {
   readonly plain: I;
 }
 
-export interface StoreCallOptions extends RequestPurpose {
+export interface StoreCallOptions extends RequestTrace {
   readonly deadline: Deadline;
   /** The operation's signal, for interceptors. It may differ from the deadline's. */
   readonly signal?: AbortSignal | undefined;
@@ -99,7 +99,7 @@ export class StoreClient {
   #sweepTimer: Timer | undefined;
   #hungCheckTimer: Timer | undefined;
   /** Callbacks that cancel the calls currently inside interceptors. */
-  readonly #intercepted = new Set<(reason: unknown) => void>();
+  readonly #interceptedCalls = new Set<(reason: unknown) => void>();
   #isClosed = false;
 
   constructor(options: StoreClientOptions) {
@@ -113,7 +113,7 @@ export class StoreClient {
       transport,
       clock: environment.clock,
       limits: {
-        lanes: settings.connectionsPerStore,
+        poolSize: settings.connectionsPerStore,
         maxBatchSize: settings.maxBatchSize,
         maxInFlight: settings.maxInFlightRequests,
         maxQueuedBytes: settings.maxQueuedBytes ?? 64 * 1024 * 1024,
@@ -126,7 +126,7 @@ export class StoreClient {
       zone: settings.labels?.get("zone"),
       onHealthFeedback,
     };
-    this.#ttlChecks = new TtlChecks((address, request) => this.#channelOf(address).send(request));
+    this.#ttlChecks = new TtlChecks((address, request) => this.#getChannel(address).send(request));
   }
 
   /**
@@ -146,7 +146,11 @@ export class StoreClient {
       );
       const call = (callOptions: StoreCallOptions): Promise<O> =>
         this.#callOnce(store, command, request, callOptions);
-      return this.#collapse(key, { what: `call ${command.name} at ${store.address}`, options, call });
+      return this.#collapse(key, {
+        timestampCheck: `call ${command.name} at ${store.address}`,
+        options,
+        call,
+      });
     }
     return this.#callOnce(store, command, request, options);
   }
@@ -182,7 +186,7 @@ export class StoreClient {
     const cause = closedError();
     for (const channel of this.#channels.values()) channel.close(cause);
     this.#channels.clear();
-    for (const abort of [...this.#intercepted]) abort(cause);
+    for (const abort of [...this.#interceptedCalls]) abort(cause);
   }
 
   #callOnce<I, O>(
@@ -216,8 +220,8 @@ export class StoreClient {
       const ts = command.timestamp?.(request.plain) ?? 0n;
       if (ts > time.last) {
         this.#deps.observer?.({ type: "timestamp-check", operation: options.operation });
-        const what = { name: command.name, ts, address: store.address };
-        return assertNotFutureTs(time, what, options.deadline)
+        const timestampCheck = { name: command.name, ts, address: store.address };
+        return assertNotFutureTs(time, timestampCheck, options.deadline)
           .then(() => this.#send(store, command, request, options));
       }
     }
@@ -230,18 +234,18 @@ export class StoreClient {
       priority: options.priority ?? 0,
       forwardedHost: options.forwardedHost,
       // Keep the options only if needed: if they were retained for every request, V8 would pretenure them.
-      purpose: isRecorded(this.#deps, options) || options.onSent !== undefined ? options : undefined,
+      trace: isRecorded(this.#deps, options) || options.onSent !== undefined ? options : undefined,
     };
     if (command.quirks.needsTtl && this.#settings.apiVersion === "v1ttl") {
       return this.#sendAfterTtlCheck(store.address, outgoing) as Promise<O>;
     }
-    const channel = this.#channelOf(store.address);
+    const channel = this.#getChannel(store.address);
     return channel.send(outgoing) as Promise<O>;
   }
 
   async #sendAfterTtlCheck(address: string, request: ChannelRequest): Promise<unknown> {
     await this.#ttlChecks.assertEnabled(address, request);
-    return await this.#channelOf(address).send(request);
+    return await this.#getChannel(address).send(request);
   }
 
   /**
@@ -250,15 +254,15 @@ export class StoreClient {
    */
   #collapse<O>(
     key: string,
-    { what, options, call }: {
-      readonly what: string;
+    { timestampCheck, options, call }: {
+      readonly timestampCheck: string;
       readonly options: StoreCallOptions;
       readonly call: (options: StoreCallOptions) => Promise<O>;
     },
   ): Promise<O> {
     return this.#collapsedCalls.run(key, {
       deadline: options.deadline,
-      action: what,
+      action: timestampCheck,
       // The shared RPC is cancelled only when its last waiter cancels.
       run: (signal) =>
         call({ ...options, deadline: Deadline.after(this.#deps.clock, COLLAPSED_TIMEOUT_MS, signal) }),
@@ -313,10 +317,10 @@ export class StoreClient {
       };
       const cleanup = (): void => {
         stop();
-        this.#intercepted.delete(abort);
+        this.#interceptedCalls.delete(abort);
       };
       let stop = (): void => {};
-      this.#intercepted.add(abort);
+      this.#interceptedCalls.add(abort);
       // Expire slightly later than the request itself, so that its more precise timeout error is reported.
       const { clock, at, signal, startedAt } = options.deadline;
       const graceDeadline = new Deadline(clock, at + GRACE_MS, signal, startedAt);
@@ -334,7 +338,7 @@ export class StoreClient {
     });
   }
 
-  #channelOf(address: string): StoreChannel {
+  #getChannel(address: string): StoreChannel {
     if (this.#isClosed) throw closedError();
     return this.#channels.get(address) ?? this.#open(address);
   }
@@ -374,15 +378,15 @@ export class StoreClient {
     if (this.#channels.size > 0) this.#scheduleSweep();
   }
 
-  #retire(idle: readonly StoreChannel[]): void {
+  #retire(idleChannels: readonly StoreChannel[]): void {
     const { clock, observer } = this.#deps;
     const startedAt = clock.now();
-    for (const channel of idle) {
+    for (const channel of idleChannels) {
       this.#channels.delete(channel.address);
       channel.retire();
     }
-    if (idle.length > 0) {
-      observer?.({ type: "idle-close", stores: idle.length, durationMs: clock.now() - startedAt });
+    if (idleChannels.length > 0) {
+      observer?.({ type: "idle-close", stores: idleChannels.length, durationMs: clock.now() - startedAt });
     }
   }
 

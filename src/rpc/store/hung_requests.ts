@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { ClientEvent } from "../../observe/events.ts";
-import type { RequestPurpose } from "../attempt_record.ts";
+import type { RequestTrace } from "../attempt_record.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
 
 export interface PendingRequest {
   readonly command: Descriptor<unknown, unknown>;
-  readonly purpose: RequestPurpose | undefined;
+  readonly trace: RequestTrace | undefined;
   readonly startedAt: number;
 }
 
@@ -22,16 +22,16 @@ export class HungRequests {
 
   find(
     pending: Iterable<PendingRequest>,
-    { address, now, longerThanMs }: {
+    { address, now, thresholdMs }: {
       readonly address: string;
       readonly now: number;
-      readonly longerThanMs: number;
+      readonly thresholdMs: number;
     },
   ): HungEvent[] {
     const hungByMethod = new Map<string, { oldest: PendingRequest; count: number }>();
     for (const request of pending) {
       const { command: { name, isLong }, startedAt } = request;
-      if (now - startedAt < (isLong === true ? LONG_FACTOR : 1) * longerThanMs) continue;
+      if (now - startedAt < (isLong === true ? LONG_COMMAND_FACTOR : 1) * thresholdMs) continue;
       const group = hungByMethod.get(name);
       if (group === undefined) hungByMethod.set(name, { oldest: request, count: 1 });
       else {
@@ -45,7 +45,7 @@ export class HungRequests {
       const waitedMs = now - oldest.startedAt;
       if (waitedMs < 2 * (this.#reported.get(method) ?? 0)) continue;
       this.#reported.set(method, waitedMs);
-      const { operation, storeId, regionId } = oldest.purpose ?? {};
+      const { operation, storeId, regionId } = oldest.trace ?? {};
       events.push({
         type: "hung-request",
         method,
@@ -62,4 +62,4 @@ export class HungRequests {
 }
 
 /** Multiplies the threshold for commands that process a whole region. */
-const LONG_FACTOR = 10;
+const LONG_COMMAND_FACTOR = 10;

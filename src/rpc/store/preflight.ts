@@ -11,7 +11,7 @@ import * as COMMANDS from "../commands/descriptors.ts";
 import type { ResponseOf } from "../commands/table.ts";
 import { encodeRegionContext } from "../commands/context.ts";
 import type { ChannelRequest } from "./channel.ts";
-import { type Capability, requirement, supports } from "../server_version.ts";
+import { type Capability, describeRequirement, supports } from "../server_version.ts";
 
 /** The timestamp oracle. */
 export interface ClusterTime {
@@ -132,7 +132,7 @@ export function versionError(
     .find(({ version }) => !supports(version, capability));
   if (outdatedStore === undefined) return undefined;
   const { id, address, version } = outdatedStore;
-  const message = requirement(capability, { node: `store ${id ?? address}`, version });
+  const message = describeRequirement(capability, { node: `store ${id ?? address}`, version });
   return unsentError("unsupported", message, {
     code: GRPC.UNIMPLEMENTED,
     context: { method, address, ...id === undefined ? {} : { storeId: id } },

@@ -5,7 +5,7 @@ import { TikvError } from "../../errors.ts";
 import type { Session } from "../../plan/dispatch.ts";
 import type { RegionRequest, RequestOptions } from "../../region/request.ts";
 import { trafficOf } from "../../region/traffic.ts";
-import { type AttemptRecord, measuredOf } from "../../rpc/attempt_record.ts";
+import { type AttemptRecord, findAttemptRecord } from "../../rpc/attempt_record.ts";
 import { MAX_TS, type Timestamp } from "../../types.ts";
 import { keyErrorOf } from "../locks/key_error.ts";
 import type { LockClock } from "../locks/lock_clock.ts";
@@ -139,7 +139,7 @@ async function sendRecorded<R>(
     details.addReply(request.command.name, {
       attempts: operation.attempts - initialAttempts,
       durationMs: clock.now() - sentAt,
-      reply: typeof response === "object" ? measuredOf(response as object, records) : undefined,
+      reply: typeof response === "object" ? findAttemptRecord(response as object, records) : undefined,
     });
   }
 }

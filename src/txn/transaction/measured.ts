@@ -6,7 +6,7 @@ import type { RequestSender } from "../../plan/dispatch.ts";
 import type { Region } from "../../region/cache/region.ts";
 import { type RegionRequest, STALE } from "../../region/send.ts";
 import { trafficOf } from "../../region/traffic.ts";
-import { type AttemptRecord, measuredOf } from "../../rpc/attempt_record.ts";
+import { type AttemptRecord, findAttemptRecord } from "../../rpc/attempt_record.ts";
 import type { WriteLockResolver } from "../identity.ts";
 import type { TransactionDetails, TransactionStep } from "./details.ts";
 import type { TxnSession } from "../session.ts";
@@ -95,7 +95,7 @@ function measuredSender(
         response = await sender.send(region, request, operation);
         return response;
       } finally {
-        recordResponse(response === STALE ? undefined : measuredOf(response as object, records));
+        recordResponse(response === STALE ? undefined : findAttemptRecord(response as object, records));
         details.addTraffic(trafficOf(records));
         if (request.units !== undefined) details.addUnits(request.units);
       }

@@ -20,7 +20,7 @@ import {
   type ViewRange,
 } from "../../codec/coding.ts";
 import { checkBoolean, checkCallOptions, checkNames, checkNumber, namesOf } from "../../config/checks.ts";
-import { addToCounter, type Changed, type CountOf, resolveStep } from "../../codec/counter.ts";
+import { addToCounter, type Changed, type CountOf, resolveDelta } from "../../codec/counter.ts";
 import { isVersioned } from "../../codec/schema_codec.ts";
 import { checkScanOptions, remainingRange } from "../../plan/scan_options.ts";
 import { TypedReader } from "../../plan/typed_reader.ts";
@@ -275,7 +275,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
 
   increment(key: KeyIn<K>, by?: CountOf<V>, options?: UpdateOptions): Promise<CountOf<V>> {
     const change = (value: ValueOut<V> | undefined): ValueIn<V> => {
-      const step = resolveStep(by, (value) => this.#coding.encodeValue(value));
+      const step = resolveDelta(by, (value) => this.#coding.encodeValue(value));
       return addToCounter(value, step) as ValueIn<V>;
     };
     return this.#update("txn.increment", { key, change, options }) as Promise<CountOf<V>>;

@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type ClientOptions, connect } from "../../../mod.ts";
 import { fault, ManualClock, Playground } from "../../../src/playground/mod.ts";
-import { URGENT } from "../../../src/rpc/batch/lane.ts";
+import { HIGH_TASK_PRIORITY } from "../../../src/rpc/batch/lane.ts";
 import { ScriptedStore } from "../../helpers/scripted_store.ts";
 
 /** Returns the batch sizes of 40 gets that start `gapMs` apart, with a store latency of 20 ms. */
@@ -113,7 +113,7 @@ test("[RPC-015] a high-priority command flushes the pending batch immediately", 
   const delayedCall = store.get(1);
   await store.settle();
   assert.deepEqual(sizesOf(store), []);
-  assert.deepEqual(await Promise.all([delayedCall, store.get(2, { priority: URGENT })]), [1, 2]);
+  assert.deepEqual(await Promise.all([delayedCall, store.get(2, { priority: HIGH_TASK_PRIORITY })]), [1, 2]);
   assert.deepEqual(sizesOf(store), [2]);
 });
 

@@ -37,7 +37,7 @@ function changesOf(rows: readonly Event_Row[], checkpointTs = 10n): readonly [st
     emitted.push(`${commitTs}:${value === undefined ? "-" : utf8Decode(value)}`);
   });
   let outcome = "";
-  for (const item of rows) outcome = matcher.take(item);
+  for (const item of rows) outcome = matcher.processRow(item);
   return [emitted, outcome];
 }
 
@@ -55,9 +55,9 @@ test("a transaction that exceeds the memory budget is dropped, and its commitTs 
     const budget = { freeBytes: 25_000 };
     const emitted: bigint[] = [];
     const matcher = new RowMatcher(10n, ({ commitTs }) => emitted.push(commitTs), budget);
-    for (const item of [...rows, ...small]) assert.notEqual(matcher.take(item), "lost-prewrite");
-    assert.deepEqual([emitted, matcher.missedTs, budget.freeBytes], [[22n], missedTs, 25_000]);
-    matcher.take(row("PREWRITE", 30n, { value }));
+    for (const item of [...rows, ...small]) assert.notEqual(matcher.processRow(item), "lost-prewrite");
+    assert.deepEqual([emitted, matcher.minDroppedCommitTs, budget.freeBytes], [[22n], missedTs, 25_000]);
+    matcher.processRow(row("PREWRITE", 30n, { value }));
     matcher.close();
     assert.equal(budget.freeBytes, 25_000);
   }
@@ -114,7 +114,14 @@ test("rollbacks and commits at or before the checkpoint emit no change", () => {
 });
 
 function change(commitTs: bigint, startTs: bigint, key = "k"): RowChange {
-  return { key: utf8Encode(key), value: utf8Encode("v"), oldValue: undefined, commitTs, startTs, source: 0n };
+  return {
+    key: utf8Encode(key),
+    value: utf8Encode("v"),
+    oldValue: undefined,
+    commitTs,
+    startTs,
+    txnSource: 0n,
+  };
 }
 
 test("pending changes are grouped by transaction, ordered and deduplicated", () => {
@@ -161,17 +168,17 @@ test("the frontier follows region boundaries without gaps, and a merge takes the
   const frontier = new Frontier([range("a", "m"), range("p", "")], 5n);
   const [first, last] = frontier.all();
   assert.ok(first !== undefined && last !== undefined);
-  frontier.fit(first, range("", "e"));
-  frontier.fit(last, range("p", "t"));
+  frontier.alignToRegion(first, range("", "e"));
+  frontier.alignToRegion(last, range("p", "t"));
   assert.equal(formatFrontier(frontier), "a-e:5 e-m:5 p-t:5 t-:5");
   first.ts = 9n;
   const second = frontier.all()[1];
   assert.ok(second !== undefined);
   second.ts = 7n;
   assert.equal(frontier.minTs, 5n);
-  frontier.fit(first, range("", "h"));
+  frontier.alignToRegion(first, range("", "h"));
   assert.equal(formatFrontier(frontier), "a-h:7 h-m:7 p-t:5 t-:5");
-  frontier.fit(first, range("", ""));
+  frontier.alignToRegion(first, range("", ""));
   assert.equal(formatFrontier(frontier), "a-m:7 p-t:5 t-:5");
 });
 

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Client, codec } from "../../../mod.ts";
-import { Reservations } from "../../../src/collection/reservations.ts";
+import { UniqueKeyReservations } from "../../../src/collection/reservations.ts";
 import { defineCollection, type TransactionRunner } from "../../../src/collection/mod.ts";
 import { withAdapterFixture } from "../../helpers/virtual_cluster.ts";
 import { schemaOf } from "../../helpers/function_schema.ts";
@@ -188,7 +188,7 @@ test("Reservations calls onFull once at capacity and keeps its existing entries"
     value: Uint8Array.of(owner),
   });
   let reports = 0;
-  const reservations = new Reservations(() => reports++, 8);
+  const reservations = new UniqueKeyReservations(() => reports++, 8);
   const keys = Array.from({ length: 10 }, (_, i) => i);
   assert.deepEqual(keys.map((key) => (reservations.add(entry(key)), reports)), [
     0,

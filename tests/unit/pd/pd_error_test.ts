@@ -6,8 +6,8 @@ import { ErrorType } from "../../../gen/pdpb_pb.ts";
 import { TikvError } from "../../../src/errors.ts";
 import {
   actionOf,
-  errorOfHeader,
   hasPdMessage,
+  headerToError,
   isUnimplemented,
   mayHaveApplied,
   withPdKind,
@@ -30,8 +30,8 @@ function status(
 }
 
 test("[PD-013] each pdpb.ErrorType maps to an error kind and a retry action", () => {
-  assert.equal(errorOfHeader(undefined, CALL_CONTEXT), undefined);
-  assert.equal(errorOfHeader({ type: ErrorType.OK, message: "" }, CALL_CONTEXT), undefined);
+  assert.equal(headerToError(undefined, CALL_CONTEXT), undefined);
+  assert.equal(headerToError({ type: ErrorType.OK, message: "" }, CALL_CONTEXT), undefined);
   const rows = {
     UNKNOWN: ["server", "fail"],
     NOT_BOOTSTRAPPED: ["region-unavailable", "follow"],
@@ -48,13 +48,13 @@ test("[PD-013] each pdpb.ErrorType maps to an error kind and a retry action", ()
   } as const;
   assert.deepEqual(Object.keys(rows), Object.keys(ErrorType).filter((name) => name !== "OK"));
   for (const [name, [kind, action]] of Object.entries(rows)) {
-    const error = errorOfHeader({ type: ErrorType[name as keyof typeof rows], message: "why" }, CALL_CONTEXT);
+    const error = headerToError({ type: ErrorType[name as keyof typeof rows], message: "why" }, CALL_CONTEXT);
     assert.equal(error?.kind, kind, name);
     assert.equal(error?.code, name);
     assert.equal(actionOf(error), action, name);
     assert.equal(error?.message, `RPC error (GetStore to pd:2379): PD returned ${name}: why`);
   }
-  const unknown = errorOfHeader({ type: 99, message: "new" }, CALL_CONTEXT);
+  const unknown = headerToError({ type: 99, message: "new" }, CALL_CONTEXT);
   assert.deepEqual([unknown?.kind, unknown?.code], ["server", "UNKNOWN"]);
 });
 
@@ -92,12 +92,12 @@ test("[PD-035] [TRAP-48] PD error messages are matched only if the error code is
   ) {
     assert.equal(hasPdMessage(status(GRPC.UNKNOWN, text), "leader-changed"), true, text);
     assert.equal(actionOf(status(GRPC.UNKNOWN, text)), "follow");
-    assert.equal(actionOf(errorOfHeader({ type: ErrorType.UNKNOWN, message: text }, CALL_CONTEXT)), "follow");
+    assert.equal(actionOf(headerToError({ type: ErrorType.UNKNOWN, message: text }, CALL_CONTEXT)), "follow");
     assert.equal(hasPdMessage(status(GRPC.PERMISSION_DENIED, text), "leader-changed"), false, text);
     assert.equal(hasPdMessage(status(GRPC.UNKNOWN, text, "transport"), "leader-changed"), false, text);
     assert.equal(
       hasPdMessage(
-        errorOfHeader({ type: ErrorType.INVALID_VALUE, message: text }, CALL_CONTEXT),
+        headerToError({ type: ErrorType.INVALID_VALUE, message: text }, CALL_CONTEXT),
         "leader-changed",
       ),
       false,
@@ -124,13 +124,13 @@ test("transient etcd and microservice errors are retried, and only etcd errors l
     for (
       const error of [
         status(GRPC.UNKNOWN, text),
-        errorOfHeader({ type: ErrorType.UNKNOWN, message: text }, CALL_CONTEXT),
+        headerToError({ type: ErrorType.UNKNOWN, message: text }, CALL_CONTEXT),
       ]
     ) {
       assert.equal(actionOf(error), action, text);
       assert.equal(mayHaveApplied(error), isUndetermined, text);
     }
-    const typedError = errorOfHeader({ type: ErrorType.INVALID_VALUE, message: text }, CALL_CONTEXT);
+    const typedError = headerToError({ type: ErrorType.INVALID_VALUE, message: text }, CALL_CONTEXT);
     assert.deepEqual([actionOf(typedError), mayHaveApplied(typedError)], ["fail", false], text);
   }
 });
@@ -146,7 +146,7 @@ test("a write may have been applied unless PD rejected it or it was not sent", (
   assert.equal(mayHaveApplied(status(GRPC.UNKNOWN)), false);
   assert.equal(mayHaveApplied(status(GRPC.PERMISSION_DENIED)), false);
   assert.equal(
-    mayHaveApplied(errorOfHeader({ type: ErrorType.INVALID_VALUE, message: "" }, CALL_CONTEXT)),
+    mayHaveApplied(headerToError({ type: ErrorType.INVALID_VALUE, message: "" }, CALL_CONTEXT)),
     false,
   );
 });

@@ -5,10 +5,10 @@ import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
-import { NEWER_PD_RPCS } from "../../../src/pd/connection/rpc_versions.ts";
+import { CAPABILITY_BY_RPC } from "../../../src/pd/connection/rpc_versions.ts";
 import { REGION_ROLLBACK, SHARED_LOCKS } from "../../../src/rpc/capabilities.ts";
 import { COMMANDS } from "../../../src/rpc/commands/table.ts";
-import { requirement, supports } from "../../../src/rpc/server_version.ts";
+import { describeRequirement, supports } from "../../../src/rpc/server_version.ts";
 
 test("supports() compares versions numerically and handles backports per major version", () => {
   const supportedVersions = [
@@ -51,7 +51,7 @@ test("an unknown version is assumed to support every capability except those who
 test("requirement() reports the minimum version for the server's major version", () => {
   assert.deepEqual(
     ["7.5.1", "8.5.5", "9.0.0-beta.1"].map((version) =>
-      requirement(SHARED_LOCKS, { node: "store 4", version })
+      describeRequirement(SHARED_LOCKS, { node: "store 4", version })
     ),
     [
       "TiKV 8.5.6 or later is required for shared locks, but store 4 runs 7.5.1",
@@ -80,7 +80,7 @@ test("every PD RPC that the client calls is either in PD 7.5 or has a minimum ve
     .flatMap((file) =>
       [...readFileSync(join(source, file), "utf8").matchAll(PD_RPC)].map(([, name]) => name)
     );
-  assert.deepEqual([...new Set(calledRpcs)].sort(), [...IN_PD_7_5, ...Object.keys(NEWER_PD_RPCS)].sort());
+  assert.deepEqual([...new Set(calledRpcs)].sort(), [...IN_PD_7_5, ...Object.keys(CAPABILITY_BY_RPC)].sort());
 });
 
 const PD_RPC = /compact\.(?:PD|Keyspace|MetaStorage|ResourceManager|TSO)_(\w+)/g;

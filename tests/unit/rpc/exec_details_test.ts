@@ -5,13 +5,13 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { create, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
 import { ExecDetailsV2Schema } from "../../../gen/kvrpcpb_pb.ts";
-import { readCostOf, storeMsOf } from "../../../src/rpc/commands/exec_details.ts";
+import { readCostOf, serverTimeMsOf } from "../../../src/rpc/commands/exec_details.ts";
 
 function read(init: MessageInitShape<typeof ExecDetailsV2Schema>): unknown {
   const execDetailsV2 = create(ExecDetailsV2Schema, init);
   const response = { execDetailsV2Bytes: toBinary(ExecDetailsV2Schema, execDetailsV2) };
-  assert.equal(storeMsOf({ execDetailsV2 }), storeMsOf(response));
-  return { storeMs: storeMsOf(response), ...readCostOf(response) };
+  assert.equal(serverTimeMsOf({ execDetailsV2 }), serverTimeMsOf(response));
+  return { storeMs: serverTimeMsOf(response), ...readCostOf(response) };
 }
 
 test("[OBS-041] durations come from TimeDetailV2, with TimeDetail as the fallback for older stores", () => {

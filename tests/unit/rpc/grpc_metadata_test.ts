@@ -7,14 +7,14 @@ import {
   decodeGrpcMessage,
   encodeGrpcMessage,
   formatGrpcTimeout,
-  metadataOfHeaders,
+  headersToMetadata,
+  parseGrpcStatus,
   parseGrpcTimeout,
-  statusOfHeaders,
 } from "../../../src/rpc/grpc_metadata.ts";
 
 test("metadataOfHeaders() drops pseudo-headers, joins repeated values and leaves -bin values encoded", () => {
   assert.deepEqual(
-    metadataOfHeaders({ ":status": 200, "a": "1", "b": ["x", "y"], "c-bin": "AAE=", "d": undefined }),
+    headersToMetadata({ ":status": 200, "a": "1", "b": ["x", "y"], "c-bin": "AAE=", "d": undefined }),
     { "a": "1", "b": "x, y", "c-bin": "AAE=" },
   );
 });
@@ -46,13 +46,13 @@ test("assertMetadata() rejects invalid or reserved names and invalid values", ()
 });
 
 test("statusOfHeaders() parses the code and message, and maps an invalid code to UNKNOWN", () => {
-  assert.deepEqual(statusOfHeaders({ "grpc-status": "0" }), { code: 0, message: "" });
-  assert.deepEqual(statusOfHeaders({ "grpc-status": "14", "grpc-message": "no%20leader" }), {
+  assert.deepEqual(parseGrpcStatus({ "grpc-status": "0" }), { code: 0, message: "" });
+  assert.deepEqual(parseGrpcStatus({ "grpc-status": "14", "grpc-message": "no%20leader" }), {
     code: 14,
     message: "no leader",
   });
-  assert.deepEqual(statusOfHeaders({ "grpc-status": "-1" }), { code: 2, message: "" });
-  assert.equal(statusOfHeaders({ "content-type": "text/html" }), undefined);
+  assert.deepEqual(parseGrpcStatus({ "grpc-status": "-1" }), { code: 2, message: "" });
+  assert.equal(parseGrpcStatus({ "content-type": "text/html" }), undefined);
 });
 
 test("encodeGrpcMessage() and decodeGrpcMessage() round-trip", () => {

@@ -7,8 +7,8 @@ import { test } from "node:test";
 import { create, toBinary } from "@bufbuild/protobuf";
 import { BatchCommandsResponseSchema } from "../../../../gen/tikvpb_pb.ts";
 import { Deadline } from "../../../../src/async/time/deadline.ts";
-import { BatchLanes } from "../../../../src/rpc/batch/lane.ts";
-import { returnBuffer, takeBuffer } from "../../../../src/rpc/batch/stream.ts";
+import { BatchStreamPool } from "../../../../src/rpc/batch/lane.ts";
+import { acquireBuffer, releaseBuffer } from "../../../../src/rpc/batch/stream.ts";
 import { COMMANDS } from "../../../../src/rpc/commands/table.ts";
 import type { StreamHandlers } from "../../../../src/rpc/transport.ts";
 import { ManualClock } from "../../../../src/testing/mod.ts";
@@ -20,7 +20,7 @@ const EMPTY_BYTES = new Uint8Array();
 async function sendGets(
   count: number,
   signal?: AbortSignal,
-): Promise<{ lanes: BatchLanes; results: Promise<number[]>[]; handlers: StreamHandlers }> {
+): Promise<{ lanes: BatchStreamPool; results: Promise<number[]>[]; handlers: StreamHandlers }> {
   const clock = new ManualClock();
   const streams: StreamHandlers[] = [];
   const transport = {
@@ -29,9 +29,15 @@ async function sendGets(
       return { send: () => true, end: () => {}, cancel: () => {} };
     },
   };
-  const limits = { lanes: 1, maxBatchSize: 128, maxInFlight: 128, maxQueuedBytes: 1e6, maxMessageBytes: 1e7 };
+  const limits = {
+    poolSize: 1,
+    maxBatchSize: 128,
+    maxInFlight: 128,
+    maxQueuedBytes: 1e6,
+    maxMessageBytes: 1e7,
+  };
   const owner = { onResponses: () => {}, onBatch: () => {}, onSettled: () => {} };
-  const lanes = new BatchLanes(
+  const lanes = new BatchStreamPool(
     { address: "store", transport: transport as never, clock },
     limits,
     owner as never,
@@ -75,10 +81,10 @@ const range = (from: number, to: number): number[] =>
 test("a message's buffer is not reused until all its responses are delivered, even if more messages arrive and the stream closes", async () => {
   const { lanes, results, handlers } = await sendGets(24);
   for (const ids of [range(1, 8), range(9, 16), [17], range(18, 24)]) respond(handlers, ids);
-  assert.ok(lanes.live > 0, "everything was decoded at once");
+  assert.ok(lanes.size > 0, "everything was decoded at once");
   handlers.onClose({ code: 14, message: "lost", trailers: {}, origin: "transport", isMaybeExecuted: true });
   assert.deepEqual(await Promise.all(results), range(1, 24).map((id) => [id]));
-  assert.equal(lanes.live, 0);
+  assert.equal(lanes.size, 0);
 });
 
 test("an abort during the delivery of a large message rejects the calls that are still pending", async () => {
@@ -88,7 +94,7 @@ test("an abort during the delivery of a large message rejects the calls that are
   controller.abort("aborted");
   const outcomes = await Promise.all(results.map((result) => result.catch((reason) => reason)));
   assert.deepEqual(outcomes, [[1], [2], [3], ...Array(5).fill("aborted")]);
-  assert.deepEqual([lanes.live, lanes.inFlight], [0, 0]);
+  assert.deepEqual([lanes.size, lanes.inFlight], [0, 0]);
 });
 
 test("a message in a transport-owned buffer is decoded before onMessage returns", async () => {
@@ -101,15 +107,15 @@ test("a message in a transport-owned buffer is decoded before onMessage returns"
 
 test("a pooled buffer is never handed out twice concurrently, and an oversized buffer is not pooled", () => {
   const size = 4 * 1024 * 1024;
-  const first = takeBuffer(size);
-  returnBuffer(first);
-  const [reusedBuffer, freshBuffer] = [takeBuffer(size - 1), takeBuffer(size - 1)];
+  const first = acquireBuffer(size);
+  releaseBuffer(first);
+  const [reusedBuffer, freshBuffer] = [acquireBuffer(size - 1), acquireBuffer(size - 1)];
   assert.deepEqual([reusedBuffer.buffer === first.buffer, freshBuffer.buffer === first.buffer], [
     true,
     false,
   ]);
   assert.equal(reusedBuffer.length, size - 1);
-  const oversizedBuffer = takeBuffer(size + 1);
-  returnBuffer(oversizedBuffer);
-  assert.ok(takeBuffer(size + 1).buffer !== oversizedBuffer.buffer);
+  const oversizedBuffer = acquireBuffer(size + 1);
+  releaseBuffer(oversizedBuffer);
+  assert.ok(acquireBuffer(size + 1).buffer !== oversizedBuffer.buffer);
 });

@@ -4,16 +4,16 @@ import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { BatchCommandsResponseSchema } from "../../../../gen/tikvpb_pb.ts";
-import { LargeBatch, type ReducedBatch } from "../../../../src/rpc/batch/large_batch.ts";
+import { type FilteredBatch, OversizedBatchFilter } from "../../../../src/rpc/batch/large_batch.ts";
 import { SeededRandom } from "../../../../src/testing/seeded_random.ts";
 import { hasKind } from "../../../helpers/error_kind.ts";
 
 const LIMIT = 300;
 
 /** Feeds a message to `LargeBatch` in chunks whose sizes come from `nextChunkSize`. */
-function read(message: Uint8Array, nextChunkSize: () => number): ReducedBatch {
-  let result: ReducedBatch | undefined;
-  const batch = new LargeBatch(message.length, LIMIT, (reduced) => {
+function read(message: Uint8Array, nextChunkSize: () => number): FilteredBatch {
+  let result: FilteredBatch | undefined;
+  const batch = new OversizedBatchFilter(message.length, LIMIT, (reduced) => {
     assert.equal(result, undefined);
     result = reduced;
   });

@@ -7,7 +7,7 @@ import { test } from "node:test";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { BatchCommandsRequestSchema, BatchCommandsResponseSchema } from "../../../../gen/tikvpb_pb.ts";
 import { Deadline } from "../../../../src/async/time/deadline.ts";
-import { BatchLanes } from "../../../../src/rpc/batch/lane.ts";
+import { BatchStreamPool } from "../../../../src/rpc/batch/lane.ts";
 import { COMMANDS } from "../../../../src/rpc/commands/table.ts";
 import type { StreamHandlers, Transport } from "../../../../src/rpc/transport.ts";
 import { ManualClock } from "../../../../src/testing/manual_clock.ts";
@@ -22,7 +22,7 @@ interface Stream {
 
 interface Setup {
   readonly clock: ManualClock;
-  readonly lanes: BatchLanes;
+  readonly lanes: BatchStreamPool;
   readonly streams: Stream[];
   get(timeoutMs?: number): Promise<unknown>;
   respond(stream: Stream): void;
@@ -49,8 +49,8 @@ function setUp(): Setup {
       };
     },
   };
-  const lanes = new BatchLanes({ address: "store:1", transport: transport as Transport, clock }, {
-    lanes: 1,
+  const lanes = new BatchStreamPool({ address: "store:1", transport: transport as Transport, clock }, {
+    poolSize: 1,
     maxBatchSize: 128,
     maxInFlight: 1000,
     maxQueuedBytes: 1_000_000,
@@ -115,7 +115,7 @@ test("an outdated stream drains its commands and ends, while new commands use a 
     origin: "peer",
     isMaybeExecuted: true,
   });
-  assert.deepEqual([lanes.inFlight, lanes.openStreams, lanes.live, clock.pendingTimers], [0, 1, 0, 0]);
+  assert.deepEqual([lanes.inFlight, lanes.openStreams, lanes.size, clock.pendingTimers], [0, 1, 0, 0]);
 });
 
 test("an idle outdated stream ends immediately", async () => {
@@ -155,5 +155,5 @@ test("close() ends outdated streams too", async () => {
   lanes.close(new TikvError("closed", "the client is closed"));
   await pending;
   assert.equal(streams[0]?.state, "cancelled");
-  assert.equal(lanes.live, 0);
+  assert.equal(lanes.size, 0);
 });
