@@ -33,6 +33,8 @@ import * as codec from "./src/codec/mod.ts";
 
 // The application API. `codec` contains all codecs of the `./codec` entry point.
 import type { WriteOutcome } from "./src/errors.ts";
+import type { CancelFlashbackOptions, CancelFlashbackResult } from "./src/admin/range_flashback.ts";
+import type { TransportFactory } from "./src/rpc/http2/transport.ts";
 
 export { codec };
 export { connect } from "./src/client/connect.ts";
@@ -42,8 +44,8 @@ export type { Health, StoreHealth, WarmUp, WarmUpOptions } from "./src/client/he
 export type { Ranges } from "./src/admin/ranges.ts";
 export type { RangeChecksum, RangeChecksumOptions } from "./src/admin/range_checksum.ts";
 export type {
-  CancelFlashbackOptions as ReopenRangeOptions,
-  CancelFlashbackResult as ReopenedRange,
+  CancelFlashbackOptions,
+  CancelFlashbackResult,
   FlashbackOptions,
   FlashbackProgress,
   FlashbackResult,
@@ -110,6 +112,7 @@ export type {
   CoprocessorRange,
   CoprocessorReply,
   CoprocessorRequest,
+  CoprocessorResponse,
   CountOf,
   KeyIn,
   KeyOut,
@@ -151,10 +154,13 @@ export type {
   DeleteRangeOptions,
   DestroyedRange,
   DestroyRangeOptions,
+  GcBarrierHandle,
+  GcBarrierOptions,
   GcKeep,
   GcOptions,
   GcProgress,
   GcResult,
+  GcRetention,
   HeldHistory,
   HoldHistoryOptions,
   InsertOptions,
@@ -257,10 +263,28 @@ export { Kv, Rpc } from "./src/plan/mod.ts";
 export type { Clock, Environment, Random, Timer } from "./src/async/time/clock.ts";
 export type { Liveness } from "./src/rpc/store/probe.ts";
 export type { Transport } from "./src/rpc/transport.ts";
-export type { TransportFactory as TransportMaker } from "./src/rpc/http2/transport.ts";
+export type { TransportFactory } from "./src/rpc/http2/transport.ts";
 
 /**
  * Kept for compatibility.
  * @deprecated Use {@linkcode WriteOutcome}.
  */
 export type WriteFate = WriteOutcome;
+
+/**
+ * Kept for compatibility.
+ * @deprecated Use {@linkcode CancelFlashbackOptions}.
+ */
+export type ReopenRangeOptions = CancelFlashbackOptions;
+
+/**
+ * Kept for compatibility.
+ * @deprecated Use {@linkcode CancelFlashbackResult}.
+ */
+export type ReopenedRange = CancelFlashbackResult;
+
+/**
+ * Kept for compatibility.
+ * @deprecated Use {@linkcode TransportFactory}.
+ */
+export type TransportMaker = TransportFactory;

@@ -15,7 +15,7 @@ const cluster = await Playground.start({
   dataMode: "raw",
   // The first region starts at the empty key.
   splitKeys: Array.from({ length: Number(options.regions) - 1 }, (_, index) => regionKey(index + 1)),
-  spreadsRegions: true,
+  scatterRegions: true,
   ports: {},
 });
 const { user, system } = process.cpuUsage();

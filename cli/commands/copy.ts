@@ -5,7 +5,7 @@ import { rm, writeFile } from "node:fs/promises";
 import {
   type Client,
   connect,
-  type HeldHistory,
+  type GcBarrierHandle,
   keyAfter,
   KeyMap,
   TikvError,
@@ -95,7 +95,7 @@ class CopyJob {
   readonly #status = new StatusLine();
   readonly #path: string | undefined;
   #state: CopyState | undefined;
-  #gcBarrier: HeldHistory | undefined;
+  #gcBarrier: GcBarrierHandle | undefined;
   #savedAt = 0;
 
   constructor(options: CopyOptions) {

@@ -6,7 +6,7 @@ import { createHash, type Hash } from "node:crypto";
 import { createReadStream } from "node:fs";
 import { type FileHandle, open, rm, stat } from "node:fs/promises";
 import { resolve } from "node:path";
-import { type Client, type HeldHistory, keyAfter, SnapshotTooOldError } from "../../mod.ts";
+import { type Client, type GcBarrierHandle, keyAfter, SnapshotTooOldError } from "../../mod.ts";
 import { hex } from "../../src/bytes/hex.ts";
 import { type KeyRange, toRange } from "../../src/bytes/key_range.ts";
 import { UsageError } from "../args/arguments.ts";
@@ -155,7 +155,7 @@ async function run(
 }
 
 /** Saves a checkpoint if possible and leaves the GC barrier in place. Returns a resume hint. */
-async function pause(gcBarrier: HeldHistory, file: ExportFile, path: string): Promise<string> {
+async function pause(gcBarrier: GcBarrierHandle, file: ExportFile, path: string): Promise<string> {
   // If saving fails, as on a full disk, the next run resumes from the previous checkpoint.
   const isSaved = file.info.entries > 0 && await file.save().then(() => true, () => false);
   if (!isSaved && !file.hasCheckpoint) {

@@ -3,9 +3,9 @@
 
 import {
   type Client,
-  type GcKeep,
   type GcProgress,
   type GcResult,
+  type GcRetention,
   TikvError,
   type Timestamp,
 } from "../../mod.ts";
@@ -85,7 +85,7 @@ export async function runScheduledGc(
 
 async function runGc(
   client: Client,
-  { args, target }: { readonly args: CommandLine; readonly target: Timestamp | GcKeep },
+  { args, target }: { readonly args: CommandLine; readonly target: Timestamp | GcRetention },
   print: Print,
 ): Promise<void> {
   const waitMs = numberOf(args, "wait-ms");

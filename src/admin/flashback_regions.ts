@@ -149,7 +149,7 @@ export async function restoreRegions(
     if (isRestored) return undefined;
     throw new FlashbackCancelledError(
       "server",
-      `Region ${region.id} is not closed by this flashback any more; call ranges.reopen() and start a new flashback`,
+      `Region ${region.id} is not closed by this flashback any more; call ranges.cancelFlashback() and start a new flashback`,
       { context: { regionId: region.id } },
     );
   }, operation);

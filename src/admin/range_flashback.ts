@@ -30,7 +30,7 @@ import {
 import { splitAt } from "./range_split.ts";
 import type { RangeContext } from "./context.ts";
 
-/** Options of {@linkcode Ranges.reopen}. */
+/** Options of {@linkcode Ranges.cancelFlashback}. */
 export interface CancelFlashbackOptions extends CallOptions {
   /**
    * Overall timeout. In-flight regions are allowed to finish.
@@ -77,7 +77,7 @@ export interface FlashbackResult {
   readonly beforeTs: Timestamp;
 }
 
-/** Result of {@linkcode Ranges.reopen}. */
+/** Result of {@linkcode Ranges.cancelFlashback}. */
 export interface CancelFlashbackResult {
   /** Number of regions that were in the flashback state. */
   readonly regions: number;
@@ -130,7 +130,7 @@ export async function flashbackRange(
   });
 }
 
-/** Implements {@linkcode Ranges.reopen}. */
+/** Implements {@linkcode Ranges.cancelFlashback}. */
 export async function cancelFlashback(
   context: RangeContext,
   input: RangeInput,
@@ -284,7 +284,7 @@ async function resolveRangeLocks(
     }, operation);
   } catch (error) {
     if (operation.deadline.isAbortReason(error) || !isRegionError(error, "FlashbackInProgress")) throw error;
-    const hint = "finish that one with its cursor, or call ranges.reopen() first";
+    const hint = "finish that one with its cursor, or call ranges.cancelFlashback() first";
     throw new TikvError("region-unavailable", `Another flashback has closed regions: ${hint}`, {
       cause: error,
     });
@@ -306,7 +306,7 @@ async function cancelAfterFailure(run: FlashbackRun, reason: unknown): Promise<v
     ).join(
       "; ",
     );
-    const hint = "Some regions refuse reads and writes until ranges.reopen() has opened them";
+    const hint = "Some regions refuse reads and writes until ranges.cancelFlashback() has opened them";
     throw new TikvError("region-unavailable", `${hint}: ${reasons}`, { cause: reason });
   }
 }

@@ -203,6 +203,9 @@ export interface Ranges {
    * Never call it while that flashback is running.
    */
   cancelFlashback(range: RangeInput, options?: CancelFlashbackOptions): Promise<CancelFlashbackResult>;
+
+  /** @deprecated Use `cancelFlashback()`. */
+  reopen(range: RangeInput, options?: CancelFlashbackOptions): Promise<CancelFlashbackResult>;
 }
 
 /** The client components that range operations use. */
@@ -230,11 +233,14 @@ export function createRanges(
     const scopeId = scopeIdOf(txn.session);
     return { ...txn, defaults, backups, stores: deps.storeTargets, keyPrefix: deps.txnKeyPrefix(), scopeId };
   };
+  const cancel: Ranges["cancelFlashback"] = async (range, options) =>
+    await cancelFlashback(context(), range, options);
   const unsafeDestroy: Ranges["unsafeDestroy"] = async (range, options) =>
     await destroyRange(context(), range, options);
   return {
     flashback: async (range, options) => await flashbackRange(context(), range, options),
-    cancelFlashback: async (range, options) => await cancelFlashback(context(), range, options),
+    cancelFlashback: cancel,
+    reopen: cancel,
     unsafeDestroy,
     destroy: unsafeDestroy,
     delete: async (range, options) => await deleteRange(context(), range, options),

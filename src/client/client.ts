@@ -228,7 +228,7 @@ export interface Client extends AsyncDisposable {
    * import { connect } from "@tikv/client";
    *
    * const client = await connect("http://127.0.0.1:2379");
-   * const history = await client.holdHistory({ name: "report" });
+   * const history = await client.acquireGcBarrier({ name: "report" });
    * try {
    *   const snapshot = await client.snapshot({ ts: history.ts });
    *   const users = await snapshot.scanKeys({ prefix: "user/" }, { signal: history.signal }).toArray();
@@ -240,6 +240,9 @@ export interface Client extends AsyncDisposable {
    * ```
    */
   acquireGcBarrier(options?: GcBarrierOptions): Promise<GcBarrierHandle>;
+
+  /** @deprecated Use `acquireGcBarrier()`. */
+  holdHistory(options?: GcBarrierOptions): Promise<GcBarrierHandle>;
 
   /**
    * Returns a transactional key's lock and its uncollected MVCC versions, with their start and commit

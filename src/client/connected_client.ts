@@ -60,6 +60,10 @@ export class ConnectedClient extends ConnectedTxnClient implements Client {
     return await acquireGcBarrier(this.#adminContext(), options);
   }
 
+  holdHistory(options?: GcBarrierOptions): Promise<GcBarrierHandle> {
+    return this.acquireGcBarrier(options);
+  }
+
   changes(range?: RangeInput, options?: ChangesOptions): Changes {
     const load = (mode: ChangesOptions["dataMode"]): Promise<FeedOpener> => this.#startFeeds(mode);
     return createChanges({ load, guard: this.#layers.running }, range, options);

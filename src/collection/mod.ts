@@ -48,13 +48,15 @@
  * @module
  */
 
+import type { DeclaredIndexes } from "./types.ts";
+
 export { defineCollection } from "./definition.ts";
 export type {
   Collection,
   CollectionOptions,
   CollectionReader,
   CollectionWriter,
-  DeclaredIndexes as Given,
+  DeclaredIndexes,
   EntryOf,
   EntryReader,
   EntryWriter,
@@ -81,3 +83,9 @@ export type {
 } from "./types.ts";
 export { UniqueIndexError } from "./unique_index_error.ts";
 export type { UniqueIndexErrorOptions } from "./unique_index_error.ts";
+
+/**
+ * Kept for compatibility.
+ * @deprecated Use {@linkcode DeclaredIndexes}.
+ */
+export type Given<I> = DeclaredIndexes<I>;

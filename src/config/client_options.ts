@@ -112,7 +112,9 @@ export interface Version2Weights {
   /** Per row processed by a coprocessor. @default {0.0000315} */
   readonly row: number;
   /** Per byte of a coprocessor response. @default {0.00000087} */
-  readonly answerByte: number;
+  readonly responseByte: number;
+  /** @deprecated Use `responseByte`. */
+  readonly answerByte?: number;
 }
 
 /** Options for {@linkcode ClientOptions.gcSchedule}. */
@@ -632,7 +634,7 @@ const GC_SCHEDULE_SCHEMA = schema.object<GcScheduleOptions, { waitMs: number | u
 const weight = schema.number(0, Number.MAX_VALUE);
 
 // The defaults are those of client-go at b75f6efa.
-const RU_WEIGHTS_SCHEMA = schema.object<Partial<Version2Weights>>({
+const RU_WEIGHTS_SCHEMA = schema.object<Partial<Omit<Version2Weights, "answerByte">>>({
   scale: weight.default(2.1),
   write: weight.default(0.09642181),
   writeByte: weight.default(0.000061),
@@ -641,8 +643,8 @@ const RU_WEIGHTS_SCHEMA = schema.object<Partial<Version2Weights>>({
   cacheMiss: weight.default(0.45975389),
   round: weight.default(0.05775369),
   row: weight.default(0.0000315),
-  answerByte: weight.default(0.00000087),
-});
+  responseByte: weight.default(0.00000087),
+}, { answerByte: "responseByte" });
 
 const RESOURCE_CONTROL_SCHEMA = schema.object<ResourceControlOptions, { version2: Version2Weights }>({
   version2: RU_WEIGHTS_SCHEMA.nested().default(RU_WEIGHTS_SCHEMA.read("the weights", {})),

@@ -38,6 +38,8 @@
  * @module
  */
 
+import type { SnapshotClient } from "./types.ts";
+
 export { defineExpiring } from "./definition.ts";
 export type {
   Expiring,
@@ -47,10 +49,16 @@ export type {
   ExpiringViews,
   ExpiringWriter,
   ExpiryOptions,
-  SnapshotClient as NewestClient,
+  SnapshotClient,
   SweepClient,
   Sweeper,
   SweeperOptions,
   SweepOptions,
   SweepResult,
 } from "./types.ts";
+
+/**
+ * Kept for compatibility.
+ * @deprecated Use {@linkcode SnapshotClient}.
+ */
+export type NewestClient = SnapshotClient;

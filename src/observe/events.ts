@@ -50,6 +50,8 @@ export type ClientEvent =
     /** Request size, excluding framing. */
     readonly sentBytes?: number | undefined;
     /** Response size, excluding framing. */
+    readonly receivedBytes?: number | undefined;
+    /** @deprecated Use `receivedBytes`. */
     readonly answerBytes?: number | undefined;
     /** The target store, if `address` acted as a proxy. */
     readonly forwardedTo?: string | undefined;

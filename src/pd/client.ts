@@ -494,6 +494,11 @@ export class Pd {
       }, call));
   }
 
+  /** @deprecated Use `transferLeader()`. */
+  moveLeader(regionId: RegionId, storeId: StoreId, options?: CallOptions): Promise<void> {
+    return this.transferLeader(regionId, storeId, options);
+  }
+
   /**
    * Sends a request to the PD leader's HTTP API and returns the JSON response. Unsafe integers become
    * bigints.

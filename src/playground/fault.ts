@@ -40,6 +40,9 @@ export const fault = {
     isExecuted: isExecuted(options) ?? false,
   }),
 
+  /** @deprecated Use `dropResponse()`. */
+  dropReply: (): FaultEffect => fault.dropResponse(),
+
   /** @deprecated Use `internalError()`. */
   failInside: (options?: FaultExecution): FaultEffect => fault.internalError(options),
 

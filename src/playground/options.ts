@@ -144,6 +144,8 @@ export interface PlaygroundOptions {
    *
    * @default {false} all of them are on the same stores, as many as there are `replicas`
    */
+  readonly scatterRegions?: boolean | undefined;
+  /** @deprecated Use `scatterRegions`. */
   readonly spreadsRegions?: boolean | undefined;
   /** Clock and RNG. Defaults to the system's. */
   readonly environment?: Environment | undefined;
@@ -244,7 +246,7 @@ export interface PlaygroundConfig {
   readonly mode: ClusterMode | undefined;
   readonly keyspaces: readonly string[];
   readonly splitKeys: readonly KeyInput[];
-  readonly spreadsRegions: boolean;
+  readonly scatterRegions: boolean;
   readonly environment: Environment;
   readonly network: MemoryNetwork | undefined;
   readonly ports: PlaygroundPorts | undefined;
@@ -306,7 +308,7 @@ export function resolveConfig(options: PlaygroundOptions): PlaygroundConfig {
     mode,
     keyspaces,
     splitKeys: options.splitKeys ?? [],
-    spreadsRegions: checkBoolean("spreadsRegions", options.spreadsRegions ?? false),
+    scatterRegions: checkBoolean("scatterRegions", options.scatterRegions ?? options.spreadsRegions ?? false),
     environment: {
       clock: options.clock ?? baseEnvironment.clock,
       random: options.seed === undefined ? baseEnvironment.random : new SeededRandom(options.seed),
@@ -362,6 +364,7 @@ const OPTION_NAMES = namesOf<PlaygroundOptions>({
   mode: true,
   keyspaces: true,
   splitKeys: true,
+  scatterRegions: true,
   spreadsRegions: true,
   environment: true,
   clock: true,

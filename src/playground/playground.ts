@@ -175,7 +175,12 @@ export class Playground implements AsyncDisposable {
     return this.#runAction(() => this.#cluster.transferLeader(this.#regionId(region, options), storeId));
   }
 
-  /** Leaves a region without a leader until `moveLeader()`. */
+  /** @deprecated Use `transferLeader()`. */
+  moveLeader(region: KeyInput | bigint, storeId?: bigint, options?: KeyOptions): Promise<void> {
+    return this.transferLeader(region, storeId, options);
+  }
+
+  /** Leaves a region without a leader until `transferLeader()`. */
   dropLeader(region: KeyInput | bigint, options: KeyOptions = {}): Promise<void> {
     return this.#runAction(() => {
       const id = this.#regionId(region, options);
@@ -372,6 +377,11 @@ export class Playground implements AsyncDisposable {
     this.#cluster.leaderIndex = next;
   }
 
+  /** @deprecated Use `transferPdLeader()`. */
+  movePdLeader(name?: string, options?: { readonly electionMs?: number }): Promise<void> {
+    return this.transferPdLeader(name, options);
+  }
+
   /** Stops a PD member. If it was the leader, the next running member takes over, if there is one. */
   async stopPd(name: string): Promise<void> {
     const index = this.#memberIndex(name);
@@ -469,13 +479,13 @@ export class Playground implements AsyncDisposable {
   }
 
   #createRegions(): void {
-    const { apiVersion, keyspaces, splitKeys, spreadsRegions } = this.#config;
+    const { apiVersion, keyspaces, splitKeys, scatterRegions } = this.#config;
     if (apiVersion === "v2") {
       this.#cluster.splitKeyspace(0);
       for (const name of keyspaces) this.createKeyspace(name);
     }
     const boundaries = splitKeys.map((key) => this.#encodeBoundary(key, {}));
-    if (spreadsRegions) this.#cluster.splitAndScatter(boundaries);
+    if (scatterRegions) this.#cluster.splitAndScatter(boundaries);
     else {
       for (const boundary of boundaries) this.#cluster.splitAt(boundary);
       this.#cluster.scatterLeaders();

@@ -78,6 +78,11 @@ export class ServiceControl {
     await this.#elect(electionMs, () => services.transferPrimary(groupId, next));
   }
 
+  /** @deprecated Use `transferPrimary()`. */
+  movePrimary(groupId?: number, to?: string, options?: ElectionOptions): Promise<void> {
+    return this.transferPrimary(groupId, to, options);
+  }
+
   /** Moves keyspaces to a new keyspace group and returns its ID. */
   splitGroup(keyspaces: readonly string[]): number {
     return this.#cluster.services.split(keyspaces.map((name) => {

@@ -27,6 +27,8 @@
  * @module
  */
 
+import type { CoprocessorResponse } from "./api.ts";
+
 export type {
   /** A raw view whose writes are atomic with respect to compare-and-swap. */
   AtomicRaw,
@@ -35,7 +37,7 @@ export type {
   /** A request to a coprocessor plugin. */
   CoprocessorRequest,
   /** A plugin's response for one region. */
-  CoprocessorResponse as CoprocessorReply,
+  CoprocessorResponse,
   /** The input type of a view's prefixes. */
   PrefixIn,
   /** One write of a batch. */
@@ -104,3 +106,9 @@ export type {
   /** A lazy scan. */
   ScanResult,
 } from "../plan/scan_result.ts";
+
+/**
+ * Kept for compatibility.
+ * @deprecated Use {@linkcode CoprocessorResponse}.
+ */
+export type CoprocessorReply = CoprocessorResponse;

@@ -20,12 +20,12 @@ export const ZONE_LABEL = "zone";
 
 export function trafficOf(records: readonly AttemptRecord[]): TrafficStats {
   const sum = { sentBytes: 0, receivedBytes: 0, otherZoneSentBytes: 0, otherZoneReceivedBytes: 0 };
-  for (const { event: { sentBytes = 0, answerBytes: responseBytes = 0, isSameZone } } of records) {
+  for (const { event: { sentBytes = 0, receivedBytes = 0, isSameZone } } of records) {
     sum.sentBytes += sentBytes;
-    sum.receivedBytes += responseBytes;
+    sum.receivedBytes += receivedBytes;
     if (isSameZone !== false) continue;
     sum.otherZoneSentBytes += sentBytes;
-    sum.otherZoneReceivedBytes += responseBytes;
+    sum.otherZoneReceivedBytes += receivedBytes;
   }
   return sum;
 }

@@ -40,6 +40,8 @@ import type { TrafficStats } from "../region/traffic.ts";
 import type { ReadIsolation } from "./snapshot/snapshot_options.ts";
 import type { StepStats, WriteStats } from "./transaction/details.ts";
 import type { ScanForUpdateOptions } from "./transaction/api.ts";
+import type { GcRetention } from "../admin/gc/collect.ts";
+import type { GcBarrierHandle, GcBarrierOptions } from "../admin/gc/history.ts";
 
 export type { TransactionOptions } from "./transactions.ts";
 export type { BeginOptions, CommitInfo, CommitWaitOptions, PlannedWrite } from "./transaction/options.ts";
@@ -51,12 +53,9 @@ export type { Locks, ResolvedLocks, ResolveLocksOptions, ScanLocksOptions } from
 export type { Change, ChangeEvent, Changes } from "../changes/changes.ts";
 export type { ChangesOptions } from "../changes/changes_options.ts";
 export type { WatchedState, WatchOptions } from "../changes/watch.ts";
-export type { GcOptions, GcProgress, GcResult, GcRetention as GcKeep } from "../admin/gc/collect.ts";
+export type { GcOptions, GcProgress, GcResult, GcRetention } from "../admin/gc/collect.ts";
 export type { KeyHistory, KeyLock, KeyVersion } from "../admin/key_history.ts";
-export type {
-  GcBarrierHandle as HeldHistory,
-  GcBarrierOptions as HoldHistoryOptions,
-} from "../admin/gc/history.ts";
+export type { GcBarrierHandle, GcBarrierOptions } from "../admin/gc/history.ts";
 export type {
   DeletedRange,
   DeleteRangeOptions,
@@ -179,3 +178,21 @@ export type WriteTally = WriteStats;
  * @deprecated Use {@linkcode ScanForUpdateOptions}.
  */
 export type LockScanOptions<K = never> = ScanForUpdateOptions<K>;
+
+/**
+ * Kept for compatibility.
+ * @deprecated Use {@linkcode GcRetention}.
+ */
+export type GcKeep = GcRetention;
+
+/**
+ * Kept for compatibility.
+ * @deprecated Use {@linkcode GcBarrierHandle}.
+ */
+export type HeldHistory = GcBarrierHandle;
+
+/**
+ * Kept for compatibility.
+ * @deprecated Use {@linkcode GcBarrierOptions}.
+ */
+export type HoldHistoryOptions = GcBarrierOptions;

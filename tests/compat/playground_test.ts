@@ -100,10 +100,10 @@ test("the playground's methods for controlling regions, leaders, stores and PD m
   const peer: Peer | undefined = region.leader;
   const role: PeerRole | undefined = peer?.role;
   assert.equal(role, "voter");
-  await cluster.transferLeader("k", 2n, of);
+  await cluster.moveLeader("k", 2n, of);
   assert.equal(cluster.regionOf("k", of).leader?.storeId, 2n);
   await cluster.dropLeader(region.id);
-  await cluster.transferLeader(region.id, 1n);
+  await cluster.moveLeader(region.id, 1n);
   cluster.losePessimisticLocks("k", of);
   cluster.freezePdRegions(true);
   await cluster.merge("k", of);
@@ -130,7 +130,7 @@ test("the playground's methods for controlling regions, leaders, stores and PD m
 
   const members: readonly Readonly<MemberState>[] = cluster.members();
   assert.deepEqual([members.length, cluster.pdLeader], [3, "pd-1"]);
-  await cluster.transferPdLeader("pd-2", { electionMs: 0 });
+  await cluster.movePdLeader("pd-2", { electionMs: 0 });
   await cluster.stopPd("pd-2");
   await cluster.startPd("pd-2");
   cluster.cutPd("pd-1");
@@ -179,7 +179,7 @@ test("fault rules apply to matching requests, and every fault can be constructed
   const error: RegionErrorInit = { message: "x" };
   const effects: FaultEffect[] = [
     fault.dropRequest(),
-    fault.dropResponse(),
+    fault.dropReply(),
     fault.cutStream({ isExecuted: true }),
     fault.duplicate(),
     fault.grpcStatus(14, "x", { isExecuted: true }),

@@ -7,12 +7,16 @@ import type * as root from "../../mod.ts";
 import { connect, Kv, Rpc, TikvError } from "../../mod.ts";
 import { systemClock } from "../../src/async/time/clock.ts";
 import { Deadline } from "../../src/async/time/deadline.ts";
+import type * as collection from "../../src/collection/mod.ts";
 import { resolveSettings } from "../../src/config/settings.ts";
+import type * as expiry from "../../src/expiry/mod.ts";
+import { createMetrics } from "../../src/metrics/mod.ts";
 import type * as pd from "../../src/pd/mod.ts";
 import { checkUpdate, resolvePdSettings } from "../../src/pd/options.ts";
 import type * as plan from "../../src/plan/mod.ts";
 import type * as playground from "../../src/playground/mod.ts";
 import { fault, ManualClock, Playground } from "../../src/playground/mod.ts";
+import type * as edge from "../../src/rpc/edge/mod.ts";
 
 type Same<A, B> = [A, B] extends [B, A] ? true : false;
 
@@ -33,7 +37,22 @@ test("each deprecated type name is an alias of its replacement", () => {
     Same<[plan.KvName, plan.KvCommands], [plan.RpcName, plan.RpcCommands]>,
     Same<[pd.ApiVersion, playground.ApiVersion], [pd.ApiVersionName, playground.ApiVersionName]>,
     Same<playground.FeedTrouble, playground.FeedFaults>,
-  ] = [true, true, true, true, true, true, true, true, true];
+    Same<
+      [root.CoprocessorReply, edge.HttpReply, edge.UnaryReply],
+      [root.CoprocessorResponse, edge.HttpResponse, edge.UnaryResponse]
+    >,
+    Same<
+      [root.GcKeep, root.HeldHistory, root.HoldHistoryOptions],
+      [root.GcRetention, root.GcBarrierHandle, root.GcBarrierOptions]
+    >,
+    Same<
+      [root.ReopenRangeOptions, root.ReopenedRange],
+      [root.CancelFlashbackOptions, root.CancelFlashbackResult]
+    >,
+    Same<root.TransportMaker, root.TransportFactory>,
+    Same<collection.Given<{ email: 1 }>, collection.DeclaredIndexes<{ email: 1 }>>,
+    Same<expiry.NewestClient, expiry.SnapshotClient>,
+  ] = [true, true, true, true, true, true, true, true, true, true, true, true, true, true, true];
   assert.ok(pairs.every(Boolean));
 });
 
@@ -127,6 +146,49 @@ test("deprecated methods and result fields of a client still work", async () => 
   assert.equal(await (await client.snapshot()).get("a"), undefined);
 });
 
+test("holdHistory(), ranges.reopen() and pd.moveLeader() still work, under their operation names", async () => {
+  await using cluster = await Playground.start({ stores: 3 });
+  const operations = new Set<string>();
+  await using client = await connect(cluster, {
+    observe: (event) => event.type === "call" && operations.add(event.operation),
+  });
+  await using barrier = await client.holdHistory({ name: "report" });
+  const { barriers } = await client.pd.safePoints.state();
+  assert.deepEqual(barriers.map(({ ts }) => ts), [barrier.ts]);
+  assert.deepEqual(await client.ranges.reopen({ prefix: "a" }), { regions: 0 });
+  const { id, peers, leader } = cluster.regionOf("a");
+  const follower = peers.find((peer) => peer.id !== leader?.id);
+  assert.ok(follower !== undefined);
+  await client.pd.moveLeader(id, follower.storeId);
+  assert.equal(cluster.regionOf("a").leader?.storeId, follower.storeId);
+  for (const name of ["holdHistory", "ranges.reopen", "pd.moveLeader"]) assert.ok(operations.has(name), name);
+});
+
+test("the request unit weight `answerByte` maps to `responseByte`, which takes precedence", () => {
+  const weightsOf = (version2: object) => resolveSettings({ resourceControl: { version2 } }).resourceControl;
+  assert.deepEqual(weightsOf({ answerByte: 2 }), weightsOf({ responseByte: 2 }));
+  assert.deepEqual(weightsOf({ responseByte: 2, answerByte: 3 }), weightsOf({ responseByte: 2 }));
+  assert.notDeepEqual(weightsOf({ answerByte: 2 }), weightsOf({}));
+});
+
+test("an rpc event has both `receivedBytes` and `answerBytes`, and metrics accept either", async () => {
+  await using cluster = await Playground.start();
+  const events: root.ClientEvent[] = [];
+  await using client = await connect(cluster, { observe: (event) => events.push(event) });
+  await client.raw.put("k", "value");
+  await client.raw.get("k");
+  const event = events.find((event) => event.type === "rpc" && event.method === "RawGet");
+  assert.ok(event?.type === "rpc" && (event.receivedBytes ?? 0) > 0);
+  assert.equal(event.answerBytes, event.receivedBytes);
+  const metricsText = (fields: object): string => {
+    const metrics = createMetrics();
+    metrics.observe({ ...event, reader: "leader", isSameZone: true, ...fields });
+    return metrics.text();
+  };
+  assert.equal(metricsText({ receivedBytes: undefined }), metricsText({ answerBytes: undefined }));
+  assert.notEqual(metricsText({ receivedBytes: undefined, answerBytes: undefined }), metricsText({}));
+});
+
 test("an error's context lists its backoffs in both `waits` and the deprecated `causes`", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
@@ -154,7 +216,16 @@ test("deprecated members of commands, deadlines and clocks still work", () => {
 test("deprecated playground methods call their replacements", async () => {
   await using cluster = await Playground.start();
   const calls: unknown[][] = [];
-  for (const name of ["splitBuckets", "setFeedFaults", "disconnectStore", "disconnectPd"] as const) {
+  for (
+    const name of [
+      "splitBuckets",
+      "setFeedFaults",
+      "disconnectStore",
+      "disconnectPd",
+      "transferLeader",
+      "transferPdLeader",
+    ] as const
+  ) {
     cluster[name] = (...args: unknown[]) => void calls.push([name, ...args]) as never;
   }
   await cluster.cutBuckets("a", ["b"], { isEncoded: true });
@@ -163,15 +234,37 @@ test("deprecated playground methods call their replacements", async () => {
   cluster.cutPd("pd-1");
   cluster.services.disconnect = (name) => void calls.push(["disconnect", name]);
   cluster.services.cut("tso-1");
+  await cluster.moveLeader("a", 2n, { isEncoded: true });
+  await cluster.movePdLeader("pd-2", { electionMs: 1 });
+  cluster.services.transferPrimary = (...args) => void calls.push(["transferPrimary", ...args]) as never;
+  await cluster.services.movePrimary(1, "tso-2", { electionMs: 1 });
   assert.deepEqual(calls, [
     ["splitBuckets", "a", ["b"], { isEncoded: true }],
     ["setFeedFaults", { repeats: 1 }],
     ["disconnectStore", 1n],
     ["disconnectPd", "pd-1"],
     ["disconnect", "tso-1"],
+    ["transferLeader", "a", 2n, { isEncoded: true }],
+    ["transferPdLeader", "pd-2", { electionMs: 1 }],
+    ["transferPrimary", 1, "tso-2", { electionMs: 1 }],
   ]);
+  assert.deepEqual(fault.dropReply(), fault.dropResponse());
   assert.deepEqual(fault.failInside({ isExecuted: true }), fault.internalError({ isExecuted: true }));
   assert.deepEqual(fault.cutStream({ isExecuted: true }), fault.resetConnection({ isExecuted: true }));
+});
+
+test("the playground option `spreadsRegions` maps to `scatterRegions`, which takes precedence", async () => {
+  const usedStoreCount = async (options: playground.PlaygroundOptions): Promise<number> => {
+    await using cluster = await Playground.start({
+      stores: 3,
+      replicas: 1,
+      splitKeys: ["b", "c"],
+      ...options,
+    });
+    return new Set(cluster.regions().map(({ leader }) => leader?.storeId)).size;
+  };
+  assert.equal(await usedStoreCount({ spreadsRegions: true }), 3);
+  assert.equal(await usedStoreCount({ spreadsRegions: true, scatterRegions: false }), 1);
 });
 
 test('"refuse" is accepted for "reject"', async () => {

@@ -71,7 +71,7 @@ export function txnGcSuite(backend: Backend): void {
 
   contract(
     backend,
-    "gc: unnamed holdHistory() calls share one GC barrier at the oldest timestamp",
+    "gc: unnamed acquireGcBarrier() calls share one GC barrier at the oldest timestamp",
     { needs },
     async ({ client }) => {
       const ts = await client.pd.timestamp();

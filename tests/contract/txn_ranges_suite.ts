@@ -77,7 +77,7 @@ const needs = ["split", "change-feed"] as const;
 function flashbackTests(backend: Backend): void {
   contract(
     backend,
-    "ranges: reopen() removes the locks and the GC barrier",
+    "ranges: cancelFlashback() removes the locks and the GC barrier",
     { needs },
     async (baseFixture) => {
       // The flashback lock's primary key has 0xff after the first 8 bytes, so it falls into a later region.
@@ -91,7 +91,7 @@ function flashbackTests(backend: Backend): void {
       let requests = 0;
       const other = await fixture.connect({
         interceptors: [(call, next) => {
-          if (call.method === "KvFlashbackToVersion") assert.ok(++requests < 200, "reopen() spins");
+          if (call.method === "KvFlashbackToVersion") assert.ok(++requests < 200, "cancelFlashback() spins");
           return next(call);
         }],
       });
@@ -102,21 +102,26 @@ function flashbackTests(backend: Backend): void {
     },
   );
 
-  contract(backend, "ranges: a flashback cannot resume after reopen()", { needs }, async (fixture) => {
-    const { client, prefix } = fixture;
-    const to = await writeTwoVersions(fixture);
-    const cursor = await interruptFlashback(fixture, to);
-    await client.ranges.cancelFlashback({ prefix });
-    await assert.rejects(client.ranges.flashback({ prefix }, { to, cursor }), UnfinishedFlashbackError);
-    assert.deepEqual(await scanAll(fixture), NEW);
-    assert.deepEqual(await barriersOf(client), []);
-    await client.ranges.flashback({ prefix }, { to });
-    assert.deepEqual(await scanAll(fixture), OLD);
-  });
+  contract(
+    backend,
+    "ranges: a flashback cannot resume after cancelFlashback()",
+    { needs },
+    async (fixture) => {
+      const { client, prefix } = fixture;
+      const to = await writeTwoVersions(fixture);
+      const cursor = await interruptFlashback(fixture, to);
+      await client.ranges.cancelFlashback({ prefix });
+      await assert.rejects(client.ranges.flashback({ prefix }, { to, cursor }), UnfinishedFlashbackError);
+      assert.deepEqual(await scanAll(fixture), NEW);
+      assert.deepEqual(await barriersOf(client), []);
+      await client.ranges.flashback({ prefix }, { to });
+      assert.deepEqual(await scanAll(fixture), OLD);
+    },
+  );
 
   contract(
     backend,
-    "ranges: resuming after a crashed reopen() does not crash TiKV",
+    "ranges: resuming after a crashed cancelFlashback() does not crash TiKV",
     { needs },
     async (fixture) => {
       const { client, prefix } = fixture;

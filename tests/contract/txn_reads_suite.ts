@@ -277,7 +277,7 @@ export function txnGarbageSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-183] [TXN-184] gc() stops at the GC barrier of holdHistory() and advances after its release",
+    "[TXN-183] [TXN-184] gc() stops at the GC barrier of acquireGcBarrier() and advances after its release",
     { needs: ["gc"] },
     async (fixture) => {
       const { client } = fixture;

@@ -86,7 +86,7 @@ async function runWithThisClient(api: Api, seed: number): Promise<CallResult[]> 
   await using client = await connect(cluster.pdAddresses, { apiVersion: API_VERSIONS[api] });
   const changes = {
     split: (key: Uint8Array) => cluster.split(key),
-    moveLeader: (key: Uint8Array) => cluster.transferLeader(key),
+    transferLeader: (key: Uint8Array) => cluster.transferLeader(key),
   };
   return await runWorkload(client, { seed, calls: CALLS, changes });
 }
@@ -113,6 +113,6 @@ function splitOnlyChanges(client: Client): ClusterChanges {
         break;
       }
     },
-    moveLeader: () => {},
+    transferLeader: () => {},
   };
 }

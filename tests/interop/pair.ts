@@ -22,7 +22,7 @@ export interface Pair extends AsyncDisposable {
   /** Starts another client-go process. */
   startGo(): Promise<GoClient>;
   split(key: string): Promise<void>;
-  moveLeader(key: string): Promise<void>;
+  transferLeader(key: string): Promise<void>;
   regionOf(key: string): bigint;
   losePessimisticLocks(key: string): void;
 }
@@ -73,7 +73,7 @@ export async function startPair(program: string, options: PairOptions): Promise<
       connectOurs: openOurs,
       startGo,
       split: (key) => cluster.split(key, inKeyspace),
-      moveLeader: (key) => cluster.transferLeader(key, undefined, inKeyspace),
+      transferLeader: (key) => cluster.transferLeader(key, undefined, inKeyspace),
       regionOf: (key) => cluster.regionOf(key, inKeyspace).id,
       losePessimisticLocks: (key) => cluster.losePessimisticLocks(key, inKeyspace),
       [Symbol.asyncDispose]: close,

@@ -244,7 +244,7 @@ export const COMMIT_SCENARIOS: readonly Scenario[] = [
       const txn = await one.begin({ commit: "async" });
       for (const name of names) await txn.put(key(name), name);
       await pair.split(key("a07"));
-      await pair.moveLeader(key("a08"));
+      await pair.transferLeader(key("a08"));
       await pair.split(key("a13"));
       await txn.commit();
       await assertContent(context, Object.fromEntries(names.map((name) => [name, name])));

@@ -53,6 +53,6 @@ async function historyOf(
     calls: CALLS,
     observer: await pair.connectOurs(),
     split: (key) => pair.split(key),
-    moveLeader: (key) => pair.moveLeader(key),
+    transferLeader: (key) => pair.transferLeader(key),
   });
 }

@@ -23,7 +23,7 @@ export interface HistoryOptions {
   /** Scans locks to detect when a transaction's background work has finished. */
   readonly observer: OurClient;
   split(key: string): Promise<void>;
-  moveLeader(key: string): Promise<void>;
+  transferLeader(key: string): Promise<void>;
 }
 
 const KEYS = 18;
@@ -80,7 +80,7 @@ class TxnHistory {
   async step(): Promise<void> {
     const draw = this.#random.int(100);
     if (draw < 4) return await this.#options.split(this.#key());
-    if (draw < 6) return await this.#options.moveLeader(this.#key());
+    if (draw < 6) return await this.#options.transferLeader(this.#key());
     if (draw < 16) return await this.#readSnapshot();
     const slot = this.#random.int(SLOTS);
     const open = this.#slots[slot];

@@ -15,7 +15,7 @@ export interface CallResult {
 
 export interface ClusterChanges {
   split(key: Uint8Array): Promise<void> | void;
-  moveLeader(key: Uint8Array): Promise<void> | void;
+  transferLeader(key: Uint8Array): Promise<void> | void;
 }
 
 export interface WorkloadOptions {
@@ -98,7 +98,7 @@ class History {
         return left === undefined ? "none" : left === Infinity ? "endless" : "limited";
       });
     } else if (draw < 99) await this.#changes.split(this.#key());
-    else await this.#changes.moveLeader(this.#key());
+    else await this.#changes.transferLeader(this.#key());
   }
 
   async #overRange(draw: number): Promise<void> {

@@ -134,7 +134,7 @@ async function flashback(
         counts.unfinished++;
         cursor = error.cursor;
       } else counts.unchanged++;
-      if (/reopen\(\)/.test(error.message) || sim.random.int(4) === 0) {
+      if (/cancelFlashback\(\)/.test(error.message) || sim.random.int(4) === 0) {
         // Only some regions are restored at this point.
         if (cursor !== undefined) state.isMixed = true;
         state.mixes++;

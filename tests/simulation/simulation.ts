@@ -25,7 +25,7 @@ export interface SimulationOptions {
   readonly clientsCrash?: boolean | undefined;
   /** `"both"` requires API V2. @default {"txn"} */
   readonly mode?: DataMode | undefined;
-  readonly cluster?: Pick<PlaygroundOptions, "stores" | "pdMembers" | "apiVersion" | "spreadsRegions">;
+  readonly cluster?: Pick<PlaygroundOptions, "stores" | "pdMembers" | "apiVersion" | "scatterRegions">;
   /** The timeout in virtual time. */
   readonly limitMs?: number | undefined;
   /** Draws the wall clock skew of each new client. */

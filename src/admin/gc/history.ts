@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// `client.holdHistory()`: the public handle of a GC barrier reference.
+// `client.acquireGcBarrier()`: the public handle of a GC barrier reference.
 
 import { SnapshotTooOldError, TikvError } from "../../errors.ts";
 import { checkCallOptions } from "../../config/checks.ts";
@@ -11,7 +11,7 @@ import { checkReadTs } from "../../txn/snapshot/snapshot_options.ts";
 import { type BarrierRef, warnBarrierLeaked } from "./barriers.ts";
 import type { AdminContext } from "../context.ts";
 
-/** Options of `client.holdHistory()`. */
+/** Options of `client.acquireGcBarrier()`. */
 export interface GcBarrierOptions extends CallOptions {
   /**
    * The oldest timestamp that must stay readable.
@@ -23,7 +23,7 @@ export interface GcBarrierOptions extends CallOptions {
    * The name of the GC barrier in PD. Another client that uses the same name takes over the barrier, so use a
    * unique name per job and reuse it when the job restarts.
    *
-   * @default {undefined} one barrier shared by all unnamed `holdHistory()` calls, feeds and watches of this
+   * @default {undefined} one barrier shared by all unnamed `acquireGcBarrier()` calls, feeds and watches of this
    * client
    */
   readonly name?: string | undefined;
@@ -36,7 +36,7 @@ export interface GcBarrierOptions extends CallOptions {
   readonly ttlMs?: number | undefined;
 }
 
-/** MVCC history that is protected from garbage collection; see `client.holdHistory()`. */
+/** MVCC history that is protected from garbage collection; see `client.acquireGcBarrier()`. */
 export interface GcBarrierHandle extends AsyncDisposable {
   /** Snapshots at this timestamp or later stay readable. */
   readonly ts: Timestamp;
@@ -69,7 +69,7 @@ interface HistoryContext extends AdminContext {
   readonly releasesLazily?: boolean | undefined;
 }
 
-/** Implements `client.holdHistory()`. */
+/** Implements `client.acquireGcBarrier()`. */
 export async function acquireGcBarrier(
   context: HistoryContext,
   options: GcBarrierOptions = {},
@@ -184,7 +184,7 @@ const MAX_TTL_MS = 2 ** 31 - 1;
 const HOLD_OPTIONS_SCHEMA = schema.call<GcBarrierOptions>({
   ts: schema.custom((_, value) => {
     const ts = checkReadTs(value);
-    if (ts === MAX_TS) throw new RangeError('holdHistory() needs a fixed timestamp, not "latest"');
+    if (ts === MAX_TS) throw new RangeError('acquireGcBarrier() needs a fixed timestamp, not "latest"');
     return ts;
   }),
   name: schema.text.map(checkBarrierName),

@@ -165,14 +165,16 @@ function trafficMetrics(createInstrument: InstrumentFactory): (event: EventOf<"r
     otel: "tikv.client.stale_read.size",
     unit: "By",
   });
-  return ({ isSameZone, reader, isStaleRead, sentBytes = 0, answerBytes: responseBytes = 0 }) => {
+  return (
+    { isSameZone, reader, isStaleRead, sentBytes = 0, answerBytes = 0, receivedBytes = answerBytes },
+  ) => {
     if (isSameZone === undefined || reader === undefined) return;
     const locality = isSameZone ? "local" : "cross-zone";
-    reads(sentBytes + responseBytes, reader, locality);
+    reads(sentBytes + receivedBytes, reader, locality);
     if (isStaleRead !== true) return;
     staleReads(1, locality);
     staleBytes(sentBytes, locality, "out");
-    staleBytes(responseBytes, locality, "in");
+    staleBytes(receivedBytes, locality, "in");
   };
 }
 

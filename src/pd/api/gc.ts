@@ -543,7 +543,7 @@ export class PdGc {
    * Sets or replaces a barrier; `ttlMs` may be `Infinity`. A timestamp before the safe point is a
    * `snapshot-too-old` error and changes nothing.
    *
-   * For a barrier that is renewed automatically, use `client.holdHistory()`.
+   * For a barrier that is renewed automatically, use `client.acquireGcBarrier()`.
    */
   setBarrier(barrier: PdGcBarrier, options: PdGcBarrierOptions = {}): Promise<PdGcBarrier> {
     return this.#run(

@@ -191,7 +191,7 @@ export function ruV2Of(
   const units = Number(counters.kvEngineCacheMiss) * weights.cacheMiss +
     rows * weights.row +
     Number(counters.coprocessorExecutorIterations) * weights.round +
-    Number(counters.coprocessorResponseBytes) * weights.answerByte +
+    Number(counters.coprocessorResponseBytes) * weights.responseByte +
     Number(counters.raftstoreStoreWriteTriggerWbBytes) * weights.writeByte +
     Number(counters.storageProcessedKeysBatchGet) * weights.batchKey +
     Number(counters.storageProcessedKeysGet) * weights.key +

@@ -33,6 +33,8 @@
  * @module
  */
 
+import type { HttpResponse, UnaryResponse } from "../transport.ts";
+
 export { connectTxn, type TxnConnectOptions } from "../../client/connect_txn.ts";
 export type { TxnClient } from "../../client/txn_client.ts";
 export { cloudflareDialer, type CloudflareSocket } from "./cloudflare.ts";
@@ -48,12 +50,24 @@ export type {
   ConnectionId,
   Endpoint,
   HttpRequest,
-  HttpResponse as HttpReply,
+  HttpResponse,
   Metadata,
   StreamHandlers,
   Transport,
-  UnaryResponse as UnaryReply,
+  UnaryResponse,
   WireOptions,
   WireStatus,
   WireStream,
 } from "../transport.ts";
+
+/**
+ * Kept for compatibility.
+ * @deprecated Use {@linkcode HttpResponse}.
+ */
+export type HttpReply = HttpResponse;
+
+/**
+ * Kept for compatibility.
+ * @deprecated Use {@linkcode UnaryResponse}.
+ */
+export type UnaryReply = UnaryResponse;

@@ -464,6 +464,7 @@ function createRpcEvent(
     queueMs: sentAt - startedAt,
     storeMs: isError ? undefined : serverTimeMsOf(outcome),
     sentBytes: end.sentBytes,
+    receivedBytes: end.responseBytes,
     answerBytes: end.responseBytes,
     forwardedTo: forwardedHost,
     source,

@@ -60,7 +60,7 @@ export function writeHistory(dataDir: string): Promise<Tokens> {
 
     for (const key of ["flash/", "flash0", "closed/", "closed0", "merged"]) await cluster.split(key);
     await cluster.merge("merged");
-    await cluster.transferLeader("flash/");
+    await cluster.moveLeader("flash/");
     await cluster.cutBuckets("data/", ["data/m"]);
     await put({ "flash/a": "good", "closed/a": "good" });
     const good = await pd.timestamp();

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// `gc()` and `holdHistory()` on an embedded cluster.
+// `gc()` and `acquireGcBarrier()` on an embedded cluster.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -151,7 +151,7 @@ test("[TXN-183] gc() aborted during the wait for readers does not advance the GC
     assert.equal((await client.pd.safePoints.state()).gcSafePoint, safePoint);
   }));
 
-test("[TXN-184] [PD-070] holdHistory() blocks gc(), which reports the blocker", () =>
+test("[TXN-184] [PD-070] acquireGcBarrier() blocks gc(), which reports the blocker", () =>
   withCluster(async (client) => {
     await put(client, "1");
     const history = await client.acquireGcBarrier({ name: "export" });
@@ -175,7 +175,7 @@ test("[TXN-184] [PD-070] holdHistory() blocks gc(), which reports the blocker", 
     assert.equal((await client.gc(targetTs, NO_WAIT)).safePoint, targetTs);
   }));
 
-test("[TXN-184] close() deletes the GC barrier of holdHistory()", () =>
+test("[TXN-184] close() deletes the GC barrier of acquireGcBarrier()", () =>
   withCluster(async (client, cluster) => {
     const other = await connect(cluster, { dataMode: "txn" });
     const history = await other.acquireGcBarrier({ name: "export" });
@@ -202,7 +202,7 @@ test("[TXN-184] a failed release() rejects and can be retried, and the barrier e
     assert.deepEqual((await client.pd.safePoints.state()).barriers, []);
   }));
 
-test("[TXN-184] disposing of a holdHistory() handle deletes its GC barrier, and emits a warning if that fails", async () => {
+test("[TXN-184] disposing of an acquireGcBarrier() handle deletes its GC barrier, and emits a warning if that fails", async () => {
   await using cluster = await Playground.start({ stores: 1 });
   const warnings: string[] = [];
   const observe = (event: ClientEvent): void => {
@@ -280,7 +280,7 @@ test("[TXN-183] on PD 8.5, gc() resumes at the safe point granted to a failed ru
     assert.equal((await client.pd.safePoints.state()).gcSafePoint, grantedSafePoint);
   }));
 
-test("[TXN-184] holdHistory() rejects a timestamp below the safe point, a reserved name and a short TTL", () =>
+test("[TXN-184] acquireGcBarrier() rejects a timestamp below the safe point, a reserved name and a short TTL", () =>
   withCluster(async (client) => {
     const ts = await client.pd.timestamp();
     const safePoint = await client.pd.timestamp();
@@ -294,7 +294,7 @@ test("[TXN-184] holdHistory() rejects a timestamp below the safe point, a reserv
     await assert.rejects(client.acquireGcBarrier({ ttlMs: 1 }), RangeError);
   }));
 
-test("[TXN-184] holdHistory() renews its barrier, and aborts its signal if GC passes the expired barrier", () =>
+test("[TXN-184] acquireGcBarrier() renews its barrier, and aborts its signal if GC passes the expired barrier", () =>
   inVirtualTime({ stores: 1 }, async ({ client, cluster, sleep }) => {
     const history = await client.acquireGcBarrier({ ttlMs: 30_000 });
     await sleep(300_000);
@@ -311,7 +311,7 @@ test("[TXN-184] holdHistory() renews its barrier, and aborts its signal if GC pa
     await history.release();
   }));
 
-test("[PD-070] [PD-073] gc() and holdHistory() fall back to service safe points on a PD without GC states", () =>
+test("[PD-070] [PD-073] gc() and acquireGcBarrier() fall back to service safe points on a PD without GC states", () =>
   withCluster(async (client, cluster) => {
     disableGcStateRpcs(cluster);
     await put(client, "1");

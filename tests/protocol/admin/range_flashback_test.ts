@@ -179,7 +179,7 @@ test("[TXN-187] an interrupted flashback resumes from its cursor without overwri
   assert.equal(await fixture.read(), RESTORED.replace("r/1=1", "r/0=later r/1=later"));
 });
 
-test("[TXN-187] reopen() unlocks the regions of an abandoned flashback, whose cursor is then rejected", async () => {
+test("[TXN-187] cancelFlashback() unlocks the regions of an abandoned flashback, whose cursor is then rejected", async () => {
   await using fixture = await setUp();
   const { client, run } = fixture;
   const to = await seedVersions(fixture);

@@ -263,7 +263,7 @@ test("periodic region refresh or scheduled GC prevents the idle shutdown", async
   }
 });
 
-test("holdHistory() prevents the idle shutdown, so that barrier renewals follow PD membership changes", async () => {
+test("acquireGcBarrier() prevents the idle shutdown, so that barrier renewals follow PD membership changes", async () => {
   await using fixture = await start();
   const { clock, client } = fixture;
   for (const end of ["release", "detach"] as const) {

@@ -145,7 +145,7 @@ for (const apiVersion of ["v1", "v2"] as const) {
   });
 }
 
-test("[PD-081] mergeRegions() and moveLeader() create operators, and operator() returns their status", async () => {
+test("[PD-081] mergeRegions() and transferLeader() create operators, and operator() returns their status", async () => {
   await withCluster(async ({ pd }, cluster) => {
     await cluster.split("b");
     await cluster.split("c");

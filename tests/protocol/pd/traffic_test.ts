@@ -51,7 +51,7 @@ test("advance() updates the GC barrier in PD at the next renewal, even with a lo
     await assert.rejects(history.detach(), TypeError);
   }));
 
-test("holdHistory() below the safe point is rejected without affecting other users of the shared GC barrier", () =>
+test("acquireGcBarrier() below the safe point is rejected without affecting other users of the shared GC barrier", () =>
   withClock(async (client) => {
     const ts = await client.pd.timestamp();
     await client.gc(await client.pd.timestamp(), NO_WAIT);
@@ -61,7 +61,7 @@ test("holdHistory() below the safe point is rejected without affecting other use
     assert.equal((await client.gc(await client.pd.timestamp(), NO_WAIT)).safePoint, history.ts);
   }));
 
-test("holdHistory() moves the shared GC barrier back if it is concurrently advancing past the requested timestamp", () =>
+test("acquireGcBarrier() moves the shared GC barrier back if it is concurrently advancing past the requested timestamp", () =>
   withClock(async (client, cluster, sleep) => {
     const first = await client.acquireGcBarrier();
     await client.acquireGcBarrier();
@@ -73,7 +73,7 @@ test("holdHistory() moves the shared GC barrier back if it is concurrently advan
     assert.deepEqual((await client.pd.safePoints.state()).barriers.map(({ ts }) => ts), [first.ts]);
   }));
 
-test("a holdHistory() call that times out leaves no GC barrier", () =>
+test("an acquireGcBarrier() call that times out leaves no GC barrier", () =>
   withClock(async (client, cluster, sleep) => {
     cluster.faults.add({ method: "SetGCBarrier" }, fault.dropResponse());
     await rejectsKind(client.acquireGcBarrier({ timeoutMs: 500 }), "undetermined");

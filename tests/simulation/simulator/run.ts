@@ -63,7 +63,7 @@ async function runOnce(scenario: Scenario): Promise<ScenarioResult> {
     hasCorruptResponses: faults.includes("corrupt-responses"),
     interceptors: [trace.interceptor, countWrites(sent)],
     skewMs: (sim) => Math.round(skewMs * (2 * sim.random.next() - 1)),
-    cluster: { stores, pdMembers: 3, apiVersion, spreadsRegions: true },
+    cluster: { stores, pdMembers: 3, apiVersion, scatterRegions: true },
   }, async (sim) => {
     const startMs = sim.clock.now();
     const running = run = new Run(sim, scenario, sent);

@@ -90,8 +90,8 @@ const ROWS: readonly (readonly [string, readonly ClientEvent[], readonly string[
   [
     "[OBS-035] [OBS-038] read bytes by zone",
     [
-      { ...RPC, reader: "follower", isStaleRead: true, isSameZone: true, sentBytes: 10, answerBytes: 90 },
-      { ...RPC, reader: "leader", isSameZone: false, sentBytes: 10, answerBytes: 20 },
+      { ...RPC, reader: "follower", isStaleRead: true, isSameZone: true, sentBytes: 10, receivedBytes: 90 },
+      { ...RPC, reader: "leader", isSameZone: false, sentBytes: 10, receivedBytes: 20 },
     ],
     [
       'read_request_bytes_sum{type="follower",result="local"} 100',

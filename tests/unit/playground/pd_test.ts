@@ -274,7 +274,7 @@ test("[PD-035] a TSO service without a primary closes the stream with NOT_FOUND"
   assert.deepEqual([status.code, status.message], [5, "not found tso address"]);
 });
 
-test("movePdLeader() with electionMs leaves PD leaderless until the election completes", async () => {
+test("transferPdLeader() with electionMs leaves PD leaderless until the election completes", async () => {
   await using pd = await start();
   const moved = pd.cluster.transferPdLeader("pd-3", { electionMs: 200 });
   assert.equal((await pd.call(method.getMembers, {}, { member: "pd-1" })).leader, undefined);

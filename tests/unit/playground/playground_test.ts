@@ -51,7 +51,7 @@ test("[TST-003] a playground with 20,000 regions spreads them over 200 stores, a
     dataMode: "raw",
     clock: new ManualClock(),
     splitKeys,
-    spreadsRegions: true,
+    scatterRegions: true,
   });
   const regions = cluster.regions();
   assert.equal(regions.length, 20_001);
@@ -108,7 +108,7 @@ test("[TST-001] data survives splits, merges and leader transfers", async () => 
   for (const key of ["a", "k", "z"]) assert.equal(await get(cluster, key), key);
 });
 
-test("merge() rejects a key that is not a region boundary, and moveLeader() rejects an unknown store", async () => {
+test("merge() rejects a key that is not a region boundary, and transferLeader() rejects an unknown store", async () => {
   await using cluster = await start(1);
   await cluster.split("k");
   await assert.rejects(cluster.merge("m"), RangeError);

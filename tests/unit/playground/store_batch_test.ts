@@ -137,7 +137,7 @@ test("a fault affects only the matching command in a batch", async () => {
   assert.deepEqual([rule.hits, rule.isActive], [1, false]);
 });
 
-test("[TST-010] dropRequest() skips execution and the response, and dropReply() drops only the response", async () => {
+test("[TST-010] dropRequest() skips execution and the response, and dropResponse() drops only the response", async () => {
   await using store = await start();
   store.fail("RawPut", fault.dropRequest(), "a");
   store.fail("RawPut", fault.dropResponse(), "b");
