@@ -11,7 +11,6 @@ export type FeedItem =
   | { readonly kind: "resolved"; readonly ts: bigint };
 
 export interface BufferOptions {
-  /** The reader's start position. */
   readonly startPosition: FeedPosition;
   readonly maxBytes: number;
   readonly createSpillFile: (() => SpillFile) | undefined;
@@ -65,8 +64,8 @@ export class ChangeBuffer {
   }
 
   /**
-   * Drops the newest unresolved changes until at most half of `maxBytes` is in use. Returns the horizon: the
-   * timestamp after which changes were dropped.
+   * Drops the newest unresolved changes until at most half of `maxBytes` is in use. Returns the cutoff
+   * timestamp, after which changes were dropped.
    */
   evict(resolvedTs: bigint): bigint {
     const freeBytes = this.#options.maxBytes / 2 - this.#readyBytes;

@@ -10,7 +10,7 @@ export interface ChangesOptions {
   /**
    * Starts after this timestamp, such as a snapshot's `ts`. Passing a cursor here is deprecated.
    *
-   * @default {undefined} now
+   * @default the current timestamp
    */
   readonly since?: Timestamp | string | undefined;
   /** Resumes after the event with this `cursor`. Takes precedence over `since`. */

@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 // The change feed: the committed changes of some key ranges, in commit order, from TiKV's CDC service.
 //
-// A registration for a region first runs an incremental scan from a checkpoint, and then streams live rows and
-// resolved timestamps. A resolved timestamp promises that no commit at or before it will follow. Data flows:
+// A registration for a region first runs an incremental scan from a checkpoint, and then streams live rows
+// and resolved timestamps. A resolved timestamp guarantees that no commit at or before it will follow. Data
+// flows:
 //
 //   feed_streams.ts    one EventFeedV2 stream per store
 //   region_feed.ts     one live registration per region, shared by all readers, plus their backfills
@@ -195,7 +196,7 @@ export class ChangeFeed {
       this.#checkStoreVersion(region);
       if (this.#failure !== undefined) return;
       this.#frontier.alignToRegion(span, region);
-      // Changes past the horizon would be dropped, so park the span until the buffer drains.
+      // Changes past the cutoff would be dropped, so park the span until the buffer drains.
       const isPastCutoff = this.#cutoffTs !== undefined && span.ts >= this.#cutoffTs;
       if (isPastCutoff || this.#state !== "running") this.#park(span);
       else this.#register(span, region);
@@ -280,7 +281,6 @@ export class ChangeFeed {
     this.#scheduleRetry(span, failure.cause, failure.kind === "busy" ? failure.waitMs : 0);
   }
 
-  /** Schedules a retry with exponential backoff. */
   #scheduleRetry(span: KeySpan, cause: string, minWaitMs: number = 0): void {
     const stepMs = Math.min(MIN_BACKOFF_MS * 2 ** span.failures, MAX_BACKOFF_MS) / 2;
     this.#unsubscribe(span);
@@ -335,7 +335,7 @@ export class ChangeFeed {
       if (safePoint > this.#resolvedTs) {
         return this.close(historyLostError(this.#resolvedTs as Timestamp, { safePoint }));
       }
-      // The frontier may have moved back to a horizon during the request.
+      // The frontier may have moved back to the cutoff during the request.
       const { minTs: currentTs } = this.#frontier;
       this.#resolveUpTo(minTs < currentTs ? minTs : currentTs);
     } catch (cause) {

@@ -9,7 +9,6 @@ import type { LockResolver } from "../txn/locks/lock_resolver.ts";
 import type { TxnSession } from "../txn/session.ts";
 import type { FeedStreams } from "./feed_streams.ts";
 
-/** The client components that change feeds use. */
 export interface FeedDependencies {
   readonly session: TxnSession;
   readonly streams: FeedStreams;

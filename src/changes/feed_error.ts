@@ -23,7 +23,6 @@ export type FeedFailure =
   | { readonly kind: "timeout"; readonly cause: string }
   /** A transient failure: retry after a backoff. */
   | { readonly kind: "busy"; readonly cause: string; readonly waitMs: number }
-  /** Not retryable. */
   | { readonly kind: "fatal"; readonly error: TikvError };
 
 /** Classifies a `cdcpb.Error`. */
@@ -56,7 +55,6 @@ export function classifyFeedError(error: FeedError): FeedFailure {
   return { kind: "busy", cause, waitMs: 0 };
 }
 
-/** Classifies the gRPC status of a closed stream. */
 export function classifyStatus({ code, message }: WireStatus, address: string): FeedFailure {
   if (code !== GRPC.UNIMPLEMENTED) {
     return {

@@ -104,7 +104,6 @@ export class FeedHub {
   }
 }
 
-/** The hub of a client's data mode, created on first use. */
 export function getOrCreateHub(deps: FeedDependencies): FeedHub {
   const hub = HUBS.get(deps.regions) ?? new FeedHub(deps);
   HUBS.set(deps.regions, hub);

@@ -40,7 +40,6 @@ export interface FeedListener {
   onRows(rows: readonly Event_Row[]): void;
   onResolvedTs(ts: bigint): void;
   onError(error: FeedError): void;
-  /** The stream has ended. */
   onStreamClosed(status: WireStatus): void;
 }
 

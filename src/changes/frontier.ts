@@ -10,7 +10,7 @@ import type { RegionSubscription } from "./region_feed.ts";
  * - `idle`: not subscribed, possibly in backoff.
  * - `locating`: its region is being looked up.
  * - `active`: subscribed.
- * - `parked`: suspended until the buffer has room.
+ * - `parked`: suspended until the buffer has free capacity.
  */
 export type SpanState = "idle" | "locating" | "active" | "parked";
 
@@ -25,7 +25,7 @@ export class KeySpan {
   failures = 0;
   /** The number of timeouts among `failures`. */
   timeouts = 0;
-  /** The end of the backoff, on the local clock. */
+  /** The backoff deadline, on the monotonic clock. */
   retryAt = 0;
   /** When `ts` last advanced or the span was resumed. */
   advancedAt = 0;

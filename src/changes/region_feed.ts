@@ -283,7 +283,7 @@ export class RegionFeed {
     for (const { isInitialized, subscriber } of this.#members) {
       if (isInitialized) subscriber.onResolvedTs(completeTs);
     }
-    // The resolved timestamp has passed the missed transaction, so its locks are gone. Resubscribe: the new
+    // The resolved timestamp has passed the dropped transaction, so its locks are gone. Resubscribe: the new
     // scan returns it as committed rows, which need no matching.
     if (completeTs < ts) {
       this.#fail(this.#members, { kind: "busy", waitMs: 0, cause: "a large transaction is fetched again" });
@@ -386,7 +386,6 @@ function copyChange(change: RowChange): RowChange {
   };
 }
 
-/** A region whose resolved timestamp is blocked. */
 export interface StalledRegion {
   readonly range: KeyRange;
   /** Prewrites for which the feed has seen neither a commit nor a rollback. */

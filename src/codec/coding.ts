@@ -184,7 +184,7 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
     }
   }
 
-  /** Throws a `DecodeError` if the value has a later schema version than the codec supports. */
+  /** Throws a `DecodeError` if the value has a newer schema version than the codec supports. */
   assertNotNewer(encoded: Uint8Array, key: Uint8Array): void {
     const error = newerVersionError(this.values, encoded);
     if (error !== undefined) throw this.decodeError(error, { key, value: encoded });
@@ -278,7 +278,6 @@ export const ROOT_CODING: Coding<ByteKeys, ByteValues> = new Coding<ByteKeys, By
   bytes,
 );
 
-/** Creates the coding of a nested view. */
 export function subCoding<K extends KeyCodec<unknown>, V extends Codec<unknown>>(
   parent: Coding<KeyCodec<unknown>, Codec<unknown>>,
   prefix: KeyInput,

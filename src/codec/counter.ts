@@ -36,7 +36,7 @@ export function resolveDelta(delta: unknown, encode: (value: never) => unknown):
   return step;
 }
 
-/** Adds `delta` to a counter. A missing counter starts at zero. */
+/** A missing counter starts at zero. */
 export function addToCounter(value: unknown, delta: bigint | number): bigint | number {
   if (value === undefined) return delta;
   if (typeof value === "bigint" && typeof delta === "bigint") return value + delta;

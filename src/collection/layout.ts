@@ -19,7 +19,6 @@ import { UniqueIndexError } from "./unique_index_error.ts";
 /** The codec for the part of an index key after the index's prefix. */
 export type IndexKeyCodec = PrefixKeyCodec<readonly TupleItem[], TuplePrefix<readonly TupleItem[]>>;
 
-/** A secondary index, as defined by the user. */
 export interface IndexSpec {
   readonly name: string;
   readonly isUnique: boolean;
@@ -87,7 +86,9 @@ export class Layout<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
     return concatBytes(this.indexPrefix, TUPLE.encode([name]));
   }
 
-  /** Throws a `DecodeError` if a later release wrote the record. Also works for a codec without a schema. */
+  /**
+   * Throws a `DecodeError` if the record has a newer schema version. Also works for a codec without a schema.
+   */
   assertNotNewer(encoded: Uint8Array, id: Uint8Array): void {
     if (this.versioning === undefined && hasVersionHeader(encoded)) {
       this.coding.decodeValue(copyBytes(encoded), id);

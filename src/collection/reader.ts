@@ -60,7 +60,6 @@ export class BoundReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
   }
 }
 
-/** The type of an arbitrary index function. */
 type AnyIndex = (value: never) => TupleItem | undefined;
 
 /** An index key and the ID of the record that it points to. */

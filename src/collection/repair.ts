@@ -145,7 +145,7 @@ export async function removeStale(
     const { spec, id } = parsedEntry;
     const { entries, failures } = layout.deriveEntries(id, encoded);
     // The entry is kept if the record's index value cannot be computed. Otherwise a stale entry is deleted
-    // only after the entry for the current value (its successor) exists.
+    // only after its replacement, the entry for the current value, exists.
     const isUnknown = failures.some((failure) =>
       failure.spec === undefined || (failure.spec === spec && spec.isUnique)
     );
@@ -161,7 +161,7 @@ export async function removeStale(
   );
   for (const { key, owner, replacement } of staleEntries) {
     if (replacement !== undefined && !reads.has(replacement)) {
-      // A dry run has rolled back the successor entries, so check the reservations instead.
+      // A dry run has rolled back the replacement entries, so check the reservations instead.
       if (
         reservations === undefined ||
         (replacement.spec.isUnique && reservations.isOwner(replacement) !== true)

@@ -49,7 +49,7 @@ export interface CollectionOptions<K, V, I, U> {
   /**
    * The key prefix of the indexes.
    *
-   * @default "index/" and the prefix
+   * @default `"index/" + prefix`
    */
   readonly indexPrefix?: KeyInput | undefined;
 }
@@ -194,7 +194,7 @@ export interface ReindexResult<K = unknown> extends ReindexProgress {
  * job.
  */
 export interface ReindexOptions extends CallOptions {
-  /** The prefix of the view, if the collection is used on one. @default "" */
+  /** The prefix passed to `sub()`, if the collection is bound to a sub-view. @default "" */
   readonly within?: KeyInput | undefined;
   /** Called with the totals after each transaction. */
   readonly onProgress?: ((progress: ReindexProgress) => void) | undefined;
@@ -223,7 +223,7 @@ export interface MigrateProgress<K = unknown> extends MigrateResult<K> {
  * job.
  */
 export interface MigrateOptions<K = unknown> extends CallOptions {
-  /** The prefix of the view, if the collection is used on one. @default "" */
+  /** The prefix passed to `sub()`, if the collection is bound to a sub-view. @default "" */
   readonly within?: KeyInput | undefined;
   /** Reports the changes and failures without writing. @default false */
   readonly dryRun?: boolean | undefined;
@@ -258,8 +258,9 @@ export interface Collection<K extends KeyCodec<unknown>, V extends Codec<unknown
    * writers first, and query the index only afterwards. Run it only from the latest release of your
    * application: an earlier definition would delete the new index entries as stale.
    *
-   * Records that cannot be indexed are returned in `skipped`, and keep their unique values. If a unique index
-   * has duplicates, it finishes the pass and throws a {@linkcode UniqueIndexError} with that list.
+   * Records that cannot be indexed are returned in `skipped`, and keep their unique index entries. If a
+   * unique index has duplicates, it finishes the pass and throws a {@linkcode UniqueIndexError} with that
+   * list.
    */
   reindex(client: TransactionRunner, options?: ReindexOptions): Promise<ReindexResult<KeyOut<K>>>;
 

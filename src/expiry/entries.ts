@@ -65,7 +65,7 @@ export class ExpiringEntries<K extends KeyCodec<unknown>, V extends Codec<unknow
   }
 }
 
-/** Reads the newest value of one entry. PD's clock decides whether it has expired. */
+/** Reads the latest value of one entry. Expiry is checked against TSO physical time. */
 export async function readLatest<K extends KeyCodec<unknown>, V extends Codec<unknown>>(
   layout: ExpiringLayout<K, V>,
   client: SnapshotClient,
@@ -150,7 +150,7 @@ export class ExpiringTxnView<K extends KeyCodec<unknown>, V extends Codec<unknow
     this.#guardVersion(entryKey);
   }
 
-  /** With a schema codec, a blind write must not replace a live entry of a later version. */
+  /** With a schema codec, a blind write must not replace a live entry of a newer schema version. */
   #guardVersion(entryKey: Uint8Array): void {
     const { layout: { coding }, nowMs } = this;
     if (!isVersioned(coding.values)) return;

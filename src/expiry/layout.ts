@@ -13,8 +13,8 @@ export interface ExpiringLayout<K extends KeyCodec<unknown>, V extends Codec<unk
   /** Encodes keys without the prefix. */
   readonly coding: Coding<K, V>;
   /**
-   * The last time, per shard, at which this process wrote an index key that was already due. Local sweepers
-   * then rescan that shard from its start.
+   * The last time, per shard, at which this process wrote an index key that had already expired. Local
+   * sweepers then rescan that shard from its start.
    */
   readonly backdatedAtMs: Map<number, number>;
 }
@@ -31,7 +31,7 @@ export function encodeExpiring({ value, expiresAtMs }: ExpiringValue): Uint8Arra
   return concatBytes(Uint8Array.of(HAS_EXPIRY), timeBytes(expiresAtMs), value);
 }
 
-/** Reads what {@linkcode encodeExpiring} wrote, without copying the value. */
+/** Parses the expiry header, without copying the value. */
 export function decodeExpiring(stored: Uint8Array): ExpiringValue {
   if (stored[0] === NO_EXPIRY) return { value: stored.subarray(1), expiresAtMs: Infinity };
   if (stored[0] === HAS_EXPIRY && stored.length > TIME_BYTES) {
@@ -61,7 +61,7 @@ export function expiryBucketMs(expiresAtMs: number): number {
   return Math.ceil(expiresAtMs / GRANULARITY_MS) * GRANULARITY_MS;
 }
 
-/** Returns the exclusive end of a shard's index keys that are due at `nowMs`. */
+/** Returns the exclusive end of a shard's index keys that have expired at `nowMs`. */
 export function expiredRangeEnd(shard: number, nowMs: number): Uint8Array {
   return concatBytes(Uint8Array.of(shard), timeBytes(nowMs + 1));
 }
@@ -78,7 +78,6 @@ function timeBytes(ms: number): Uint8Array {
 
 /** Sharding avoids a write hotspot among entries that expire at about the same time. */
 export const SHARDS = 16;
-/** The value of every index key. */
 export const INDEX_VALUE: Uint8Array = Uint8Array.of(1);
 
 // An entry whose TTL is extended repeatedly gets at most one index key per interval.

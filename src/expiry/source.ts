@@ -139,8 +139,9 @@ export class ExpiringSource implements ByteSource {
 }
 
 /**
- * Returns the encoded keys with a prefix that have not expired at the snapshot's timestamp. The expiry time is part of
- * the value, but only entries with a due index key can have expired, so only their values are read.
+ * Returns the encoded keys with a prefix that have not expired at the snapshot's timestamp. The expiry time
+ * is part of the value, but only entries with an index key in a current or past expiry bucket can have
+ * expired, so only their values are read.
  */
 export async function liveKeys(
   layout: AnyExpiringLayout,

@@ -64,7 +64,7 @@ export class IndexSweep {
     checkSignalAndTimeout(this.#callOptions);
   }
 
-  /** Removes the entries that are due when the pass starts. */
+  /** Removes the entries whose index keys have expired when the pass starts. */
   async run(): Promise<SweepResult> {
     let removed = 0;
     let scans: ShardScan[] | undefined;
@@ -176,7 +176,7 @@ const PAGE_KEYS = 256;
 const BATCH_GET_KEYS = 32;
 /**
  * How far the watermark trails the sweep. A TTL counts from its transaction's start, so an index key can be
- * committed after it is due.
+ * committed after its expiry time.
  */
 const COMMIT_LAG_MS = 30_000;
 /**

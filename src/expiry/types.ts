@@ -23,7 +23,7 @@ export interface ExpiringOptions<K, V> {
   /**
    * The key prefix of the expiry index.
    *
-   * @default "expiry/" and the prefix
+   * @default `"expiry/" + prefix`
    */
   readonly indexPrefix?: KeyInput | undefined;
 }
@@ -147,7 +147,7 @@ export interface Expiring<K extends KeyCodec<unknown>, V extends Codec<unknown>>
 
   /**
    * Reads the latest value; `undefined` if there is none. Costs one request, plus a TSO request if the entry
-   * may have expired or the client has no estimate of PD's time yet.
+   * may have expired or the client has no estimate of the TSO yet.
    */
   get(client: SnapshotClient, key: KeyIn<K>, options?: CallOptions): Promise<ValueOut<V> | undefined>;
 

@@ -28,7 +28,7 @@ export interface LiveResult<T> {
 export interface SharedQueryOptions<T> extends Query<T> {
   readonly loadFeedOpener: () => Promise<FeedOpener>;
   readonly minIntervalMs: number;
-  /** Called when the last subscriber leaves or the query fails. */
+  /** Called when the last subscriber unsubscribes or the query fails. */
   readonly onEnd: () => void;
 }
 

@@ -178,7 +178,6 @@ export class HistogramFamily extends Family<HistogramState> {
   }
 }
 
-/** Formats a label pair, escaping its value. */
 export function formatLabel(name: string, value: string): string {
   const escaped = value.replaceAll("\\", "\\\\").replaceAll('"', '\\"').replaceAll("\n", "\\n");
   return `${name}="${escaped}"`;

@@ -69,7 +69,7 @@ export interface PdRegionsOptions extends CallOptions {
   /**
    * Regions per request.
    *
-   * @default {256} a response is then about 50 kB
+   * @default {256} (about 50 kB per response)
    */
   readonly pageSize?: number | undefined;
   /**
@@ -532,7 +532,7 @@ export class Pd {
     }, HTTP_OPTIONS);
   }
 
-  /** Fails running calls with `closed` and releases streams and timers. Idempotent. */
+  /** Fails in-flight calls with `closed` and releases streams and timers. Idempotent. */
   close(): Promise<void> {
     return this.#core.close();
   }

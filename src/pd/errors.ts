@@ -11,8 +11,8 @@ import { nextWaitMs } from "../async/operation/backoff.ts";
 import type { Operation } from "../async/operation/operation.ts";
 
 /**
- * The reaction to a failed attempt: fail the call, back off and retry the same member (`wait`), or refresh
- * the members and retry on the leader (`follow`).
+ * The retry action for a failed attempt: fail the call, back off and retry the same member (`wait`), or
+ * refresh the members and retry on the leader (`follow`).
  */
 export type PdAction = "fail" | "wait" | "follow";
 
@@ -38,7 +38,7 @@ export class PdError extends TikvError {
     this.#action = rule.action;
   }
 
-  /** How the client reacts to this error. */
+  /** The retry action for this error. */
   get action(): PdAction {
     return this.#action;
   }
@@ -215,7 +215,6 @@ export function hasGenericCode(error: unknown): boolean {
   return ambiguousMessage(error) !== "" && !(error instanceof RpcError && error.code !== GRPC.UNKNOWN);
 }
 
-/** Returns the first message rule that matches the error, if any. */
 function findMessageRule(error: unknown): MessageRule | undefined {
   const name = (Object.keys(MESSAGE_RULES) as PdMessageKind[]).find((context) =>
     hasPdMessage(error, context)

@@ -74,7 +74,7 @@ export interface PdOptions extends PdConnectionOptions {
    * A transport, or a factory that creates one from the client's options. The client closes only a transport
    * that the factory created.
    *
-   * @default HTTP/2 of the runtime
+   * @default the runtime's `node:http2`
    */
   readonly transport?: Transport | TransportFactory | undefined;
 }

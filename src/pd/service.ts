@@ -104,7 +104,7 @@ export async function openPdCore(options: PdCoreOptions, deadline: Deadline): Pr
     resourceManagers,
     close: () =>
       closing ??= (async () => {
-        // Reject the TSO waiters before closing the link that they wait on.
+        // Reject the TSO waiters before closing the connection that they wait on.
         for (const tso of tsoClients.values()) tso.close();
         conn.close();
         await options.onClose?.();

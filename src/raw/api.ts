@@ -43,7 +43,9 @@ export type PutEntry<K, V> =
  * until the call settles. The list itself may be modified immediately.
  */
 export interface RawView<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<unknown> = ByteValues> {
-  /** Reads the value of a key; `undefined` if there is none. An empty value is a value. */
+  /**
+   * Reads the value of a key; `undefined` if there is none. An empty value is distinct from a missing key.
+   */
   get(key: KeyIn<K>, options?: CallOptions): Promise<ValueOut<V> | undefined>;
 
   /** Returns whether a key has a value. Costs as much as reading it. */
@@ -56,8 +58,8 @@ export interface RawView<K extends KeyCodec<unknown> = ByteKeys, V extends Codec
    * {@linkcode AtomicRaw.compareAndSwap} where that matters. An oversized entry fails with `too-large` before
    * it is sent.
    *
-   * On an atomic view with a schema codec it uses compare-and-swap instead: it rejects with a `DecodeError` if
-   * the stored value has a later version, and with `undetermined` if three responses are lost.
+   * On an atomic view with a schema codec it uses compare-and-swap instead: it rejects with a `DecodeError`
+   * if the stored value has a newer schema version, and with `undetermined` if three responses are lost.
    */
   put(key: KeyIn<K>, value: ValueIn<V>, options?: PutOptions): Promise<void>;
 

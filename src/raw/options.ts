@@ -11,7 +11,7 @@ export interface PutOptions extends CallOptions {
    * TTL in seconds; 0 and `Infinity` mean no expiry. Requires API version `"v1ttl"` or 2; otherwise the call
    * fails with `unsupported`.
    *
-   * @default that of the view, and 0 where {@linkcode Raw.with} has set none
+   * @default the view's TTL from {@linkcode Raw.with}, otherwise 0
    */
   readonly ttlSeconds?: number | undefined;
 }

@@ -177,7 +177,7 @@ class AtomicView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends 
     return this.with({ columnFamily: name });
   }
 
-  /** Writes with compare-and-swap, so that a value of a later version is never replaced. */
+  /** Writes with compare-and-swap, so that a value with a newer schema version is never replaced. */
   async #putWithVersionCheck(
     key: KeyIn<K>,
     value: ValueIn<V>,

@@ -24,13 +24,13 @@ export interface ViewOptions extends CallOptions {
   /**
    * Default TTL of writes in seconds; see {@linkcode PutOptions.ttlSeconds}.
    *
-   * @default {0} never
+   * @default {0} (no expiry)
    */
   readonly ttlSeconds?: number | undefined;
   /**
    * The resource group that requests are charged to.
    *
-   * @default that of the client
+   * @default the client's resource group
    */
   readonly resourceGroup?: string | undefined;
 }
@@ -112,8 +112,8 @@ export type WriteCommands = Pick<
 >;
 
 /**
- * A plain write is idempotent and is retried after a lost response. In an atomic view a retry could overwrite
- * a concurrent compare-and-swap, so the write is undetermined instead.
+ * A non-atomic write is idempotent and is retried after a lost response. In an atomic view a retry could
+ * overwrite a concurrent compare-and-swap, so the write is undetermined instead.
  */
 export function writeCommandsOf(scope: RawScope): WriteCommands {
   return scope.isAtomic ? NON_IDEMPOTENT_COMMANDS : IDEMPOTENT_COMMANDS;

@@ -32,7 +32,7 @@ import { ViewEncoder } from "./encode.ts";
 import { type RawScope, runCall } from "./scope.ts";
 import { RawSource, scanRanges } from "./source.ts";
 
-/** The methods shared by plain and atomic views, documented in `api.ts`. */
+/** The methods shared by non-atomic and atomic views, documented in `api.ts`. */
 export class BaseView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends TypedReader<K, V>
   implements RawView<K, V> {
   readonly #scope: RawScope;

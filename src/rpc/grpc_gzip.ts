@@ -4,7 +4,6 @@
 import { HAS_REQUEST_SCOPES, runtimeModule } from "../async/runtime.ts";
 import { TikvError } from "../errors.ts";
 
-/** Compresses and decompresses single messages. */
 export interface Gzip {
   /** Returns undefined if compression is not worthwhile. */
   compress(message: Uint8Array): Uint8Array | undefined;

@@ -108,7 +108,6 @@ export class WalFile {
     this.#snapshotEnd = this.#fileBytes = this.#end = end;
   }
 
-  /** Flushes the file to the disk. */
   sync(): void {
     fsyncSync(this.#checkedFd());
   }

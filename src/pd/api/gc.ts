@@ -72,7 +72,6 @@ export interface PdSafePointAdvance {
   readonly blocker: string | undefined;
 }
 
-/** Selects a GC state. */
 export interface GcScope {
   readonly keyspaceId: number;
   /** Selects the global barriers, which apply to all keyspaces. */
@@ -88,7 +87,6 @@ interface StateScope extends GcScope {
   readonly excludeGcBarriers?: boolean;
 }
 
-/** The GC RPCs, bound to a keyspace. */
 export interface ScopedGcClient {
   readonly calls: GcClient;
   readonly scope: GcScope;
@@ -391,7 +389,6 @@ export class GcClient {
   }
 }
 
-/** Throws if the target would move a safe point backwards. */
 export function assertMonotonic(target: Timestamp, current: Timestamp): void {
   if (target >= current) return;
   const detail = `the safe point is ${current} already`;
@@ -406,7 +403,6 @@ function assertWithinTxnSafePoint(target: Timestamp, txnSafePoint: Timestamp): v
   );
 }
 
-/** Validates a timestamp for a barrier or a safe point. */
 export function checkGcTs(name: string, ts: Timestamp): Timestamp {
   if (typeof ts !== "bigint") {
     throw new TypeError(`Cannot use ${nameOf(ts)} as "${name}": expected a timestamp`);

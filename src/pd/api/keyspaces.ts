@@ -25,7 +25,7 @@ export interface PdKeyspace {
   readonly stateChangedAtSeconds: number;
   /** The keyspace's configuration. */
   readonly config: ReadonlyMap<string, string>;
-  /** Whether it uses keyspace-level GC instead of cluster-wide GC. */
+  /** Whether it uses keyspace-level GC instead of unified GC. */
   readonly hasOwnGc: boolean;
 }
 

@@ -244,7 +244,6 @@ export class ResourceGroupClient {
   }
 }
 
-/** The keyspace of a call, and whether to include consumption. */
 export interface GroupScope {
   readonly keyspaceId: number;
   readonly withRuStats?: boolean | undefined;
@@ -309,7 +308,6 @@ function applySettings(group: ResourceGroup, settings: Partial<PdResourceGroupSe
   }
 }
 
-/** Returns a group's RU token bucket, creating it if absent. */
 function ensureTokenBucket(
   group: ResourceGroup,
 ): { readonly bucket: TokenBucket; readonly limits: TokenLimitSettings } {

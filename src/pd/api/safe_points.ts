@@ -18,7 +18,7 @@ export interface SnapshotBound {
   readonly isCollecting: boolean;
 }
 
-/** Reads the safe point that limits snapshots. */
+/** Loads the transaction safe point, the lower bound for snapshot reads. */
 export class SafePointLoader {
   readonly #conn: PdConnection;
   /**
@@ -55,7 +55,7 @@ export class SafePointLoader {
 // The safe points of a PD without GC states. GC workers publish the transaction safe point in an etcd key
 // that readers poll (`tikv/compatible_txn_safe_point_loader.go` of client-go). PD 9 uses the same key.
 
-/** The safe points that all keyspaces share. */
+/** The unified GC safe points. */
 export interface SafePoints {
   readonly txnSafePoint: Timestamp;
   readonly gcSafePoint: Timestamp;

@@ -179,7 +179,6 @@ const LIST_OPTIONS = schema.call<PdStorageListOptions>({ revision, limit: schema
 const PUT_OPTIONS = schema.call<PdStoragePutOptions>({ leaseId: revision, withPrevious });
 const WRITE_OPTIONS = schema.call<PdStorageWriteOptions>({ withPrevious });
 
-/** The schema of {@linkcode PdStorageWatchOptions}. */
 export const WATCH_OPTIONS: schema.Of<PdStorageWatchOptions> = schema.object<PdStorageWatchOptions>({
   signal: schema.signal,
   afterRevision: revision,

@@ -96,7 +96,6 @@ interface WatchStreamOptions {
 
 /** A watch stream to the member that was PD leader when the stream was opened. */
 class WatchStream {
-  /** The last delivered revision. */
   lastRevision: bigint;
   leaderChanged = false;
   hasResponded = false;

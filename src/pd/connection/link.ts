@@ -370,7 +370,6 @@ export class PdConnection {
     }
   }
 
-  /** Creates an operation with this client's environment and observer. */
   operation(name: string, deadline: Deadline): Operation {
     return new Operation(name, { deadline, environment: this.environment, observer: this.observe });
   }

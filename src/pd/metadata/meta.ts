@@ -19,14 +19,12 @@ export interface PdMetaCall extends PdCall {
 
 /** Which optional region RPCs this PD supports, and the client of its router microservice. */
 export interface PdFeatures {
-  /** Whether PD supports `BatchScanRegions`. */
   hasBatchScan: boolean;
   /** The earliest time to use `QueryRegion` (`BATCH_REGION_LOOKUPS`); `Infinity` if unsupported. */
   queryRegionAt: number;
   readonly routers: MicroserviceClient;
 }
 
-/** Options for `BatchScanRegions`. */
 export interface PdBatchScan {
   /** Maximum number of regions; 0 is unlimited. */
   readonly limit?: number | undefined;

@@ -9,7 +9,6 @@ import * as compact from "../../../gen/compact.ts";
 import { ServiceMode } from "../../../gen/pdpb_pb.ts";
 import { isUnimplemented } from "../errors.ts";
 
-/** PD's deployment mode. */
 export interface ServiceModeInfo {
   /** Whether the TSO, and possibly other services, run as microservices. */
   readonly isMicroservice: boolean;
@@ -80,7 +79,7 @@ export class ServiceModeCache {
   }
 }
 
-/** How PD's services are deployed. */
+/** The cluster info, including PD's service mode. */
 export interface PdClusterInfo {
   /** `"pd"`: PD provides all services. `"api"`: the TSO and others run as microservices. */
   readonly serviceModes: readonly ("pd" | "api" | "unknown")[];

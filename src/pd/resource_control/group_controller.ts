@@ -8,7 +8,6 @@ import { TikvError } from "../../errors.ts";
 import type { PdResourceGroup } from "../api/resource_groups.ts";
 import { type Consumption, zeroConsumption } from "./request_units.ts";
 
-/** Tokens granted by PD. */
 export interface TokenGrant {
   readonly units: number;
   /** The period over which the tokens become available; 0 is immediately. */
@@ -16,7 +15,6 @@ export interface TokenGrant {
   readonly isUnlimited: boolean;
 }
 
-/** A token request to PD. */
 export interface TokenRequest {
   /** RUs needed for the next period. */
   readonly units: number;
@@ -65,8 +63,8 @@ export class GroupController {
   #sampledUnits = 0;
   #sampledAt: number;
   /**
-   * The total cost of completed requests. `#storeCounters` has the part of it that is already accounted for
-   * at each store.
+   * The total cost of completed requests. `#storeCounters` holds, per store, the share already accounted for
+   * there.
    */
   readonly #globalCounter = zeroConsumption();
   readonly #storeCounters = new Map<bigint, Consumption>();
@@ -150,7 +148,7 @@ export class GroupController {
     if (!this.#isUnlimited) this.#tokens += unitsOf(cost);
   }
 
-  /** Returns the next token request; undefined if none is due. */
+  /** Returns the next token request; undefined if none is needed yet. */
   nextRequest(now: number): TokenRequest | undefined {
     this.#sampleRate(now);
     const unreportedUnits = this.#unreportedUnits();
@@ -261,7 +259,7 @@ export class GroupController {
     return Math.max(this.#fillRatePerMs, unitsPerSecond / 1_000);
   }
 
-  /** Admits waiters in FIFO order while tokens last. */
+  /** Admits waiters in FIFO order until the tokens are exhausted. */
   #admit(): void {
     this.#timer?.cancel();
     this.#timer = undefined;

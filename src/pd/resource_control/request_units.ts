@@ -40,7 +40,6 @@ export interface ResponseCostInput {
   readonly processMs: number;
   /** Request plus response size, if the store is in another zone. */
   readonly otherZoneBytes: number;
-  /** Version 2 RUs. */
   readonly ruV2: number;
 }
 

@@ -82,7 +82,7 @@ export class ResourceGroupsController {
     let loading = this.#loading.get(name);
     if (loading === undefined) {
       loading = this.#load(name).finally(() => this.#loading.delete(name));
-      // Avoid an unhandled rejection if all waiters have left.
+      // Avoid an unhandled rejection if all waiters have cancelled.
       loading.catch(() => {});
       this.#loading.set(name, loading);
     }

@@ -192,7 +192,6 @@ export interface TsoGroup {
   readonly revision: bigint;
 }
 
-/** A group with a known primary. */
 export type TsoGroupWithPrimary = TsoGroup & { readonly primary: string };
 
 /** Finds a keyspace's group with `FindGroupByKeyspaceID`. */

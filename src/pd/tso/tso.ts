@@ -21,8 +21,9 @@
 //
 // 1. A caller's timestamp comes from a request that was sent after its call. Timestamps are never cached or
 //    prefetched, so a transaction sees every commit that finished before it began.
-// 2. Timestamps strictly increase (`#last`). A response that goes backwards is discarded and its batch retried. It
-//    fails the batch after `MAX_REGRESSIONS` retries, unless the allocator has just changed and is catching up.
+// 2. Timestamps strictly increase (`#lastTs`). A response that goes backwards is discarded and its batch
+//    retried. It fails the batch after `MAX_REGRESSIONS` retries, unless the allocator has just changed and
+//    is catching up.
 // 3. Responses have no request ID and are matched by order. After an invalid response or a timeout the stream is
 //    dropped, so a late response can never be assigned to another batch.
 // 4. Retrying is always safe, because an unused timestamp is harmless. Only a waiter's deadline bounds its retries.

@@ -64,8 +64,8 @@ export interface StreamPoolTarget {
  * The send queue and BatchCommands streams of one store. Commands submitted in the same event loop turn are
  * sent in one message at its end, so batches grow with load without added latency.
  *
- * A lane is one connection. Each is filled before the next is used, because round-robin would split every
- * batch and lose the CPU savings on both sides.
+ * Each stream has a separate connection, and is filled before the next is used, because round-robin would
+ * split every batch and lose the CPU savings on both sides.
  */
 export class BatchStreamPool implements EntryOwner, BatchStreamOwner {
   readonly address: string;
@@ -314,7 +314,7 @@ export class BatchStreamPool implements EntryOwner, BatchStreamOwner {
     let bytes = 0;
     for (let next: BatchEntry | undefined = first; next !== undefined; next = this.#queue.peek()) {
       if (batch.length === this.#limits.maxBatchSize) break;
-      // Urgent commands bypass the in-flight limit.
+      // High-priority commands bypass the in-flight limit.
       if (batch.length >= capacity && next.priority < HIGH_TASK_PRIORITY) break;
       if (batch.length > 0 && bytes + next.size > MAX_BATCH_BYTES) break;
       this.#queue.shift();
@@ -406,7 +406,7 @@ export const HIGH_TASK_PRIORITY = 10;
 /** Microtasks to wait for more commands: about 1 µs, within the same event loop turn. */
 const FLUSH_DELAY_MICROTASKS = 16;
 
-/** The next lane is used once a lane has this many commands in flight (eight full batches). */
+/** The next stream is used once a stream has this many commands in flight (eight full batches). */
 const STREAM_CAPACITY = 1024;
 
 /** Bounds head-of-line blocking. A larger command is sent alone. */

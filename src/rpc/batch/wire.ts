@@ -22,7 +22,6 @@ export function messageSize(context: Uint8Array, body: EncodedMessage): number {
   return context.length === 0 ? body.length : 1 + varintSize(context.length) + context.length + body.length;
 }
 
-/** Encodes a request message for a unary call. */
 export function encodeUnaryRequest(context: Uint8Array, body: EncodedMessage): Uint8Array {
   if (context.length === 0) return flatten(body);
   const prefix = new ProtoWriter(1 + 10 + context.length);
@@ -70,7 +69,6 @@ function copiedBytes({ context, body }: BatchItem): number {
   return ITEM_BYTES + context.length + (shouldCopy(body) ? body.length : 0);
 }
 
-/** A decoded `HealthFeedback`. */
 export interface HealthFeedback {
   readonly storeId: bigint;
   readonly sequence: bigint;

@@ -60,7 +60,7 @@ export interface CommandInfo<I, O> extends MessageCodec<I, O> {
   meetsItself?(response: O): boolean;
 }
 
-/** A store RPC, as the client's layers use it. */
+/** The internal descriptor of a store RPC. */
 export interface Descriptor<I, O> extends CommandInfo<I, O>, CommandPolicies<I> {
   /** For errors, events and interceptors. Behavior depends on the other properties, never on the name. */
   readonly name: string;

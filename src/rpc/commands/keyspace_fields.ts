@@ -28,7 +28,6 @@ export function identity<T>(message: T): T {
   return message;
 }
 
-/** Applies `map` to a field if it is set. */
 export function mapOptionalField<T, F extends keyof T>(
   message: T,
   field: F,

@@ -17,7 +17,7 @@ export const RELAY_CLOSE = {
   ended: 1000,
   /** The token is wrong or the address is not allowed. */
   forbidden: 4001,
-  /** Nothing listens at the address. */
+  /** No server is listening at the address. */
   absent: 4002,
   /** The relay's TLS handshake with the server failed. */
   tls: 4003,

@@ -33,7 +33,7 @@ export interface CallConfig {
   readonly gzip?: Gzip | undefined;
 }
 
-/** One gRPC call. It waits in its lane for a session, then runs on one HTTP/2 stream. */
+/** One gRPC call. It waits in its subchannel for a session, then runs on one HTTP/2 stream. */
 export class Http2Call implements WireStream, SubchannelWaiter, SessionCall {
   readonly #subchannel: Subchannel;
   readonly #config: CallConfig;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// The interface to an HTTP/2 implementation: the subset of `node:http2` that lanes, sessions and calls use.
-// `rpc/edge/` implements it over web streams.
+// The interface to an HTTP/2 implementation: the subset of `node:http2` that subchannels, sessions and calls
+// use. `rpc/edge/` implements it over web streams.
 
 import type { Clock } from "../../async/time/clock.ts";
 import type { DialTarget } from "../../config/client_options.ts";
@@ -47,7 +47,7 @@ export interface ExchangeConfig {
   readonly signal: AbortSignal;
 }
 
-/** Receives the outcome of a dial. `lost` may also be called later, and more than once. */
+/** Receives the outcome of a dial. `onLost` may also be called later, and more than once. */
 export interface DialListener {
   onConnected(connected: EstablishedConnection): void;
   onLost(connectionError: ConnectionLost): void;
@@ -154,7 +154,6 @@ export class SocketTracker {
     });
   }
 
-  /** Resolves when no socket is open. */
   allClosed(): Promise<void> {
     if (this.#count === 0) return Promise.resolve();
     return new Promise((resolve) => this.#waiters.push(resolve));

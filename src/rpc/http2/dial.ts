@@ -37,7 +37,6 @@ export function dial(config: SocketDialConfig, listener: DialListener): PendingD
 
 type Stage = "preparing" | "socket" | "handshake" | "settings" | "connected" | "over";
 
-/** The timeout message for each stage. */
 export const STAGE_TIMEOUT_MESSAGES: Readonly<Record<Stage, string>> = {
   preparing: "the address was not resolved or the TLS material not loaded",
   socket: "no TCP connection was made",

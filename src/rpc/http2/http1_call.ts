@@ -145,7 +145,6 @@ async function read(response: IncomingMessage, maxBytes: number): Promise<Uint8A
   return joinBytes(chunks);
 }
 
-/** Throws if a response body exceeds its limit. */
 export function assertBodySize(size: number, maxBytes: number): void {
   if (size <= maxBytes) return;
   const message = `the response is larger than the limit of ${maxBytes} bytes`;

@@ -12,7 +12,7 @@ export interface SubchannelWaiter {
   /** Called when the call is queued. `start()` or `reject()` follows later. */
   onQueued?(): void;
   /**
-   * Opens the call's stream. Returns false if the session cannot accept it; the lane then dials a new
+   * Opens the call's stream. Returns false if the session cannot accept it; the subchannel then dials a new
    * connection.
    */
   start(session: Http2ClientSession): boolean;
@@ -33,7 +33,8 @@ export interface SubchannelConfig {
 }
 
 /**
- * One connection slot to an address: its current session, older draining sessions, and the waiting calls.
+ * A logical connection to an address, as in gRPC: its current session, older draining sessions, and the
+ * waiting calls.
  *
  * Waiting calls share one dial and fail together if it fails. The first redial is immediate; later ones back
  * off from 100 ms to 3 s. A call during the backoff fails fast with the last dial's error, so that its caller
@@ -75,7 +76,7 @@ export class Subchannel implements SessionOwner {
     return this.#waiters.size;
   }
 
-  /** Returns whether the lane has no sessions, waiters or backoff state. */
+  /** Returns whether the subchannel has no sessions, waiters or backoff state. */
   isDisposable(): boolean {
     return this.#sessions.size === 0 && this.#waiters.size === 0 && this.#failures === 0;
   }

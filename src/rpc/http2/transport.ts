@@ -153,7 +153,7 @@ class PooledTransport implements Http2Transport {
   readonly #sockets = new SocketTracker();
   /**
    * The last connection version. Shared by all addresses, so that a version is never reused after an
-   * address's lanes are dropped.
+   * address's subchannels are dropped.
    */
   #version = 0;
   readonly #closing = new AbortController();

@@ -30,7 +30,6 @@ export interface CallTarget {
   readonly address: string;
   readonly path: string;
   readonly connection: ConnectionId;
-  /** The calls on the same connection. */
   readonly connectionCalls: Set<MemoryCall>;
 }
 
@@ -355,7 +354,7 @@ class Pipe<T> {
     this.#schedule();
   }
 
-  /** Resumes delivery after the link was held. */
+  /** Resumes paused delivery. */
   resume(): void {
     this.#schedule();
   }

@@ -485,7 +485,6 @@ const UNARY_CALLS_PER_CONNECTION = 100;
 const WARNING_INTERVAL_MS = 1_000;
 
 const NO_BYTES = new Uint8Array(0);
-/** Timeout of the probe in `#diagnose()`. */
 const PROBE_TIMEOUT_MS = 1_000;
 
 /** HTTP/2's initial stream window. A larger request may block its stream while it waits for a window update. */

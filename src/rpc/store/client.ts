@@ -32,7 +32,7 @@ export interface StoreClientSettings extends BatchWaitSettings {
   readonly maxResponseBytes: number;
   readonly idleCloseMs: number;
   readonly labels?: ReadonlyMap<string, string> | undefined;
-  /** @default {Infinity} hung requests are not reported */
+  /** @default {Infinity} (disabled) */
   readonly hungRequestMs?: number | undefined;
   readonly storeLivenessTimeoutMs: number;
   /** The configured API version, for `commands/guards.ts`. */
