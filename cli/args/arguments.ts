@@ -11,7 +11,7 @@ export type OptionType = "text" | "flag" | "list";
 
 export interface Arguments {
   /** The first is the command. */
-  readonly words: readonly string[];
+  readonly positionals: readonly string[];
   readonly options: Readonly<Record<string, string | true | readonly string[]>>;
 }
 
@@ -25,14 +25,14 @@ export function parseArguments(
   args: readonly string[],
   types: Readonly<Record<string, OptionType>>,
 ): Arguments {
-  const words: string[] = [];
+  const positionals: string[] = [];
   const options: Record<string, string | true | string[]> = {};
   let isAfterDoubleDash = false;
   const remainingArgs = args.values();
   for (const word of remainingArgs) {
     assertValidUtf8(word);
-    if (isAfterDoubleDash || !word.startsWith("-") || word === "-" || isNumber(word)) words.push(word);
-    else if (word === "--") isAfterDoubleDash = words.length > 0;
+    if (isAfterDoubleDash || !word.startsWith("-") || word === "-" || isNumber(word)) positionals.push(word);
+    else if (word === "--") isAfterDoubleDash = positionals.length > 0;
     else if (word === "-h") options["help"] = true;
     else {
       const [, name = "", inlineValue] = /^--([^=]+)(?:=([^]*))?$/.exec(word) ?? [];
@@ -49,7 +49,7 @@ export function parseArguments(
       options[name] = type === "text" ? value : [...(Array.isArray(previous) ? previous : []), value];
     }
   }
-  return { words, options };
+  return { positionals, options };
 }
 
 function valueAfter(name: string, word: string | undefined): string {

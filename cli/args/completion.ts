@@ -15,7 +15,7 @@ export function completionScript(commands: CliCommands, shell: string | undefine
 /** The completions after a command prefix such as `tikv`, `tikv txn` or `tikv txn export`. */
 interface CompletionScope {
   readonly path: string;
-  readonly words: readonly string[];
+  readonly completions: readonly string[];
   readonly options: readonly Option[];
 }
 
@@ -23,7 +23,7 @@ function completionScopes(commands: CliCommands): CompletionScope[] {
   const names = Object.keys(commands);
   const topLevelCommands = [...new Set(names.map((name) => name.replace(/ .*/, "")))];
   return [
-    { path: "tikv", words: topLevelCommands, options: parseOptionSpecs(GLOBAL_OPTIONS) },
+    { path: "tikv", completions: topLevelCommands, options: parseOptionSpecs(GLOBAL_OPTIONS) },
     ...Array.from(new Set([...topLevelCommands, ...names]), (name) => {
       const command = commands[name] ?? commands[`${name} list`];
       const subcommands = names.filter((fullName) => fullName.startsWith(`${name} `)).map((fullName) =>
@@ -31,7 +31,9 @@ function completionScopes(commands: CliCommands): CompletionScope[] {
       );
       return {
         path: `tikv ${name}`,
-        words: name === "help" ? topLevelCommands : [...subcommands, ...parseChoices(command?.operands)],
+        completions: name === "help"
+          ? topLevelCommands
+          : [...subcommands, ...parseChoices(command?.operands)],
         options: parseOptionSpecs({
           ...command?.options,
           ...command?.isLocal ? { help: "" } : GLOBAL_OPTIONS,
@@ -53,8 +55,8 @@ function optionsWithValue(scopes: readonly CompletionScope[]): string[] {
 
 function bashScript(scopes: readonly CompletionScope[]): string {
   const valueOptionPattern = optionsWithValue(scopes).join("|");
-  const branches = scopes.flatMap(({ path, words, options }) => [
-    `"${path}:") offers="${words.join(" ")}" ;;`,
+  const branches = scopes.flatMap(({ path, completions, options }) => [
+    `"${path}:") offers="${completions.join(" ")}" ;;`,
     `"${path}:-") offers="${options.map(({ name }) => `--${name}`).join(" ")}" ;;`,
     ...options.filter(({ choices }) => choices.length > 0).map(({ name, choices }) =>
       `"${path}:--${name}") offers="${choices.join(" ")}" ;;`
@@ -79,9 +81,9 @@ complete -o default -F _tikv tikv`;
 }
 
 function fishScript(scopes: readonly CompletionScope[]): string {
-  const rules = scopes.flatMap(({ path, words, options }) =>
+  const rules = scopes.flatMap(({ path, completions, options }) =>
     [
-      ...words.length === 0 ? [] : [`-f -a "${words.join(" ")}"`],
+      ...completions.length === 0 ? [] : [`-f -a "${completions.join(" ")}"`],
       ...options.map(({ name, type, choices }) =>
         `-l ${name}${choices.length > 0 ? ` -x -a "${choices.join(" ")}"` : type === "flag" ? "" : " -r"}`
       ),

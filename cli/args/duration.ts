@@ -44,4 +44,4 @@ const UNITS: readonly (readonly [unit: string, ms: number])[] = [
   ["d", 86_400_000],
 ];
 /** The maximum value of a `Date`. */
-const MAX_DATE_MS = 8.64e15;
+export const MAX_DATE_MS = 8.64e15;

@@ -22,8 +22,8 @@ export interface CommandLine {
   readonly command: string;
   readonly operands: readonly string[];
   readonly values: Readonly<Partial<Record<OptionName, string | boolean | readonly string[]>>>;
-  readonly keys: TextEncoding;
-  readonly valuesAs: TextEncoding;
+  readonly keyEncoding: TextEncoding;
+  readonly valueEncoding: TextEncoding;
   readonly isJson: boolean;
   /** Options that were given but do not apply to the command. */
   readonly ignored: readonly string[];
@@ -138,12 +138,12 @@ export function rangeOf(args: CommandLine): RangeInput | undefined {
     if (start !== undefined || end !== undefined) {
       throw new UsageError("--prefix cannot be combined with --start and --end");
     }
-    return { prefix: parseBytes(prefix, args.keys) };
+    return { prefix: parseBytes(prefix, args.keyEncoding) };
   }
   if (start === undefined && end === undefined) return undefined;
   return {
-    ...(start === undefined ? {} : { start: parseBytes(start, args.keys) }),
-    ...(end === undefined ? {} : { end: parseBytes(end, args.keys) }),
+    ...(start === undefined ? {} : { start: parseBytes(start, args.keyEncoding) }),
+    ...(end === undefined ? {} : { end: parseBytes(end, args.keyEncoding) }),
   };
 }
 

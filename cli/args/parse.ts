@@ -12,18 +12,18 @@ import { type CommandLine, numberOf } from "./options.ts";
 export function parseCommandLine(args: readonly string[]): CommandLine & { readonly run: Run } {
   // Task runners insert a leading `--`.
   const isPlayground = args[args[0] === "--" ? 1 : 0] === "playground";
-  const { words, options } = tokenize(args, isPlayground);
-  const isHelp = words.length === 0 || options["help"] === true || options["version"] === true;
-  const [name, command] = commandOf(isHelp ? ["help"] : words);
+  const { positionals, options } = tokenize(args, isPlayground);
+  const isHelp = positionals.length === 0 || options["help"] === true || options["version"] === true;
+  const [name, command] = commandOf(isHelp ? ["help"] : positionals);
   if (name === "playground" && !isPlayground) {
     throw new UsageError("playground must be the first argument: tikv playground --stores 3");
   }
   const commandLine = {
     command: name,
-    operands: isHelp ? words : words.slice(name.split(" ").length),
+    operands: isHelp ? positionals : positionals.slice(name.split(" ").length),
     values: options as CommandLine["values"],
-    keys: encodingOf("keys", options["keys"]) ?? "typed",
-    valuesAs: encodingOf("values", options["values"]) ?? "text",
+    keyEncoding: encodingOf("keys", options["keys"]) ?? "typed",
+    valueEncoding: encodingOf("values", options["values"]) ?? "text",
     isJson: options["json"] === true,
     ignored: name === "help" ? [] : ignoredOptions(name, command, Object.keys(options)),
     run: command.run,

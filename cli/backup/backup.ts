@@ -32,7 +32,7 @@ export function backup(args: CommandLine): ClientWork {
   const settings = {
     isOnce: args.values.once === true,
     isSnapshotRequested: args.values.snapshot === true,
-    retainMs: durationOf(args, "retain") ?? Infinity,
+    retentionMs: durationOf(args, "retain") ?? Infinity,
     snapshotIntervalMs: durationOf(args, "snapshot-every") ?? DAY_MS,
     barrierTtlMs: durationOf(args, "hold-gc") ?? DAY_MS,
   };
@@ -59,13 +59,13 @@ export function backup(args: CommandLine): ClientWork {
 
 /** Applies the retention policy without connecting to a cluster. */
 export async function pruneBackup(args: CommandLine, print: Print): Promise<number> {
-  const retainMs = durationOf(args, "retain");
-  if (retainMs === undefined) throw new UsageError("backup prune needs --retain");
+  const retentionMs = durationOf(args, "retain");
+  if (retentionMs === undefined) throw new UsageError("backup prune needs --retain");
   const { directory } = await readBackup(directoryOf(args));
   return await withLock({ args, print }, async (lock, signal) => {
     const backup = new BackupDirectory(await readBackup(directory), lock);
     await backup.recover();
-    await new Retention(backup, retainMs).apply(signal);
+    await new Retention(backup, retentionMs).apply(signal);
     return backup;
   });
 }

@@ -30,7 +30,7 @@ import { allFilesOfChain, chainTo, latestTs } from "./windows.ts";
 export interface RunSettings {
   readonly isOnce: boolean;
   readonly isSnapshotRequested: boolean;
-  readonly retainMs: number;
+  readonly retentionMs: number;
   readonly snapshotIntervalMs: number;
   /** The TTL of the GC barrier; below a second, the barrier is released on exit. */
   readonly barrierTtlMs: number;
@@ -91,7 +91,7 @@ export class BackupRun {
       barrierTtlMs: settings.barrierTtlMs,
     });
     this.#sourceMonitor = new SourceMonitor(client, { backup, barrierTtlMs: this.#barrier.ttlMs });
-    this.#retention = new Retention(backup, settings.retainMs);
+    this.#retention = new Retention(backup, settings.retentionMs);
   }
 
   async run(): Promise<void> {
@@ -369,12 +369,12 @@ export class BackupRun {
     const [backup, signal] = [this.#backup, this.#signal];
     const isInGap = (): boolean =>
       this.#sourceMonitor.isDeleting || gapsAfter(backup.manifest, ts).length > 0;
-    const partMs = Math.min(this.#barrier.ttlMs / 3, MAX_PART_DURATION_MS);
+    const maxPartDurationMs = Math.min(this.#barrier.ttlMs / 3, MAX_PART_DURATION_MS);
     const writerOptions = {
       client: this.#client,
       backup,
       signal,
-      partMs,
+      maxPartDurationMs,
       onProgress: () => this.#recordProgress(),
     };
     const writer = new SnapshotWriter(writerOptions, ts);

@@ -129,7 +129,7 @@ function mappingOf(args: CommandLine, manifest: Manifest): RestoreKeyMapping {
   const text = textOf(args, "to-prefix");
   if (text === undefined) return { source, target: source, rename: (key) => key };
   const from = input !== undefined && isPrefixInput(input) ? toBytes(input.prefix) : manifest.prefix;
-  const to = parseBytes(text, args.keys);
+  const to = parseBytes(text, args.keyEncoding);
   const stripPrefix = (key: Uint8Array): Uint8Array =>
     startsWith(key, from) ? key.subarray(from.length) : EMPTY;
   return {
@@ -151,7 +151,7 @@ async function assertEmpty({ client, args, target, signal }: Omit<RunOptions, "c
   for await (const key of (await client.snapshot()).scanKeys(target, { limit: 1, signal })) {
     throw new InputError(
       `Nothing is written: the target range has data, such as ${
-        formatBytes(key, args.keys)
+        formatBytes(key, args.keyEncoding)
       }; pass --to-prefix to ` +
         "restore elsewhere, --replace to overwrite and delete it, or --resume after an interrupted restore",
     );
@@ -303,7 +303,7 @@ class RestoreRun {
         }
         if (actual !== undefined && args.values.replace !== true) {
           throw new Error(
-            `The target has ${formatBytes(actual.key, args.keys)}: ${CONCURRENT_WRITE_MESSAGE}`,
+            `The target has ${formatBytes(actual.key, args.keyEncoding)}: ${CONCURRENT_WRITE_MESSAGE}`,
           );
         }
         if (expected === undefined) return [{ key: copyBytes(actual.key), value: undefined }];

@@ -14,13 +14,13 @@ import { TAIL } from "./names.ts";
  */
 export class Retention {
   readonly #backup: BackupDirectory;
-  readonly #retainMs: number;
+  readonly #retentionMs: number;
   /** Timestamps of the snapshots that failed verification. */
   readonly damaged: Set<bigint> = new Set();
 
-  constructor(backup: BackupDirectory, retainMs: number) {
+  constructor(backup: BackupDirectory, retentionMs: number) {
     this.#backup = backup;
-    this.#retainMs = retainMs;
+    this.#retentionMs = retentionMs;
   }
 
   get isDue(): boolean {
@@ -42,7 +42,7 @@ export class Retention {
     const { manifest } = this.#backup;
     const { snapshots, logs: [log], checkpointTs } = manifest;
     const oldest = snapshots.findLast(({ ts }) =>
-      ts <= checkpointTs && physicalMsOf(checkpointTs) - physicalMsOf(ts) >= this.#retainMs &&
+      ts <= checkpointTs && physicalMsOf(checkpointTs) - physicalMsOf(ts) >= this.#retentionMs &&
       !this.damaged.has(ts) && gapsAfter(manifest, ts).every(({ fromTs }) => fromTs >= ts)
     );
     if (oldest === undefined) return undefined;

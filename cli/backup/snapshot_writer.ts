@@ -26,7 +26,7 @@ export interface SnapshotWriterOptions {
   readonly client: Client;
   readonly backup: BackupDirectory;
   readonly signal: AbortSignal;
-  readonly partMs: number;
+  readonly maxPartDurationMs: number;
   /** Called after each part. */
   readonly onProgress: () => Promise<void>;
 }
@@ -137,7 +137,7 @@ export class SnapshotWriter {
     await part.writer.append("entries", entriesPayload(entries));
     part.entries += entries.length;
     this.#start = keyAfter(last.key);
-    const isDue = performance.now() - part.openedAt >= this.#options.partMs;
+    const isDue = performance.now() - part.openedAt >= this.#options.maxPartDurationMs;
     if (isDue || part.writer.bytes >= PART_BYTES) await this.#finishPart();
   }
 

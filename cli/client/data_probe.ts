@@ -70,7 +70,7 @@ export class DataProbe {
     // Every transactional value in the default CF has a write or lock record, so skip the scan if there are
     // no such records.
     const firstKeys = await this.#firstKeys(range);
-    if (!firstKeys.some(({ key, family }) => isMvccKey(key, family))) return false;
+    if (!firstKeys.some(({ key, cf }) => isMvccKey(key, cf))) return false;
     for await (const keys of this.#client.raw.columnFamily(columnFamily).scanKeys(range).pages()) {
       if (keys.some((key) => isMvccKey(key, columnFamily))) return true;
     }
@@ -79,13 +79,13 @@ export class DataProbe {
 
   /** Returns a raw key from the write or lock column family, if the first key of either is raw. */
   async #rawKeyInTxnCfs(range: KeyRange): Promise<Uint8Array | undefined> {
-    return (await this.#firstKeys(range)).find(({ key, family }) => !isMvccKey(key, family))?.key;
+    return (await this.#firstKeys(range)).find(({ key, cf }) => !isMvccKey(key, cf))?.key;
   }
 
-  async #firstKeys(range: KeyRange): Promise<{ readonly key: Uint8Array; readonly family: string }[]> {
-    const result = await Promise.all(["write", "lock"].map(async (family) => {
-      const keys = await this.#client.raw.columnFamily(family).scanKeys(range, { limit: 1 }).toArray();
-      return keys.map((key) => ({ key, family }));
+  async #firstKeys(range: KeyRange): Promise<{ readonly key: Uint8Array; readonly cf: string }[]> {
+    const result = await Promise.all(["write", "lock"].map(async (cf) => {
+      const keys = await this.#client.raw.columnFamily(cf).scanKeys(range, { limit: 1 }).toArray();
+      return keys.map((key) => ({ key, cf }));
     }));
     return result.flat();
   }

@@ -68,10 +68,14 @@ function changeToJson(
     readonly value: Uint8Array | undefined;
     readonly oldValue: Uint8Array | undefined;
   },
-  { keys, valuesAs }: Encodings,
+  encodings: Encodings,
 ): ChangeJson {
-  const [keyText, keyEncoding] = encodeField(key, keys);
-  const [valueText, valueEncoding] = value === undefined ? [null] : encodeField(value, valuesAs);
-  const [oldText, oldValueEncoding] = oldValue === undefined ? [null] : encodeField(oldValue, valuesAs);
+  const [keyText, keyEncoding] = encodeField(key, encodings.keyEncoding);
+  const [valueText, valueEncoding] = value === undefined
+    ? [null]
+    : encodeField(value, encodings.valueEncoding);
+  const [oldText, oldValueEncoding] = oldValue === undefined
+    ? [null]
+    : encodeField(oldValue, encodings.valueEncoding);
   return { key: keyText, value: valueText, oldValue: oldText, keyEncoding, valueEncoding, oldValueEncoding };
 }

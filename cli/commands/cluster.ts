@@ -24,8 +24,8 @@ export async function regions(pd: Pd, args: CommandLine, print: Print): Promise<
       await print(
         json({
           ...region,
-          start: formatBytes(region.start, args.keys),
-          end: formatBytes(region.end, args.keys),
+          start: formatBytes(region.start, args.keyEncoding),
+          end: formatBytes(region.end, args.keyEncoding),
         }),
       );
     }
@@ -33,8 +33,8 @@ export async function regions(pd: Pd, args: CommandLine, print: Print): Promise<
   }
   const rows = results.map((region) => [
     region.id,
-    formatBytes(region.start, args.keys),
-    region.end.length === 0 ? "(end)" : formatBytes(region.end, args.keys),
+    formatBytes(region.start, args.keyEncoding),
+    region.end.length === 0 ? "(end)" : formatBytes(region.end, args.keyEncoding),
     `${region.confVer}.${region.version}`,
     region.leader === undefined ? "none" : `store ${region.leader.storeId}`,
     region.peers.map((peer) => `${peer.storeId}${peer.role === "voter" ? "" : `(${peer.role})`}`).join(" "),
@@ -87,7 +87,11 @@ export async function hotRegions(pd: Pd, args: CommandLine, print: Print): Promi
   if (args.isJson) {
     for (const { region: { start, end }, traffic } of results) {
       await print(
-        json({ ...traffic, start: formatBytes(start, args.keys), end: formatBytes(end, args.keys) }),
+        json({
+          ...traffic,
+          start: formatBytes(start, args.keyEncoding),
+          end: formatBytes(end, args.keyEncoding),
+        }),
       );
     }
     return;
@@ -97,8 +101,8 @@ export async function hotRegions(pd: Pd, args: CommandLine, print: Print): Promi
   }
   const rows = results.map(({ region: { id, start, end }, traffic }) => [
     id,
-    formatBytes(start, args.keys),
-    end.length === 0 ? "(end)" : formatBytes(end, args.keys),
+    formatBytes(start, args.keyEncoding),
+    end.length === 0 ? "(end)" : formatBytes(end, args.keyEncoding),
     `store ${traffic.storeId}`,
     `${kilobytes(traffic.readBytesPerSecond)} kB/s`,
     `${kilobytes(traffic.writtenBytesPerSecond)} kB/s`,

@@ -28,7 +28,7 @@ const COUNT_TIMEOUT_MS = 600_000;
 const HINT_TIMEOUT_MS = 3_000;
 
 function keyOf(args: CommandLine, text = ""): Uint8Array {
-  return parseBytes(text, args.keys);
+  return parseBytes(text, args.keyEncoding);
 }
 
 function ttlOf(args: CommandLine): PutOptions {
@@ -79,14 +79,14 @@ export async function get(client: Client, args: CommandLine, print: Print): Prom
   for (const key of keys) {
     const value = values.get(key);
     if (args.isJson) {
-      const { text, encoding } = valueToJson(value, args.valuesAs);
-      await print(json({ key: formatBytes(key, args.keys), value: text, valueEncoding: encoding }));
+      const { text, encoding } = valueToJson(value, args.valueEncoding);
+      await print(json({ key: formatBytes(key, args.keyEncoding), value: text, valueEncoding: encoding }));
     } else if (keys.length === 1) {
       if (value === undefined) console.error("not found");
-      else await print(formatValue(value, args.valuesAs));
+      else await print(formatValue(value, args.valueEncoding));
     } else {
-      const formatted = value === undefined ? "(not found)" : formatInline(value, args.valuesAs);
-      await print(`${printable(formatBytes(key, args.keys))}\t${printable(formatted)}`);
+      const formatted = value === undefined ? "(not found)" : formatInline(value, args.valueEncoding);
+      await print(`${printable(formatBytes(key, args.keyEncoding))}\t${printable(formatted)}`);
     }
   }
   const missingKey = keys.find((key) => values.get(key) === undefined);
@@ -97,7 +97,7 @@ export async function get(client: Client, args: CommandLine, print: Print): Prom
 
 export async function put(client: Client, args: CommandLine): Promise<ExitCode> {
   const [keyText, valueText = ""] = args.operands;
-  const value = valueText === "-" ? await readStdin(args) : parseBytes(valueText, args.valuesAs);
+  const value = valueText === "-" ? await readStdin(args) : parseBytes(valueText, args.valueEncoding);
   const [store, key] = [storeOf(client, args), keyOf(args, keyText)];
   assertSafeValue(args, value);
   await checkDataMode(args, writeAccessOf(args, "raw-put", [key]));
@@ -132,24 +132,24 @@ export async function scan(client: Client, args: CommandLine, print: Print): Pro
   const rows: [key: string, value: Uint8Array | undefined][] = [];
   if (isKeysOnly) {
     for await (const key of await store.scanKeys(range, options)) {
-      rows.push([formatBytes(key, args.keys), undefined]);
+      rows.push([formatBytes(key, args.keyEncoding), undefined]);
     }
   } else {
     for await (const { key, value } of await store.scan(range, options)) {
-      rows.push([formatBytes(key, args.keys), value]);
+      rows.push([formatBytes(key, args.keyEncoding), value]);
     }
   }
   if (args.isJson) {
     const lines = rows.map(([key, value]) => {
       if (isKeysOnly) return json({ key });
-      const { text, encoding } = valueToJson(value, args.valuesAs);
+      const { text, encoding } = valueToJson(value, args.valueEncoding);
       return json({ key, value: text, valueEncoding: encoding });
     });
     if (lines.length > 0) await print(lines.join("\n"));
   } else if (isKeysOnly) {
     if (rows.length > 0) await print(rows.map(([key]) => printable(key)).join("\n"));
   } else {
-    const formatted = rows.map(([key, value]) => [key, value && formatInline(value, args.valuesAs)]);
+    const formatted = rows.map(([key, value]) => [key, value && formatInline(value, args.valueEncoding)]);
     await print(table(["key", "value"], formatted));
   }
   if (rows.length === 0) await hintOtherMode(args, range);
@@ -193,18 +193,18 @@ export async function cas(client: Client, args: CommandLine, print: Print): Prom
   if ((expectText === undefined) === (args.values.absent !== true)) {
     throw new UsageError("cas needs --expect VALUE or --absent");
   }
-  const expect = expectText === undefined ? null : parseBytes(expectText, args.valuesAs);
-  const swap = { expect, value: parseBytes(valueText, args.valuesAs), ...ttlOf(args) };
+  const expect = expectText === undefined ? null : parseBytes(expectText, args.valueEncoding);
+  const swap = { expect, value: parseBytes(valueText, args.valueEncoding), ...ttlOf(args) };
   rejectTxnFlag(args);
   const key = keyOf(args, keyText);
   assertSafeValue(args, swap.value);
   await checkDataMode(args, { action: "raw-put", keys: [key] });
   const { swapped, previous } = await rawOf(client, args).atomic().compareAndSwap(key, swap);
   if (args.isJson) {
-    const { text, encoding } = valueToJson(previous, args.valuesAs);
+    const { text, encoding } = valueToJson(previous, args.valueEncoding);
     await print(json({ swapped, previous: text, previousEncoding: encoding }));
   } else {
-    const formatted = previous === undefined ? "(no value)" : formatInline(previous, args.valuesAs);
+    const formatted = previous === undefined ? "(no value)" : formatInline(previous, args.valueEncoding);
     await print(`${swapped ? "swapped" : "not swapped"}, before: ${printable(formatted)}`);
   }
   return swapped ? 0 : 1;

@@ -3,6 +3,7 @@
 
 import { type Client, connect, type Entry, type RangeInput, type Raw } from "../../mod.ts";
 import { UsageError } from "../args/arguments.ts";
+import { MAX_DATE_MS } from "../args/duration.ts";
 import {
   type CommandLine,
   connectOptionsOf,
@@ -82,4 +83,3 @@ async function rejectOtherMode(args: CommandLine, range: RangeInput): Promise<vo
 }
 
 const TTL_READ_CONCURRENCY = 512;
-const MAX_DATE_MS = 8.64e15;

@@ -168,7 +168,9 @@ async function assertEmpty(client: Client, args: CommandLine, range: RangeInput)
   const snapshot = await client.snapshot();
   for await (const key of snapshot.scanKeys(range, { limit: 1 })) {
     throw new InputError(
-      `Nothing is written: there is data in the target range, such as ${formatBytes(key, args.keys)}; pass ` +
+      `Nothing is written: there is data in the target range, such as ${
+        formatBytes(key, args.keyEncoding)
+      }; pass ` +
         "--replace to overwrite matching keys, or --skip-rows after an import " +
         "that has stopped",
     );

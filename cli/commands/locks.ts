@@ -55,19 +55,19 @@ async function list(client: Client, args: CommandLine, print: Print): Promise<0>
     const ageMs = ageOf(lock, currentTs);
     if (args.isJson) {
       await print(json({
-        key: formatBytes(lock.key, args.keys),
+        key: formatBytes(lock.key, args.keyEncoding),
         kind,
         startTs: lock.lockVersion,
         ageMs,
-        primary: formatBytes(lock.primaryLock, args.keys),
+        primary: formatBytes(lock.primaryLock, args.keyEncoding),
       }));
     }
     rows.push([
-      formatBytes(lock.key, args.keys),
+      formatBytes(lock.key, args.keyEncoding),
       kind,
       String(lock.lockVersion),
       formatDuration(ageMs),
-      formatBytes(lock.primaryLock, args.keys),
+      formatBytes(lock.primaryLock, args.keyEncoding),
     ]);
   }
   if (args.isJson) return 0;
@@ -89,7 +89,7 @@ async function explain(
   { args, print }: { readonly args: CommandLine; readonly print: Print },
   text: string,
 ): Promise<boolean> {
-  const key = parseBytes(text, args.keys);
+  const key = parseBytes(text, args.keyEncoding);
   let isLocked = false;
   for await (const lock of scanLocks(client, { start: key, end: keyAfter(key) })) {
     isLocked = true;
@@ -99,21 +99,23 @@ async function explain(
     const name = kind?.name ?? `type ${lock.lockType}`;
     const ageMs = ageOf(lock, await client.pd.timestamp());
     if (args.isJson) {
-      const primary = formatBytes(lock.primaryLock, args.keys);
-      await print(json({ key: formatBytes(key, args.keys), kind: name, startTs, ageMs, primary, state }));
+      const primary = formatBytes(lock.primaryLock, args.keyEncoding);
+      await print(
+        json({ key: formatBytes(key, args.keyEncoding), kind: name, startTs, ageMs, primary, state }),
+      );
       continue;
     }
     await print([
-      `key          ${formatBytes(key, args.keys)}`,
+      `key          ${formatBytes(key, args.keyEncoding)}`,
       `lock         ${name}${kind === undefined ? "" : `: ${kind.description}`}`,
       `transaction  ${startTs}, began ${formatTime(startTs)}, ${formatDuration(ageMs)} ago`,
-      `primary key  ${formatBytes(lock.primaryLock, args.keys)}`,
+      `primary key  ${formatBytes(lock.primaryLock, args.keyEncoding)}`,
       `state        ${description}`,
     ].join("\n"));
   }
   if (isLocked) return true;
-  if (args.isJson) await print(json({ key: formatBytes(key, args.keys), state: "no lock" }));
-  else console.error(`${formatInline(key, args.keys)}: no lock`);
+  if (args.isJson) await print(json({ key: formatBytes(key, args.keyEncoding), state: "no lock" }));
+  else console.error(`${formatInline(key, args.keyEncoding)}: no lock`);
   return false;
 }
 

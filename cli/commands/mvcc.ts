@@ -10,30 +10,30 @@ import { json, type Print, table } from "../terminal/output.ts";
 export async function mvcc(client: Client, args: CommandLine, print: Print): Promise<0 | 1> {
   let code: 0 | 1 = 0;
   for (const text of args.operands) {
-    const key = parseBytes(text, args.keys);
+    const key = parseBytes(text, args.keyEncoding);
     const { versions, lock } = await client.keyHistory(key);
     if (versions.length === 0 && lock === undefined) code = 1;
     if (args.isJson) {
       const withText = <T extends { readonly value: Uint8Array | undefined }>(record: T): object => ({
         ...record,
-        value: record.value && formatInline(record.value, args.valuesAs),
+        value: record.value && formatInline(record.value, args.valueEncoding),
       });
-      const lockJson = lock && { ...withText(lock), primary: formatBytes(lock.primary, args.keys) };
+      const lockJson = lock && { ...withText(lock), primary: formatBytes(lock.primary, args.keyEncoding) };
       await print(
-        json({ key: formatBytes(key, args.keys), versions: versions.map(withText), lock: lockJson }),
+        json({ key: formatBytes(key, args.keyEncoding), versions: versions.map(withText), lock: lockJson }),
       );
       continue;
     }
-    if (args.operands.length > 1) await print(formatBytes(key, args.keys));
+    if (args.operands.length > 1) await print(formatBytes(key, args.keyEncoding));
     const rows = versions.map(({ kind, startTs, commitTs, value }) => [
       commitTs === undefined ? "-" : formatTime(commitTs),
       kind,
       startTs,
       commitTs,
-      value && formatInline(value, args.valuesAs),
+      value && formatInline(value, args.valueEncoding),
     ]);
     if (lock !== undefined) {
-      const value = lock.value && formatInline(lock.value, args.valuesAs);
+      const value = lock.value && formatInline(lock.value, args.valueEncoding);
       rows.unshift(["(not committed)", `${lock.kind} (lock)`, lock.startTs, undefined, value]);
     }
     if (rows.length === 0) console.error("not found");

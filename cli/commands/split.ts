@@ -45,7 +45,7 @@ export function split(args: CommandLine): ClientWork {
 
 async function splitAt(client: Client, args: CommandLine, print: Print): Promise<0> {
   await checkDataMode(args, { action: args.values.txn === true ? "txn-write" : "raw-split" });
-  const keys = args.operands.map((text) => parseBytes(text, args.keys));
+  const keys = args.operands.map((text) => parseBytes(text, args.keyEncoding));
   let pendingKeys: readonly Uint8Array[] = keys;
   for (let attempt = 0; attempt < SPLIT_ATTEMPTS && pendingKeys.length > 0; attempt++) {
     await client.pd.splitRegions(pendingKeys);
@@ -55,7 +55,7 @@ async function splitAt(client: Client, args: CommandLine, print: Print): Promise
     );
   }
   if (pendingKeys.length > 0) {
-    const formattedKeys = pendingKeys.slice(0, 3).map((key) => formatBytes(key, args.keys)).join(", ");
+    const formattedKeys = pendingKeys.slice(0, 3).map((key) => formatBytes(key, args.keyEncoding)).join(", ");
     throw new Error(
       `PD has not split regions at ${pendingKeys.length} of ${keys.length} keys, such as ${formattedKeys}: retry later`,
     );
@@ -65,7 +65,7 @@ async function splitAt(client: Client, args: CommandLine, print: Print): Promise
 }
 
 async function report(args: CommandLine, boundaries: readonly Uint8Array[], print: Print): Promise<void> {
-  const formattedKeys = boundaries.map((key) => formatBytes(key, args.keys));
+  const formattedKeys = boundaries.map((key) => formatBytes(key, args.keyEncoding));
   if (args.isJson) await print(json({ borders: formattedKeys }));
   else await print([`regions begin at ${formattedKeys.length} keys:`, ...formattedKeys].join("\n"));
 }

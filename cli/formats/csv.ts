@@ -32,10 +32,10 @@ export interface CsvRow {
 
 /** Returns a parser of CSV rows that skips blank lines. */
 export function csvParser(dialect: CsvDialect): RecordParser<readonly string[]> {
-  return (text, isLast, records): number => {
+  return (text, isEof, records): number => {
     let end = 0;
     while (end < text.length && !isBatchFull(records, end)) {
-      const row = rowAt(text, end, { dialect, isLast });
+      const row = rowAt(text, end, { dialect, isEof });
       if (row === undefined) break;
       if (!isBlank(row.cells)) records.push({ offset: end, record: row.cells });
       end = row.next;
@@ -53,7 +53,7 @@ export function isBlank(cells: readonly string[]): boolean {
 export function rowAt(
   text: string,
   start: number,
-  { dialect, isLast }: { readonly dialect: CsvDialect; readonly isLast: boolean },
+  { dialect, isEof }: { readonly dialect: CsvDialect; readonly isEof: boolean },
 ): CsvRow | undefined {
   const separator = dialect.separator.charCodeAt(0);
   const { length } = text;
@@ -66,7 +66,7 @@ export function rowAt(
     if (dialect.skipInitialSpace === true && cells.length > 0 && text.charCodeAt(pos) === SPACE) pos++;
     if (text.charCodeAt(pos) === QUOTE && dialect.isUnquoted !== true) {
       const closeOffset = closingQuote(text, pos);
-      if (!isLast && (closeOffset === undefined || closeOffset === length - 1)) return undefined;
+      if (!isEof && (closeOffset === undefined || closeOffset === length - 1)) return undefined;
       if (closeOffset === undefined) {
         throw new ParseError(pos, 'this quote is never closed, expected another " after the text');
       }
@@ -99,7 +99,7 @@ export function rowAt(
   }
   const isCr = text.charCodeAt(pos) === CR;
   // The next chunk may continue the row, or complete a CRLF.
-  if (!isLast && (pos >= length || (isCr && pos === length - 1))) return undefined;
+  if (!isEof && (pos >= length || (isCr && pos === length - 1))) return undefined;
   return { cells, next: Math.min(length, pos + (isCr && text.charCodeAt(pos + 1) === LF ? 2 : 1)) };
 }
 

@@ -32,13 +32,13 @@ export interface DumpLine {
 }
 
 /** Formats an entry. Bytes that the requested encoding cannot represent are `escaped`. */
-export function dumpLine({ key, value }: Entry, { keys, valuesAs }: Encodings): DumpLine {
-  const [keyText, keyEncoding] = encodeField(key, keys);
-  const [valueText, valueEncoding] = encodeField(value, valuesAs);
+export function dumpLine({ key, value }: Entry, encodings: Encodings): DumpLine {
+  const [keyText, keyEncoding] = encodeField(key, encodings.keyEncoding);
+  const [valueText, valueEncoding] = encodeField(value, encodings.valueEncoding);
   return { key: keyText, value: valueText, keyEncoding, valueEncoding };
 }
 
-export type Encodings = Pick<CommandLine, "keys" | "valuesAs">;
+export type Encodings = Pick<CommandLine, "keyEncoding" | "valueEncoding">;
 
 /** Encodes bytes as a string. Also returns the encoding, unless the string is literal. */
 export function encodeField(

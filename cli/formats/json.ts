@@ -16,7 +16,7 @@ type ParserState = "anything" | "object" | "item" | "item or end" | "comma or en
 
 export function jsonParser(): RecordParser<JsonObject> {
   let state: ParserState = "anything";
-  return (text, isLast, records): number => {
+  return (text, isEof, records): number => {
     let end = 0;
     for (;;) {
       if (isBatchFull(records, end)) return end;
@@ -24,11 +24,11 @@ export function jsonParser(): RecordParser<JsonObject> {
       // Concatenated files can each have a BOM.
       while (isSpace(text.charCodeAt(pos)) || text.charCodeAt(pos) === BOM) pos++;
       if (pos === text.length) {
-        if (isLast && state !== "anything" && state !== "object" && state !== "nothing") {
+        if (isEof && state !== "anything" && state !== "object" && state !== "nothing") {
           throw new ParseError(pos, 'found the end, expected "]": the file is truncated');
         }
         // Leave a trailing CR unconsumed: the next chunk may start with its LF.
-        return !isLast && text.endsWith("\r") ? pos - 1 : pos;
+        return !isEof && text.endsWith("\r") ? pos - 1 : pos;
       }
       const character = text.charAt(pos);
       const next = TRANSITIONS[state][character];
@@ -41,7 +41,7 @@ export function jsonParser(): RecordParser<JsonObject> {
         throw new ParseError(pos, `found ${describeTokenAt(text, pos)}, expected ${EXPECTED[state]}`);
       }
       const objectEnd = endOfObject(text, pos);
-      if (objectEnd === undefined && !isLast) return end;
+      if (objectEnd === undefined && !isEof) return end;
       const source = text.slice(pos, objectEnd);
       const isItem: boolean = state !== "anything" && state !== "object";
       records.push({ offset: pos, record: { source, members: parse(source, pos), isItem } });

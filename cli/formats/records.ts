@@ -22,11 +22,11 @@ export interface ParsedRecord<T> {
 
 /**
  * An incremental parser. It appends the complete records in `text` to `records`, and returns the offset of
- * the unparsed remainder. The next call receives that remainder plus more input; `isLast` is set at EOF. The
+ * the unparsed remainder. The next call receives that remainder plus more input; `isEof` is set at EOF. The
  * parser returns early once {@linkcode isBatchFull} is true. On a syntax error, it appends the preceding
  * records and throws a {@linkcode ParseError}.
  */
-export type RecordParser<T> = (text: string, isLast: boolean, records: ParsedRecord<T>[]) => number;
+export type RecordParser<T> = (text: string, isEof: boolean, records: ParsedRecord<T>[]) => number;
 
 export interface LocatedRecord<T> {
   readonly position: TextPosition;
@@ -66,7 +66,7 @@ export async function* recordsOf<T>(
     pendingBytes += bytes.length;
   }
 
-  function* parsePending(isLast: boolean): Generator<LocatedRecord<T>[], void, undefined> {
+  function* parsePending(isEof: boolean): Generator<LocatedRecord<T>[], void, undefined> {
     let text = Buffer.concat(pending).toString();
     [pending, pendingBytes] = [[], 0];
     for (let isFull = true; isFull;) {
@@ -74,7 +74,7 @@ export async function* recordsOf<T>(
       let end = 0;
       let parseError: ParseError | undefined;
       try {
-        end = parse(text, isLast, records);
+        end = parse(text, isEof, records);
       } catch (error) {
         if (!(error instanceof ParseError)) throw error;
         parseError = error;

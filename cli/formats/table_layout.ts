@@ -45,7 +45,7 @@ export function detectLayout(start: string, isWholeFile: boolean, hints: TableHi
     hints.separator ?? declaredSeparator ?? SEPARATORS,
     (separator): Candidate => {
       const dialect = { separator, isUnquoted: hints.isUnquoted };
-      const rows = firstRows(start, from, { dialect, isLast: isWholeFile });
+      const rows = firstRows(start, from, { dialect, isEof: isWholeFile });
       return { dialect, rows: hints.headerLine === undefined ? rows : rows.slice(0, 1) };
     },
   );
@@ -173,11 +173,11 @@ function firstRows(text: string, from: number, options: RowOptions): Candidate["
 function parseRowLeniently(
   text: string,
   pos: number,
-  { dialect, isLast }: RowOptions,
+  { dialect, isEof }: RowOptions,
 ): LenientRow | undefined {
   const attempt = (change: Partial<CsvDialect>): CsvRow | ParseError | undefined => {
     try {
-      return rowAt(text, pos, { dialect: { ...dialect, ...change }, isLast });
+      return rowAt(text, pos, { dialect: { ...dialect, ...change }, isEof });
     } catch (error) {
       if (error instanceof ParseError) return error;
       throw error;

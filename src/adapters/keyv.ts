@@ -125,9 +125,10 @@ class KeyvAdapter implements KeyvStore {
     if (keys.length === 0) return [];
     const { mappings, stored, legacy, marker } = this.#locate(keys);
     const existing = await (await this.#store.snapshot(stored)).batchGet([...stored, ...legacy]);
-    return mappings.map(({ key, at }) => {
-      const usesLegacy = !existing.has(at) && !existing.has(marker) && existing.get(key)?.isLegacy === true;
-      return existing.get(usesLegacy ? key : at)?.value as T | undefined;
+    return mappings.map(({ key, storedKey }) => {
+      const usesLegacy = !existing.has(storedKey) && !existing.has(marker) &&
+        existing.get(key)?.isLegacy === true;
+      return existing.get(usesLegacy ? key : storedKey)?.value as T | undefined;
     });
   }
 
@@ -195,7 +196,7 @@ class KeyvAdapter implements KeyvStore {
       const existing = new Set((await view.batchGet(location.stored)).keys());
       for (const key of existing) view.delete(key);
       const legacy = await this.#deleteLegacy(txn, location);
-      return location.mappings.map(({ key, at }) => existing.delete(at) || legacy.delete(key));
+      return location.mappings.map(({ key, storedKey }) => existing.delete(storedKey) || legacy.delete(key));
     });
   }
 
@@ -211,12 +212,12 @@ class KeyvAdapter implements KeyvStore {
   }
 
   #locate(keys: readonly string[]): KeyMapping {
-    const mappings = keys.map((key) => ({ key, at: this.#storedKey(key) }));
-    const unprefixed = mappings.filter(({ key, at }) => key !== at).map(({ key }) => key);
+    const mappings = keys.map((key) => ({ key, storedKey: this.#storedKey(key) }));
+    const unprefixed = mappings.filter(({ key, storedKey }) => key !== storedKey).map(({ key }) => key);
     const marker = BARE_MARKER + prefixOf(this.namespace);
     return {
       mappings,
-      stored: mappings.map(({ at }) => at),
+      stored: mappings.map(({ storedKey }) => storedKey),
       legacy: unprefixed.length === 0 ? [] : [...unprefixed, marker],
       marker,
     };
@@ -248,7 +249,7 @@ class KeyvAdapter implements KeyvStore {
 
 /** The storage keys of a set of Keyv keys. */
 interface KeyMapping {
-  readonly mappings: readonly { readonly key: string; readonly at: string }[];
+  readonly mappings: readonly { readonly key: string; readonly storedKey: string }[];
   readonly stored: readonly string[];
   /** The keys of possible legacy entries, plus `marker`; empty if all keys have the namespace prefix. */
   readonly legacy: readonly string[];

@@ -16,13 +16,13 @@ export interface RangeChecksumOptions extends CallOptions {
   /**
    * Overall timeout.
    *
-   * @default {Infinity} each request has its own timeout
+   * @default {Infinity} only per-request timeouts apply
    */
   readonly timeoutMs?: number | undefined;
   /**
    * The read timestamp.
    *
-   * @default a new timestamp
+   * @default the current timestamp
    */
   readonly ts?: Timestamp | undefined;
 }

@@ -116,9 +116,9 @@ export class QueueListener {
   async #poll(lookaheadMs: number): Promise<Poll | undefined> {
     let fromMs = this.#lowWatermarkMs;
     for (const rescan of this.#hasFeed ? [] : this.#rescans) {
-      if (this.#clock.now() - rescan.lastAt < rescan.everyMs) continue;
+      if (this.#clock.now() - rescan.lastAt < rescan.intervalMs) continue;
       rescan.lastAt = this.#clock.now();
-      fromMs = Math.max(fromMs - rescan.backMs, 0);
+      fromMs = Math.max(fromMs - rescan.lookbackMs, 0);
     }
     // Reset the watermark; a local write during the poll lowers it again.
     this.#lowWatermarkMs = Infinity;
@@ -187,4 +187,4 @@ const OVERLAP_MS = 1_000;
  * Rescan schedules: look back 60 s (3x the default write timeout) every 5 s, and scan everything every 10
  * min.
  */
-const RESCANS = [{ everyMs: 5_000, backMs: 60_000 }, { everyMs: 600_000, backMs: Infinity }];
+const RESCANS = [{ intervalMs: 5_000, lookbackMs: 60_000 }, { intervalMs: 600_000, lookbackMs: Infinity }];

@@ -50,7 +50,7 @@ export interface KvListOptions {
   reverse?: boolean | undefined;
   /** Lists are strongly consistent at either level. */
   consistency?: KvConsistencyLevel | undefined;
-  /** Entries per request, up to 1000. @default `limit` up to 500, or 100 without one */
+  /** Entries per request, up to 1000. @default `limit`, capped at 500; 100 if `limit` is unset */
   batchSize?: number | undefined;
 }
 

@@ -13,7 +13,7 @@ import { createKvGuard, createKvHandler, type KvHandlerOptions, MAX_BODY_BYTES }
 
 /** Options of {@linkcode serveKv}. */
 export interface ServeKvOptions extends KvHandlerOptions {
-  /** The address to listen on. @default {"127.0.0.1"} this machine only */
+  /** The address to listen on. @default {"127.0.0.1"} */
   readonly host?: string | undefined;
   /** The port; 0 picks a free one. @default {4512} */
   readonly port?: number | undefined;

@@ -35,13 +35,13 @@ export interface PlaygroundPorts {
   /**
    * Port of the first PD member; further members use the following ports.
    *
-   * @default {0} free ports
+   * @default {0} ephemeral ports
    */
   readonly pdPort?: number | undefined;
   /**
    * Port of the first store; further stores use the following ports.
    *
-   * @default {0} free ports
+   * @default {0} ephemeral ports
    */
   readonly storePort?: number | undefined;
   /**
@@ -102,7 +102,7 @@ export interface PlaygroundOptions {
   /**
    * Replicas of each region.
    *
-   * @default {3} or the number of stores when that is less
+   * @default {3} capped at `stores`
    */
   readonly replicas?: number | undefined;
   /**
@@ -127,7 +127,7 @@ export interface PlaygroundOptions {
    * The data mode, which determines how `split()`, `splitKeys` and similar methods encode keys. On API V1,
    * raw mode uses unencoded keys as region boundaries, which transactional clients cannot decode.
    *
-   * @default the first one used; until then transactional encoding, which both modes can read
+   * @default inferred from the first request; until then, region boundaries are memcomparable-encoded
    */
   readonly dataMode?: ClusterMode | undefined;
   /** @deprecated Use `dataMode`. */
@@ -142,7 +142,7 @@ export interface PlaygroundOptions {
   /**
    * Scatters the initial regions across stores round-robin.
    *
-   * @default {false} all of them are on the same stores, as many as there are `replicas`
+   * @default {false} all regions are placed on the same `replicas` stores
    */
   readonly scatterRegions?: boolean | undefined;
   /** @deprecated Use `scatterRegions`. */
@@ -187,14 +187,14 @@ export interface PlaygroundOptions {
    * The release to emulate. With `"8.5"`, PD and the stores report 8.5.7, and PD has service safe points
    * instead of GC states, no keyspace-level GC, no global barriers and no router service.
    *
-   * @default {"latest"} the RPCs of PD 9
+   * @default {"latest"} emulates PD 9
    */
   readonly version?: PlaygroundVersion | undefined;
   /**
    * The TiKV version that the stores emulate. Requests that this version does not support are rejected or
    * crash the store.
    *
-   * @default that of `version`
+   * @default the TiKV version implied by `version`
    */
   readonly storeVersion?: string | undefined;
 }

@@ -11,16 +11,16 @@ const TYPES = { expect: "text", yes: "flag", map: "list" } as const;
 
 test("parseArguments() preserves positional arguments verbatim", () => {
   const cases: readonly (readonly [args: readonly string[], want: Arguments])[] = [
-    [["put", "k", "-5"], { words: ["put", "k", "-5"], options: {} }],
-    [["put", "k", "-.5e3", "-"], { words: ["put", "k", "-.5e3", "-"], options: {} }],
-    [["put", "--", "--yes", "--", "-h"], { words: ["put", "--yes", "--", "-h"], options: {} }],
-    [["--", "put", "--yes", "k"], { words: ["put", "k"], options: { yes: true } }],
+    [["put", "k", "-5"], { positionals: ["put", "k", "-5"], options: {} }],
+    [["put", "k", "-.5e3", "-"], { positionals: ["put", "k", "-.5e3", "-"], options: {} }],
+    [["put", "--", "--yes", "--", "-h"], { positionals: ["put", "--yes", "--", "-h"], options: {} }],
+    [["--", "put", "--yes", "k"], { positionals: ["put", "k"], options: { yes: true } }],
     [["cas", "--expect", "-5", "--map", "a", "--map=b=c"], {
-      words: ["cas"],
+      positionals: ["cas"],
       options: { expect: "-5", map: ["a", "b=c"] },
     }],
-    [["cas", "--expect=--yes", "--expect", ""], { words: ["cas"], options: { expect: "" } }],
-    [["get", "-h"], { words: ["get"], options: { help: true } }],
+    [["cas", "--expect=--yes", "--expect", ""], { positionals: ["cas"], options: { expect: "" } }],
+    [["get", "-h"], { positionals: ["get"], options: { help: true } }],
   ];
   for (const [args, want] of cases) assert.deepEqual(parseArguments(args, TYPES), want, args.join(" "));
 });

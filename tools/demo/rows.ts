@@ -95,7 +95,7 @@ function linesIn(text: string): Span[] {
 }
 
 function recordsIn(text: string): Span[] {
-  const options = { dialect: detectLayout(text, true, { columns: [] }), isLast: true };
+  const options = { dialect: detectLayout(text, true, { columns: [] }), isEof: true };
   const spans: Span[] = [];
   try {
     for (let start = 0; start < text.length;) {

@@ -11,7 +11,7 @@ export interface CheckContext {
   /** Connecting to PD, querying cluster metadata, or reading a key. */
   readonly step: "pd" | "cluster" | "read";
   /** Whether the dialled port uses TLS; undefined if unknown. */
-  readonly speaksTls?: boolean | undefined;
+  readonly usesTls?: boolean | undefined;
   readonly hasTls: boolean;
   readonly hasCertificate: boolean;
   readonly hasAddressMap: boolean;
@@ -59,11 +59,11 @@ const ADVICE: readonly { readonly matches: (facts: ErrorFacts) => boolean; reado
       "the dialled address is not a store: look at --address-map, and at the addresses in the rows above",
   },
   {
-    matches: ({ hasTls, speaksTls }) => !hasTls && speaksTls === true,
+    matches: ({ hasTls, usesTls }) => !hasTls && usesTls === true,
     advice: "the servers use TLS: pass --tls-ca, and --tls-cert and --tls-key if clients need a certificate",
   },
   {
-    matches: ({ hasTls, speaksTls }) => hasTls && speaksTls === false,
+    matches: ({ hasTls, usesTls }) => hasTls && usesTls === false,
     advice: "there is no TLS on this port: omit --tls-ca, --tls-cert, --tls-key and --server-name",
   },
   {
@@ -77,9 +77,9 @@ const ADVICE: readonly { readonly matches: (facts: ErrorFacts) => boolean; reado
     advice: "the servers require a client certificate: pass --tls-cert and --tls-key",
   },
   {
-    matches: ({ kind, code, speaksTls, hasCertificate }) =>
+    matches: ({ kind, code, usesTls, hasCertificate }) =>
       hasCertificate &&
-      (kind === "tls" ? code.includes("_ALERT_") : kind === "connection" && speaksTls === true),
+      (kind === "tls" ? code.includes("_ALERT_") : kind === "connection" && usesTls === true),
     advice:
       "the servers may have rejected the certificate of --tls-cert: it has to be valid today, and issued by the " +
       "authority in security.ca-path of the servers",

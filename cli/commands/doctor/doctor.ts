@@ -26,7 +26,7 @@ import { formatBytes, printable, quoted } from "../../formats/encoding.ts";
 import { json, type Print, table } from "../../terminal/output.ts";
 import { globalBarriersOf } from "../gc.ts";
 import { adviceOf, type CheckContext } from "./advice.ts";
-import { canResolve, connectErrorOf, hostPortOf, speaksTls } from "./probe.ts";
+import { canResolve, connectErrorOf, hostPortOf, probeTls } from "./probe.ts";
 import { reserveBytesOf, stateNameOf, storeFindings } from "./stores.ts";
 
 /** One row of the report. The field names are part of the `--json` output. */
@@ -117,7 +117,7 @@ class Diagnosis {
     } catch (error) {
       // Other errors indicate an invalid option, not a server problem.
       if (!TikvError.is(error)) throw error;
-      const context = { step: "pd", speaksTls: await speaksTls(hostPortOf(dialled)) } as const;
+      const context = { step: "pd", usesTls: await probeTls(hostPortOf(dialled)) } as const;
       this.#report({ what, says, dialled, ...this.#describeError(error, context) });
       return undefined;
     }
@@ -313,7 +313,7 @@ class Diagnosis {
 
   #describeError(
     error: unknown,
-    context: Pick<CheckContext, "step" | "speaksTls">,
+    context: Pick<CheckContext, "step" | "usesTls">,
   ): Pick<Finding, "answer" | "isGood" | "advice"> {
     const { tls, addressMap } = this.#options;
     const advice = adviceOf(error, {

@@ -44,7 +44,7 @@ export function connectErrorOf({ host, port }: HostPort): Promise<string | undef
 }
 
 /** Whether a port uses TLS, regardless of its certificate; undefined if inconclusive. */
-export function speaksTls({ host, port }: HostPort): Promise<boolean | undefined> {
+export function probeTls({ host, port }: HostPort): Promise<boolean | undefined> {
   return new Promise((resolve) => {
     const name = isIP(host) === 0 ? { servername: host } : {};
     // Skipping verification is safe: the connection closes after the handshake and carries no data.

@@ -321,8 +321,8 @@ export async function mappingOf(args: CommandLine, maxEntryBytes: number): Promi
   const hasFormatOptions = [format, ...Object.values(columns)].some((option) => option !== undefined);
   return {
     ...columns,
-    keys: ENCODINGS.find((encoding) => encoding === args.keys),
-    values: ENCODINGS.find((encoding) => encoding === args.valuesAs),
+    keys: ENCODINGS.find((encoding) => encoding === args.keyEncoding),
+    values: ENCODINGS.find((encoding) => encoding === args.valueEncoding),
     origin: format === "dump" || format === "export"
       ? format
       : hasFormatOptions

@@ -74,7 +74,7 @@ function withMedianRead(spans: readonly RecordedSpan[]): RecordedSpan[] {
 function readOf(args: CommandLine): TracedRead {
   const limit = numberOf(args, "limit") ?? SCAN_LIMIT;
   if (args.command === "trace get") {
-    const keys = args.operands.map((text) => parseBytes(text, args.keys));
+    const keys = args.operands.map((text) => parseBytes(text, args.keyEncoding));
     const [firstKey] = keys;
     // Use Get rather than a BatchGet of one key.
     if (keys.length === 1 && firstKey !== undefined) {

@@ -57,7 +57,7 @@ export interface GcOptions extends CallOptions {
    * Delay between advancing the transaction safe point and removing data. Clients cache the safe point, so
    * with too short a delay a running read can silently miss data.
    *
-   * @default {100_000} longer than clients cache the safe point
+   * @default {100_000} client-go's safe point cache interval
    */
   readonly waitMs?: number | undefined;
   /**

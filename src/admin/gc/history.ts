@@ -16,7 +16,7 @@ export interface GcBarrierOptions extends CallOptions {
   /**
    * The oldest timestamp that must stay readable.
    *
-   * @default {undefined} now
+   * @default {undefined} the current timestamp
    */
   readonly ts?: Timestamp | undefined;
   /**
