@@ -19,7 +19,7 @@ import { SCAN_RAW_ENTRIES } from "../../src/rpc/commands/entry_scans.ts";
 import { checkSnapshotOptions } from "../../src/txn/snapshot/snapshot_options.ts";
 import type { SnapshotDependencies } from "../../src/txn/snapshot/snapshot_context.ts";
 import { SnapshotReads } from "../../src/txn/snapshot/snapshot_reads.ts";
-import type { Versioned } from "../../src/txn/snapshot/snapshot_cache.ts";
+import type { VersionedBytes } from "../../src/txn/snapshot/snapshot_cache.ts";
 import type { Timestamp } from "../../src/types.ts";
 
 /** Reads one page of raw data. */
@@ -43,7 +43,7 @@ export async function flatBatchGet(
 ): Promise<unknown> {
   const { session, session: { settings, routing: { regions, sender } } } = parts;
   const snapshot = new SnapshotReads(parts, ts, checkSnapshotOptions({ ts }, settings.labels));
-  const found = new KeyMap<Versioned | undefined>();
+  const found = new KeyMap<VersionedBytes | undefined>();
   const keys = given.map((key) => pooledCopy(EMPTY, key)).filter((key) => found.add(key, undefined));
   const operation = operationOf(session);
   const region = regions.peek(keys[0] ?? EMPTY) ?? await regions.locate(keys[0] ?? EMPTY, operation);

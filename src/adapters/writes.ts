@@ -17,7 +17,7 @@ export function writeQueueOf(client: Client): WriteQueue<AdapterWrite, unknown> 
   const queue = QUEUES.get(client) ?? new WriteQueue<AdapterWrite, unknown>(client, {
     apply: applyInOrder,
     draining: internalsOf(client).draining,
-    bytesOf: ({ sizeBytes }) => sizeBytes,
+    sizeOf: ({ sizeBytes }) => sizeBytes,
     // Conflicts with other processes are retried until the timeout.
     transaction: { maxAttempts: Infinity },
   });

@@ -17,8 +17,8 @@ import { KeyQueue } from "../txn/contention/key_queue.ts";
 import { Latches } from "../txn/commit/latches.ts";
 import { LockClock } from "../txn/locks/lock_clock.ts";
 import { LockResolver } from "../txn/locks/lock_resolver.ts";
-import { SafePoint } from "../txn/snapshot/safe_point.ts";
-import { SafeTs, type SafeTsOptions, StaleTsProvider } from "../txn/snapshot/stale_read.ts";
+import { SafePointCache } from "../txn/snapshot/safe_point.ts";
+import { SafeTsCache, type SafeTsOptions, StaleTsProvider } from "../txn/snapshot/stale_read.ts";
 import type { TransactionsDependencies } from "../txn/transactions.ts";
 import { createRegionSplitter } from "./region_splitter.ts";
 
@@ -70,13 +70,13 @@ export function createTxnLayers(
       cause,
     });
   }, running.idleDetector);
-  const safePoint = new SafePoint({
+  const safePoint = new SafePointCache({
     load: (operation) => pd.txnSafePoint(operation),
     background,
     environment,
     observe,
   });
-  const safeTs = new SafeTs({ ...stores, background, environment, observe });
+  const safeTs = new SafeTsCache({ ...stores, background, environment, observe });
   const locksOf = (lockRouting: Routing): LockResolver =>
     new LockResolver({ routing: lockRouting, settings, clock, background, safePoint });
   return {

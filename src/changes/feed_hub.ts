@@ -5,7 +5,7 @@ import { SingleFlight } from "../async/sync/single_flight.ts";
 import { sendToKey } from "../plan/dispatch.ts";
 import type { Region } from "../region/cache/region.ts";
 import * as COMMANDS from "../rpc/commands/descriptors.ts";
-import { keyErrorOf } from "../txn/locks/key_error.ts";
+import { convertKeyError } from "../txn/locks/key_error.ts";
 import { memoryDefault } from "../async/runtime.ts";
 import { AlignedTimers } from "./aligned_timers.ts";
 import { type FeedDependencies, feedOperation } from "./feed_dependencies.ts";
@@ -83,7 +83,7 @@ export class FeedHub {
           operation: feedOperation(this.#deps, flightSignal),
         });
         if (error !== undefined && error.locked === undefined) {
-          throw keyErrorOf(error, { method: "KvGet", revealKeys });
+          throw convertKeyError(error, { method: "KvGet", revealKeys });
         }
         this.#isApiChecked = true;
       },

@@ -24,7 +24,7 @@ import { KeyMap } from "../bytes/key_map.ts";
 import { sendToKey } from "../plan/dispatch.ts";
 import * as COMMANDS from "../rpc/commands/descriptors.ts";
 import { scanLocksUntruncated } from "../txn/locks/lock_scan.ts";
-import { keyErrorOf } from "../txn/locks/key_error.ts";
+import { convertKeyError } from "../txn/locks/key_error.ts";
 
 /**
  * A subscriber to a subrange of a region. No callback runs during `subscribe()`, or after `onFailure` or
@@ -437,7 +437,7 @@ async function resolveRegionLocks(
     for (const startVersion of isTreatedAsRaw ? [maxTs] : startTimestamps) {
       const request = routing.sender.request(COMMANDS.KvCheckSecondaryLocks, { keys: [key], startVersion });
       const { error } = await sendToKey(routing, key, { request, operation });
-      if (error !== undefined) throw keyErrorOf(error, { method: "KvCheckSecondaryLocks", revealKeys });
+      if (error !== undefined) throw convertKeyError(error, { method: "KvCheckSecondaryLocks", revealKeys });
     }
   }
   return oldestLockTs;

@@ -20,7 +20,7 @@ import { createGroupsController } from "../pd/resource_control/resource_groups_c
 import { withResourceControl } from "../plan/resource_group.ts";
 import { createHttp2Transport, type TransportFactory } from "../rpc/http2/transport.ts";
 import type { Transport } from "../rpc/transport.ts";
-import { PIPELINING } from "../txn/pipelined/source.ts";
+import { PIPELINE_FACTORY } from "../txn/pipelined/source.ts";
 import { assembleCore, type CoreLayers, type CoreOptions, type Throttle } from "./core_layers.ts";
 import { keysOf } from "./keys.ts";
 import type { DataMode } from "./mode_guard.ts";
@@ -56,7 +56,7 @@ export async function assemble(options: AssembleOptions, deadline: Deadline): Pr
   const { settings, transport = createHttp2Transport } = options;
   const core = await assembleCore({ ...options, transport, throttleOf }, deadline);
   let layers: TxnLayers | undefined;
-  const txn = (): TxnLayers => layers ??= { ...withGc(core), pipelining: PIPELINING };
+  const txn = (): TxnLayers => layers ??= { ...withGc(core), pipelining: PIPELINE_FACTORY };
   const pdClients: Partial<Record<DataMode, Pd>> = {};
   return {
     ...core,

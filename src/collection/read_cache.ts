@@ -7,7 +7,7 @@ import { toRange } from "../bytes/key_range.ts";
 import { pageCallsOf } from "../plan/scan.ts";
 import { checkScanOptions } from "../plan/scan_options.ts";
 import type { Transaction, UpdateOptions } from "../txn/transaction/api.ts";
-import { type ViewInternals, viewInternalsOf } from "../txn/transaction/composed_call.ts";
+import { getViewInternals, type ViewInternals } from "../txn/transaction/composed_call.ts";
 import type { Entry } from "../types.ts";
 
 /**
@@ -25,7 +25,7 @@ export class ReadCache {
 
   constructor(txn: Transaction, options?: UpdateOptions) {
     this.#txn = txn;
-    this.#view = viewInternalsOf(txn);
+    this.#view = getViewInternals(txn);
     this.#options = options;
   }
 

@@ -11,7 +11,7 @@ import type { TupleItem } from "../codec/tuple.ts";
 import type { ScanOptions } from "../plan/scan_options.ts";
 import type { ScanResult } from "../plan/scan_result.ts";
 import { countKeys, type ReaderLike } from "../txn/snapshot/reader.ts";
-import { runComposed } from "../txn/transaction/composed_call.ts";
+import { runComposite } from "../txn/transaction/composed_call.ts";
 import type { CallOptions, Entry } from "../types.ts";
 import { type IndexKeyCodec, type IndexSpec, type Layout, toTuple, TUPLE } from "./layout.ts";
 import type { EntryReader, IndexRange, UniqueIndexReader } from "./types.ts";
@@ -83,7 +83,7 @@ class BoundIndex<K extends KeyCodec<unknown>, V extends Codec<unknown>>
   }
 
   get(value: TupleItem, options?: CallOptions): Promise<Entry<KeyOut<K>, ValueOut<V>> | undefined> {
-    return runComposed(this.#root, { name: `${this.#spec.name}.get`, parts: NESTED_CALLS }, async () => {
+    return runComposite(this.#root, { name: `${this.#spec.name}.get`, nested: NESTED_CALLS }, async () => {
       const parts = copyTree(this.#toTuple(value));
       const stored = await this.#index.get(parts, options);
       if (stored === undefined) return undefined;

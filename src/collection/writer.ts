@@ -8,7 +8,7 @@ import type { Changed } from "../codec/counter.ts";
 import { KeyExistsError, TikvError } from "../errors.ts";
 import { checkCallOptions, namesOf } from "../config/checks.ts";
 import type { Transaction, UpdateOptions } from "../txn/transaction/api.ts";
-import { runComposed, viewInternalsOf } from "../txn/transaction/composed_call.ts";
+import { getViewInternals, runComposite } from "../txn/transaction/composed_call.ts";
 import { IndexUpdate, type RecordWrite } from "./index_update.ts";
 import type { Layout } from "./layout.ts";
 import { BoundReader } from "./reader.ts";
@@ -72,7 +72,7 @@ export class BoundWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
    * nested calls is in flight.
    */
   #call<T>(method: string, work: () => Promise<T>): Promise<T> {
-    return runComposed(this.#txn, { name: `collection.${method}`, parts: NESTED_CALLS }, work);
+    return runComposite(this.#txn, { name: `collection.${method}`, nested: NESTED_CALLS }, work);
   }
 
   async #update(
@@ -118,7 +118,7 @@ export class BoundWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
       else txn.put(key, newValue);
       if (isScalar) return;
       // Write without reading. The commit checks the stored schema versions in batches.
-      const { core, prefix } = viewInternalsOf(txn);
+      const { core, prefix } = getViewInternals(txn);
       return core.guard(concatBytes(prefix, key), (stored) => layout.assertNotNewer(stored, id));
     }
     const indexUpdate = new IndexUpdate(txn, layout, write);

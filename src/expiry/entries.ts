@@ -11,7 +11,7 @@ import { CALL_NAMES, checkNames, checkNumber, namesOf } from "../config/checks.t
 import { prefixOfView, TypedReader } from "../plan/typed_reader.ts";
 import type { ReaderLike } from "../txn/snapshot/reader.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
-import { viewInternalsOf } from "../txn/transaction/composed_call.ts";
+import { getViewInternals } from "../txn/transaction/composed_call.ts";
 import { type CallOptions, physicalMsOf, type Timestamp } from "../types.ts";
 import {
   decodeExpiring,
@@ -154,7 +154,7 @@ export class ExpiringTxnView<K extends KeyCodec<unknown>, V extends Codec<unknow
   #guardVersion(entryKey: Uint8Array): void {
     const { layout: { coding }, nowMs } = this;
     if (!isVersioned(coding.values)) return;
-    const { core, prefix } = viewInternalsOf(this.#entries);
+    const { core, prefix } = getViewInternals(this.#entries);
     core.guard(concatBytes(prefix, entryKey), (stored, key) => {
       let entry: ExpiringValue;
       try {

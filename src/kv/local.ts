@@ -33,7 +33,7 @@ export class LocalState {
       // An insert can fail with `key-exists` on an expired entry, so retry; the next attempt reads the key.
       retriesOn: (error) => kindOf(error) === "key-exists",
       apply: (txn, batch) => applyWrites(txn, batch, timestamp),
-      bytesOf: ({ bytes }) => bytes,
+      sizeOf: ({ bytes }) => bytes,
       isNoOp: ({ versionstamp }) => versionstamp === undefined,
       // Must be optimistic: a pessimistic transaction can overwrite a write with a later startTs, which would
       // make the key's versionstamp decrease.

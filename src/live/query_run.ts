@@ -14,7 +14,7 @@ import type { ByteSource, ReadNames, ReadValue, ScanPass } from "../plan/typed_r
 import type { Reads } from "../txn/serializable/read_set.ts";
 import { validate } from "../txn/serializable/validation.ts";
 import type { Reader } from "../txn/snapshot/reader.ts";
-import { viewInternalsOf } from "../txn/transaction/composed_call.ts";
+import { getViewInternals } from "../txn/transaction/composed_call.ts";
 import type { TransactionCore } from "../txn/transaction/core.ts";
 import { StatementReader, TransactionSource } from "../txn/transaction/reader.ts";
 import type { CallOptions, Entry, Timestamp } from "../types.ts";
@@ -79,7 +79,7 @@ function inTransaction<T>(
   body: (core: TransactionCore) => Promise<T>,
 ): Promise<T> {
   return client.transaction(
-    (txn) => body(viewInternalsOf(txn).core),
+    (txn) => body(getViewInternals(txn).core),
     { signal, mode: "optimistic", isolation: "serializable", maxAttempts: 1 },
   );
 }

@@ -9,7 +9,7 @@ import { assertKeySize } from "../plan/size_limits.ts";
 import { VERSIONSTAMP_BYTES } from "../txn/buffer/undo_log.ts";
 import type { TxnContext } from "../txn/identity.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
-import { CORE, type ViewInternals } from "../txn/transaction/composed_call.ts";
+import { GET_INTERNALS, type ViewInternals } from "../txn/transaction/composed_call.ts";
 import { physicalMsOf, timestampOf } from "../types.ts";
 import {
   decodeHeader,
@@ -36,7 +36,7 @@ export class LogWriters<V extends Codec<unknown>> {
   }
 
   bind(txn: object): LogWriter<V> {
-    const internals = (txn as { [CORE]?: () => ViewInternals } | undefined)?.[CORE]?.();
+    const internals = (txn as { [GET_INTERNALS]?: () => ViewInternals } | undefined)?.[GET_INTERNALS]?.();
     if (internals === undefined) {
       throw new TypeError(`Invalid argument of in(), ${nameOf(txn)}: expected a transaction`);
     }

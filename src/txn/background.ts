@@ -4,7 +4,7 @@ import { Deadline } from "../async/time/deadline.ts";
 import { Operation } from "../async/operation/operation.ts";
 import { type BackgroundTask, invokeCallback, type TxnContext } from "./identity.ts";
 
-export interface BackgroundWork {
+export interface BackgroundTaskOptions {
   readonly kind: BackgroundTask["kind"];
   readonly budgetMs: number;
 }
@@ -16,7 +16,7 @@ export interface BackgroundWork {
  */
 export function startInBackground(
   { session, onBackground }: Pick<TxnContext, "session" | "onBackground">,
-  { kind, budgetMs }: BackgroundWork,
+  { kind, budgetMs }: BackgroundTaskOptions,
   work: (operation: Operation) => Promise<void>,
 ): Promise<void> {
   const { environment, observe: observer, tracer } = session.settings;

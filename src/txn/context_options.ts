@@ -33,7 +33,7 @@ export const CONTEXT_FIELDS: schema.Fields<ContextOptions, CheckedContext> = {
 };
 
 /** Picks the context options from other options or fields. */
-export function commonFields(
+export function pickContextOptions(
   { priority, resourceGroup, resourceGroupTag, requestSource }: Pick<ContextFields, keyof ContextOptions>,
 ): ContextFields {
   return { priority, resourceGroup, resourceGroupTag, requestSource };
@@ -41,8 +41,10 @@ export function commonFields(
 
 /** Returns undefined if all fields are defaults, so that requests reuse the peer's encoded context. */
 export function omitIfDefault(fields: ContextFields): ContextFields | undefined {
-  const isUsed = Object.values(fields).some((value) => value !== undefined && value !== 0 && value !== false);
-  return isUsed ? fields : undefined;
+  const hasNonDefault = Object.values(fields).some((value) =>
+    value !== undefined && value !== 0 && value !== false
+  );
+  return hasNonDefault ? fields : undefined;
 }
 
 function checkResourceTag(name: string, tag: Uint8Array | ResourceTagger): Uint8Array | ResourceTagger {

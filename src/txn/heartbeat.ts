@@ -10,7 +10,7 @@ import * as COMMANDS from "../rpc/commands/descriptors.ts";
 import { physicalMsOf } from "../types.ts";
 import { TxnAbortedError } from "../errors.ts";
 import type { TxnContext } from "./identity.ts";
-import { writeErrorOf } from "./locks/write_error.ts";
+import { toWriteError } from "./locks/write_error.ts";
 
 /**
  * The lock TTL that each heartbeat grants, in milliseconds. It is 2 s below client-go's `ManagedLockTTL`, so
@@ -50,7 +50,7 @@ export class Heartbeat {
   readonly #txn: TxnContext;
   readonly #options: HeartbeatOptions;
   #loop: HeartbeatLoop | undefined;
-  #lost: TxnAbortedError | undefined;
+  #abortError: TxnAbortedError | undefined;
   #isClosed = false;
 
   constructor(txn: TxnContext, options: HeartbeatOptions = {}) {
@@ -63,8 +63,8 @@ export class Heartbeat {
   }
 
   /** Set once the primary lock is known to be lost or can no longer be extended. */
-  get lost(): TxnAbortedError | undefined {
-    return this.#lost;
+  get abortError(): TxnAbortedError | undefined {
+    return this.#abortError;
   }
 
   /** Starts heartbeats for `primary`, replacing those for any other key. Idempotent. */
@@ -78,11 +78,11 @@ export class Heartbeat {
     const loop = new HeartbeatLoop(this.#txn, { ...this.#options, ...options, primary }, (reason) => {
       // Ignore a loop that has been replaced.
       if (this.#loop !== loop) return;
-      this.#lost = reason;
+      this.#abortError = reason;
       this.stop();
     });
     this.#loop = loop;
-    this.#lost = undefined;
+    this.#abortError = undefined;
     loop.start();
   }
 
@@ -109,7 +109,7 @@ class HeartbeatLoop {
   readonly #txn: TxnContext;
   readonly #onLost: (reason: TxnAbortedError) => void;
   readonly #controller = new AbortController();
-  #stopListening: (() => void) | undefined;
+  #removeCloseListener: (() => void) | undefined;
   #timer: Timer | undefined;
   #renewedAt: number;
   readonly #startedAt: number;
@@ -134,7 +134,7 @@ class HeartbeatLoop {
   }
 
   start(): void {
-    this.#stopListening = onAborted(this.#txn.session.closing, () => this.stop());
+    this.#removeCloseListener = onAborted(this.#txn.session.closing, () => this.stop());
     this.#schedule(this.#ttlMs * INTERVAL_RATIO);
   }
 
@@ -148,7 +148,7 @@ class HeartbeatLoop {
       });
     }
     this.#timer?.cancel();
-    this.#stopListening?.();
+    this.#removeCloseListener?.();
     this.#controller.abort(STOP_REASON);
   }
 
@@ -174,7 +174,7 @@ class HeartbeatLoop {
       if (this.#controller.signal.aborted) return;
       // A TSO failure is retried like any other; client-go stops silently.
       if (this.#now() - this.#renewedAt > this.#ttlMs * MAX_OUTAGE_RATIO) {
-        return this.#onLost(this.#lost("the primary key could not be reached", error));
+        return this.#onLost(this.#abortError("the primary key could not be reached", error));
       }
       // Retry early: the lock would expire before the next regular heartbeat.
       nextMs = this.#ttlMs * RETRY_RATIO;
@@ -197,7 +197,7 @@ class HeartbeatLoop {
     const uptimeMs = physicalMsOf(currentTs) - physicalMsOf(startTs);
     if (uptimeMs > this.#maxAgeMs) {
       this.#isLifetimeExceeded = true;
-      return this.#lost(`the transaction is ${uptimeMs} ms old, the limit is ${this.#maxAgeMs} ms`);
+      return this.#abortError(`the transaction is ${uptimeMs} ms old, the limit is ${this.#maxAgeMs} ms`);
     }
     const { minCommitTs } = this.#txn;
     if (this.#onRenewed !== undefined) minCommitTs.raise(currentTs, "heartbeat");
@@ -213,13 +213,13 @@ class HeartbeatLoop {
       if (!this.#controller.signal.aborted) this.#onRenewed?.(advisedMinCommitTs);
       return undefined;
     }
-    return this.#lost(
+    return this.#abortError(
       "the primary key is no longer locked",
-      writeErrorOf(response.error, { txn: this.#txn, method: "KvTxnHeartBeat" }),
+      toWriteError(response.error, { txn: this.#txn, method: "KvTxnHeartBeat" }),
     );
   }
 
-  #lost(detail: string, cause?: unknown): TxnAbortedError {
+  #abortError(detail: string, cause?: unknown): TxnAbortedError {
     const { startTs } = this.#txn;
     return new TxnAbortedError(`Transaction heartbeat stopped: ${detail}`, { startTs, cause });
   }

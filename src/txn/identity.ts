@@ -6,7 +6,7 @@ import type { WriteOutcome } from "../errors.ts";
 import type { ContextFields } from "../rpc/commands/context.ts";
 import type { CallOptions, Timestamp } from "../types.ts";
 import type { LockCaller } from "./locks/lock_resolver.ts";
-import type { LockRegistry } from "./locks/lock.ts";
+import type { LockWaitRegistry } from "./locks/lock.ts";
 import type { MinCommitTs } from "./commit/limits.ts";
 import type { TxnSession } from "./session.ts";
 
@@ -44,7 +44,7 @@ export interface TxnContext {
 
 /** The part of the lock resolver that writers use. */
 export interface WriteLockResolver {
-  readonly lockWaits: Pick<LockRegistry, "watch">;
+  readonly lockWaits: Pick<LockWaitRegistry, "watch">;
   /**
    * Resolves the locks of finished or expired transactions.
    * @returns milliseconds until the first live lock expires; 0 to retry immediately

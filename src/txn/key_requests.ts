@@ -10,12 +10,12 @@ import { STALE, type Stale } from "../region/stale.ts";
 import { COMMIT_LIMITS } from "./commit/limits.ts";
 import type { TxnContext } from "./identity.ts";
 
-export type RegionKeys = ItemsShard<Uint8Array>;
+export type KeysBatch = ItemsShard<Uint8Array>;
 
 /** Sends one batch. Returns `STALE` if the keys must be regrouped by region. */
-export type SendKeys = (batch: RegionKeys, operation: Operation) => Promise<Stale | undefined>;
+export type SendKeys = (batch: KeysBatch, operation: Operation) => Promise<Stale | undefined>;
 
-function batchingOf(
+function batchOptions(
   { session }: Pick<TxnContext, "session">,
 ): Omit<ItemsSourceOptions<Uint8Array>, "items"> {
   const maxSize = session.limits?.batchBytes ?? COMMIT_LIMITS.batchBytes;
@@ -32,8 +32,8 @@ function groupKeys(
   txn: Pick<TxnContext, "session">,
   keys: readonly Uint8Array[],
   operation: Operation,
-): Promise<RegionKeys[]> {
-  const { regions, keyOf, maxSize, sizeOf } = batchingOf(txn);
+): Promise<KeysBatch[]> {
+  const { regions, keyOf, maxSize, sizeOf } = batchOptions(txn);
   return shardItems(keys, {
     regions,
     operation,
@@ -52,7 +52,7 @@ export async function sendKeys(
   { operation, send }: { readonly operation: Operation; readonly send: SendKeys },
 ): Promise<void> {
   let failure: { readonly error: unknown } | undefined;
-  const work: ShardWork<RegionKeys> = async (batch, child) => {
+  const work: ShardWork<KeysBatch> = async (batch, child) => {
     try {
       const response = await send(batch, child);
       return response === STALE ? await groupKeys(txn, batch.items, child) : undefined;
@@ -64,7 +64,7 @@ export async function sendKeys(
     }
   };
   const { concurrency } = txn.session.routing;
-  await runShards(new ItemsSource({ items: keys, ...batchingOf(txn) }), work, { operation, concurrency });
+  await runShards(new ItemsSource({ items: keys, ...batchOptions(txn) }), work, { operation, concurrency });
   if (failure !== undefined) throw failure.error;
 }
 

@@ -17,8 +17,8 @@ import { ContentionManager } from "./contention/contention_manager.ts";
 import { KeyQueue } from "./contention/key_queue.ts";
 import { type TxnContext } from "./identity.ts";
 import { MinCommitTs } from "./commit/limits.ts";
-import { measured, measuredLocks, measuredSession } from "./transaction/measured.ts";
-import type { Pipelining } from "./pipelined/source.ts";
+import { instrumentLockResolver, instrumentSession, measureStep } from "./transaction/measured.ts";
+import type { PipelineFactory } from "./pipelined/source.ts";
 import { runTransaction } from "./retry.ts";
 import { txnSnapshotSettings } from "./snapshot/snapshot_options.ts";
 import { toWriteOutcome } from "./locks/txn_status.ts";
@@ -35,7 +35,7 @@ export type { TransactionOptions };
 export interface TransactionsDependencies extends SnapshotDependencies {
   readonly session: TxnSession;
   /** Undefined with `connectTxn()`. */
-  readonly pipelining?: Pipelining | undefined;
+  readonly pipelining?: PipelineFactory | undefined;
 }
 
 /** Implements `client.begin()` and `client.transaction()`. */
@@ -67,7 +67,7 @@ export class Transactions {
       (operation) => this.#open(settings, operation),
     );
     const handle = {};
-    core.endAfter(handle);
+    core.rollBackOnGc(handle);
     return createTransactionView(core, handle);
   }
 
@@ -105,7 +105,7 @@ export class Transactions {
           begin: async (plan, attemptOperation) => {
             const { number, isPessimistic } = plan;
             if (number > 1 && contention !== undefined) {
-              await measured(
+              await measureStep(
                 { details: settings.details, session },
                 { step: "lock" },
                 () => contention.reserve(plan, attemptOperation.deadline.withSignal(session.closing)),
@@ -113,15 +113,15 @@ export class Transactions {
             }
             // TiKV's deadlock detector does not cover a prewrite that backs off on a lock. The prewrite
             // therefore fails instead, and the retry waits with pessimistic locks.
-            const yieldsToLocks = !isPessimistic && canQueue;
-            const canYield = number < maxAttempts && canQueue;
+            const abortOnLockWait = !isPessimistic && canQueue;
+            const canRequeue = number < maxAttempts && canQueue;
             const rangeLockRole = contention?.hasPreLocks === true
               ? "holds"
-              : canYield
+              : canRequeue
               ? "yields"
               : undefined;
             const core = await this.#open(
-              { ...settings, isPessimistic, yieldsToLocks, rangeLockRole },
+              { ...settings, isPessimistic, abortOnLockWait, rangeLockRole },
               attemptOperation,
               contention,
             );
@@ -168,10 +168,10 @@ export class Transactions {
     // The time spent in the transaction's calls also counts toward the enclosing operation.
     const { times } = operation;
     const timedSession = times === undefined ? this.#admittedSession : { ...this.#admittedSession, times };
-    const session = details === undefined ? timedSession : measuredSession(timedSession, details);
+    const session = details === undefined ? timedSession : instrumentSession(timedSession, details);
     const locks = details === undefined
       ? this.#dependencies.locks
-      : measuredLocks(this.#dependencies.locks, { session, details });
+      : instrumentLockResolver(this.#dependencies.locks, { session, details });
     const { clock } = session.settings.environment;
     const { safePoint } = this.#dependencies;
     safePoint.prepare();
@@ -181,20 +181,23 @@ export class Transactions {
     const startedAt = new Instant(clock);
     // Allocate a new startTs even to read an older snapshot. TiKV identifies a transaction by its startTs,
     // and would confuse the writes and locks of two that share one.
-    const startTs = await measured(
+    const startTs = await measureStep(
       { details, session },
       { step: "begin" },
       () => session.oracle.timestamp(operation),
     );
     const { startTs: readTs = startTs } = settings;
     await this.#dependencies.clock.assertPast(readTs, operation, "begin at");
-    const reads = { ...txnSnapshotSettings(settings.context, settings.routes), details: details?.reads };
+    const readSettings = {
+      ...txnSnapshotSettings(settings.context, settings.routes),
+      details: details?.reads,
+    };
     // A pipelined transaction must not block on the locks that it has flushed.
     const resolvedLocks = settings.pipelined && [startTs];
     const committedLocks = hooks?.committedLocks(readTs);
     const snapshotSettings = (resolvedLocks ?? committedLocks)?.length
-      ? { ...reads, context: { ...reads.context, resolvedLocks, committedLocks } }
-      : reads;
+      ? { ...readSettings, context: { ...readSettings.context, resolvedLocks, committedLocks } }
+      : readSettings;
     const txn: TxnContext = {
       ...YOUNG,
       session,
@@ -227,8 +230,8 @@ export class Transactions {
       snapshotAt: (ts) => new SnapshotReads(this.#dependencies, ts, snapshotSettings),
       validationSource: (ts, limitLockWait) =>
         new SnapshotReads({ ...this.#dependencies, limitLockWait }, ts, {
-          ...reads,
-          context: { ...reads.context, resolvedLocks: [startTs] },
+          ...readSettings,
+          context: { ...readSettings.context, resolvedLocks: [startTs] },
           routes: undefined,
           cacheBytes: 0,
         }),
@@ -263,7 +266,9 @@ export class Transactions {
     txn: { readonly startTs: bigint; readonly primary: Uint8Array },
     operation: Operation,
   ): Promise<WriteOutcome> {
-    return toWriteOutcome(await this.#dependencies.locks.outcomeOf({ ...txn, isAbandoned: true }, operation));
+    return toWriteOutcome(
+      await this.#dependencies.locks.getOutcome({ ...txn, isAbandoned: true }, operation),
+    );
   }
 }
 

@@ -19,7 +19,7 @@ export interface WriteQueueOptions<W, R> {
    */
   readonly apply: (txn: Transaction, writes: readonly W[]) => Promise<readonly R[]> | readonly R[];
   /** Approximate size of a write, which bounds the size of a batch. */
-  readonly bytesOf?: ((write: W) => number) | undefined;
+  readonly sizeOf?: ((write: W) => number) | undefined;
   /** Whether a result means that the write changed nothing. Such a write is never reported as undetermined. */
   readonly isNoOp?: ((result: R) => boolean) | undefined;
   /** Whether to retry `apply` after an error that wrote nothing. */
@@ -29,23 +29,23 @@ export interface WriteQueueOptions<W, R> {
   readonly transaction?: TransactionOptions | undefined;
 }
 
-interface PendingWrite<W, R> {
+interface WriteNode<W, R> {
   readonly sequence: number;
   readonly keys: readonly string[];
   readonly write: W;
   readonly result: PromiseWithResolvers<R>;
   /** The next write for each of this write's keys. */
-  readonly successors: Set<PendingWrite<W, R>>;
+  readonly successors: Set<WriteNode<W, R>>;
   /** The number of unfinished predecessors. */
   blockers: number;
-  outage?: Outage | undefined;
+  failure?: BatchFailure | undefined;
 }
 
 /**
  * A retryable failure of a batch, such as a timeout. Successors up to `lastSequence` were queued during that
  * attempt, so they fail with the same error.
  */
-interface Outage {
+interface BatchFailure {
   readonly error: TikvError;
   readonly lastSequence: number;
 }
@@ -55,7 +55,7 @@ export class WriteQueue<W, R> {
   readonly #client: WriteQueueClient;
   readonly #options: WriteQueueOptions<W, R>;
   /** The last unfinished write of each key. */
-  readonly #tails = new Map<string, PendingWrite<W, R>>();
+  readonly #tails = new Map<string, WriteNode<W, R>>();
   #sequence = 0;
 
   constructor(client: WriteQueueClient, options: WriteQueueOptions<W, R>) {
@@ -71,7 +71,7 @@ export class WriteQueue<W, R> {
     if (this.#client.isClosed === true) {
       return Promise.reject(new TikvError("closed", "The client is closed"));
     }
-    const pending: PendingWrite<W, R> = {
+    const pending: WriteNode<W, R> = {
       sequence: ++this.#sequence,
       keys,
       write,
@@ -103,44 +103,47 @@ export class WriteQueue<W, R> {
     await Promise.allSettled(Array.from(keys, (key) => this.#tails.get(key)?.result.promise));
   }
 
-  async #run(first: PendingWrite<W, R>): Promise<void> {
-    const batch = first.outage === undefined ? this.#batchFrom(first) : [first];
-    const outage = await this.#settle(batch, first.outage);
+  async #run(first: WriteNode<W, R>): Promise<void> {
+    const batch = first.failure === undefined ? this.#collectBatch(first) : [first];
+    const failure = await this.#settle(batch, first.failure);
     const members = new Set(batch);
     for (const pending of batch) {
       for (const key of pending.keys) if (this.#tails.get(key) === pending) this.#tails.delete(key);
     }
-    const ready: PendingWrite<W, R>[] = [];
+    const ready: WriteNode<W, R>[] = [];
     for (const next of batch.flatMap(({ successors }) => [...successors])) {
       if (members.has(next)) continue;
-      if (outage !== undefined && next.sequence <= outage.lastSequence) next.outage = outage;
+      if (failure !== undefined && next.sequence <= failure.lastSequence) next.failure = failure;
       if (--next.blockers === 0) ready.push(next);
     }
     for (const next of ready) void this.#run(next);
   }
 
   /** Collects a batch. A write is added only if all its unfinished predecessors are in the batch. */
-  #batchFrom(first: PendingWrite<W, R>): PendingWrite<W, R>[] {
-    const { bytesOf = () => 0 } = this.#options;
+  #collectBatch(first: WriteNode<W, R>): WriteNode<W, R>[] {
+    const { sizeOf = () => 0 } = this.#options;
     const batch = [first];
-    const blockerCounts = new Map<PendingWrite<W, R>, number>();
-    let bytes = bytesOf(first.write);
+    const blockerCounts = new Map<WriteNode<W, R>, number>();
+    let bytes = sizeOf(first.write);
     for (const member of batch) {
       for (const next of member.successors) {
         const remainingBlockers = (blockerCounts.get(next) ?? next.blockers) - 1;
         blockerCounts.set(next, remainingBlockers);
         if (remainingBlockers > 0 || batch.length >= MAX_BATCH_WRITES || bytes >= MAX_BATCH_BYTES) continue;
         batch.push(next);
-        bytes += bytesOf(next.write);
+        bytes += sizeOf(next.write);
       }
     }
     return batch.sort((a, b) => a.sequence - b.sequence);
   }
 
-  async #settle(batch: readonly PendingWrite<W, R>[], outage?: Outage): Promise<Outage | undefined> {
-    if (outage !== undefined) {
-      for (const { result } of batch) result.reject(copyOf(outage.error));
-      return outage;
+  async #settle(
+    batch: readonly WriteNode<W, R>[],
+    failure?: BatchFailure,
+  ): Promise<BatchFailure | undefined> {
+    if (failure !== undefined) {
+      for (const { result } of batch) result.reject(copyOf(failure.error));
+      return failure;
     }
     const lastSequence = this.#sequence;
     try {
@@ -160,7 +163,7 @@ export class WriteQueue<W, R> {
   }
 
   /** Throws only if nothing was written. */
-  async #commit(batch: readonly PendingWrite<W, R>[]): Promise<void> {
+  async #commit(batch: readonly WriteNode<W, R>[]): Promise<void> {
     const { apply, isNoOp, retriesOn, draining = this.#client } = this.#options;
     // Callers lock the keys that they depend on, so serializable isolation would only add cost, even if it is
     // the client's default.

@@ -10,7 +10,7 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
     from: "pingcap/tidb#33641, tikv/client-go#492",
     patches: [{
       file: "src/txn/commit/prewrite.ts",
-      text: "if (response.minCommitTs === 0n) run.fallBack();\n    else run.",
+      text: "if (response.minCommitTs === 0n) state.fallBack();\n    else state.",
       replacement: "run.",
     }],
     caughtBy: {
@@ -232,7 +232,7 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
     from: "clients without an undetermined error",
     patches: [{
       file: "src/txn/commit/committer.ts",
-      text: "if (child.isUndetermined) throw run.markUndetermined(error, operation);",
+      text: "if (child.isUndetermined) throw state.markUndetermined(error, operation);",
       replacement: "",
     }],
     caughtBy: {

@@ -125,7 +125,7 @@ export const OWN: readonly KnownBug[] = [
     from: "6399e6b",
     patches: [{
       file: "src/txn/snapshot/safe_point.ts",
-      text: "return this.#check({ ts, maxAgeMs, errorOf: commitErrorMessage }, operation);",
+      text: "return this.#check({ ts, maxAgeMs, message: commitErrorMessage }, operation);",
       replacement: "return;",
     }],
     caughtBy: {
@@ -299,7 +299,7 @@ export const OWN: readonly KnownBug[] = [
     from: "an invariant of async commit",
     patches: [{
       file: "src/txn/commit/prewrite.ts",
-      text: "else run.raiseMinCommitTs(response.minCommitTs);",
+      text: "else state.raiseMinCommitTs(response.minCommitTs);",
       replacement: "",
     }],
     caughtBy: {

@@ -202,7 +202,7 @@ export const EXPLAINED: readonly Explained[] = [
   {
     why: "blocks grow faster",
     file: "src/txn/buffer/arena.ts",
-    code: "let size = Math.min(BLOCK_SPAN, Math.max(SMALL_BLOCK_BYTES, this.#end * 2));",
+    code: "let size = Math.min(MAX_BLOCK_BYTES, Math.max(SMALL_BLOCK_BYTES, this.#end * 2));",
     change: "2 → 3",
   },
   {
@@ -214,14 +214,14 @@ export const EXPLAINED: readonly Explained[] = [
   {
     why: "assigning an equal timestamp has no effect",
     file: "src/txn/transaction/reads.ts",
-    code: "if (ts > this.#newestTs) this.#newestTs = ts;",
-    change: "ts > this.#newestTs → ts >= this.#newestTs",
+    code: "if (ts > this.#maxReadTs) this.#maxReadTs = ts;",
+    change: "ts > this.#maxReadTs → ts >= this.#maxReadTs",
   },
   {
     why: "leaves a listener that has no effect",
     file: "src/txn/heartbeat.ts",
-    code: "this.#stopListening?.();",
-    change: "this.#stopListening?.(); → nothing",
+    code: "this.#removeCloseListener?.();",
+    change: "this.#removeCloseListener?.(); → nothing",
   },
   {
     why: "performance only: a cacheable request context is encoded again",
@@ -252,9 +252,9 @@ export const EXPLAINED: readonly Explained[] = [
   {
     why: "a pipelined commit fetches its commitTs from the TSO, so it exceeds every read timestamp",
     file: "src/txn/transaction/commit.ts",
-    code: "run.raiseMinCommitTs(reads.newestTs + 1n);",
+    code: "commitState.raiseMinCommitTs(reads.maxReadTs + 1n);",
     occurrence: 2,
-    change: "reads.newestTs + 1n → reads.newestTs - 1n",
+    change: "reads.maxReadTs + 1n → reads.maxReadTs - 1n",
   },
   {
     why: "only omits the pre-split's backoff time from the totals",
@@ -285,7 +285,7 @@ export const EXPLAINED: readonly Explained[] = [
   {
     why: "only shifts when latches are recycled",
     file: "src/txn/commit/latches.ts",
-    code: "#releases = 0;",
+    code: "#releaseCount = 0;",
     change: "0 → 1",
   },
   {

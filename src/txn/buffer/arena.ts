@@ -25,23 +25,23 @@ export class ByteArena {
   add(bytes: Uint8Array): number {
     const length = bytes.length;
     if (length > this.#end - this.#offset || this.#currentBlock < 0) {
-      if (length >= DEDICATED_BLOCK_BYTES) return this.#addBlock(new Uint8Array(bytes)) * BLOCK_SPAN;
-      this.#openBlock(length);
+      if (length >= DEDICATED_BLOCK_BYTES) return this.#addBlock(new Uint8Array(bytes)) * MAX_BLOCK_BYTES;
+      this.#allocateBlock(length);
     }
     const offset = this.#offset;
     this.#offset = offset + length;
     copyInto(this.#blocks[this.#currentBlock] as Uint8Array, offset, bytes);
-    return this.#currentBlock * BLOCK_SPAN + offset;
+    return this.#currentBlock * MAX_BLOCK_BYTES + offset;
   }
 
   view(address: number, length: number): Uint8Array {
     const offset = address & OFFSET_MASK;
-    return this.#blockOf(address).subarray(offset, offset + length);
+    return this.#blockAt(address).subarray(offset, offset + length);
   }
 
   /** Compares a string with `other` lexicographically, starting at offset `from`. */
   compare(address: number, length: number, from: number, other: Uint8Array): number {
-    const block = this.#blockOf(address);
+    const block = this.#blockAt(address);
     const start = address & OFFSET_MASK;
     const end = length < other.length ? length : other.length;
     for (let i = from; i < end; i++) {
@@ -53,7 +53,7 @@ export class ByteArena {
 
   /** Returns whether the bytes at `address` start with `other`. */
   startsWith(address: number, other: Uint8Array): boolean {
-    const block = this.#blockOf(address);
+    const block = this.#blockAt(address);
     const start = address & OFFSET_MASK;
     // Compare backwards: consecutive keys usually differ at the end.
     for (let i = other.length - 1; i >= 0; i--) if (block[start + i] !== other[i]) return false;
@@ -61,8 +61,8 @@ export class ByteArena {
   }
 
   /** Returns the length of the common prefix with `other`, at most `limit`. */
-  sharedPrefix(address: number, from: number, limit: number, other: Uint8Array): number {
-    const block = this.#blockOf(address);
+  commonPrefixLength(address: number, from: number, limit: number, other: Uint8Array): number {
+    const block = this.#blockAt(address);
     const start = address & OFFSET_MASK;
     let i = from;
     while (i < limit && block[start + i] === other[i]) i++;
@@ -71,7 +71,7 @@ export class ByteArena {
 
   /** Packs the first three bytes and the length, capped at 4, into a 32-bit sort key. */
   sortKey(address: number, length: number): number {
-    const block = this.#blockOf(address);
+    const block = this.#blockAt(address);
     const offset = address & OFFSET_MASK;
     if (length > 3) {
       return (((block[offset] as number) << 24) | ((block[offset + 1] as number) << 16) |
@@ -82,13 +82,13 @@ export class ByteArena {
     return sortKey << 8 | length;
   }
 
-  #blockOf(address: number): Uint8Array {
-    return this.#blocks[Math.floor(address / BLOCK_SPAN)] as Uint8Array;
+  #blockAt(address: number): Uint8Array {
+    return this.#blocks[Math.floor(address / MAX_BLOCK_BYTES)] as Uint8Array;
   }
 
   /** Block sizes double, so small buffers stay small and large ones need few blocks. */
-  #openBlock(minBytes: number): void {
-    let size = Math.min(BLOCK_SPAN, Math.max(SMALL_BLOCK_BYTES, this.#end * 2));
+  #allocateBlock(minBytes: number): void {
+    let size = Math.min(MAX_BLOCK_BYTES, Math.max(SMALL_BLOCK_BYTES, this.#end * 2));
     while (size < minBytes) size *= 2;
     if (this.#currentBlock < 0 && minBytes <= FIRST_BLOCK_BYTES) size = FIRST_BLOCK_BYTES;
     this.#currentBlock = this.#addBlock(new Uint8Array(size));
@@ -103,7 +103,7 @@ export class ByteArena {
 }
 
 /** A growable, zero-filled array of 32-bit integers. Fixed-size blocks avoid copying and over-allocation. */
-export class IntList {
+export class ChunkedInt32Array {
   // Only the first block is resized, until it reaches `BLOCK_LENGTH`.
   readonly #blocks: Int32Array<ArrayBuffer>[] = youngArray();
   #length = 0;
@@ -143,10 +143,10 @@ export class IntList {
  */
 export class KeyList {
   readonly #bytes = new ByteArena();
-  readonly #rows: IntList;
+  readonly #rows: ChunkedInt32Array;
   #count = 0;
 
-  constructor(rows: IntList) {
+  constructor(rows: ChunkedInt32Array) {
     this.#rows = rows;
   }
 
@@ -191,12 +191,12 @@ export class KeyList {
    * Returns the length of the common prefix with `other`, at most `limit`. The first `from` bytes are known
    * to match.
    */
-  sharedPrefix(
+  commonPrefixLength(
     id: number,
     { from, limit, other }: { readonly from: number; readonly limit: number; readonly other: Uint8Array },
   ): number {
     const length = Math.min(limit, this.keyLength(id));
-    return this.#bytes.sharedPrefix(this.#address(id), from, length, other);
+    return this.#bytes.commonPrefixLength(this.#address(id), from, length, other);
   }
 
   /** Returns an order-preserving 32-bit sort key of the three bytes at offset `from`. */
@@ -219,7 +219,7 @@ const FLAGS_SHIFT = 16;
 /** Sentinel value length: the entry is lock-only or absent. */
 export const NO_VALUE = 0;
 /** Sentinel value length: a tombstone. */
-export const DELETED = -1;
+export const TOMBSTONE_LENGTH = -1;
 /** Sentinel value length: an empty value. */
 export const EMPTY_VALUE = -2;
 
@@ -228,9 +228,9 @@ export const EMPTY_VALUE = -2;
  * locality.
  */
 export class EntryStates {
-  #rows: IntList;
+  #rows: ChunkedInt32Array;
 
-  constructor(rows: IntList = new IntList()) {
+  constructor(rows: ChunkedInt32Array = new ChunkedInt32Array()) {
     this.#rows = rows;
   }
 
@@ -250,7 +250,7 @@ export class EntryStates {
       (this.#rows.get(offset + ADDRESS_LOW_COLUMN) >>> 0);
   }
 
-  /** The value length, {@linkcode NO_VALUE}, {@linkcode EMPTY_VALUE} or {@linkcode DELETED}. */
+  /** The value length, {@linkcode NO_VALUE}, {@linkcode EMPTY_VALUE} or {@linkcode TOMBSTONE_LENGTH}. */
   length(id: number): number {
     return this.#rows.get(id * ROW_LENGTH + VALUE_LENGTH_COLUMN);
   }
@@ -288,7 +288,7 @@ export class EntryStates {
   }
 
   /** Adopts the rows of `from`, which must not be used afterwards. */
-  take(from: EntryStates): void {
+  adopt(from: EntryStates): void {
     this.#rows = from.#rows;
   }
 }
@@ -304,8 +304,8 @@ const BLOCK_LENGTH = 2 ** BLOCK_BITS;
 const BLOCK_MASK = BLOCK_LENGTH - 1;
 const INITIAL_LENGTH = 16;
 
-const BLOCK_SPAN = 1 << 20;
-const OFFSET_MASK = BLOCK_SPAN - 1;
+const MAX_BLOCK_BYTES = 1 << 20;
+const OFFSET_MASK = MAX_BLOCK_BYTES - 1;
 const SMALL_BLOCK_BYTES = 512;
 /**
  * V8 allocates typed arrays up to this size on the heap, which is much cheaper. Many transactions have one
@@ -313,4 +313,4 @@ const SMALL_BLOCK_BYTES = 512;
  */
 const FIRST_BLOCK_BYTES = 64;
 // Strings of this size get a dedicated block, to limit fragmentation.
-const DEDICATED_BLOCK_BYTES = BLOCK_SPAN >> 2;
+const DEDICATED_BLOCK_BYTES = MAX_BLOCK_BYTES >> 2;

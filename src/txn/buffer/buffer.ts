@@ -26,7 +26,7 @@ export type { BufferEntry, BufferView, BufferWalkOptions, PendingWrite } from ".
 
 export interface WriteBufferOptions extends BufferLimits {
   /** A hint appended to the error when the buffer is full. */
-  readonly advice?: string | undefined;
+  readonly hint?: string | undefined;
   /** Called when a write changes {@linkcode WriteBuffer.memoryBytes}. */
   readonly onMemoryChange?: ((memoryBytes: number) => void) | undefined;
 }
@@ -45,10 +45,10 @@ export interface BufferFreeze extends Disposable {
  */
 export class WriteBuffer implements BufferView {
   readonly #limits: Readonly<Record<keyof BufferLimits, number>>;
-  readonly #advice: string | undefined;
+  readonly #hint: string | undefined;
   readonly #onMemoryChange: ((memoryBytes: number) => void) | undefined;
   #store: BufferStore = new BufferStore();
-  #log: UndoLog = this.#newLog();
+  #undoLog: UndoLog = this.#newUndoLog();
   #keyCount = 0;
   #lockOnlyCount = 0;
   #sizeBytes = 0;
@@ -59,13 +59,13 @@ export class WriteBuffer implements BufferView {
   /** Throws a `RangeError` if a limit is negative or NaN. */
   constructor(options: WriteBufferOptions = {}) {
     this.#limits = toBufferLimits(options);
-    this.#advice = options.advice;
+    this.#hint = options.hint;
     this.#onMemoryChange = options.onMemoryChange;
   }
 
   /** The number of keys, including lock-only keys and tombstones. */
   get keyCount(): number {
-    return this.#keyCount + this.#log.versionstamped.length;
+    return this.#keyCount + this.#undoLog.versionstamped.length;
   }
 
   /** The number of keys, excluding lock-only keys. */
@@ -80,22 +80,22 @@ export class WriteBuffer implements BufferView {
 
   /** The versionstamped writes in call order. `entries()` does not include them. */
   get versionstamped(): readonly VersionstampedWrite[] {
-    return this.#log.versionstamped;
+    return this.#undoLog.versionstamped;
   }
 
   /** Allocated memory; 0 before the first write. */
   get memoryBytes(): number {
-    return this.#store.capacityBytes + this.#log.capacityBytes +
+    return this.#store.capacityBytes + this.#undoLog.capacityBytes +
       (this.#hasValues ? this.#versionstampedBytes : 0);
   }
 
   get depth(): number {
-    return this.#log.depth;
+    return this.#undoLog.depth;
   }
 
   /** Returns a copy of a key's pending write, or undefined if the key is not buffered. */
   get(key: Uint8Array): PendingWrite | undefined {
-    this.#assertValues("read a value");
+    this.#assertHasValues("read a value");
     const id = this.#store.find(key);
     if (id === 0 || !this.#store.states.isPresent(id)) return undefined;
     return copyWrite(pendingWriteOf(this.#store, this.#store.states, id));
@@ -128,10 +128,10 @@ export class WriteBuffer implements BufferView {
   /** Adds a versionstamped write, without copying its bytes. */
   putVersionstamped(write: VersionstampedWrite): void {
     this.#assertNotFrozen("write");
-    this.#assertValues("write a value");
+    this.#assertHasValues("write a value");
     const keyBytes = write.prefix.length + VERSIONSTAMP_BYTES;
     this.#assertFits({ length: keyBytes }, undefined, write.value.length);
-    this.#log.versionstamped.push({
+    this.#undoLog.versionstamped.push({
       ...write,
       totalBytes: this.#versionstampedBytes + keyBytes + write.value.length,
     });
@@ -156,7 +156,7 @@ export class WriteBuffer implements BufferView {
     const flags = applyFlagChanges(isPresent ? states.flags(id) : 0, changes);
     if (!isPresent && flags === 0) return;
     if (id === 0) id = this.#store.add(key);
-    this.#log.save(id);
+    this.#undoLog.save(id);
     this.#subtractEntry(id);
     this.#addEntry(id, flags);
     this.#compact();
@@ -165,13 +165,13 @@ export class WriteBuffer implements BufferView {
   /** Opens a stage, whose writes can be undone together, and returns its handle. */
   stage(): number {
     this.#assertNotFrozen("open a stage");
-    return this.#log.stage();
+    return this.#undoLog.stage();
   }
 
   /** Closes a stage and keeps its writes. Throws `misuse` unless it is the innermost stage. */
   release(handle: number): void {
     this.#assertNotFrozen("release a stage");
-    this.#log.release(handle);
+    this.#undoLog.release(handle);
   }
 
   /**
@@ -183,14 +183,14 @@ export class WriteBuffer implements BufferView {
    */
   cleanup(handle: number): void {
     this.#assertNotFrozen("clean up a stage");
-    this.#log.cleanup(handle);
+    this.#undoLog.cleanup(handle);
     this.#compact();
   }
 
   /** Creates a checkpoint for {@linkcode WriteBuffer.revert}. */
   checkpoint(): BufferCheckpoint {
     this.#assertNotFrozen("make a checkpoint");
-    return this.#log.checkpoint();
+    return this.#undoLog.checkpoint();
   }
 
   /**
@@ -200,7 +200,7 @@ export class WriteBuffer implements BufferView {
    */
   revert(checkpoint: BufferCheckpoint): void {
     this.#assertNotFrozen("revert to the checkpoint");
-    this.#log.revert(checkpoint);
+    this.#undoLog.revert(checkpoint);
     this.#compact();
   }
 
@@ -214,10 +214,10 @@ export class WriteBuffer implements BufferView {
   ): Generator<BufferEntry, void, undefined> {
     const store = this.#store;
     const { states } = store;
-    const hasLockOnly = options.lockOnly === true;
-    for (const id of store.walk(range, options.reverse === true)) {
-      this.#assertValues("read a value");
-      if (states.length(id) === NO_VALUE && !(hasLockOnly && states.isPresent(id))) continue;
+    const includesLockOnly = options.lockOnly === true;
+    for (const id of store.iterate(range, options.reverse === true)) {
+      this.#assertHasValues("read a value");
+      if (states.length(id) === NO_VALUE && !(includesLockOnly && states.isPresent(id))) continue;
       const write = pendingWriteOf(store, states, id);
       yield { key: store.key(id), flags: states.flags(id), write };
     }
@@ -228,17 +228,17 @@ export class WriteBuffer implements BufferView {
    * see its own writes. Creating or using it while the stage is not open throws `misuse`.
    */
   snapshot(handle: number = 1): BufferSnapshot {
-    return new BufferSnapshot(this.#store, this.#log, handle);
+    return new BufferSnapshot(this.#store, this.#undoLog, handle);
   }
 
   /** Yields the current entry of each key written since the stage was opened. */
   *changes(handle: number): Generator<BufferEntry, void, undefined> {
-    const position = this.#log.startOf(handle);
+    const position = this.#undoLog.startOf(handle);
     if (position === undefined) {
       throw new TikvError("misuse", `Cannot list the changes of stage ${handle}: it is not open`);
     }
     const store = this.#store;
-    for (const id of this.#log.changedSince(position)) {
+    for (const id of this.#undoLog.changedSince(position)) {
       if (store.states.length(id) === NO_VALUE) continue;
       const write = pendingWriteOf(store, store.states, id);
       yield { key: store.key(id), flags: store.states.flags(id), write };
@@ -246,7 +246,7 @@ export class WriteBuffer implements BufferView {
   }
 
   /** Rejects changes until released, so that the writes can be iterated across awaits. */
-  hold(): BufferFreeze {
+  freeze(): BufferFreeze {
     let isFrozen = true;
     this.#freezeCount++;
     const release = (): void => {
@@ -260,19 +260,19 @@ export class WriteBuffer implements BufferView {
    * Moves all writes into a new buffer for a pipelined flush. Lock-only keys stay, because their flags apply
    * to a later write. Throws `misuse` if a stage is open.
    */
-  take(): WriteBuffer {
+  drain(): WriteBuffer {
     this.#assertNotFrozen("flush the writes");
     if (this.depth > 0) {
       throw new TikvError("misuse", "Cannot flush the writes: an open statement could still roll them back");
     }
     const flushBuffer = new WriteBuffer();
     flushBuffer.#store = this.#store;
-    flushBuffer.#log = flushBuffer.#newLog();
+    flushBuffer.#undoLog = flushBuffer.#newUndoLog();
     flushBuffer.#keyCount = this.#keyCount;
     flushBuffer.#lockOnlyCount = this.#lockOnlyCount;
     flushBuffer.#sizeBytes = this.#sizeBytes;
     this.#store = new BufferStore();
-    this.#log = this.#newLog();
+    this.#undoLog = this.#newUndoLog();
     this.#keyCount = this.#lockOnlyCount = this.#sizeBytes = 0;
     if (flushBuffer.#lockOnlyCount > 0) this.#retainLockOnly(flushBuffer);
     return flushBuffer;
@@ -282,13 +282,13 @@ export class WriteBuffer implements BufferView {
   discardValues(): void {
     this.#hasValues = false;
     this.#store.discardValues();
-    const { versionstamped } = this.#log;
+    const { versionstamped } = this.#undoLog;
     versionstamped.forEach((write, index) => versionstamped[index] = { ...write, value: EMPTY });
     this.#reportMemory();
   }
 
   get #versionstampedBytes(): number {
-    return this.#log.versionstamped.at(-1)?.totalBytes ?? 0;
+    return this.#undoLog.versionstamped.at(-1)?.totalBytes ?? 0;
   }
 
   #retainLockOnly(flushBuffer: WriteBuffer): void {
@@ -300,13 +300,13 @@ export class WriteBuffer implements BufferView {
     }
   }
 
-  #newLog(): UndoLog {
+  #newUndoLog(): UndoLog {
     return new UndoLog(this.#store.states, (...args) => this.#undo(...args));
   }
 
   #write(key: Uint8Array, value: Uint8Array | undefined, changes: readonly FlagChange[]): void {
     this.#assertNotFrozen("write");
-    this.#assertValues("write a value");
+    this.#assertHasValues("write a value");
     const store = this.#store;
     const { states } = store;
     let id = store.find(key);
@@ -314,10 +314,10 @@ export class WriteBuffer implements BufferView {
     const valueBytes = value === undefined ? 0 : value.length;
     this.#assertFits(key, isPresent ? id : undefined, valueBytes);
     if (id === 0) id = store.add(key);
-    this.#log.save(id);
-    const current = states.flags(id);
+    this.#undoLog.save(id);
+    const currentFlags = states.flags(id);
     // A new value clears the deferred constraint check, unless `changes` sets it again.
-    const flags = applyFlagChanges(current & ~CONSTRAINT_CHECK, changes);
+    const flags = applyFlagChanges(currentFlags & ~CONSTRAINT_CHECK, changes);
     if (!isPresent) {
       this.#keyCount++;
       this.#sizeBytes += key.length + valueBytes;
@@ -326,7 +326,7 @@ export class WriteBuffer implements BufferView {
       this.#sizeBytes += valueBytes - states.valueBytes(id);
     }
     store.setValue(id, value);
-    if (flags !== current) states.setFlags(id, flags);
+    if (flags !== currentFlags) states.setFlags(id, flags);
     this.#compact();
   }
 
@@ -349,17 +349,17 @@ export class WriteBuffer implements BufferView {
   }
 
   #undo(id: number, from: EntryStates, source: number): boolean {
-    const previous = from.flags(source);
+    const previousFlags = from.flags(source);
     const hadValue = from.length(source) !== NO_VALUE;
-    const flags = flagsAfterUndo(this.#store.states.flags(id), previous, hadValue);
+    const flags = flagsAfterUndo(this.#store.states.flags(id), previousFlags, hadValue);
     this.#subtractEntry(id);
     this.#store.restore(id, from, source);
     this.#addEntry(id, flags);
-    return flags === previous;
+    return flags === previousFlags;
   }
 
   #compact(): void {
-    if (this.#hasValues && this.#store.canCompact) this.#store.compact(this.#log);
+    if (this.#hasValues && this.#store.canCompact) this.#store.compact(this.#undoLog);
     this.#reportMemory();
   }
 
@@ -378,31 +378,31 @@ export class WriteBuffer implements BufferView {
       keyBytes: key.length,
       valueBytes,
       replacedBytes: existingId === undefined ? undefined : this.#store.states.valueBytes(existingId),
-      advice: this.#advice,
+      hint: this.#hint,
     });
   }
 
-  #assertNotFrozen(verb: string): void {
+  #assertNotFrozen(action: string): void {
     if (this.#freezeCount === 0) return;
-    throw new TikvError("misuse", `Cannot ${verb}: the writes of the transaction are being committed`);
+    throw new TikvError("misuse", `Cannot ${action}: the writes of the transaction are being committed`);
   }
 
-  #assertValues(verb: string): void {
+  #assertHasValues(action: string): void {
     if (this.#hasValues) return;
-    throw new TikvError("misuse", `Cannot ${verb}: the buffered values were discarded during commit`);
+    throw new TikvError("misuse", `Cannot ${action}: the buffered values were discarded during commit`);
   }
 }
 
 /** A write buffer as of the start of an open stage. Later writes do not affect it, even during iteration. */
 export class BufferSnapshot implements BufferView {
   readonly #store: BufferStore;
-  readonly #log: UndoLog;
+  readonly #undoLog: UndoLog;
   readonly #handle: number;
   readonly #position: number;
 
   constructor(store: BufferStore, log: UndoLog, handle: number) {
     this.#store = store;
-    this.#log = log;
+    this.#undoLog = log;
     this.#handle = handle;
     this.#position = log.startOf(handle) ?? -1;
     this.#assertOpen();
@@ -413,7 +413,7 @@ export class BufferSnapshot implements BufferView {
     this.#assertOpen();
     const entryId = this.#store.find(key);
     if (entryId === 0) return undefined;
-    const { states, id } = this.#log.asOf(entryId, this.#position);
+    const { states, id } = this.#undoLog.asOf(entryId, this.#position);
     if (states.length(id) === NO_VALUE) return undefined;
     return copyWrite(pendingWriteOf(this.#store, states, id));
   }
@@ -422,12 +422,12 @@ export class BufferSnapshot implements BufferView {
     range: KeyRange = ALL_KEYS,
     options: BufferWalkOptions = {},
   ): Generator<BufferEntry, void, undefined> {
-    const hasLockOnly = options.lockOnly === true;
+    const includesLockOnly = options.lockOnly === true;
     this.#assertOpen();
-    for (const entryId of this.#store.walk(range, options.reverse === true)) {
+    for (const entryId of this.#store.iterate(range, options.reverse === true)) {
       this.#assertOpen();
-      const { states, id } = this.#log.asOf(entryId, this.#position);
-      if (states.length(id) === NO_VALUE && !(hasLockOnly && states.isPresent(id))) continue;
+      const { states, id } = this.#undoLog.asOf(entryId, this.#position);
+      if (states.length(id) === NO_VALUE && !(includesLockOnly && states.isPresent(id))) continue;
       const write = pendingWriteOf(this.#store, states, id);
       yield { key: this.#store.key(entryId), flags: states.flags(id), write };
     }
@@ -438,7 +438,7 @@ export class BufferSnapshot implements BufferView {
    * are the same too.
    */
   #assertOpen(): void {
-    if (this.#log.startOf(this.#handle) === this.#position) return;
+    if (this.#undoLog.startOf(this.#handle) === this.#position) return;
     throw new TikvError("misuse", `Cannot read the buffer as of stage ${this.#handle}: it is not open`);
   }
 }

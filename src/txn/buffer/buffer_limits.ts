@@ -21,7 +21,7 @@ export interface WriteSizes {
   /** The size of the replaced value; undefined for a new key. */
   readonly replacedBytes: number | undefined;
   /** A hint appended to the error when the buffer is full. */
-  readonly advice?: string | undefined;
+  readonly hint?: string | undefined;
 }
 
 /** Fills in the defaults. Throws a `RangeError` if a limit is negative or NaN. */
@@ -40,31 +40,40 @@ export function toBufferLimits(limits: BufferLimits): Readonly<Record<keyof Buff
  */
 export function assertFits(
   { maxEntryBytes, maxTotalBytes, maxKeys }: Readonly<Record<keyof BufferLimits, number>>,
-  { keyCount, sizeBytes, keyBytes, valueBytes, replacedBytes, advice }: WriteSizes,
+  { keyCount, sizeBytes, keyBytes, valueBytes, replacedBytes, hint }: WriteSizes,
 ): void {
-  if (keyBytes > MAX_KEY_BYTES) throw tooLarge("the key", keyBytes, `${MAX_KEY_BYTES} bytes`);
+  if (keyBytes > MAX_KEY_BYTES) throw tooLargeError("the key", keyBytes, `${MAX_KEY_BYTES} bytes`);
   const entryBytes = keyBytes + valueBytes;
-  if (entryBytes > maxEntryBytes) throw tooLarge("the entry", entryBytes, `${maxEntryBytes} bytes`);
-  const storeBytes = keyBytes + maxValueLength(keyBytes, { format: "txn", maxEntryBytes });
-  if (entryBytes > storeBytes) {
-    throw tooLarge("the entry", entryBytes, `${storeBytes} bytes ("maxEntryBytes" less TiKV's overhead)`);
+  if (entryBytes > maxEntryBytes) throw tooLargeError("the entry", entryBytes, `${maxEntryBytes} bytes`);
+  const maxStoredBytes = keyBytes + maxValueLength(keyBytes, { format: "txn", maxEntryBytes });
+  if (entryBytes > maxStoredBytes) {
+    throw tooLargeError(
+      "the entry",
+      entryBytes,
+      `${maxStoredBytes} bytes ("maxEntryBytes" less TiKV's overhead)`,
+    );
   }
   const isNew = replacedBytes === undefined;
   const growthBytes = isNew ? entryBytes : valueBytes - replacedBytes;
   // A write that does not grow the buffer always fits.
   if (growthBytes > 0 && sizeBytes + growthBytes > maxTotalBytes) {
-    throw tooLarge("the transaction", sizeBytes + growthBytes, `${maxTotalBytes} bytes`, advice);
+    throw tooLargeError("the transaction", sizeBytes + growthBytes, `${maxTotalBytes} bytes`, hint);
   }
   if (isNew && keyCount >= maxKeys) {
-    throw tooLarge("the transaction", keyCount + 1, `${maxKeys} keys`, advice);
+    throw tooLargeError("the transaction", keyCount + 1, `${maxKeys} keys`, hint);
   }
 }
 
-function tooLarge(subject: string, actual: number, limit: string, advice?: string): TikvError<"too-large"> {
+function tooLargeError(
+  subject: string,
+  actual: number,
+  limit: string,
+  hint?: string,
+): TikvError<"too-large"> {
   return new TikvError(
     "too-large",
     `Cannot buffer the write: ${subject} would have ${actual} of at most ${limit}${
-      advice === undefined ? "" : `; ${advice}`
+      hint === undefined ? "" : `; ${hint}`
     }`,
   );
 }

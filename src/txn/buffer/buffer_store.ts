@@ -2,7 +2,14 @@
 
 import { compareBytes } from "../../bytes/compare.ts";
 import type { KeyRange } from "../../bytes/key_range.ts";
-import { ByteArena, DELETED, EMPTY_VALUE, EntryStates, IntList, NO_VALUE } from "./arena.ts";
+import {
+  ByteArena,
+  ChunkedInt32Array,
+  EMPTY_VALUE,
+  EntryStates,
+  NO_VALUE,
+  TOMBSTONE_LENGTH,
+} from "./arena.ts";
 import { type IndexPosition, KeyIndex } from "./key_index.ts";
 import type { UndoLog } from "./undo_log.ts";
 import { copyBytes } from "../../bytes/concat.ts";
@@ -21,7 +28,7 @@ export class BufferStore {
   #garbageBytes = 0;
 
   constructor() {
-    const rows = new IntList();
+    const rows = new ChunkedInt32Array();
     this.states = new EntryStates(rows);
     this.#index = new KeyIndex(rows);
   }
@@ -56,7 +63,7 @@ export class BufferStore {
   /** Copies a value in, or writes a tombstone for undefined. */
   setValue(id: number, value: Uint8Array | undefined): void {
     this.#garbageBytes += this.states.valueBytes(id);
-    if (value === undefined) this.states.setValue(id, 0, DELETED);
+    if (value === undefined) this.states.setValue(id, 0, TOMBSTONE_LENGTH);
     else if (value.length === 0) this.states.setValue(id, 0, EMPTY_VALUE);
     else this.states.setValue(id, this.#values.add(value), value.length);
   }
@@ -80,7 +87,7 @@ export class BufferStore {
    * Yields the IDs in a range, including those of removed keys. If keys are added during iteration, it
    * resumes after the last key yielded.
    */
-  *walk(range: KeyRange, isReverse: boolean): Generator<number, void, undefined> {
+  *iterate(range: KeyRange, isReverse: boolean): Generator<number, void, undefined> {
     let index = this.#index;
     let revision = index.count;
     let position = isReverse ? lastBefore(index, range.end) : index.seek(range.start);
@@ -107,30 +114,30 @@ export class BufferStore {
 
   /** Drops the garbage and reassigns all IDs, keeping everything that the undo log references. */
   compact(log: UndoLog): void {
-    const [oldIndex, oldValues, rows] = [this.#index, this.#values, new IntList()];
+    const [oldIndex, oldValues, rows] = [this.#index, this.#values, new ChunkedInt32Array()];
     const states = new EntryStates(rows);
     const values = new ByteArena();
-    const move = (from: EntryStates, source: number, to: EntryStates, target: number): void => {
+    const copyValue = (from: EntryStates, source: number, to: EntryStates, target: number): void => {
       const length = from.length(source);
       const address = length > 0 ? values.add(oldValues.view(from.address(source), length)) : 0;
       to.setValue(target, address, length);
     };
     const index = new KeyIndex(rows);
     const ids = new Int32Array(oldIndex.count + 1);
-    const isRecorded = new Uint8Array(oldIndex.count + 1);
-    for (const id of log.referencedIds()) isRecorded[id] = 1;
+    const isReferenced = new Uint8Array(oldIndex.count + 1);
+    for (const id of log.referencedIds()) isReferenced[id] = 1;
     for (let position = oldIndex.first(); position !== 0; position = oldIndex.after(position)) {
       const id = oldIndex.at(position);
-      if (isRecorded[id] === 0 && !this.states.isPresent(id)) continue;
+      if (isReferenced[id] === 0 && !this.states.isPresent(id)) continue;
       const key = oldIndex.key(id);
       index.find(key);
       const newId = index.insert(key);
       ids[id] = newId;
       states.setFlags(newId, this.states.flags(id));
-      move(this.states, id, states, newId);
+      copyValue(this.states, id, states, newId);
     }
-    log.remapIds(ids, (records, record) => move(records, record, records, record));
-    this.states.take(states);
+    log.remapIds(ids, (records, record) => copyValue(records, record, records, record));
+    this.states.adopt(states);
     this.#index = index;
     this.#values = values;
     this.#garbageBytes = 0;
@@ -176,7 +183,7 @@ export interface BufferView {
 export function pendingWriteOf(store: BufferStore, states: EntryStates, id: number): PendingWrite {
   const length = states.length(id);
   if (length === NO_VALUE) return LOCK_ONLY;
-  return length === DELETED ? TOMBSTONE : { kind: "value", value: store.value(states, id) };
+  return length === TOMBSTONE_LENGTH ? TOMBSTONE : { kind: "value", value: store.value(states, id) };
 }
 
 /** Returns a copy that the caller may modify. */

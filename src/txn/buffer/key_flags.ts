@@ -49,7 +49,7 @@ export type FlagChange =
 export function applyFlagChanges(flags: KeyFlags, changes: readonly FlagChange[]): KeyFlags {
   let result = flags;
   for (const change of changes) {
-    const { set = 0, clear = 0 }: FlagMasks = CHANGES[change];
+    const { set = 0, clear = 0 }: FlagMasks = FLAG_MASKS[change];
     result = (result & ~clear) | set;
   }
   return result;
@@ -76,9 +76,9 @@ interface FlagMasks {
   readonly clear?: KeyFlags;
 }
 
-const ASSERTIONS: KeyFlags = KEY_FLAG.assertExist | KEY_FLAG.assertNotExist;
+const ASSERTION_FLAGS: KeyFlags = KEY_FLAG.assertExist | KEY_FLAG.assertNotExist;
 
-const CHANGES = {
+const FLAG_MASKS = {
   "presume-not-exists": { set: KEY_FLAG.presumeNotExists },
   "unmark-presume-not-exists": { clear: KEY_FLAG.presumeNotExists },
   "locked": { set: KEY_FLAG.locked },
@@ -91,8 +91,8 @@ const CHANGES = {
   "newly-inserted": { set: KEY_FLAG.newlyInserted },
   "assert-exist": { set: KEY_FLAG.assertExist, clear: KEY_FLAG.assertNotExist },
   "assert-not-exist": { set: KEY_FLAG.assertNotExist, clear: KEY_FLAG.assertExist },
-  "assert-unknown": { set: ASSERTIONS },
-  "assert-none": { clear: ASSERTIONS },
+  "assert-unknown": { set: ASSERTION_FLAGS },
+  "assert-none": { clear: ASSERTION_FLAGS },
   "need-constraint-check": { set: KEY_FLAG.needConstraintCheckInPrewrite },
   "no-constraint-check": { clear: KEY_FLAG.needConstraintCheckInPrewrite },
 } as const satisfies Readonly<Record<FlagChange, FlagMasks>>;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { IntList, KeyList } from "./arena.ts";
+import { ChunkedInt32Array, KeyList } from "./arena.ts";
 import { contentOf } from "../../bytes/key_table.ts";
 import { sortKeys } from "./key_sort.ts";
 
@@ -14,7 +14,7 @@ export class KeyIndex {
   readonly #order: KeyOrder;
 
   /** `rows` may be shared with `EntryStates`. */
-  constructor(rows: IntList = new IntList()) {
+  constructor(rows: ChunkedInt32Array = new ChunkedInt32Array()) {
     this.#keys = new KeyList(rows);
     this.#table = new KeyHashTable(this.#keys);
     this.#order = new KeyOrder(this.#keys, this.#table);
@@ -193,11 +193,11 @@ class KeyHashTable {
 
   /** Hashes the next batch of unhashed keys, including at least the first `MAX_LINEAR_KEYS`. */
   #hashNextBatch(): void {
-    const end = Math.max(MAX_LINEAR_KEYS, Math.min(this.#sortedCount, this.#hashedCount + FILL_BATCH_KEYS));
+    const end = Math.max(MAX_LINEAR_KEYS, Math.min(this.#sortedCount, this.#hashedCount + HASH_BATCH_KEYS));
     while (this.#hashedCount < end) {
       const id = ++this.#hashedCount;
       const hash = hashOf(this.#keys.key(id));
-      this.#put(this.#freeSlot(hash), hash, id);
+      this.#put(this.#findFreeSlot(hash), hash, id);
     }
   }
 
@@ -215,7 +215,7 @@ class KeyHashTable {
     return 0;
   }
 
-  #freeSlot(hash: number): number {
+  #findFreeSlot(hash: number): number {
     const slots = this.#slots;
     const last = slots.length - 2;
     let at = (hash >>> this.#shift) * 2;
@@ -248,7 +248,7 @@ class KeyHashTable {
     this.#slots = new Int32Array(2 ** (33 - this.#shift));
     for (let at = 0; at < oldSlots.length; at += 2) {
       const hash = oldSlots[at] as number;
-      if (oldSlots[at + 1] !== 0) this.#put(this.#freeSlot(hash), hash, oldSlots[at + 1] as number);
+      if (oldSlots[at + 1] !== 0) this.#put(this.#findFreeSlot(hash), hash, oldSlots[at + 1] as number);
     }
   }
 }
@@ -298,33 +298,33 @@ class KeyOrder {
 
   seek(key: Uint8Array): IndexPosition {
     this.#update();
-    const chunk = this.#chunkOf(key);
+    const chunk = this.#findChunk(key);
     if (chunk === 0) return 0;
-    const slot = this.#slotOf(chunk, key);
-    return slot < (this.#sizes[chunk] as number) ? positionOf(chunk, slot) : this.#firstOf(chunk + 1);
+    const slot = this.#findSlot(chunk, key);
+    return slot < (this.#sizes[chunk] as number) ? positionOf(chunk, slot) : this.#firstPosition(chunk + 1);
   }
 
   seekBefore(key: Uint8Array): IndexPosition {
     this.#update();
-    const chunk = this.#chunkOf(key);
-    return chunk === 0 ? 0 : this.#before(chunk, this.#slotOf(chunk, key));
+    const chunk = this.#findChunk(key);
+    return chunk === 0 ? 0 : this.#before(chunk, this.#findSlot(chunk, key));
   }
 
   first(): IndexPosition {
     this.#update();
-    return this.#firstOf(1);
+    return this.#firstPosition(1);
   }
 
   last(): IndexPosition {
     this.#update();
-    return this.#lastOf(this.#chunks.length - 1);
+    return this.#lastPosition(this.#chunks.length - 1);
   }
 
   after(position: IndexPosition): IndexPosition {
     const chunk = position >>> CHUNK_BITS;
     return (position & CHUNK_MASK) + 1 < (this.#sizes[chunk] as number)
       ? position + 1
-      : this.#firstOf(chunk + 1);
+      : this.#firstPosition(chunk + 1);
   }
 
   before(position: IndexPosition): IndexPosition {
@@ -332,19 +332,19 @@ class KeyOrder {
   }
 
   #before(chunk: number, slot: number): IndexPosition {
-    return slot > 0 ? positionOf(chunk, slot - 1) : this.#lastOf(chunk - 1);
+    return slot > 0 ? positionOf(chunk, slot - 1) : this.#lastPosition(chunk - 1);
   }
 
-  #firstOf(chunk: number): IndexPosition {
+  #firstPosition(chunk: number): IndexPosition {
     return chunk < this.#chunks.length ? positionOf(chunk, 0) : 0;
   }
 
-  #lastOf(chunk: number): IndexPosition {
+  #lastPosition(chunk: number): IndexPosition {
     return chunk > 0 ? positionOf(chunk, (this.#sizes[chunk] as number) - 1) : 0;
   }
 
   /** Returns the last chunk whose first key is below `key`, or else the first chunk; 0 if there are none. */
-  #chunkOf(key: Uint8Array): number {
+  #findChunk(key: Uint8Array): number {
     let low = 1;
     let high = this.#chunks.length;
     while (high - low > 1) {
@@ -356,7 +356,7 @@ class KeyOrder {
   }
 
   /** Returns the first slot whose key is >= `key`, or the chunk's size. */
-  #slotOf(chunk: number, key: Uint8Array): number {
+  #findSlot(chunk: number, key: Uint8Array): number {
     const ids = this.#chunks[chunk] as Int32Array;
     let low = 0;
     let high = this.#sizes[chunk] as number;
@@ -394,14 +394,14 @@ class KeyOrder {
 
   #insert(id: number): void {
     const key = this.#keys.key(id);
-    let chunk = this.#chunkOf(key);
-    let slot = this.#slotOf(chunk, key);
+    let chunk = this.#findChunk(key);
+    let slot = this.#findSlot(chunk, key);
     const size = this.#sizes[chunk] as number;
     if (size === (this.#chunks[chunk] as Int32Array).length) {
-      const keptCount = this.#makeRoom(chunk, slot);
-      if (slot > keptCount) {
+      const retainedCount = this.#growOrSplit(chunk, slot);
+      if (slot > retainedCount) {
         chunk++;
-        slot -= keptCount;
+        slot -= retainedCount;
       }
     }
     const ids = this.#chunks[chunk] as Int32Array;
@@ -411,19 +411,19 @@ class KeyOrder {
   }
 
   /** Grows or splits a full chunk, and returns how many IDs remain in it. */
-  #makeRoom(chunk: number, slot: number): number {
+  #growOrSplit(chunk: number, slot: number): number {
     const ids = this.#chunks[chunk] as Int32Array;
     const size = ids.length;
     if (size < CHUNK_SLOTS) {
-      this.#chunks[chunk] = resized(ids, Math.min(CHUNK_SLOTS, size * 2));
+      this.#chunks[chunk] = resize(ids, Math.min(CHUNK_SLOTS, size * 2));
       return size;
     }
     // When appending, split at the end so that sequential inserts fill their chunks.
-    const keptCount = slot === size ? size - 1 : size >>> 1;
-    this.#chunks.splice(chunk + 1, 0, resized(ids.subarray(keptCount), CHUNK_SLOTS));
-    this.#sizes.splice(chunk + 1, 0, size - keptCount);
-    this.#sizes[chunk] = keptCount;
-    return keptCount;
+    const retainedCount = slot === size ? size - 1 : size >>> 1;
+    this.#chunks.splice(chunk + 1, 0, resize(ids.subarray(retainedCount), CHUNK_SLOTS));
+    this.#sizes.splice(chunk + 1, 0, size - retainedCount);
+    this.#sizes[chunk] = retainedCount;
+    return retainedCount;
   }
 }
 
@@ -431,7 +431,7 @@ function positionOf(chunk: number, slot: number): IndexPosition {
   return chunk << CHUNK_BITS | slot;
 }
 
-function resized(ids: Int32Array, length: number): Int32Array {
+function resize(ids: Int32Array, length: number): Int32Array {
   const copy = new Int32Array(length);
   copy.set(ids);
   return copy;
@@ -444,7 +444,7 @@ const NO_IDS: Int32Array = new Int32Array(0);
 
 /** Up to this many keys, linear search is faster than hashing. */
 const MAX_LINEAR_KEYS = 16;
-const FILL_BATCH_KEYS = 32;
+const HASH_BATCH_KEYS = 32;
 /**
  * The probe length that indicates flooding: far above any random cluster at load factor 3/4, even with 10^8
  * keys.

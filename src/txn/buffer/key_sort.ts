@@ -63,7 +63,7 @@ function commonPrefixLength(keys: KeyList, { ids, start, end, from }: SortRun): 
   const first = keys.key(ids[start] as number);
   let prefixLength = first.length;
   for (let i = start + 1; i < end && prefixLength > from; i++) {
-    prefixLength = keys.sharedPrefix(ids[i] as number, { from, limit: prefixLength, other: first });
+    prefixLength = keys.commonPrefixLength(ids[i] as number, { from, limit: prefixLength, other: first });
   }
   return prefixLength;
 }

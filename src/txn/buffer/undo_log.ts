@@ -58,13 +58,13 @@ export class UndoLog {
   save(entry: number): void {
     const mark = this.#marks.at(-1);
     if (mark === undefined) return;
-    const newest = this.#latestRecords[entry] ?? -1;
-    if (newest >= mark.position) return;
+    const latest = this.#latestRecords[entry] ?? -1;
+    if (latest >= mark.position) return;
     const record = this.#entries.length;
     this.#records.reserve(record);
     this.#records.copy(record, this.#states, entry);
     this.#entries.push(entry);
-    this.#previousRecords.push(newest);
+    this.#previousRecords.push(latest);
     while (this.#latestRecords.length < entry) this.#latestRecords.push(-1);
     this.#latestRecords[entry] = this.#base + record;
   }
@@ -86,7 +86,7 @@ export class UndoLog {
     const index = this.#marks.findLastIndex((mark) => mark.stage === handle);
     this.#marks.splice(index, 1);
     this.#depth--;
-    if (this.#marks.length === 0) this.#drop();
+    if (this.#marks.length === 0) this.#clear();
   }
 
   /** Closes the innermost stage and undoes its changes. Ignores a closed stage. */
@@ -99,7 +99,7 @@ export class UndoLog {
     this.#marks = this.#marks.slice(0, index);
     this.#depth--;
     this.#undoTo(position);
-    if (this.#marks.length === 0) this.#drop();
+    if (this.#marks.length === 0) this.#clear();
   }
 
   checkpoint(): BufferCheckpoint {
@@ -111,8 +111,9 @@ export class UndoLog {
       stage: undefined,
       versionstampedCount: this.versionstamped.length,
     };
-    const isSame = top?.position === mark.position && top.versionstampedCount === mark.versionstampedCount;
-    if (isSame && top.stage === undefined) return top;
+    const isSamePosition = top?.position === mark.position &&
+      top.versionstampedCount === mark.versionstampedCount;
+    if (isSamePosition && top.stage === undefined) return top;
     this.#marks.push(mark);
     return mark;
   }
@@ -169,15 +170,15 @@ export class UndoLog {
    * relocates a record's value.
    */
   remapIds(ids: Int32Array, move: (states: EntryStates, id: number) => void): void {
-    const newest: number[] = [];
+    const latest: number[] = [];
     for (let record = 0; record < this.#entries.length; record++) {
       const entry = ids[this.#entries[record] as number] as number;
       this.#entries[record] = entry;
-      while (newest.length < entry) newest.push(-1);
-      newest[entry] = this.#base + record;
+      while (latest.length < entry) latest.push(-1);
+      latest[entry] = this.#base + record;
       move(this.#records, record);
     }
-    this.#latestRecords = newest;
+    this.#latestRecords = latest;
   }
 
   /** The IDs that records reference, with duplicates. */
@@ -187,19 +188,19 @@ export class UndoLog {
 
   #undoTo(position: number): void {
     const start = Math.max(0, position - this.#base);
-    const keptRecords: number[] = [];
+    const retainedRecords: number[] = [];
     for (let record = this.#entries.length - 1; record >= start; record--) {
       const entry = this.#entries[record] as number;
       const previousRecord = this.#previousRecords[record] as number;
       this.#latestRecords[entry] = previousRecord;
       // Skip this record: an older one holds the entry's state at `position`.
       if (previousRecord >= position) continue;
-      if (!this.#restore(entry, this.#records, record)) keptRecords.push(record);
+      if (!this.#restore(entry, this.#records, record)) retainedRecords.push(record);
     }
     // Keep the records of entries whose persistent flags survived: those entries still differ from their
     // state at the remaining marks.
     let end = start;
-    for (const record of keptRecords.reverse()) {
+    for (const record of retainedRecords.reverse()) {
       const entry = this.#entries[record] as number;
       this.#records.copy(end, this.#records, record);
       this.#entries[end] = entry;
@@ -212,7 +213,7 @@ export class UndoLog {
   }
 
   /** Drops all records once no mark remains. */
-  #drop(): void {
+  #clear(): void {
     this.#base = this.#end();
     this.#records = new EntryStates();
     this.#entries = [];
@@ -231,9 +232,9 @@ interface Mark extends BufferCheckpoint {
   readonly versionstampedCount: number;
 }
 
-function wrongStageError(verb: string, handle: number, depth: number): TikvError<"misuse"> {
+function wrongStageError(action: string, handle: number, depth: number): TikvError<"misuse"> {
   const expected = depth === 0 ? "no stage is open" : `expected the newest stage, ${depth}`;
-  return new TikvError("misuse", `Cannot ${verb} stage ${handle}: ${expected}`);
+  return new TikvError("misuse", `Cannot ${action} stage ${handle}: ${expected}`);
 }
 
 /**

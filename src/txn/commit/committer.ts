@@ -44,7 +44,7 @@ import { physicalMsOf, type Timestamp, timestampOf } from "../../types.ts";
 import { startInBackground } from "../background.ts";
 import { type SendKeys, sendKeys, sendPrimary } from "../key_requests.ts";
 import { idempotentSender } from "../locks/lock_calls.ts";
-import { writeErrorOf } from "../locks/write_error.ts";
+import { toWriteError } from "../locks/write_error.ts";
 import { CLEANUP_TIMEOUT_MS, pessimisticRollbackInBackground } from "../pessimistic/pessimistic_rollback.ts";
 import type { Pipeline } from "../pipelined/pipeline.ts";
 import { prewriteAll, queryOnePcCommitTs } from "./prewrite.ts";
@@ -62,45 +62,45 @@ export interface CommitOutcome {
  * `UndeterminedError` if the outcome is unknown. Any other error means that the transaction will never
  * commit, and its locks are rolled back in the background.
  */
-export async function commitTransaction(run: CommitState, operation: Operation): Promise<CommitOutcome> {
-  const { options } = run;
-  emitIfLarge(run);
+export async function commitTransaction(state: CommitState, operation: Operation): Promise<CommitOutcome> {
+  const { options } = state;
+  emitIfLarge(state);
   try {
-    await prepareTimestamps(run, operation);
+    await prepareTimestamps(state, operation);
     await options.txn.checkSafePoint?.(operation);
     operation.deadline.throwIfExpired("commit");
-    await prewriteAll(run, operation);
-    run.discardValues();
+    await prewriteAll(state, operation);
+    state.discardValues();
     if (options.stashedError !== undefined) throw options.stashedError;
-    return await finishCommit(run, operation);
+    return await finishCommit(state, operation);
   } catch (error) {
-    if (error === run.undeterminedError) throw error;
-    rollBackInBackground(run);
-    throw await preferSchemaError(run, error, operation);
+    if (error === state.undeterminedError) throw error;
+    rollBackInBackground(state);
+    throw await preferSchemaError(state, error, operation);
   }
 }
 
 /** Completes the commit after a successful prewrite. */
-async function finishCommit(run: CommitState, operation: Operation): Promise<CommitOutcome> {
+async function finishCommit(state: CommitState, operation: Operation): Promise<CommitOutcome> {
   // A CheckNotExists mutation writes no lock.
-  const mutations = run.options.mutations.filter(({ op }) => op !== "check-not-exists");
+  const mutations = state.options.mutations.filter(({ op }) => op !== "check-not-exists");
   const keys = mutations.map(({ key }) => key);
-  if (run.triesOnePc) return { commitTs: run.onePcCommitTs as Timestamp, path: "1pc" };
-  if (run.usesAsyncCommit) {
-    const commitTs = run.minCommitTs as Timestamp;
-    commitInBackground(run, { keys, commitTs });
+  if (state.triesOnePc) return { commitTs: state.onePcCommitTs as Timestamp, path: "1pc" };
+  if (state.usesAsyncCommit) {
+    const commitTs = state.minCommitTs as Timestamp;
+    commitInBackground(state, { keys, commitTs });
     return { commitTs, path: "async" };
   }
-  if (run.isOnePcPending) {
-    run.onePcCommitTs = await queryOnePcCommitTs(run, operation);
-    if (run.onePcCommitTs !== 0n) return { commitTs: run.onePcCommitTs as Timestamp, path: "1pc" };
-    run.isOnePcPending = false;
+  if (state.isOnePcPending) {
+    state.onePcCommitTs = await queryOnePcCommitTs(state, operation);
+    if (state.onePcCommitTs !== 0n) return { commitTs: state.onePcCommitTs as Timestamp, path: "1pc" };
+    state.isOnePcPending = false;
   }
-  const commitTs = await fetchCommitTs(run, operation);
+  const commitTs = await fetchCommitTs(state, operation);
   // Only CheckNotExists mutations: there is no lock to commit.
   if (keys.length === 0) return { commitTs, path: "2pc" };
-  const secondaries = await commitPrimary(run, { keys, commitTs }, operation);
-  commitInBackground(run, secondaries);
+  const secondaries = await commitPrimary(state, { keys, commitTs }, operation);
+  commitInBackground(state, secondaries);
   return { commitTs: secondaries.commitTs, path: "2pc" };
 }
 
@@ -108,9 +108,9 @@ async function finishCommit(run: CommitState, operation: Operation): Promise<Com
  * Rolls back a failed commit in the background. Must not be called after an `UndeterminedError`, because the
  * transaction may be committed.
  */
-function rollBackInBackground(run: CommitState): void {
-  const { txn, held, mutations, primary } = run.options;
-  if (run.triesOnePc || !run.hasSent) {
+function rollBackInBackground(state: CommitState): void {
+  const { txn, held, mutations, primary } = state.options;
+  if (state.triesOnePc || !state.hasSent) {
     // No prewrite lock exists, only pessimistic locks acquired before or during the prewrite.
     const lockedMutations = mutations.filter(({ key, check }) => check === "lock" || held?.has(key) === true);
     void pessimisticRollbackInBackground(txn, { keys: lockedMutations.map(({ key }) => key) });
@@ -125,7 +125,7 @@ function rollBackInBackground(run: CommitState): void {
       const response = await sender.send(region, request, child);
       if (response === STALE) return STALE;
       if (response.error !== undefined) {
-        throw writeErrorOf(response.error, { txn, method: "KvBatchRollback" });
+        throw toWriteError(response.error, { txn, method: "KvBatchRollback" });
       }
       return undefined;
     };
@@ -137,8 +137,8 @@ function rollBackInBackground(run: CommitState): void {
 }
 
 /** A schema change can cause an assertion failure, so an error from `checkSchema` takes precedence. */
-async function preferSchemaError(run: CommitState, error: unknown, operation: Operation): Promise<unknown> {
-  const { checkSchema, txn } = run.options;
+async function preferSchemaError(state: CommitState, error: unknown, operation: Operation): Promise<unknown> {
+  const { checkSchema, txn } = state.options;
   if (checkSchema === undefined || operation.deadline.isAbortReason(error)) return error;
   if (!TikvError.is(error) || error.kind !== "assertion-failed") return error;
   let currentTs: Timestamp;
@@ -175,15 +175,15 @@ interface CommitKeys {
  * committed.
  */
 async function commitPrimary(
-  run: CommitState,
+  state: CommitState,
   { keys, commitTs }: CommitKeys,
   operation: Operation,
 ): Promise<CommitKeys> {
   const child = operation.fork({ isolatesUndetermined: true });
   try {
-    return await commitPrimaryBatch(run, { keys, commitTs }, child);
+    return await commitPrimaryBatch(state, { keys, commitTs }, child);
   } catch (error) {
-    if (child.isUndetermined) throw run.markUndetermined(error, operation);
+    if (child.isUndetermined) throw state.markUndetermined(error, operation);
     throw error;
   } finally {
     operation.join(child);
@@ -191,26 +191,26 @@ async function commitPrimary(
 }
 
 async function commitPrimaryBatch(
-  run: CommitState,
-  work: CommitKeys,
+  state: CommitState,
+  commitKeys: CommitKeys,
   operation: Operation,
 ): Promise<CommitKeys> {
-  const { txn, primary } = run.options;
+  const { txn, primary } = state.options;
   const { sender } = txn.session.routing;
-  let { commitTs } = work;
+  let { commitTs } = commitKeys;
   let isRetry = false;
-  const keys = await sendPrimary(txn, { keys: work.keys, primary }, {
+  const keys = await sendPrimary(txn, { keys: commitKeys.keys, primary }, {
     operation,
     send: async ({ region, items }) => {
       for (;;) {
         operation.deadline.throwIfExpired("commit the primary");
-        const body = commitBody(run, { keys: items, commitTs, role: "primary" });
+        const body = commitBody(state, { keys: items, commitTs, role: "primary" });
         const request = sender.request(COMMANDS.KvCommit, body, { context: txn.writeContext, isRetry });
         const response = await sender.send(region, request, operation);
         isRetry = true;
         if (response === STALE) return STALE;
         if (response.error === undefined) return undefined;
-        commitTs = await retryCommitTs(run, response.error, operation);
+        commitTs = await handleCommitTsExpired(state, response.error, operation);
       }
     },
   });
@@ -221,11 +221,15 @@ async function commitPrimaryBatch(
  * Handles CommitTsExpired: a reader has pushed the primary's min_commit_ts past commitTs, so a new one is
  * fetched. Any other key error aborts the transaction.
  */
-async function retryCommitTs(run: CommitState, error: KeyError, operation: Operation): Promise<Timestamp> {
-  const { txn, primary } = run.options;
+async function handleCommitTsExpired(
+  state: CommitState,
+  error: KeyError,
+  operation: Operation,
+): Promise<Timestamp> {
+  const { txn, primary } = state.options;
   const { commitTsExpired } = error;
   if (commitTsExpired === undefined || !equalBytes(commitTsExpired.key, primary)) {
-    throw writeErrorOf(error, { txn, method: "KvCommit" });
+    throw toWriteError(error, { txn, method: "KvCommit" });
   }
   const { minCommitTs, attemptedCommitTs } = commitTsExpired;
   // No reader can push min_commit_ts that far, so the lock or the response is corrupt. client-go's
@@ -237,28 +241,28 @@ async function retryCommitTs(run: CommitState, error: KeyError, operation: Opera
       `Cannot commit: the primary lock requires a commit timestamp ${aheadMs} ms ahead of the current one`,
     );
   }
-  return await fetchCommitTs(run, operation);
+  return await fetchCommitTs(state, operation);
 }
 
 /**
  * Commits keys after the commit point. Failures are not returned to the caller: lock resolution commits any
  * remaining lock.
  */
-function commitInBackground(run: CommitState, { keys, commitTs }: CommitKeys): void {
+function commitInBackground(state: CommitState, { keys, commitTs }: CommitKeys): void {
   if (keys.length === 0) return;
-  const { txn, primary } = run.options;
+  const { txn, primary } = state.options;
   const sender = idempotentSender(txn.session.routing.sender);
   startInBackground(txn, { kind: "commit", budgetMs: SECONDARIES_TIMEOUT_MS }, async (operation) => {
     await sendKeys(txn, keys, {
       operation,
       send: async ({ region, items }, child) => {
         const role = items.some((key) => equalBytes(key, primary)) ? "primary" : "secondary";
-        const body = commitBody(run, { keys: items, commitTs, role });
+        const body = commitBody(state, { keys: items, commitTs, role });
         const request = sender.request(COMMANDS.KvCommit, body, { context: txn.writeContext });
         const response = await sender.send(region, request, child);
         if (response === STALE) return STALE;
         // CommitTsExpired is not retried here: all keys must have the same commitTs.
-        if (response.error !== undefined) throw writeErrorOf(response.error, { txn, method: "KvCommit" });
+        if (response.error !== undefined) throw toWriteError(response.error, { txn, method: "KvCommit" });
         return undefined;
       },
     });
@@ -266,21 +270,21 @@ function commitInBackground(run: CommitState, { keys, commitTs }: CommitKeys): v
 }
 
 function commitBody(
-  run: CommitState,
+  state: CommitState,
   { keys, commitTs, role }: {
     readonly keys: readonly Uint8Array[];
     readonly commitTs: Timestamp;
     readonly role: "primary" | "secondary";
   },
 ): CommitBody {
-  const { txn, primary } = run.options;
+  const { txn, primary } = state.options;
   return {
     startVersion: txn.startTs,
     keys,
     commitVersion: commitTs,
     commitRole: role === "primary" ? CommitRole.Primary : CommitRole.Secondary,
     primaryKey: primary,
-    useAsyncCommit: run.usesAsyncCommit,
+    useAsyncCommit: state.usesAsyncCommit,
   };
 }
 
@@ -290,17 +294,17 @@ function commitBody(
  * error means that the transaction is not committed.
  */
 export async function commitPipelined(
-  run: CommitState,
+  state: CommitState,
   pipeline: Pipeline,
   operation: Operation,
 ): Promise<Timestamp> {
-  const { txn, primary } = run.options;
+  const { txn, primary } = state.options;
   const { keyCount: keys, sizeBytes } = pipeline;
   txn.session.settings.observe({ type: "large-commit", startTs: txn.startTs, keys, sizeBytes });
   // The conflict checks of all flushes are valid only if GC has not passed startTs.
   await txn.checkSafePoint?.(operation);
-  const work = { keys: [primary], commitTs: await fetchCommitTs(run, operation) };
-  const { commitTs } = await commitPrimary(run, work, operation);
+  const commitKeys = { keys: [primary], commitTs: await fetchCommitTs(state, operation) };
+  const { commitTs } = await commitPrimary(state, commitKeys, operation);
   pipeline.commitSecondaries(commitTs);
   return commitTs;
 }
@@ -309,37 +313,37 @@ export async function commitPipelined(
  * Sets minCommitTs and maxCommitTs and checks the transaction's age. This precedes the prewrite, which is
  * irreversible in 1PC and async commit.
  */
-async function prepareTimestamps(run: CommitState, operation: Operation): Promise<void> {
-  const { txn, isCausal, commitWait, checkSchema, stamp } = run.options;
-  if (stamp !== undefined && commitWait === undefined) run.raiseMinCommitTs(stamp.ts + 1n);
-  else if (run.isDecidedByPrewrite && (!isCausal || commitWait !== undefined)) {
+async function prepareTimestamps(state: CommitState, operation: Operation): Promise<void> {
+  const { txn, isCausal, commitWait, checkSchema, stamp } = state.options;
+  if (stamp !== undefined && commitWait === undefined) state.raiseMinCommitTs(stamp.ts + 1n);
+  else if (state.commitsInPrewrite && (!isCausal || commitWait !== undefined)) {
     // Linearizability: commitTs must exceed the startTs of every transaction that began before this call.
-    run.raiseMinCommitTs(await timestampAfterWait(run, operation) + 1n);
+    state.raiseMinCommitTs(await fetchTsWithCommitWait(state, operation) + 1n);
   }
-  const { latest = txn.startTs } = txn.session.oracle;
-  assertAge(run, latest);
-  if (!run.isDecidedByPrewrite) return;
-  const currentTs = txn.startTs + timestampOf(BigInt(run.elapsedMs), 0n);
+  const { latest: latestTs = txn.startTs } = txn.session.oracle;
+  assertNotTooOld(state, latestTs);
+  if (!state.commitsInPrewrite) return;
+  const currentTs = txn.startTs + timestampOf(BigInt(state.elapsedMs), 0n);
   await checkSchema?.(currentTs as Timestamp);
-  run.maxCommitTs = currentTs + timestampOf(BigInt(run.limits.safeWindowMs), 0n);
-  if (stamp !== undefined && stamp.deadlineTs < run.maxCommitTs) run.maxCommitTs = stamp.deadlineTs;
+  state.maxCommitTs = currentTs + timestampOf(BigInt(state.limits.safeWindowMs), 0n);
+  if (stamp !== undefined && stamp.deadlineTs < state.maxCommitTs) state.maxCommitTs = stamp.deadlineTs;
 }
 
 /** Fetches the commitTs of a 2PC after the prewrite. Throws if a check rejects it. */
-async function fetchCommitTs(run: CommitState, operation: Operation): Promise<Timestamp> {
-  const { acceptsCommitTs, checkSchema, validate, txn } = run.options;
-  let commitTs = await timestampAfterWait(run, operation);
+async function fetchCommitTs(state: CommitState, operation: Operation): Promise<Timestamp> {
+  const { acceptsCommitTs, checkSchema, validate, txn } = state.options;
+  let commitTs = await fetchTsWithCommitWait(state, operation);
   // With serializable validation the locks have no min_commit_ts, so the client must enforce commitTs >=
   // minCommitTs itself. A fair lock can be granted on top of an async commit whose commitTs PD has not
   // allocated yet. Committing at that same timestamp would overwrite its version.
-  while (validate !== undefined && commitTs < run.minCommitTs) {
+  while (validate !== undefined && commitTs < state.minCommitTs) {
     const cause = new TikvError("timeout", "Cannot commit: the TSO is behind a version that was read");
     await operation.backoffs.wait("commitTSLag", cause);
-    commitTs = await timestampAfterWait(run, operation);
+    commitTs = await fetchTsWithCommitWait(state, operation);
   }
   await checkSchema?.(commitTs);
-  assertAge(run, commitTs);
-  assertInWindow(run, commitTs);
+  assertNotTooOld(state, commitTs);
+  assertVersionstampDeadline(state, commitTs);
   if (acceptsCommitTs?.(commitTs) === false) {
     throw new TxnAbortedError("Cannot commit: the caller rejected the commit timestamp", {
       startTs: txn.startTs,
@@ -353,13 +357,13 @@ async function fetchCommitTs(run: CommitState, operation: Operation): Promise<Ti
  * Fetches a timestamp. With a commit wait, polls the TSO until it passes `untilTs`, and fails immediately if
  * the lag exceeds the timeout.
  */
-async function timestampAfterWait(run: CommitState, operation: Operation): Promise<Timestamp> {
-  const { txn, commitWait } = run.options;
+async function fetchTsWithCommitWait(state: CommitState, operation: Operation): Promise<Timestamp> {
+  const { txn, commitWait } = state.options;
   const { oracle } = txn.session;
-  const first = await oracle.timestamp(operation);
-  if (commitWait === undefined || first > commitWait.untilTs) return first;
+  const firstTs = await oracle.timestamp(operation);
+  if (commitWait === undefined || firstTs > commitWait.untilTs) return firstTs;
   const { untilTs, timeoutMs } = commitWait;
-  let lagMs = physicalMsOf(untilTs) - physicalMsOf(first);
+  let lagMs = physicalMsOf(untilTs) - physicalMsOf(firstTs);
   if (timeoutMs <= 0 || lagMs > timeoutMs) throw lagError(lagMs);
   const child = operation.fork({ deadline: operation.deadline.within(timeoutMs) });
   try {
@@ -367,10 +371,10 @@ async function timestampAfterWait(run: CommitState, operation: Operation): Promi
       // End the last backoff just before the deadline.
       const maxMs = Math.max(1, Math.min(lagMs + 1, child.deadline.remainingMs() - 1));
       await child.backoffs.wait("commitTSLag", lagError(lagMs), { maxMs });
-      const next = await oracle.timestamp(child);
-      run.lag = { firstTs: first, retries, waitedMs: child.backoffs.totalWaitMs };
-      if (next > untilTs) return next;
-      lagMs = physicalMsOf(untilTs) - physicalMsOf(next);
+      const nextTs = await oracle.timestamp(child);
+      state.lag = { firstTs, retries, waitedMs: child.backoffs.totalWaitMs };
+      if (nextTs > untilTs) return nextTs;
+      lagMs = physicalMsOf(untilTs) - physicalMsOf(nextTs);
     }
   } finally {
     operation.join(child);
@@ -384,17 +388,17 @@ function lagError(lagMs: number): TikvError<"timeout"> {
   );
 }
 
-function assertAge({ options, elapsedMs }: CommitState, currentTs: Timestamp): void {
+function assertNotTooOld({ options, elapsedMs }: CommitState, currentTs: Timestamp): void {
   const { startTs } = options.txn;
   const ageMs = Math.max(physicalMsOf(currentTs) - physicalMsOf(startTs), elapsedMs);
-  if (ageMs < MAX_AGE_MS) return;
+  if (ageMs < MAX_TXN_AGE_MS) return;
   throw new TxnAbortedError(
-    `Cannot commit: the transaction is ${ageMs} ms old, the limit is ${MAX_AGE_MS} ms`,
+    `Cannot commit: the transaction is ${ageMs} ms old, the limit is ${MAX_TXN_AGE_MS} ms`,
     { startTs },
   );
 }
 
-function assertInWindow({ options: { stamp, txn } }: CommitState, commitTs: Timestamp): void {
+function assertVersionstampDeadline({ options: { stamp, txn } }: CommitState, commitTs: Timestamp): void {
   if (stamp === undefined || commitTs <= stamp.deadlineTs) return;
   const msUntil = (ts: Timestamp): number => physicalMsOf(ts) - physicalMsOf(stamp.ts);
   throw new TxnAbortedError(
@@ -405,7 +409,7 @@ function assertInWindow({ options: { stamp, txn } }: CommitState, commitTs: Time
 }
 
 /** client-go's `MaxTxnTimeUse`. */
-const MAX_AGE_MS = 24 * 3_600_000;
+const MAX_TXN_AGE_MS = 24 * 3_600_000;
 
 /** client-go's `CommitSecondaryMaxBackoff`. */
 const SECONDARIES_TIMEOUT_MS = 41_000;

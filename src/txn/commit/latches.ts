@@ -13,9 +13,9 @@ export interface LatchGuard {
    * Releases the latches; only the first call has an effect. With `commitTs`, transactions that started
    * before it fail on these keys. Omit it if the commit failed or is undetermined.
    *
-   * @param unwritten keys that the commit only checked, which record no commitTs
+   * @param checkOnlyKeys keys that the commit only checked, which record no commitTs
    */
-  release(commitTs?: Timestamp, unwritten?: KeySet): void;
+  release(commitTs?: Timestamp, checkOnlyKeys?: KeySet): void;
 }
 
 /** The transaction that acquires latches. */
@@ -35,8 +35,8 @@ export interface LatchOptions {
 export class Latches {
   readonly #mask: number;
   readonly #slots = new Map<number, Latch[]>();
-  #releases = 0;
-  #recycledMs = 0;
+  #releaseCount = 0;
+  #lastRecycleMs = 0;
 
   /**
    * Each slot holds the latches of a few keys.
@@ -68,11 +68,11 @@ export class Latches {
     }
     let isReleased = false;
     return {
-      release: (commitTs, unwritten) => {
+      release: (commitTs, checkOnlyKeys) => {
         if (isReleased) return;
         isReleased = true;
         for (const latch of acquiredLatches) {
-          const isWritten = commitTs !== undefined && unwritten?.has(latch.key) !== true;
+          const isWritten = commitTs !== undefined && checkOnlyKeys?.has(latch.key) !== true;
           if (isWritten && commitTs > latch.commitTs) latch.commitTs = commitTs;
           this.#release(latch);
         }
@@ -82,8 +82,8 @@ export class Latches {
   }
 
   async #acquireOne(key: Uint8Array, options: LatchOptions): Promise<Latch> {
-    const latch = this.#latchOf(key, options);
-    if (latch.commitTs > options.startTs) throw staleError(latch, options);
+    const latch = this.#getOrCreateLatch(key, options);
+    if (latch.commitTs > options.startTs) throw staleLatchError(latch, options);
     if (!latch.isHeld) {
       latch.isHeld = true;
       return latch;
@@ -98,7 +98,7 @@ export class Latches {
       else latch.waiters = latch.waiters.filter((other) => other !== waiter);
       throw error;
     }
-    if (waiter.state === "stale") throw staleError(latch, options);
+    if (waiter.state === "stale") throw staleLatchError(latch, options);
     return latch;
   }
 
@@ -116,16 +116,18 @@ export class Latches {
     if (latch.commitTs === 0n) this.#retain(latch.slotIndex, (other) => other !== latch);
   }
 
-  #latchOf(key: Uint8Array, { startTs }: LatchOptions): Latch {
+  #getOrCreateLatch(key: Uint8Array, { startTs }: LatchOptions): Latch {
     const slotIndex = hashOf(key) & this.#mask;
     const slot = this.#slots.get(slotIndex) ?? [];
     const existing = slot.find((latch) => equalBytes(latch.key, key));
     if (existing !== undefined) return existing;
-    const liveLatches = slot.length < SLOT_LATCHES ? slot : this.#recycle(slotIndex, physicalMsOf(startTs));
+    const liveLatches = slot.length < RECYCLE_THRESHOLD
+      ? slot
+      : this.#recycle(slotIndex, physicalMsOf(startTs));
     // If the slot is still full, evict its oldest idle latch.
     if (liveLatches.length >= MAX_SLOT_LATCHES) {
-      const oldest = liveLatches.findIndex(isIdle);
-      if (oldest >= 0) liveLatches.splice(oldest, 1);
+      const oldestIdleIndex = liveLatches.findIndex(isIdle);
+      if (oldestIdleIndex >= 0) liveLatches.splice(oldestIdleIndex, 1);
     }
     const latch: Latch = { key: key.slice(), slotIndex, commitTs: 0n, isHeld: false, waiters: [] };
     liveLatches.push(latch);
@@ -150,9 +152,11 @@ export class Latches {
   }
 
   #recycleAll(nowMs: number): void {
-    if (++this.#releases < RECYCLE_RELEASES && nowMs - this.#recycledMs < RECYCLE_MS) return;
-    this.#releases = 0;
-    this.#recycledMs = nowMs;
+    if (++this.#releaseCount < RELEASES_PER_RECYCLE && nowMs - this.#lastRecycleMs < RECYCLE_INTERVAL_MS) {
+      return;
+    }
+    this.#releaseCount = 0;
+    this.#lastRecycleMs = nowMs;
     for (const slotIndex of [...this.#slots.keys()]) this.#recycle(slotIndex, nowMs);
   }
 }
@@ -180,7 +184,10 @@ function isIdle({ isHeld, waiters }: Latch): boolean {
   return !isHeld && waiters.length === 0;
 }
 
-function staleError({ key, commitTs }: Latch, { startTs, revealKeys }: LatchOptions): WriteConflictError {
+function staleLatchError(
+  { key, commitTs }: Latch,
+  { startTs, revealKeys }: LatchOptions,
+): WriteConflictError {
   const redactedKey = shortKey(key, revealKeys);
   return new WriteConflictError(
     `Write conflict on key ${redactedKey}: another transaction of this client committed it first`,
@@ -202,10 +209,10 @@ function hashOf(key: Uint8Array): number {
 }
 
 /** The slot size at which expired latches are evicted; client-go's `latchListCount`. */
-const SLOT_LATCHES = 5;
+const RECYCLE_THRESHOLD = 5;
 /** The maximum slot size, unless all its latches are in use. client-go has no limit. */
 const MAX_SLOT_LATCHES = 16;
 /** How long a commitTs is kept. Transactions that started before it have usually finished by then. */
 const EXPIRY_MS = 120_000;
-const RECYCLE_MS = 60_000;
-const RECYCLE_RELEASES = 50_000;
+const RECYCLE_INTERVAL_MS = 60_000;
+const RELEASES_PER_RECYCLE = 50_000;

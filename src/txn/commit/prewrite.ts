@@ -20,7 +20,7 @@ import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import { physicalMsOf, type Timestamp } from "../../types.ts";
 import { windowAround } from "../key_requests.ts";
 import type { LockWaitHandle } from "../locks/lock.ts";
-import { conflictWithLock, lockWaitError } from "../locks/write_error.ts";
+import { lockConflictError, lockWaitError } from "../locks/write_error.ts";
 import { lockSizer } from "./limits.ts";
 import { classifyKeyErrors } from "./prewrite_errors.ts";
 import { type CommitMutation, type CommitState, sizeOfMutation } from "./run.ts";
@@ -29,39 +29,39 @@ import { type CommitMutation, type CommitState, sizeOfMutation } from "./run.ts"
  * Prewrites all keys. Rejects with an `UndeterminedError` if a request without a response may have committed
  * the transaction; any other error means that it is not committed.
  */
-export async function prewriteAll(run: CommitState, operation: Operation): Promise<void> {
-  const { session } = run.options.txn;
+export async function prewriteAll(state: CommitState, operation: Operation): Promise<void> {
+  const { session } = state.options.txn;
   const child = operation.fork({ isolatesUndetermined: true });
   try {
-    await preSplit(run, child);
-    const { mutations } = run.options;
-    const isLarge = mutations.length > LAZY_BATCHING_KEYS && run.sizeBytes > run.limits.batchBytes;
+    await preSplit(state, child);
+    const { mutations } = state.options;
+    const isLarge = mutations.length > LAZY_BATCHING_KEYS && state.sizeBytes > state.limits.batchBytes;
     const batches = isLarge
-      ? new LazyBatches(run)
-      : await buildBatches(run, { mutations, origin: undefined }, child);
-    await runShards(batches, (batch, shard) => prewriteBatch(run, batch, shard), {
+      ? new LazyBatches(state)
+      : await buildBatches(state, { mutations, parent: undefined }, child);
+    await runShards(batches, (batch, shard) => prewriteBatch(state, batch, shard), {
       operation: child,
       concurrency: session.routing.concurrency,
     });
   } catch (error) {
-    if (run.undeterminedError !== undefined) throw run.undeterminedError;
+    if (state.undeterminedError !== undefined) throw state.undeterminedError;
     // A key that failed its assertion has no lock, so the transaction cannot have committed.
-    const { assertionError } = run;
+    const { assertionError } = state;
     if (assertionError !== undefined) throw isUndeterminedError(error, child) ? assertionError : error;
     // The transaction may be committed only if a prewrite is undetermined, the prewrite is the commit point
     // (1PC or async commit), and every key was sent.
-    if (child.isUndetermined && run.isDecidedByPrewrite && run.unsentKeys === 0) {
+    if (child.isUndetermined && state.commitsInPrewrite && state.unsentKeys === 0) {
       // After StaleCommand or RegionNotFound, the 1PC proposal is either applied or dropped before any later
       // request, so CheckTxnStatus gives the final outcome. This does not hold after an RPC timeout.
-      if (run.triesOnePc && child.uncertainty === "lost-proposal" && !operation.deadline.isExpired()) {
-        run.onePcCommitTs = await queryOnePcCommitTs(run, operation);
-        if (run.onePcCommitTs !== 0n) return;
+      if (state.triesOnePc && child.uncertainty === "lost-proposal" && !operation.deadline.isExpired()) {
+        state.onePcCommitTs = await queryOnePcCommitTs(state, operation);
+        if (state.onePcCommitTs !== 0n) return;
         throw error;
       }
-      throw run.markUndetermined(error, operation);
+      throw state.markUndetermined(error, operation);
     }
     if (!isUndeterminedError(error, child)) throw error;
-    const { startTs } = run.options.txn;
+    const { startTs } = state.options.txn;
     throw new TxnAbortedError("Transaction aborted: a store could not confirm a prewrite", {
       startTs,
       cause: error,
@@ -69,53 +69,53 @@ export async function prewriteAll(run: CommitState, operation: Operation): Promi
   } finally {
     operation.join(child);
   }
-  if (run.assertionError !== undefined) throw run.assertionError;
+  if (state.assertionError !== undefined) throw state.assertionError;
 }
 
 interface BatchInput {
   readonly mutations: readonly CommitMutation[];
   /** The batch that is being regrouped after a region error. */
-  readonly origin: PrewriteBatch | undefined;
+  readonly parent: PrewriteBatch | undefined;
 }
 
 /** Groups mutations by region and size, the primary's batch first. More than one batch disables 1PC. */
 async function buildBatches(
-  run: CommitState,
-  { mutations, origin }: BatchInput,
+  state: CommitState,
+  { mutations, parent }: BatchInput,
   operation: Operation,
 ): Promise<PrewriteBatch[]> {
-  const { regions } = run.options.txn.session.routing;
+  const { regions } = state.options.txn.session.routing;
   const groups = await shardItems(mutations, {
     regions,
     operation,
     keyOf: ({ key }) => key,
     cut: asSingleBatch,
   });
-  if (origin === undefined) run.regions = groups.length;
+  if (parent === undefined) state.regions = groups.length;
   const batches = groups.flatMap(({ region, items }) => {
-    const chunks = batchByBytes(items, sizerOf(run), run.limits.batchBytes);
-    const isUnsplit = origin !== undefined && groups.length === 1 && chunks.length === 1;
+    const chunks = batchByBytes(items, createMutationSizer(state), state.limits.batchBytes);
+    const isUnsplit = parent !== undefined && groups.length === 1 && chunks.length === 1;
     // After regrouping, the region's key count is unknown: disable resolve-lock-lite.
-    const txnSize = isUnsplit ? origin.txnSize : origin === undefined ? BigInt(items.length) : MAX_TXN_SIZE;
+    const txnSize = isUnsplit ? parent.txnSize : parent === undefined ? BigInt(items.length) : MAX_TXN_SIZE;
     return chunks.map((chunk): PrewriteBatch => ({
       region,
       mutations: chunk,
       txnSize,
-      isSent: origin?.isSent ?? false,
-      isRetry: origin?.isRetry ?? false,
+      isSent: parent?.isSent ?? false,
+      isRetry: parent?.isRetry ?? false,
       uncertainty: operation.uncertainty,
     }));
   });
-  if (batches.length > 1 && run.triesOnePc) {
-    run.triesOnePc = false;
-    if (operation.isUndetermined) run.isOnePcPending = true;
+  if (batches.length > 1 && state.triesOnePc) {
+    state.triesOnePc = false;
+    if (operation.isUndetermined) state.isOnePcPending = true;
   }
-  const primaryIndex = batches.findIndex((batch) => hasPrimary(run, batch));
+  const primaryIndex = batches.findIndex((batch) => hasPrimary(state, batch));
   const [first] = primaryIndex > 0 ? batches.splice(primaryIndex, 1) : [];
   return first === undefined ? batches : [first, ...batches];
 }
 
-function sizerOf({ options, limits }: CommitState): (mutation: CommitMutation) => number {
+function createMutationSizer({ options, limits }: CommitState): (mutation: CommitMutation) => number {
   return lockSizer(options.primary, {
     batchBytes: limits.batchBytes,
     settings: options.txn.session.settings,
@@ -124,12 +124,12 @@ function sizerOf({ options, limits }: CommitState): (mutation: CommitMutation) =
 
 /** Builds a large commit's batches lazily, primary first, so that sending overlaps with grouping. */
 class LazyBatches implements ShardSource<PrewriteBatch> {
-  readonly #run: CommitState;
+  readonly #state: CommitState;
   #secondaries: ItemsSource<CommitMutation> | undefined;
 
-  constructor(run: CommitState) {
-    this.#run = run;
-    run.triesOnePc = false;
+  constructor(state: CommitState) {
+    this.#state = state;
+    state.triesOnePc = false;
   }
 
   get isDone(): boolean {
@@ -137,7 +137,7 @@ class LazyBatches implements ShardSource<PrewriteBatch> {
   }
 
   async next(operation: Operation): Promise<PrewriteBatch[]> {
-    const run = this.#run;
+    const state = this.#state;
     if (this.#secondaries !== undefined) {
       const batches = await this.#secondaries.next(operation);
       return batches.map(({ region, items }) => ({
@@ -150,46 +150,46 @@ class LazyBatches implements ShardSource<PrewriteBatch> {
         uncertainty: undefined,
       }));
     }
-    const { txn, mutations, primary } = run.options;
+    const { txn, mutations, primary } = state.options;
     const primaryWindow = windowAround(mutations, mutations.findIndex(({ key }) => equalBytes(key, primary)));
-    const [first] = await buildBatches(run, { mutations: primaryWindow, origin: undefined }, operation);
+    const [first] = await buildBatches(state, { mutations: primaryWindow, parent: undefined }, operation);
     const primaryMutations = new Set(first?.mutations);
     this.#secondaries = new ItemsSource({
       regions: txn.session.routing.regions,
       items: mutations.filter((mutation) => !primaryMutations.has(mutation)),
       keyOf: ({ key }) => key,
-      maxSize: run.limits.batchBytes,
-      sizeOf: sizerOf(run),
+      maxSize: state.limits.batchBytes,
+      sizeOf: createMutationSizer(state),
     });
     return first === undefined ? [] : [{ ...first, txnSize: MAX_TXN_SIZE }];
   }
 }
 
 async function prewriteBatch(
-  run: CommitState,
+  state: CommitState,
   batch: PrewriteBatch,
   operation: Operation,
 ): Promise<PrewriteBatch[] | undefined> {
-  const { txn: { locks, startTs, context }, lockInserts } = run.options;
+  const { txn: { locks, startTs, context }, lockInserts } = state.options;
   if (batch.uncertainty !== undefined) operation.markUndetermined(batch.uncertainty);
   let lockWait: LockWaitHandle | undefined;
   let holderTs: bigint | undefined;
   try {
     for (;;) {
       operation.deadline.throwIfExpired("prewrite");
-      const response = await sendPrewrite(run, batch, operation);
+      const response = await sendPrewrite(state, batch, operation);
       if (response === STALE) {
-        const batches = await buildBatches(run, { mutations: batch.mutations, origin: batch }, operation);
+        const batches = await buildBatches(state, { mutations: batch.mutations, parent: batch }, operation);
         // Each new batch inherits the undetermined state, and clears it when it gets a response.
         if (batches.length > 1) operation.clearUndetermined();
         return batches;
       }
       if (response.errors.length === 0) {
-        onPrewritten(run, batch, response);
+        onPrewritten(state, batch, response);
         return undefined;
       }
       const { failure, assertion, locks: blockingLocks, isPermanent, provesNotApplied } = classifyKeyErrors(
-        run,
+        state,
         response.errors,
       );
       const { pastUncertainty } = operation;
@@ -197,10 +197,12 @@ async function prewriteBatch(
       // the earlier attempt cannot commit. After an RPC failure the request may still be in flight, so only a
       // permanent error proves that. After StaleCommand or RegionNotFound, any error that shows that the
       // attempt was not applied is enough.
-      const cannotCommit = pastUncertainty === "in-flight" ? isPermanent : provesNotApplied;
-      if (pastUncertainty !== undefined && !cannotCommit) operation.markUndetermined(pastUncertainty);
+      const earlierAttemptCannotCommit = pastUncertainty === "in-flight" ? isPermanent : provesNotApplied;
+      if (pastUncertainty !== undefined && !earlierAttemptCannotCommit) {
+        operation.markUndetermined(pastUncertainty);
+      }
       if (failure !== undefined) throw failure;
-      if (assertion !== undefined) run.assertionError ??= assertion;
+      if (assertion !== undefined) state.assertionError ??= assertion;
       const [blocker] = blockingLocks;
       if (blocker === undefined) return undefined;
       if (lockInserts !== undefined) {
@@ -209,7 +211,7 @@ async function prewriteBatch(
       }
       if (lockWait === undefined) {
         lockWait = locks.lockWaits.watch(startTs);
-        run.blockedBatches++;
+        state.blockedBatches++;
       }
       lockWait.update(blockingLocks);
       const waitMs = await locks.resolveForWrite(
@@ -219,40 +221,40 @@ async function prewriteBatch(
       );
       if (waitMs > 0) {
         // If there are other batches, their prewrite locks may block other transactions during this wait.
-        const hasOtherBatches = batch.mutations.length < run.options.mutations.length;
+        const hasOtherBatches = batch.mutations.length < state.options.mutations.length;
         // If the lock has changed owner, pessimistic transactions are queued for it. A prewrite cannot join
         // that queue and would starve.
-        const hasLockQueue = run.options.isContended === true ||
+        const hasLockQueue = state.options.isContended === true ||
           (holderTs ??= blocker.lockVersion) !== blocker.lockVersion;
-        if (run.options.yieldsToLocks === true && (hasOtherBatches || hasLockQueue)) {
-          throw conflictWithLock(run.options.txn, blocker);
+        if (state.options.abortOnLockWait === true && (hasOtherBatches || hasLockQueue)) {
+          throw lockConflictError(state.options.txn, blocker);
         }
-        const cause = lockWaitError(run.options.txn, blocker, "the prewrite is blocked");
+        const cause = lockWaitError(state.options.txn, blocker, "the prewrite is blocked");
         await operation.backoffs.wait("txnLock", cause, { regionId: batch.region.id, maxMs: waitMs });
       }
     }
   } finally {
     if (lockWait !== undefined) {
       lockWait.done();
-      run.blockedBatches--;
+      state.blockedBatches--;
     }
   }
 }
 
 async function sendPrewrite(
-  run: CommitState,
+  state: CommitState,
   batch: PrewriteBatch,
   operation: Operation,
 ): Promise<PrewriteResponse | Stale> {
-  const { session, writeContext: context } = run.options.txn;
+  const { session, writeContext: context } = state.options.txn;
   const { sender } = session.routing;
-  const body = prewriteBody(run, batch, hasPrimary(run, batch));
+  const body = prewriteBody(state, batch, hasPrimary(state, batch));
   const request = sender.request(COMMANDS.KvPrewrite, body, { context, isRetry: batch.isRetry });
   const attempts = operation.attempts;
   try {
     return await sender.send(batch.region, request, operation);
   } catch (error) {
-    if (!isUndeterminedError(error, operation) || run.isDecidedByPrewrite) throw error;
+    if (!isUndeterminedError(error, operation) || state.commitsInPrewrite) throw error;
     // In 2PC a prewrite is idempotent and is not the commit point, so it is safe to retry.
     operation.clearUndetermined();
     await operation.backoffs.wait("regionMiss", error, { regionId: batch.region.id });
@@ -260,42 +262,42 @@ async function sendPrewrite(
   } finally {
     if (operation.attempts > attempts && !batch.isSent) {
       batch.isSent = true;
-      run.unsentKeys -= batch.mutations.length;
+      state.unsentKeys -= batch.mutations.length;
     }
     // An earlier attempt may have been applied: set is_retry_request.
     if (operation.attempts > attempts + 1 || operation.pastUncertainty === "in-flight") batch.isRetry = true;
   }
 }
 
-function onPrewritten(run: CommitState, batch: PrewriteBatch, response: PrewriteResponse): void {
-  if (run.triesOnePc) {
+function onPrewritten(state: CommitState, batch: PrewriteBatch, response: PrewriteResponse): void {
+  if (state.triesOnePc) {
     if (response.onePcCommitTs !== 0n) {
-      run.onePcCommitTs = response.onePcCommitTs;
+      state.onePcCommitTs = response.onePcCommitTs;
       return;
     }
     // TiKV fell back to 2PC and wrote ordinary locks.
-    run.fallBack();
+    state.fallBack();
     if (response.minCommitTs !== 0n) {
       throw new TikvError("protocol", "Invalid prewrite response: it fell back from 1PC but has a timestamp");
     }
   } else if (response.onePcCommitTs !== 0n) {
     // The store has committed part of the transaction, which cannot be rolled back.
-    throw run.markUndetermined(
+    throw state.markUndetermined(
       new TikvError("protocol", "Invalid prewrite response: unrequested one-phase commit"),
     );
-  } else if (run.usesAsyncCommit) {
+  } else if (state.usesAsyncCommit) {
     // A min_commit_ts of 0 means that TiKV wrote ordinary locks, so the transaction falls back to 2PC.
-    if (response.minCommitTs === 0n) run.fallBack();
-    else run.raiseMinCommitTs(response.minCommitTs);
+    if (response.minCommitTs === 0n) state.fallBack();
+    else state.raiseMinCommitTs(response.minCommitTs);
   }
   // The primary is locked: keep it alive during lock waits, the commit wait and validation. Most transactions
   // finish before the first heartbeat.
-  if (!hasPrimary(run, batch)) return;
-  run.options.keepAlive({
-    ttlMs: lockTtlMs(run.sizeBytes, 0),
+  if (!hasPrimary(state, batch)) return;
+  state.options.keepAlive({
+    ttlMs: lockTtlMs(state.sizeBytes, 0),
     // TiKV does not detect deadlocks between prewrites. Pausing heartbeats lets the lock expire and breaks
     // the cycle.
-    isBlocked: () => run.blockedBatches > 0,
+    isBlocked: () => state.blockedBatches > 0,
   });
 }
 
@@ -304,8 +306,8 @@ function onPrewritten(run: CommitState, batch: PrewriteBatch, response: Prewrite
  * needed because TiKV reports success for a later prewrite or commit of such a transaction without returning
  * its commitTs.
  */
-export async function queryOnePcCommitTs(run: CommitState, operation: Operation): Promise<bigint> {
-  const { txn, primary } = run.options;
+export async function queryOnePcCommitTs(state: CommitState, operation: Operation): Promise<bigint> {
+  const { txn, primary } = state.options;
   const { session, startTs, context } = txn;
   const request = session.routing.sender.request(COMMANDS.KvCheckTxnStatus, {
     primaryKey: primary,
@@ -320,7 +322,7 @@ export async function queryOnePcCommitTs(run: CommitState, operation: Operation)
   try {
     return (await sendToKey(session.routing, primary, { request, operation: child })).commitVersion;
   } catch (error) {
-    throw run.markUndetermined(error, operation);
+    throw state.markUndetermined(error, operation);
   } finally {
     operation.join(child);
   }
@@ -330,8 +332,8 @@ function isUndeterminedError(error: unknown, { deadline }: Operation): boolean {
   return TikvError.is(error) && error.kind === "undetermined" && !deadline.isAbortReason(error);
 }
 
-function hasPrimary(run: CommitState, { mutations }: PrewriteBatch): boolean {
-  return mutations.some(({ key }) => equalBytes(key, run.options.primary));
+function hasPrimary(state: CommitState, { mutations }: PrewriteBatch): boolean {
+  return mutations.some(({ key }) => equalBytes(key, state.options.primary));
 }
 
 /** Above this number of keys, batches are built lazily. */
@@ -365,35 +367,37 @@ export interface PrewriteBatch {
 }
 
 /** Builds a PrewriteRequest. In async commit, the primary's batch lists all secondaries. */
-function prewriteBody(run: CommitState, batch: PrewriteBatch, hasPrimary: boolean): PrewriteBody {
-  const { options } = run;
+function prewriteBody(state: CommitState, batch: PrewriteBatch, hasPrimary: boolean): PrewriteBody {
+  const { options } = state;
   const { txn, primary, isPessimistic, assertionLevel } = options;
   const { mutations } = batch;
-  const { usesAsyncCommit, triesOnePc } = run;
+  const { usesAsyncCommit, triesOnePc } = state;
   return {
     mutations: mutations.map(mutationBody),
     primaryLock: primary,
     startVersion: txn.startTs,
-    lockTtl: prewriteTtl(run),
-    ...(isPessimistic ? { pessimisticActions: mutations.map(({ check }) => ACTIONS[check]) } : {}),
+    lockTtl: prewriteTtl(state),
+    ...(isPessimistic
+      ? { pessimisticActions: mutations.map(({ check }) => PESSIMISTIC_ACTIONS[check]) }
+      : {}),
     txnSize: batch.txnSize,
-    forUpdateTs: isPessimistic ? run.forUpdateTs : 0n,
-    minCommitTs: options.validate === undefined ? run.minCommitTs : 0n,
-    maxCommitTs: usesAsyncCommit || triesOnePc ? run.maxCommitTs : 0n,
+    forUpdateTs: isPessimistic ? state.forUpdateTs : 0n,
+    minCommitTs: options.validate === undefined ? state.minCommitTs : 0n,
+    maxCommitTs: usesAsyncCommit || triesOnePc ? state.maxCommitTs : 0n,
     useAsyncCommit: usesAsyncCommit,
     tryOnePc: triesOnePc,
-    secondaries: usesAsyncCommit && hasPrimary ? secondariesOf(run) : undefined,
+    secondaries: usesAsyncCommit && hasPrimary ? secondariesOf(state) : undefined,
     assertionLevel,
-    forUpdateTsConstraints: constraintsOf(run, mutations),
+    forUpdateTsConstraints: forUpdateTsConstraints(state, mutations),
   };
 }
 
-function prewriteTtl(run: CommitState): bigint {
-  const { txn, isPessimistic } = run.options;
-  const ttlMs = lockTtlMs(run.sizeBytes, run.elapsedMs);
-  if (!isPessimistic || !run.usesAsyncCommit) return BigInt(ttlMs);
+function prewriteTtl(state: CommitState): bigint {
+  const { txn, isPessimistic } = state.options;
+  const ttlMs = lockTtlMs(state.sizeBytes, state.elapsedMs);
+  if (!isPessimistic || !state.usesAsyncCommit) return BigInt(ttlMs);
   // The lock must not expire before max_commit_ts.
-  const windowMs = physicalMsOf(run.maxCommitTs as Timestamp) - physicalMsOf(txn.startTs) + 1;
+  const windowMs = physicalMsOf(state.maxCommitTs as Timestamp) - physicalMsOf(txn.startTs) + 1;
   return BigInt(Math.max(ttlMs, windowMs));
 }
 
@@ -408,7 +412,7 @@ function secondariesOf({ options }: CommitState): Uint8Array[] {
  * (`actions/prewrite.rs`). That includes a lock acquired by an abandoned request, after a write that the
  * transaction has not read.
  */
-function constraintsOf(
+function forUpdateTsConstraints(
   { options }: CommitState,
   mutations: readonly CommitMutation[],
 ): ForUpdateTsConstraintBody[] | undefined {
@@ -428,11 +432,11 @@ export function mutationBody({ op, key, value, assertion }: CommitMutation): Mut
  * Splits the regions that receive very many mutations, to spread the load across stores. The split uses a
  * fraction of the deadline, and only emits a warning if it fails. A failed region lookup fails the commit.
  */
-async function preSplit(run: CommitState, operation: Operation): Promise<void> {
-  const { session } = run.options.txn;
+async function preSplit(state: CommitState, operation: Operation): Promise<void> {
+  const { session } = state.options.txn;
   const { splitter, settings } = session;
-  const { mutations } = run.options;
-  if (splitter === undefined || mutations.length < run.limits.preSplitKeys) return;
+  const { mutations } = state.options;
+  if (splitter === undefined || mutations.length < state.limits.preSplitKeys) return;
   const { regions } = session.routing;
   const groups = new ItemsSource({
     regions,
@@ -443,7 +447,7 @@ async function preSplit(run: CommitState, operation: Operation): Promise<void> {
   });
   const keys: Uint8Array[] = [];
   for (const { items } of await groups.next(operation)) {
-    if (items.length >= run.limits.preSplitKeys) keys.push(...splitKeysOf(run, items));
+    if (items.length >= state.limits.preSplitKeys) keys.push(...chooseSplitKeys(state, items));
   }
   if (keys.length === 0) return;
   const timeoutMs = Math.min(MAX_SPLIT_MS, operation.deadline.remainingMs() * SPLIT_DEADLINE_RATIO);
@@ -463,7 +467,7 @@ async function preSplit(run: CommitState, operation: Operation): Promise<void> {
 }
 
 /** Returns a split key every `preSplitBytes`. */
-function splitKeysOf({ limits }: CommitState, mutations: readonly CommitMutation[]): Uint8Array[] {
+function chooseSplitKeys({ limits }: CommitState, mutations: readonly CommitMutation[]): Uint8Array[] {
   const keys: Uint8Array[] = [];
   let bytes = 0;
   for (const mutation of mutations) {
@@ -495,7 +499,7 @@ const ASSERTIONS = {
   "not-exists": Assertion.NotExist,
 } as const satisfies Record<CommitMutation["assertion"], Assertion>;
 
-const ACTIONS = {
+const PESSIMISTIC_ACTIONS = {
   "none": PrewriteRequest_PessimisticAction.SKIP_PESSIMISTIC_CHECK,
   "lock": PrewriteRequest_PessimisticAction.DO_PESSIMISTIC_CHECK,
   "constraint": PrewriteRequest_PessimisticAction.DO_CONSTRAINT_CHECK,

@@ -3,7 +3,7 @@
 import type { KeyError, LockInfo } from "../../../gen/kvrpcpb_pb.ts";
 import { equalBytes } from "../../bytes/compare.ts";
 import { KeyExistsError, TikvError } from "../../errors.ts";
-import { conflictWithLock, writeErrorOf } from "../locks/write_error.ts";
+import { lockConflictError, toWriteError } from "../locks/write_error.ts";
 import type { CommitMutation, CommitState } from "./run.ts";
 import { expandSharedLock } from "../locks/lock.ts";
 
@@ -26,15 +26,15 @@ export interface PrewriteErrors {
   readonly provesNotApplied: boolean;
 }
 
-export function classifyKeyErrors(run: CommitState, errors: readonly KeyError[]): PrewriteErrors {
-  const { txn, isPessimistic, failsOnLock } = run.options;
+export function classifyKeyErrors(state: CommitState, errors: readonly KeyError[]): PrewriteErrors {
+  const { txn, isPessimistic, noWait } = state.options;
   const locks: LockInfo[] = [];
   let assertion: TikvError | undefined;
   for (const error of errors) {
     if (error.locked === undefined) {
-      const failure = failureOf(run, error);
+      const failure = toPrewriteError(state, error);
       if (failure.kind !== "assertion-failed") {
-        const isPermanent = isPermanentError(run, error);
+        const isPermanent = isPermanentError(state, error);
         return { failure, assertion, locks, isPermanent, provesNotApplied: isPermanent };
       }
       assertion ??= failure;
@@ -42,29 +42,29 @@ export function classifyKeyErrors(run: CommitState, errors: readonly KeyError[])
     }
     for (const lock of expandSharedLock(error.locked)) {
       // Do not wait for a younger transaction: its commit would be a write conflict anyway.
-      if (failsOnLock || (!isPessimistic && lock.lockVersion > txn.startTs)) {
-        const failure = conflictWithLock(txn, lock);
+      if (noWait || (!isPessimistic && lock.lockVersion > txn.startTs)) {
+        const failure = lockConflictError(txn, lock);
         return {
           failure,
           assertion,
           locks,
           isPermanent: false,
-          provesNotApplied: writesLockOn(run, lock.key),
+          provesNotApplied: writesLockOn(state, lock.key),
         };
       }
       locks.push(lock);
     }
   }
   const isPermanent = locks.length === 0;
-  const provesNotApplied = isPermanent || locks.some(({ key }) => writesLockOn(run, key));
+  const provesNotApplied = isPermanent || locks.some(({ key }) => writesLockOn(state, key));
   return { failure: undefined, assertion, locks, isPermanent, provesNotApplied };
 }
 
-function failureOf(run: CommitState, error: KeyError): TikvError {
-  const { txn } = run.options;
-  const failure = writeErrorOf(error, { txn, method: "KvPrewrite" });
+function toPrewriteError(state: CommitState, error: KeyError): TikvError {
+  const { txn } = state.options;
+  const failure = toWriteError(error, { txn, method: "KvPrewrite" });
   if (!(failure instanceof KeyExistsError)) return failure;
-  const mutation = mutationOf(run, failure.key);
+  const mutation = findMutation(state, failure.key);
   if (mutation?.op !== "insert" && mutation?.op !== "check-not-exists") {
     return new TikvError(
       "protocol",
@@ -84,16 +84,16 @@ function failureOf(run: CommitState, error: KeyError): TikvError {
  * applied. The exception is a conflict on a CheckNotExists key: it is not locked, so another transaction may
  * have written it after that attempt.
  */
-function isPermanentError(run: CommitState, { conflict, alreadyExist }: KeyError): boolean {
+function isPermanentError(state: CommitState, { conflict, alreadyExist }: KeyError): boolean {
   if (alreadyExist !== undefined) return true;
-  return conflict !== undefined && mutationOf(run, conflict.key)?.op !== "check-not-exists";
+  return conflict !== undefined && findMutation(state, conflict.key)?.op !== "check-not-exists";
 }
 
-function writesLockOn(run: CommitState, key: Uint8Array): boolean {
-  const mutation = mutationOf(run, key);
+function writesLockOn(state: CommitState, key: Uint8Array): boolean {
+  const mutation = findMutation(state, key);
   return mutation !== undefined && mutation.op !== "check-not-exists";
 }
 
-function mutationOf(run: CommitState, key: Uint8Array): CommitMutation | undefined {
-  return run.options.mutations.find((mutation) => equalBytes(mutation.key, key));
+function findMutation(state: CommitState, key: Uint8Array): CommitMutation | undefined {
+  return state.options.mutations.find((mutation) => equalBytes(mutation.key, key));
 }

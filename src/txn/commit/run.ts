@@ -66,11 +66,11 @@ export interface CommitterOptions {
     | ((keys: readonly Uint8Array[], operation: Operation) => Promise<void>)
     | undefined;
   /** Fail with a write conflict on any lock, without resolving it. */
-  readonly failsOnLock: boolean;
+  readonly noWait: boolean;
   /** Fail with a write conflict instead of waiting for a live transaction while holding prewrite locks. */
-  readonly yieldsToLocks?: boolean | undefined;
+  readonly abortOnLockWait?: boolean | undefined;
   /**
-   * Other transactions are queued for these keys. With `yieldsToLocks`, even a single-batch prewrite then
+   * Other transactions are queued for these keys. With `abortOnLockWait`, even a single-batch prewrite then
    * fails instead of waiting.
    */
   readonly isContended?: boolean | undefined;
@@ -136,10 +136,10 @@ export class CommitState {
     this.unsentKeys = mutations.length;
     this.triesOnePc = options.canUseOnePc;
     this.usesAsyncCommit = options.canUseAsyncCommit;
-    const hasChecks = isPessimistic && mutations.some(({ check }) => check === "constraint");
+    const hasConstraintChecks = isPessimistic && mutations.some(({ check }) => check === "constraint");
     const { forUpdateTs, readTs = txn.startTs } = options;
-    if (hasChecks && readTs < txn.startTs) this.forUpdateTs = readTs;
-    else this.forUpdateTs = forUpdateTs === 0n && hasChecks ? txn.startTs : forUpdateTs;
+    if (hasConstraintChecks && readTs < txn.startTs) this.forUpdateTs = readTs;
+    else this.forUpdateTs = forUpdateTs === 0n && hasConstraintChecks ? txn.startTs : forUpdateTs;
     txn.minCommitTs.beginCommit();
     this.raiseMinCommitTs((forUpdateTs > txn.startTs ? forUpdateTs : txn.startTs) + 1n);
   }
@@ -151,7 +151,7 @@ export class CommitState {
   }
 
   /** Whether the prewrite is the commit point, so that a lost response leaves the outcome undetermined. */
-  get isDecidedByPrewrite(): boolean {
+  get commitsInPrewrite(): boolean {
     return this.triesOnePc || this.usesAsyncCommit || this.isOnePcPending;
   }
 
@@ -229,13 +229,13 @@ export interface BufferedKey {
  * A locked key gets at least a Lock mutation, so that the commit releases the lock and fails if it was lost.
  * (client-go leaks the lock of a filtered delete.)
  */
-export function opOf(buffered: BufferedKey): CommitMutation["op"] | undefined {
+export function mutationOpOf(buffered: BufferedKey): CommitMutation["op"] | undefined {
   const { isPessimistic, flags, write, isFiltered } = buffered;
   if (isFiltered || write.kind === "lock-only") return LOCK_OPS[buffered.lock];
-  const isPresumedAbsent = hasFlag(flags, KEY_FLAG.presumeNotExists);
-  if (write.kind === "value") return isPresumedAbsent ? "insert" : "put";
+  const presumesNotExists = hasFlag(flags, KEY_FLAG.presumeNotExists);
+  if (write.kind === "value") return presumesNotExists ? "insert" : "put";
   // Inserted and then deleted: only the uniqueness check remains.
-  if (isPresumedAbsent && !isPessimistic) return "check-not-exists";
+  if (presumesNotExists && !isPessimistic) return "check-not-exists";
   return hasFlag(flags, KEY_FLAG.newlyInserted) ? LOCK_OPS[buffered.lock] : "delete";
 }
 

@@ -184,13 +184,13 @@ export class ContentionManager implements AttemptHooks {
     // This attempt holds a permit, so a prewrite that backs off on a lock would stall every local waiter.
     // Fail instead, so that the retry waits in TiKV's lock wait queue. A serializable attempt still backs
     // off, because its retry may have to lock its whole read set.
-    if (reservation !== undefined && !data.commitsLocked && !settings.isSerializable) return true;
+    if (reservation !== undefined && !data.locksWrites && !settings.isSerializable) return true;
     if (this.#queue.isIdle) return false;
     const keys = [...readWriteSetOf(data).keys];
     if (!keys.some(([, access]) => isWrite(access))) return false;
     const canFailFast = this.#reservation === undefined && locks.size === 0 &&
       settings.filter === undefined &&
-      !settings.failsOnLock;
+      !settings.noWait;
     // Queue if another local attempt is waiting for one of these keys, or if this attempt inserts into a
     // range whose sentinel key (the key that range readers lock in place of the range) is remotely contended.
     // Otherwise these inserts would keep invalidating the holder of the sentinel lock and starve it. Under
@@ -200,7 +200,7 @@ export class ContentionManager implements AttemptHooks {
       (!settings.isSerializable && buffer.flags(key) === undefined && this.#queue.isRemotelyContended(key));
     const [key] = (canFailFast ? keys.find(mustQueue) : undefined) ?? [];
     if (key === undefined) {
-      return !data.commitsLocked && keys.some(([key]) => this.#queue.isRemotelyContended(key));
+      return !data.locksWrites && keys.some(([key]) => this.#queue.isRemotelyContended(key));
     }
     const redactedKey = shortKey(key, session.settings.revealKeys);
     throw this.#localConflictError = new WriteConflictError(

@@ -39,7 +39,7 @@ export async function lockAhead(
     );
   }
   // Use a new timestamp from PD: the `locked_with_conflict_ts` of a lock can be ahead of the TSO.
-  reads.moveTo(await txn.session.oracle.timestamp(operation));
+  reads.setTs(await txn.session.oracle.timestamp(operation));
 }
 
 /**

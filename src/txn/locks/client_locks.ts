@@ -168,7 +168,7 @@ export function createLocks({ session, locks, clock }: SnapshotDependencies, def
     return await runOperation(
       session,
       start,
-      async (operation) => toWriteOutcome(await locks.outcomeOf(txn, operation)),
+      async (operation) => toWriteOutcome(await locks.getOutcome(txn, operation)),
     );
   };
 
@@ -185,7 +185,7 @@ export function createLocks({ session, locks, clock }: SnapshotDependencies, def
     endOf: outcome,
 
     async resolve(inputLocks, options = {}): Promise<ResolvedLocks> {
-      const { readTs: callerTs, lite: isLite, requestSource: source, ...call } = RESOLVE_OPTIONS_SCHEMA
+      const { readTs: callerTs, lite: isLite, requestSource, ...call } = RESOLVE_OPTIONS_SCHEMA
         .ofCall(options);
       const checkedLocks = Array.from(inputLocks, checkLock);
       const start = { name: "locks.resolve", options: call, defaults };
@@ -199,7 +199,7 @@ export function createLocks({ session, locks, clock }: SnapshotDependencies, def
             callerTs: callerTs ?? 0n,
             mode: callerTs === undefined ? "write" : "read",
             isLite,
-            context: source === undefined ? undefined : { requestSource: source },
+            context: requestSource === undefined ? undefined : { requestSource },
           }, operation);
         },
       );

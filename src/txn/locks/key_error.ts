@@ -31,85 +31,91 @@ export function locksInError({ locked }: KeyError): readonly LockInfo[] {
 }
 
 /** Converts a key error. Callers handle `locked` first, so here it is a protocol error. */
-export function keyErrorOf(error: KeyError, call: KeyErrorContext): TikvError {
+export function convertKeyError(error: KeyError, context: KeyErrorContext): TikvError {
   for (const mapper of MAPPERS) {
-    const mapped = mapper(error, call);
-    if (mapped !== undefined) return mapped;
+    const mappedError = mapper(error, context);
+    if (mappedError !== undefined) return mappedError;
   }
-  return new TikvError("protocol", `Invalid response to ${call.method}: empty key error`, {
-    context: contextOf(call),
+  return new TikvError("protocol", `Invalid response to ${context.method}: empty key error`, {
+    context: toErrorContext(context),
   });
 }
 
-type KeyErrorMapper = (error: KeyError, call: KeyErrorContext) => TikvError | undefined;
+type KeyErrorMapper = (error: KeyError, context: KeyErrorContext) => TikvError | undefined;
 
 /**
  * Structured fields come first, because TiKV also sets `retryable` for a conflict (`extract_key_error` in
  * `src/storage/errors.rs`).
  */
 const MAPPERS: readonly KeyErrorMapper[] = [
-  conflictOf,
-  keyExistsOf,
-  deadlockOf,
-  assertionOf,
-  (error, call) => {
+  toConflictError,
+  toKeyExistsError,
+  toDeadlockError,
+  toAssertionError,
+  (error, context) => {
     const { commitTsExpired: detail } = error;
     if (detail === undefined) return undefined;
     const summary = `${detail.attemptedCommitTs} is below minCommitTs ${detail.minCommitTs}`;
-    return abortedError(call, detail.startTs, `its commit timestamp ${summary}`);
+    return abortedError(context, detail.startTs, `its commit timestamp ${summary}`);
   },
-  ({ commitTsTooLarge: detail }, call) =>
+  ({ commitTsTooLarge: detail }, context) =>
     detail &&
-    abortedError(call, undefined, `its commit timestamp ${detail.commitTs} would be too large`),
-  ({ txnNotFound: detail }, call) =>
+    abortedError(context, undefined, `its commit timestamp ${detail.commitTs} would be too large`),
+  ({ txnNotFound: detail }, context) =>
     detail &&
     abortedError(
-      call,
+      context,
       detail.startTs,
-      `its primary key ${formatKey(detail.primaryKey, call)} has no lock or commit record`,
+      `its primary key ${formatKey(detail.primaryKey, context)} has no lock or commit record`,
     ),
-  ({ txnLockNotFound: detail }, call) =>
-    detail && abortedError(call, undefined, `its lock on key ${formatKey(detail.key, call)} is gone`),
-  ({ primaryMismatch: detail }, call) =>
-    detail && protocolError(call, "the queried key is not the primary of the transaction"),
-  ({ locked: detail }, call) =>
+  ({ txnLockNotFound: detail }, context) =>
+    detail && abortedError(context, undefined, `its lock on key ${formatKey(detail.key, context)} is gone`),
+  ({ primaryMismatch: detail }, context) =>
+    detail && protocolError(context, "the queried key is not the primary of the transaction"),
+  ({ locked: detail }, context) =>
     detail &&
-    protocolError(call, `key ${formatKey(detail.key, call)} is locked by transaction ${detail.lockVersion}`),
-  ({ retryable }, call) =>
-    retryable === "" ? undefined : abortedError(call, undefined, shortText(retryable, call.revealKeys)),
-  ({ abort }, call) => abort === "" ? undefined : abortOf(abort, call),
+    protocolError(
+      context,
+      `key ${formatKey(detail.key, context)} is locked by transaction ${detail.lockVersion}`,
+    ),
+  ({ retryable }, context) =>
+    retryable === "" ? undefined : abortedError(context, undefined, shortText(retryable, context.revealKeys)),
+  ({ abort }, context) => abort === "" ? undefined : parseAbortError(abort, context),
 ];
 
-function conflictOf({ conflict: detail }: KeyError, call: KeyErrorContext): TikvError | undefined {
+function toConflictError({ conflict: detail }: KeyError, context: KeyErrorContext): TikvError | undefined {
   if (detail === undefined) return undefined;
-  const reason = REASONS[detail.reason] ?? "unknown";
+  const reason = CONFLICT_REASONS[detail.reason] ?? "unknown";
   const conflictDetail = detail.conflictCommitTs === 0n
     ? `conflicting startTs ${detail.conflictTs}`
     : `conflicting commitTs ${detail.conflictCommitTs}`;
   const timestamps = `startTs ${detail.startTs}, ${conflictDetail}`;
-  const message = `Write conflict on key ${formatKey(detail.key, call)}: ${timestamps} (${reason})`;
+  const message = `Write conflict on key ${formatKey(detail.key, context)}: ${timestamps} (${reason})`;
   return new WriteConflictError(message, {
     key: detail.key,
     startTs: detail.startTs as Timestamp,
     conflictTs: detail.conflictTs as Timestamp,
     conflictCommitTs: detail.conflictCommitTs as Timestamp,
     reason,
-    context: contextOf(call),
+    context: toErrorContext(context),
   });
 }
 
-function keyExistsOf({ alreadyExist: detail }: KeyError, call: KeyErrorContext): TikvError | undefined {
+function toKeyExistsError(
+  { alreadyExist: detail }: KeyError,
+  context: KeyErrorContext,
+): TikvError | undefined {
   if (detail === undefined) return undefined;
-  return new KeyExistsError(keyExistsMessage(detail.key, call.revealKeys), {
+  return new KeyExistsError(keyExistsMessage(detail.key, context.revealKeys), {
     key: detail.key,
-    context: contextOf(call),
+    context: toErrorContext(context),
   });
 }
 
-function deadlockOf({ deadlock: detail }: KeyError, call: KeyErrorContext): TikvError | undefined {
+function toDeadlockError({ deadlock: detail }: KeyError, context: KeyErrorContext): TikvError | undefined {
   if (detail === undefined) return undefined;
   const summary = `Deadlock with transaction ${detail.lockTs}`;
-  return new DeadlockError(`${summary} while locking key ${formatKey(detail.lockKey, call)}`, {
+  return new DeadlockError(`${summary} while locking key ${formatKey(detail.lockKey, context)}`, {
     key: detail.lockKey,
     lockTs: detail.lockTs as Timestamp,
     deadlockKey: detail.deadlockKey,
@@ -120,54 +126,59 @@ function deadlockOf({ deadlock: detail }: KeyError, call: KeyErrorContext): Tikv
       key,
       resourceGroupTag,
     })),
-    context: contextOf(call),
+    context: toErrorContext(context),
   });
 }
 
-function assertionOf({ assertionFailed: detail }: KeyError, call: KeyErrorContext): TikvError | undefined {
+function toAssertionError(
+  { assertionFailed: detail }: KeyError,
+  context: KeyErrorContext,
+): TikvError | undefined {
   if (detail === undefined) return undefined;
   const assertion = ASSERTIONS[detail.assertion] ?? "none";
-  const message = `Assertion "${assertion}" failed on key ${formatKey(detail.key, call)} in ${call.method}`;
+  const message = `Assertion "${assertion}" failed on key ${
+    formatKey(detail.key, context)
+  } in ${context.method}`;
   return new AssertionFailedError(message, {
     key: detail.key,
     startTs: detail.startTs as Timestamp,
     assertion,
     existingStartTs: detail.existingStartTs as Timestamp,
     existingCommitTs: detail.existingCommitTs as Timestamp,
-    context: contextOf(call),
+    context: toErrorContext(context),
   });
 }
 
 /** Errors without a protobuf field arrive as Rust debug text; known ones are matched by name. */
-function abortOf(text: string, call: KeyErrorContext): TikvError {
-  const summary = shortText(text, call.revealKeys);
+function parseAbortError(text: string, context: KeyErrorContext): TikvError {
+  const summary = shortText(text, context.revealKeys);
   const knownAbort = KNOWN_ABORTS.find(({ name }) => text.includes(name));
   if (knownAbort === undefined) {
-    return new TikvError("server", `${call.method} failed: the store returned "${summary}"`, {
-      context: contextOf(call),
+    return new TikvError("server", `${context.method} failed: the store returned "${summary}"`, {
+      context: toErrorContext(context),
     });
   }
-  if (knownAbort.kind === "txn-aborted") return abortedError(call, undefined, knownAbort.hint);
+  if (knownAbort.kind === "txn-aborted") return abortedError(context, undefined, knownAbort.hint);
   return new TikvError(
     knownAbort.kind,
-    `${call.method} failed: ${knownAbort.hint} (the store returned "${summary}")`,
+    `${context.method} failed: ${knownAbort.hint} (the store returned "${summary}")`,
     {
-      context: contextOf(call),
+      context: toErrorContext(context),
     },
   );
 }
 
-function abortedError(call: KeyErrorContext, startTs: bigint | undefined, summary: string): TikvError {
+function abortedError(context: KeyErrorContext, startTs: bigint | undefined, summary: string): TikvError {
   const subject = startTs === undefined ? "the transaction" : `transaction ${startTs}`;
-  return new TxnAbortedError(`${call.method} aborted ${subject}: ${summary}`, {
+  return new TxnAbortedError(`${context.method} aborted ${subject}: ${summary}`, {
     startTs: startTs as Timestamp | undefined,
-    context: contextOf(call),
+    context: toErrorContext(context),
   });
 }
 
-function protocolError(call: KeyErrorContext, summary: string): TikvError {
-  return new TikvError("protocol", `Invalid response to ${call.method}: ${summary}`, {
-    context: contextOf(call),
+function protocolError(context: KeyErrorContext, summary: string): TikvError {
+  return new TikvError("protocol", `Invalid response to ${context.method}: ${summary}`, {
+    context: toErrorContext(context),
   });
 }
 
@@ -175,7 +186,7 @@ function formatKey(key: Uint8Array, { revealKeys }: KeyErrorContext): string {
   return shortKey(key, revealKeys);
 }
 
-function contextOf({ method }: KeyErrorContext): ErrorContext {
+function toErrorContext({ method }: KeyErrorContext): ErrorContext {
   return { method };
 }
 
@@ -221,7 +232,7 @@ const KNOWN_ABORTS: readonly KnownAbort[] = [
   },
 ];
 
-const REASONS: Readonly<Record<number, WriteConflictReason>> = {
+const CONFLICT_REASONS: Readonly<Record<number, WriteConflictReason>> = {
   [WriteConflict_Reason.Unknown]: "unknown",
   [WriteConflict_Reason.Optimistic]: "optimistic",
   [WriteConflict_Reason.PessimisticRetry]: "pessimistic-retry",

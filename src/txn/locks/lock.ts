@@ -68,7 +68,7 @@ export interface ResolvingLock {
   readonly primary: Uint8Array;
 }
 
-/** One caller's entry in the {@linkcode LockRegistry}. */
+/** One caller's entry in the {@linkcode LockWaitRegistry}. */
 export interface LockWaitHandle {
   /** Replaces the locks that the caller is waiting for. */
   update(locks: readonly LockInfo[]): void;
@@ -77,7 +77,7 @@ export interface LockWaitHandle {
 }
 
 /** Tracks the client's current lock waits, for `locks.waiting()`. */
-export class LockRegistry {
+export class LockWaitRegistry {
   readonly #waiters = new Map<LockWaitHandle, readonly ResolvingLock[]>();
 
   /** Registers a waiter, which must call `done()`. */

@@ -18,11 +18,11 @@ import type { BodyOf, ResponseOf } from "../../rpc/commands/table.ts";
 import type { ContextFields } from "../../rpc/commands/context.ts";
 import { allSupport } from "../../rpc/store/preflight.ts";
 import { MAX_TS } from "../../types.ts";
-import { keyErrorOf } from "./key_error.ts";
+import { convertKeyError } from "./key_error.ts";
 import { isPessimisticLock } from "./lock.ts";
-import { type PrimaryStatus, primaryStatusOf } from "./txn_status.ts";
+import { decodeTxnStatus, type PrimaryStatus } from "./txn_status.ts";
 
-export interface StatusQuery {
+export interface TxnStatusQuery {
   readonly primary: Uint8Array;
   readonly startTs: bigint;
   /** TiKV pushes min_commit_ts past this timestamp, so that the reader need not wait. 0 does not push. */
@@ -46,31 +46,31 @@ export interface ResolvedTxn {
 }
 
 /** The region versions in which a transaction's locks are already resolved. */
-export type CleanRegions = Set<string>;
+export type ResolvedRegions = Set<string>;
 
 export interface LockRequestContext {
   readonly operation: Operation;
   readonly context?: ContextFields | undefined;
 }
 
-export interface LockCallsOptions {
+export interface LockRpcsOptions {
   readonly routing: Routing;
   readonly settings: { readonly revealKeys: boolean; readonly environment: Environment };
 }
 
 /** Sends lock resolution RPCs. Keys have no keyspace prefix. */
-export class LockCalls {
+export class LockRpcs {
   readonly routing: Routing;
-  readonly #settings: LockCallsOptions["settings"];
-  readonly #flights = new SingleFlight<string, ResponseOf<"KvResolveLock"> | typeof STALE>();
+  readonly #settings: LockRpcsOptions["settings"];
+  readonly #singleFlight = new SingleFlight<string, ResponseOf<"KvResolveLock"> | typeof STALE>();
 
-  constructor({ routing, settings }: LockCallsOptions) {
+  constructor({ routing, settings }: LockRpcsOptions) {
     this.#settings = settings;
     this.routing = { ...routing, sender: idempotentSender(routing.sender) };
   }
 
   async checkTxnStatus(
-    query: StatusQuery,
+    query: TxnStatusQuery,
     operation: Operation,
     context?: ContextFields,
   ): Promise<PrimaryStatus> {
@@ -87,17 +87,20 @@ export class LockCalls {
       isTxnFile: query.isTxnFile,
     }, { context });
     const reply = await sendToKey(this.routing, query.primary, { request, operation });
-    const response = primaryStatusOf(reply);
+    const response = decodeTxnStatus(reply);
     if (response !== undefined) return response;
-    throw this.#errorOf("KvCheckTxnStatus", reply.error);
+    throw this.#toError("KvCheckTxnStatus", reply.error);
   }
 
   /** Sends CheckSecondaryLocks, which rolls back any key that is neither locked nor committed. */
   async checkSecondaries(
     keys: readonly Uint8Array[],
     startTs: bigint,
-    { operation, context, take }: LockRequestContext & {
-      readonly take: (response: ResponseOf<"KvCheckSecondaryLocks">, keys: readonly Uint8Array[]) => void;
+    { operation, context, onResponse }: LockRequestContext & {
+      readonly onResponse: (
+        response: ResponseOf<"KvCheckSecondaryLocks">,
+        keys: readonly Uint8Array[],
+      ) => void;
     },
   ): Promise<void> {
     const { sender } = this.routing;
@@ -110,8 +113,8 @@ export class LockCalls {
         return sender.request(COMMANDS.KvCheckSecondaryLocks, body, { context });
       },
       take: (response, items) => {
-        if (response.error !== undefined) throw this.#errorOf("KvCheckSecondaryLocks", response.error);
-        take(response, items);
+        if (response.error !== undefined) throw this.#toError("KvCheckSecondaryLocks", response.error);
+        onResponse(response, items);
       },
     }, operation);
   }
@@ -129,7 +132,7 @@ export class LockCalls {
       ...KEY_BATCH_LIMITS,
       request: (items) => sender.request(COMMANDS.KvResolveLock, resolveBody(outcome, items), { context }),
       take: ({ error }) => {
-        if (error !== undefined) throw this.#errorOf("KvResolveLock", error);
+        if (error !== undefined) throw this.#toError("KvResolveLock", error);
       },
     }, operation);
   }
@@ -139,28 +142,28 @@ export class LockCalls {
     key: Uint8Array,
     outcome: ResolvedTxn,
     { operation, context, clean }: LockRequestContext & {
-      readonly clean: CleanRegions;
+      readonly clean: ResolvedRegions;
     },
   ): Promise<void> {
     const { regions, sender } = this.routing;
     for (;;) {
       operation.deadline.throwIfExpired("resolve locks");
       const region = regions.peek(key) ?? await regions.locate(key, operation);
-      const id = `${versionOf(region)}/${outcome.startTs}/${outcome.commitTs}`;
+      const id = `${regionVerId(region)}/${outcome.startTs}/${outcome.commitTs}`;
       if (clean.has(id)) return;
       const { environment } = this.#settings;
       let response: ResponseOf<"KvResolveLock"> | typeof STALE;
       try {
-        response = await this.#flights.run(id, {
+        response = await this.#singleFlight.run(id, {
           deadline: operation.deadline,
           action: "resolve locks",
           // The shared request must outlive the first caller's deadline.
           run: (signal) => {
             const deadline = Deadline.after(environment.clock, RESOLVE_TIMEOUT_MS, signal);
-            const flight = new Operation(operation.name, { deadline, environment });
+            const sharedOperation = new Operation(operation.name, { deadline, environment });
             operation.attempts++;
             const request = sender.request(COMMANDS.KvResolveLock, resolveBody(outcome, []), { context });
-            return sender.send(region, request, flight);
+            return sender.send(region, request, sharedOperation);
           },
         });
       } catch (error) {
@@ -172,7 +175,7 @@ export class LockCalls {
         throw error;
       }
       if (response === STALE) continue;
-      if (response.error !== undefined) throw this.#errorOf("KvResolveLock", response.error);
+      if (response.error !== undefined) throw this.#toError("KvResolveLock", response.error);
       clean.add(id);
       return;
     }
@@ -186,14 +189,14 @@ export class LockCalls {
     lock: LockInfo,
     { operation, context, clean }: LockRequestContext & {
       /** If set, the whole region is rolled back and added here. Otherwise only this lock is rolled back. */
-      readonly clean?: CleanRegions | undefined;
+      readonly clean?: ResolvedRegions | undefined;
     },
   ): Promise<void> {
     const { regions, sender } = this.routing;
     for (;;) {
       operation.deadline.throwIfExpired("release a lock");
       const region = regions.peek(lock.key) ?? await regions.locate(lock.key, operation);
-      const id = `${versionOf(region)}/${lock.lockVersion}/pessimistic`;
+      const id = `${regionVerId(region)}/${lock.lockVersion}/pessimistic`;
       if (clean?.has(id) === true) return;
       const isWholeRegion = clean !== undefined && allSupport(region, REGION_ROLLBACK);
       const request = sender.request(COMMANDS.KVPessimisticRollback, {
@@ -204,7 +207,7 @@ export class LockCalls {
       const response = await sender.send(region, request, operation);
       if (response === STALE) continue;
       const [error] = response.errors;
-      if (error !== undefined) throw this.#errorOf("KVPessimisticRollback", error);
+      if (error !== undefined) throw this.#toError("KVPessimisticRollback", error);
       if (isWholeRegion) clean.add(id);
       return;
     }
@@ -226,15 +229,15 @@ export class LockCalls {
     }, { context });
     const response = await sender.send(region, request, operation);
     if (response === STALE) return false;
-    if (response.error !== undefined) throw this.#errorOf("KvResolveLock", response.error);
+    if (response.error !== undefined) throw this.#toError("KvResolveLock", response.error);
     return true;
   }
 
-  #errorOf(method: string, error: Parameters<typeof keyErrorOf>[0] | undefined): TikvError {
+  #toError(method: string, error: Parameters<typeof convertKeyError>[0] | undefined): TikvError {
     const { revealKeys } = this.#settings;
     if (error === undefined) return new TikvError("protocol", `Invalid response to ${method}`);
     // The error concerns another transaction, so it must not look like a retryable error of the caller's.
-    const cause = keyErrorOf(error, { method, revealKeys });
+    const cause = convertKeyError(error, { method, revealKeys });
     const message = `Cannot resolve a lock of another transaction: ${cause.message}`;
     return new TikvError(cause.kind === "unsupported" ? "unsupported" : "protocol", message, {
       cause,
@@ -243,10 +246,10 @@ export class LockCalls {
   }
 }
 
-export function statusQueryOf(
+export function toStatusQuery(
   lock: LockInfo,
-  options: Pick<StatusQuery, "callerTs" | "currentTs" | "rollsBackIfMissing" | "forcesSyncCommit">,
-): StatusQuery {
+  options: Pick<TxnStatusQuery, "callerTs" | "currentTs" | "rollsBackIfMissing" | "forcesSyncCommit">,
+): TxnStatusQuery {
   return {
     primary: lock.primaryLock,
     startTs: lock.lockVersion,
@@ -262,7 +265,7 @@ function resolveBody({ startTs, commitTs, isTxnFile }: ResolvedTxn, keys: readon
   return { startVersion: startTs, commitVersion: commitTs, keys: [...keys], isTxnFile };
 }
 
-function versionOf({ id, confVer, version }: Region): string {
+function regionVerId({ id, confVer, version }: Region): string {
   return `${id}/${confVer}/${version}`;
 }
 

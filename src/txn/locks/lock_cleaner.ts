@@ -9,14 +9,14 @@ import type { ClientEvent, Observer } from "../../observe/events.ts";
 import type { ContextFields } from "../../rpc/commands/context.ts";
 
 /** A job that resolves locks of one finished transaction. */
-export interface CleanUpJob {
+export interface CleanupJob {
   /** The operation that encountered the locks. */
   readonly operation: Operation;
   /**
    * Run in the background, where a failure does not affect the caller. At `MAX_BACKGROUND_JOBS` the job runs
    * inline instead, and can throw the caller's timeout.
    */
-  readonly isDetached: boolean;
+  readonly isAsync: boolean;
   readonly context: ContextFields | undefined;
   /** Identifies the transaction and the action, for deduplication. */
   readonly id: string;
@@ -45,9 +45,9 @@ export class LockCleaner {
     this.#options = options;
   }
 
-  async run(job: CleanUpJob): Promise<void> {
-    const { operation, isDetached, context, keys, work } = job;
-    if (!isDetached) return await work(operation, context, keys);
+  async run(job: CleanupJob): Promise<void> {
+    const { operation, isAsync, context, keys, work } = job;
+    if (!isAsync) return await work(operation, context, keys);
     const ids = new Map(keys.map((key) => [`${job.id}/${hex(key)}`, key]));
     for (const id of ids.keys()) if (this.#inFlight.has(id)) ids.delete(id);
     if (ids.size === 0) return;
@@ -70,7 +70,7 @@ export class LockCleaner {
   }
 
   #start(
-    { context, work }: CleanUpJob,
+    { context, work }: CleanupJob,
     { ids, newKeys }: { readonly ids: readonly string[]; readonly newKeys: readonly Uint8Array[] },
   ): void {
     const { background, environment, observe } = this.#options;
@@ -78,7 +78,7 @@ export class LockCleaner {
     const { requestSource } = context ?? {};
     const jobContext = requestSource === undefined ? undefined : { requestSource };
     const isStarted = background.start(OPERATION_NAME, async (signal) => {
-      const deadline = Deadline.after(environment.clock, CLEAN_UP_TIMEOUT_MS, signal);
+      const deadline = Deadline.after(environment.clock, CLEANUP_TIMEOUT_MS, signal);
       try {
         await work(
           new Operation(OPERATION_NAME, { deadline, environment, observer: observe }),
@@ -114,4 +114,4 @@ const OPERATION_NAME = "txn.resolveLocks";
  */
 const MAX_BACKGROUND_JOBS = 256;
 /** client-go's `asyncResolveLockMaxBackoff`. */
-const CLEAN_UP_TIMEOUT_MS = 40_000;
+const CLEANUP_TIMEOUT_MS = 40_000;

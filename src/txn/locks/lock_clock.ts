@@ -57,7 +57,7 @@ export class LockClock implements Oracle {
    */
   assertIssued(ts: Timestamp, operation: Operation, action: string): void | Promise<void> {
     if (this.#last !== undefined && ts <= this.#last.ts) return;
-    return this.#assertPastNow(ts, operation, action);
+    return this.#validateWithPd(ts, operation, action);
   }
 
   /**
@@ -73,7 +73,7 @@ export class LockClock implements Oracle {
     );
   }
 
-  async #assertPastNow(ts: Timestamp, operation: Operation, action: string): Promise<void> {
+  async #validateWithPd(ts: Timestamp, operation: Operation, action: string): Promise<void> {
     this.#observe({ type: "timestamp-check", operation: operation.name });
     const now = await this.timestamp(operation);
     if (ts <= now) return;

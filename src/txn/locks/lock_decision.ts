@@ -60,7 +60,7 @@ export const LOCK_STEPS = {
   "rolled-back": "resolve",
 } as const satisfies Readonly<Record<LockCase, LockStep>>;
 
-export interface CaseConditions {
+export interface LockConditions {
   /** The encountered lock's TTL has expired, in TSO time. */
   readonly isLockExpired: boolean;
   /** The primary lock's TTL has expired, in TSO time. */
@@ -69,7 +69,7 @@ export interface CaseConditions {
   readonly isSyncForced: boolean;
 }
 
-export function classifyLock(lock: LockInfo, response: PrimaryStatus, conditions: CaseConditions): LockCase {
+export function classifyLock(lock: LockInfo, response: PrimaryStatus, conditions: LockConditions): LockCase {
   const isPessimistic = isPessimisticLock(lock);
   switch (response.state) {
     case "missing":
@@ -121,6 +121,6 @@ export function resolveModeOf(lock: LockInfo, liteThreshold: number): ResolveMod
  * Milliseconds until a lock expires in TSO time; 0 or less if it has. As in TiKV, a lock is still live in the
  * last millisecond of its TTL.
  */
-export function remainingMs(startTs: bigint, ttlMs: number, currentTs: bigint): number {
+export function msUntilExpiry(startTs: bigint, ttlMs: number, currentTs: bigint): number {
   return physicalMsOf(startTs as Timestamp) - physicalMsOf(currentTs as Timestamp) + ttlMs + 1;
 }

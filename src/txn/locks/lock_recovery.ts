@@ -2,7 +2,7 @@
 
 import type { LockInfo } from "../../../gen/kvrpcpb_pb.ts";
 import { TikvError } from "../../errors.ts";
-import type { LockCalls, LockRequestContext } from "./lock_calls.ts";
+import type { LockRequestContext, LockRpcs } from "./lock_calls.ts";
 import { type FinalStatus, keysOfAsyncCommit } from "./txn_status.ts";
 
 /** The outcome of an async commit, or `sync` if it fell back to 2PC and the primary decides. */
@@ -74,15 +74,15 @@ export class SecondaryStatuses {
 
 /** Determines the outcome of an expired async commit from its secondaries. */
 export async function recoverAsyncCommit(
-  calls: LockCalls,
+  rpcs: LockRpcs,
   primary: LockInfo,
   { operation, context }: LockRequestContext,
 ): Promise<AsyncCommitOutcome> {
   const secondaries = new SecondaryStatuses(primary);
-  await calls.checkSecondaries(primary.secondaries, primary.lockVersion, {
+  await rpcs.checkSecondaries(primary.secondaries, primary.lockVersion, {
     operation,
     context,
-    take: (response, keys) => secondaries.add(response, keys.length),
+    onResponse: (response, keys) => secondaries.add(response, keys.length),
   });
   return secondaries.outcome();
 }

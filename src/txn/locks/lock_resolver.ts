@@ -40,15 +40,15 @@ import type { Region } from "../../region/cache/region.ts";
 import type { ContextFields } from "../../rpc/commands/context.ts";
 import type { Settings } from "../../config/settings.ts";
 import { MAX_TS, physicalMsOf, type Timestamp } from "../../types.ts";
-import { LockCalls, type LockRequestContext, type ResolvedTxn, statusQueryOf } from "./lock_calls.ts";
+import { type LockRequestContext, LockRpcs, type ResolvedTxn, toStatusQuery } from "./lock_calls.ts";
 import { LockCleaner } from "./lock_cleaner.ts";
 import type { LockClock } from "./lock_clock.ts";
-import { remainingMs } from "./lock_decision.ts";
-import { expandSharedLock, groupLocks, isPessimisticLock, LockRegistry } from "./lock.ts";
+import { msUntilExpiry } from "./lock_decision.ts";
+import { expandSharedLock, groupLocks, isPessimisticLock, LockWaitRegistry } from "./lock.ts";
 import { asyncCommitKeys, recoverAsyncCommit } from "./lock_recovery.ts";
 import {
+  LockResolution,
   type ResolveOptions,
-  ResolvePass,
   type ResolverDependencies,
   type ResolveResult,
 } from "./resolve_pass.ts";
@@ -90,13 +90,13 @@ export interface OutcomeQuery {
 export class LockResolver {
   readonly #deps: ResolverDependencies;
   readonly #safePoint: GcSafePoint;
-  readonly lockWaits: LockRegistry = new LockRegistry();
+  readonly lockWaits: LockWaitRegistry = new LockWaitRegistry();
 
   constructor({ routing, settings, clock, background, safePoint }: LockResolverOptions) {
     const { environment, observe } = settings;
     this.#safePoint = safePoint;
     this.#deps = {
-      calls: new LockCalls({ routing, settings }),
+      calls: new LockRpcs({ routing, settings }),
       clock,
       statuses: new TxnStatusCache(),
       cleaner: new LockCleaner({ background, environment, observe }),
@@ -117,7 +117,7 @@ export class LockResolver {
     const work = (): Promise<ResolveResult> =>
       runIsolated(
         operation,
-        (child) => new ResolvePass(this.#deps, options).run(groupLocks(locks), child),
+        (child) => new LockResolution(this.#deps, options).run(groupLocks(locks), child),
       );
     const { tracing } = operation;
     const attributes = { "tikv.locks": locks.length };
@@ -133,7 +133,7 @@ export class LockResolver {
     operation: Operation,
   ): Promise<number> {
     const { startTs: callerTs, ...options } = caller;
-    return (await this.resolve(locks, { callerTs, mode: "write", isRepeated: true, ...options }, operation))
+    return (await this.resolve(locks, { callerTs, mode: "write", willRetry: true, ...options }, operation))
       .waitMs;
   }
 
@@ -142,8 +142,8 @@ export class LockResolver {
    * `locks.outcome()` and `UndeterminedError.resolve()`. A missing primary is rolled back, so that the result
    * cannot change. Once GC has passed startTs, a missing record proves nothing, and the outcome is `unknown`.
    */
-  async outcomeOf(txn: OutcomeQuery, operation: Operation, context?: ContextFields): Promise<TxnOutcome> {
-    return await runIsolated(operation, (child) => this.#outcomeOf(txn, child, context));
+  async getOutcome(txn: OutcomeQuery, operation: Operation, context?: ContextFields): Promise<TxnOutcome> {
+    return await runIsolated(operation, (child) => this.#getOutcome(txn, child, context));
   }
 
   /**
@@ -159,7 +159,7 @@ export class LockResolver {
     return await runIsolated(operation, (child) => batchResolveLocks(this.#deps, page, child));
   }
 
-  async #outcomeOf(
+  async #getOutcome(
     txn: OutcomeQuery,
     operation: Operation,
     context: ContextFields | undefined,
@@ -201,7 +201,7 @@ export class LockResolver {
         const detail = `its primary is "${response.state}"`;
         throw new TikvError("protocol", `Cannot determine the status of transaction ${startTs}: ${detail}`);
       }
-      const remainingTtlMs = isAbandoned ? 0 : remainingMs(startTs, response.ttlMs, currentTs);
+      const remainingTtlMs = isAbandoned ? 0 : msUntilExpiry(startTs, response.ttlMs, currentTs);
       const { asyncPrimary } = response;
       if (asyncPrimary !== undefined && !forcesSyncCommit && remainingTtlMs <= 0) {
         const outcome = await recoverAsyncCommit(calls, asyncPrimary, { operation, context });
@@ -250,7 +250,7 @@ async function batchResolveLocks(
     if (isPessimisticLock(lock)) {
       // Send CheckTxnStatus first. If this lock is the primary, removing it directly would leave the
       // transaction's other locks without one.
-      await forceStatus(deps, { lock, forcesSyncCommit: false, context }, operation);
+      await forceCheckTxnStatus(deps, { lock, forcesSyncCommit: false, context }, operation);
       // Use PessimisticRollback, not the transaction's status: this lock may name a stale primary.
       await deps.calls.rollBack(lock, { operation, context });
       continue;
@@ -262,7 +262,7 @@ async function batchResolveLocks(
       existing.keys.push(key);
       continue;
     }
-    const commitTs = await forceCommitTs(deps, { lock, context }, operation);
+    const commitTs = await forceResolveCommitTs(deps, { lock, context }, operation);
     outcomes.set(id, { outcome: { startTs, commitTs, isTxnFile }, keys: [key] });
   }
   const txns = [...outcomes.values()];
@@ -278,16 +278,16 @@ async function batchResolveLocks(
     await deps.calls.resolveTransactions(region, uniqueTxns, { operation, context });
 }
 
-async function forceCommitTs(
+async function forceResolveCommitTs(
   deps: ResolverDependencies,
   { lock, context }: { readonly lock: LockInfo; readonly context: ContextFields | undefined },
   operation: Operation,
 ): Promise<bigint> {
-  let response = await forceStatus(deps, { lock, forcesSyncCommit: false, context }, operation);
+  let response = await forceCheckTxnStatus(deps, { lock, forcesSyncCommit: false, context }, operation);
   if (response.state === "alive" && response.asyncPrimary !== undefined) {
     const outcome = await recoverAsyncCommit(deps.calls, response.asyncPrimary, { operation, context });
     if (outcome.state !== "sync") return outcome.state === "committed" ? outcome.commitTs : 0n;
-    response = await forceStatus(deps, { lock, forcesSyncCommit: true, context }, operation);
+    response = await forceCheckTxnStatus(deps, { lock, forcesSyncCommit: true, context }, operation);
   }
   if (response.state === "committed") return response.commitTs;
   if (response.state === "rolled-back") return 0n;
@@ -295,7 +295,7 @@ async function forceCommitTs(
   throw new TikvError("protocol", `Cannot resolve transaction ${lock.lockVersion}: ${detail}`);
 }
 
-function forceStatus(
+function forceCheckTxnStatus(
   { calls }: ResolverDependencies,
   { lock, forcesSyncCommit, context }: {
     readonly lock: LockInfo;
@@ -304,7 +304,7 @@ function forceStatus(
   },
   operation: Operation,
 ): ReturnType<ResolverDependencies["calls"]["checkTxnStatus"]> {
-  const query = statusQueryOf(lock, {
+  const query = toStatusQuery(lock, {
     callerTs: 0n,
     currentTs: MAX_TS,
     rollsBackIfMissing: true,

@@ -49,7 +49,7 @@ export async function scanLocks(
   { routing: { regions, sender }, locks }: Pick<LockScanDependencies, "routing"> & {
     readonly locks: Pick<LockResolver, "resolveForWrite">;
   },
-  { range, maxTs, limit = PAGE_LOCKS }: LockScan,
+  { range, maxTs, limit = SCAN_LOCK_LIMIT }: LockScan,
   operation: Operation,
 ): Promise<LockScanPage> {
   for (;;) {
@@ -67,7 +67,7 @@ export async function scanLocks(
     if (response.error !== undefined) {
       const { locked } = response.error;
       if (locked === undefined) {
-        throw new TikvError("server", `Lock scan failed: the store returned "${textOf(response.error)}"`);
+        throw new TikvError("server", `Lock scan failed: the store returned "${errorText(response.error)}"`);
       }
       // TiKV returns an in-memory lock of an async commit or 1PC as an error (`scan_lock` in
       // `src/storage/mod.rs`). It is persisted or released shortly.
@@ -77,15 +77,15 @@ export async function scanLocks(
       continue;
     }
     const last = response.locks.at(-1);
-    const isLast = last === undefined || limit === NO_LIMIT || countLocks(response.locks) < limit;
-    const next = isLast ? region.end : keyAfter(last.key);
-    const isDone = next.length === 0 || compareEnds(next, range.end) >= 0;
-    const rest = { start: next, end: range.end };
+    const isRegionDone = last === undefined || limit === NO_LIMIT || countLocks(response.locks) < limit;
+    const nextKey = isRegionDone ? region.end : keyAfter(last.key);
+    const isDone = nextKey.length === 0 || compareEnds(nextKey, range.end) >= 0;
+    const rest = { start: nextKey, end: range.end };
     return {
       locks: response.locks,
       region,
       rest: isDone || isEmptyRange(rest) ? undefined : rest,
-      partialKey: !isLast && last.sharedLockInfos.length > 0 ? last.key : undefined,
+      partialKey: !isRegionDone && last.sharedLockInfos.length > 0 ? last.key : undefined,
     };
   }
 }
@@ -116,7 +116,7 @@ export async function forceResolveRange(
     // A per-page timeout, so that an unavailable region cannot block the scan forever.
     const pageOperation = operation.fork({ deadline: operation.deadline.within(PAGE_TIMEOUT_MS) });
     try {
-      const { locks, region, rest: next, partialKey }: LockScanPage = await scanLocks(
+      const { locks, region, rest: nextKey, partialKey }: LockScanPage = await scanLocks(
         deps,
         { range: rest, maxTs },
         pageOperation,
@@ -127,7 +127,7 @@ export async function forceResolveRange(
       }
       count += locks.length;
       // Resume at the truncated key; the holders seen so far are resolved.
-      rest = partialKey === undefined ? next : { start: partialKey, end: rest.end };
+      rest = partialKey === undefined ? nextKey : { start: partialKey, end: rest.end };
     } finally {
       operation.join(pageOperation);
     }
@@ -135,12 +135,12 @@ export async function forceResolveRange(
   return count;
 }
 
-function textOf({ abort, retryable }: { readonly abort: string; readonly retryable: string }): string {
+function errorText({ abort, retryable }: { readonly abort: string; readonly retryable: string }): string {
   return abort === "" ? retryable : abort;
 }
 
 /** client-go's `GCScanLockLimit`. */
-const PAGE_LOCKS = 1024;
+const SCAN_LOCK_LIMIT = 1024;
 /** ScanLock treats 0 as unlimited. */
 const NO_LIMIT = 0;
 /** client-go's `GcResolveLockMaxBackoff`. */

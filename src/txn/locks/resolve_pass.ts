@@ -8,11 +8,11 @@ import { TikvError } from "../../errors.ts";
 import { runShards } from "../../plan/shard.ts";
 import type { ContextFields } from "../../rpc/commands/context.ts";
 import { isPessimisticLock, isPrimaryLock, type LockGroup } from "./lock.ts";
-import { type CleanRegions, type LockCalls, type ResolvedTxn, statusQueryOf } from "./lock_calls.ts";
+import { type LockRpcs, type ResolvedRegions, type ResolvedTxn, toStatusQuery } from "./lock_calls.ts";
 import { MAX_TS } from "../../types.ts";
 import type { LockCleaner } from "./lock_cleaner.ts";
 import type { LockClock } from "./lock_clock.ts";
-import { classifyLock, LOCK_STEPS, readActionOf, remainingMs, resolveModeOf } from "./lock_decision.ts";
+import { classifyLock, LOCK_STEPS, msUntilExpiry, readActionOf, resolveModeOf } from "./lock_decision.ts";
 import { asyncCommitKeys, recoverAsyncCommit } from "./lock_recovery.ts";
 import { type FinalStatus, isFinal, type TxnStatus, type TxnStatusCache } from "./txn_status.ts";
 
@@ -33,7 +33,7 @@ export interface ResolveOptions {
   /**
    * The caller retries its request after a backoff, so a missing primary is polled at most `MAX_POLLS` times.
    */
-  readonly isRepeated?: boolean | undefined;
+  readonly willRetry?: boolean | undefined;
   /** Limits how long a read waits. If set, a missing primary results in a backoff instead of polling. */
   readonly limitWait?: LockWaitLimit | undefined;
 }
@@ -51,7 +51,7 @@ export interface ResolveResult {
 }
 
 export interface ResolverDependencies {
-  readonly calls: LockCalls;
+  readonly calls: LockRpcs;
   readonly clock: LockClock;
   readonly statuses: TxnStatusCache;
   readonly cleaner: LockCleaner;
@@ -72,10 +72,10 @@ interface LockDecision {
   readonly allKeys: readonly Uint8Array[];
 }
 
-export class ResolvePass {
+export class LockResolution {
   readonly #deps: ResolverDependencies;
   readonly #options: ResolveOptions;
-  readonly #cleanRegions: CleanRegions = new Set();
+  readonly #resolvedRegions: ResolvedRegions = new Set();
   readonly #liteResolves = new Map<string, { readonly outcome: ResolvedTxn; readonly keys: Uint8Array[] }>();
   readonly #ignored = new Set<bigint>();
   readonly #readThrough = new Set<bigint>();
@@ -92,7 +92,7 @@ export class ResolvePass {
       return undefined;
     }, { operation, concurrency: this.#deps.concurrency });
     await runShards([...this.#liteResolves.values()], async ({ outcome, keys }, child) => {
-      await this.#cleanUpKeys(outcome, keys, child);
+      await this.#resolveKeys(outcome, keys, child);
       return undefined;
     }, { operation, concurrency: this.#deps.concurrency });
     return {
@@ -135,7 +135,7 @@ export class ResolvePass {
       // TiKV reports TTL 0 for a lock that blocks a pessimistic prewrite: it must be resolved unconditionally.
       const isUnconditional = lock.lockTtl === 0n;
       const response = await calls.checkTxnStatus(
-        statusQueryOf(lock, {
+        toStatusQuery(lock, {
           callerTs: this.#options.callerTs,
           currentTs: isUnconditional ? MAX_TS : currentTs,
           rollsBackIfMissing,
@@ -145,9 +145,9 @@ export class ResolvePass {
         this.#options.context,
       );
       if (isFinal(response)) statuses.add(txn, response);
-      const lockRemainingMs = isUnconditional ? 0 : remainingMs(startTs, Number(lock.lockTtl), currentTs);
+      const lockRemainingMs = isUnconditional ? 0 : msUntilExpiry(startTs, Number(lock.lockTtl), currentTs);
       const primaryRemainingMs = response.state === "alive"
-        ? remainingMs(startTs, response.ttlMs, currentTs)
+        ? msUntilExpiry(startTs, response.ttlMs, currentTs)
         : 0;
       const lockCase = classifyLock(lock, response, {
         isLockExpired: lockRemainingMs <= 0,
@@ -168,7 +168,7 @@ export class ResolvePass {
         case "poll":
           if (
             this.#options.limitWait !== undefined ||
-            (this.#options.isRepeated === true && ++polls > MAX_POLLS)
+            (this.#options.willRetry === true && ++polls > MAX_POLLS)
           ) {
             return { step: "wait", status, waitMs: Math.max(1, lockRemainingMs), isFresh: true, allKeys: [] };
           }
@@ -201,7 +201,7 @@ export class ResolvePass {
   }
 
   async #resolve({ first, locks }: LockGroup, decision: LockDecision, operation: Operation): Promise<void> {
-    const outcome = resolvedTxnOf(first, decision.status);
+    const outcome = toResolvedTxn(first, decision.status);
     if (decision.allKeys.length > 0) return await this.#resolveAll(first, decision, operation);
     const keys = [];
     const regionKeys = [];
@@ -213,7 +213,7 @@ export class ResolvePass {
       if (mode === "region") regionKeys.push(lock.key);
       else if (mode === "keys" || !decision.isFresh) keys.push(lock.key);
     }
-    if (keys.length > 0) this.#addLite(outcome, keys);
+    if (keys.length > 0) this.#addLiteResolve(outcome, keys);
     if (regionKeys.length === 0) return;
     const { calls, cleaner } = this.#deps;
     await cleaner.run({
@@ -221,7 +221,7 @@ export class ResolvePass {
       id: `region/${idOf(outcome)}`,
       keys: regionKeys,
       work: async (jobOperation, context, jobKeys) => {
-        const clean = this.#isDetached ? new Set<string>() : this.#cleanRegions;
+        const clean = this.#isAsync ? new Set<string>() : this.#resolvedRegions;
         for (const key of jobKeys) {
           await calls.resolveRegion(key, outcome, { operation: jobOperation, context, clean });
         }
@@ -233,7 +233,7 @@ export class ResolvePass {
   async #resolveAll(lock: LockInfo, { allKeys, status }: LockDecision, operation: Operation): Promise<void> {
     const txn = { startTs: lock.lockVersion, primary: lock.primaryLock };
     const onDone = (): void => this.#deps.statuses.markResolved(txn);
-    await this.#cleanUpKeys(resolvedTxnOf(lock, status), allKeys, operation, onDone);
+    await this.#resolveKeys(toResolvedTxn(lock, status), allKeys, operation, onDone);
   }
 
   async #rollBackPessimistic(
@@ -245,21 +245,21 @@ export class ResolvePass {
     if (decision.allKeys.length > 0 && decision.status !== undefined) {
       await this.#resolveAll(first, decision, operation);
     }
-    const clean = releasesRegion === true ? this.#cleanRegions : undefined;
+    const clean = releasesRegion === true ? this.#resolvedRegions : undefined;
     for (const lock of locks) {
       if (decision.isFresh && isPrimaryLock(lock)) continue;
       await this.#deps.calls.rollBack(lock, { operation, context, clean });
     }
   }
 
-  #addLite(outcome: ResolvedTxn, keys: readonly Uint8Array[]): void {
+  #addLiteResolve(outcome: ResolvedTxn, keys: readonly Uint8Array[]): void {
     const id = idOf(outcome);
     const entry = this.#liteResolves.get(id);
     if (entry === undefined) this.#liteResolves.set(id, { outcome, keys: [...keys] });
     else entry.keys.push(...keys);
   }
 
-  async #cleanUpKeys(
+  async #resolveKeys(
     outcome: ResolvedTxn,
     keys: readonly Uint8Array[],
     operation: Operation,
@@ -278,33 +278,33 @@ export class ResolvePass {
   }
 
   /** Whether locks are resolved in the background. */
-  get #isDetached(): boolean {
+  get #isAsync(): boolean {
     return this.#options.mode === "read" && this.#options.mustResolve !== true;
   }
 
   #jobOptions(operation: Operation): {
     readonly operation: Operation;
-    readonly isDetached: boolean;
+    readonly isAsync: boolean;
     readonly context: ContextFields | undefined;
   } {
-    return { operation, isDetached: this.#isDetached, context: this.#options.context };
+    return { operation, isAsync: this.#isAsync, context: this.#options.context };
   }
 
   #recordResult(lock: LockInfo, { step, status, waitMs }: LockDecision): void {
     const startTs = lock.lockVersion;
     if (this.#options.mode === "write") {
-      if (step === "wait") this.#wait(waitMs);
+      if (step === "wait") this.#recordWait(waitMs);
       return;
     }
     const action = status === undefined
       ? step === "wait" ? "wait" : "retry"
       : readActionOf(status, this.#options.callerTs);
-    if (action === "wait") this.#wait(Math.min(waitMs, this.#options.limitWait?.(lock) ?? Infinity));
+    if (action === "wait") this.#recordWait(Math.min(waitMs, this.#options.limitWait?.(lock) ?? Infinity));
     else if (action === "ignore") this.#ignored.add(startTs);
     else if (action === "read-through") this.#readThrough.add(startTs);
   }
 
-  #wait(ms: number): void {
+  #recordWait(ms: number): void {
     this.#waitMs = Math.min(this.#waitMs ?? Infinity, ms);
   }
 }
@@ -322,11 +322,11 @@ function finalDecision(
  * is treated as live until the TSO catches up.
  */
 function futureLockDecision(lock: LockInfo, currentTs: bigint): LockDecision {
-  const waitMs = Math.max(1, remainingMs(lock.lockVersion, Number(lock.lockTtl), currentTs));
+  const waitMs = Math.max(1, msUntilExpiry(lock.lockVersion, Number(lock.lockTtl), currentTs));
   return { step: "wait", status: undefined, waitMs, isFresh: false, allKeys: [] };
 }
 
-function resolvedTxnOf(lock: LockInfo, status: TxnStatus | undefined): ResolvedTxn {
+function toResolvedTxn(lock: LockInfo, status: TxnStatus | undefined): ResolvedTxn {
   const commitTs = status?.state === "committed" ? status.commitTs : 0n;
   return { startTs: lock.lockVersion, commitTs, isTxnFile: lock.isTxnFile };
 }

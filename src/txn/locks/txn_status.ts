@@ -57,7 +57,7 @@ export interface StatusResponse {
 }
 
 /** Decodes a CheckTxnStatus response. Returns undefined for any other key error. */
-export function primaryStatusOf(response: StatusResponse): PrimaryStatus | undefined {
+export function decodeTxnStatus(response: StatusResponse): PrimaryStatus | undefined {
   const { error, lockTtl, commitVersion, action, lockInfo } = response;
   if (error !== undefined) {
     if (error.txnNotFound !== undefined) return { state: "missing" };

@@ -6,25 +6,25 @@ import { shortKey } from "../../bytes/redact.ts";
 import { LockWaitTimeoutError, type TikvError, WriteConflictError } from "../../errors.ts";
 import type { Timestamp } from "../../types.ts";
 import type { TxnContext } from "../identity.ts";
-import { keyErrorOf } from "./key_error.ts";
+import { convertKeyError } from "./key_error.ts";
 import { formatOwner } from "./lock.ts";
 
-export function writeErrorOf(error: KeyError, { txn, method }: {
+export function toWriteError(error: KeyError, { txn, method }: {
   readonly txn: Pick<TxnContext, "session">;
   readonly method: string;
 }): TikvError {
-  return keyErrorOf(error, { method, revealKeys: txn.session.settings.revealKeys });
+  return convertKeyError(error, { method, revealKeys: txn.session.settings.revealKeys });
 }
 
 /** The write conflict for a lock that the transaction does not wait for. */
-export function conflictWithLock(
+export function lockConflictError(
   { session, startTs }: TxnContext,
   lock: Pick<LockInfo, "lockVersion" | "key">,
 ): WriteConflictError {
   const { lockVersion, key } = lock;
-  const keyText = shortKey(key, session.settings.revealKeys);
+  const redactedKey = shortKey(key, session.settings.revealKeys);
   return new WriteConflictError(
-    `Write conflict on key ${keyText}: locked by ${formatOwner(lockVersion)}`,
+    `Write conflict on key ${redactedKey}: locked by ${formatOwner(lockVersion)}`,
     {
       key,
       startTs,
@@ -41,9 +41,9 @@ export function lockWaitError(
   reason: string,
 ): LockWaitTimeoutError {
   const { lockVersion, key } = lock;
-  const keyText = shortKey(key, session.settings.revealKeys);
+  const redactedKey = shortKey(key, session.settings.revealKeys);
   return new LockWaitTimeoutError(
-    `Key ${keyText} is locked by ${formatOwner(lockVersion)}: ${reason}`,
+    `Key ${redactedKey} is locked by ${formatOwner(lockVersion)}: ${reason}`,
     { key, lockTs: lockVersion as Timestamp },
   );
 }

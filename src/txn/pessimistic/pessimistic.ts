@@ -132,7 +132,7 @@ export class PessimisticLocks {
 
   /** Throws if the primary lock is known to be lost, in which case the transaction cannot commit. */
   assertAlive(): void {
-    if (this.#heartbeat.lost !== undefined) throw this.#heartbeat.lost;
+    if (this.#heartbeat.abortError !== undefined) throw this.#heartbeat.abortError;
   }
 
   /** Rejects a write to a key that is locked in share mode. */

@@ -23,7 +23,7 @@ import type { PessimisticLockBody, PessimisticLockResponse } from "../../rpc/com
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import { elapsedMsOf, type TxnContext } from "../identity.ts";
 import { lockSizer } from "../commit/limits.ts";
-import { lockWaitError, writeErrorOf } from "../locks/write_error.ts";
+import { lockWaitError, toWriteError } from "../locks/write_error.ts";
 import { expandSharedLock, formatOwner, type LockWaitHandle } from "../locks/lock.ts";
 import { idempotentSender } from "../locks/lock_calls.ts";
 import { MANAGED_LOCK_TTL_MS } from "../heartbeat.ts";
@@ -338,7 +338,7 @@ async function handleKeyErrors(
   const { clock } = txn.session.settings.environment;
   const locks: LockInfo[] = [];
   for (const error of errors) {
-    if (error.locked === undefined) throw writeErrorOf(error, { txn, method: "KvPessimisticLock" });
+    if (error.locked === undefined) throw toWriteError(error, { txn, method: "KvPessimisticLock" });
     locks.push(...expandSharedLock(error.locked));
   }
   // A recently updated lock has a live owner, so CheckTxnStatus is skipped.

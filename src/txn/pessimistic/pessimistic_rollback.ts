@@ -13,7 +13,7 @@ import { MANAGED_LOCK_TTL_MS } from "../heartbeat.ts";
 import type { TxnContext } from "../identity.ts";
 import { sendKeys } from "../key_requests.ts";
 import { idempotentSender } from "../locks/lock_calls.ts";
-import { writeErrorOf } from "../locks/write_error.ts";
+import { toWriteError } from "../locks/write_error.ts";
 import { lockedAt } from "./pessimistic_request.ts";
 
 export interface PessimisticRollback {
@@ -234,7 +234,7 @@ async function writeRollbacks(
         const response = await sender.send(region, request, child);
         if (response === STALE) return STALE;
         if (response.error !== undefined) {
-          throw writeErrorOf(response.error, { txn, method: "KvCheckSecondaryLocks" });
+          throw toWriteError(response.error, { txn, method: "KvCheckSecondaryLocks" });
         }
       }
       return undefined;
@@ -275,7 +275,7 @@ export async function pessimisticRollback(
         const response = await sender.send(region, request, batchOperation);
         if (response === STALE) return STALE;
         const [error] = response.errors;
-        if (error !== undefined) throw writeErrorOf(error, { txn, method: "KVPessimisticRollback" });
+        if (error !== undefined) throw toWriteError(error, { txn, method: "KVPessimisticRollback" });
         return undefined;
       },
     });

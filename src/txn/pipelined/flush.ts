@@ -20,39 +20,39 @@ import {
 import { STALE } from "../../region/stale.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import type { BodyOf } from "../../rpc/commands/table.ts";
-import { assertionOf, type CommitMutation, opOf } from "../commit/run.ts";
+import { assertionOf, type CommitMutation, mutationOpOf } from "../commit/run.ts";
 import { mutationBody } from "../commit/prewrite.ts";
 import { MANAGED_LOCK_TTL_MS } from "../heartbeat.ts";
 import { elapsedMsOf, type TxnContext } from "../identity.ts";
 import { COMMIT_LIMITS, lockSizer } from "../commit/limits.ts";
 import { expandSharedLock, type LockWaitHandle } from "../locks/lock.ts";
 import { idempotentSender } from "../locks/lock_calls.ts";
-import { conflictWithLock, lockWaitError, writeErrorOf } from "../locks/write_error.ts";
+import { lockConflictError, lockWaitError, toWriteError } from "../locks/write_error.ts";
 import { TimeSlicer } from "../../async/time/time_slice.ts";
 import type { WriteBuffer } from "../buffer/buffer.ts";
 import { contains, keyAfter, type KeyRange } from "../../bytes/key_range.ts";
 
-export interface Flush {
+export interface FlushOptions {
   readonly txn: TxnContext;
   /** Numbers the flushes from 1. TiKV never overwrites a lock with an older generation. */
   readonly generation: bigint;
   readonly primary: Uint8Array;
   readonly mutations: Iterable<CommitMutation, void>;
   readonly concurrency: number;
-  readonly failsOnLock: boolean;
+  readonly noWait: boolean;
   readonly assertionLevel: AssertionLevel;
   /** Records each key before it is sent. */
   readonly ranges: FlushedRanges;
   /** Reads the values of earlier flushes; a delete is an empty value. */
-  readonly readEarlier: (keys: readonly Uint8Array[], operation: Operation) => Promise<KeyMap<Uint8Array>>;
+  readonly readFlushed: (keys: readonly Uint8Array[], operation: Operation) => Promise<KeyMap<Uint8Array>>;
   /** An earlier flush has locked the primary. */
   readonly isPrimaryFlushed: boolean;
   /** Called once the primary is locked. */
-  readonly onPrimary: () => void;
+  readonly onPrimaryLocked: () => void;
 }
 
 /** Flushes all mutations. After an error the transaction cannot commit. */
-export async function flushWrites(flush: Flush, operation: Operation): Promise<void> {
+export async function flushWrites(flush: FlushOptions, operation: Operation): Promise<void> {
   const { session } = flush.txn;
   const { regions, sender } = session.routing;
   const { batchBytes } = { ...COMMIT_LIMITS, ...session.limits };
@@ -70,11 +70,11 @@ export async function flushWrites(flush: Flush, operation: Operation): Promise<v
 
 /** Returns the mutations to regroup after a region error, if any. */
 async function flushBatch(
-  flush: Flush,
+  flush: FlushOptions,
   { region, items }: FlushBatch,
   { sender, operation }: { readonly sender: RequestSender; readonly operation: Operation },
 ): Promise<readonly CommitMutation[] | undefined> {
-  const { txn, primary, onPrimary } = flush;
+  const { txn, primary, onPrimaryLocked } = flush;
   const [first] = items;
   const last = items.at(-1);
   if (first !== undefined && last !== undefined) flush.ranges.add(region.id, first.key, last.key);
@@ -88,19 +88,19 @@ async function flushBatch(
       if (flush.isPrimaryFlushed && mutations.some(({ key }) => equalBytes(key, primary))) {
         await assertPrimaryLocked(flush, { sender, operation });
       }
-      const request = sender.request(COMMANDS.KvFlush, bodyOf(flush, mutations), {
+      const request = sender.request(COMMANDS.KvFlush, flushBody(flush, mutations), {
         context: txn.writeContext,
       });
       const response = await sender.send(region, request, operation);
       if (response === STALE) return mutations;
       const { errors } = response;
       if (errors.length === 0) break;
-      const corrected = await correctInsertsAfterDelete(flush, { mutations, errors }, operation);
-      if (corrected !== undefined) {
-        mutations = corrected;
+      const correctedMutations = await correctInsertsAfterDelete(flush, { mutations, errors }, operation);
+      if (correctedMutations !== undefined) {
+        mutations = correctedMutations;
         continue;
       }
-      const locks = locksOf(flush, { mutations, errors });
+      const locks = extractLocks(flush, { mutations, errors });
       lockWait ??= txn.locks.lockWaits.watch(txn.startTs);
       lockWait.update(locks);
       const { startTs, context } = txn;
@@ -109,12 +109,14 @@ async function flushBatch(
       if (waitMs > 0 && blocker !== undefined) {
         // TiKV does not detect deadlocks between flushes, so the wait is bounded.
         blockedAt ??= clock.now();
-        if (clock.now() - blockedAt >= LOCK_WAIT_MS) throw conflictWithLock(txn, blocker);
+        if (clock.now() - blockedAt >= LOCK_WAIT_MS) throw lockConflictError(txn, blocker);
         const cause = lockWaitError(txn, blocker, "the flush is blocked");
         await operation.backoffs.wait("txnLock", cause, { regionId: region.id, maxMs: waitMs });
       }
     }
-    if (mutations.some(({ op, key }) => op !== "check-not-exists" && equalBytes(key, primary))) onPrimary();
+    if (mutations.some(({ op, key }) => op !== "check-not-exists" && equalBytes(key, primary))) {
+      onPrimaryLocked();
+    }
     return undefined;
   } finally {
     lockWait?.done();
@@ -127,7 +129,7 @@ async function flushBatch(
  * transaction whose other keys were rolled back.
  */
 async function assertPrimaryLocked(
-  { txn, primary }: Flush,
+  { txn, primary }: FlushOptions,
   { sender, operation }: { readonly sender: RequestSender; readonly operation: Operation },
 ): Promise<void> {
   const { startTs, context, session: { routing } } = txn;
@@ -136,14 +138,14 @@ async function assertPrimaryLocked(
   const request = sender.request(COMMANDS.KvTxnHeartBeat, body, { context });
   const { error } = await sendToKey({ ...routing, sender }, primary, { request, operation });
   if (error === undefined) return;
-  const cause = writeErrorOf(error, { txn, method: "KvTxnHeartBeat" });
+  const cause = toWriteError(error, { txn, method: "KvTxnHeartBeat" });
   throw new TxnAbortedError(`Transaction ${startTs} was rolled back: its primary lock is gone`, {
     startTs,
     cause,
   });
 }
 
-function bodyOf(flush: Flush, mutations: readonly CommitMutation[]): BodyOf<"KvFlush"> {
+function flushBody(flush: FlushOptions, mutations: readonly CommitMutation[]): BodyOf<"KvFlush"> {
   const { txn, generation, primary, assertionLevel } = flush;
   return {
     mutations: mutations.map((mutation) => {
@@ -171,13 +173,13 @@ interface RejectedBatch {
  * errors have another cause.
  */
 async function correctInsertsAfterDelete(
-  { generation, readEarlier }: Flush,
+  { generation, readFlushed }: FlushOptions,
   { mutations, errors }: RejectedBatch,
   operation: Operation,
 ): Promise<readonly CommitMutation[] | undefined> {
   if (generation === 1n || errors.every(({ alreadyExist }) => alreadyExist === undefined)) return undefined;
   const inserts = mutations.filter(({ op }) => op === "insert" || op === "check-not-exists");
-  const flushedValues = await readEarlier(inserts.map(({ key }) => key), operation);
+  const flushedValues = await readFlushed(inserts.map(({ key }) => key), operation);
   const isDeleted = ({ key }: CommitMutation): boolean => flushedValues.get(key)?.length === 0;
   if (!inserts.some(isDeleted)) return undefined;
   return mutations.flatMap((mutation): readonly CommitMutation[] => {
@@ -188,11 +190,14 @@ async function correctInsertsAfterDelete(
 }
 
 /** Returns the locks to resolve; throws for any other key error. */
-function locksOf({ txn, failsOnLock }: Flush, { mutations, errors }: RejectedBatch): readonly LockInfo[] {
+function extractLocks(
+  { txn, noWait }: FlushOptions,
+  { mutations, errors }: RejectedBatch,
+): readonly LockInfo[] {
   const locks: LockInfo[] = [];
   for (const error of errors) {
     if (error.locked === undefined) {
-      const failure = writeErrorOf(error, { txn, method: "KvFlush" });
+      const failure = toWriteError(error, { txn, method: "KvFlush" });
       if (!(failure instanceof KeyExistsError)) throw failure;
       const { message, key, context } = failure;
       const value = mutations.find((mutation) => equalBytes(mutation.key, key))?.value;
@@ -200,7 +205,7 @@ function locksOf({ txn, failsOnLock }: Flush, { mutations, errors }: RejectedBat
     }
     for (const lock of expandSharedLock(error.locked)) {
       // Do not wait for a younger transaction: its commit would be a write conflict anyway.
-      if (failsOnLock || lock.lockVersion > txn.startTs) throw conflictWithLock(txn, lock);
+      if (noWait || lock.lockVersion > txn.startTs) throw lockConflictError(txn, lock);
       locks.push(lock);
     }
   }
@@ -211,12 +216,12 @@ function locksOf({ txn, failsOnLock }: Flush, { mutations, errors }: RejectedBat
 export type FlushBatch = ItemsShard<CommitMutation>;
 
 /** Yields the buffer's mutations in key order. */
-export function* mutationsOf(
+export function* iterateMutations(
   writes: WriteBuffer,
   hasAssertions: boolean,
 ): Generator<CommitMutation, void, undefined> {
   for (const { key, flags, write } of writes.entries()) {
-    const op = opOf({ isPessimistic: false, flags, write, lock: "none", isFiltered: false });
+    const op = mutationOpOf({ isPessimistic: false, flags, write, lock: "none", isFiltered: false });
     if (op === undefined) continue;
     yield {
       op,

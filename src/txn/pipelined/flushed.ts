@@ -14,7 +14,7 @@ import { Op } from "../../../gen/kvrpcpb_pb.ts";
 import type { TxnContext } from "../identity.ts";
 import type { LayerEntry } from "./layers.ts";
 import { countLocks } from "../locks/lock.ts";
-import { lockWaitError, writeErrorOf } from "../locks/write_error.ts";
+import { lockWaitError, toWriteError } from "../locks/write_error.ts";
 
 /**
  * Reads keys with BufferBatchGet. An empty value is a delete; a missing key was not flushed and must be read
@@ -38,7 +38,7 @@ export async function readFlushed(
     },
     take: ({ error, pairs }) => {
       const failure = error ?? pairs.find((pair) => pair.error !== undefined)?.error;
-      if (failure !== undefined) throw writeErrorOf(failure, { txn, method: "KvBufferBatchGet" });
+      if (failure !== undefined) throw toWriteError(failure, { txn, method: "KvBufferBatchGet" });
       for (const { key, value } of pairs) values.set(key, copyBytes(value));
     },
   }, operation);
@@ -71,7 +71,7 @@ async function loadPage(
       await operation.backoffs.wait("txnLockFast", cause, { regionId: region.id });
       continue;
     }
-    if (error !== undefined) throw writeErrorOf(error, { txn, method: "KvScanLock" });
+    if (error !== undefined) throw toWriteError(error, { txn, method: "KvScanLock" });
     const ownLocks = locks.filter(({ lockVersion }) => lockVersion === txn.startTs);
     const puts = ownLocks.filter(({ lockType }) => lockType !== Op.Del).map(({ key }) => key);
     const values = isKeysOnly ? undefined : await readFlushed(txn, puts, operation);

@@ -17,7 +17,7 @@ export interface LayerEntry {
 /** A cursor over entries with distinct, sorted keys. */
 export interface Layer {
   /** The current entry; undefined at the end or while not ready. */
-  readonly first: LayerEntry | undefined;
+  readonly current: LayerEntry | undefined;
   /** False while the next page has to be loaded. */
   readonly isReady: boolean;
   next(): void;
@@ -33,12 +33,12 @@ export class PageLayer implements Layer {
     this.#pages = pages;
   }
 
-  get first(): LayerEntry | undefined {
+  get current(): LayerEntry | undefined {
     return this.#page[this.#index];
   }
 
   get isReady(): boolean {
-    return this.#isExhausted || this.first !== undefined;
+    return this.#isExhausted || this.current !== undefined;
   }
 
   next(): void {
@@ -60,10 +60,10 @@ export class PageLayer implements Layer {
 }
 
 /** A layer over a write buffer. It is valid only until the next `await`. */
-export class WritesLayer implements Layer {
+export class BufferLayer implements Layer {
   readonly #entries: Iterator<BufferEntry>;
   readonly isReady = true;
-  first: LayerEntry | undefined;
+  current: LayerEntry | undefined;
 
   constructor(writes: BufferView, range: KeyRange) {
     this.#entries = writes.entries(range)[Symbol.iterator]();
@@ -72,11 +72,11 @@ export class WritesLayer implements Layer {
 
   next(): void {
     const { done, value: entry } = this.#entries.next();
-    if (done === true) this.first = undefined;
+    if (done === true) this.current = undefined;
     else {
       const { key, write } = entry;
       // Copy: the buffer owns these bytes.
-      this.first = { key: key.slice(), value: write.kind === "value" ? write.value.slice() : undefined };
+      this.current = { key: key.slice(), value: write.kind === "value" ? write.value.slice() : undefined };
     }
   }
 }
@@ -95,23 +95,23 @@ export function mergeLayers(
   const entries: Entry[] = [];
   let lastKey: Uint8Array | undefined;
   while (entries.length < maxEntries && layers.every(({ isReady }) => isReady)) {
-    const smallest = lowestOf(layers);
-    if (smallest === undefined) return { entries, lastKey: undefined };
-    const { key, value } = smallest;
+    const minEntry = findMinEntry(layers);
+    if (minEntry === undefined) return { entries, lastKey: undefined };
+    const { key, value } = minEntry;
     lastKey = key;
     if (value !== undefined) entries.push({ key, value: isKeysOnly ? EMPTY : value });
     for (const layer of layers) {
-      if (layer.first !== undefined && compareBytes(layer.first.key, key) === 0) layer.next();
+      if (layer.current !== undefined && compareBytes(layer.current.key, key) === 0) layer.next();
     }
   }
   return { entries, lastKey: lastKey && copyBytes(lastKey) };
 }
 
-function lowestOf(layers: readonly Layer[]): LayerEntry | undefined {
-  let lowest: LayerEntry | undefined;
-  for (const { first } of layers) {
-    if (first === undefined) continue;
-    if (lowest === undefined || compareBytes(first.key, lowest.key) < 0) lowest = first;
+function findMinEntry(layers: readonly Layer[]): LayerEntry | undefined {
+  let min: LayerEntry | undefined;
+  for (const { current } of layers) {
+    if (current === undefined) continue;
+    if (min === undefined || compareBytes(current.key, min.key) < 0) min = current;
   }
-  return lowest;
+  return min;
 }

@@ -15,15 +15,15 @@ import type { BufferView, WriteBuffer } from "../buffer/buffer.ts";
 import type { CommitMutation } from "../commit/run.ts";
 import { Heartbeat } from "../heartbeat.ts";
 import type { TxnContext } from "../identity.ts";
-import { FlushedRanges, flushWrites, mutationsOf } from "./flush.ts";
+import { FlushedRanges, flushWrites, iterateMutations } from "./flush.ts";
 import { readFlushed } from "./flushed.ts";
 import type { PipelinedSettings } from "./options.ts";
 import {
   broadcast,
-  broadcastLater,
   type BroadcastStatus,
   resolveFlushed,
   rollBackPrimary,
+  scheduleBroadcast,
 } from "./resolve.ts";
 
 export interface PipelineDependencies {
@@ -31,7 +31,7 @@ export interface PipelineDependencies {
   readonly settings: PipelinedSettings;
   /** The transaction's write buffer, which each flush empties. */
   readonly buffer: WriteBuffer;
-  readonly failsOnLock: boolean;
+  readonly noWait: boolean;
   readonly assertionLevel: AssertionLevel;
   /** Called as writes leave the buffer. A rejection fails the transaction. */
   readonly beforeFlush?: (writes: BufferView, operation: Operation) => Promise<void> | undefined;
@@ -51,11 +51,11 @@ interface RunningFlush {
 export class Pipeline {
   readonly txn: TxnContext;
   /** Makes the caller's write loop yield to the event loop. */
-  readonly slicer: TimeSlicer;
+  readonly timeSlicer: TimeSlicer;
   readonly #deps: PipelineDependencies;
   readonly #heartbeat: Heartbeat;
   /** Aborted when the transaction ends. */
-  readonly #ended = new AbortController();
+  readonly #abortController = new AbortController();
   #flushing: RunningFlush | undefined;
   #generation = 0n;
   #primary: CommitMutation | undefined;
@@ -69,11 +69,11 @@ export class Pipeline {
 
   constructor(deps: PipelineDependencies) {
     this.txn = deps.txn;
-    this.slicer = new TimeSlicer(deps.txn.session.settings.environment.clock);
+    this.timeSlicer = new TimeSlicer(deps.txn.session.settings.environment.clock);
     this.#deps = deps;
     this.#heartbeat = new Heartbeat(deps.txn, {
-      maxAgeMs: MAX_AGE_MS,
-      onRenewed: (minCommitTs) => broadcastLater(deps.txn, { minCommitTs }),
+      maxAgeMs: MAX_PIPELINED_TXN_TTL_MS,
+      onRenewed: (minCommitTs) => scheduleBroadcast(deps.txn, { minCommitTs }),
     });
   }
 
@@ -118,7 +118,7 @@ export class Pipeline {
   }
 
   /** Whether the buffer has reached `flushBytes`. */
-  get isDue(): boolean {
+  get needsFlush(): boolean {
     const { buffer, settings } = this.#deps;
     return buffer.writeCount > 0 && buffer.memoryBytes >= settings.flushBytes;
   }
@@ -126,7 +126,7 @@ export class Pipeline {
   /** Throws if a flush or the heartbeat has failed, after which the transaction cannot commit. */
   assertAlive(): void {
     if (this.#failure !== undefined) throw this.#failure.error;
-    if (this.#heartbeat.lost !== undefined) throw this.#heartbeat.lost;
+    if (this.#heartbeat.abortError !== undefined) throw this.#heartbeat.abortError;
   }
 
   /**
@@ -134,28 +134,29 @@ export class Pipeline {
    * microtask, so that synchronous writes can still be rolled back to a savepoint.
    */
   onWrite(): void {
-    if (this.#isScheduled || this.#flushing !== undefined || !this.isDue) return;
+    if (this.#isScheduled || this.#flushing !== undefined || !this.needsFlush) return;
     this.#isScheduled = true;
     microtask(() => {
       this.#isScheduled = false;
-      if (this.#flushing === undefined && this.isDue && this.#isActive) this.#start();
+      if (this.#flushing === undefined && this.needsFlush && this.#isActive) this.#start();
     });
   }
 
   get #isActive(): boolean {
-    return this.#failure === undefined && this.#heartbeat.lost === undefined && !this.#ended.signal.aborted;
+    return this.#failure === undefined && this.#heartbeat.abortError === undefined &&
+      !this.#abortController.signal.aborted;
   }
 
   /** Waits until the buffer is below `flushBytes`. */
   async throttle(operation: Operation): Promise<void> {
-    while (this.isDue) await this.#advance(operation);
+    while (this.needsFlush) await this.#startOrAwaitFlush(operation);
   }
 
   /** Waits until all writes are flushed. */
   async flushAll(operation: Operation): Promise<void> {
     const { buffer } = this.#deps;
     this.assertAlive();
-    while (this.#flushing !== undefined || buffer.writeCount > 0) await this.#advance(operation);
+    while (this.#flushing !== undefined || buffer.writeCount > 0) await this.#startOrAwaitFlush(operation);
   }
 
   /** Reads keys from the in-flight and finished flushes. A delete is an empty value. */
@@ -165,9 +166,9 @@ export class Pipeline {
     if (!this.hasFlushed) return values;
     const flushedKeys: Uint8Array[] = [];
     for (const key of keys) {
-      const pending = this.#flushing?.writes.get(key);
-      if (pending?.kind === "value") values.set(key, pending.value);
-      else if (pending?.kind === "tombstone") values.set(key, EMPTY);
+      const pendingWrite = this.#flushing?.writes.get(key);
+      if (pendingWrite?.kind === "value") values.set(key, pendingWrite.value);
+      else if (pendingWrite?.kind === "tombstone") values.set(key, EMPTY);
       else if (this.#ranges.mayContain(key)) flushedKeys.push(key);
     }
     for (const [key, value] of await readFlushed(this.txn, flushedKeys, operation)) values.set(key, value);
@@ -183,7 +184,7 @@ export class Pipeline {
   /** Stops the heartbeat and cancels the in-flight flush. */
   stop(): void {
     this.#heartbeat.close();
-    this.#ended.abort(END_REASON);
+    this.#abortController.abort(END_REASON);
   }
 
   /** Commits the secondaries in the background, once the primary is committed. */
@@ -192,13 +193,13 @@ export class Pipeline {
   }
 
   /** Rolls back in the background. Must not be called if the transaction may have committed. */
-  undo(): void {
+  rollBack(): void {
     this.stop();
     if (this.hasFlushed) this.#resolve("clean-up", { rolledBack: true });
   }
 
   /** Starts the next flush, or waits for the one in flight. */
-  async #advance(operation: Operation): Promise<void> {
+  async #startOrAwaitFlush(operation: Operation): Promise<void> {
     this.assertAlive();
     if (this.#flushing === undefined) return this.#start();
     await operation.deadline.race(this.#flushing.done, "flush the writes");
@@ -207,7 +208,7 @@ export class Pipeline {
 
   #start(): void {
     const { buffer, onStart } = this.#deps;
-    const writes = buffer.take();
+    const writes = buffer.drain();
     this.#keyCount += writes.keyCount;
     this.#sizeBytes += writes.sizeBytes;
     if (++this.#generation === 1n) onStart();
@@ -219,37 +220,37 @@ export class Pipeline {
     const { txn } = this;
     const { environment, observe: observer } = txn.session.settings;
     const { clock } = environment;
-    const { settings, failsOnLock, assertionLevel } = this.#deps;
+    const { settings, noWait, assertionLevel } = this.#deps;
     try {
-      const deadline = Deadline.never(clock).withSignal(this.#ended.signal);
+      const deadline = Deadline.never(clock).withSignal(this.#abortController.signal);
       const budgetMs = BACKOFF_BUDGET_MS;
       const operation = new Operation("txn.flush", { deadline, environment, observer, budgetMs });
       const pendingCheck = this.#deps.beforeFlush?.(writes, operation);
       if (pendingCheck !== undefined) await pendingCheck;
-      const dueAt = clock.now();
+      const throttleStartedAt = clock.now();
       await this.#throttle(operation);
       const startedAt = clock.now();
-      const first = this.#choosePrimary(writes);
-      if (first !== undefined) {
+      const primary = this.#choosePrimary(writes);
+      if (primary !== undefined) {
         await flushWrites({
           txn,
           generation,
-          primary: first.key,
-          mutations: mutationsOf(writes, assertionLevel !== AssertionLevel.Off),
+          primary: primary.key,
+          mutations: iterateMutations(writes, assertionLevel !== AssertionLevel.Off),
           concurrency: settings.flushConcurrency ?? txn.session.routing.concurrency,
-          failsOnLock,
+          noWait,
           assertionLevel,
           ranges: this.#ranges,
-          readEarlier: (keys, child) => readFlushed(txn, keys, child),
-          isPrimaryFlushed: this.#heartbeat.isRunning || this.#heartbeat.lost !== undefined,
+          readFlushed: (keys, child) => readFlushed(txn, keys, child),
+          isPrimaryFlushed: this.#heartbeat.isRunning || this.#heartbeat.abortError !== undefined,
           // Do not restart heartbeats for a lost primary: other transactions may have seen it rolled back.
-          onPrimary: () => this.#heartbeat.lost ?? this.#heartbeat.start(first.key),
+          onPrimaryLocked: () => this.#heartbeat.abortError ?? this.#heartbeat.start(primary.key),
         }, operation);
       }
       const durationMs = clock.now() - startedAt;
       const size = { keys: writes.writeCount, sizeBytes: writes.sizeBytes };
       const { startTs } = txn;
-      observer({ type: "flush", startTs, ...size, durationMs, pausedMs: startedAt - dueAt });
+      observer({ type: "flush", startTs, ...size, durationMs, pausedMs: startedAt - throttleStartedAt });
       this.#averageFlushMs = this.#averageFlushMs === undefined
         ? durationMs
         : this.#averageFlushMs + (durationMs - this.#averageFlushMs) * EWMA_WEIGHT;
@@ -271,14 +272,14 @@ export class Pipeline {
    */
   #choosePrimary(writes: WriteBuffer): CommitMutation | undefined {
     if (this.#primary !== undefined) return this.#primary;
-    let first: CommitMutation | undefined;
-    for (const mutation of mutationsOf(writes, false)) {
-      first ??= mutation;
+    let primary: CommitMutation | undefined;
+    for (const mutation of iterateMutations(writes, false)) {
+      primary ??= mutation;
       if (mutation.op === "check-not-exists") continue;
       // Copy the key, so that it does not retain the flushed buffer.
       return this.#primary = { ...mutation, key: mutation.key.slice(), value: undefined };
     }
-    return first;
+    return primary;
   }
 
   /** Sleeps to maintain `writeThrottleRatio`. */
@@ -302,14 +303,14 @@ export class Pipeline {
         broadcast(txn, status, operation),
         resolveFlushed({ txn, ranges: this.#ranges.merged(), commitTs, concurrency }, operation),
       ]);
-      broadcastLater(txn, { ...status, isCompleted: true }, COMPLETION_DELAY_MS);
+      scheduleBroadcast(txn, { ...status, isCompleted: true }, COMPLETION_DELAY_MS);
     });
   }
 }
 
 const END_REASON = new DOMException("The transaction has ended", "AbortError");
 /** client-go's `MaxPipelinedTxnTTL`. */
-const MAX_AGE_MS = 24 * 3_600_000;
+const MAX_PIPELINED_TXN_TTL_MS = 24 * 3_600_000;
 /** The backoff budget of a flush: three times client-go's, to outlast a store restart. */
 const BACKOFF_BUDGET_MS = 60_000;
 /** The timeout for resolving all regions. Other transactions resolve any remaining locks. */

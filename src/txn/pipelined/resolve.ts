@@ -11,7 +11,7 @@ import { STALE } from "../../region/stale.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import type { TxnContext } from "../identity.ts";
 import { idempotentSender } from "../locks/lock_calls.ts";
-import { writeErrorOf } from "../locks/write_error.ts";
+import { toWriteError } from "../locks/write_error.ts";
 
 export interface FlushedLocks {
   readonly txn: TxnContext;
@@ -36,7 +36,7 @@ export async function resolveFlushed(
   const resolve = async (shard: RangeShard, child: Operation): Promise<RangeShard[] | undefined> => {
     const response = shard.region === undefined ? STALE : await sender.send(shard.region, request, child);
     if (response === STALE) return await shardRange(shard.range, regions, child);
-    if (response.error !== undefined) throw writeErrorOf(response.error, { txn, method: "KvResolveLock" });
+    if (response.error !== undefined) throw toWriteError(response.error, { txn, method: "KvResolveLock" });
     return undefined;
   };
   const shards = ranges.map((range): RangeShard => ({ region: undefined, range }));
@@ -72,7 +72,7 @@ export async function rollBackPrimary(
   const body = { startVersion: txn.startTs, keys: [primary] };
   const request = sender.request(COMMANDS.KvBatchRollback, body, { context: txn.context });
   const { error } = await sendToKey({ ...routing, sender }, primary, { request, operation });
-  if (error !== undefined) throw writeErrorOf(error, { txn, method: "KvBatchRollback" });
+  if (error !== undefined) throw toWriteError(error, { txn, method: "KvBatchRollback" });
 }
 
 /** The status of a pipelined transaction, for BroadcastTxnStatus. */
@@ -116,10 +116,10 @@ export async function broadcast(
 }
 
 /** Broadcasts in the background after a delay, unless the client closes first. */
-export function broadcastLater(
+export function scheduleBroadcast(
   txn: Pick<TxnContext, "session" | "startTs">,
   status: BroadcastStatus,
-  afterMs: number = 0,
+  delayMs: number = 0,
 ): void {
   const { closing, background, settings } = txn.session;
   const { environment, observe: observer } = settings;
@@ -129,7 +129,7 @@ export function broadcastLater(
     timer.cancel();
     closing.removeEventListener("abort", cancel);
   };
-  const timer = clock.timer(afterMs, () => {
+  const timer = clock.timer(delayMs, () => {
     cancel();
     background.start("txn.broadcast", async (signal) => {
       const deadline = Deadline.after(clock, BROADCAST_TIMEOUT_MS, signal);

@@ -10,7 +10,7 @@ import type { Timestamp } from "../../types.ts";
 import type { SnapshotScan } from "../snapshot/snapshot_scan.ts";
 import type { SnapshotSource } from "../transaction/source.ts";
 import { scanFlushed } from "./flushed.ts";
-import { mergeLayers, PageLayer, WritesLayer } from "./layers.ts";
+import { BufferLayer, mergeLayers, PageLayer } from "./layers.ts";
 import { Pipeline, type PipelineDependencies } from "./pipeline.ts";
 
 /**
@@ -39,10 +39,13 @@ export class PipelinedSource implements SnapshotSource {
   async batchGet(keys: readonly Uint8Array[], operation: Operation): Promise<KeyMap<Uint8Array>> {
     const flushedValues = await this.#pipeline.read(keys, operation);
     if (flushedValues.size === 0) return await this.#snapshot.batchGet(keys, operation);
-    const committed = await this.#snapshot.batchGet(keys.filter((key) => !flushedValues.has(key)), operation);
+    const committedValues = await this.#snapshot.batchGet(
+      keys.filter((key) => !flushedValues.has(key)),
+      operation,
+    );
     const values = new KeyMap<Uint8Array>();
     for (const key of keys) {
-      const value = flushedValues.get(key) ?? committed.get(key);
+      const value = flushedValues.get(key) ?? committedValues.get(key);
       if (value !== undefined && value.length > 0) values.set(key, value);
     }
     return values;
@@ -54,7 +57,7 @@ export class PipelinedSource implements SnapshotSource {
   }
 
   async *scanPages(scan: SnapshotScan, calls: PageCalls): Pages {
-    if (scan.reverse) return yield* this.#scanBackwards(scan, calls);
+    if (scan.reverse) return yield* this.#scanReverse(scan, calls);
     const pipeline = this.#pipeline;
     const { range, isKeysOnly, limit } = scan;
     // The transaction's deletes can hide rows, so the snapshot scan has no limit; a small limit still sets
@@ -62,52 +65,54 @@ export class PipelinedSource implements SnapshotSource {
     const { batchSize = limit <= SHORT_SCAN_KEYS ? limit : undefined } = scan;
     const unlimitedScan = { ...scan, batchSize, limit: Infinity };
     const snapshot = new PageLayer(this.#snapshot.scanPages(unlimitedScan, calls));
-    let flushed: PageLayer | undefined;
+    let flushedLayer: PageLayer | undefined;
     let generation = 0n;
     let remainingRange: KeyRange | undefined = range;
-    let remaining = limit;
+    let remainingLimit = limit;
     try {
-      while (remainingRange !== undefined && remaining > 0) {
+      while (remainingRange !== undefined && remainingLimit > 0) {
         if (pipeline.flushedGeneration !== generation) {
           generation = pipeline.flushedGeneration;
-          await flushed?.close();
-          flushed = new PageLayer(
+          await flushedLayer?.close();
+          flushedLayer = new PageLayer(
             scanFlushed(pipeline.txn, { ...unlimitedScan, range: remainingRange }, calls),
           );
         }
-        await Promise.all([snapshot.fill(), flushed?.fill()]);
+        await Promise.all([snapshot.fill(), flushedLayer?.fill()]);
         // A flush finished during the wait: its writes have left memory and may be missing from the loaded
         // page.
         if (pipeline.flushedGeneration !== generation) continue;
-        const writes = pipeline.writes.map((buffer) => new WritesLayer(buffer, remainingRange as KeyRange));
-        const layers = flushed === undefined ? [...writes, snapshot] : [...writes, flushed, snapshot];
+        const writes = pipeline.writes.map((buffer) => new BufferLayer(buffer, remainingRange as KeyRange));
+        const layers = flushedLayer === undefined
+          ? [...writes, snapshot]
+          : [...writes, flushedLayer, snapshot];
         const { entries, lastKey } = mergeLayers(layers, {
-          maxEntries: Math.min(remaining, PAGE_KEYS),
+          maxEntries: Math.min(remainingLimit, PAGE_KEYS),
           isKeysOnly,
         });
-        remaining -= entries.length;
+        remainingLimit -= entries.length;
         remainingRange = lastKey === undefined ? undefined : rangeAfterKey(lastKey, remainingRange, false);
         if (entries.length > 0) yield entries;
       }
     } finally {
-      await Promise.all([snapshot.close(), flushed?.close()]);
+      await Promise.all([snapshot.close(), flushedLayer?.close()]);
     }
   }
 
   /** ScanLock is forward-only, so a reverse scan is valid only before the first write. */
-  async *#scanBackwards(
+  async *#scanReverse(
     scan: SnapshotScan,
     calls: PageCalls,
   ): Pages {
-    this.#assertUnwritten();
+    this.#assertNoWrites();
     for await (const page of this.#snapshot.scanPages(scan, calls)) {
-      this.#assertUnwritten();
+      this.#assertNoWrites();
       yield page;
     }
-    this.#assertUnwritten();
+    this.#assertNoWrites();
   }
 
-  #assertUnwritten(): void {
+  #assertNoWrites(): void {
     if (!this.#pipeline.hasWritten) return;
     throw new TikvError(
       "misuse",
@@ -117,12 +122,12 @@ export class PipelinedSource implements SnapshotSource {
 }
 
 /** The implementation of pipelined transactions. It is injected, to keep it out of the core bundle. */
-export interface Pipelining {
+export interface PipelineFactory {
   create(deps: PipelineDependencies): Pipeline;
   wrapSource(pipeline: Pipeline, snapshot: SnapshotSource): SnapshotSource;
 }
 
-export const PIPELINING: Pipelining = {
+export const PIPELINE_FACTORY: PipelineFactory = {
   create: (deps) => new Pipeline(deps),
   wrapSource: (pipeline, snapshot) => new PipelinedSource(pipeline, snapshot),
 };

@@ -117,14 +117,14 @@ export class ReadDetails {
   #cacheHits = 0;
   #locks = 0;
   #lockMs = 0;
-  #scan: ScanStats = NO_SCAN;
-  #time: TimeStats = NO_TIME;
-  #pool: PoolStats = NO_POOL;
-  #replicas: ReplicaStats = NO_REPLICAS;
-  #units: UnitStats = NO_UNITS;
+  #scan: ScanStats = ZERO_SCAN_STATS;
+  #time: TimeStats = ZERO_TIME_STATS;
+  #pool: PoolStats = ZERO_POOL_STATS;
+  #replicas: ReplicaStats = ZERO_REPLICA_STATS;
+  #units: UnitStats = ZERO_UNIT_STATS;
   #traffic: TrafficStats = trafficOf([]);
   /** The backoffs already counted per operation, since `addWaits()` is called repeatedly. */
-  readonly #counted = new WeakMap<Operation, Map<string, RetryCause>>();
+  readonly #countedBackoffs = new WeakMap<Operation, Map<string, RetryCause>>();
 
   /** Requests by the name of their RPC. */
   get requests(): ReadonlyMap<string, RequestStats> {
@@ -184,16 +184,16 @@ export class ReadDetails {
   /** Adds the statistics of another instance. */
   merge(other: ReadDetails): void {
     for (const [name, { count, totalMs }] of other.#requests) this.#addRequest(name, count, totalMs);
-    for (const wait of other.#backoffs.values()) this.#addBackoff(wait);
+    for (const backoff of other.#backoffs.values()) this.#addBackoff(backoff);
     this.#cacheHits += other.#cacheHits;
     this.#locks += other.#locks;
     this.#lockMs += other.#lockMs;
-    this.#scan = sumOf(this.#scan, other.#scan);
-    this.#time = sumOf(this.#time, other.#time);
-    this.#pool = poolSum(this.#pool, other.#pool);
-    this.#replicas = sumOf(this.#replicas, other.#replicas);
-    this.#units = sumOf(this.#units, other.#units);
-    this.#traffic = sumOf(this.#traffic, other.#traffic);
+    this.#scan = sumFields(this.#scan, other.#scan);
+    this.#time = sumFields(this.#time, other.#time);
+    this.#pool = sumPoolStats(this.#pool, other.#pool);
+    this.#replicas = sumFields(this.#replicas, other.#replicas);
+    this.#units = sumFields(this.#units, other.#units);
+    this.#traffic = sumFields(this.#traffic, other.#traffic);
   }
 
   /** Serializes all statistics, with 64-bit integers as strings. */
@@ -236,9 +236,9 @@ export class ReadDetails {
     this.#addRequest(name, attempts, durationMs);
     const details = response && execDetailsOf(response);
     if (details === undefined) return;
-    this.#scan = sumOf(this.#scan, scanOf(details));
-    this.#time = sumOf(this.#time, timeOf(details));
-    this.#pool = poolSum(this.#pool, poolOf(details));
+    this.#scan = sumFields(this.#scan, toScanStats(details));
+    this.#time = sumFields(this.#time, toTimeStats(details));
+    this.#pool = sumPoolStats(this.#pool, toPoolStats(details));
   }
 
   /**
@@ -247,11 +247,11 @@ export class ReadDetails {
    * @internal
    */
   addWaits(operation: Operation): void {
-    const counted = this.#counted.get(operation) ?? new Map<string, RetryCause>();
-    this.#counted.set(operation, counted);
+    const countedBackoffs = this.#countedBackoffs.get(operation) ?? new Map<string, RetryCause>();
+    this.#countedBackoffs.set(operation, countedBackoffs);
     for (const cause of operation.backoffs.causes()) {
-      const previous = counted.get(cause.reason);
-      counted.set(cause.reason, cause);
+      const previous = countedBackoffs.get(cause.reason);
+      countedBackoffs.set(cause.reason, cause);
       const count = cause.count - (previous?.count ?? 0);
       if (count > 0) {
         this.#addBackoff({ ...cause, count, waitedMs: cause.waitedMs - (previous?.waitedMs ?? 0) });
@@ -261,7 +261,7 @@ export class ReadDetails {
 
   /** @internal */
   readonly addAnswer: (response: ServedRead) => void = ({ isLeader, isStale, isFirst }) => {
-    this.#replicas = sumOf(this.#replicas, {
+    this.#replicas = sumFields(this.#replicas, {
       leaders: isLeader ? 1 : 0,
       followers: isLeader ? 0 : 1,
       staleHits: isStale && isFirst ? 1 : 0,
@@ -271,12 +271,12 @@ export class ReadDetails {
 
   /** @internal */
   addUnits(units: UnitStats): void {
-    this.#units = sumOf(this.#units, units);
+    this.#units = sumFields(this.#units, units);
   }
 
   /** @internal */
   addTraffic(traffic: TrafficStats): void {
-    this.#traffic = sumOf(this.#traffic, traffic);
+    this.#traffic = sumFields(this.#traffic, traffic);
   }
 
   /** @internal */
@@ -308,8 +308,8 @@ export class ReadDetails {
   }
 }
 
-function scanOf({ scanDetailV2: detail }: ExecDetailsV2): ScanStats {
-  if (detail === undefined) return NO_SCAN;
+function toScanStats({ scanDetailV2: detail }: ExecDetailsV2): ScanStats {
+  if (detail === undefined) return ZERO_SCAN_STATS;
   return {
     processedVersions: detail.processedVersions,
     processedBytes: detail.processedVersionsSize,
@@ -323,7 +323,7 @@ function scanOf({ scanDetailV2: detail }: ExecDetailsV2): ScanStats {
 }
 
 /** Older TiKV versions report only milliseconds; newer ones also report nanoseconds. */
-function timeOf({ timeDetailV2: ns, timeDetail: ms, scanDetailV2: scan }: ExecDetailsV2): TimeStats {
+function toTimeStats({ timeDetailV2: ns, timeDetail: ms, scanDetailV2: scan }: ExecDetailsV2): TimeStats {
   const engineTimes = {
     snapshotMs: Number(scan?.getSnapshotNanos ?? 0n) / NS_PER_MS,
     blockReadMs: Number(scan?.rocksdbBlockReadNanos ?? 0n) / NS_PER_MS,
@@ -338,7 +338,7 @@ function timeOf({ timeDetailV2: ns, timeDetail: ms, scanDetailV2: scan }: ExecDe
       rpcMs: Number(ns.totalRpcWallTimeNs) / NS_PER_MS,
     };
   }
-  if (ms === undefined) return { ...NO_TIME, ...engineTimes };
+  if (ms === undefined) return { ...ZERO_TIME_STATS, ...engineTimes };
   return {
     ...engineTimes,
     suspendMs: 0,
@@ -349,8 +349,8 @@ function timeOf({ timeDetailV2: ns, timeDetail: ms, scanDetailV2: scan }: ExecDe
   };
 }
 
-function poolOf({ readPoolTaskDetails: detail }: ExecDetailsV2): PoolStats {
-  if (detail === undefined) return NO_POOL;
+function toPoolStats({ readPoolTaskDetails: detail }: ExecDetailsV2): PoolStats {
+  if (detail === undefined) return ZERO_POOL_STATS;
   return {
     polls: Number(detail.pollCount),
     wallMs: Number(detail.totalWallNanos) / NS_PER_MS,
@@ -360,19 +360,19 @@ function poolOf({ readPoolTaskDetails: detail }: ExecDetailsV2): PoolStats {
   };
 }
 
-function poolSum(a: PoolStats, b: PoolStats): PoolStats {
-  return { ...sumOf(a, b), maxQueueMs: Math.max(a.maxQueueMs, b.maxQueueMs) };
+function sumPoolStats(a: PoolStats, b: PoolStats): PoolStats {
+  return { ...sumFields(a, b), maxQueueMs: Math.max(a.maxQueueMs, b.maxQueueMs) };
 }
 
-export function formatList(texts: readonly string[]): string {
-  return texts.length === 0 ? "none" : texts.join(", ");
+export function formatList(items: readonly string[]): string {
+  return items.length === 0 ? "none" : items.join(", ");
 }
 
 export function formatMs(ms: number): string {
   return `${Math.round(ms * 10) / 10} ms`;
 }
 
-export function sumOf<T extends { readonly [N in keyof T]: number | bigint }>(a: T, b: T): T {
+export function sumFields<T extends { readonly [N in keyof T]: number | bigint }>(a: T, b: T): T {
   const sum: Record<string, number | bigint> = {};
   for (const name of Object.keys(a) as (keyof T & string)[]) {
     const [x, y]: [number | bigint, number | bigint] = [a[name], b[name]];
@@ -381,7 +381,7 @@ export function sumOf<T extends { readonly [N in keyof T]: number | bigint }>(a:
   return sum as T;
 }
 
-const NO_SCAN: ScanStats = {
+const ZERO_SCAN_STATS: ScanStats = {
   processedVersions: 0n,
   processedBytes: 0n,
   totalVersions: 0n,
@@ -391,9 +391,9 @@ const NO_SCAN: ScanStats = {
   skippedKeys: 0n,
   skippedDeletes: 0n,
 };
-const NO_REPLICAS: ReplicaStats = { leaders: 0, followers: 0, staleHits: 0, staleMisses: 0 };
-const NO_UNITS: UnitStats = { read: 0, write: 0, version2: 0, waitMs: 0 };
-const NO_TIME: TimeStats = {
+const ZERO_REPLICA_STATS: ReplicaStats = { leaders: 0, followers: 0, staleHits: 0, staleMisses: 0 };
+const ZERO_UNIT_STATS: UnitStats = { read: 0, write: 0, version2: 0, waitMs: 0 };
+const ZERO_TIME_STATS: TimeStats = {
   waitMs: 0,
   processMs: 0,
   kvReadMs: 0,
@@ -402,5 +402,5 @@ const NO_TIME: TimeStats = {
   blockReadMs: 0,
   rpcMs: 0,
 };
-const NO_POOL: PoolStats = { polls: 0, wallMs: 0, queueMs: 0, maxQueueMs: 0, cpuMs: 0 };
+const ZERO_POOL_STATS: PoolStats = { polls: 0, wallMs: 0, queueMs: 0, maxQueueMs: 0, cpuMs: 0 };
 const NS_PER_MS = 1_000_000;

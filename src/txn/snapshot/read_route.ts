@@ -53,22 +53,22 @@ export interface RoutedRequest {
 }
 
 /** The replica selection policy of a snapshot or transaction. */
-export interface Routes {
+export interface ReplicaPolicy {
   /** Stale read: replicas serve reads without a ReadIndex request. */
   readonly isStale: boolean;
   /** The labels of preferred stores. */
   readonly labels: ReadonlyMap<string, string>;
   /** Returns undefined for a plain leader read. */
-  readonly of: (request: RoutedRequest) => ReadRoute | undefined;
+  readonly select: (request: RoutedRequest) => ReadRoute | undefined;
 }
 
-export type CheckedRoute = schema.Checked<
+export type CheckedReplicaOptions = schema.Checked<
   ReplicaReadOptions,
   { matchLabels: ReadonlyMap<string, string>; matchStores: ReadonlySet<bigint> }
 >;
 
-export const ROUTE_FIELDS: schema.Fields<ReplicaReadOptions, CheckedRoute> = {
-  replicaRead: schema.asGiven((_, value) => typeof value === "function" || checkReplicas(value)),
+export const REPLICA_READ_FIELDS: schema.Fields<ReplicaReadOptions, CheckedReplicaOptions> = {
+  replicaRead: schema.asGiven((_, value) => typeof value === "function" || checkReplicaRead(value)),
   matchLabels: schema.custom(checkLabels).default(new Map()),
   matchStores: schema.custom(checkStores).default(new Set()).orNull(),
   // The protobuf field has 32 bits.
@@ -76,16 +76,16 @@ export const ROUTE_FIELDS: schema.Fields<ReplicaReadOptions, CheckedRoute> = {
 };
 
 /** Combines the options with the client's labels. Returns undefined if all reads go to the leader. */
-export function routesOf(
-  options: CheckedRoute,
+export function createReplicaPolicy(
+  options: CheckedReplicaOptions,
   { isStale, labels }: { readonly isStale: boolean; readonly labels: ReadonlyMap<string, string> },
-): Routes | undefined {
+): ReplicaPolicy | undefined {
   const matchLabels = options.matchLabels;
   const preferredLabels = matchLabels.size === 0 ? labels : new Map([...labels, ...matchLabels]);
   const commonFields = { storeIds: options.matchStores, busyThresholdMs: options.busyThresholdMs };
   const { replicaRead = !isStale ? "leader" : preferredLabels.size > 0 ? "closest" : "mixed" } = options;
-  const routeTo = (replicas: ReplicaRead): ReadRoute | undefined => {
-    const mode = checkReplicas(replicas);
+  const toRoute = (replicas: ReplicaRead): ReadRoute | undefined => {
+    const mode = checkReplicaRead(replicas);
     if (mode === "closest" && preferredLabels.size === 0) {
       throw new TypeError('Cannot use "closest": expected the client to have "labels", or "matchLabels"');
     }
@@ -101,12 +101,16 @@ export function routesOf(
     return {
       isStale,
       labels: preferredLabels,
-      of: (request) => routeAfterLock(routeTo(replicaRead(request.keys)), request),
+      select: (request) => routeAfterLock(toRoute(replicaRead(request.keys)), request),
     };
   }
-  const route = routeTo(replicaRead);
+  const route = toRoute(replicaRead);
   if (route !== undefined) {
-    return { isStale: route.isStale, labels: route.labels, of: (request) => routeAfterLock(route, request) };
+    return {
+      isStale: route.isStale,
+      labels: route.labels,
+      select: (request) => routeAfterLock(route, request),
+    };
   }
   if (matchLabels.size + commonFields.storeIds.size === 0) return undefined;
   throw new TypeError('Cannot use "matchLabels" or "matchStores" with "leader": expected "replicaRead"');
@@ -118,7 +122,7 @@ function routeAfterLock(route: ReadRoute | undefined, { hasMetLock }: RoutedRequ
   return hasMetLock && route?.isStale === true ? undefined : route;
 }
 
-function checkReplicas(value: unknown): ReplicaRead {
+function checkReplicaRead(value: unknown): ReplicaRead {
   if (typeof value !== "string") {
     throw new TypeError(`Cannot use ${nameOf(value)} as "replicaRead": expected a string or a function`);
   }

@@ -28,7 +28,7 @@ export interface SafePointOptions {
  * more often, and GC is detected at most a few seconds late. The safe point is loaded on demand, so an idle
  * client sends no requests.
  */
-export class SafePoint {
+export class SafePointCache {
   readonly #options: SafePointOptions;
   #cached: (SnapshotBound & { readonly at: Instant }) | undefined;
   #loading: Promise<void> | undefined;
@@ -48,7 +48,7 @@ export class SafePoint {
   check(ts: Timestamp, operation: Operation): void | Promise<void> {
     // GC never removes the latest version.
     if (ts === MAX_TS) return;
-    return this.#check({ ts, maxAgeMs: Infinity, errorOf: readErrorMessage }, operation);
+    return this.#check({ ts, maxAgeMs: Infinity, message: readErrorMessage }, operation);
   }
 
   /**
@@ -64,7 +64,7 @@ export class SafePoint {
     // Skip the load: in practice the safe point is never this recent.
     if (isShort && !this.#isValid) return;
     const maxAgeMs = isShort ? Infinity : ageMs / 2;
-    return this.#check({ ts, maxAgeMs, errorOf: commitErrorMessage }, operation);
+    return this.#check({ ts, maxAgeMs, message: commitErrorMessage }, operation);
   }
 
   /**
@@ -92,23 +92,23 @@ export class SafePoint {
       this.#retryAt = -Infinity;
       try {
         const waitDeadline = isOptional || this.#isValid ? deadline.within(FALLBACK_TIMEOUT_MS) : deadline;
-        return await waitDeadline.race(this.#refresh(), ACTION);
+        return await waitDeadline.race(this.#refresh(), LOAD_ACTION);
       } catch (error) {
-        deadline.throwIfExpired(ACTION);
+        deadline.throwIfExpired(LOAD_ACTION);
         if (isOptional || this.#isValid) return;
         if (!TikvError.is(error) || !TRANSIENT_ERROR_KINDS.includes(error.kind)) throw error;
-        await backoffs.wait("pdRPC", error, { maxMs: RETRY_MS });
+        await backoffs.wait("pdRPC", error, { maxMs: MAX_RETRY_BACKOFF_MS });
       }
     }
   }
 
   #check(check: SafePointCheck, operation: Operation): void | Promise<void> {
     const cached = this.#cached;
-    const age = this.#age;
-    if (cached === undefined || age >= Math.min(this.#intervals.validMs, check.maxAgeMs)) {
+    const ageMs = this.#ageMs;
+    if (cached === undefined || ageMs >= Math.min(this.#intervals.validMs, check.maxAgeMs)) {
       return this.#loadAndCheck(check, operation);
     }
-    if (age >= this.#intervals.refreshMs) runDetached(() => this.#refresh());
+    if (ageMs >= this.#intervals.refreshMs) runDetached(() => this.#refresh());
     assertNotBelowSafePoint(check, cached.ts);
   }
 
@@ -120,7 +120,7 @@ export class SafePoint {
     if (this.#cached !== undefined) assertNotBelowSafePoint(check, this.#cached.ts);
   }
 
-  get #age(): number {
+  get #ageMs(): number {
     return this.#cached === undefined ? Infinity : this.#cached.at.ageMs;
   }
 
@@ -129,7 +129,7 @@ export class SafePoint {
   }
 
   get #isValid(): boolean {
-    return this.#age < this.#intervals.validMs;
+    return this.#ageMs < this.#intervals.validMs;
   }
 
   /** Starts a load, or joins the one in flight. Callers may ignore the promise. */
@@ -177,13 +177,13 @@ interface SafePointCheck {
   readonly ts: Timestamp;
   /** The maximum age of the cached value, if shorter than its normal validity. */
   readonly maxAgeMs: number;
-  readonly errorOf: (ts: Timestamp, detail: string) => string;
+  readonly message: (ts: Timestamp, detail: string) => string;
 }
 
-function assertNotBelowSafePoint({ ts, errorOf }: SafePointCheck, safePoint: Timestamp): void {
+function assertNotBelowSafePoint({ ts, message }: SafePointCheck, safePoint: Timestamp): void {
   if (ts >= safePoint) return;
   const detail = `the GC safe point is ${safePoint}`;
-  throw new SnapshotTooOldError(errorOf(ts, detail), { ts, safePoint });
+  throw new SnapshotTooOldError(message(ts, detail), { ts, safePoint });
 }
 
 function readErrorMessage(ts: Timestamp, detail: string): string {
@@ -195,7 +195,7 @@ function commitErrorMessage(ts: Timestamp, detail: string): string {
 }
 
 const TASK_NAME = "txn.safePoint";
-const ACTION = "read the GC safe point";
+const LOAD_ACTION = "read the GC safe point";
 /**
  * Matches client-go: `pollTxnSafePointInterval`, and `gcSafePointCacheInterval` minus one poll. GC waits at
  * least that long after publishing a safe point.
@@ -206,7 +206,7 @@ const ACTIVE_GC_INTERVALS = { refreshMs: 2_000, validMs: 5_000 };
 /** client-go's `pollTxnSafePointQuickRepeatInterval`. */
 const RETRY_DELAY_MS = 1_000;
 const LOAD_TIMEOUT_MS = 10_000;
-const RETRY_MS = 100;
+const MAX_RETRY_BACKOFF_MS = 100;
 /** Error kinds that indicate that PD is unavailable. */
 const TRANSIENT_ERROR_KINDS: readonly string[] = ["timeout", "connection"];
 /** The timeout for PD when a fallback exists. */

@@ -30,7 +30,7 @@ import {
 } from "../../plan/typed_reader.ts";
 import { type CallOptions, type Entry, MAX_TS, type Timestamp } from "../../types.ts";
 import type { Reader } from "./reader.ts";
-import type { Versioned } from "./snapshot_cache.ts";
+import type { VersionedBytes } from "./snapshot_cache.ts";
 import {
   checkReadTs,
   checkSnapshotOptions,
@@ -147,8 +147,8 @@ export async function openSnapshot(
       else if (maxStaleMs !== undefined) {
         ts = await deps.staleTime.newest(maxStaleMs, routes?.labels ?? new Map(), operation);
       }
-      const admittedDeps = { ...deps, session: admittedSession(deps.session) };
-      const reads = new SnapshotReads(admittedDeps, ts ?? await timestamp(operation), settings);
+      const snapshotDeps = { ...deps, session: admittedSession(deps.session) };
+      const reads = new SnapshotReads(snapshotDeps, ts ?? await timestamp(operation), settings);
       const pendingPrepare = reads.prepare(operation);
       if (pendingPrepare !== undefined) await pendingPrepare;
       return new SnapshotView<ByteKeys, ByteValues>(
@@ -178,8 +178,8 @@ class SnapshotView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extend
     key: KeyIn<K>,
     options?: CallOptions,
   ): Promise<VersionedValue<ValueOut<V>> | undefined> {
-    const encoded = this.#coding.encodeKeyPooled(key);
-    const result = await this.#source.get(encoded, "snapshot.getVersioned", options, WITH_COMMIT_TS);
+    const encodedKey = this.#coding.encodeKeyPooled(key);
+    const result = await this.#source.get(encodedKey, "snapshot.getVersioned", options, WITH_COMMIT_TS);
     return result === undefined
       ? undefined
       : toVersionedValue(this.#coding.decodeValueOf(result.value, key), result);
@@ -222,7 +222,7 @@ class SnapshotView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extend
   }
 }
 
-function toVersionedValue<T>(value: T, { commitTs }: Versioned): VersionedValue<T> {
+function toVersionedValue<T>(value: T, { commitTs }: VersionedBytes): VersionedValue<T> {
   return withJson({ value, commitTs: commitTs as Timestamp });
 }
 
@@ -247,7 +247,7 @@ export class SnapshotViewSource implements ByteSource {
     name: string,
     options: CallOptions | undefined,
     hints?: ReadHints,
-  ): Promise<Versioned | undefined> {
+  ): Promise<VersionedBytes | undefined> {
     return this.#run(name, options, (operation) => this.reads.getVersioned(key, operation, hints));
   }
 
@@ -256,10 +256,14 @@ export class SnapshotViewSource implements ByteSource {
     encode: (key: T) => Uint8Array,
     options: CallOptions | undefined,
     hints?: ReadHints,
-  ): Promise<KeyMap<Versioned | undefined>> {
+  ): Promise<KeyMap<VersionedBytes | undefined>> {
     const name = hints?.needsCommitTs === true ? "snapshot.batchGetVersioned" : READ_NAMES.batchGet;
-    const encoded = encodeAll(keys, encode, this.clock);
-    return this.#run(name, options, (operation) => this.reads.batchGetVersioned(encoded, operation, hints));
+    const encodedKey = encodeAll(keys, encode, this.clock);
+    return this.#run(
+      name,
+      options,
+      (operation) => this.reads.batchGetVersioned(encodedKey, operation, hints),
+    );
   }
 
   scan(scan: SnapshotScan): ScanPass {

@@ -5,7 +5,7 @@ import { copyBytes, copyInto, HAS_CHEAP_ARRAYS } from "../../bytes/concat.ts";
 import { KeyMap, type ReadonlyKeyMap, setNew } from "../../bytes/key_map.ts";
 import { pooledArray } from "../../bytes/pool.ts";
 
-export interface Versioned {
+export interface VersionedBytes {
   readonly value: Uint8Array;
   /** 0 unless requested. */
   readonly commitTs: bigint;
@@ -51,18 +51,18 @@ export class SnapshotCache {
     return { value: cached.value.slice(), commitTs: needsCommitTs ? cached.commitTs : 0n };
   }
 
-  set(key: Uint8Array, read: Versioned | undefined): void {
+  set(key: Uint8Array, read: VersionedBytes | undefined): void {
     this.#set(key, read, key.length + (read?.value.length ?? 0));
   }
 
   /** Caches the results for distinct keys. If they exceed the limit, only the last ones are kept. */
   async setAll(
     keys: readonly Uint8Array[],
-    reads: ReadonlyKeyMap<Versioned | undefined>,
+    reads: ReadonlyKeyMap<VersionedBytes | undefined>,
     timeSlicer: TimeSlicer,
   ): Promise<void> {
     let sizeBytes = 0;
-    const cached: (Versioned | undefined)[] = [];
+    const cached: (VersionedBytes | undefined)[] = [];
     while (cached.length < keys.length) {
       const key = keys[cached.length] as Uint8Array;
       const read = reads.get(key);
@@ -109,7 +109,7 @@ export class SnapshotCache {
    * `pendingBytes` is the size of this entry plus the rest of its batch, and determines the size of a new
    * block.
    */
-  #set(key: Uint8Array, read: Versioned | undefined, pendingBytes: number): void {
+  #set(key: Uint8Array, read: VersionedBytes | undefined, pendingBytes: number): void {
     const size = sizeOfRead(key, read?.value);
     // One large entry must not evict all the others.
     if (size > this.#limitBytes / 4) return;
@@ -123,10 +123,10 @@ export class SnapshotCache {
 
   /** Evicts in bulk, because finding the oldest entry costs more than removing it. */
   #evict(size: number): void {
-    const roomBytes = Math.max(size, this.#limitBytes / 8);
-    for (const oldest of this.#entries.keys()) {
-      if (this.#sizeBytes + roomBytes <= this.#limitBytes) break;
-      this.#remove(oldest);
+    const bytesToFree = Math.max(size, this.#limitBytes / 8);
+    for (const oldestKey of this.#entries.keys()) {
+      if (this.#sizeBytes + bytesToFree <= this.#limitBytes) break;
+      this.#remove(oldestKey);
     }
   }
 

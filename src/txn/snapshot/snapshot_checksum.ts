@@ -17,7 +17,7 @@ import type { Timestamp } from "../../types.ts";
 import type { SnapshotContext } from "./snapshot_context.ts";
 import { ReadLockResolver } from "./snapshot_locks.ts";
 
-export interface RangeTotals {
+export interface ChecksumResult {
   readonly checksum: bigint;
   readonly keys: number;
   readonly bytes: number;
@@ -34,9 +34,9 @@ export async function computeChecksum(
   snapshot: SnapshotContext,
   { range, keyPrefix }: ChecksumRange,
   operation: Operation,
-): Promise<RangeTotals> {
+): Promise<ChecksumResult> {
   const { routing: { regions, concurrency }, settings } = snapshot.deps.session;
-  const rule = encodeRequest(keyPrefix);
+  const requestData = encodeRequest(keyPrefix);
   let [checksum, keys, bytes] = [0n, 0, 0];
   const pendingPrepare = snapshot.prepare(operation);
   if (pendingPrepare !== undefined) await pendingPrepare;
@@ -46,9 +46,9 @@ export async function computeChecksum(
     batchOperation: Operation,
   ): Promise<Stale | undefined> => {
     if (await checkFlashback(snapshot, region, batchOperation) === STALE) return STALE;
-    const data = await checksumRegion(snapshot, { region, range: regionRange, rule }, batchOperation);
+    const data = await checksumRegion(snapshot, { region, range: regionRange, requestData }, batchOperation);
     if (data === STALE) return STALE;
-    const totals = readTotals(data);
+    const totals = decodeResponse(data);
     checksum ^= totals.checksum;
     keys += totals.keys;
     bytes += totals.bytes;
@@ -101,14 +101,18 @@ async function checkFlashback(
   const request = sender.request(COMMANDS.KvBatchGet, { keys: [], version: snapshot.ts }, options);
   const response = await snapshot.record(request, operation, () => sender.send(region, request, operation));
   if (response === STALE) return STALE;
-  if (response.error !== undefined) throw snapshot.errorOf("KvBatchGet", response.error);
+  if (response.error !== undefined) throw snapshot.toError("KvBatchGet", response.error);
   return undefined;
 }
 
 /** Sends the checksum request for one region, resolving locks and retrying. */
 async function checksumRegion(
   snapshot: SnapshotContext,
-  { region, range, rule }: { readonly region: Region; readonly range: KeyRange; readonly rule: Uint8Array },
+  { region, range, requestData }: {
+    readonly region: Region;
+    readonly range: KeyRange;
+    readonly requestData: Uint8Array;
+  },
   operation: Operation,
 ): Promise<Uint8Array | typeof STALE> {
   const { routing: { sender }, settings } = snapshot.deps.session;
@@ -116,7 +120,7 @@ async function checksumRegion(
   const { startKey: end } = requestBounds(range, true, settings);
   const body = {
     tp: REQ_TYPE_CHECKSUM,
-    data: rule,
+    data: requestData,
     startTs: snapshot.ts,
     ranges: [{ start: range.start, end }],
   };
@@ -126,7 +130,7 @@ async function checksumRegion(
       const hasMetLock = resolver !== undefined;
       const options = snapshot.requestOptions({ isFirst: !hasMetLock, keys: 1, hasMetLock });
       const request = sender.request(COMMANDS.Coprocessor, body, options);
-      const response = await snapshot.record<WithDetails<Response> | Stale>(
+      const response = await snapshot.record<WithoutExecDetails<Response> | Stale>(
         request,
         operation,
         () => sender.send(region, request, operation),
@@ -157,13 +161,13 @@ function encodeRequest(keyPrefix: Uint8Array): Uint8Array {
   const writer = new ProtoWriter(32);
   if (keyPrefix.length === 0) return writer.finish();
   writer.tag(4, 2);
-  const rule = writer.fork();
+  const requestData = writer.fork();
   writer.tag(1, 2).varint(0).tag(2, 2).bytes(keyPrefix);
-  return writer.join(rule).finish();
+  return writer.join(requestData).finish();
 }
 
 /** Decodes a `tipb.ChecksumResponse`. */
-function readTotals(data: Uint8Array): RangeTotals {
+function decodeResponse(data: Uint8Array): ChecksumResult {
   const reader = new ProtoReader(data);
   let [checksum, keys, bytes] = [0n, 0, 0];
   while (reader.pos < reader.end) {
@@ -176,7 +180,7 @@ function readTotals(data: Uint8Array): RangeTotals {
   return { checksum, keys, bytes };
 }
 
-type WithDetails<R> = R & { readonly execDetailsV2Bytes?: undefined };
+type WithoutExecDetails<R> = R & { readonly execDetailsV2Bytes?: undefined };
 
 /** `REQ_TYPE_CHECKSUM` in `src/coprocessor/mod.rs` of TiKV. */
 const REQ_TYPE_CHECKSUM = 105n;

@@ -7,13 +7,13 @@ import type { RegionRequest, RequestOptions } from "../../region/request.ts";
 import { trafficOf } from "../../region/traffic.ts";
 import { type AttemptRecord, findAttemptRecord } from "../../rpc/attempt_record.ts";
 import { MAX_TS, type Timestamp } from "../../types.ts";
-import { keyErrorOf } from "../locks/key_error.ts";
+import { convertKeyError } from "../locks/key_error.ts";
 import type { LockClock } from "../locks/lock_clock.ts";
 import type { LockResolver } from "../locks/lock_resolver.ts";
 import type { LockWaitLimit } from "../locks/resolve_pass.ts";
 import type { ReadDetails } from "./read_details.ts";
 import type { RoutedRequest } from "./read_route.ts";
-import type { SafePoint } from "./safe_point.ts";
+import type { SafePointCache } from "./safe_point.ts";
 import type { SnapshotSettings } from "./snapshot_options.ts";
 import type { StaleTsProvider } from "./stale_read.ts";
 import type { ContextFields } from "../../rpc/commands/context.ts";
@@ -21,7 +21,7 @@ import type { ContextFields } from "../../rpc/commands/context.ts";
 export interface SnapshotDependencies {
   readonly session: Session;
   readonly locks: LockResolver;
-  readonly safePoint: SafePoint;
+  readonly safePoint: SafePointCache;
   readonly clock: Pick<LockClock, "assertPast" | "now">;
   readonly staleTime: Pick<StaleTsProvider, "ago" | "newest">;
   /** Set by reads that must not wait for every live lock. */
@@ -86,7 +86,7 @@ export class SnapshotContext {
     const { routes } = this.settings;
     const { context } = attempt.resolved ?? this.#resolved;
     const firstAttemptTimeoutMs = attempt.isFirst ? this.settings.firstAttemptTimeoutMs : undefined;
-    const route = routes?.of(attempt);
+    const route = routes?.select(attempt);
     if (firstAttemptTimeoutMs === undefined && route === undefined) {
       return context === undefined ? NO_OPTIONS : { context };
     }
@@ -100,7 +100,7 @@ export class SnapshotContext {
     send: () => Promise<R>,
   ): Promise<R> {
     const { details } = this.settings;
-    return details === undefined ? send() : sendRecorded(details, { request, operation, send });
+    return details === undefined ? send() : sendWithStats(details, { request, operation, send });
   }
 
   /** Rejects multi-key reads at `"latest"`, which would not be consistent. */
@@ -113,13 +113,13 @@ export class SnapshotContext {
   }
 
   /** Converts a `KeyError` other than a lock. */
-  errorOf(method: string, error: Parameters<typeof keyErrorOf>[0]): TikvError {
+  toError(method: string, error: Parameters<typeof convertKeyError>[0]): TikvError {
     const { revealKeys } = this.deps.session.settings;
-    return keyErrorOf(error, { method, revealKeys });
+    return convertKeyError(error, { method, revealKeys });
   }
 }
 
-async function sendRecorded<R>(
+async function sendWithStats<R>(
   details: ReadDetails,
   { request, operation, send }: {
     readonly request: RegionRequest<unknown, unknown>;
@@ -166,12 +166,12 @@ export class ResolvedLockSet {
   }
 
   ignore(startTs: Iterable<bigint>): void {
-    addTo(this.#ignored ??= new Set(), startTs);
+    addBounded(this.#ignored ??= new Set(), startTs);
     this.#update();
   }
 
   readThrough(startTs: Iterable<bigint>): void {
-    addTo(this.#readThrough ??= new Set(), startTs);
+    addBounded(this.#readThrough ??= new Set(), startTs);
     this.#update();
   }
 
@@ -185,12 +185,12 @@ export class ResolvedLockSet {
   }
 }
 
-function addTo(resolved: Set<bigint>, startTs: Iterable<bigint>): void {
+function addBounded(resolved: Set<bigint>, startTs: Iterable<bigint>): void {
   for (const ts of startTs) resolved.add(ts);
   // An evicted transaction is rediscovered from the lock resolver's status cache.
-  for (const oldest of resolved) {
+  for (const oldestTs of resolved) {
     if (resolved.size <= MAX_RESOLVED_LOCKS) break;
-    resolved.delete(oldest);
+    resolved.delete(oldestTs);
   }
 }
 

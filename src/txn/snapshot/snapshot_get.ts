@@ -14,14 +14,14 @@ import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import type { BodyOf, ResponseOf } from "../../rpc/commands/table.ts";
 import { locksInError } from "../locks/key_error.ts";
 import type { ReadHints, SnapshotContext } from "./snapshot_context.ts";
-import type { Versioned } from "./snapshot_cache.ts";
+import type { VersionedBytes } from "./snapshot_cache.ts";
 import { ReadLockResolver } from "./snapshot_locks.ts";
 
 export async function getFromStore(
   snapshot: SnapshotContext,
   key: Uint8Array,
   { operation, needsCommitTs }: { readonly operation: Operation; readonly needsCommitTs: boolean },
-): Promise<Versioned | undefined> {
+): Promise<VersionedBytes | undefined> {
   const { sender } = snapshot.deps.session.routing;
   const body = { key, version: snapshot.ts, needCommitTs: needsCommitTs };
   const { resolved } = snapshot;
@@ -38,10 +38,10 @@ export async function getFromStore(
       );
       if (response.error === undefined) {
         // An empty value counts as existing: other clients may write one.
-        return response.notFound ? undefined : versionedOf(response, needsCommitTs);
+        return response.notFound ? undefined : toVersionedBytes(response, needsCommitTs);
       }
       const locks = locksInError(response.error);
-      if (locks.length === 0) throw snapshot.errorOf("KvGet", response.error);
+      if (locks.length === 0) throw snapshot.toError("KvGet", response.error);
       locked ??= new ReadLockResolver(snapshot, { resolved, isLite: true, mustResolve: needsCommitTs });
       await locked.resolve(locks, operation);
     }
@@ -51,10 +51,10 @@ export async function getFromStore(
 }
 
 /** Throws `unsupported` if the commit timestamp was requested but the store did not return it. */
-function versionedOf(
+function toVersionedBytes(
   { value, commitTs }: { readonly value: Uint8Array; readonly commitTs: bigint },
   needsCommitTs: boolean,
-): Versioned {
+): VersionedBytes {
   if (!needsCommitTs) return { value, commitTs: 0n };
   if (commitTs !== 0n) return { value, commitTs };
   throw new TikvError("unsupported", "Commit timestamp is unavailable: the store did not return it");
@@ -69,8 +69,8 @@ async function send(
   },
 ): Promise<ResponseOf<"KvGet">> {
   const { routing } = deps.session;
-  const first = await sendToCached(routing, key, request, operation);
-  return first === STALE ? await sendToKey(routing, key, { request, operation }) : first;
+  const response = await sendToCached(routing, key, request, operation);
+  return response === STALE ? await sendToKey(routing, key, { request, operation }) : response;
 }
 
 interface KeyBatch extends ItemsShard<Uint8Array> {
@@ -80,7 +80,7 @@ interface KeyBatch extends ItemsShard<Uint8Array> {
 
 interface BatchRead extends ReadHints {
   /** Receives the values of existing keys. */
-  readonly values: { set(key: Uint8Array, value: Versioned): unknown };
+  readonly values: { set(key: Uint8Array, value: VersionedBytes): unknown };
 }
 
 /** Reads keys with concurrent BatchGet requests, grouped by region. */
@@ -93,9 +93,9 @@ export function batchGetFromStores(
   const { regions, concurrency } = snapshot.deps.session.routing;
   const isRetry = operation.attempts > 0;
   const region = keys[0] && regions.peek(keys[0]);
-  const isOneRequest = region !== undefined && keys.length <= KEYS_PER_REQUEST &&
+  const isSingleRequest = region !== undefined && keys.length <= KEYS_PER_REQUEST &&
     keys.every((key) => regions.peek(key) === region);
-  const batches = isOneRequest
+  const batches = isSingleRequest
     ? [{ region, items: keys }]
     : new ItemsSource({ regions, items: keys, keyOf, maxSize: KEYS_PER_REQUEST, sizeOf });
   return runShards<KeyBatch>(
@@ -133,17 +133,17 @@ async function readBatch(
 ): Promise<KeyBatch[] | undefined> {
   const { sender } = snapshot.deps.session.routing;
   const { needsCommitTs = false, hasMetLock = false } = read;
-  let pending: readonly Uint8Array[] = items;
+  let pendingKeys: readonly Uint8Array[] = items;
   let locked: ReadLockResolver | undefined;
   try {
     for (;;) {
       const attempt = {
         isFirst: !isRetry && locked === undefined,
-        keys: pending.length,
+        keys: pendingKeys.length,
         hasMetLock: hasMetLock || locked !== undefined,
       };
       const request = sender.request(COMMANDS.KvBatchGet, {
-        keys: pending,
+        keys: pendingKeys,
         version: snapshot.ts,
         needCommitTs: needsCommitTs,
       }, snapshot.requestOptions(attempt));
@@ -153,15 +153,15 @@ async function readBatch(
         response = await snapshot.record(request, operation, send);
       } catch (error) {
         // If the response was too large, split the batch in half. Other errors are rethrown.
-        return splitInHalf({ region, items: pending }, error).map((half) => ({ ...half, isRetry: true }));
+        return splitInHalf({ region, items: pendingKeys }, error).map((half) => ({ ...half, isRetry: true }));
       }
-      if (response === STALE) return await regroup(snapshot, pending, operation);
+      if (response === STALE) return await regroup(snapshot, pendingKeys, operation);
       const { locks, lockedKeys } = collectResponse(snapshot, response, read);
       if (locks.length === 0) return undefined;
       // After a response-level error the pairs are incomplete, so all keys are retried.
       if (response.error === undefined) {
-        const stillLocked = new KeySet(lockedKeys);
-        pending = pending.filter((key) => stillLocked.has(key));
+        const lockedKeySet = new KeySet(lockedKeys);
+        pendingKeys = pendingKeys.filter((key) => lockedKeySet.has(key));
       }
       locked ??= new ReadLockResolver(snapshot, { mustResolve: needsCommitTs });
       await locked.resolve(locks, operation);
@@ -180,18 +180,18 @@ function collectResponse(
   const lockedKeys: Uint8Array[] = [];
   if (error !== undefined) {
     const locks = locksInError(error);
-    if (locks.length === 0) throw snapshot.errorOf("KvBatchGet", error);
+    if (locks.length === 0) throw snapshot.toError("KvBatchGet", error);
     return { locks, lockedKeys };
   }
   const locks: LockInfo[] = [];
   for (const pair of pairs) {
     if (pair.error === undefined) {
-      values.set(pair.key, needsCommitTs ? versionedOf(pair, true) : pair);
+      values.set(pair.key, needsCommitTs ? toVersionedBytes(pair, true) : pair);
       continue;
     }
     const pairLocks = locksInError(pair.error);
     const { locked } = pair.error;
-    if (locked === undefined || pairLocks.length === 0) throw snapshot.errorOf("KvBatchGet", pair.error);
+    if (locked === undefined || pairLocks.length === 0) throw snapshot.toError("KvBatchGet", pair.error);
     lockedKeys.push(locked.key);
     locks.push(...pairLocks);
   }

@@ -48,7 +48,7 @@ export class ReadLockResolver {
     const { waitMs, ignored, readThrough } = await snapshot.deps.locks.resolve(locks, {
       callerTs: snapshot.ts,
       mode: "read",
-      isRepeated: true,
+      willRetry: true,
       context: snapshot.settings.context,
       isLite,
       mustResolve,

@@ -8,19 +8,19 @@ import type { ContextFields } from "../../rpc/commands/context.ts";
 import { type CallOptions, MAX_TS, type Timestamp } from "../../types.ts";
 import {
   type CheckedContext,
-  commonFields,
   CONTEXT_FIELDS,
   type ContextOptions,
   omitIfDefault,
+  pickContextOptions,
 } from "../context_options.ts";
 import type { ReadDetails } from "./read_details.ts";
 import type { ReadScanOptions } from "./reader.ts";
 import {
-  type CheckedRoute,
+  type CheckedReplicaOptions,
+  createReplicaPolicy,
+  REPLICA_READ_FIELDS,
+  type ReplicaPolicy,
   type ReplicaReadOptions,
-  ROUTE_FIELDS,
-  type Routes,
-  routesOf,
 } from "./read_route.ts";
 
 /** The isolation level of a snapshot's reads. Transactions use `TransactionIsolation`. */
@@ -109,7 +109,7 @@ export interface SnapshotSettings {
   /** Request context fields; undefined if all have their defaults. */
   readonly context: ContextFields | undefined;
   /** Undefined if all reads go to the leader. */
-  readonly routes: Routes | undefined;
+  readonly routes: ReplicaPolicy | undefined;
   readonly firstAttemptTimeoutMs: number | undefined;
   readonly cacheBytes: number;
   readonly details: ReadDetails | undefined;
@@ -153,22 +153,22 @@ export function checkSnapshotOptions(
     );
   }
   const context = omitIfDefault({
-    ...commonFields(checked),
+    ...pickContextOptions(checked),
     isolationLevel: isolation,
     notFillCache: !fillCache,
     taskId,
   });
-  const routes = routesOf(checked, { isStale, labels });
+  const routes = createReplicaPolicy(checked, { isStale, labels });
   return { ts, staleMs, maxStaleMs, context, routes, firstAttemptTimeoutMs, cacheBytes, details };
 }
 
 /** Returns a transaction's read settings, with only the context fields that apply to reads. */
 export function txnSnapshotSettings(
   context: ContextFields | undefined,
-  routes: Routes | undefined,
+  routes: ReplicaPolicy | undefined,
 ): SnapshotSettings {
   return {
-    context: context && commonFields(context),
+    context: context && pickContextOptions(context),
     routes,
     firstAttemptTimeoutMs: undefined,
     cacheBytes: DEFAULT_CACHE_BYTES,
@@ -205,7 +205,7 @@ export const SNAPSHOT_SCAN_SCHEMA: schema.Of<SnapshotScanOptions<unknown>, ScanD
   sampleStep: schema.integer(0, MAX_PAGE_LIMIT).default(0),
 });
 
-interface ConvertedSnapshotOptions extends schema.Call, CheckedRoute, CheckedContext {
+interface ConvertedSnapshotOptions extends schema.Call, CheckedReplicaOptions, CheckedContext {
   ts: Timestamp | undefined;
   staleMs: number | undefined;
   maxStaleMs: number | undefined;
@@ -216,7 +216,7 @@ interface ConvertedSnapshotOptions extends schema.Call, CheckedRoute, CheckedCon
 
 const SNAPSHOT_OPTIONS_SCHEMA = schema.object<SnapshotOptions, ConvertedSnapshotOptions>({
   ...schema.CALL,
-  ...ROUTE_FIELDS,
+  ...REPLICA_READ_FIELDS,
   ...CONTEXT_FIELDS,
   ts: schema.custom((_, ts) => checkReadTs(ts)),
   staleMs: schema.integer(1),

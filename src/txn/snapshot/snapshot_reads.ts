@@ -13,7 +13,7 @@ import type { PageCalls } from "../../plan/scan.ts";
 import type { Pages } from "../../plan/typed_reader.ts";
 import type { Timestamp } from "../../types.ts";
 import { type ReadHints, SnapshotContext, type SnapshotDependencies } from "./snapshot_context.ts";
-import { SnapshotCache, type Versioned } from "./snapshot_cache.ts";
+import { SnapshotCache, type VersionedBytes } from "./snapshot_cache.ts";
 import { computeChecksum } from "./snapshot_checksum.ts";
 import { batchGetFromStores, getFromStore } from "./snapshot_get.ts";
 import type { SnapshotSettings } from "./snapshot_options.ts";
@@ -41,7 +41,7 @@ export class SnapshotReads extends SnapshotContext {
     operation: Operation,
     hints?: ReadHints,
   ): Promise<KeyMap<Uint8Array>> {
-    return (await this.batchGetVersioned(keys, operation, hints)).mapDefined((found) => found?.value);
+    return (await this.batchGetVersioned(keys, operation, hints)).mapDefined((result) => result?.value);
   }
 
   /** Scans a range, prefetching one page. */
@@ -63,7 +63,7 @@ export class SnapshotReads extends SnapshotContext {
     key: Uint8Array,
     operation: Operation,
     { needsCommitTs = false }: ReadHints = {},
-  ): Promise<Versioned | undefined> {
+  ): Promise<VersionedBytes | undefined> {
     const cached = this.cache?.get(key, needsCommitTs);
     if (cached !== undefined) {
       this.settings.details?.addCacheHits(1);
@@ -73,11 +73,11 @@ export class SnapshotReads extends SnapshotContext {
     try {
       const pendingPrepare = this.prepare(operation);
       if (pendingPrepare !== undefined) await pendingPrepare;
-      const found = await getFromStore(this, key, { operation, needsCommitTs });
+      const result = await getFromStore(this, key, { operation, needsCommitTs });
       const pendingCheck = safePoint.check(this.ts, operation);
       if (pendingCheck !== undefined) await pendingCheck;
-      this.cache?.set(key, found);
-      return found;
+      this.cache?.set(key, result);
+      return result;
     } finally {
       this.settings.details?.addWaits(operation);
     }
@@ -88,35 +88,37 @@ export class SnapshotReads extends SnapshotContext {
     encodedKeys: readonly Uint8Array[] | Promise<readonly Uint8Array[]>,
     operation: Operation,
     { needsCommitTs = false, hasMetLock }: ReadHints = {},
-  ): Promise<KeyMap<Versioned | undefined>> {
+  ): Promise<KeyMap<VersionedBytes | undefined>> {
     const keys = isPromise(encodedKeys) ? await encodedKeys : encodedKeys;
     this.assertFixedTs("read several keys");
     const cache = this.cache?.sizeBytes === 0 ? undefined : this.cache;
     // Insert every key up front to keep request order, since responses arrive in any order.
-    const found = new KeyMap<Versioned | undefined>().reserve(keys.length);
+    const result = new KeyMap<VersionedBytes | undefined>().reserve(keys.length);
     const cacheMisses: Uint8Array[] = [];
     const timeSlicer = new TimeSlicer(operation.deadline.clock);
     for (let index = 0; index < keys.length; index++) {
       const key = keys[index] as Uint8Array;
       if (timeSlicer.isExpired()) await timeSlicer.next();
-      if (!found.add(key, undefined)) continue;
+      if (!result.add(key, undefined)) continue;
       const cached = cache?.get(key, needsCommitTs);
       if (cached === undefined) cacheMisses.push(key);
-      else if (cached.value !== undefined) found.set(key, { value: cached.value, commitTs: cached.commitTs });
+      else if (cached.value !== undefined) {
+        result.set(key, { value: cached.value, commitTs: cached.commitTs });
+      }
     }
     const { details } = this.settings;
-    details?.addCacheHits(found.size - cacheMisses.length);
-    if (cacheMisses.length === 0) return found;
+    details?.addCacheHits(result.size - cacheMisses.length);
+    if (cacheMisses.length === 0) return result;
     try {
       const pendingPrepare = this.prepare(operation);
       if (pendingPrepare !== undefined) await pendingPrepare;
-      await batchGetFromStores(this, cacheMisses, { needsCommitTs, hasMetLock, values: found }, operation);
+      await batchGetFromStores(this, cacheMisses, { needsCommitTs, hasMetLock, values: result }, operation);
       const pendingCheck = this.deps.safePoint.check(this.ts, operation);
       if (pendingCheck !== undefined) await pendingCheck;
     } finally {
       details?.addWaits(operation);
     }
-    await this.cache?.setAll(cacheMisses, found, new TimeSlicer(operation.deadline.clock));
-    return found;
+    await this.cache?.setAll(cacheMisses, result, new TimeSlicer(operation.deadline.clock));
+    return result;
   }
 }

@@ -20,7 +20,7 @@ import type { Entry } from "../../types.ts";
 import { locksInError } from "../locks/key_error.ts";
 import type { SnapshotContext } from "./snapshot_context.ts";
 import { batchGetFromStores } from "./snapshot_get.ts";
-import type { Versioned } from "./snapshot_cache.ts";
+import type { VersionedBytes } from "./snapshot_cache.ts";
 import { ReadLockResolver } from "./snapshot_locks.ts";
 import type { SnapshotScanOptions } from "./snapshot_options.ts";
 
@@ -76,7 +76,7 @@ async function sendScan(
     reverse: scan.reverse,
     sampleStep: scan.sampleStep,
   };
-  let locked: ReadLockResolver | undefined;
+  let resolver: ReadLockResolver | undefined;
   try {
     for (;;) {
       const request = routing.sender.request(
@@ -85,7 +85,7 @@ async function sendScan(
         snapshot.requestOptions({
           isFirst: operation.attempts === 0,
           keys: page.limit,
-          hasMetLock: locked !== undefined,
+          hasMetLock: resolver !== undefined,
         }),
       );
       const response = await snapshot.record(
@@ -95,12 +95,12 @@ async function sendScan(
       );
       if (response === STALE || response.error === undefined) return response;
       const locks = locksInError(response.error);
-      if (locks.length === 0) throw snapshot.errorOf("KvScan", response.error);
-      locked ??= new ReadLockResolver(snapshot);
-      await locked.resolve(locks, operation);
+      if (locks.length === 0) throw snapshot.toError("KvScan", response.error);
+      resolver ??= new ReadLockResolver(snapshot);
+      await resolver.resolve(locks, operation);
     }
   } finally {
-    locked?.done();
+    resolver?.done();
   }
 }
 
@@ -114,11 +114,11 @@ async function completePage(
   const lockedKeys: Uint8Array[] = [];
   for (const { error } of pairs) {
     if (error === undefined) continue;
-    if (error.locked === undefined) throw snapshot.errorOf("KvScan", error);
+    if (error.locked === undefined) throw snapshot.toError("KvScan", error);
     lockedKeys.push(error.locked.key);
     locks.push(...locksInError(error));
   }
-  const values = await readLocked(snapshot, { locks, lockedKeys }, operation);
+  const values = await readLockedKeys(snapshot, { locks, lockedKeys }, operation);
   const entries = pairs.flatMap((pair): readonly Entry[] => {
     if (pair.error === undefined) return [pair];
     const key = keyOf(pair);
@@ -132,18 +132,18 @@ async function completePage(
   return { entries: entriesOf(entries, snapshot.deps.session.settings), lastKey };
 }
 
-async function readLocked(
+async function readLockedKeys(
   snapshot: SnapshotContext,
   { locks, lockedKeys }: { readonly locks: readonly LockInfo[]; readonly lockedKeys: readonly Uint8Array[] },
   operation: Operation,
-): Promise<KeyMap<Versioned>> {
-  const locked = new ReadLockResolver(snapshot);
+): Promise<KeyMap<VersionedBytes>> {
+  const resolver = new ReadLockResolver(snapshot);
   try {
-    await locked.resolve(locks, operation);
+    await resolver.resolve(locks, operation);
   } finally {
-    locked.done();
+    resolver.done();
   }
-  const values = new KeyMap<Versioned>();
+  const values = new KeyMap<VersionedBytes>();
   await batchGetFromStores(snapshot, lockedKeys, { values, hasMetLock: true }, operation);
   return values;
 }

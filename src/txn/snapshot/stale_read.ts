@@ -12,7 +12,7 @@ import { FIRST_RESERVED_TS } from "../../config/checks.ts";
 
 export interface StaleTsProviderOptions {
   readonly clock: Pick<LockClock, "timestamp" | "last">;
-  readonly safeTs: Pick<SafeTs, "minimum">;
+  readonly safeTs: Pick<SafeTsCache, "minimum">;
   readonly background: Pick<Background, "start">;
   readonly environment: Environment;
   readonly observe: Observer;
@@ -33,12 +33,12 @@ export class StaleTsProvider {
   /** Returns the timestamp of `ms` ago. Waits for PD only if the last TSO response is older than that. */
   async ago(ms: number, operation: Operation): Promise<Timestamp> {
     const { clock } = this.#options;
-    const age = this.#age();
-    if (age > ms) await clock.timestamp(operation);
-    else if (age > ms / 2) this.#prefetch();
+    const ageMs = this.#ageMs();
+    if (ageMs > ms) await clock.timestamp(operation);
+    else if (ageMs > ms / 2) this.#prefetch();
     const { last } = clock;
     if (last === undefined) throw new RangeError("Cluster time is unknown: no timestamp has been received");
-    const physicalMs = physicalMsOf(last.ts) + Math.floor(Math.max(0, this.#age())) - ms;
+    const physicalMs = physicalMsOf(last.ts) + Math.floor(Math.max(0, this.#ageMs())) - ms;
     if (physicalMs <= 0) {
       throw new RangeError(`Cannot read ${ms} ms in the past: that is before the cluster's first timestamp`);
     }
@@ -62,7 +62,7 @@ export class StaleTsProvider {
     return newest > oldestAllowedTs ? newest as Timestamp : oldestAllowedTs;
   }
 
-  #age(): number {
+  #ageMs(): number {
     const { clock, environment } = this.#options;
     return clock.last === undefined ? Infinity : environment.clock.now() - clock.last.at;
   }
@@ -110,9 +110,9 @@ interface SafeTsSample {
  * Caches each store's safe timestamp, up to which its replicas can serve stale reads. Refreshed on demand, at
  * most every two seconds.
  */
-export class SafeTs {
+export class SafeTsCache {
   readonly #options: SafeTsOptions;
-  readonly #latest = new Map<bigint, bigint>();
+  readonly #latestByStore = new Map<bigint, bigint>();
   /** The stores that responded to the last refresh. */
   #samples: readonly SafeTsSample[] = [];
   #refreshedAt = -Infinity;
@@ -127,15 +127,15 @@ export class SafeTs {
    * 0 if unknown. Unresponsive stores are excluded, since reads go to other replicas.
    */
   async minimum(labels: ReadonlyMap<string, string>, operation: Operation): Promise<bigint> {
-    const age = this.#options.environment.clock.now() - this.#refreshedAt;
-    if (age >= REFRESH_MS) {
+    const ageMs = this.#options.environment.clock.now() - this.#refreshedAt;
+    if (ageMs >= REFRESH_MS) {
       const refreshPromise = this.#refresh();
       // An old safe timestamp is still correct, but makes the read needlessly stale.
-      if (age >= MAX_AGE_MS) {
+      if (ageMs >= MAX_AGE_MS) {
         await operation.deadline.race(refreshPromise, "get safe timestamps from the stores");
       }
     }
-    const matching = this.#samples.filter((sample) => matches(sample.labels, labels));
+    const matching = this.#samples.filter((sample) => matchesLabels(sample.labels, labels));
     const timestamps = (matching.length > 0 ? matching : this.#samples).map(({ ts }) => ts);
     return timestamps.reduce((min, ts) => min === 0n || ts < min ? ts : min, 0n);
   }
@@ -197,21 +197,21 @@ export class SafeTs {
     if (ts === 0n || ts >= FIRST_RESERVED_TS) {
       return observe({ type: "safe-ts", storeId, address, result: "none" });
     }
-    const result = ts > (this.#latest.get(storeId) ?? 0n) ? "newer" : "same";
+    const result = ts > (this.#latestByStore.get(storeId) ?? 0n) ? "newer" : "same";
     const lagMs = Math.max(0, clock.wallNow() - physicalMsOf(ts as Timestamp));
     observe({ type: "safe-ts", storeId, address, result, lagMs });
   }
 
   // Keep it monotonic: responses may arrive out of order.
   #raise(storeId: bigint, ts: bigint): bigint {
-    const previous = this.#latest.get(storeId) ?? 0n;
-    const raised = ts > previous ? ts : previous;
-    this.#latest.set(storeId, raised);
-    return raised;
+    const previous = this.#latestByStore.get(storeId) ?? 0n;
+    const maxTs = ts > previous ? ts : previous;
+    this.#latestByStore.set(storeId, maxTs);
+    return maxTs;
   }
 }
 
-function matches(labels: ReadonlyMap<string, string>, matching: ReadonlyMap<string, string>): boolean {
+function matchesLabels(labels: ReadonlyMap<string, string>, matching: ReadonlyMap<string, string>): boolean {
   for (const [key, value] of matching) if (labels.get(key) !== value) return false;
   return true;
 }

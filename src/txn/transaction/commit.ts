@@ -10,57 +10,57 @@ import { commitPipelined, commitTransaction } from "../commit/committer.ts";
 import { type CommitMutation, CommitState, type CommitterOptions, type CommitWait } from "../commit/run.ts";
 import type { Pipeline } from "../pipelined/pipeline.ts";
 import type { KeepAliveOptions } from "../heartbeat.ts";
-import { planOf, type TxnCommitPlan, validatorOf } from "./plan.ts";
+import { createValidator, planCommit, type TxnCommitPlan } from "./plan.ts";
 import { invokeCallback } from "../identity.ts";
 import type { CommitResult, TransactionData } from "./data.ts";
 import type { CommitInfo } from "./options.ts";
 import type { SnapshotSource } from "./source.ts";
 import { KeySet } from "../../bytes/key_map.ts";
-import { measured } from "./measured.ts";
+import { measureStep } from "./measured.ts";
 
-export interface CommitSource {
+export interface CommitContext {
   readonly data: TransactionData;
   readonly commitWait: CommitWait | undefined;
   /** Starts the TTL heartbeat of the primary lock. */
   readonly keepAlive: (primary: Uint8Array, options: KeepAliveOptions) => void;
   /** Called when the committer starts; from then on the committer is responsible for cleanup. */
-  readonly onRun: (run: CommitState) => void;
+  readonly onStart: (commitState: CommitState) => void;
 }
 
-export async function commitWrites(source: CommitSource, operation: Operation): Promise<CommitResult> {
-  const { data, onRun } = source;
+export async function commitWrites(context: CommitContext, operation: Operation): Promise<CommitResult> {
+  const { data, onStart } = context;
   const { txn, settings, locks, reads, pipeline } = data;
-  if (pipeline !== undefined && (pipeline.hasFlushed || pipeline.isDue)) {
-    return await commitFlushed(source, pipeline, operation);
+  if (pipeline !== undefined && (pipeline.hasFlushed || pipeline.needsFlush)) {
+    return await commitPipeline(context, pipeline, operation);
   }
   if (data.guards !== undefined) await data.guards.check(data.buffer, storedValueReader(data), operation);
   const isContended = await data.hooks?.beforeCommit(data, operation);
-  const plan = await planOf(data, operation, { isContended });
+  const plan = await planCommit(data, operation, { isContended });
   if (plan === undefined) {
     // Validate even without writes: locking reads and `current` statements may have read at different
     // timestamps.
-    await validatorOf(data, [])?.(await txn.session.oracle.timestamp(operation), operation);
+    await createValidator(data, [])?.(await txn.session.oracle.timestamp(operation), operation);
     await locks.rollBack(operation.fork({ isolatesUndetermined: true }));
     return { commitTs: undefined, path: "none" };
   }
   const { mutations } = plan;
-  return await commitLatched(data, { ...YOUNG, mutations, operation }, async () => {
-    const run = new CommitState(committerOptionsOf(source, plan, isContended));
-    onRun(run);
+  return await commitWithLatches(data, { ...YOUNG, mutations, operation }, async () => {
+    const commitState = new CommitState(toCommitterOptions(context, plan, isContended));
+    onStart(commitState);
     // The commit timestamp must exceed every read timestamp, even if the commit skips the TSO request.
-    run.raiseMinCommitTs(reads.newestTs + 1n);
-    const size = { keys: mutations.length, sizeBytes: run.sizeBytes };
+    commitState.raiseMinCommitTs(reads.maxReadTs + 1n);
+    const size = { keys: mutations.length, sizeBytes: commitState.sizeBytes };
     settings.details?.addMutations(size.keys, size.sizeBytes);
     const onCommit = { name: "onCommit", callback: settings.onCommit };
     try {
-      const { commitTs, path } = await commitTransaction(run, operation);
+      const { commitTs, path } = await commitTransaction(commitState, operation);
       locks.rollBackUndetermined("committed");
-      emitCommit(run, operation, { ...size, error: undefined });
-      invokeCallback(txn, onCommit, commitInfoOf(run, { commitTs, error: undefined }));
+      emitCommit(commitState, operation, { ...size, error: undefined });
+      invokeCallback(txn, onCommit, toCommitInfo(commitState, { commitTs, error: undefined }));
       return withJson({ commitTs, path });
     } catch (error) {
-      emitCommit(run, operation, { ...size, error });
-      invokeCallback(txn, onCommit, commitInfoOf(run, { commitTs: undefined, error }));
+      emitCommit(commitState, operation, { ...size, error });
+      invokeCallback(txn, onCommit, toCommitInfo(commitState, { commitTs: undefined, error }));
       throw error;
     }
   });
@@ -72,18 +72,18 @@ function storedValueReader({ reads }: TransactionData): Pick<SnapshotSource, "ba
 }
 
 /** Commits a pipelined transaction: flushes the remaining writes, then commits the primary. */
-async function commitFlushed(
-  source: CommitSource,
+async function commitPipeline(
+  context: CommitContext,
   pipeline: Pipeline,
   operation: Operation,
 ): Promise<CommitResult> {
-  const { txn, settings, reads } = source.data;
+  const { txn, settings, reads } = context.data;
   const onCommit = { name: "onCommit", callback: settings.onCommit };
-  let run: CommitState | undefined;
+  let commitState: CommitState | undefined;
   try {
     const primary = await pipeline.finish(operation);
     if (primary === undefined) return { commitTs: undefined, path: "none" };
-    run = new CommitState(committerOptionsOf(source, {
+    commitState = new CommitState(toCommitterOptions(context, {
       mutations: [primary],
       primary: primary.key,
       canUseAsyncCommit: false,
@@ -92,22 +92,29 @@ async function commitFlushed(
       lockInserts: undefined,
       validate: undefined,
     }));
-    source.onRun(run);
-    run.raiseMinCommitTs(reads.newestTs + 1n);
+    context.onStart(commitState);
+    commitState.raiseMinCommitTs(reads.maxReadTs + 1n);
     settings.details?.addMutations(pipeline.keyCount, pipeline.sizeBytes);
-    const commitTs = await commitPipelined(run, pipeline, operation);
-    emitCommit(run, operation, { ...sizeOf(pipeline), error: undefined });
-    invokeCallback(txn, onCommit, commitInfoOf(run, { commitTs, error: undefined }));
+    const commitTs = await commitPipelined(commitState, pipeline, operation);
+    emitCommit(commitState, operation, { ...sizeOf(pipeline), error: undefined });
+    invokeCallback(txn, onCommit, toCommitInfo(commitState, { commitTs, error: undefined }));
     return withJson({ commitTs, path: "2pc" });
   } catch (error) {
     const failure = { commitTs: undefined, error };
-    if (run !== undefined) emitCommit(run, operation, { ...sizeOf(pipeline), error });
-    invokeCallback(txn, onCommit, run === undefined ? flushInfoOf(txn, failure) : commitInfoOf(run, failure));
+    if (commitState !== undefined) emitCommit(commitState, operation, { ...sizeOf(pipeline), error });
+    invokeCallback(
+      txn,
+      onCommit,
+      commitState === undefined ? flushFailureInfo(txn, failure) : toCommitInfo(commitState, failure),
+    );
     throw error;
   }
 }
 
-function countOf(mutations: readonly CommitMutation[], expected: CommitMutation["assertion"]): number {
+function countAssertions(
+  mutations: readonly CommitMutation[],
+  expected: CommitMutation["assertion"],
+): number {
   return mutations.reduce((count, { assertion }) => assertion === expected ? count + 1 : count, 0);
 }
 
@@ -116,7 +123,7 @@ function sizeOf({ keyCount, sizeBytes }: Pipeline): { readonly keys: number; rea
 }
 
 function emitCommit(
-  run: CommitState,
+  commitState: CommitState,
   operation: Operation,
   { error, keys, sizeBytes }: {
     readonly error: unknown;
@@ -124,10 +131,10 @@ function emitCommit(
     readonly sizeBytes: number;
   },
 ): void {
-  const { txn: { startTs, session }, mutations, canUseOnePc } = run.options;
+  const { txn: { startTs, session }, mutations, canUseOnePc } = commitState.options;
   const { observe } = session.settings;
   if (observe === noopObserver) return;
-  const { path, regions, lag } = run;
+  const { path, regions, lag } = commitState;
   observe({
     type: "commit",
     startTs,
@@ -137,7 +144,7 @@ function emitCommit(
     keys,
     sizeBytes,
     regions,
-    asserted: [countOf(mutations, "exists"), countOf(mutations, "not-exists")],
+    asserted: [countAssertions(mutations, "exists"), countAssertions(mutations, "not-exists")],
     waits: operation.causes,
     lagMs: lag?.waitedMs,
     lagRetries: lag?.retries,
@@ -145,7 +152,7 @@ function emitCommit(
 }
 
 /** The `onCommit` argument when the final flush fails. */
-function flushInfoOf(
+function flushFailureInfo(
   { startTs }: TransactionData["txn"],
   outcome: Pick<CommitInfo, "commitTs" | "error">,
 ): CommitInfo {
@@ -159,19 +166,19 @@ function flushInfoOf(
   });
 }
 
-function committerOptionsOf(
-  { data, commitWait, keepAlive }: CommitSource,
+function toCommitterOptions(
+  { data, commitWait, keepAlive }: CommitContext,
   plan: TxnCommitPlan,
   isContended?: boolean,
 ): CommitterOptions {
-  const { txn, settings, locks, reads, commitsLocked } = data;
-  const { isCausal, acceptsCommitTs, checkSchema, failsOnLock, yieldsToLocks, assertionLevel } = settings;
+  const { txn, settings, locks, reads, locksWrites } = data;
+  const { isCausal, acceptsCommitTs, checkSchema, noWait, abortOnLockWait, assertionLevel } = settings;
   return {
     ...YOUNG,
     txn,
     ...plan,
-    isPessimistic: commitsLocked,
-    forUpdateTs: commitsLocked ? locks.forUpdateTs : 0n,
+    isPessimistic: locksWrites,
+    forUpdateTs: locksWrites ? locks.forUpdateTs : 0n,
     readTs: reads.ts,
     held: locks.held,
     assertionLevel,
@@ -179,24 +186,24 @@ function committerOptionsOf(
     commitWait,
     acceptsCommitTs,
     checkSchema,
-    failsOnLock,
-    yieldsToLocks,
+    noWait,
+    abortOnLockWait,
     isContended,
     keepAlive: (options) => keepAlive(plan.primary, options),
   };
 }
 
-function commitInfoOf(
-  run: CommitState,
+function toCommitInfo(
+  commitState: CommitState,
   { commitTs, error }: Pick<CommitInfo, "commitTs" | "error">,
 ): CommitInfo {
-  const { txn, canUseAsyncCommit, canUseOnePc } = run.options;
-  const { path, lag } = run;
+  const { txn, canUseAsyncCommit, canUseOnePc } = commitState.options;
+  const { path, lag } = commitState;
   return withJson({
     startTs: txn.startTs,
     commitTs,
     path,
-    hasAsyncFallback: canUseAsyncCommit && !run.usesAsyncCommit,
+    hasAsyncFallback: canUseAsyncCommit && !commitState.usesAsyncCommit,
     hasOnePcFallback: canUseOnePc && path !== "1pc",
     lag,
     error,
@@ -207,7 +214,7 @@ function commitInfoOf(
  * Commits under the client's local latches, if enabled. A transaction with pessimistic locks skips them,
  * since its locks already exclude other writers.
  */
-async function commitLatched(
+async function commitWithLatches(
   data: TransactionData,
   { mutations, operation }: {
     readonly mutations: readonly CommitMutation[];
@@ -217,11 +224,11 @@ async function commitLatched(
 ): Promise<CommitResult> {
   const { session, startTs } = data.txn;
   const { latches, closing, settings } = session;
-  if (latches === undefined || data.commitsLocked) return await commit();
+  if (latches === undefined || data.locksWrites) return await commit();
   const { details } = data.settings;
   const { observe, environment: { clock } } = settings;
   const startedAt = clock.now();
-  const latchGuard = await measured(
+  const latchGuard = await measureStep(
     { details, session },
     { step: "latch" },
     () =>

@@ -23,15 +23,15 @@ import type { CommitState, CommitWait } from "../commit/run.ts";
 import { invokeCallback, type TxnContext } from "../identity.ts";
 import { Heartbeat } from "../heartbeat.ts";
 import type { FlagChange } from "../buffer/key_flags.ts";
-import { measured } from "./measured.ts";
+import { measureStep } from "./measured.ts";
 import { type HeldLock, PessimisticLocks } from "../pessimistic/pessimistic.ts";
 import type { Pipeline } from "../pipelined/pipeline.ts";
-import type { Pipelining } from "../pipelined/source.ts";
+import type { PipelineFactory } from "../pipelined/source.ts";
 import { ReadSet } from "../serializable/read_set.ts";
 import type { ValidationSource } from "../serializable/validation.ts";
 import * as states from "./state.ts";
 import { notActiveError, type TransactionState } from "./state.ts";
-import { type CommitSource, commitWrites } from "./commit.ts";
+import { type CommitContext, commitWrites } from "./commit.ts";
 import type { AttemptHooks, CommitResult, TransactionData } from "./data.ts";
 import type { TransactionStep } from "./details.ts";
 import { lockAhead } from "../contention/lock_ahead.ts";
@@ -47,7 +47,7 @@ export interface TransactionCoreOptions {
   readonly defaults: CallOptions;
   readonly snapshotAt: (ts: Timestamp) => SnapshotSource;
   readonly validationSource: ValidationSource;
-  readonly pipelining: Pipelining | undefined;
+  readonly pipelining: PipelineFactory | undefined;
   readonly hooks?: AttemptHooks | undefined;
 }
 
@@ -64,10 +64,10 @@ export class TransactionCore implements TransactionData {
   readonly #heartbeat: Heartbeat;
   readonly #defaults: CallOptions;
   /** Aborted when the transaction ends. Created lazily by the first async call. */
-  #ended: AbortController | undefined;
+  #abortController: AbortController | undefined;
   readonly #calls = new TransactionCalls();
   #state: TransactionState = states.active();
-  #run: CommitState | undefined;
+  #commitState: CommitState | undefined;
   #guards: WriteGuards | undefined;
   /** Unsubscribes from the client's `closing` signal. */
   #removeCloseListener: (() => void) | undefined;
@@ -89,7 +89,7 @@ export class TransactionCore implements TransactionData {
     const { limits, onMemoryChange } = settings;
     this.buffer = new WriteBuffer({
       ...limits,
-      advice: adviceFor(settings),
+      hint: bufferFullHint(settings),
       onMemoryChange: onMemoryChange &&
         (() => invokeCallback(txn, { name: "onMemoryChange", callback: onMemoryChange }, this.memoryBytes)),
     });
@@ -98,7 +98,7 @@ export class TransactionCore implements TransactionData {
     this.locks = new PessimisticLocks({
       txn,
       heartbeat: this.#heartbeat,
-      onHeld: (key, lock) => this.buffer.updateFlags(key, flagsOf(lock)),
+      onHeld: (key, lock) => this.buffer.updateFlags(key, lockFlagChanges(lock)),
     });
     this.reads = new TransactionReads({
       ...YOUNG,
@@ -120,7 +120,7 @@ export class TransactionCore implements TransactionData {
     return this.#state;
   }
 
-  get commitsLocked(): boolean {
+  get locksWrites(): boolean {
     return this.settings.isPessimistic || this.reads.ts !== this.txn.startTs;
   }
 
@@ -158,9 +158,9 @@ export class TransactionCore implements TransactionData {
   /** Call defaults, with a signal that aborts when the transaction or the current statement ends. */
   get defaults(): CallOptions {
     const { signal, timeoutMs } = this.#defaults;
-    const { signal: end } = this.#ended ??= new AbortController();
-    const ended = anySignal(end, this.reads.statement?.ended);
-    return { timeoutMs, signal: anySignal(signal, ended) };
+    const { signal: txnSignal } = this.#abortController ??= new AbortController();
+    const endSignal = anySignal(txnSignal, this.reads.statement?.signal);
+    return { timeoutMs, signal: anySignal(signal, endSignal) };
   }
 
   /** Tracks an async call. Commit is rejected while it is in flight. */
@@ -173,7 +173,7 @@ export class TransactionCore implements TransactionData {
    * of it is reachable. Otherwise the heartbeat would keep its locks alive for a day. Pessimistic
    * transactions are not rolled back, because an application may open one only to hold its locks.
    */
-  endAfter(handle: object): void {
+  rollBackOnGc(handle: object): void {
     const { pipeline, txn: { startTs, session } } = this;
     if (pipeline === undefined) return;
     const { environment: { clock }, observe } = session.settings;
@@ -203,7 +203,7 @@ export class TransactionCore implements TransactionData {
   /** Runs a foreground step and records its duration in `details`. */
   measured<T>(step: TransactionStep, operation: Operation, work: () => Promise<T>): Promise<T> {
     const { details } = this.settings;
-    return measured({ details, session: this.txn.session }, { ...YOUNG, step, operation }, work);
+    return measureStep({ details, session: this.txn.session }, { ...YOUNG, step, operation }, work);
   }
 
   /** Locks keys before the first read, and then advances the read timestamp to a new one from PD. */
@@ -248,11 +248,11 @@ export class TransactionCore implements TransactionData {
     await (this.#commitResult ??
       this.#startCommit((work) => {
         const commit = () => work(operation);
-        const inSpan = spanFor(this.txn.session, "txn.commit");
+        const runInSpan = spanFor(this.txn.session, "txn.commit");
         return observeCall(
           this.txn.session,
           "txn.commit",
-          inSpan === undefined ? commit : () => inSpan(commit),
+          runInSpan === undefined ? commit : () => runInSpan(commit),
         );
       }));
   }
@@ -291,7 +291,7 @@ export class TransactionCore implements TransactionData {
     if (this.#state.name !== "active") return;
     this.#transition(states.rollingBack(reason));
     this.#end();
-    this.pipeline?.undo();
+    this.pipeline?.rollBack();
     if (this.#needsCleanup) {
       startInBackground(this.txn, { kind: "release", budgetMs: ROLLBACK_TIMEOUT_MS }, async (operation) => {
         await this.#calls.settled();
@@ -317,9 +317,9 @@ export class TransactionCore implements TransactionData {
     if (this.#state.name !== "active") return Promise.reject(notActiveError("commit", this.#state));
     const { names } = this.#calls;
     if (names.length > 0) {
-      const pending = names.map((name) => `"${name}"`).join(", ");
+      const pendingNames = names.map((name) => `"${name}"`).join(", ");
       return Promise.reject(
-        new TikvError("misuse", `Cannot commit: ${pending} is still running; await every call first`),
+        new TikvError("misuse", `Cannot commit: ${pendingNames} is still running; await every call first`),
       );
     }
     this.#transition(states.committing());
@@ -330,12 +330,12 @@ export class TransactionCore implements TransactionData {
     run: (work: (operation: Operation) => Promise<CommitResult>) => Promise<CommitResult>,
   ): Promise<CommitResult> {
     try {
-      const source: CommitSource = {
+      const source: CommitContext = {
         ...YOUNG,
         data: this,
         commitWait: this.#commitWait,
         keepAlive: (primary, options) => this.#heartbeat.start(primary, options),
-        onRun: (commitRun) => this.#run = commitRun,
+        onStart: (commitState) => this.#commitState = commitState,
       };
       const result = await run((operation) =>
         this.measured("commit", operation, () => commitWrites(source, operation))
@@ -343,18 +343,20 @@ export class TransactionCore implements TransactionData {
       this.#transition(states.committed(result.commitTs));
       return result;
     } catch (error) {
-      if (this.#run?.undeterminedError !== undefined && error === this.#run.undeterminedError) {
+      if (
+        this.#commitState?.undeterminedError !== undefined && error === this.#commitState.undeterminedError
+      ) {
         this.#transition(states.undetermined(error));
         // PessimisticRollback does not affect prewritten locks, so it is safe here. It removes the remaining
         // pessimistic locks, which would block others until their TTL expires. A prewrite still in flight can
         // succeed without its pessimistic lock, if the key has no newer write.
         this.locks.rollBackInBackground("committed");
-        this.#resolveUndetermined(this.#run.options.primary);
+        this.#resolveUndetermined(this.#commitState.options.primary);
       } else {
         this.#transition(states.rollingBack(error));
-        this.pipeline?.undo();
+        this.pipeline?.rollBack();
         // Once started, the committer rolls back its own mutations.
-        if (this.#run === undefined) this.locks.rollBackInBackground("undone");
+        if (this.#commitState === undefined) this.locks.rollBackInBackground("undone");
         else this.locks.rollBackUndetermined("undone");
         this.#transition(states.rolledBack(error));
       }
@@ -371,9 +373,9 @@ export class TransactionCore implements TransactionData {
   #resolveUndetermined(primary: Uint8Array): void {
     const { settings: { environment: { clock } }, closing } = this.txn.session;
     if (closing.aborted) return;
-    const stopListening = onAborted(closing, () => timer.cancel());
+    const removeCloseListener = onAborted(closing, () => timer.cancel());
     const timer = clock.timer(RESOLVE_DELAY_MS, () => {
-      stopListening();
+      removeCloseListener();
       void startInBackground(
         this.txn,
         { kind: "clean-up", budgetMs: ROLLBACK_TIMEOUT_MS },
@@ -389,7 +391,7 @@ export class TransactionCore implements TransactionData {
     reason: unknown,
   ): Promise<void> {
     this.#end();
-    this.pipeline?.undo();
+    this.pipeline?.rollBack();
     if (this.#needsCleanup) {
       try {
         // Wait for in-flight lock requests, so that their locks are released too.
@@ -425,7 +427,7 @@ export class TransactionCore implements TransactionData {
     this.pipeline?.stop();
     this.#calls.detach();
     // Constructing an error is expensive, so use a shared one if no call is in flight to receive it.
-    this.#ended?.abort(this.#calls.isIdle ? END_REASON : notActiveError("go on", this.#state));
+    this.#abortController?.abort(this.#calls.isIdle ? END_REASON : notActiveError("go on", this.#state));
     // Free the values, in case the caller keeps a reference to the finished transaction.
     this.buffer.discardValues();
     this.#guards = undefined;
@@ -433,14 +435,17 @@ export class TransactionCore implements TransactionData {
     this.#removeCloseListener?.();
   }
 
-  #newPipeline(pipelining: Pipelining | undefined, snapshot: () => SnapshotSource): Pipeline | undefined {
-    const { pipelined, failsOnLock, assertionLevel, onMemoryChange } = this.settings;
+  #newPipeline(
+    pipelining: PipelineFactory | undefined,
+    snapshot: () => SnapshotSource,
+  ): Pipeline | undefined {
+    const { pipelined, noWait, assertionLevel, onMemoryChange } = this.settings;
     if (pipelined === undefined) return undefined;
     return pipelining?.create({
       txn: this.txn,
       settings: pipelined,
       buffer: this.buffer,
-      failsOnLock,
+      noWait,
       assertionLevel,
       beforeFlush: (writes, operation) => this.#guards?.check(writes, snapshot(), operation),
       onStart: () => this.#rollBackOnClose(),
@@ -466,12 +471,12 @@ export class TransactionCore implements TransactionData {
 }
 
 /** The hint in the error for a full buffer. */
-function adviceFor({ pipelined, isPessimistic }: TxnSettings): string | undefined {
+function bufferFullHint({ pipelined, isPessimistic }: TxnSettings): string | undefined {
   if (pipelined !== undefined) return "await txn.ready() between writes to let the buffer drain";
   return isPessimistic ? undefined : "{ pipelined: true } allows larger transactions";
 }
 
-function flagsOf({ exists, isShared }: HeldLock): FlagChange[] {
+function lockFlagChanges({ exists, isShared }: HeldLock): FlagChange[] {
   const flags: FlagChange[] = [isShared ? "locked-in-share-mode" : "locked"];
   if (exists !== undefined) flags.push(exists ? "locked-value-exists" : "locked-value-missing");
   return flags;
@@ -483,7 +488,7 @@ export interface TrackedCall {
   /** Whether it runs a user callback, which cannot be cancelled. */
   readonly isUser?: boolean | undefined;
   /** The names of its nested calls. */
-  readonly parts?: readonly string[] | undefined;
+  readonly nested?: readonly string[] | undefined;
 }
 
 interface RunningCall extends TrackedCall {
@@ -504,7 +509,7 @@ class TransactionCalls {
   /** The distinct names of the in-flight calls, excluding nested calls. */
   get names(): readonly string[] {
     const names = new Set(Array.from(this.#running, ({ name }) => name));
-    for (const { parts = [] } of this.#running) for (const part of parts) names.delete(part);
+    for (const { nested = [] } of this.#running) for (const nestedName of nested) names.delete(nestedName);
     return [...names];
   }
 

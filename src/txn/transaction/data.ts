@@ -31,7 +31,7 @@ export interface TransactionData {
   /** Set for attempts of `client.transaction()` that can queue for contended keys. */
   readonly hooks: AttemptHooks | undefined;
   /** Whether the written keys are pessimistically locked before prewrite. */
-  readonly commitsLocked: boolean;
+  readonly locksWrites: boolean;
   /** Throws `misuse` once commit or rollback has started. */
   assertActive(action: string): void;
 }

@@ -11,7 +11,7 @@ import {
   formatList,
   formatMs,
   ReadDetails,
-  sumOf,
+  sumFields,
   type TimeStats,
   type UnitStats,
 } from "../snapshot/read_details.ts";
@@ -101,7 +101,7 @@ export class TransactionDetails {
   readonly #steps = new Map<TransactionStep, StepStats>();
   /** Reused for the backoffs, locks and server timings of writes. */
   readonly #writes = new ReadDetails();
-  #writeTime: WriteTime = NO_WRITE_TIME;
+  #writeTime: WriteTime = ZERO_WRITE_TIME;
   #attempts = 0;
   #writtenKeys = 0;
   #writtenBytes = 0;
@@ -179,7 +179,7 @@ export class TransactionDetails {
     this.reads.merge(other.reads);
     this.#writes.merge(other.#writes);
     for (const [name, counters] of other.#requests) {
-      const target = this.#countersOf(name);
+      const target = this.#getOrCreateCounters(name);
       target.count += counters.count;
       target.totalMs += counters.totalMs;
       target.busyMs += counters.busyMs;
@@ -187,7 +187,7 @@ export class TransactionDetails {
       if (counters.slowest.ms >= target.slowest.ms) target.slowest = counters.slowest;
     }
     for (const [step, { count, totalMs }] of other.#steps) this.#addStep(step, count, totalMs);
-    this.#writeTime = sumOf(this.#writeTime, other.#writeTime);
+    this.#writeTime = sumFields(this.#writeTime, other.#writeTime);
     this.#attempts += other.#attempts;
     this.#writtenKeys += other.#writtenKeys;
     this.#writtenBytes += other.#writtenBytes;
@@ -274,7 +274,7 @@ export class TransactionDetails {
       readonly now: () => number;
     },
   ): (response: (Partial<DetailedResponse> & MeasuredResponse) | undefined) => void {
-    const counters = this.#countersOf(name);
+    const counters = this.#getOrCreateCounters(name);
     const sentAt = now();
     if (counters.inFlight++ === 0) counters.busySince = sentAt;
     return (response) => {
@@ -288,15 +288,15 @@ export class TransactionDetails {
       const details = response && execDetailsOf(response);
       if (details === undefined) return;
       this.#writes.addReply(name, { attempts: 1, durationMs: ms, reply: response });
-      this.#writeTime = sumOf(this.#writeTime, writeTimeOf(details));
+      this.#writeTime = sumFields(this.#writeTime, toWriteTime(details));
     };
   }
 
-  #countersOf(name: string): RequestCounters {
+  #getOrCreateCounters(name: string): RequestCounters {
     const existing = this.#requests.get(name);
     if (existing !== undefined) return existing;
     const slowest = { ms: 0, regionId: 0n, storeId: 0n };
-    const created = {
+    const counters = {
       count: 0,
       totalMs: 0,
       busyMs: 0,
@@ -305,8 +305,8 @@ export class TransactionDetails {
       inFlight: 0,
       busySince: 0,
     };
-    this.#requests.set(name, created);
-    return created;
+    this.#requests.set(name, counters);
+    return counters;
   }
 
   #addStep(step: TransactionStep, count: number, ms: number): void {
@@ -326,8 +326,8 @@ interface RequestCounters {
   busySince: number;
 }
 
-function writeTimeOf({ writeDetail: detail }: ExecDetailsV2): WriteTime {
-  if (detail === undefined) return NO_WRITE_TIME;
+function toWriteTime({ writeDetail: detail }: ExecDetailsV2): WriteTime {
+  if (detail === undefined) return ZERO_WRITE_TIME;
   // Local persistence and replication run in parallel, so the slower one counts.
   const logNs = [detail.persistLogNanos, detail.commitLogNanos].reduce((a, b) => (a > b ? a : b));
   return {
@@ -344,7 +344,7 @@ function writeTimeOf({ writeDetail: detail }: ExecDetailsV2): WriteTime {
   };
 }
 
-const NO_WRITE_TIME: WriteTime = {
+const ZERO_WRITE_TIME: WriteTime = {
   latchMs: 0,
   lockWaitMs: 0,
   processMs: 0,

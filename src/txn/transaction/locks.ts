@@ -120,14 +120,14 @@ async function lockPessimistic(
     log.addKey({ key, exists, value: validationMode === "values" ? value : undefined, ts });
   }
   // Read the keys that were already locked; no other transaction can have written them since.
-  const alreadyLocked = resultKind === "nothing" ? [] : keys.filter((key) => !result.has(key));
-  if (alreadyLocked.length > 0) {
-    const storedValues = await data.reads.batchGet(alreadyLocked, {
+  const alreadyLockedKeys = resultKind === "nothing" ? [] : keys.filter((key) => !result.has(key));
+  if (alreadyLockedKeys.length > 0) {
+    const storedValues = await data.reads.batchGet(alreadyLockedKeys, {
       operation,
       writes: data.buffer,
       validates: validationMode,
     });
-    for (const key of alreadyLocked) {
+    for (const key of alreadyLockedKeys) {
       const value = storedValues.get(key);
       result.set(key, { exists: value !== undefined, value });
     }
@@ -142,15 +142,15 @@ function validationModeOf({ resultKind, isUnvalidated }: LockRequest): Validatio
 
 function applyBufferedWrites({ buffer }: Pick<TransactionData, "buffer">, result: KeyMap<LockedValue>): void {
   for (const key of result.keys()) {
-    const pending = buffer.get(key);
-    if (pending?.kind === "value") result.set(key, { exists: true, value: pending.value });
-    else if (pending?.kind === "tombstone") result.set(key, { exists: false, value: undefined });
+    const pendingWrite = buffer.get(key);
+    if (pendingWrite?.kind === "value") result.set(key, { exists: true, value: pendingWrite.value });
+    else if (pendingWrite?.kind === "tombstone") result.set(key, { exists: false, value: undefined });
   }
 }
 
 function isWritten({ buffer }: Pick<TransactionData, "buffer">, key: Uint8Array): boolean {
-  const pending = buffer.get(key);
-  return pending !== undefined && pending.kind !== "lock-only";
+  const pendingWrite = buffer.get(key);
+  return pendingWrite !== undefined && pendingWrite.kind !== "lock-only";
 }
 
 function isInsert({ buffer }: Pick<TransactionData, "buffer">, key: Uint8Array): boolean {

@@ -12,24 +12,24 @@ import type { TransactionDetails, TransactionStep } from "./details.ts";
 import type { TxnSession } from "../session.ts";
 
 /** Wraps a session to record its requests and TSO waits. */
-export function measuredSession(session: TxnSession, details: TransactionDetails): TxnSession {
+export function instrumentSession(session: TxnSession, details: TransactionDetails): TxnSession {
   const { routing, oracle, settings } = session;
   const now = (): number => settings.environment.clock.now();
   return {
     ...session,
-    routing: { ...routing, sender: measuredSender(routing.sender, { details, now }) },
+    routing: { ...routing, sender: instrumentSender(routing.sender, { details, now }) },
     oracle: {
       get latest() {
         return oracle.latest;
       },
       timestamp: (operation) =>
-        measured({ details, session }, { step: "timestamp" }, () => oracle.timestamp(operation)),
+        measureStep({ details, session }, { step: "timestamp" }, () => oracle.timestamp(operation)),
     },
   };
 }
 
 /** Wraps the lock resolver to record the number of locks and the time spent on them. */
-export function measuredLocks(
+export function instrumentLockResolver(
   locks: WriteLockResolver,
   { session, details }: { readonly session: TxnSession; readonly details: TransactionDetails },
 ): WriteLockResolver {
@@ -54,7 +54,7 @@ export interface MeasuredStep {
 }
 
 /** Runs a foreground step and records its duration. */
-export async function measured<T>(
+export async function measureStep<T>(
   { details, session }: {
     readonly details: TransactionDetails | undefined;
     readonly session: Pick<TxnSession, "settings">;
@@ -73,7 +73,7 @@ export async function measured<T>(
   }
 }
 
-function measuredSender(
+function instrumentSender(
   sender: RequestSender,
   { details, now }: { readonly details: TransactionDetails; readonly now: () => number },
 ): RequestSender {

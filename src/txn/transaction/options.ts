@@ -10,21 +10,21 @@ import type { BufferLimits } from "../buffer/buffer_limits.ts";
 import type { BackgroundTask } from "../identity.ts";
 import {
   type CheckedContext,
-  commonFields,
   CONTEXT_FIELDS,
   type ContextOptions,
   omitIfDefault,
+  pickContextOptions,
 } from "../context_options.ts";
 import type { RangeLockRole } from "../serializable/range_queue.ts";
 import type { TransactionDetails } from "./details.ts";
 import { checkPipelined, type PipelinedOptions, type PipelinedSettings } from "../pipelined/options.ts";
 import type { CommitLag, CommitPath, CommitWait } from "../commit/run.ts";
 import {
-  type CheckedRoute,
+  type CheckedReplicaOptions,
+  createReplicaPolicy,
+  REPLICA_READ_FIELDS,
+  type ReplicaPolicy,
   type ReplicaReadOptions,
-  ROUTE_FIELDS,
-  type Routes,
-  routesOf,
 } from "../snapshot/read_route.ts";
 
 /** The information passed to `onCommit`. */
@@ -253,7 +253,7 @@ export interface TransactionOptions extends Omit<BeginOptions, "startTs"> {
 }
 
 /** Options whose validated type differs from the default mapping of {@linkcode schema.Checked}. */
-interface ConvertedBeginOptions extends schema.Call, CheckedRoute, CheckedContext {
+interface ConvertedBeginOptions extends schema.Call, CheckedReplicaOptions, CheckedContext {
   mode: BeginOptions["mode"];
   isolation: BeginOptions["isolation"];
   /** Undefined unless the transaction is pipelined. */
@@ -272,16 +272,16 @@ export interface TxnSettings extends ValidatedBeginOptions {
   readonly isPessimistic: boolean;
   readonly isSerializable: boolean;
   readonly isCausal: boolean;
-  readonly failsOnLock: boolean;
+  readonly noWait: boolean;
   readonly assertionLevel: AssertionLevel;
-  /** Fail the prewrite instead of waiting for a lock; see {@linkcode CommitterOptions.yieldsToLocks}. */
-  readonly yieldsToLocks?: boolean | undefined;
+  /** Fail the prewrite instead of waiting for a lock; see {@linkcode CommitterOptions.abortOnLockWait}. */
+  readonly abortOnLockWait?: boolean | undefined;
   readonly rangeLockRole?: RangeLockRole | undefined;
   readonly context: ContextFields | undefined;
   /** Context fields of write requests, which add `diskFullOpt` and `txnSource`. */
   readonly writeContext: ContextFields | undefined;
   /** Undefined if all reads go to the leader. */
-  readonly routes: Routes | undefined;
+  readonly routes: ReplicaPolicy | undefined;
   readonly limits: BufferLimits;
 }
 
@@ -298,8 +298,8 @@ export function checkTransactionOptions(
   return withDerivedSettings(TRANSACTION_OPTIONS_SCHEMA.read(OPTIONS_LABEL, options), client);
 }
 
-export function checkCommitWait(wait: CommitWaitOptions): CommitWait {
-  return COMMIT_WAIT_SCHEMA.check("commitWait", wait);
+export function checkCommitWait(commitWait: CommitWaitOptions): CommitWait {
+  return COMMIT_WAIT_SCHEMA.check("commitWait", commitWait);
 }
 
 function withDerivedSettings<
@@ -310,18 +310,18 @@ function withDerivedSettings<
 ): T & TxnSettings {
   const { startTs, pipelined, maxEntryBytes = client.maxEntryBytes, maxTotalBytes, maxKeys } = checked;
   const isSerializable = (checked.isolation ?? client.isolation) === "serializable";
-  if (pipelined !== undefined) assertPipelined(checked);
+  if (pipelined !== undefined) assertPipelineCompatible(checked);
   if (pipelined !== undefined && isSerializable) {
     throw new TypeError('Cannot use "pipelined" in a serializable transaction: pass isolation: "snapshot"');
   }
-  const fields: ContextFields = { ...commonFields(checked), syncLog: checked.syncLog };
+  const fields: ContextFields = { ...pickContextOptions(checked), syncLog: checked.syncLog };
   return {
     ...checked,
     startTs,
     isPessimistic: checked.mode === "pessimistic",
     isSerializable,
     isCausal: checked.causalConsistency,
-    failsOnLock: checked.onLock === "conflict",
+    noWait: checked.onLock === "conflict",
     assertionLevel: checked.assertions,
     context: omitIfDefault(fields),
     writeContext: omitIfDefault({
@@ -330,13 +330,13 @@ function withDerivedSettings<
       txnSource: checked.txnSource,
       requestSource: fields.requestSource ?? (pipelined && PIPELINED_SOURCE),
     }),
-    routes: routesOf(checked, { isStale: false, labels: client.labels }),
+    routes: createReplicaPolicy(checked, { isStale: false, labels: client.labels }),
     limits: { maxEntryBytes, maxTotalBytes, maxKeys },
   };
 }
 
 /** Rejects options that are incompatible with `pipelined`. */
-function assertPipelined(
+function assertPipelineCompatible(
   { mode, startTs, filter, commit }: Pick<BeginOptions, "mode" | "startTs" | "filter" | "commit">,
 ): void {
   const conflict = mode === "pessimistic"
@@ -373,7 +373,7 @@ const DISK_FULL_OPTIONS = { "reject": 0, "refuse": 0, "write-almost-full": 1, "w
 /** The schema fields shared by `begin()` and `transaction()`. */
 const COMMON_FIELDS: schema.Fields<Omit<BeginOptions, "startTs">, ValidatedBeginOptions> = {
   ...schema.CALL,
-  ...ROUTE_FIELDS,
+  ...REPLICA_READ_FIELDS,
   ...CONTEXT_FIELDS,
   mode: schema.oneOf("optimistic", "pessimistic").orNull(),
   isolation: schema.oneOf("snapshot", "serializable"),

@@ -14,7 +14,7 @@ import { AssertionFailedError, KeyExistsError, LockWaitTimeoutError, TikvError }
 import { type Timestamp, timestampOf } from "../../types.ts";
 import type { BufferEntry } from "../buffer/buffer_store.ts";
 import { COMMIT_LIMITS } from "../commit/limits.ts";
-import { conflictWithLock } from "../locks/write_error.ts";
+import { lockConflictError } from "../locks/write_error.ts";
 import { hasFlag, KEY_FLAG } from "../buffer/key_flags.ts";
 import {
   assertionOf,
@@ -22,7 +22,7 @@ import {
   type CommitMutation,
   type CommitterOptions,
   type CommitVersionstamp,
-  opOf,
+  mutationOpOf,
   pessimisticActionOf,
   sizeOfMutation,
 } from "../commit/run.ts";
@@ -31,7 +31,7 @@ import type { LockCallOptions, LockTarget } from "../pessimistic/pessimistic_req
 import { MAX_LOCK_WAIT_MS, validate } from "../serializable/validation.ts";
 import type { TransactionData } from "./data.ts";
 import { VERSIONSTAMP_BYTES } from "../buffer/undo_log.ts";
-import { measured } from "./measured.ts";
+import { measureStep } from "./measured.ts";
 import { rangesWrittenTo } from "../serializable/range_queue.ts";
 import type { Reads, ReadSet } from "../serializable/read_set.ts";
 
@@ -60,7 +60,7 @@ export interface TxnCommitPlan {
  * startTs, which would miss writes between readTs and startTs. If readTs < startTs, these mutations therefore
  * use DO_CONSTRAINT_CHECK, like lazy inserts.
  */
-export async function planOf(
+export async function planCommit(
   data: TransactionData,
   operation: Operation,
   { isContended }: Pick<CommitterOptions, "isContended"> = {},
@@ -71,22 +71,22 @@ export async function planOf(
     data.locks.assertAlive();
     return undefined;
   }
-  const filtered = filteredKeys(data);
+  const excludedKeys = applyFilter(data);
   if (!isPessimistic && data.buffer.keyCount === 0) return undefined;
   adoptLocks(data);
-  const lockedAtCommit = data.commitsLocked
-    ? await lockUnlockedKeys(data, { filtered, operation, isContended })
+  const lockedAtCommit = data.locksWrites
+    ? await lockUnlockedKeys(data, { excludedKeys, operation, isContended })
     : undefined;
   const mutations: CommitMutation[] = [];
   let stashedError: TikvError | undefined;
   const timeSlicer = new TimeSlicer(operation.deadline.clock);
   for (const entry of data.buffer.entries(ALL_KEYS, { lockOnly: true })) {
     if (timeSlicer.isExpired()) await timeSlicer.next();
-    const mutation = mutationOf(data, entry, { filtered, lockedAtCommit });
+    const mutation = toMutation(data, entry, { excludedKeys, lockedAtCommit });
     if (mutation === undefined) continue;
     assertAllowed(data, mutation);
     mutations.push(mutation);
-    stashedError ??= assertionErrorOf(data, mutation);
+    stashedError ??= checkAssertion(data, mutation);
   }
   // Computed before versionstamped writes are added: their keys are unique, so no other transaction holds a
   // lock on them.
@@ -105,7 +105,7 @@ export async function planOf(
   const isShared = mutations.some(({ op }) => op === "shared-lock");
   // A commit that may still be rejected after prewrite needs 2PC: 1PC and async commit are decided by the
   // prewrite.
-  const validate = validatorOf(data, mutations);
+  const validate = createValidator(data, mutations);
   const canCommitInPrewrite = !isShared && acceptsCommitTs === undefined && stashedError === undefined &&
     validate === undefined;
   // Async commit cannot be used with CheckNotExists. A failed check leaves no record, so recovery would find
@@ -117,8 +117,8 @@ export async function planOf(
   // Readers also block on async commit locks. If the prewrite may wait for a lock, use 2PC, where readers can
   // push min_commit_ts instead.
   const mayWait = waitMs > 0 && mutations.length > 1 && hasLazyInsert;
-  const primary = primaryOf(data, mutations);
-  if (data.commitsLocked) data.locks.usePrimary(primary);
+  const primary = choosePrimary(data, mutations);
+  if (data.locksWrites) data.locks.usePrimary(primary);
   return {
     ...YOUNG,
     mutations,
@@ -129,7 +129,7 @@ export async function planOf(
     stashedError,
     validate,
     stamp: versionstamped?.stamp,
-    lockInserts: data.commitsLocked
+    lockInserts: data.locksWrites
       ? (keys, batchOperation) => lockLazyInserts(data, { keys, waitMs }, batchOperation)
       : undefined,
   };
@@ -140,20 +140,20 @@ function hasWrites({ buffer }: Pick<TransactionData, "buffer">): boolean {
 }
 
 /** Returns the keys that the `filter` option excludes. Calls it once per key. */
-function filteredKeys(data: TransactionData): KeySet | undefined {
+function applyFilter(data: TransactionData): KeySet | undefined {
   const { filter } = data.settings;
   if (filter === undefined) return undefined;
-  const filtered = new KeySet();
+  const excludedKeys = new KeySet();
   for (const { key, flags, write } of data.buffer.entries()) {
-    const isKept = filter({
+    const isIncluded = filter({
       key: copyBytes(key),
       value: write.kind === "value" ? copyBytes(write.value) : undefined,
       isInsert: hasFlag(flags, KEY_FLAG.presumeNotExists),
-      isLocked: lockOf(data, key, flags) !== "none",
+      isLocked: lockModeOf(data, key, flags) !== "none",
     });
-    if (!isKept) filtered.add(key);
+    if (!isIncluded) excludedKeys.add(key);
   }
-  return filtered;
+  return excludedKeys;
 }
 
 /**
@@ -176,19 +176,19 @@ async function lockLazyInserts(
     );
   } catch (error) {
     if (!(error instanceof LockWaitTimeoutError)) throw error;
-    throw conflictWithLock(txn, { key: error.key, lockVersion: error.lockTs });
+    throw lockConflictError(txn, { key: error.key, lockVersion: error.lockTs });
   }
 }
 
 interface CommitLockOptions extends Pick<CommitterOptions, "isContended"> {
-  readonly filtered: KeySet | undefined;
+  readonly excludedKeys: KeySet | undefined;
   readonly operation: Operation;
 }
 
 /** Locks the mutated keys that have no pessimistic lock yet, and returns them. */
 async function lockUnlockedKeys(
   data: TransactionData,
-  { filtered, operation, isContended }: CommitLockOptions,
+  { excludedKeys, operation, isContended }: CommitLockOptions,
 ): Promise<KeySet> {
   const { buffer, locks, reads, settings, txn } = data;
   const targets: LockTarget[] = [];
@@ -197,25 +197,25 @@ async function lockUnlockedKeys(
   for (const entry of buffer.entries(ALL_KEYS, { lockOnly: !settings.isPessimistic })) {
     if (timeSlicer.isExpired()) await timeSlicer.next();
     const { key, flags } = entry;
-    const bufferedKey = bufferedKeyOf(data, entry, filtered);
+    const bufferedKey = toBufferedKey(data, entry, excludedKeys);
     const shouldNotExist = isInsert(flags);
     // Keys without a mutation need no lock, nor do lazy inserts, which prewrite checks. An insert that was
     // later deleted still needs its existence check.
-    const needsLock = opOf(bufferedKey) !== undefined || (shouldNotExist && !bufferedKey.isFiltered);
+    const needsLock = mutationOpOf(bufferedKey) !== undefined || (shouldNotExist && !bufferedKey.isFiltered);
     // A lazy insert that is also flagged as locked is prewritten with DO_PESSIMISTIC_CHECK, which skips the
     // existence check. It therefore needs a lock request.
-    const isLazy = !reads.isPast && pessimisticActionOf(bufferedKey) === "constraint";
-    const held = locks.heldLock(key);
-    if (held === undefined && needsLock && !isLazy) targets.push({ key, shouldNotExist });
+    const isLazy = !reads.isHistorical && pessimisticActionOf(bufferedKey) === "constraint";
+    const heldLock = locks.heldLock(key);
+    if (heldLock === undefined && needsLock && !isLazy) targets.push({ key, shouldNotExist });
     // An optimistic insert reports an existing key at commit, even if `lockAhead()` has already locked the
     // key.
-    if (!settings.isPessimistic && shouldNotExist && !bufferedKey.isFiltered && held?.exists === true) {
+    if (!settings.isPessimistic && shouldNotExist && !bufferedKey.isFiltered && heldLock?.exists === true) {
       const value = entry.write.kind === "value" ? entry.write.value : undefined;
       throw new KeyExistsError(keyExistsMessage(key, txn.session.settings.revealKeys), { key, value });
     }
   }
-  const failsOnLock = isContended === true || (!settings.isPessimistic && settings.failsOnLock);
-  const options = { ...COMMIT_LOCK_OPTIONS, forUpdateTs: data.reads.ts, waitMs: failsOnLock ? 0 : Infinity };
+  const noWait = isContended === true || (!settings.isPessimistic && settings.noWait);
+  const options = { ...COMMIT_LOCK_OPTIONS, forUpdateTs: data.reads.ts, waitMs: noWait ? 0 : Infinity };
   try {
     let from = 0;
     do {
@@ -223,8 +223,8 @@ async function lockUnlockedKeys(
       from += LOCK_BATCH_KEYS;
     } while (from < targets.length);
   } catch (error) {
-    if (!failsOnLock || !(error instanceof LockWaitTimeoutError)) throw error;
-    throw conflictWithLock(txn, { key: error.key, lockVersion: error.lockTs });
+    if (!noWait || !(error instanceof LockWaitTimeoutError)) throw error;
+    throw lockConflictError(txn, { key: error.key, lockVersion: error.lockTs });
   }
   return new KeySet(targets.map(({ key }) => key));
 }
@@ -249,38 +249,42 @@ const COMMIT_LOCK_OPTIONS = {
   isFair: false,
 } as const satisfies LockCallOptions;
 
-function bufferedKeyOf(
+function toBufferedKey(
   data: TransactionData,
   { key, flags, write }: BufferEntry,
-  filtered: KeySet | undefined,
+  excludedKeys: KeySet | undefined,
 ): BufferedKey {
   return {
-    isPessimistic: data.commitsLocked,
+    isPessimistic: data.locksWrites,
     flags,
     write,
-    lock: lockOf(data, key, flags),
-    isFiltered: filtered?.has(key) === true,
+    lock: lockModeOf(data, key, flags),
+    isFiltered: excludedKeys?.has(key) === true,
   };
 }
 
-function lockOf({ settings, locks }: TransactionData, key: Uint8Array, flags: number): BufferedKey["lock"] {
+function lockModeOf(
+  { settings, locks }: TransactionData,
+  key: Uint8Array,
+  flags: number,
+): BufferedKey["lock"] {
   // An optimistic transaction only flags the key; the commit locks it.
   if (!settings.isPessimistic) return hasFlag(flags, KEY_FLAG.locked) ? "exclusive" : "none";
-  const held = locks.heldLock(key);
-  if (held === undefined) return "none";
-  return held.isShared ? "shared" : "exclusive";
+  const heldLock = locks.heldLock(key);
+  if (heldLock === undefined) return "none";
+  return heldLock.isShared ? "shared" : "exclusive";
 }
 
-function mutationOf(
+function toMutation(
   data: TransactionData,
   entry: BufferEntry,
-  { filtered, lockedAtCommit }: {
-    readonly filtered: KeySet | undefined;
+  { excludedKeys, lockedAtCommit }: {
+    readonly excludedKeys: KeySet | undefined;
     readonly lockedAtCommit: KeySet | undefined;
   },
 ): CommitMutation | undefined {
-  const bufferedKey = bufferedKeyOf(data, entry, filtered);
-  const op = opOf(bufferedKey);
+  const bufferedKey = toBufferedKey(data, entry, excludedKeys);
+  const op = mutationOpOf(bufferedKey);
   if (op === undefined) return undefined;
   const { key, flags, write } = entry;
   return {
@@ -288,7 +292,7 @@ function mutationOf(
     key,
     value: (op === "put" || op === "insert") && write.kind === "value" ? write.value : undefined,
     assertion: data.settings.assertionLevel === AssertionLevel.Off ? "none" : assertionOf(flags),
-    check: data.reads.isPast && lockedAtCommit?.has(key) === true
+    check: data.reads.isHistorical && lockedAtCommit?.has(key) === true
       ? "constraint"
       : pessimisticActionOf(bufferedKey),
   };
@@ -305,7 +309,7 @@ function assertAllowed({ locks, txn }: TransactionData, { op, key }: CommitMutat
 }
 
 /** Returns an error if the existence reported by a key's lock contradicts its assertion. */
-function assertionErrorOf(
+function checkAssertion(
   { locks, txn }: TransactionData,
   { key, assertion }: CommitMutation,
 ): TikvError | undefined {
@@ -328,7 +332,7 @@ function assertionErrorOf(
 /**
  * The primary must be prewritten with an exclusive lock, or CheckTxnStatus would not find the transaction.
  */
-function primaryOf({ locks }: TransactionData, mutations: readonly CommitMutation[]): Uint8Array {
+function choosePrimary({ locks }: TransactionData, mutations: readonly CommitMutation[]): Uint8Array {
   const { primary } = locks;
   const candidate = primary === undefined
     ? mutations.find(({ op }) => op !== "check-not-exists" && op !== "shared-lock")
@@ -348,15 +352,16 @@ function fitsAsyncCommit({ txn }: TransactionData, mutations: readonly CommitMut
   const { asyncMaxKeys, asyncMaxKeyBytes } = { ...COMMIT_LIMITS, ...txn.session.limits };
   if (mutations.length > asyncMaxKeys) return false;
   let keyBytes = 0;
-  let largestBytes = 0;
+  let maxMutationBytes = 0;
   for (const mutation of mutations) {
     keyBytes += mutation.key.length;
-    largestBytes = Math.max(largestBytes, sizeOfMutation(mutation));
+    maxMutationBytes = Math.max(maxMutationBytes, sizeOfMutation(mutation));
   }
   // The primary lock and its value must fit in one Raft entry.
   const { maxEntryBytes } = txn.session.settings;
   const lockBytes = PRIMARY_LOCK_BASE_BYTES + keyBytes + BYTES_PER_SECONDARY * mutations.length;
-  return keyBytes <= asyncMaxKeyBytes && largestBytes + Math.max(MIN_LOCK_BYTES, lockBytes) <= maxEntryBytes;
+  return keyBytes <= asyncMaxKeyBytes &&
+    maxMutationBytes + Math.max(MIN_LOCK_BYTES, lockBytes) <= maxEntryBytes;
 }
 
 /**
@@ -375,7 +380,7 @@ function fitsAsyncCommit({ txn }: TransactionData, mutations: readonly CommitMut
  * - In 2PC the owner checks each commit timestamp, including the new one after a reader's push.
  */
 export async function versionstampWrites(
-  { buffer, txn, commitsLocked }: TransactionData,
+  { buffer, txn, locksWrites }: TransactionData,
   operation: Operation,
 ): Promise<{ readonly stamp: CommitVersionstamp; readonly mutations: readonly CommitMutation[] }> {
   const writes = [...buffer.versionstamped];
@@ -383,23 +388,23 @@ export async function versionstampWrites(
     await operation.deadline.race(prepare(), "open the log");
   }
   const ts = await txn.session.oracle.timestamp(operation);
-  const deadlineOf = (windowMs: number): Timestamp => ts + timestampOf(BigInt(windowMs), 0n) as Timestamp;
+  const toDeadlineTs = (windowMs: number): Timestamp => ts + timestampOf(BigInt(windowMs), 0n) as Timestamp;
   const mutations = writes.map(({ prefix, value, windowMs }, index): CommitMutation => {
     const key = new Uint8Array(prefix.length + VERSIONSTAMP_BYTES);
     key.set(prefix);
     const suffix = new DataView(key.buffer, prefix.length);
-    suffix.setBigUint64(0, deadlineOf(windowMs));
+    suffix.setBigUint64(0, toDeadlineTs(windowMs));
     suffix.setUint32(8, index);
     // Use the constraint check, as for a lazy insert. Without it, a delayed pessimistic prewrite would ignore
     // the transaction's rollback record.
-    return { op: "insert", key, value, assertion: "none", check: commitsLocked ? "constraint" : "none" };
+    return { op: "insert", key, value, assertion: "none", check: locksWrites ? "constraint" : "none" };
   });
   const windowMs = writes.reduce((min, { windowMs }) => Math.min(min, windowMs), Infinity);
-  return { stamp: { ts, deadlineTs: deadlineOf(windowMs) }, mutations };
+  return { stamp: { ts, deadlineTs: toDeadlineTs(windowMs) }, mutations };
 }
 
 /** Returns the validation step of a commit; undefined if it needs none. */
-export function validatorOf(
+export function createValidator(
   data: TransactionData,
   mutations: readonly CommitMutation[],
 ): CommitterOptions["validate"] {
@@ -416,7 +421,7 @@ export function validatorOf(
     holdsSentinels: rangeLockRole === "holds",
   };
   return (ts, operation) =>
-    measured(
+    measureStep(
       { details, session: txn.session },
       { step: "validate" },
       () => validate(validation, ts, operation),
@@ -431,24 +436,24 @@ function unprotectedReads(
   const { buffer, locks, reads, txn } = data;
   // A key that was inserted and then deleted must be absent. The commit does not lock it, so validate it as a
   // read.
-  const addAbsent = (key: Uint8Array, ts: bigint): void =>
+  const addNotFoundRead = (key: Uint8Array, ts: bigint): void =>
     readSet.main.addKey({ key, exists: false, value: undefined, ts });
-  for (const { op, key } of mutations) if (op === "check-not-exists") addAbsent(key, reads.ts);
+  for (const { op, key } of mutations) if (op === "check-not-exists") addNotFoundRead(key, reads.ts);
   for (const [key, { exists, forUpdateTs }] of locks.held) {
     const isInsert = hasFlag(buffer.flags(key) ?? 0, KEY_FLAG.presumeNotExists);
-    if (isInsert && exists === false) addAbsent(key, forUpdateTs);
+    if (isInsert && exists === false) addNotFoundRead(key, forUpdateTs);
   }
   // Without writes, the transaction is ordered at the timestamp of its reads.
   if (readSet.isOneSnapshot && mutations.every(({ op }) => op === "check-not-exists")) return undefined;
   const { keys: keyReads, ranges, counts } = readSet.reads();
   // For each key that the commit locks, the timestamp from which conflict detection covers it. A read at or
   // after that timestamp needs no validation.
-  const unchangedSince = new KeyMap<bigint>();
+  const protectedFrom = new KeyMap<bigint>();
   for (const { op, key } of keyReads.length === 0 ? [] : mutations) {
-    if (op !== "check-not-exists") unchangedSince.set(key, locks.heldLock(key)?.forUpdateTs ?? txn.startTs);
+    if (op !== "check-not-exists") protectedFrom.set(key, locks.heldLock(key)?.forUpdateTs ?? txn.startTs);
   }
   const keys = keyReads.filter(({ key, ts }) => {
-    const protectedFromTs = unchangedSince.get(key);
+    const protectedFromTs = protectedFrom.get(key);
     return protectedFromTs === undefined || ts < protectedFromTs;
   });
   return keys.length + ranges.length + counts.length === 0 ? undefined : { keys, ranges, counts };

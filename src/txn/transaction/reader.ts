@@ -134,32 +134,34 @@ export async function countKeys(
     if (write.kind === "value") total++;
   }
   for (const { key } of buffer.entries(range, { lockOnly: true })) {
-    if (reads.isNewerByLock(key) && (writes.get(key)?.kind ?? "lock-only") === "lock-only") {
+    if (reads.needsCurrentRead(key) && (writes.get(key)?.kind ?? "lock-only") === "lock-only") {
       lockedKeys.push(copyBytes(key));
     }
   }
-  const log = validationMode === "nothing" ? undefined : reads.log;
+  const readLog = validationMode === "nothing" ? undefined : reads.log;
   const countExisting = async (
     source: SnapshotSource,
     candidates: readonly Uint8Array[],
   ): Promise<number> => {
     let count = 0;
-    for (const keys of batchesOf(candidates)) {
+    for (const keys of splitIntoBatches(candidates)) {
       const values = await source.batchGet(keys, operation);
-      for (const key of keys) log?.addKey({ key, exists: values.has(key), value: undefined, ts: source.ts });
+      for (const key of keys) {
+        readLog?.addKey({ key, exists: values.has(key), value: undefined, ts: source.ts });
+      }
       count += values.size;
     }
     return count;
   };
   const source = await reads.source(operation);
   const count = await source.count(range, operation);
-  log?.addCount({ range, count }, source.ts);
+  readLog?.addCount({ range, count }, source.ts);
   total += count - await countExisting(source, [...writtenKeys, ...lockedKeys]);
   return lockedKeys.length === 0 ? total : total + await countExisting(reads.forUpdateSnapshot(), lockedKeys);
 }
 
 /** BatchGet also returns the values, so the keys are read in batches to bound memory. */
-function* batchesOf(keys: readonly Uint8Array[]): Generator<readonly Uint8Array[]> {
+function* splitIntoBatches(keys: readonly Uint8Array[]): Generator<readonly Uint8Array[]> {
   for (let offset = 0; offset < keys.length; offset += BATCH_KEYS) {
     yield keys.slice(offset, offset + BATCH_KEYS);
   }

@@ -51,11 +51,11 @@ export class TransactionReads {
   readonly #options: TransactionReadsOptions;
   #snapshot: SnapshotSource;
   #ts: Timestamp;
-  #newestTs: Timestamp;
+  #maxReadTs: Timestamp;
 
   constructor(options: TransactionReadsOptions) {
     this.#options = options;
-    this.#ts = this.#newestTs = options.readTs;
+    this.#ts = this.#maxReadTs = options.readTs;
     this.#snapshot = options.snapshotAt(options.readTs);
   }
 
@@ -65,12 +65,12 @@ export class TransactionReads {
   }
 
   /** The largest timestamp of any read so far. */
-  get newestTs(): Timestamp {
-    return this.#newestTs;
+  get maxReadTs(): Timestamp {
+    return this.#maxReadTs;
   }
 
   /** Whether the read timestamp precedes startTs, so that prewrite alone would miss conflicts. */
-  get isPast(): boolean {
+  get isHistorical(): boolean {
     return this.#ts < this.#options.txn.startTs;
   }
 
@@ -80,7 +80,7 @@ export class TransactionReads {
 
   /** Opens a snapshot at another timestamp. */
   at(ts: Timestamp): SnapshotSource {
-    if (ts > this.#newestTs) this.#newestTs = ts;
+    if (ts > this.#maxReadTs) this.#maxReadTs = ts;
     return this.#options.snapshotAt(ts);
   }
 
@@ -94,7 +94,7 @@ export class TransactionReads {
     return this.statement?.log ?? this.#options.readSet?.main;
   }
 
-  moveTo(ts: Timestamp): void {
+  setTs(ts: Timestamp): void {
     this.#ts = ts;
     this.#snapshot = this.at(ts);
   }
@@ -108,17 +108,17 @@ export class TransactionReads {
     key: Uint8Array,
     { operation, writes, validates }: TransactionRead,
   ): Promise<Uint8Array | undefined> {
-    const pending = writes.get(key);
-    if (pending?.kind === "value") return pending.value;
-    if (pending?.kind === "tombstone") return undefined;
+    const pendingWrite = writes.get(key);
+    if (pendingWrite?.kind === "value") return pendingWrite.value;
+    if (pendingWrite?.kind === "tombstone") return undefined;
     const log = validates === "nothing" ? undefined : this.log;
-    const source = this.isNewerByLock(key)
+    const source = this.needsCurrentRead(key)
       ? this.forUpdateSnapshot()
       : this.statement === undefined
       ? this.#snapshot
       : await this.source(operation);
     const value = await source.get(key, operation);
-    log?.addKey(keyReadOf(key, { value, validates, ts: source.ts }));
+    log?.addKey(toKeyRead(key, { value, validates, ts: source.ts }));
     return value;
   }
 
@@ -128,28 +128,30 @@ export class TransactionReads {
     { operation, writes, validates }: TransactionRead,
   ): Promise<KeyMap<Uint8Array>> {
     const log = validates === "nothing" ? undefined : this.log;
-    const buffered = new KeyMap<Uint8Array>();
+    const bufferedValues = new KeyMap<Uint8Array>();
     const snapshotKeys: Uint8Array[] = [];
     const locked: Uint8Array[] = [];
     for (const key of keys) {
-      const pending = writes.get(key);
-      if (pending?.kind === "value") buffered.set(key, pending.value);
-      else if (pending?.kind !== "tombstone") (this.isNewerByLock(key) ? locked : snapshotKeys).push(key);
+      const pendingWrite = writes.get(key);
+      if (pendingWrite?.kind === "value") bufferedValues.set(key, pendingWrite.value);
+      else if (pendingWrite?.kind !== "tombstone") {
+        (this.needsCurrentRead(key) ? locked : snapshotKeys).push(key);
+      }
     }
     const batches: SourceBatch[] = [];
     if (locked.length > 0) batches.push({ source: this.forUpdateSnapshot(), keys: locked });
     if (snapshotKeys.length > 0) batches.push({ source: await this.source(operation), keys: snapshotKeys });
-    const results: KeyMap<Uint8Array>[] = [buffered];
+    const results: KeyMap<Uint8Array>[] = [bufferedValues];
     await runShards(batches, async (batch, batchOperation) => {
       const values = await batch.source.batchGet(batch.keys, batchOperation);
       results.push(values);
       if (log === undefined) return undefined;
       const { ts } = batch.source;
-      for (const key of batch.keys) log.addKey(keyReadOf(key, { value: values.get(key), validates, ts }));
+      for (const key of batch.keys) log.addKey(toKeyRead(key, { value: values.get(key), validates, ts }));
       return undefined;
     }, { operation, concurrency: batches.length });
     const nonEmptyResults = results.filter(({ size }) => size > 0);
-    if (nonEmptyResults.length <= 1) return nonEmptyResults[0] ?? buffered;
+    if (nonEmptyResults.length <= 1) return nonEmptyResults[0] ?? bufferedValues;
     const merged = new KeyMap<Uint8Array>();
     for (const key of keys) {
       const value = nonEmptyResults.find((map) => map.has(key))?.get(key);
@@ -162,7 +164,7 @@ export class TransactionReads {
    * Whether a key is locked with a forUpdateTs above the read timestamp. Reads of it must return the latest
    * value, which is the one a write will replace.
    */
-  isNewerByLock(key: Uint8Array): boolean {
+  needsCurrentRead(key: Uint8Array): boolean {
     const { locks } = this.#options;
     if (locks.size === 0) return false;
     const lock = locks.heldLock(key);
@@ -180,7 +182,7 @@ export class TransactionReads {
   }
 }
 
-function keyReadOf(
+function toKeyRead(
   key: Uint8Array,
   { value, validates, ts }: Pick<KeyRead, "value" | "ts"> & Pick<TransactionRead, "validates">,
 ): KeyRead {
@@ -213,7 +215,7 @@ export class StatementRun {
   readonly log: ReadLog | undefined;
   readonly #txn: TxnContext;
   readonly #snapshotAt: (ts: Timestamp) => SnapshotSource;
-  readonly #ended = new AbortController();
+  readonly #abortController = new AbortController();
   #readTs: Timestamp | undefined;
   #source: SnapshotSource | undefined;
   #conflict: StatementConflict | undefined;
@@ -225,8 +227,8 @@ export class StatementRun {
   }
 
   /** Aborts the attempt's remaining calls when it ends. */
-  get ended(): AbortSignal {
-    return this.#ended.signal;
+  get signal(): AbortSignal {
+    return this.#abortController.signal;
   }
 
   /** Undefined before the first read. */
@@ -276,7 +278,7 @@ export class StatementRun {
   }
 
   end(): void {
-    this.#ended.abort(new TikvError("misuse", "Cannot continue: the statement has ended"));
+    this.#abortController.abort(new TikvError("misuse", "Cannot continue: the statement has ended"));
   }
 
   /** Whether the deadlock cycle runs through a key of the failed call, whose locks have been released. */

@@ -26,7 +26,7 @@ export function scanTransaction(
   // A scan stays bound to the statement in which it was created.
   const { statement } = core.reads;
   const { session } = core.txn;
-  const log = view.isUnvalidated ? undefined : core.reads.log;
+  const readLog = view.isUnvalidated ? undefined : core.reads.log;
   return (limit, timing) => {
     core.reads.lastScan = { range: scan.range, limit };
     const read = (subScan: ScanRequest): Pages => {
@@ -38,18 +38,18 @@ export function scanTransaction(
         (source) => source.scanPages(subScan, calls),
       );
     };
-    const record = log &&
+    const record = readLog &&
       ((page: Omit<ScannedPage, "ts">) =>
-        log.addPage(scan, { ...page, ts: statement?.readTs ?? core.reads.ts }));
+        readLog.addPage(scan, { ...page, ts: statement?.readTs ?? core.reads.ts }));
     return unionPages(core, { ...scan, limit }, { writes: view.writes, read, record });
   };
 }
 
 async function* lazyPages(
   source: () => Promise<SnapshotSource>,
-  pagesOf: (source: SnapshotSource) => Pages,
+  scanSource: (source: SnapshotSource) => Pages,
 ): Pages {
-  yield* pagesOf(await source());
+  yield* scanSource(await source());
 }
 
 interface ScanSources {
@@ -71,8 +71,8 @@ async function* unionPages(
 ): Pages {
   let remainingRange: KeyRange | undefined = scan.range;
   let fetchLimit = scan.limit;
-  let remaining = scan.limit;
-  while (remainingRange !== undefined && remaining > 0) {
+  let remainingLimit = scan.limit;
+  while (remainingRange !== undefined && remainingLimit > 0) {
     const pages = read({ ...scan, range: remainingRange, limit: fetchLimit });
     let fetchedCount = 0;
     try {
@@ -82,24 +82,24 @@ async function* unionPages(
         core.assertActive(scan.name);
         // A page covers the range up to its last key. When the scan is exhausted, the remaining range has no
         // stored keys, unless the scan stopped at its limit.
-        const last: Uint8Array | undefined = done === true ? undefined : lastKeyOf(page);
+        const last: Uint8Array | undefined = done === true ? undefined : copyLastKey(page);
         if (done === true && fetchedCount >= fetchLimit) break;
         const range: KeyRange = last === undefined
           ? remainingRange
           : truncateRange(last, remainingRange, scan.reverse);
-        const subScan = { ...scan, range, limit: remaining };
+        const subScan = { ...scan, range, limit: remainingLimit };
         const stored = await applyLockedValues(core, subScan, {
           page: done === true ? [] : page,
           writes,
           record,
         });
         core.assertActive(scan.name);
-        for (const merged of mergedPages(subScan, { page: stored, writes })) {
-          remaining -= merged.length;
+        for (const merged of mergePages(subScan, { page: stored, writes })) {
+          remainingLimit -= merged.length;
           yield merged;
           core.assertActive(scan.name);
         }
-        if (done === true || remaining <= 0) return;
+        if (done === true || remainingLimit <= 0) return;
         fetchedCount += page.length;
         remainingRange = last === undefined ? undefined : rangeAfterKey(last, remainingRange, scan.reverse);
         if (remainingRange === undefined) return;
@@ -119,15 +119,15 @@ interface PageAndWrites {
   readonly writes: BufferView;
 }
 
-/** Replaces the locked keys in a page's range with their latest values; see `isNewerByLock()`. */
+/** Replaces the locked keys in a page's range with their latest values; see `needsCurrentRead()`. */
 async function applyLockedValues(
   core: TransactionCore,
   scan: ScanRequest,
   { page, writes, record }: PageAndWrites & Pick<ScanSources, "record">,
 ): Promise<readonly Entry[]> {
   const { name, range, reverse } = scan;
-  const locked = keysNewerByLock(core, range);
-  if (locked === undefined) {
+  const lockedKeys = currentReadKeys(core, range);
+  if (lockedKeys === undefined) {
     record?.({ range, rows: page, except: undefined });
     return page;
   }
@@ -138,40 +138,40 @@ async function applyLockedValues(
       core.run(
         name,
         scan,
-        (operation) => core.reads.batchGet([...locked], { operation, writes, validates: validationMode }),
+        (operation) => core.reads.batchGet([...lockedKeys], { operation, writes, validates: validationMode }),
       ),
   );
-  const stored = page.filter(({ key }) => !locked.has(key));
-  record?.({ range, rows: stored, except: locked });
+  const stored = page.filter(({ key }) => !lockedKeys.has(key));
+  record?.({ range, rows: stored, except: lockedKeys });
   for (const [key, value] of latestValues) stored.push({ key: copyBytes(key), value });
   return stored.sort((a, b) => reverse ? compareBytes(b.key, a.key) : compareBytes(a.key, b.key));
 }
 
-function keysNewerByLock({ locks, reads, buffer }: TransactionCore, range: KeyRange): KeySet | undefined {
+function currentReadKeys({ locks, reads, buffer }: TransactionCore, range: KeyRange): KeySet | undefined {
   if (locks.size === 0 || locks.forUpdateTs <= reads.ts) return undefined;
-  const locked = new KeySet();
+  const lockedKeys = new KeySet();
   for (const { key } of buffer.entries(range, { lockOnly: true })) {
-    if (reads.isNewerByLock(key)) locked.add(key);
+    if (reads.needsCurrentRead(key)) lockedKeys.add(key);
   }
-  return locked.size === 0 ? undefined : locked;
+  return lockedKeys.size === 0 ? undefined : lockedKeys;
 }
 
 /** Merges buffered writes into stored entries, in bounded pages. The caller may write between pages. */
-function* mergedPages(
+function* mergePages(
   { range, limit, batchSize = MAX_PAGE_KEYS, reverse, isKeysOnly }: ScanRequest,
   { page, writes }: PageAndWrites,
 ): Generator<readonly Entry[], void, undefined> {
   let remainingRange: KeyRange | undefined = range;
   let pageIndex = 0;
-  let remaining = limit;
-  while (remainingRange !== undefined && remaining > 0) {
+  let remainingLimit = limit;
+  while (remainingRange !== undefined && remainingLimit > 0) {
     const merged: Entry[] = [];
-    const pageLimit = Math.min(batchSize, remaining);
-    const pending = writes.entries(remainingRange, { reverse })[Symbol.iterator]();
-    let buffered = pending.next();
+    const pageLimit = Math.min(batchSize, remainingLimit);
+    const bufferIterator = writes.entries(remainingRange, { reverse })[Symbol.iterator]();
+    let buffered = bufferIterator.next();
     while (merged.length < pageLimit) {
       const stored = page[pageIndex];
-      const order = orderOf(buffered.done === true ? undefined : buffered.value, stored, reverse);
+      const order = compareEntries(buffered.done === true ? undefined : buffered.value, stored, reverse);
       if (order === undefined) break;
       if (order >= 0) pageIndex++;
       if (order > 0) {
@@ -182,19 +182,19 @@ function* mergedPages(
       if (write.kind === "value") {
         merged.push({ key: key.slice(), value: isKeysOnly ? EMPTY : write.value.slice() });
       }
-      buffered = pending.next();
+      buffered = bufferIterator.next();
     }
-    pending.return?.(undefined);
-    const last: Uint8Array | undefined = lastKeyOf(merged);
+    bufferIterator.return?.(undefined);
+    const last: Uint8Array | undefined = copyLastKey(merged);
     if (last === undefined) return;
-    remaining -= merged.length;
+    remainingLimit -= merged.length;
     yield merged;
     remainingRange = rangeAfterKey(last, remainingRange, reverse);
   }
 }
 
 /** Negative if the buffered entry comes first, positive if the stored one does, 0 for the same key. */
-function orderOf(
+function compareEntries(
   buffered: BufferEntry | undefined,
   stored: Entry | undefined,
   isReverse: boolean,
@@ -214,7 +214,7 @@ function truncateRange(key: Uint8Array, { start, end }: KeyRange, isReverse: boo
  * Returns a copy, because the scan resumes from this key after the caller has received the page and may have
  * modified it.
  */
-function lastKeyOf(page: readonly Entry[]): Uint8Array | undefined {
+function copyLastKey(page: readonly Entry[]): Uint8Array | undefined {
   const last = page.at(-1);
   return last && copyBytes(last.key);
 }

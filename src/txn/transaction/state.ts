@@ -142,17 +142,17 @@ export interface UnfinishedTransaction {
 
 /** Describes what a transaction's callback is blocked on, for the timeout error. */
 export function describeUnfinished({ startTs, lockWaits, calls, revealKeys }: UnfinishedTransaction): string {
-  const ownWait = lockWaits.find(({ callerTs }) => callerTs === startTs);
-  if (ownWait !== undefined) {
-    return `it is waiting for key ${shortKey(ownWait.key, revealKeys)}, locked by ${
-      formatOwner(ownWait.lockTs)
+  const lockWait = lockWaits.find(({ callerTs }) => callerTs === startTs);
+  if (lockWait !== undefined) {
+    return `it is waiting for key ${shortKey(lockWait.key, revealKeys)}, locked by ${
+      formatOwner(lockWait.lockTs)
     }`;
   }
-  const blockedWait = lockWaits.find(({ lockTs }) => lockTs === startTs);
-  if (blockedWait !== undefined) {
+  const blockedWaiter = lockWaits.find(({ lockTs }) => lockTs === startTs);
+  if (blockedWaiter !== undefined) {
     // Typically the callback has started another transaction and awaits it.
-    return `it holds the lock on key ${shortKey(blockedWait.key, revealKeys)}, which ${
-      formatOwner(blockedWait.callerTs)
+    return `it holds the lock on key ${shortKey(blockedWaiter.key, revealKeys)}, which ${
+      formatOwner(blockedWaiter.callerTs)
     } in this client is waiting for; ` +
       "the callback must not await that transaction";
   }

@@ -20,7 +20,7 @@ export async function runStatement<T>(
   body: StatementBody<T>,
   options: StatementOptions = {},
 ): Promise<T> {
-  const { current, maxRuns, waitMs } = OPTIONS.read("the options of the statement", options);
+  const { current, maxRuns, waitMs } = STATEMENT_OPTIONS_SCHEMA.read("the options of the statement", options);
   core.assertActive("begin a statement");
   return current ? await runCurrent(core, body, { maxRuns, waitMs }) : await runOnce(core, body);
 }
@@ -54,7 +54,7 @@ async function runCurrent<T>(
   const { readSet } = core.reads;
   const previousLogs: ReadLog[] = [];
   try {
-    for (let runs = 1;; runs++) {
+    for (let attempt = 1;; attempt++) {
       const run = core.reads.statement = new StatementRun({
         txn: core.txn,
         snapshotAt: (ts) => core.reads.at(ts),
@@ -83,10 +83,10 @@ async function runCurrent<T>(
       }
       // Discard the outcome: the callback read stale data.
       rollBackStage(core, stage, conflict.error);
-      if (runs >= maxRuns) throw conflict.error;
+      if (attempt >= maxRuns) throw conflict.error;
       if (run.log !== undefined) previousLogs.push(run.log);
       locks.retryFair();
-      await waitForNextRun(core, { conflict, runs });
+      await backOffBeforeRetry(core, { conflict, attempt });
     }
   } finally {
     core.reads.statement = undefined;
@@ -116,16 +116,19 @@ async function lockWrites(core: TransactionCore, stage: number, waitMs: number):
   );
 }
 
-async function waitForNextRun(
+async function backOffBeforeRetry(
   core: TransactionCore,
-  { conflict, runs }: { readonly conflict: NonNullable<StatementRun["conflict"]>; readonly runs: number },
+  { conflict, attempt }: {
+    readonly conflict: NonNullable<StatementRun["conflict"]>;
+    readonly attempt: number;
+  },
 ): Promise<void> {
   if (conflict.isLocked) {
     core.txn.session.settings.observe({
       type: "retry",
       operation: "txn.statement",
       reason: conflict.error.kind,
-      attempt: runs,
+      attempt,
       waitMs: 0,
     });
     return;
@@ -184,7 +187,7 @@ function assertInnermost(core: TransactionCore, stage: number, cause?: unknown):
   throw error;
 }
 
-const OPTIONS = schema.object<StatementOptions>({
+const STATEMENT_OPTIONS_SCHEMA = schema.object<StatementOptions>({
   current: schema.boolean.default(false),
   // TiDB's `pessimistic-txn.max-retry-count`.
   maxRuns: schema.number(1).default(256),

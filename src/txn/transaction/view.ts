@@ -48,11 +48,11 @@ import type { TransactionCore } from "./core.ts";
 import type { CommitResult } from "./data.ts";
 import { StatementReader, TransactionSource } from "./reader.ts";
 import {
-  COMPOSED,
-  type ComposedCall,
-  type ComposedCallHost,
-  CORE,
+  type CompositeCall,
+  type CompositeCallHost,
+  GET_INTERNALS,
   MAX_KEY_BYTES,
+  RUN_COMPOSITE,
   type ViewInternals,
 } from "./composed_call.ts";
 
@@ -78,7 +78,7 @@ export function putEmpty(txn: Transaction, key: Uint8Array): void {
 
 /** A transaction with a key prefix and codecs. Its methods are documented in `api.ts`. */
 class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends TypedReader<K, V>
-  implements Transaction<K, V>, ComposedCallHost {
+  implements Transaction<K, V>, CompositeCallHost {
   readonly #core: TransactionCore;
   readonly #coding: Coding<K, V>;
   /** Shared by all views; see `createTransactionView()`. */
@@ -102,7 +102,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
 
   static putEmpty(view: TransactionView<ByteKeys, ByteValues>, key: Uint8Array): void {
     view.#core.assertActive("put");
-    view.#core.buffer.putEmpty(view.#keyOf(key));
+    view.#core.buffer.putEmpty(view.#encodeKey(key));
   }
 
   get startTs(): Timestamp {
@@ -149,43 +149,43 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
   put(key: KeyIn<K>, value: ValueIn<V>, options?: undefined): void {
     // In untyped code, a raw option such as `ttlSeconds` would otherwise be silently ignored.
     if (options !== undefined) throw optionsError(options);
-    putKey(this.#core, this.#borrowedKeyOf(key), this.#coding.borrowValue(value));
+    putKey(this.#core, this.#encodeKeyPooled(key), this.#coding.borrowValue(value));
     this.#guardVersion(key);
   }
 
   insert(key: KeyIn<K>, value: ValueIn<V>, options: InsertOptions = {}): void {
-    checkNames("the options of the insert", options, INSERT_NAMES);
+    checkNames("the options of the insert", options, INSERT_OPTION_NAMES);
     const isLazy = checkBoolean("lazy", options.lazy ?? false);
-    insertKey(this.#core, { key: this.#keyOf(key), value: this.#coding.borrowValue(value), isLazy });
+    insertKey(this.#core, { key: this.#encodeKey(key), value: this.#coding.borrowValue(value), isLazy });
   }
 
   delete(key: KeyIn<K>): void {
-    deleteKey(this.#core, this.#borrowedKeyOf(key));
+    deleteKey(this.#core, this.#encodeKeyPooled(key));
     this.#guardVersion(key);
   }
 
   assertExists(key: KeyIn<K>): void {
-    assertKey(this.#core, this.#assertedKeyOf(key), "exists");
+    assertKey(this.#core, this.#encodeAssertedKey(key), "exists");
   }
 
   assertNotExists(key: KeyIn<K>): void {
-    assertKey(this.#core, this.#assertedKeyOf(key), "not-exists");
+    assertKey(this.#core, this.#encodeAssertedKey(key), "not-exists");
   }
 
   lock(keys: Iterable<KeyIn<K>>, options: LockOptions = {}): Promise<void> {
     const name = "txn.lock";
     return this.#core.call({ name }, async () => {
-      checkCallOptions(options, LOCK_NAMES);
+      checkCallOptions(options, LOCK_OPTION_NAMES);
       const isShared = checkBoolean("shared", options.shared ?? false);
-      await this.#lock(name, { keys: this.#keysOf(keys), isShared, resultKind: "nothing", options });
+      await this.#lock(name, { keys: this.#encodeKeys(keys), isShared, resultKind: "nothing", options });
     });
   }
 
   getForUpdate(key: KeyIn<K>, options: ReadLockOptions = {}): Promise<ValueOut<V> | undefined> {
     const name = "txn.getForUpdate";
     return this.#core.call({ name }, async () => {
-      checkCallOptions(options, READ_LOCK_NAMES);
-      const encoded = this.#keyOf(key);
+      checkCallOptions(options, READ_LOCK_OPTION_NAMES);
+      const encoded = this.#encodeKey(key);
       const locked = await this.#lock(name, { keys: [encoded], resultKind: "values", options });
       const value = locked.get(encoded)?.value;
       return value === undefined ? undefined : this.#coding.decodeValue(value, encoded);
@@ -195,8 +195,8 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
   hasForUpdate(key: KeyIn<K>, options: ReadLockOptions = {}): Promise<boolean> {
     const name = "txn.hasForUpdate";
     return this.#core.call({ name }, async () => {
-      checkCallOptions(options, READ_LOCK_NAMES);
-      const encoded = this.#keyOf(key);
+      checkCallOptions(options, READ_LOCK_OPTION_NAMES);
+      const encoded = this.#encodeKey(key);
       const locked = await this.#lock(name, { keys: [encoded], resultKind: "existence", options });
       return locked.get(encoded)?.exists === true;
     });
@@ -208,15 +208,15 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
   ): Promise<ReadonlyKeyMap<ValueOut<V>, KeyOut<K>>> {
     const name = "txn.batchGetForUpdate";
     return this.#core.call({ name }, async () => {
-      checkCallOptions(options, READ_LOCK_NAMES);
-      const encoded = this.#keysOf(keys);
+      checkCallOptions(options, READ_LOCK_OPTION_NAMES);
+      const encoded = this.#encodeKeys(keys);
       const locked = await this.#lock(name, { keys: encoded, resultKind: "values", options });
       const results = new KeyMap<Uint8Array>();
       for (const key of encoded) {
         const value = locked.get(key)?.value;
         if (value !== undefined) results.set(key, value);
       }
-      return await this.#valuesOf(results);
+      return await this.#decodeValues(results);
     });
   }
 
@@ -226,7 +226,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
   ): Promise<Entry<KeyOut<K>, ValueOut<V>>[]> {
     const name = "txn.scanForUpdate";
     return this.#core.call({ name }, async () => {
-      checkCallOptions(options, LOCK_SCAN_NAMES);
+      checkCallOptions(options, LOCK_SCAN_OPTION_NAMES);
       if (options?.limit === undefined) {
         throw new TypeError('Missing option: scanForUpdate() requires "limit", the most keys to lock');
       }
@@ -241,13 +241,13 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
       const call = { signal, timeoutMs };
       const checked = checkScanOptions({ ...call, after, reverse });
       const { remaining } = remainingRange(this.#coding, range, checked);
-      const pass = scanTransaction(
+      const openPages = scanTransaction(
         this.#core,
         { ...checked, name, range: remaining, isKeysOnly: true },
         { writes: this.#core.buffer, isUnvalidated: this.#isUnvalidated },
       );
       const results: Entry<KeyOut<K>, ValueOut<V>>[] = [];
-      for await (const page of pass(Infinity, "ahead")) {
+      for await (const page of openPages(Infinity, "ahead")) {
         for (let offset = 0; offset < page.length && results.length < limit;) {
           const keys = page.slice(offset, offset + limit - results.length).map(({ key }) => key);
           offset += keys.length;
@@ -336,15 +336,15 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
     const { pipeline } = core;
     if (pipeline === undefined) return;
     // Yield to the event loop: a loop that only awaits resolved promises would starve the flushes.
-    if (pipeline.slicer.isExpired()) await pipeline.slicer.next();
-    if (!pipeline.isDue) return;
+    if (pipeline.timeSlicer.isExpired()) await pipeline.timeSlicer.next();
+    if (!pipeline.needsFlush) return;
     const name = "txn.ready";
     await core.call({ name }, () => core.run(name, options, (operation) => pipeline.throttle(operation)));
   }
 
   commitAfter(ts: Timestamp, options: { readonly timeoutMs?: number | undefined } = {}): void {
     this.#core.assertActive("set when it commits");
-    checkNames("the options of the commit", options, WAIT_NAMES);
+    checkNames("the options of the commit", options, COMMIT_WAIT_OPTION_NAMES);
     this.#core.commitAfter(checkCommitWait({ untilTs: ts, timeoutMs: options.timeoutMs }), options.timeoutMs);
   }
 
@@ -381,11 +381,11 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
     const [core, coding] = [this.#core, this.#coding];
     // The callback cannot be cancelled, so rollback must not wait for this call.
     return core.call({ name, isUser: true }, async () => {
-      checkCallOptions(options, UPDATE_NAMES);
+      checkCallOptions(options, UPDATE_OPTION_NAMES);
       if (typeof change !== "function") {
         throw new TypeError(`Cannot use ${nameOf(change)} as the update callback: expected a function`);
       }
-      const encoded = this.#keyOf(key);
+      const encoded = this.#encodeKey(key);
       const { waitMs, ...call } = options ?? {};
       const read = async (): Promise<Uint8Array | undefined> => {
         if (core.settings.isPessimistic) {
@@ -410,8 +410,8 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
         key: encoded,
         read,
         change: (current) => {
-          const changed = change(current === undefined ? undefined : coding.decodeValue(current, encoded));
-          return isPromise(changed) ? Promise.resolve(changed).then(encode) : encode(changed);
+          const newValue = change(current === undefined ? undefined : coding.decodeValue(current, encoded));
+          return isPromise(newValue) ? Promise.resolve(newValue).then(encode) : encode(newValue);
         },
       });
       return value === undefined ? undefined : coding.decodeValue(value, encoded);
@@ -422,11 +422,11 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
     return maxKeyLength(this.#core.txn.session.settings, "txn") - this.#coding.prefix.length;
   }
 
-  [CORE](): ViewInternals {
+  [GET_INTERNALS](): ViewInternals {
     return { core: this.#core, prefix: this.#coding.prefix };
   }
 
-  [COMPOSED]<T>(call: ComposedCall, work: () => Promise<T>): Promise<T> {
+  [RUN_COMPOSITE]<T>(call: CompositeCall, work: () => Promise<T>): Promise<T> {
     // Marked as a user call, so that rollback waits only for the nested calls.
     return this.#core.call({ ...call, isUser: true }, work);
   }
@@ -471,7 +471,10 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
   #guardVersion(key: KeyIn<K>): void {
     const coding = this.#coding;
     if (!isVersioned(coding.values)) return;
-    this.#core.guard(coding.encodeKey(key), (stored, fullKey) => coding.assertNotNewer(stored, fullKey));
+    this.#core.guard(
+      coding.encodeKey(key),
+      (storedValue, fullKey) => coding.assertNotNewer(storedValue, fullKey),
+    );
   }
 
   #checkSkipLocked(skipLocked: boolean | undefined): boolean {
@@ -483,7 +486,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
     );
   }
 
-  #keyOf(key: KeyIn<K>): Uint8Array {
+  #encodeKey(key: KeyIn<K>): Uint8Array {
     return assertKeySize(this.#core.txn.session.settings, this.#coding.encodeKey(key), "txn");
   }
 
@@ -491,22 +494,22 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
    * Applies the looser key size limit of reads. An assertion is sent only with a write or lock of its key,
    * and that call checks the stricter limit.
    */
-  #assertedKeyOf(key: KeyIn<K>): Uint8Array {
+  #encodeAssertedKey(key: KeyIn<K>): Uint8Array {
     return assertKeySize(this.#core.txn.session.settings, this.#coding.encodeKey(key));
   }
 
   /** Encodes into a short-lived buffer, for keys that the write buffer copies. */
-  #borrowedKeyOf(key: KeyIn<K>): Uint8Array {
+  #encodeKeyPooled(key: KeyIn<K>): Uint8Array {
     return assertKeySize(this.#core.txn.session.settings, this.#coding.encodeKeyPooled(key), "txn");
   }
 
-  #valuesOf(results: KeyMap<Uint8Array>): Promise<ReadonlyKeyMap<ValueOut<V>, KeyOut<K>>> {
+  #decodeValues(results: KeyMap<Uint8Array>): Promise<ReadonlyKeyMap<ValueOut<V>, KeyOut<K>>> {
     const { clock } = this.#core.txn.session.settings.environment;
     return this.#coding.decodeMap(results, (value, key) => this.#coding.decodeValue(value, key), clock);
   }
 
-  #keysOf(keys: Iterable<KeyIn<K>>): Uint8Array[] {
-    return Array.from(checkIterable(keys, "keys"), (key) => this.#keyOf(key));
+  #encodeKeys(keys: Iterable<KeyIn<K>>): Uint8Array[] {
+    return Array.from(checkIterable(keys, "keys"), (key) => this.#encodeKey(key));
   }
 }
 
@@ -525,17 +528,19 @@ function assertNotPipelined({ pipeline }: TransactionCore, action: string): void
   throw new TikvError("misuse", `Cannot ${action}: the transaction was begun with "pipelined"`);
 }
 
-const WAIT_NAMES = namesOf<NonNullable<Parameters<Transaction["commitAfter"]>[1]>>({ timeoutMs: true });
-const INSERT_NAMES = namesOf<InsertOptions>({ lazy: true });
-const LOCK_NAMES = namesOf<LockOptions>({ signal: true, timeoutMs: true, waitMs: true, shared: true });
-const READ_LOCK_NAMES: ReadonlySet<string> = namesOf<ReadLockOptions>({
+const COMMIT_WAIT_OPTION_NAMES = namesOf<NonNullable<Parameters<Transaction["commitAfter"]>[1]>>({
+  timeoutMs: true,
+});
+const INSERT_OPTION_NAMES = namesOf<InsertOptions>({ lazy: true });
+const LOCK_OPTION_NAMES = namesOf<LockOptions>({ signal: true, timeoutMs: true, waitMs: true, shared: true });
+const READ_LOCK_OPTION_NAMES: ReadonlySet<string> = namesOf<ReadLockOptions>({
   signal: true,
   timeoutMs: true,
   waitMs: true,
   onlyIfExists: true,
   skipLocked: true,
 });
-const LOCK_SCAN_NAMES: ReadonlySet<string> = namesOf<ScanForUpdateOptions>({
+const LOCK_SCAN_OPTION_NAMES: ReadonlySet<string> = namesOf<ScanForUpdateOptions>({
   signal: true,
   timeoutMs: true,
   limit: true,
@@ -544,7 +549,7 @@ const LOCK_SCAN_NAMES: ReadonlySet<string> = namesOf<ScanForUpdateOptions>({
   waitMs: true,
   skipLocked: true,
 });
-const UPDATE_NAMES: ReadonlySet<string> = namesOf<UpdateOptions>({
+const UPDATE_OPTION_NAMES: ReadonlySet<string> = namesOf<UpdateOptions>({
   signal: true,
   timeoutMs: true,
   waitMs: true,

@@ -6,7 +6,7 @@ import type { BufferView } from "../buffer/buffer_store.ts";
 import type { SnapshotSource } from "./source.ts";
 
 /** Throws if the stored value of a key must not be replaced or deleted. */
-export type WriteGuard = (stored: Uint8Array, key: Uint8Array) => void;
+export type WriteGuard = (storedValue: Uint8Array, key: Uint8Array) => void;
 
 /**
  * Checks the values that blind writes replace. Guards run before the writes are sent, on the snapshot used
@@ -28,8 +28,8 @@ export class WriteGuards {
     const guards = this.#guards;
     this.#guards = new KeyMap();
     const keys = [...guards.keys()].filter((key) => (writes.get(key)?.kind ?? "lock-only") !== "lock-only");
-    for (let from = 0; from < keys.length; from += BATCH_KEYS) {
-      for (const [key, value] of await source.batchGet(keys.slice(from, from + BATCH_KEYS), operation)) {
+    for (let offset = 0; offset < keys.length; offset += BATCH_KEYS) {
+      for (const [key, value] of await source.batchGet(keys.slice(offset, offset + BATCH_KEYS), operation)) {
         guards.get(key)?.(value, key);
       }
     }

@@ -37,31 +37,31 @@ export interface Insert {
 export function insertKey(data: TransactionData, insert: Insert): void {
   data.assertActive("insert");
   data.locks.assertExclusive(insert.key);
-  insertInto(data, insert);
+  bufferInsert(data, insert);
   data.pipeline?.onWrite();
 }
 
-function insertInto(data: TransactionData, { key, value, isLazy }: Insert): void {
+function bufferInsert(data: TransactionData, { key, value, isLazy }: Insert): void {
   const { buffer } = data;
-  const pending = buffer.get(key);
-  if (pending?.kind === "value") {
+  const pendingWrite = buffer.get(key);
+  if (pendingWrite?.kind === "value") {
     throw new KeyExistsError("Cannot insert the key: this transaction has written it already", { key });
   }
   const flags = buffer.flags(key) ?? 0;
   // After this transaction's delete, an insert is a plain put.
-  const isOverDelete = pending?.kind === "tombstone" && !hasFlag(flags, KEY_FLAG.presumeNotExists);
-  if (isOverDelete) return buffer.put(key, value);
+  const followsDelete = pendingWrite?.kind === "tombstone" && !hasFlag(flags, KEY_FLAG.presumeNotExists);
+  if (followsDelete) return buffer.put(key, value);
   if (hasFlag(flags, KEY_FLAG.assertExist)) throw contradictionError(data, "insert", key, "exists");
-  const held = data.settings.isPessimistic ? data.locks.heldLock(key) : undefined;
+  const heldLock = data.settings.isPessimistic ? data.locks.heldLock(key) : undefined;
   // Record a read: whether the insert throws reveals the key's existence to the caller.
-  if (held?.exists !== undefined) {
-    data.reads.log?.addKey({ key, exists: held.exists, value: undefined, ts: held.forUpdateTs });
+  if (heldLock?.exists !== undefined) {
+    data.reads.log?.addKey({ key, exists: heldLock.exists, value: undefined, ts: heldLock.forUpdateTs });
   }
-  if (held?.exists === true) {
+  if (heldLock?.exists === true) {
     throw new KeyExistsError("Cannot insert the key: it exists, and is locked by this transaction", { key });
   }
   const changes: FlagChange[] = ["presume-not-exists", "newly-inserted"];
-  if (isLazy && held === undefined) changes.push("need-constraint-check");
+  if (isLazy && heldLock === undefined) changes.push("need-constraint-check");
   buffer.put(key, value, changes);
 }
 
@@ -84,12 +84,12 @@ function contradictionError(
   { txn }: TransactionData,
   call: string,
   key: Uint8Array,
-  asserted: string,
+  assertion: string,
 ): TikvError<"misuse"> {
   const redactedKey = shortKey(key, txn.session.settings.revealKeys);
   return new TikvError(
     "misuse",
-    `Cannot ${call} key ${redactedKey}: this transaction has asserted that it ${asserted}`,
+    `Cannot ${call} key ${redactedKey}: this transaction has asserted that it ${assertion}`,
   );
 }
 
@@ -113,17 +113,17 @@ export async function updateKey(
 ): Promise<Uint8Array | undefined> {
   const { buffer, pipeline } = data;
   let generation = pipeline?.generation;
-  let stored = await read();
+  let storedValue = await read();
   for (let attempts = 0; attempts < MAX_UPDATE_ATTEMPTS; attempts++) {
     data.assertActive("update a value");
     // A flush may have moved a concurrent write out of the buffer.
     if (pipeline?.generation !== generation) {
       generation = pipeline?.generation;
-      stored = await read();
+      storedValue = await read();
       continue;
     }
     const buffered = bufferedWrite(buffer, key);
-    const current = buffered === undefined ? stored : buffered.value;
+    const current = buffered === undefined ? storedValue : buffered.value;
     // Pass a copy: the callback may mutate it, and a retry needs the original.
     const changeResult = change(current === undefined ? undefined : copyBytes(current));
     // Only an async callback can interleave with other writes.
@@ -156,9 +156,9 @@ function bufferedWrite(
   buffer: BufferView,
   key: Uint8Array,
 ): { readonly value: Uint8Array | undefined } | undefined {
-  const pending = buffer.get(key);
-  if (pending === undefined || pending.kind === "lock-only") return undefined;
-  return { value: pending.kind === "value" ? copyBytes(pending.value) : undefined };
+  const pendingWrite = buffer.get(key);
+  if (pendingWrite === undefined || pendingWrite.kind === "lock-only") return undefined;
+  return { value: pendingWrite.kind === "value" ? copyBytes(pendingWrite.value) : undefined };
 }
 
 function isSameWrite(a: ReturnType<typeof bufferedWrite>, b: ReturnType<typeof bufferedWrite>): boolean {

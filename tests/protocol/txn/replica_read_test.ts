@@ -206,6 +206,6 @@ test("[TXN-150] [TXN-152] a transaction supports replica reads but never stale r
   const closestRoutes =
     checkBeginOptions({ replicaRead: "closest", busyThresholdMs: 9 }, clientSettings).routes;
   const route = { ...BASE_ROUTE, mode: "mixed", labels: ZONE, busyThresholdMs: 9 };
-  assert.deepEqual(closestRoutes?.of(request), route);
+  assert.deepEqual(closestRoutes?.select(request), route);
   assert.throws(() => checkBeginOptions({ replicaRead: "nearest" as "closest" }, clientSettings), RangeError);
 });

@@ -16,7 +16,7 @@ import { ManualClock } from "../../../src/testing/manual_clock.ts";
 import { SeededRandom } from "../../../src/testing/seeded_random.ts";
 import { LockClock } from "../../../src/txn/locks/lock_clock.ts";
 import { LockResolver } from "../../../src/txn/locks/lock_resolver.ts";
-import { SafePoint } from "../../../src/txn/snapshot/safe_point.ts";
+import { SafePointCache } from "../../../src/txn/snapshot/safe_point.ts";
 import { openSnapshot, type Snapshot } from "../../../src/txn/snapshot/snapshot.ts";
 import { StaleTsProvider } from "../../../src/txn/snapshot/stale_read.ts";
 import type { SnapshotOptions } from "../../../src/txn/snapshot/snapshot_options.ts";
@@ -96,7 +96,7 @@ export function scriptedFixture(
     },
   }, settings.observe);
   const point = { ts: 0n, requests: 0, fails: false, isCollecting: false };
-  const safePoint = new SafePoint({
+  const safePoint = new SafePointCache({
     load: () => {
       point.requests++;
       if (point.fails) return Promise.reject(new TikvError("connection", "PD is unreachable"));

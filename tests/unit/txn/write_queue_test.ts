@@ -41,7 +41,7 @@ test("WriteQueue rejects all queued writes after two timeouts, and then accepts 
   await using client = await connect(cluster);
   let attempts = 0;
   const queue = new WriteQueue<number, number>(client, {
-    bytesOf: () => 1 << 20,
+    sizeOf: () => 1 << 20,
     apply: (_, writes) => {
       if (++attempts <= 2) throw new TimeoutError("Timed out");
       return writes;

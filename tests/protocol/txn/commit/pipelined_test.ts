@@ -355,7 +355,7 @@ async function forceRollback({ parts, clock }: Fixture, txn: Transaction): Promi
   const { environment } = session.settings;
   const operation = new Operation("test", { deadline: Deadline.after(clock, 60_000), environment });
   const primary = new TextEncoder().encode("a");
-  return (await locks.outcomeOf({ startTs: txn.startTs, primary, isAbandoned: true }, operation)).state;
+  return (await locks.getOutcome({ startTs: txn.startTs, primary, isAbandoned: true }, operation)).state;
 }
 
 test("a callback that throws, is aborted or times out leaves no locks or data", async () => {

@@ -133,7 +133,7 @@ test("[TXN-164] readers resolve locks synchronously once 256 background cleanups
   const held = new Promise<void>((resolve) => release = resolve);
   const operation = operationOn(clock);
   const job = (id: number, work: () => Promise<void>): Promise<void> =>
-    cleaner.run({ operation, isDetached: true, context: undefined, id: `t${id}`, keys: [bytes("k")], work });
+    cleaner.run({ operation, isAsync: true, context: undefined, id: `t${id}`, keys: [bytes("k")], work });
   for (let id = 0; id < 256; id++) await job(id, () => held);
   assert.equal(background.size, 256);
   let isDone = false;
@@ -203,7 +203,7 @@ test("[T-30] [TXN-161] two different final statuses for one transaction are a pr
   );
   const checkTwice = (): Promise<unknown> =>
     fixture.clock.run(Promise.all([
-      fixture.locks.outcomeOf({ startTs: LOCK_TS, primary: bytes("p") }, fixture.operation()),
+      fixture.locks.getOutcome({ startTs: LOCK_TS, primary: bytes("p") }, fixture.operation()),
       fixture.locks.resolve([lockOf("s")], WRITE, fixture.operation()),
     ]));
   await assert.rejects(checkTwice(), hasKind("protocol"));
@@ -375,7 +375,7 @@ test("[TXN-170] outcomeOf() times out on a live transaction and reports that it 
   const before = fixture.clock.now();
   await assert.rejects(
     fixture.clock.run(
-      fixture.locks.outcomeOf({ startTs: LOCK_TS, primary: bytes("p") }, fixture.operation(2_000)),
+      fixture.locks.getOutcome({ startTs: LOCK_TS, primary: bytes("p") }, fixture.operation(2_000)),
     ),
     (error) => hasKind("timeout")(error) && /is still running/.test(String((error as Error).message)),
   );

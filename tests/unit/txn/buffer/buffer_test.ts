@@ -196,7 +196,7 @@ test("[TXN-131] take() moves out all writes and leaves flags-only keys", () => {
   buffer.updateFlags(b("c"), ["assert-exist"]);
   assert.deepEqual([buffer.keyCount, buffer.writeCount], [3, 2]);
   const savepoint = buffer.checkpoint();
-  const takenBuffer = buffer.take();
+  const takenBuffer = buffer.drain();
   assert.deepEqual([...takenBuffer.entries()].map(({ key, flags, write }) => [hex(key), flags, write]), [
     [hex(A), KEY_FLAG.presumeNotExists, valueOf("1")],
     [hex(B), 0, TOMBSTONE],
@@ -211,6 +211,6 @@ test("[TXN-131] take() moves out all writes and leaves flags-only keys", () => {
   assert.deepEqual(takenBuffer.get(A), valueOf("1"));
   throwsKind(() => buffer.revert(savepoint), "misuse");
   const handle = buffer.stage();
-  throwsKind(() => buffer.take(), "misuse");
+  throwsKind(() => buffer.drain(), "misuse");
   buffer.cleanup(handle);
 });

@@ -140,7 +140,7 @@ test("[TXN-061] [T-73] hold() makes the buffer read-only until every hold is rel
   buffer.put(A, b("1"));
   const checkpoint = buffer.checkpoint();
   buffer.stage();
-  const [first, second] = [buffer.hold(), buffer.hold()];
+  const [first, second] = [buffer.freeze(), buffer.freeze()];
   first.release();
   first.release();
   const changes: Readonly<Record<string, () => unknown>> = {

@@ -42,7 +42,7 @@ test("[TXN-059] a commit frees its mutation values after the prewrite, before th
       canUseOnePc: false,
       assertionLevel: AssertionLevel.Off,
       isCausal: false,
-      failsOnLock: false,
+      noWait: false,
       keepAlive: () => {},
     });
     if (failsPrewrite) {

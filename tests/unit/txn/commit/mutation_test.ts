@@ -4,7 +4,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { applyFlagChanges, type FlagChange } from "../../../../src/txn/buffer/key_flags.ts";
-import { assertionOf, type BufferedKey, opOf, pessimisticActionOf } from "../../../../src/txn/commit/run.ts";
+import {
+  assertionOf,
+  type BufferedKey,
+  mutationOpOf,
+  pessimisticActionOf,
+} from "../../../../src/txn/commit/run.ts";
 import { bytes } from "../../../helpers/fake_store.ts";
 
 type Row = readonly [
@@ -12,7 +17,7 @@ type Row = readonly [
   write: BufferedKey["write"]["kind"],
   flags: readonly FlagChange[],
   more: Partial<Pick<BufferedKey, "isPessimistic" | "lock" | "isFiltered">>,
-  op: ReturnType<typeof opOf>,
+  op: ReturnType<typeof mutationOpOf>,
 ];
 
 const ROWS: readonly Row[] = [
@@ -81,7 +86,7 @@ for (const [description, kind, flags, overrides, op] of ROWS) {
       isFiltered: false,
       ...overrides,
     };
-    assert.equal(opOf(bufferedKey), op);
+    assert.equal(mutationOpOf(bufferedKey), op);
   });
 }
 

@@ -12,14 +12,14 @@ import {
   TxnAbortedError,
   WriteConflictError,
 } from "../../../../src/errors.ts";
-import { keyErrorOf, locksInError } from "../../../../src/txn/locks/key_error.ts";
+import { convertKeyError, locksInError } from "../../../../src/txn/locks/key_error.ts";
 import { bytes, text } from "../../../helpers/fake_store.ts";
 
 const SECRET = "customer-4711";
 const secret = bytes(SECRET);
 
 function errorOf(init: MessageInitShape<typeof KeyErrorSchema>, revealKeys = false): TikvError {
-  return keyErrorOf(create(KeyErrorSchema, init), { method: "KvPrewrite", revealKeys });
+  return convertKeyError(create(KeyErrorSchema, init), { method: "KvPrewrite", revealKeys });
 }
 
 test("[TXN-166] [TXN-190] [OBS-074] each KeyError field maps to an error kind and a retry hint", () => {

@@ -6,19 +6,19 @@ import { create, type MessageInitShape } from "@bufbuild/protobuf";
 import { Action, KeyErrorSchema, type LockInfo, LockInfoSchema, Op } from "../../../../gen/kvrpcpb_pb.ts";
 import { expandSharedLock, groupLocks } from "../../../../src/txn/locks/lock.ts";
 import {
-  type CaseConditions,
   classifyLock,
   LOCK_STEPS,
+  type LockConditions,
   type LockStep,
+  msUntilExpiry,
   readActionOf,
-  remainingMs,
   resolveModeOf,
 } from "../../../../src/txn/locks/lock_decision.ts";
 import { SecondaryStatuses } from "../../../../src/txn/locks/lock_recovery.ts";
 import {
+  decodeTxnStatus,
   keysOfAsyncCommit,
   type PrimaryStatus,
-  primaryStatusOf,
   type TxnId,
   type TxnStatus,
   TxnStatusCache,
@@ -46,10 +46,10 @@ const ALIVE: TxnStatus = {
   asyncPrimary: undefined,
 };
 const ASYNC: TxnStatus = { ...ALIVE, asyncPrimary: lock({ useAsyncCommit: true }) };
-const NOT_EXPIRED: CaseConditions = { isLockExpired: false, isPrimaryExpired: false, isSyncForced: false };
+const NOT_EXPIRED: LockConditions = { isLockExpired: false, isPrimaryExpired: false, isSyncForced: false };
 
 test("[TXN-160] [TXN-162] [TXN-163] classifyLock() maps each lock type and primary status to a resolution step", () => {
-  const rows: [LockInfo, PrimaryStatus, Partial<CaseConditions>, LockStep][] = [
+  const rows: [LockInfo, PrimaryStatus, Partial<LockConditions>, LockStep][] = [
     [PUT, { state: "missing" }, {}, "poll"],
     [PESSIMISTIC, { state: "missing" }, {}, "wait-own"],
     [PUT, { state: "missing" }, { isLockExpired: true }, "roll-back-missing"],
@@ -86,9 +86,9 @@ test("[T-24] a missing primary is not rolled back before the lock expires", () =
 test("[T-22] [TXN-007] [ORA-006] remainingMs() is positive up to and including the last millisecond of the TTL", () => {
   const startTs = 1_000n << 18n;
   const at = (ms: bigint): bigint => (ms << 18n) + 5n;
-  assert.equal(remainingMs(startTs, 3_000, at(1_000n)), 3_001);
-  assert.equal(remainingMs(startTs, 3_000, at(4_000n)), 1);
-  assert.equal(remainingMs(startTs, 3_000, at(4_001n)), 0);
+  assert.equal(msUntilExpiry(startTs, 3_000, at(1_000n)), 3_001);
+  assert.equal(msUntilExpiry(startTs, 3_000, at(4_000n)), 1);
+  assert.equal(msUntilExpiry(startTs, 3_000, at(4_001n)), 0);
 });
 
 test("[TXN-149] [T-50] readActionOf() reads through locks committed at or before readTs, and ignores locks committed later or rolled back", () => {
@@ -120,18 +120,18 @@ test("[TXN-163] [T-76] small transactions are resolved by key (resolve lock lite
 test("[TXN-160] [T-26] primaryStatusOf() distinguishes a released pessimistic lock from a rollback", () => {
   const response = { lockTtl: 0n, commitVersion: 0n, action: Action.NoAction };
   const states = [
-    primaryStatusOf({ ...response, lockTtl: 5n }),
+    decodeTxnStatus({ ...response, lockTtl: 5n }),
     // With lock info present, a TTL of 0 still means alive.
-    primaryStatusOf({ ...response, lockInfo: lock() }),
-    primaryStatusOf({ ...response, commitVersion: 7n }),
-    primaryStatusOf(response),
-    primaryStatusOf({ ...response, action: Action.TTLExpireRollback }),
-    primaryStatusOf({ ...response, action: Action.LockNotExistRollback }),
-    primaryStatusOf({ ...response, action: Action.TTLExpirePessimisticRollback }),
-    primaryStatusOf({ ...response, action: Action.LockNotExistDoNothing }),
-    primaryStatusOf({ ...response, error: create(KeyErrorSchema, { txnNotFound: {} }) }),
-    primaryStatusOf({ ...response, error: create(KeyErrorSchema, { primaryMismatch: {} }) }),
-    primaryStatusOf({ ...response, error: create(KeyErrorSchema, { abort: "x" }) }),
+    decodeTxnStatus({ ...response, lockInfo: lock() }),
+    decodeTxnStatus({ ...response, commitVersion: 7n }),
+    decodeTxnStatus(response),
+    decodeTxnStatus({ ...response, action: Action.TTLExpireRollback }),
+    decodeTxnStatus({ ...response, action: Action.LockNotExistRollback }),
+    decodeTxnStatus({ ...response, action: Action.TTLExpirePessimisticRollback }),
+    decodeTxnStatus({ ...response, action: Action.LockNotExistDoNothing }),
+    decodeTxnStatus({ ...response, error: create(KeyErrorSchema, { txnNotFound: {} }) }),
+    decodeTxnStatus({ ...response, error: create(KeyErrorSchema, { primaryMismatch: {} }) }),
+    decodeTxnStatus({ ...response, error: create(KeyErrorSchema, { abort: "x" }) }),
   ].map((status) => status?.state);
   assert.deepEqual(states, [
     "alive",

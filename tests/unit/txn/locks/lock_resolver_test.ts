@@ -251,18 +251,18 @@ test("[TXN-170] outcomeOf() waits for a live transaction and rolls back one with
   const startTs = await fixture.ts();
   await fixture.prewrite(["p"], { startTs, ttlMs: 1_000n });
   const primary = utf8Encode("p");
-  const outcome = await fixture.run(fixture.locks.outcomeOf({ startTs, primary }, fixture.operation()));
+  const outcome = await fixture.run(fixture.locks.getOutcome({ startTs, primary }, fixture.operation()));
   assert.deepEqual(outcome, { state: "rolled-back" });
   const other = await fixture.ts();
   await fixture.prewrite(["q"], { startTs: other });
   const commitTs = await fixture.commit(["q"], other);
   const actual = await fixture.run(
-    fixture.locks.outcomeOf({ startTs: other, primary: utf8Encode("q") }, fixture.operation()),
+    fixture.locks.getOutcome({ startTs: other, primary: utf8Encode("q") }, fixture.operation()),
   );
   assert.deepEqual(actual, { state: "committed", commitTs });
   const unknownStartTs = await fixture.ts();
   await fixture.run(
-    fixture.locks.outcomeOf({ startTs: unknownStartTs, primary: utf8Encode("n") }, fixture.operation()),
+    fixture.locks.getOutcome({ startTs: unknownStartTs, primary: utf8Encode("n") }, fixture.operation()),
   );
   assert.equal((await fixture.prewrite(["n"], { startTs: unknownStartTs })).length, 1);
 });

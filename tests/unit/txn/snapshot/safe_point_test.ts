@@ -12,7 +12,7 @@ import type { SnapshotBound } from "../../../../src/pd/api/safe_points.ts";
 import { fault } from "../../../../src/playground/mod.ts";
 import { ManualClock } from "../../../../src/testing/manual_clock.ts";
 import { SeededRandom } from "../../../../src/testing/seeded_random.ts";
-import { SafePoint } from "../../../../src/txn/snapshot/safe_point.ts";
+import { SafePointCache } from "../../../../src/txn/snapshot/safe_point.ts";
 import type { Timestamp } from "../../../../src/types.ts";
 import { unary } from "../../../helpers/gen_client.ts";
 import { text } from "../../../helpers/fake_store.ts";
@@ -88,7 +88,7 @@ test("[TXN-012] without GetGCState, the GC safe point is refreshed every few sec
 
 interface Fixture {
   readonly clock: ManualClock;
-  readonly safePoint: SafePoint;
+  readonly safePoint: SafePointCache;
   readonly events: ClientEvent[];
   readonly background: Background;
   /** Pending PD requests. */
@@ -102,7 +102,7 @@ function setUp(): Fixture {
   const events: ClientEvent[] = [];
   const pending: Fixture["pending"] = [];
   const background = new Background(() => {});
-  const safePoint = new SafePoint({
+  const safePoint = new SafePointCache({
     load: () => new Promise((resolve, reject) => pending.push({ resolve, reject })),
     background,
     environment,

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { TimeSlicer } from "../../../../src/async/time/time_slice.ts";
 import { KeyMap } from "../../../../src/bytes/key_map.ts";
 import { ManualClock, SeededRandom } from "../../../../src/testing/mod.ts";
-import { SnapshotCache, type Versioned } from "../../../../src/txn/snapshot/snapshot_cache.ts";
+import { SnapshotCache, type VersionedBytes } from "../../../../src/txn/snapshot/snapshot_cache.ts";
 import { bytes, text } from "../../../helpers/fake_store.ts";
 import { SnapshotFixture } from "../../../helpers/snapshot_fixture.ts";
 
@@ -122,7 +122,7 @@ test("[TXN-144] setAll() is equivalent to set() for each key", async () => {
     const random = new SeededRandom(seed);
     const [cache, model] = [new SnapshotCache(100_000), new SnapshotCache(100_000)];
     for (let step = 0; step < 4; step++) {
-      const reads = new KeyMap<Versioned | undefined>();
+      const reads = new KeyMap<VersionedBytes | undefined>();
       for (const name of names.filter(() => random.int(2) === 0)) {
         const value = new Uint8Array(random.pick([0, 1, 100, 9_000])).fill(1 + step);
         reads.set(name, random.int(3) === 0 ? undefined : { value, commitTs: BigInt(random.int(3)) });

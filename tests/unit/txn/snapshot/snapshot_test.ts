@@ -8,7 +8,7 @@ import { TikvError } from "../../../../src/errors.ts";
 import type { SnapshotBound } from "../../../../src/pd/api/safe_points.ts";
 import { fault } from "../../../../src/playground/mod.ts";
 import type { Timestamp } from "../../../../src/types.ts";
-import { SafePoint } from "../../../../src/txn/snapshot/safe_point.ts";
+import { SafePointCache } from "../../../../src/txn/snapshot/safe_point.ts";
 import { ReadDetails } from "../../../../src/txn/snapshot/read_details.ts";
 import { checkSnapshotOptions } from "../../../../src/txn/snapshot/snapshot_options.ts";
 import { SnapshotReads } from "../../../../src/txn/snapshot/snapshot_reads.ts";
@@ -174,7 +174,7 @@ test("[TXN-012] [T-55] SafePoint.check() rejects a timestamp below the safe poin
   const safeSnapshot = await fixture.snapshot();
   const load = (): Promise<SnapshotBound> => Promise.resolve({ ts: safeSnapshot.ts, isCollecting: false });
   const { background, settings } = fixture.session;
-  const safePoint = new SafePoint({
+  const safePoint = new SafePointCache({
     load,
     background,
     environment: settings.environment,

@@ -10,7 +10,7 @@ import type { ClientEvent } from "../../../../src/observe/events.ts";
 import { ManualClock } from "../../../../src/testing/manual_clock.ts";
 import { SeededRandom } from "../../../../src/testing/seeded_random.ts";
 import { LockClock } from "../../../../src/txn/locks/lock_clock.ts";
-import { SafeTs, type SafeTsStore, StaleTsProvider } from "../../../../src/txn/snapshot/stale_read.ts";
+import { SafeTsCache, type SafeTsStore, StaleTsProvider } from "../../../../src/txn/snapshot/stale_read.ts";
 import { logicalOf, physicalMsOf, type Timestamp, timestampOf } from "../../../../src/types.ts";
 import { hasKind } from "../../../helpers/error_kind.ts";
 
@@ -40,7 +40,7 @@ class Fixture {
       return ts;
     },
   }, this.observe);
-  readonly safeTs = new SafeTs({
+  readonly safeTs = new SafeTsCache({
     stores: () => Promise.resolve(this.stores),
     load: async ({ id }) => {
       this.storeCalls.push(id);
