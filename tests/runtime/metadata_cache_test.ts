@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Client, connect, type ConnectOptions } from "../../mod.ts";
 import { systemClock, systemRandom } from "../../src/async/time/clock.ts";
-import { Playground } from "../../src/playground/mod.ts";
+import { fault, Playground } from "../../src/playground/mod.ts";
 import { streamTransport } from "../../src/rpc/edge/mod.ts";
 import { MetadataCache } from "../../src/rpc/metadata_cache.ts";
 import { ManualClock } from "../../src/testing/manual_clock.ts";
@@ -67,18 +67,24 @@ test("later clients of a shared transport fetch only the PD members and the safe
   assert.deepEqual(await sharedTransport().read(cluster.pdAddresses), COLD);
 });
 
-test("a client that starts with stale shared regions reads correctly after a split and a leader transfer", async () => {
-  await using cluster = await Playground.start({ ...TXN, stores: 3 });
-  await put(cluster, "1");
-  const { read } = sharedTransport();
-  await read(cluster.pdAddresses);
-  await cluster.split("k");
-  await cluster.transferLeader("key");
-  await put(cluster, "2");
-  const { value, methods } = await read(cluster.pdAddresses);
-  assert.equal(value, "2");
-  assert.ok(!methods.includes("BatchScanRegions"), "the client started with the stale regions");
-});
+for (const changes of [["split"], ["transferLeader"], ["split", "transferLeader"]] as const) {
+  test(`after ${changes.join(" and ")}, a client recovers from stale shared regions, and the next client reloads them from PD`, async () => {
+    await using cluster = await Playground.start({ ...TXN, stores: 3 });
+    await put(cluster, "1");
+    const { read } = sharedTransport();
+    await read(cluster.pdAddresses);
+    for (const change of changes) await cluster[change]("k");
+    await put(cluster, "2");
+    const { value, methods } = await read(cluster.pdAddresses);
+    assert.equal(value, "2");
+    assert.ok(!methods.includes("BatchScanRegions"), "the client started with the stale regions");
+    assert.deepEqual(await read(cluster.pdAddresses), {
+      value: "2",
+      methods: ["BatchScanRegions", ...WARM.methods],
+    });
+    assert.deepEqual(await read(cluster.pdAddresses), { ...WARM, value: "2" });
+  });
+}
 
 for (const change of ["readdressStore", "stopStore"] as const) {
   test(`after ${change}(), a client recovers from stale shared store metadata, and the next client reloads it from PD`, async () => {
@@ -94,6 +100,16 @@ for (const change of ["readdressStore", "stopStore"] as const) {
     assert.deepEqual(await read(cluster.pdAddresses), COLD);
   });
 }
+
+test("after StoreNotMatch, the next client reloads the shared stores from PD", async () => {
+  await using cluster = await Playground.start(TXN);
+  await put(cluster, "1");
+  const { read } = sharedTransport();
+  await read(cluster.pdAddresses);
+  cluster.faults.add({ method: "KvGet", times: 1 }, fault.storeNotMatch(99n));
+  assert.equal((await read(cluster.pdAddresses)).value, "1");
+  assert.ok((await read(cluster.pdAddresses)).methods.includes("GetAllStores"));
+});
 
 test("after a PD failover, a client loads the metadata from the new leader", async () => {
   await using cluster = await Playground.start({ ...TXN, pdMembers: 3 });

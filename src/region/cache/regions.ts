@@ -37,6 +37,7 @@ export class RegionCache {
   /** Regions that recently got EpochNotMatch, by ID. */
   readonly #staleEpochs = new Map<bigint, Region>();
   #prefetching: Promise<void> | undefined;
+  #shared: SharedRegions | undefined;
 
   constructor(options: RegionCacheOptions) {
     this.#loader = options.loader;
@@ -132,6 +133,7 @@ export class RegionCache {
 
   /** Starts loading the first page of regions, before any key is known. Lookups wait for it. */
   prefetch(signal: AbortSignal, shared?: SharedRegions): void {
+    this.#shared = shared;
     const options = { signal, leaderOnly: false, missReason: "missing", shared };
     this.#prefetching = this.#loader.byRanges([{ start: EMPTY, end: EMPTY }], SCAN_LIMIT, options)
       .then(({ regions }) => regions.forEach((region) => this.#cached.insert(region)))
@@ -172,6 +174,7 @@ export class RegionCache {
 
   /** Invalidates a region. In-flight requests continue; the next lookup reloads it. */
   invalidate(region: Region, reason: InvalidReason): void {
+    this.#unshare(region);
     this.#cached.invalidate(region, reason);
   }
 
@@ -188,6 +191,7 @@ export class RegionCache {
   }
 
   updateLeader(region: Region, index: number): void {
+    if (index !== region.leaderIndex) this.#unshare(region);
     this.#cached.updateLeader(region, index);
   }
 
@@ -208,6 +212,11 @@ export class RegionCache {
   /** Clears the cache and ignores later inserts. Idempotent. */
   close(): void {
     this.#cached.close();
+  }
+
+  /** Evicts the shared page if it has this stale region, so that new clients do not repeat the retry. */
+  #unshare(region: Region): void {
+    if (this.#shared?.regions?.some(({ id }) => id === region.id)) delete this.#shared.regions;
   }
 
   #awaitPrefetch(prefetching: Promise<void>, operation: Operation): Promise<void> {

@@ -48,6 +48,7 @@ export class StoreCache {
   readonly #healthChecks = new Map<CachedStore, () => void>();
   readonly #background: Background;
   #isRefreshing = false;
+  #shared: SharedStores | undefined;
 
   constructor(options: StoreCacheOptions) {
     this.#options = options;
@@ -109,6 +110,7 @@ export class StoreCache {
    * stores.
    */
   prefetch(shared?: SharedStores): void {
+    this.#shared = shared;
     // Use the shared list only if the cache is empty, because it may be older than metadata already loaded.
     if (shared?.stores !== undefined && this.#stores.size === 0) return this.#applyAll(shared.stores);
     // Ignore the error: if it persists, the next lookup reports it.
@@ -121,6 +123,7 @@ export class StoreCache {
   /** Reloads a store in the background, after a response suggested that its metadata changed. */
   markNeedsCheck(store: CachedStore): void {
     if (!store.moveTo("needs-check")) return;
+    delete this.#shared?.stores;
     const reload = async (signal: AbortSignal): Promise<void> => {
       await this.#loadStore(store.id, this.#deadline(signal));
     };
